@@ -325,7 +325,7 @@ const SHARED: &str = "file";
 #[cfg(test)]
 mod tests {
     use config::dynamic::{BasicAuth, CertificateAndStores, TlsOptions};
-    use plugins::BuiltInKinds;
+    use factory::BuiltInKinds;
     use testkit::directory::Directory;
 
     use super::*;

@@ -8,7 +8,7 @@ use config::node::Node;
 use config::parse::{Format, parse};
 use config::static_config::StaticConfiguration;
 use exchange::{Exchange, InternalService, LocalFuture, Response, ready};
-use plugins::BuiltInKinds;
+use factory::BuiltInKinds;
 
 use crate::BuiltIn;
 use provider::{Delivery, Source, Sources, Update};

@@ -1,4 +1,4 @@
-//! Services that serve the files of a folder.
+//! Bodies on disk: services that serve the files of a folder, and temporary files for what middlewares keep ([`spool`]).
 //!
 //! Nothing here blocks a worker. Small files are answered from memory ([`cache`]); what is there counts for a second,
 //! and then one request has a thread look again ([`search`]) while the others go on. Larger files are opened by such a
@@ -17,6 +17,7 @@ mod path;
 mod scripts;
 mod search;
 mod service;
+pub mod spool;
 mod tag;
 #[cfg(test)]
 mod testing;

@@ -7,11 +7,12 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use config::dynamic::Files as Settings;
+use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{
     CgiScript, Exchange, InternalService, LocalFuture, Preview, Request, Response, Target, ready,
 };
 use http::StatusCode;
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, LOCATION};
+use http::header::{CONTENT_TYPE, HeaderValue, LOCATION};
 use telemetry::Reason;
 use tokio::sync::Semaphore;
 
@@ -183,8 +184,6 @@ fn with_slash(request: &Request) -> Response {
     }
     response
 }
-
-const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
 #[cfg(test)]
 mod tests;

@@ -1,13 +1,10 @@
-//! Whose request it is: the address of a client by `ipStrategy`, ranges of addresses, and the scheme it used.
+//! Whose request it is: the address of a client by `ipStrategy`, and the scheme it used.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-use exchange::{Exchange, Request, parse_address as parse, read_address};
-use ipnet::{IpNet, Ipv4Net};
-
-use crate::header_names::{X_FORWARDED_FOR, X_FORWARDED_PROTO};
+use exchange::header_names::{X_FORWARDED_FOR, X_FORWARDED_PROTO};
+use exchange::{Exchange, IpRanges, Request, parse_address as parse, read_address};
 
 /// Finds the client's address.
 #[derive(Debug)]
@@ -86,57 +83,6 @@ impl IpStrategy {
     }
 }
 
-/// Addresses and ranges of them.
-#[derive(Debug, Default)]
-pub struct IpRanges(Vec<IpNet>);
-
-impl IpRanges {
-    /// Reads addresses and CIDR ranges.
-    ///
-    /// # Errors
-    /// With Traefik's words when one is neither.
-    pub fn new(texts: &[String]) -> Result<Self, String> {
-        let range = |text: &String| {
-            let read = match text.parse::<IpAddr>() {
-                Ok(address) => Some(IpNet::from(address.to_canonical())),
-                Err(_) => text.parse::<IpNet>().ok().map(canonical),
-            };
-            read.ok_or_else(|| {
-                format!("parsing CIDR trusted IPs <nil>: invalid CIDR address: {text}")
-            })
-        };
-        Ok(Self(texts.iter().map(range).collect::<Result<_, _>>()?))
-    }
-
-    pub fn contains(&self, address: IpAddr) -> bool {
-        self.0.iter().any(|range| range.contains(&address))
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
-/// As users write them, with commas; the first ones of many.
-impl fmt::Display for IpRanges {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, range) in self.0.iter().take(TOLD_MAX).enumerate() {
-            f.write_str(if index == 0 { "" } else { ", " })?;
-            match range.prefix_len() == range.max_prefix_len() {
-                true => write!(f, "{}", range.addr())?,
-                false => write!(f, "{range}")?,
-            }
-        }
-        match self.0.len().saturating_sub(TOLD_MAX) {
-            0 => Ok(()),
-            more => write!(f, " and {more} more"),
-        }
-    }
-}
-
-/// How many ranges are told.
-const TOLD_MAX: usize = 8;
-
 /// The header's first field; at the door all fields became one.
 fn forwarded_for(exchange: &Exchange) -> Cow<'_, str> {
     exchange
@@ -154,18 +100,6 @@ fn masked(address: IpAddr, ipv6_subnet: Option<u8>) -> IpAddr {
         }
         _ => address,
     }
-}
-
-/// Turns a range of IPv4 addresses that is written as IPv6 into what it means.
-fn canonical(range: IpNet) -> IpNet {
-    if let IpNet::V6(v6) = range
-        && let Some(bits) = v6.prefix_len().checked_sub(96)
-        && let Some(address) = v6.addr().to_ipv4_mapped()
-        && let Ok(v4) = Ipv4Net::new(address, bits)
-    {
-        return IpNet::V4(v4);
-    }
-    range
 }
 
 /// Gives the scheme the client used. A trusted `X-Forwarded-Proto` overrules the connection; that
@@ -254,14 +188,5 @@ mod tests {
             IpStrategy::new(Some(&settings(&["foo/3"], None))).err().as_deref(),
             Some("parsing CIDR trusted IPs <nil>: invalid CIDR address: foo/3")
         );
-    }
-
-    #[test]
-    fn ranges_hold_addresses_in_both_notations() {
-        let ranges = ["1.2.3.4/24", "::ffff:10.0.0.0/104"].map(str::to_owned);
-        let ranges = IpRanges::new(&ranges).expect("valid ranges");
-        let inside = |text: &str| ranges.contains(parse(text).expect("valid address"));
-        assert!(inside("1.2.3.9") && inside("::ffff:1.2.3.9") && inside("10.9.9.9"));
-        assert!(!inside("1.2.4.1") && !inside("11.0.0.0"));
     }
 }

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use balance::table::Table;
 use config::dynamic::{TcpIpAllowList, TcpMiddleware};
+use exchange::IpRanges;
 use exchange::{Admission, ConnectionGate, Finding};
 
-use crate::client_address::IpRanges;
 use crate::in_flight_req::{Permit, UnderWay};
 use crate::rate_limit::{FullFirst, Pace, Taken};
-use balance::table::Table;
 
 /// Builds the middleware `name`.
 ///

@@ -4,6 +4,7 @@ mod files;
 
 use std::collections::HashMap;
 
+use exchange::header_names::{X_FORWARDED_FOR, read_list, remove_conditions};
 use exchange::{
     AsyncMiddleware, Body, BuildContext, Exchange, Failure, Flow, Live, LocalFuture, Phases,
     Preview, Request, Response, ServiceHandle, StageState, StatusRanges, Target, final_status,
@@ -18,7 +19,6 @@ use http::{Method, StatusCode};
 
 use self::files::Page;
 use crate::client_address::client_scheme;
-use crate::header_names::{X_FORWARDED_FOR, read_list, remove_conditions};
 use crate::url_path;
 
 pub(crate) struct Errors {

@@ -11,10 +11,10 @@ use exchange::{
     AsyncMiddleware, Exchange, Flow, LocalFuture, Phases, Preview, Request, Response, Stage,
     StageState, ready,
 };
+use files::spool::{Limits, spool};
 use http::StatusCode;
 
 use crate::buffering::refusal;
-use crate::spool::{Limits, spool};
 
 /// Makes the stage of a service.
 ///

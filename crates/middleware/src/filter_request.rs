@@ -1,11 +1,11 @@
 //! `filterRequest`: takes off what clients send and servers shall not get, and refuses too much of it.
 
 use config::dynamic::FilterRequest as Settings;
+use exchange::header_names::read_name;
 use exchange::{Body, Exchange, Flow, Middleware, Phases, Preview, StageState};
 use http::HeaderName;
 
 use crate::body_limit;
-use crate::header_names::read_name;
 
 pub(crate) struct FilterRequest {
     drops_aliases: bool,

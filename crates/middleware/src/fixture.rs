@@ -5,15 +5,13 @@ use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+pub(crate) use exchange::scripted::{Script, Step};
 use exchange::{
-    AsyncMiddleware, Authority, Body, BodyError, BodyStream, BuildContext, Connection, Exchange,
-    Failure, Flow, Frame, Kept, LiveSource, LocalFuture, MakeKept, MakeSource, Middleware,
-    OwnServer, RedisHandle, Request, Response, ScriptError, ServiceHandle, StageState, TlsInfo,
-    Upstreams,
+    AsyncMiddleware, Authority, Body, BuildContext, Connection, Exchange, Failure, Flow, Frame,
+    Kept, LiveSource, LocalFuture, MakeKept, MakeSource, Middleware, OwnServer, RedisHandle,
+    Request, Response, ScriptError, ServiceHandle, StageState, TlsInfo, Upstreams,
 };
 use header_list::HeaderList;
 use http::header::{HeaderName, HeaderValue};
@@ -145,48 +143,6 @@ pub(crate) fn read(mut body: Body) -> Vec<u8> {
         }
         read
     })
-}
-
-/// A body that arrives in scripted steps.
-pub(crate) struct Script {
-    steps: VecDeque<Step>,
-    length: Option<u64>,
-}
-
-pub(crate) enum Step {
-    Data(&'static str),
-    Trailers(HeaderList),
-    Pending,
-    Broken(BodyError),
-}
-
-impl Script {
-    pub(crate) fn body(length: Option<u64>, steps: Vec<Step>) -> Body {
-        Body::Stream(Box::new(Self { steps: steps.into(), length }))
-    }
-}
-
-impl BodyStream for Script {
-    fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame, BodyError>>> {
-        match self.steps.pop_front() {
-            None => Poll::Ready(None),
-            Some(Step::Data(data)) => {
-                Poll::Ready(Some(Ok(Frame::Data(Bytes::from_static(data.as_bytes())))))
-            }
-            Some(Step::Trailers(trailers)) => Poll::Ready(Some(Ok(Frame::Trailers(trailers)))),
-            Some(Step::Broken(error)) => Poll::Ready(Some(Err(error))),
-            Some(Step::Pending) => {
-                context.waker().wake_by_ref();
-                Poll::Pending
-            }
-        }
-    }
-
-    fn remaining(&self) -> Option<u64> {
-        self.length
-    }
-
-    fn poll_upload(&mut self, _context: &mut Context<'_>) {}
 }
 
 /// Answers calls in order and remembers what was asked.

@@ -1,11 +1,11 @@
 //! `requestHeaderModifier`, `responseHeaderModifier`: set, add and remove header fields, in that order.
 
+use exchange::header_names::{read_list, read_name, read_value};
 use exchange::{Authority, Exchange, Flow, Middleware, Phases, Preview, StageState};
 use header_list::HeaderList;
 use http::header::{HOST, HeaderName, HeaderValue};
 
 use crate::fixed_fields::FixedFields;
-use crate::header_names::{read_list, read_name, read_value};
 
 pub(crate) struct HeaderModifier {
     set: FixedFields,

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use exchange::IpRanges;
 use exchange::{
     Exchange, Flow, Middleware, Phases, Preview, Response, StageState, final_status, status_text,
 };
 use http::StatusCode;
 
-use crate::client_address::{IpRanges, IpStrategy};
+use crate::client_address::IpStrategy;
 
 pub(crate) struct IpAllowList {
     ranges: IpRanges,

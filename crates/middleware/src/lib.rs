@@ -10,7 +10,6 @@
 mod add_prefix;
 mod advice;
 mod basic_auth;
-mod beginning;
 mod body_limit;
 mod browser_check;
 mod buffering;
@@ -31,7 +30,6 @@ mod fixture;
 mod forward_auth;
 mod grpc_web;
 mod header_modifier;
-mod header_names;
 mod headers;
 mod http_cache;
 mod in_flight_req;
@@ -57,7 +55,6 @@ mod respond;
 mod retry;
 mod rewrite_location;
 mod source;
-mod spool;
 mod strip_prefix;
 mod strip_prefix_regex;
 mod url;
@@ -75,15 +72,8 @@ use config::dynamic::Middleware;
 use exchange::{BuildContext, Built, Finding, Stage};
 
 pub use self::advice::advice;
-pub use self::beginning::{beginning, joined, prompt_beginning};
-pub use self::client_address::IpRanges;
 pub use self::connections::gate;
 pub use self::fastcgi::fastcgi;
-pub use self::header_names::{
-    X_FORWARDED_FOR, X_FORWARDED_PROTO, canonical, read_name, read_value, remove_claims,
-};
-pub use self::report::Pauses;
-pub use self::spool::{Fault as SpoolFault, Limits, Spooled, spool};
 pub use self::uwsgi::uwsgi;
 pub use self::waf::bundled_rules;
 

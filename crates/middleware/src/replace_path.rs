@@ -1,12 +1,12 @@
 //! `replacePath`: replaces the path, whatever it was.
 
 use bytestring::ByteString;
+use exchange::header_names::X_REPLACED_PATH;
 use exchange::{
     Exchange, Flow, Middleware, Phases, Preview, Request, Response, StageState, Target,
 };
 use http::{HeaderValue, StatusCode};
 
-use crate::header_names::X_REPLACED_PATH;
 use crate::url_path;
 
 pub(crate) struct ReplacePath {

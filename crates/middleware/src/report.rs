@@ -11,7 +11,7 @@ pub(crate) struct Report {
 }
 
 /// Counts what there is a line of log for, and lets one be written now and then.
-pub struct Pauses {
+pub(crate) struct Pauses {
     started: Instant,
     /// Requests since the last line.
     requests: AtomicU64,
@@ -46,12 +46,12 @@ impl Default for Pauses {
 }
 
 impl Pauses {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { started: Instant::now(), requests: AtomicU64::new(0), next: AtomicU64::new(0) }
     }
 
     /// Counts one more; gives how many a line is to tell of, if it is time for one.
-    pub fn count_now(&self) -> Option<u64> {
+    pub(crate) fn count_now(&self) -> Option<u64> {
         self.count(self.started.elapsed())
     }
 

@@ -1,11 +1,11 @@
 //! `requestRedirect`: redirects to the request's URL with some of its parts replaced.
 
+use exchange::header_names::read_value;
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, Response, StageState};
 use http::StatusCode;
 use http::header::{HeaderValue, LOCATION};
 
 use crate::client_address::client_scheme;
-use crate::header_names::read_value;
 use crate::new_path::NewPath;
 
 pub(crate) struct RequestRedirect {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use config::dynamic::Respond as Settings;
+use exchange::header_names::{read_name, read_value};
 use exchange::{
     Body, Exchange, Flow, Middleware, Phases, Preview, Response, StageState, final_status,
 };
@@ -10,7 +11,6 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 
 use crate::fixed_fields::FixedFields;
-use crate::header_names::{read_name, read_value};
 
 pub(crate) struct Respond {
     status: StatusCode,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytestring::ByteString;
+use exchange::header_names::{X_FORWARDED_PREFIX, read_value};
 use exchange::{
     Exchange, Flow, Middleware, Phases, Preview, Request, Response, StageState, plain_path,
 };
@@ -11,7 +12,6 @@ use header_list::HeaderList;
 use http::StatusCode;
 
 use crate::fixed_fields::FixedFields;
-use crate::header_names::{X_FORWARDED_PREFIX, read_value};
 use crate::replace_path::with_slash;
 use crate::url_path;
 

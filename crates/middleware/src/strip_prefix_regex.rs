@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use config::go_expression::text::readable;
 use config::go_regex::GoRegex;
+use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, StageState};
 use http::HeaderValue;
 
-use crate::header_names::X_FORWARDED_PREFIX;
 use crate::strip_prefix::{refuse, strip};
 use crate::url_path;
 

@@ -1,9 +1,9 @@
 //! `URLRewrite`: replaces host and path, or a part of the path.
 
+use exchange::header_names::read_value;
 use exchange::{Authority, Exchange, Flow, Middleware, Phases, Preview, StageState};
 use http::header::HeaderValue;
 
-use crate::header_names::read_value;
 use crate::new_path::NewPath;
 
 pub(crate) struct UrlRewrite {

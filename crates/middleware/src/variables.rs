@@ -1,11 +1,11 @@
 //! Texts with variables of a request and its response, such as `https://{host}{uri}`.
 
+use exchange::header_names::read_name;
 use exchange::{Exchange, Request};
 use http::Version;
 use http::header::{COOKIE, HeaderName};
 
 use crate::client_address::client_scheme;
-use crate::header_names::read_name;
 
 /// A text, and what stands in the place of its variables.
 #[derive(Debug)]

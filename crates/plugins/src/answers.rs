@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::dynamic as settings;
+use exchange::header_names::read_value;
 use exchange::{
     AsyncMiddleware, Body, BuildContext, Built, Exchange, Flow, InternalService, Live, LocalFuture,
     Location, Middleware, Phases, Preview, Response, Stage, StageState,
 };
 use files::FileService;
+use files::spool::body_prefix;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue};
-use middleware::{beginning, read_value};
 
 use crate::asked::{Asked, NoAnswer};
 use crate::offenders::{Offenders, Terms};
@@ -232,7 +233,7 @@ impl Modsecurity {
         }
         let mut body = Body::Empty;
         if !exchange.request.body.is_empty() {
-            match beginning(exchange.request.body.take(), BODY_BYTES_MAX).await {
+            match body_prefix(exchange.request.body.take(), BODY_BYTES_MAX).await {
                 Ok((part, whole)) => {
                     exchange.request.body = whole;
                     exchange.request.expects_continue = false;

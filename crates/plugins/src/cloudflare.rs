@@ -1,6 +1,6 @@
 //! Cloudflare's addresses, as https://www.cloudflare.com/ips/ has them.
 
-use middleware::IpRanges;
+use exchange::IpRanges;
 
 const RANGES: [&str; 22] = [
     "173.245.48.0/20",

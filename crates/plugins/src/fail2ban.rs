@@ -8,12 +8,13 @@ use bytes::Bytes;
 use config::dynamic::{self as settings, AddressList};
 use config::go_regex::GoRegex;
 use config::references::FilePath;
+use exchange::IpRanges;
+use exchange::header_names::{X_FORWARDED_FOR, read_name};
 use exchange::{
     BuildContext, Exchange, Flow, Live, Location, Middleware, Phases, Preview, Response,
     StageState, StatusRanges,
 };
 use http::StatusCode;
-use middleware::{IpRanges, X_FORWARDED_FOR, read_name};
 
 use crate::cloudflare::with_cloudflare;
 use crate::offenders::{Offenders, Terms};

@@ -2,10 +2,10 @@
 
 use config::dynamic::{self as settings, HeaderRule};
 use config::go_regex::{GoRegex, Template};
+use exchange::header_names::{canonical, read_name, read_value};
 use exchange::{Authority, Exchange, Flow, Middleware, Phases, Preview, Request, StageState};
 use header_list::HeaderList;
 use http::header::{HOST, HeaderName, HeaderValue};
-use middleware::{canonical, read_name, read_value};
 
 use crate::paths::pattern;
 

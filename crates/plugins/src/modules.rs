@@ -17,7 +17,7 @@ use crate::{browsers, caches, logins, unknown};
 ///
 /// # Errors
 /// If the module is not known, or a value cannot be what its option takes.
-pub(crate) fn settings(
+pub fn settings(
     middleware: &Middleware,
     experimental: Option<&Experimental>,
 ) -> Result<Option<PluginSettings>, Finding> {

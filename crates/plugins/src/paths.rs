@@ -2,9 +2,10 @@
 
 use config::dynamic as settings;
 use config::go_regex::GoRegex;
+use exchange::IpRanges;
+use exchange::header_names::X_FORWARDED_FOR;
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, Response, StageState, read_address};
 use http::StatusCode;
-use middleware::{IpRanges, X_FORWARDED_FOR};
 
 use crate::source::peer;
 

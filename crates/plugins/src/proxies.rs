@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 
 use config::dynamic as settings;
+use exchange::IpRanges;
+use exchange::header_names::{X_FORWARDED_FOR, X_FORWARDED_PROTO};
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, StageState, read_address};
 use http::header::{HeaderName, HeaderValue};
-use middleware::{IpRanges, X_FORWARDED_FOR, X_FORWARDED_PROTO};
 use serde::Deserialize;
 
 use crate::cloudflare::with_cloudflare;

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::rc::Rc;
 
+use exchange::IpRanges;
 use exchange::{Exchange, read_address};
 use http::header::HeaderName;
-use middleware::IpRanges;
 
 /// Finds the client's address behind proxies that are known.
 pub(crate) struct Source {

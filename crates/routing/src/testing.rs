@@ -15,7 +15,7 @@ pub(crate) fn compiled(configuration: &Configuration, previous: Option<&Compiled
         entry_points: &entry_points,
         udp_entry_points: &["dns".into()],
         internal: &HashMap::new(),
-        factory: &plugins::BuiltInKinds,
+        factory: &factory::BuiltInKinds,
         precedence: &[],
         default_transport: &ServersTransport::default(),
         default_tcp_transport: &TcpServersTransport::default(),

@@ -16,6 +16,7 @@ pub(crate) fn run(options: Options) -> Result<()> {
     let root = repository();
     let mut problems = Vec::new();
     crate_edges(&root.join("crates"), &mut problems)?;
+    reach_of_middlewares(&root.join("crates"), &mut problems)?;
     source_files(&root.join("crates"), &mut problems)?;
     middleware_fields(&root.join("crates"), &mut problems)?;
     recordings(&root.join("scenarios"), &mut problems)?;
@@ -75,21 +76,63 @@ const LAYERS: [&[&str]; 8] = [
     &["codec", "config", "telemetry", "testkit"],
     &["balance", "cache", "exchange", "import", "provider", "template", "tls"],
     &["client", "files"],
-    &["cluster", "exporters", "kubernetes", "logins", "routing"],
+    &["cluster", "exporters", "kubernetes", "logins", "plugins", "routing"],
     &["control", "middleware", "providers", "proxy"],
-    &["acme", "api", "explain", "plugins"],
+    &["acme", "api", "explain", "factory"],
     &["ferrovia", "xtask"],
 ];
 
 /// Crates of which only these know: a change in one of them reaches no further.
-const LEAVES: [(&str, &[&str]); 6] = [
+const LEAVES: [(&str, &[&str]); 7] = [
     ("cluster", &["ferrovia"]),
+    ("factory", &["ferrovia"]),
     ("kubernetes", &["providers", "ferrovia"]),
     ("logins", &["api", "middleware", "ferrovia"]),
-    ("middleware", &["plugins"]),
-    ("plugins", &["ferrovia"]),
+    ("middleware", &["factory"]),
+    ("plugins", &["factory"]),
     ("providers", &["ferrovia"]),
 ];
+
+/// A change in a middleware or a plug-in compiles only so many lines again.
+fn reach_of_middlewares(crates: &Path, problems: &mut Vec<String>) -> Result<()> {
+    for changed in ["middleware", "plugins"] {
+        let mut lines = 0;
+        for name in reached_from(changed) {
+            lines += code_lines(&crates.join(name).join("src"))?;
+        }
+        if lines > REACH_LINES_MAX {
+            problems.push(format!(
+                "crates/{changed}: a change compiles {lines} lines again, more than {REACH_LINES_MAX}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A leaf, and the crates that are compiled again with it.
+fn reached_from(leaf: &str) -> BTreeSet<&str> {
+    let above = LEAVES.iter().filter(|(name, _)| *name == leaf).flat_map(|(_, above)| *above);
+    above.flat_map(|name| reached_from(name)).chain([leaf]).collect()
+}
+
+/// Counts the lines below a place that are neither tests nor comments nor empty.
+fn code_lines(place: &Path) -> Result<usize> {
+    if TEST_FILES.iter().any(|name| place.ends_with(name)) {
+        return Ok(0);
+    }
+    if place.is_dir() {
+        return listed(place)?.iter().map(|path| code_lines(path)).sum();
+    }
+    if place.extension().is_none_or(|extension| extension != "rs") {
+        return Ok(0);
+    }
+    let text = fs::read_to_string(place)?;
+    let code = text.lines().take_while(|line| *line != "mod tests {").map(str::trim);
+    Ok(code.filter(|line| !line.is_empty() && !line.starts_with("//")).count())
+}
+
+const REACH_LINES_MAX: usize = 29_000;
+const TEST_FILES: [&str; 4] = ["fixture.rs", "previews.rs", "tests", "tests.rs"];
 
 /// Settings, the code of middlewares and what writes them may name the fields of `Middleware`. All others ask its methods.
 fn middleware_fields(crates: &Path, problems: &mut Vec<String>) -> Result<()> {
@@ -293,6 +336,12 @@ mod tests {
         check("text.strip_prefix(\"/\")", false);
         check("middleware.strip_prefix_regex.is_some()", false);
         check("mod tests {\nmiddleware.strip_prefix", false);
+    }
+
+    #[test]
+    fn middlewares_and_plug_ins_do_not_compile_each_other() {
+        assert!(reached_from("middleware").into_iter().eq(["factory", "ferrovia", "middleware"]));
+        assert!(reached_from("plugins").into_iter().eq(["factory", "ferrovia", "plugins"]));
     }
 
     #[test]

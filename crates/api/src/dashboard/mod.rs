@@ -6,6 +6,7 @@
 mod files;
 
 use config::static_config::Api;
+use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{Exchange, InternalService, LocalFuture, Request, Response, ready};
 use header_list::HeaderList;
 use http::StatusCode;
@@ -121,7 +122,7 @@ fn has_lost_its_slash(headers: &HeaderList) -> bool {
 }
 
 fn forwarded_prefix(headers: &HeaderList) -> &str {
-    headers.get(FORWARDED_PREFIX).and_then(|prefix| prefix.to_str().ok()).unwrap_or_default()
+    headers.get(X_FORWARDED_PREFIX).and_then(|prefix| prefix.to_str().ok()).unwrap_or_default()
 }
 
 /// Tells whether one of the members of a list in a header is as wanted.
@@ -141,7 +142,6 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'self'; require-trusted-types-for 'script'; \
                       trusted-types 'none'";
-const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
 #[cfg(test)]
 mod tests {

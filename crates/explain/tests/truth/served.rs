@@ -14,7 +14,7 @@ use config::parse::{Format, parse};
 use config::static_config::StaticConfiguration;
 use control::BuiltIn;
 use explain::Question;
-use plugins::BuiltInKinds;
+use factory::BuiltInKinds;
 use provider::{Places, Update};
 use proxy::{DataPlane, EntryPointSettings};
 use routing::Snapshot;

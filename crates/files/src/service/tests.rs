@@ -9,6 +9,8 @@ use exchange::{
 use header_list::HeaderList;
 use http::Method;
 
+use http::HeaderName;
+
 use super::*;
 use crate::testing::{TestFolder, block_on};
 

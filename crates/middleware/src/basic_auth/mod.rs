@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use exchange::header_names::{read_name, read_value, remove_claims};
 use exchange::{
     AsyncMiddleware, BuildContext, Exchange, Flow, Live, LocalFuture, Phases, Preview, Response,
     StageState, ready,
@@ -26,7 +27,6 @@ use http::header::{
 use self::password::PasswordHash;
 use self::proven::Proven;
 use crate::compute::{COMPUTATIONS, Computations};
-use crate::header_names::{read_name, read_value, remove_claims};
 use crate::users::{self, Lists};
 
 pub(crate) struct BasicAuth {

@@ -2,10 +2,9 @@
 
 use std::borrow::Cow;
 
+use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{Exchange, Target};
 use logins::parameter;
-
-use crate::header_names::X_FORWARDED_PREFIX;
 
 /// Has the answer to a check.
 pub(super) const PARAMETER: &str = "ferrovia_check";

@@ -23,6 +23,7 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use exchange::IpRanges;
 use exchange::{
     CacheKey, Exchange, Flow, Limited, Live, Middleware, Phases, Preview, Request, Response,
     StageState,
@@ -46,7 +47,7 @@ use self::refused::Refused;
 use self::shown::ShownPass;
 use self::signers::Signers;
 use self::visitor::Visitor;
-use crate::client_address::{IpRanges, IpStrategy, client_scheme};
+use crate::client_address::{IpStrategy, client_scheme};
 
 pub(crate) struct BrowserCheck {
     when: When,

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
 use config::dynamic::BrowserCheck as Settings;
+use exchange::IpRanges;
 use exchange::{BuildContext, CacheKey, final_status};
 use logins::Seals;
 use telemetry::checks::Checks;
@@ -17,7 +18,7 @@ use super::proofs::Proofs;
 use super::refused::Refused;
 use super::signers::Signers;
 use super::{BrowserCheck, When};
-use crate::client_address::{IpRanges, IpStrategy};
+use crate::client_address::IpStrategy;
 use crate::login::{check_secret, resolved};
 
 /// What browsers and crawlers ask for by themselves.

@@ -8,12 +8,12 @@ use exchange::{
     AsyncMiddleware, Body, BodyError, Exchange, Failure, Flow, LocalFuture, Preview, Request,
     Response, StageState,
 };
+use files::spool::{Fault, Limits, Spooled, spool};
 use http::header::{CONTENT_LENGTH, HeaderName};
 use http::{Method, StatusCode};
 
 use self::condition::{Measure, measure};
 use crate::predicate::Predicate;
-use crate::spool::{Fault, Limits, Spooled, spool};
 
 pub(crate) struct Buffering {
     request: Limits,

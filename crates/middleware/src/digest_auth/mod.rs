@@ -6,6 +6,7 @@ mod nonces;
 use std::collections::HashMap;
 
 use aws_lc_rs::constant_time;
+use exchange::header_names::{read_name, read_value, remove_claims};
 use exchange::{
     BuildContext, Exchange, Flow, Live, Middleware, Phases, Preview, Request, Response, StageState,
 };
@@ -14,7 +15,6 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUT
 
 use self::credentials::Credentials;
 use self::nonces::{Nonces, Use};
-use crate::header_names::{read_name, read_value, remove_claims};
 use crate::url::Url;
 use crate::url_path;
 use crate::users::{Lists, concealed};

@@ -1,14 +1,13 @@
 //! The headers that an authentication server gets.
 
+use exchange::header_names::{
+    MANAGED, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_METHOD, X_FORWARDED_PORT,
+    X_FORWARDED_PROTO, X_FORWARDED_URI, is_managed, read_list,
+};
 use exchange::{Connection, Exchange, Request};
 use header_list::HeaderList;
 use http::header::{
     CONNECTION, CONTENT_LENGTH, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE,
-};
-
-use crate::header_names::{
-    MANAGED, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_METHOD, X_FORWARDED_PORT,
-    X_FORWARDED_PROTO, X_FORWARDED_URI, is_managed, read_list,
 };
 
 pub(super) struct RequestHeaders {

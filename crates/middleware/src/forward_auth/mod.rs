@@ -9,11 +9,13 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::go_regex::GoRegex;
+use exchange::header_names::{canonical, read_list, remove_claims};
 use exchange::{
     AsyncMiddleware, Authority, Body, BodyError, Buffered, BuildContext, Exchange, Flow,
     LocalFuture, OwnServer, Phases, Preview, Request, Response, ServiceHandle, StageState, Target,
     ready,
 };
+use files::spool::{Fault, Limits, spool};
 use header_list::HeaderList;
 use http::header::{
     AUTHORIZATION, CONTENT_LENGTH, HeaderName, HeaderValue, LOCATION, TRAILER, WWW_AUTHENTICATE,
@@ -23,9 +25,7 @@ use telemetry::Reason;
 
 use self::auth_cookies::AuthCookies;
 use self::auth_request::RequestHeaders;
-use crate::header_names::{canonical, read_list, remove_claims};
 use crate::report::Pauses;
-use crate::spool::{Fault, Limits, spool};
 use crate::url::Url;
 use crate::url_path;
 

@@ -5,6 +5,7 @@
 
 mod bodies;
 
+use exchange::header_names::canonical;
 use exchange::{Body, Exchange, Flow, Middleware, Preview, Response, StageState};
 use header_list::HeaderList;
 use http::header::{
@@ -16,7 +17,6 @@ use http::header::{
 use http::{Method, StatusCode};
 
 use self::bodies::{Decoded, Encoded, Framed};
-use crate::header_names::canonical;
 
 pub(crate) struct GrpcWeb {
     allow_origins: Vec<String>,

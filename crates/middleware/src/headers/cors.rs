@@ -2,6 +2,7 @@
 
 use config::dynamic::Headers as Settings;
 use config::go_regex::GoRegex;
+use exchange::header_names::read_value;
 use exchange::{Request, Response};
 use header_list::HeaderList;
 use http::header::{
@@ -12,7 +13,6 @@ use http::header::{
 use http::{Method, StatusCode};
 
 use crate::fixed_fields::FixedFields;
-use crate::header_names::read_value;
 
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 const ANY: HeaderValue = HeaderValue::from_static("*");

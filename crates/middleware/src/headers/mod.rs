@@ -11,6 +11,7 @@ mod templates;
 use std::time::SystemTime;
 
 use config::dynamic::Headers as Settings;
+use exchange::header_names::{X_FORWARDED_FOR, read_name, read_value};
 use exchange::{
     Exchange, Flow, Middleware, Outcome, Phases, Preview, Request, Response, StageState,
 };
@@ -21,7 +22,6 @@ use self::cors::Cors;
 use self::secure::Secure;
 use self::templates::Templates;
 use crate::fixed_fields::FixedFields;
-use crate::header_names::{X_FORWARDED_FOR, read_name, read_value};
 use crate::variables::as_it_came;
 use crate::varies;
 

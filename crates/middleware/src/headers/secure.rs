@@ -5,14 +5,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use config::dynamic::Headers as Settings;
 use exchange::Request;
+use exchange::header_names::{read_list, read_name, read_value};
 use header_list::HeaderList;
 use http::header::{
     CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY_REPORT_ONLY, HeaderName, HeaderValue,
     PUBLIC_KEY_PINS, REFERRER_POLICY, STRICT_TRANSPORT_SECURITY, X_CONTENT_TYPE_OPTIONS,
     X_FRAME_OPTIONS, X_XSS_PROTECTION,
 };
-
-use crate::header_names::{read_list, read_name, read_value};
 
 const PERMISSIONS_POLICY: HeaderName = HeaderName::from_static("permissions-policy");
 const NONCE: &str = "$NONCE";

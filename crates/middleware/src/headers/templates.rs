@@ -3,13 +3,13 @@
 use std::time::{Duration, SystemTime};
 
 use config::dynamic::{Headers as Settings, Named};
+use exchange::header_names::{read_name, read_value};
 use exchange::{Authority, Exchange};
 use header_list::HeaderList;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, EXPIRES, HOST, HeaderName, HeaderValue};
 
 use super::OF_CONNECTIONS;
-use crate::header_names::{read_name, read_value};
 use crate::variables::Text;
 
 /// What the options beyond Traefik's do.

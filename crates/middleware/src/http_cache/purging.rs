@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use cache::{Purge, Store};
+use exchange::IpRanges;
+use exchange::header_names::X_FORWARDED_FOR;
 use exchange::{Exchange, Response, read_address};
 use http::header::HeaderName;
 use http::{Method, StatusCode};
 
 use super::asked::Asked;
-use crate::client_address::IpRanges;
 use crate::compute::COMPUTATIONS;
-use crate::header_names::X_FORWARDED_FOR;
 
 /// Who may forget responses.
 pub(super) struct Purging(IpRanges);

@@ -1,12 +1,12 @@
 //! `denylist-source-range` and what `auth-tls-…` leaves to be judged after the handshake.
 
 use config::dynamic::{NginxAccess, NginxLocation};
+use exchange::IpRanges;
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, Response, StageState};
 use http::StatusCode;
 
 use super::certificates::Terms;
 use super::text::client;
-use crate::client_address::IpRanges;
 
 pub(super) struct Access {
     location: NginxLocation,

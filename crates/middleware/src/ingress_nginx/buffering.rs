@@ -5,10 +5,10 @@ use exchange::{
     AsyncMiddleware, Body, Buffered, Exchange, Flow, LocalFuture, Phases, Preview, Response,
     StageState, ready,
 };
+use files::spool::{Limits, spool};
 use http::StatusCode;
 
 use crate::buffering::{body_of, refusal};
-use crate::spool::{Limits, spool};
 
 pub(super) struct Buffering {
     requests: Option<Limits>,

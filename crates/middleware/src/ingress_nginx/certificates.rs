@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::dynamic::{NginxCertificateTerms, NginxClientCertificate, NginxLocation};
 use config::go_regex::GoRegex;
+use exchange::header_names::remove_claims;
 use exchange::{
     CacheKey, Connection, Exchange, Flow, Middleware, Phases, Preview, Response, StageState,
 };
@@ -15,7 +16,6 @@ use tls::ClientAuthorities;
 
 use super::sent_to;
 use super::text::{Scope, Text, Values};
-use crate::header_names::remove_claims;
 use crate::url_path::query_escape;
 
 const CERTIFICATE: HeaderName = HeaderName::from_static("ssl-client-cert");

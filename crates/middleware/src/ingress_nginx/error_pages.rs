@@ -1,6 +1,7 @@
 //! `custom-http-errors`: a service answers in the place of failures, and says the status itself.
 
 use config::dynamic::{NginxErrorPages, NginxLocation};
+use exchange::header_names::remove_conditions;
 use exchange::{
     AsyncMiddleware, BuildContext, Exchange, Failure, Flow, LocalFuture, Phases, Preview, Request,
     Response, ServiceHandle, StageState, StatusRanges, ready,
@@ -8,8 +9,6 @@ use exchange::{
 use header_list::HeaderList;
 use http::Method;
 use http::header::{ACCEPT, HeaderName, HeaderValue};
-
-use crate::header_names::remove_conditions;
 
 pub(super) struct ErrorPages {
     statuses: StatusRanges,

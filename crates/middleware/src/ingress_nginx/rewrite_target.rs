@@ -2,13 +2,13 @@
 
 use config::dynamic::{NginxLocation, NginxRewrite};
 use config::go_regex::GoRegex;
+use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, Request, Response, StageState};
 use http::StatusCode;
 use http::header::HeaderValue;
 
 use super::sent_to;
 use super::text::{Scope, Text, Values};
-use crate::header_names::X_FORWARDED_PREFIX;
 use crate::replace_path::with_slash;
 use crate::url_path;
 

@@ -7,11 +7,11 @@ use std::net::IpAddr;
 use config::dynamic::NginxLocation;
 use config::go_regex::GoRegex;
 use exchange::Exchange;
+use exchange::header_names::X_FORWARDED_FOR;
 use header_list::HeaderList;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderName};
 
 use crate::client_address::{self, IpStrategy};
-use crate::header_names::X_FORWARDED_FOR;
 use crate::url_path;
 
 /// A text, read once.

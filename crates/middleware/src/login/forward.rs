@@ -2,11 +2,10 @@
 
 use config::dynamic::Named;
 use exchange::Exchange;
+use exchange::header_names::{read_name, remove_claims};
 use header_list::HeaderList;
 use http::header::{HeaderName, HeaderValue};
 use logins::claims::{Claims, Path};
-
-use crate::header_names::{read_name, remove_claims};
 
 /// Header fields with claims. A client cannot set them, however it spells them.
 #[derive(Debug, Default)]

@@ -4,6 +4,7 @@ use exchange::{
     AsyncMiddleware, Body, BuildContext, Exchange, Flow, Frame, LocalFuture, Phases, Preview,
     Response, StageState,
 };
+use files::spool::{Limits, spool};
 use http::header::{AUTHORIZATION, HOST, PROXY_AUTHORIZATION};
 use http::{HeaderName, StatusCode};
 use logins::now;
@@ -11,7 +12,6 @@ use logins::signature::{Digests, Signature};
 
 use super::answers::unauthorized;
 use super::texts;
-use crate::spool::{Limits, spool};
 
 pub(crate) struct Hmac {
     /// Names and secrets.

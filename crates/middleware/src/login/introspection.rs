@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use exchange::header_names::read_name;
 use exchange::{
     AsyncMiddleware, BuildContext, Exchange, Flow, LocalFuture, Phases, Preview, Response,
     StageState,
@@ -17,7 +18,6 @@ use super::forward::{ForwardedClaims, header_value};
 use super::left_out::LeftOut;
 use super::token_source::TokenSource;
 use super::{checked_url, question_at, texts};
-use crate::header_names::read_name;
 use crate::report::Pauses;
 
 pub(crate) struct Introspection {

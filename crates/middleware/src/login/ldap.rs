@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::static_config::ClientTls;
+use exchange::header_names::{read_name, remove_claims};
 use exchange::{
     AsyncMiddleware, BuildContext, Exchange, Flow, LocalFuture, Phases, Preview, Response,
     StageState,
@@ -16,7 +17,6 @@ use super::answers::{away, unauthorized};
 use super::forward::header_value;
 use super::texts;
 use crate::basic_auth::Credentials;
-use crate::header_names::{read_name, remove_claims};
 use crate::report::Pauses;
 
 pub(crate) struct Ldap {

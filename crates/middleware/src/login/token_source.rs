@@ -1,11 +1,10 @@
 //! Where requests have a token or a key.
 
 use config::dynamic::TokenSource as Settings;
+use exchange::header_names::read_name;
 use exchange::{Exchange, Target};
 use http::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue};
 use logins::{cookies, form, parameter, without_parameter};
-
-use crate::header_names::read_name;
 
 #[derive(Debug)]
 pub(super) struct TokenSource {

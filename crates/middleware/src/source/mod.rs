@@ -11,7 +11,7 @@ use http::header::HeaderName;
 
 pub(crate) use self::key::SourceKey;
 use crate::client_address::IpStrategy;
-use crate::header_names::canonical;
+use exchange::header_names::canonical;
 
 /// Tells whose request it is.
 #[derive(Debug)]

@@ -26,9 +26,8 @@ use waf::{Limits, Refusal, Report, Rules, Transaction};
 
 use self::rule_set::RuleSet;
 pub use self::sources::bundled_rules;
-use crate::beginning::beginning;
 use crate::compute::COMPUTATIONS;
-use crate::{SpoolFault, Spooled};
+use files::spool::{Fault as SpoolFault, Spooled, body_prefix};
 
 pub(crate) struct Waf {
     rules: Live<RuleSet>,
@@ -101,7 +100,7 @@ impl Waf {
             transaction.on_request_body(b"")
         } else {
             let max = rules.request_body_bytes_max.unwrap_or(REQUEST_BODY_BYTES_MAX);
-            let (part, whole) = match beginning(request.body.take(), max as u64 + 1).await {
+            let (part, whole) = match body_prefix(request.body.take(), max as u64 + 1).await {
                 Ok(read) => read,
                 Err(fault) => return Flow::respond(crate::buffering::refusal(&fault)),
             };
@@ -152,14 +151,14 @@ impl Waf {
             && !response.body.is_empty();
         let mut body = Bytes::new();
         if has_body && transaction.wants_response_body(kind.unwrap_or_default()) {
-            let (part, whole) = match beginning(response.body.take(), RESPONSE_BODY_BYTES_MAX).await
-            {
-                Ok(read) => read,
-                Err(fault) => {
-                    tracing::debug!(%fault, "looking at a response");
-                    return Flow::respond(Response::status_only(StatusCode::BAD_GATEWAY));
-                }
-            };
+            let (part, whole) =
+                match body_prefix(response.body.take(), RESPONSE_BODY_BYTES_MAX).await {
+                    Ok(read) => read,
+                    Err(fault) => {
+                        tracing::debug!(%fault, "looking at a response");
+                        return Flow::respond(Response::status_only(StatusCode::BAD_GATEWAY));
+                    }
+                };
             response.body = whole;
             body = contents(&part).await.map(|(body, _)| body).unwrap_or_default();
         }

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use config::dynamic as settings;
+use exchange::IpRanges;
+use exchange::header_names::{canonical, read_name, remove_claims};
 use exchange::{
     AsyncMiddleware, BuildContext, Exchange, Flow, LocalFuture, Phases, Preview, Request, Response,
     StageState, ready,
@@ -17,7 +19,6 @@ use http::header::{
     CONTENT_TYPE, COOKIE, HeaderName, HeaderValue, LOCATION, SET_COOKIE, WWW_AUTHENTICATE,
 };
 use http::{Method, StatusCode};
-use middleware::{IpRanges, canonical, read_name, remove_claims};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 

@@ -5,13 +5,14 @@ use std::path::Path;
 
 use config::dynamic as settings;
 use config::references::{Secret, USUAL_DATABASE};
+use exchange::IpRanges;
+use exchange::header_names::{read_name, read_value};
 use exchange::{
     BuildContext, Exchange, Flow, Live, Middleware, Phases, Preview, Response, StageState,
 };
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use ipnet::IpNet;
-use middleware::{IpRanges, read_name, read_value};
 
 use super::country::{Countries, Country};
 use super::database::{self, Database};

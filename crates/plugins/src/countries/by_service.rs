@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use config::dynamic as settings;
 use config::go_regex::GoRegex;
+use exchange::IpRanges;
+use exchange::header_names::{X_FORWARDED_FOR, read_name, read_value};
 use exchange::{
     AsyncMiddleware, BuildContext, Exchange, Flow, Live, LocalFuture, Phases, Preview, Response,
     StageState,
 };
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue, LOCATION};
-use middleware::{IpRanges, X_FORWARDED_FOR, read_name, read_value};
 
 use super::by_file::told;
 use super::country::{Countries, Country};

@@ -13,9 +13,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::dynamic::GeoblockFile;
+use exchange::IpRanges;
+use exchange::header_names::{X_FORWARDED_FOR, remove_claims};
 use exchange::{BuildContext, Built, Exchange, Stage, read_address};
 use http::header::{HeaderName, HeaderValue};
-use middleware::{IpRanges, X_FORWARDED_FOR, remove_claims};
 
 use self::country::Country;
 use crate::source::{X_REAL_IP, is_private, peer};

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use exchange::{Body, Exchange, Live, Response};
+use files::spool::{body_prefix, prompt_body_prefix};
 use http::header::{
     CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, SET_COOKIE,
     TRANSFER_ENCODING, USER_AGENT,
 };
 use http::{Method, StatusCode, Version};
-use middleware::{beginning, prompt_beginning};
 use serde::Deserialize;
 
 use crate::asked::{Asked, NoAnswer};
@@ -68,8 +68,8 @@ impl Firewall {
         if !exchange.request.body.is_empty() {
             let given = exchange.request.body.take();
             let read = match may_stay_open(exchange.request.version, &given) {
-                true => prompt_beginning(given, self.body_bytes_max, PATIENCE).await,
-                false => beginning(given, self.body_bytes_max)
+                true => prompt_body_prefix(given, self.body_bytes_max, PATIENCE).await,
+                false => body_prefix(given, self.body_bytes_max)
                     .await
                     .map(|(part, whole)| (Some(part), whole)),
             };
@@ -286,7 +286,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_server_gets_what_came_of_an_open_stream() {
-        let read = prompt_beginning(pieces(false), 1024, PATIENCE).await;
+        let read = prompt_body_prefix(pieces(false), 1024, PATIENCE).await;
         let (part, mut whole) = read.expect("no fault");
         assert!(part.is_none());
         let Some(Ok(Frame::Data(data))) = whole.frame().await else { panic!("nothing is left") };

@@ -17,13 +17,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use exchange::IpRanges;
 use exchange::{
     AsyncMiddleware, Exchange, Flow, Live, LocalFuture, Phases, Preview, Response, StageState,
     ready,
 };
 use http::header::{HeaderName, HeaderValue, USER_AGENT};
 use http::{Method, StatusCode};
-use middleware::IpRanges;
 
 use self::captcha::Captcha;
 use self::decisions::Verdict;

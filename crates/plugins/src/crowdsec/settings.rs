@@ -9,9 +9,10 @@ use bytes::Bytes;
 use client::{Client, Options};
 use config::dynamic::{self as settings, ClientTls};
 use config::references::FileOrContent;
+use exchange::IpRanges;
+use exchange::header_names::read_name;
 use exchange::{BuildContext, Built, Live, Location, Stage};
 use http::header::{HeaderName, HeaderValue};
-use middleware::{IpRanges, read_name};
 
 use super::captcha::Captcha;
 use super::central_api::{CentralApi, URL};

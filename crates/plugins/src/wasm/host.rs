@@ -4,10 +4,10 @@ use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
+use exchange::header_names::canonical;
 use exchange::{Target, final_status};
 use http::Method;
 use http::header::{HOST, HeaderName, HeaderValue};
-use middleware::canonical;
 use wasmi::errors::{HostError, LinkerError};
 use wasmi::{Caller, Error, Linker, Memory, StoreLimits};
 

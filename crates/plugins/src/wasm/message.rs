@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use exchange::{Authority, Body, Exchange, Response, Target};
+use files::spool::joined;
 use header_list::HeaderList;
 use http::header::{CONTENT_LENGTH, HOST, HeaderName, HeaderValue};
 use http::{Method, StatusCode, Version};
-use middleware::joined;
 
 /// One request on its way through a guest. The exchange gets everything back afterwards.
 pub(super) struct Message {

@@ -9,6 +9,9 @@
 use std::rc::Rc;
 
 use codec::{BodyLength, RequestHead};
+use exchange::header_names::{
+    X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PORT, X_FORWARDED_PROTO,
+};
 use exchange::{Authority, Body, Connection, Notes, Request, Response, Sent};
 use header_list::HeaderList;
 use http::header::{CONNECTION, COOKIE, HeaderName, HeaderValue, TE, UPGRADE, USER_AGENT};
@@ -19,10 +22,6 @@ use crate::http::fields::{self, contains_token, tokens};
 use crate::http::target;
 use crate::settings::{HeaderAliases, HttpSettings};
 
-pub(crate) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-pub(crate) const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const X_FORWARDED_SERVER: HeaderName = HeaderName::from_static("x-forwarded-server");
 const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 

@@ -9,10 +9,10 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use ::exchange::{Body, BodyError, BodyStream, Failure, Frame, Request, Response};
+use exchange::header_names::X_FORWARDED_FOR;
 use routing::Route;
 use telemetry::{AccessRecord, OriginRecord, Pending, Reason, RouterRecord, Tried};
 
-use crate::http::admission::X_FORWARDED_FOR;
 use crate::settings::ForwardedSettings;
 
 pub(super) const GRPC_STATUS: &str = "grpc-status";

@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use codec::BodyLength;
 use codec::cgi::Variables;
+use exchange::header_names::X_FORWARDED_PROTO;
 use exchange::{CgiScript, Failure, Request};
 use http::Version;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName};
 use telemetry::Reason;
 
-use crate::http::admission::{X_FORWARDED_PROTO, join_lines};
+use crate::http::admission::join_lines;
 use crate::upstream::protocol::Recipient;
 use crate::upstream::request::{host, strip_hop};
 

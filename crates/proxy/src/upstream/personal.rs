@@ -8,11 +8,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use exchange::Request;
+use exchange::header_names::X_FORWARDED_FOR;
 use header_list::HeaderList;
 use http::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 use routing::{LoadBalancer, PickContext, Server, StickyPick, Transport};
 
-use crate::http::admission::X_FORWARDED_FOR;
 use crate::upstream::sequential::Connection;
 
 /// The connections that a client has for itself, while no request uses them: one to each server, and to those that

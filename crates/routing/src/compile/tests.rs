@@ -116,3 +116,23 @@ fn objects_of_a_cluster_read_nothing_from_the_machine() {
     assert_eq!(errors("kubernetescrd"), ["ldap.wwwAuthenticateHeaderRealm"]);
     assert_eq!(errors("file"), [""; 0]);
 }
+
+#[test]
+fn every_kind_of_middleware_is_built() {
+    let kinds = config::dynamic::MIDDLEWARE_KINDS.iter().map(|kind| kind.name);
+    // The sections of plug-ins are read before.
+    for kind in kinds.filter(|kind| *kind != "plugin") {
+        let mut configuration = crate::testing::configuration(
+            "http:
+  routers: {r@x: {rule: Path(`/`), entryPoints: [web], service: s, middlewares: [m]}}
+  services: {s@x: {answer: {status: 200}}}",
+        );
+        // Files may not have those that only providers write.
+        let settings = serde_json::from_value(serde_json::json!({kind: {}})).expect("settings");
+        configuration.http.middlewares.insert("m@x".to_owned(), Arc::new(settings));
+        let runtime = compiled(&configuration, None).runtime;
+        let info = &runtime.middlewares["m@x"];
+        // Some cannot do without options.
+        assert!(info.is_compiled && info.errors.iter().all(|it| it.code != "internal"), "{kind}");
+    }
+}

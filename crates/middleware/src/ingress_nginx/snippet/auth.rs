@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::dynamic::{ForwardAuth as Settings, NginxAuth};
+use exchange::header_names::{X_FORWARDED_METHOD, X_FORWARDED_URI};
 use exchange::{BuildContext, Exchange, Response};
 use http::header::{HeaderName, HeaderValue};
 use http::{Method, StatusCode};
@@ -11,7 +12,6 @@ use super::block::{self, Block};
 use super::fields::{apply, take_host};
 use super::run::Run;
 use crate::forward_auth::ForwardAuth;
-use crate::header_names::{X_FORWARDED_METHOD, X_FORWARDED_URI};
 use crate::ingress_nginx::rewrite_target::rewrite;
 use crate::ingress_nginx::text::Text;
 use crate::ingress_nginx::{is_plain, sent_to};

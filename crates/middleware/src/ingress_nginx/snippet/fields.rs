@@ -1,11 +1,11 @@
 //! What directives do to header fields.
 
 use exchange::Authority;
+use exchange::header_names::read_name;
 use header_list::HeaderList;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 
-use crate::header_names::read_name;
 use crate::ingress_nginx::http_date;
 use crate::ingress_nginx::text::{Scope, Text};
 

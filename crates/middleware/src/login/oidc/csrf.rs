@@ -1,12 +1,12 @@
 //! Protection from requests that pages of other sites make: they cannot read the cookie that a header must repeat.
 
+use exchange::header_names::read_name;
 use exchange::{Exchange, Response};
 use http::header::{COOKIE, HeaderName, HeaderValue};
 use logins::cookies::{CookieSettings, SameSite, cookies};
 use logins::{Purpose, Seals, Session};
 
 use super::address::Site;
-use crate::header_names::read_name;
 use crate::login::answers::forbidden;
 
 pub(super) struct Csrf {

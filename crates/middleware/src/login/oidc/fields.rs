@@ -2,13 +2,13 @@
 
 use config::dynamic::LoginHeader;
 use exchange::Exchange;
+use exchange::header_names::{read_name, remove_claims};
 use header_list::HeaderList;
 use http::header::{AUTHORIZATION, HeaderName};
 use logins::Session;
 use logins::claims::Path;
 use serde_json::Value;
 
-use crate::header_names::{read_name, remove_claims};
 use crate::login::forward::{ForwardedClaims, header_value};
 
 /// Fields with claims, and those with a template.

@@ -5,9 +5,9 @@
 use bytes::BytesMut;
 use codec::BodyLength;
 use exchange::Request;
+use exchange::header_names::X_FORWARDED_FOR;
 use http::header::HeaderValue;
 
-use crate::http::admission::X_FORWARDED_FOR;
 use crate::upstream::protocol::Recipient;
 use crate::upstream::request::{forwarded_for, host, join_paths, strip_hop};
 

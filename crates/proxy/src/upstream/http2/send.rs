@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use exchange::header_names::X_FORWARDED_FOR;
 use exchange::{Body, Failure, Request, Response};
 use h2::Reason as ResetReason;
 use h2::client::ResponseFuture;
@@ -19,7 +20,6 @@ use http::{Method, StatusCode, Uri, Version};
 use routing::{LoadBalancer, Scheme, Server};
 use telemetry::Reason;
 
-use crate::http::admission::X_FORWARDED_FOR;
 use crate::http::downstream::Downstream;
 use crate::http::fields;
 use crate::upstream::http2::connection::Connection;

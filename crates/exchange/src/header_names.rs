@@ -4,16 +4,16 @@ use header_list::HeaderList;
 use http::header::{HeaderName, HeaderValue};
 
 pub const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-pub(crate) const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-pub(crate) const X_FORWARDED_METHOD: HeaderName = HeaderName::from_static("x-forwarded-method");
-pub(crate) const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-pub(crate) const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+pub const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub const X_FORWARDED_METHOD: HeaderName = HeaderName::from_static("x-forwarded-method");
+pub const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
+pub const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 pub const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
-pub(crate) const X_FORWARDED_URI: HeaderName = HeaderName::from_static("x-forwarded-uri");
-pub(crate) const X_REPLACED_PATH: HeaderName = HeaderName::from_static("x-replaced-path");
+pub const X_FORWARDED_URI: HeaderName = HeaderName::from_static("x-forwarded-uri");
+pub const X_REPLACED_PATH: HeaderName = HeaderName::from_static("x-replaced-path");
 
 /// The headers that say where a request came from. Only trusted peers may send them.
-pub(crate) const MANAGED: [HeaderName; 13] = [
+pub const MANAGED: [HeaderName; 13] = [
     X_FORWARDED_FOR,
     X_FORWARDED_HOST,
     X_FORWARDED_METHOD,
@@ -30,7 +30,7 @@ pub(crate) const MANAGED: [HeaderName; 13] = [
 ];
 
 /// Tells whether a header is one of [`MANAGED`], however it is spelt.
-pub(crate) fn is_managed(name: &HeaderName) -> bool {
+pub fn is_managed(name: &HeaderName) -> bool {
     let name = name.as_str();
     name.starts_with('x') && MANAGED.iter().any(|managed| is_alike(managed.as_str(), name))
 }
@@ -49,7 +49,7 @@ pub fn remove_claims(headers: &mut HeaderList, name: &HeaderName) {
 }
 
 /// Takes off what makes a request one for a part of a response, or for none if the client has it already.
-pub(crate) fn remove_conditions(headers: &mut HeaderList) {
+pub fn remove_conditions(headers: &mut HeaderList) {
     headers.retain(|name, _| {
         let name = name.as_str();
         name != "range" && !name.starts_with("if-") && !name.starts_with("if_")
@@ -93,7 +93,7 @@ pub fn read_value(name: &str, text: &str) -> Result<HeaderValue, String> {
 }
 
 /// Reads names that will be looked for. One that no header can have never matches.
-pub(crate) fn read_list(texts: &[String]) -> Vec<HeaderName> {
+pub fn read_list(texts: &[String]) -> Vec<HeaderName> {
     texts.iter().filter_map(|text| HeaderName::from_bytes(text.as_bytes()).ok()).collect()
 }
 

@@ -10,22 +10,22 @@ use bytes::Bytes;
 use exchange::{Body, BodyError, BodyStream, Frame};
 use tokio::time::{Sleep, sleep};
 
-use crate::{Limits, SpoolFault, Spooled, spool};
+use super::{Fault, Limits, Spooled, spool};
 
 /// Reads so many bytes of a body. Gives them, and the whole body from its first byte. What does not fit into memory is in
 /// a temporary file.
-pub async fn beginning(body: Body, limit: u64) -> Result<(Spooled, Body), SpoolFault> {
+pub async fn body_prefix(body: Body, limit: u64) -> Result<(Spooled, Body), Fault> {
     let (spooled, whole, _) = read(body, limit, None).await?;
     Ok((spooled, whole))
 }
 
 /// Does the same for a body that may stay open until the server answers, and waits only so long for its bytes. Gives
 /// `None` in the place of the beginning if they have not come by then.
-pub async fn prompt_beginning(
+pub async fn prompt_body_prefix(
     body: Body,
     limit: u64,
     patience: Duration,
-) -> Result<(Option<Spooled>, Body), SpoolFault> {
+) -> Result<(Option<Spooled>, Body), Fault> {
     let (spooled, whole, is_late) = read(body, limit, Some(patience)).await?;
     Ok(((!is_late).then_some(spooled), whole))
 }
@@ -34,11 +34,11 @@ async fn read(
     body: Body,
     limit: u64,
     patience: Option<Duration>,
-) -> Result<(Spooled, Body, bool), SpoolFault> {
+) -> Result<(Spooled, Body, bool), Fault> {
     let length = body.length();
     let source = Rc::new(RefCell::new(Source { body, ..Source::default() }));
     let deadline = patience.map(|patience| Box::pin(sleep(patience)));
-    let part = Beginning { source: Rc::clone(&source), left: limit, deadline };
+    let part = Prefix { source: Rc::clone(&source), left: limit, deadline };
     let spooled = spool(Body::Stream(Box::new(part)), Limits::at_most(None)).await?;
     let Source { body, surplus, is_over, is_late } = source.take();
     let whole = match is_over && surplus.is_empty() {
@@ -65,13 +65,13 @@ struct Source {
     is_late: bool,
 }
 
-struct Beginning {
+struct Prefix {
     source: Rc<RefCell<Source>>,
     left: u64,
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
-impl BodyStream for Beginning {
+impl BodyStream for Prefix {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame, BodyError>>> {
         if self.left == 0 {
             return Poll::Ready(None);

@@ -3,6 +3,8 @@
 //! Files are written and read on tokio's blocking threads, so that a slow disk holds up nobody
 //! else. All files together are bounded.
 
+mod body_prefix;
+
 use std::fs::File;
 use std::future::Future;
 use std::io;
@@ -16,6 +18,8 @@ use bytes::{Bytes, BytesMut};
 use exchange::{Body, BodyError, BodyStream, Frame};
 use header_list::HeaderList;
 use tokio::task::{JoinHandle, spawn_blocking};
+
+pub use self::body_prefix::{body_prefix, joined, prompt_body_prefix};
 
 /// How much is kept, and where.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +71,7 @@ impl Limits {
     ///
     /// # Errors
     /// With Traefik's words for what is below zero.
-    pub(crate) fn new(memory: i64, all: i64) -> Result<Self, String> {
+    pub fn new(memory: i64, all: i64) -> Result<Self, String> {
         let memory =
             u64::try_from(memory).map_err(|_| format!("mem bytes should be >= 0 got {memory}"))?;
         let all = u64::try_from(all).map_err(|_| format!("max bytes should be >= 0 got {all}"))?;
@@ -174,7 +178,7 @@ impl Limits {
     }
 
     /// Tells whether a body of that length is not kept.
-    pub(crate) fn is_exceeded_by(&self, length: u64) -> bool {
+    pub fn is_exceeded_by(&self, length: u64) -> bool {
         self.bytes_max.is_some_and(|bytes_max| length > bytes_max)
     }
 }
@@ -185,7 +189,7 @@ impl Spooled {
     }
 
     /// Leaves the trailers out, so that the body has a length that can be announced.
-    pub(crate) fn without_trailers(self) -> Self {
+    pub fn without_trailers(self) -> Self {
         Self { trailers: None, ..self }
     }
 
@@ -259,11 +263,26 @@ impl BodyStream for Replay {
 
 #[cfg(test)]
 mod tests {
+    use exchange::scripted::{Script, Step};
+    use http::{HeaderName, HeaderValue};
+
     use super::*;
-    use crate::fixture::{self, Script, Step};
+
+    fn block_on<T>(future: impl Future<Output = T>) -> T {
+        let runtime = tokio::runtime::Builder::new_current_thread().build();
+        runtime.expect("a runtime").block_on(future)
+    }
+
+    async fn read(mut body: Body) -> Vec<u8> {
+        let mut read = Vec::new();
+        while let Some(Frame::Data(data)) = body.frame().await.transpose().expect("a whole body") {
+            read.extend_from_slice(&data);
+        }
+        read
+    }
 
     fn keep(limits: Limits, steps: Vec<Step>) -> Result<Spooled, Fault> {
-        fixture::block_on(spool(Script::body(None, steps), limits))
+        block_on(spool(Script::body(None, steps), limits))
     }
 
     /// Keeps a body in memory of so many bytes, and gives it twice.
@@ -274,7 +293,7 @@ mod tests {
         for _ in 0..2 {
             let body = spooled.body();
             assert_eq!(body.length(), Some(expected.len() as u64));
-            assert_eq!(fixture::read(body), expected.as_bytes());
+            assert_eq!(block_on(read(body)), expected.as_bytes());
         }
     }
 
@@ -289,7 +308,7 @@ mod tests {
 
     #[test]
     fn large_bodies_are_written_and_read_in_pieces() {
-        static LARGE: &str = include_str!("spool.rs");
+        static LARGE: &str = include_str!("mod.rs");
         let steps = |count| (0..count).map(|_| Step::Data(LARGE)).collect();
         let count = 3 * PIECE_BYTES / LARGE.len();
         check(1000, steps(count), &LARGE.repeat(count));
@@ -308,18 +327,21 @@ mod tests {
         let cut = "the peer closed or reset the connection inside the body";
         check_fault(0, 0, vec![Step::Data("1"), Step::Broken(BodyError::Cut)], cut);
         let limits = Limits::new(0, 5).expect("valid limits");
-        let announced = fixture::block_on(spool(Script::body(Some(6), vec![]), limits));
+        let announced = block_on(spool(Script::body(Some(6), vec![]), limits));
         assert!(matches!(announced, Err(Fault::TooLarge)));
     }
 
     #[test]
     fn trailers_are_kept() {
-        let fields = fixture::headers(&[("X-T", "1")]);
+        let fields = HeaderList::from_iter([(
+            HeaderName::from_static("x-t"),
+            HeaderValue::from_static("1"),
+        )]);
         let steps = vec![Step::Data("12"), Step::Trailers(fields)];
         let spooled = keep(Limits::new(0, 0).expect("valid limits"), steps).expect("room");
         let mut body = spooled.body();
         assert_eq!(body.length(), None);
-        let frames = fixture::block_on(async { (body.frame().await, body.frame().await) });
+        let frames = block_on(async { (body.frame().await, body.frame().await) });
         assert!(matches!(frames.0, Some(Ok(Frame::Data(_)))));
         assert!(matches!(frames.1, Some(Ok(Frame::Trailers(fields))) if fields.len() == 1));
     }
@@ -343,7 +365,7 @@ mod tests {
         let full = Arc::new(Spool { file, length: AtomicU64::new(0) });
         let kept = Arc::clone(&full);
         let piece = Bytes::from_static(&[0; 1000]);
-        let written = fixture::block_on(write(Some(full), piece));
+        let written = block_on(write(Some(full), piece));
         let Err(Fault::Disk(error)) = written else { panic!("the disk is full") };
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
         assert_eq!(Arc::strong_count(&kept), 1);
