@@ -35,9 +35,9 @@ impl Drop for Keepers {
 }
 
 fn begin(kept: &Arc<dyn Kept>, told: &Arc<LiveSources>) -> Option<AbortHandle> {
-    for fares in kept.fares() {
+    for status in kept.statuses() {
         let told = Arc::clone(told);
-        fares.on_change(move || told.changed.notify_one());
+        status.on_change(move || told.changed.notify_one());
     }
     let work = Arc::clone(kept).work()?;
     let working = async {

@@ -9,7 +9,7 @@ use provider::{EntryPoints, ProviderState, Update};
 use routing::compile::Runtime;
 
 use crate::Origins;
-use crate::given::InForce;
+use crate::remote_configuration::InForce;
 
 /// The configuration in force, how its objects fare and what is wrong with it. Replaced as a whole
 /// whenever something changed.

@@ -1,4 +1,4 @@
-//! What middlewares keep beyond their own life, and how the services fare that they ask.
+//! State that middlewares keep across reloads, and the status of the services that they ask.
 
 use std::any::Any;
 use std::future::Future;
@@ -16,8 +16,8 @@ pub trait Kept: Any + Send + Sync {
         None
     }
 
-    /// How the service fares behind it, if there is one, and what else there is to say.
-    fn fares(&self) -> Vec<&Fares> {
+    /// The status of the service behind it, if there is one, and what else there is to say.
+    fn statuses(&self) -> Vec<&ServiceStatus> {
         Vec::new()
     }
 }
@@ -27,7 +27,7 @@ pub type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Says what is wrong with a service for people who look. Nothing is decided by it.
 #[derive(Default)]
-pub struct Fares {
+pub struct ServiceStatus {
     trouble: ArcSwapOption<Trouble>,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -42,7 +42,7 @@ pub struct Trouble {
     pub hint: &'static str,
 }
 
-impl Fares {
+impl ServiceStatus {
     /// Takes note of a trouble. The same one goes on since it began.
     pub fn note(&self, now: SystemTime, what: impl Into<String>, hint: &'static str) {
         let what = what.into();
@@ -87,20 +87,20 @@ mod tests {
 
     #[test]
     fn a_trouble_keeps_its_beginning_and_changes_are_told() {
-        let (fares, told) = (Fares::default(), Arc::new(AtomicUsize::new(0)));
+        let (status, told) = (ServiceStatus::default(), Arc::new(AtomicUsize::new(0)));
         let count = Arc::clone(&told);
-        fares.on_change(move || {
+        status.on_change(move || {
             count.fetch_add(1, Ordering::Relaxed);
         });
         let (one, later) =
             (SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH + Duration::from_secs(9));
-        fares.is_well();
-        fares.note(one, "away", "");
-        fares.note(later, "away", "");
-        assert_eq!(fares.trouble().expect("a trouble").since, one);
-        fares.note(later, "refuses the key", "");
-        assert_eq!(fares.trouble().expect("another trouble").since, later);
-        fares.is_well();
-        assert_eq!((fares.trouble(), told.load(Ordering::Relaxed)), (None, 3));
+        status.is_well();
+        status.note(one, "away", "");
+        status.note(later, "away", "");
+        assert_eq!(status.trouble().expect("a trouble").since, one);
+        status.note(later, "refuses the key", "");
+        assert_eq!(status.trouble().expect("another trouble").since, later);
+        status.is_well();
+        assert_eq!((status.trouble(), told.load(Ordering::Relaxed)), (None, 3));
     }
 }

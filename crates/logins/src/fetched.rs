@@ -36,20 +36,20 @@ pub struct Question {
 pub struct Away(pub Arc<str>);
 
 /// Something that is asked for before somebody needs it.
-pub trait Attend: Send + Sync + 'static {
+pub trait Refresh: Send + Sync + 'static {
     /// Asks for what is missing or old.
-    fn attend(&self) -> impl Future<Output = Attended> + Send;
+    fn refresh_ahead(&self) -> impl Future<Output = Refreshed> + Send;
 }
 
-/// What came of it.
+/// The outcome of a refresh.
 #[derive(Clone, Debug)]
-pub struct Attended {
+pub struct Refreshed {
     /// Until something is old again, or another try makes sense.
     pub pause: Duration,
     pub away: Option<Away>,
 }
 
-impl Attended {
+impl Refreshed {
     /// There is nothing to ask for.
     pub(crate) const NOTHING: Self = Self { pause: LIFE_MAX, away: None };
 
@@ -205,8 +205,8 @@ impl<T: Send + Sync + 'static> Fetched<T> {
         self.known().filter(|value| !Arc::ptr_eq(value, than))
     }
 
-    /// See [`Attend`].
-    pub async fn attend(&self) -> Attended {
+    /// See [`Refresh`].
+    pub async fn refresh_ahead(&self) -> Refreshed {
         let seen = self.0.state.load_full();
         if seen.old <= Instant::now() || seen.failures > 0 {
             self.0.renew(&seen, false).await;
@@ -214,10 +214,10 @@ impl<T: Send + Sync + 'static> Fetched<T> {
         let state = self.0.state.load();
         if state.failures == 0 {
             let pause = state.old.saturating_duration_since(Instant::now());
-            return Attended { pause: pause.max(PAUSE), away: None };
+            return Refreshed { pause: pause.max(PAUSE), away: None };
         }
         let pause = PAUSE.saturating_mul(1 << state.failures.min(10)).min(PAUSE_MAX);
-        Attended { pause, away: Some(state.error.clone()) }
+        Refreshed { pause, away: Some(state.error.clone()) }
     }
 
     /// Asks for somebody who waits. Soon after a question that came to nothing, all wait for the next one.

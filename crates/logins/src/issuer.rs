@@ -7,7 +7,9 @@ use client::Response;
 use crate::claims::Claims;
 use crate::jwt::{self, Refusal};
 use crate::openid::other_name;
-use crate::{Attend, Attended, Away, Fetched, Keys, Outside, Question, Remembered, Step, Tag, tag};
+use crate::{
+    Away, Fetched, Keys, Outside, Question, Refresh, Refreshed, Remembered, Step, Tag, tag,
+};
 
 /// Checks tokens with the keys of issuers, and remembers those that were good.
 #[derive(Default)]
@@ -122,11 +124,11 @@ impl Issuer {
     }
 }
 
-impl Attend for Issuer {
-    async fn attend(&self) -> Attended {
-        let mut all = Attended::NOTHING;
+impl Refresh for Issuer {
+    async fn refresh_ahead(&self) -> Refreshed {
+        let mut all = Refreshed::NOTHING;
         for signer in &self.signers {
-            all = all.and(signer.keys.attend().await);
+            all = all.and(signer.keys.refresh_ahead().await);
         }
         all
     }

@@ -4,36 +4,36 @@
 //! providers, directories, signatures of requests. Nothing here knows an exchange. A worker calls what computes; what
 //! needs the network runs on the control plane's threads ([`Outside`]), where locks hold up no request.
 
-mod attempt;
 pub mod ber;
 pub mod claims;
 pub mod cookies;
+mod encoding;
 mod fetched;
 mod forms;
 mod issuer;
 pub mod jwt;
+mod kept_claims;
 mod keys;
 pub mod ldap;
+mod login_state;
 pub mod message_signature;
-mod needs;
 pub mod openid;
-mod outside;
-mod packing;
 mod refreshes;
 mod remembered;
+mod runtime;
 mod sealing;
 mod session;
 pub mod shared;
 pub mod signature;
 
-pub use self::attempt::{Attempt, Browser, random};
-pub use self::fetched::{Attend, Attended, Away, Fetched, Question, Step};
+pub use self::fetched::{Away, Fetched, Question, Refresh, Refreshed, Step};
 pub use self::forms::{form, parameter, without_parameter};
 pub use self::issuer::{Fault, Issuer, Signer, keys_at, keys_of, names};
+pub use self::kept_claims::{Needed, Needs};
 pub use self::keys::{Keys, KeysError};
-pub use self::needs::{Needed, Needs};
-pub use self::outside::Outside;
+pub use self::login_state::{Attempt, Browser, random};
 pub use self::remembered::{Remembered, Tag, tag};
+pub use self::runtime::Outside;
 pub use self::sealing::{Purpose, Seals, ShortTag};
 pub use self::session::Session;
 

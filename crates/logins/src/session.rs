@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::claims::Claims;
-use crate::packing::{Packer, Unpacker};
+use crate::encoding::{Packer, Unpacker};
 
 /// A login and what is known from it. It has only what the configuration uses.
 #[derive(Clone, Default, PartialEq)]

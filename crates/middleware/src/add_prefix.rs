@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, StageState};
 
-use crate::url_path;
+use crate::shared::url_path;
 
 pub(crate) struct AddPrefix {
     /// Goes before paths that are written as Go writes them.

@@ -4,8 +4,8 @@ use config::dynamic::Middleware;
 use config::go_regex::{Form, GoRegex};
 use exchange::Finding;
 
-use crate::locked_out::{LockedOut, locked_out};
 use crate::login;
+use crate::shared::unusable_users::{LockedOut, locked_out};
 
 /// Finds what has no effect, or another one than the words say. Reads the file of users, if there is one.
 pub fn advice(middleware: &Middleware) -> Vec<Finding> {

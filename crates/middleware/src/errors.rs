@@ -18,8 +18,8 @@ use http::header::{
 use http::{Method, StatusCode};
 
 use self::files::Page;
-use crate::client_address::client_scheme;
-use crate::url_path;
+use crate::shared::client_address::client_scheme;
+use crate::shared::url_path;
 
 pub(crate) struct Errors {
     statuses: StatusRanges,

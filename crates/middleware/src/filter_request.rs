@@ -5,7 +5,7 @@ use exchange::header_names::read_name;
 use exchange::{Body, Exchange, Flow, Middleware, Phases, Preview, StageState};
 use http::HeaderName;
 
-use crate::body_limit;
+use crate::shared::body_limit;
 
 pub(crate) struct FilterRequest {
     drops_aliases: bool,

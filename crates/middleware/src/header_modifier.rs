@@ -5,7 +5,7 @@ use exchange::{Authority, Exchange, Flow, Middleware, Phases, Preview, StageStat
 use header_list::HeaderList;
 use http::header::{HOST, HeaderName, HeaderValue};
 
-use crate::fixed_fields::FixedFields;
+use crate::shared::fixed_fields::FixedFields;
 
 pub(crate) struct HeaderModifier {
     set: FixedFields,

@@ -13,8 +13,8 @@ use exchange::{
 };
 use http::StatusCode;
 
-use crate::report::Report;
-use crate::source::{Source, SourceKey};
+use crate::shared::report::Report;
+use crate::shared::source::{Source, SourceKey};
 use balance::table::{Entry, Retention, Table};
 
 /// The settings, once read; every chain counts for itself.

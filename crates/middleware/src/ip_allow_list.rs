@@ -8,7 +8,7 @@ use exchange::{
 };
 use http::StatusCode;
 
-use crate::client_address::IpStrategy;
+use crate::shared::client_address::IpStrategy;
 
 pub(crate) struct IpAllowList {
     ranges: IpRanges,

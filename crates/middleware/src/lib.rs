@@ -3,20 +3,17 @@
 //! Every middleware of Traefik v3.7 that is supported lives in the module of its name and turns
 //! its settings into a [`Stage`] once; requests then pass through without parsing or formatting
 //! what the settings already said. What several of them share (how Go escapes paths and resolves
-//! URLs, how a client's address is found) has its own module. Nothing here opens sockets: other
+//! URLs, how a client's address is found) is in `shared`. Nothing here opens sockets: other
 //! services are reached through [`exchange::Upstreams`], found at build time through
 //! [`BuildContext`].
 
 mod add_prefix;
 mod advice;
 mod basic_auth;
-mod body_limit;
 mod browser_check;
 mod buffering;
 mod circuit_breaker;
-mod client_address;
 mod compress;
-mod compute;
 mod connections;
 mod content_type;
 mod digest_auth;
@@ -24,7 +21,6 @@ mod encoded_characters;
 mod errors;
 mod fastcgi;
 mod filter_request;
-mod fixed_fields;
 #[cfg(test)]
 mod fixture;
 mod forward_auth;
@@ -35,35 +31,25 @@ mod http_cache;
 mod in_flight_req;
 mod ingress_nginx;
 mod ip_allow_list;
-mod locked_out;
 mod login;
-mod new_path;
 mod pass_tls_client_cert;
-mod predicate;
 #[cfg(test)]
 mod previews;
 mod rate_limit;
-mod redirect;
 mod redirect_regex;
 mod redirect_scheme;
 mod replace_path;
 mod replace_path_regex;
 mod replace_text;
-mod report;
 mod request_redirect;
 mod respond;
 mod retry;
 mod rewrite_location;
-mod source;
+mod shared;
 mod strip_prefix;
 mod strip_prefix_regex;
-mod url;
-mod url_path;
 mod url_rewrite;
-mod users;
 mod uwsgi;
-mod variables;
-mod varies;
 mod waf;
 
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use config::go_regex::{GoRegex, Template};
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, StageState, Target};
 
-use crate::redirect;
+use crate::shared::redirect;
 
 pub(crate) struct RedirectRegex {
     regex: GoRegex,

@@ -2,8 +2,8 @@
 
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, StageState};
 
-use crate::client_address::client_scheme;
-use crate::redirect;
+use crate::shared::client_address::client_scheme;
+use crate::shared::redirect;
 
 pub(crate) struct RedirectScheme {
     scheme: String,

@@ -7,7 +7,7 @@ use exchange::{
 };
 use http::{HeaderValue, StatusCode};
 
-use crate::url_path;
+use crate::shared::url_path;
 
 pub(crate) struct ReplacePath {
     /// The path that is sent, or why there is none: every request is told then.

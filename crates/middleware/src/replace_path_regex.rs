@@ -6,7 +6,7 @@ use exchange::{Exchange, Flow, Middleware, Phases, Preview, Response, StageState
 use http::StatusCode;
 
 use crate::replace_path::{refuse, send_replaced, with_slash};
-use crate::url_path;
+use crate::shared::url_path;
 
 pub(crate) struct ReplacePathRegex {
     regex: GoRegex,

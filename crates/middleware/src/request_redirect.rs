@@ -5,8 +5,8 @@ use exchange::{Exchange, Flow, Middleware, Phases, Preview, Response, StageState
 use http::StatusCode;
 use http::header::{HeaderValue, LOCATION};
 
-use crate::client_address::client_scheme;
-use crate::new_path::NewPath;
+use crate::shared::client_address::client_scheme;
+use crate::shared::new_path::NewPath;
 
 pub(crate) struct RequestRedirect {
     /// `None`: the request's.

@@ -10,7 +10,7 @@ use header_list::HeaderList;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 
-use crate::fixed_fields::FixedFields;
+use crate::shared::fixed_fields::FixedFields;
 
 pub(crate) struct Respond {
     status: StatusCode,

@@ -5,7 +5,7 @@ use config::go_regex::GoRegex;
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, StageState};
 use http::header::{HeaderValue, LOCATION};
 
-use crate::variables::{Text, as_it_came};
+use crate::shared::variables::{Text, as_it_came};
 
 pub(crate) struct RewriteLocation {
     rules: Vec<Rule>,

@@ -11,9 +11,9 @@ use exchange::{
 use header_list::HeaderList;
 use http::StatusCode;
 
-use crate::fixed_fields::FixedFields;
 use crate::replace_path::with_slash;
-use crate::url_path;
+use crate::shared::fixed_fields::FixedFields;
+use crate::shared::url_path;
 
 pub(crate) struct StripPrefix {
     /// Each with the field that tells the server of it.

@@ -7,8 +7,8 @@ use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{Exchange, Flow, Middleware, Phases, Preview, StageState};
 use http::HeaderValue;
 
+use crate::shared::url_path;
 use crate::strip_prefix::{refuse, strip};
-use crate::url_path;
 
 pub(crate) struct StripPrefixRegex {
     expressions: Vec<GoRegex>,

@@ -4,7 +4,7 @@ use exchange::header_names::read_value;
 use exchange::{Authority, Exchange, Flow, Middleware, Phases, Preview, StageState};
 use http::header::HeaderValue;
 
-use crate::new_path::NewPath;
+use crate::shared::new_path::NewPath;
 
 pub(crate) struct UrlRewrite {
     host: Option<HeaderValue>,

@@ -16,9 +16,9 @@ use exchange::{
 };
 use http::StatusCode;
 
+use crate::bans::{Bans, Terms};
 use crate::cloudflare::with_cloudflare;
-use crate::offenders::{Offenders, Terms};
-use crate::paths::pattern;
+use crate::patterns::pattern;
 use crate::source::{LOCAL, Source, peer};
 
 pub(crate) struct Fail2ban {
@@ -28,7 +28,7 @@ pub(crate) struct Fail2ban {
     source: Option<Source>,
     /// `None`: only the lists count.
     rules: Option<Rules>,
-    offenders: Arc<Offenders>,
+    offenders: Arc<Bans>,
 }
 
 struct Rules {
@@ -64,7 +64,7 @@ impl Fail2ban {
             denied: List::new("denylist.files", &it.denylist, context)?,
             source: if header.is_empty() { None } else { Some(source(header)?) },
             rules: if it.rules.enabled { Some(Rules::new(&it.rules)?) } else { None },
-            offenders: Offenders::of("fail2ban", name, context)?,
+            offenders: Bans::of("fail2ban", name, context)?,
         })
     }
 

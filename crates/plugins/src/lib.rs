@@ -4,29 +4,35 @@
 //! that a static configuration declares decides which built-in middleware serves a section, whatever its name.
 //! [`settings`] reads such sections, and [`build`] makes their middlewares. Nothing is fetched.
 
-mod answers;
-mod asked;
-mod back;
 mod badger;
-mod bodies;
+mod bans;
+mod blockpath;
 mod browsers;
 mod caches;
 mod cloudflare;
+mod cloudflarewarp;
 mod countries;
 mod crowdsec;
+mod denyip;
+mod external_service;
 mod fail2ban;
-mod fields;
 #[cfg(test)]
 mod fixture;
+mod htransformation;
 mod logins;
+mod maintenance;
+mod modsecurity;
 mod modules;
-mod offenders;
 mod page;
-mod paths;
-mod proxies;
+mod patterns;
+mod real_ip;
+mod redirect_back;
+mod rewrite_body;
+mod rewrite_headers;
 mod sablier;
 mod section;
 mod source;
+mod statiq;
 mod unknown;
 mod wasm;
 
@@ -54,17 +60,17 @@ pub fn build(
         geoblock_file(it) => countries::by_file(name, it, context)?,
         fail2ban(it) => Stage::new(name, fail2ban::Fail2ban::new(name, it, context)?),
         sablier(it) => Stage::waiting(name, sablier::Sablier::new(name, it, context)?),
-        rewrite_body(it) => Stage::waiting(name, bodies::RewriteBody::new(it)?),
-        themepark(it) => Stage::waiting(name, bodies::RewriteBody::with_theme(it)?),
-        cloudflarewarp(it) => Stage::new(name, proxies::Cloudflarewarp::new(it)?),
-        real_ip(it) => Stage::new(name, proxies::RealIp::new(it)?),
-        htransformation(it) => Stage::new(name, fields::Htransformation::new(it)?),
-        rewrite_headers(it) => Stage::new(name, fields::RewriteHeaders::new(it)?),
-        blockpath(it) => Stage::new(name, paths::Blockpath::new(it)?),
-        denyip(it) => Stage::new(name, paths::Denyip::new(it)?),
-        statiq(it) => Stage::waiting(name, answers::Statiq::new(it)?),
-        maintenance(it) => answers::maintenance(name, it, context)?,
-        modsecurity(it) => Stage::waiting(name, answers::Modsecurity::new(name, it, context)?),
+        rewrite_body(it) => Stage::waiting(name, rewrite_body::RewriteBody::new(it)?),
+        themepark(it) => Stage::waiting(name, rewrite_body::RewriteBody::with_theme(it)?),
+        cloudflarewarp(it) => Stage::new(name, cloudflarewarp::Cloudflarewarp::new(it)?),
+        real_ip(it) => Stage::new(name, real_ip::RealIp::new(it)?),
+        htransformation(it) => Stage::new(name, htransformation::Htransformation::new(it)?),
+        rewrite_headers(it) => Stage::new(name, rewrite_headers::RewriteHeaders::new(it)?),
+        blockpath(it) => Stage::new(name, blockpath::Blockpath::new(it)?),
+        denyip(it) => Stage::new(name, denyip::Denyip::new(it)?),
+        statiq(it) => Stage::waiting(name, statiq::Statiq::new(it)?),
+        maintenance(it) => maintenance::build(name, it, context)?,
+        modsecurity(it) => Stage::waiting(name, modsecurity::Modsecurity::new(name, it, context)?),
         wasm(it) => wasm::build(name, it, context)?,
     }
     Ok(None)

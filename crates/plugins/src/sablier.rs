@@ -17,12 +17,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use telemetry::Reason;
 use tokio::task::AbortHandle;
 
-use crate::asked::{Answer, Asked, NoAnswer};
-use crate::back::back;
-use crate::paths::patterns;
+use crate::external_service::{Answer, ExternalService, NoAnswer};
+use crate::patterns::patterns;
+use crate::redirect_back::back;
 
 pub(crate) struct Sablier {
-    asked: Arc<Asked>,
+    asked: Arc<ExternalService>,
     strategy: Strategy,
     /// Path and query of each question.
     target: Arc<str>,
@@ -108,7 +108,7 @@ impl Sablier {
             _ => return Err("only supply one strategy: dynamic, blocking or poke".to_owned()),
         };
         let timeout = if strategy == Strategy::Wait { WAIT_MAX } else { PAGE_TIMEOUT };
-        let asked = Asked::new("Sablier", &it.sablier_url, None, timeout, context)?;
+        let asked = ExternalService::new("Sablier", &it.sablier_url, None, timeout, context)?;
         let renewal = match it.keep_alive_interval.as_str() {
             "" => session.map(|session| session / 3),
             text => Some(duration("keepAliveInterval", text)?),

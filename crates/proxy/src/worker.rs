@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use crate::accept;
 use crate::clock::Clock;
+use crate::header_pool::HeaderListPool;
 use crate::http::Subrequests;
 use crate::http1::RequestJob;
 use crate::http2;
@@ -28,7 +29,6 @@ use crate::net::Pipes;
 use crate::observe::{FailureLog, Observers};
 use crate::quic::{self, SocketJob};
 use crate::runners::Runners;
-use crate::spares::HeaderListPool;
 use crate::streams::{Counters, StreamJob};
 use crate::ticks::{self, Rest};
 use crate::upstream::pool::Pool;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use config::Diagnostic;
 use config::decode_dynamic::Kind;
 use config::dynamic::Configuration;
-use exchange::{Fares, Kept, LiveSource};
+use exchange::{Kept, LiveSource, ServiceStatus};
 use routing::compile::{Compiled, Error, Layer4Info, Runtime, Status};
 use routing::{provider_of, qualify, split_name};
 use tls::{Problem, Subject};
@@ -144,7 +144,7 @@ impl Collector<'_> {
     /// What is wrong with a service that middlewares ask.
     fn kept(&mut self, name: &str, kept: &dyn Kept) {
         let id = Id::new(Kind::Middleware, name);
-        for trouble in kept.fares().into_iter().filter_map(Fares::trouble) {
+        for trouble in kept.statuses().into_iter().filter_map(ServiceStatus::trouble) {
             let diagnostic = Diagnostic::error("service-trouble", in_words(&trouble));
             let diagnostic = diagnostic.about(id.to_string()).at(self.places.find(&id, ""));
             self.diagnostics.push(match trouble.hint {

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::{ProviderSettings, microsoft};
 use crate::claims::Claims;
 use crate::issuer::{Fault, Issuer, WELL_KNOWN, keys_at};
-use crate::{Attend, Attended, Fetched, Keys, Outside, Step, form, now};
+use crate::{Fetched, Keys, Outside, Refresh, Refreshed, Step, form, now};
 
 /// What a provider says of itself (OpenID Connect Discovery 1.0, 3).
 pub struct Description {
@@ -126,8 +126,8 @@ impl Description {
         }
     }
 
-    pub(super) async fn attend(&self) -> Attended {
-        self.keys.attend().await
+    pub(super) async fn refresh_ahead(&self) -> Refreshed {
+        self.keys.refresh_ahead().await
     }
 
     /// Checks a token that came from the provider itself.

@@ -22,7 +22,7 @@ use crate::claims::Claims;
 use crate::issuer::Fault;
 use crate::jwt::{self, Refusal};
 use crate::refreshes::{LIFE, Refreshes};
-use crate::{Attend, Attended, Away, Fetched, Outside, Remembered, form, now, tag};
+use crate::{Away, Fetched, Outside, Refresh, Refreshed, Remembered, form, now, tag};
 
 pub use self::description::Description;
 pub use self::microsoft::{is_for_all_tenants, other_name};
@@ -244,11 +244,11 @@ impl Provider {
     }
 }
 
-impl Attend for Provider {
-    async fn attend(&self) -> Attended {
-        let described = self.0.description.attend().await;
+impl Refresh for Provider {
+    async fn refresh_ahead(&self) -> Refreshed {
+        let described = self.0.description.refresh_ahead().await;
         match self.known_description() {
-            Some(description) => described.and(description.attend().await),
+            Some(description) => described.and(description.refresh_ahead().await),
             None => described,
         }
     }

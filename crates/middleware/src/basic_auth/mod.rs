@@ -26,8 +26,8 @@ use http::header::{
 
 use self::password::PasswordHash;
 use self::proven::Proven;
-use crate::compute::{COMPUTATIONS, Computations};
-use crate::users::{self, Lists};
+use crate::shared::compute::{COMPUTATIONS, Computations};
+use crate::shared::users::{self, Lists};
 
 pub(crate) struct BasicAuth {
     users: Live<Known>,

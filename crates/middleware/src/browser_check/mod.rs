@@ -47,7 +47,7 @@ use self::refused::Refused;
 use self::shown::ShownPass;
 use self::signers::Signers;
 use self::visitor::Visitor;
-use crate::client_address::{IpStrategy, client_scheme};
+use crate::shared::client_address::{IpStrategy, client_scheme};
 
 pub(crate) struct BrowserCheck {
     when: When,

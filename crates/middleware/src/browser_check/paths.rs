@@ -1,6 +1,6 @@
 //! Lists of paths. Nobody gets a page by a path that only looks like one of them.
 
-use crate::url_path::clean;
+use crate::shared::url_path::clean;
 
 /// Paths with what is below them, and patterns.
 #[derive(Debug, Default)]

@@ -18,8 +18,8 @@ use super::proofs::Proofs;
 use super::refused::Refused;
 use super::signers::Signers;
 use super::{BrowserCheck, When};
-use crate::client_address::IpStrategy;
 use crate::login::{check_secret, resolved};
+use crate::shared::client_address::IpStrategy;
 
 /// What browsers and crawlers ask for by themselves.
 const NEVER_CHECKED: [&str; 4] = ["/.well-known/", "/robots.txt", "/favicon.ico", "/sitemap.xml"];

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use client::{Client, Options, Response, Url};
-use exchange::{Exchange, Fares, Kept, Work};
+use exchange::{Exchange, Kept, ServiceStatus, Work};
 use http::{HeaderName, StatusCode};
 use logins::message_signature::{PublicKey, PublicKeys, is_signed};
 use logins::{Fetched, Outside, Question, Step};
 
 use super::address::{seen, with_query};
 use crate::BuildContext;
-use crate::client_address::client_scheme;
+use crate::shared::client_address::client_scheme;
 
 /// The signers that one check lets pass.
 pub(super) struct Signers(Vec<Signer>);
@@ -27,7 +27,7 @@ struct Signer {
 struct Directory {
     url: String,
     keys: Fetched<PublicKeys>,
-    fares: Fares,
+    status: ServiceStatus,
 }
 
 const SIGNATURE_AGENT: HeaderName = HeaderName::from_static("signature-agent");
@@ -105,7 +105,7 @@ impl Directory {
             }
             PublicKeys::read(&answer.body).map(Step::Value).map_err(|error| error.to_string())
         });
-        Self { url, keys, fares: Fares::default() }
+        Self { url, keys, status: ServiceStatus::default() }
     }
 }
 
@@ -114,16 +114,16 @@ impl Kept for Directory {
         Some(Box::pin(async move {
             let mut next = PAUSE_MIN;
             loop {
-                let attended = self.keys.attend().await;
-                let pause = match attended.away {
+                let refreshed = self.keys.refresh_ahead().await;
+                let pause = match refreshed.away {
                     None => {
-                        self.fares.is_well();
+                        self.status.is_well();
                         next = PAUSE_MIN;
-                        attended.pause
+                        refreshed.pause
                     }
                     Some(_) => {
                         let what = format!("{} does not show the keys of its crawlers", self.url);
-                        self.fares.note(SystemTime::now(), what, HINT);
+                        self.status.note(SystemTime::now(), what, HINT);
                         let pause = next;
                         next = (next * 2).min(PAUSE_MAX);
                         pause
@@ -134,8 +134,8 @@ impl Kept for Directory {
         }))
     }
 
-    fn fares(&self) -> Vec<&Fares> {
-        vec![&self.fares]
+    fn statuses(&self) -> Vec<&ServiceStatus> {
+        vec![&self.status]
     }
 }
 

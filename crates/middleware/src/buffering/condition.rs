@@ -2,7 +2,7 @@
 
 use http::{Method, StatusCode};
 
-use crate::predicate::{Function, Kind, Language, Measured};
+use crate::shared::predicate::{Function, Kind, Language, Measured};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Measure {

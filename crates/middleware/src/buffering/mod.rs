@@ -13,7 +13,7 @@ use http::header::{CONTENT_LENGTH, HeaderName};
 use http::{Method, StatusCode};
 
 use self::condition::{Measure, measure};
-use crate::predicate::Predicate;
+use crate::shared::predicate::Predicate;
 
 pub(crate) struct Buffering {
     request: Limits,

@@ -1,6 +1,6 @@
 //! What a circuit breaker's expression may measure.
 
-use crate::predicate::{Function, Kind, Language, Number, Parameter};
+use crate::shared::predicate::{Function, Kind, Language, Number, Parameter};
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Measure {

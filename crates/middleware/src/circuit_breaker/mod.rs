@@ -20,7 +20,7 @@ use self::condition::Measure;
 use self::metrics::Metrics;
 use self::recovery::Recovery;
 use self::state::{State, StateCell};
-use crate::predicate::{Measured, Predicate};
+use crate::shared::predicate::{Measured, Predicate};
 
 /// The settings, once read; every chain has a circuit of its own.
 pub(crate) struct CircuitBreaker {

@@ -20,8 +20,8 @@ use http::header::{
 use self::accept_encoding::Negotiation;
 use self::encoded_body::EncodedBody;
 use self::encoder::{Encoder, Encoding};
-use crate::fixed_fields::FixedFields;
-use crate::varies;
+use crate::shared::fixed_fields::FixedFields;
+use crate::shared::missing_vary;
 
 pub(crate) struct Compress {
     negotiation: Negotiation,
@@ -196,7 +196,7 @@ impl Middleware for Compress {
         }
         let Some(chosen) = chosen else {
             // Traefik: only clients that take part in the negotiation learn of it.
-            varies::note(response, ACCEPT_ENCODING);
+            missing_vary::note(response, ACCEPT_ENCODING);
             return Flow::Continue;
         };
         self.tell_caches(&mut response.headers);

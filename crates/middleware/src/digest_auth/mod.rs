@@ -15,9 +15,9 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUT
 
 use self::credentials::Credentials;
 use self::nonces::{Nonces, Use};
-use crate::url::Url;
-use crate::url_path;
-use crate::users::{Lists, concealed};
+use crate::shared::url::Url;
+use crate::shared::url_path;
+use crate::shared::users::{Lists, concealed};
 
 pub(crate) struct DigestAuth {
     realm: String,

@@ -25,9 +25,9 @@ use telemetry::Reason;
 
 use self::auth_cookies::AuthCookies;
 use self::auth_request::RequestHeaders;
-use crate::report::Pauses;
-use crate::url::Url;
-use crate::url_path;
+use crate::shared::report::Pauses;
+use crate::shared::url::Url;
+use crate::shared::url_path;
 
 pub(crate) struct ForwardAuth {
     name: Arc<str>,

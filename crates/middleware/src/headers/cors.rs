@@ -12,7 +12,7 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 
-use crate::fixed_fields::FixedFields;
+use crate::shared::fixed_fields::FixedFields;
 
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 const ANY: HeaderValue = HeaderValue::from_static("*");

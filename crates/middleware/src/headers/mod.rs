@@ -21,9 +21,9 @@ use http::header::{EXPECT, HeaderName, HeaderValue, ORIGIN};
 use self::cors::Cors;
 use self::secure::Secure;
 use self::templates::Templates;
-use crate::fixed_fields::FixedFields;
-use crate::variables::as_it_came;
-use crate::varies;
+use crate::shared::fixed_fields::FixedFields;
+use crate::shared::missing_vary;
+use crate::shared::variables::as_it_came;
 
 pub(crate) struct Headers {
     cors: Option<Cors>,
@@ -168,7 +168,7 @@ impl Middleware for Headers {
         }
         self.finish(&self.all_set, headers, &exchange.request.headers);
         if self.cors.as_ref().is_some_and(Cors::varies_in_silence) {
-            varies::note(&mut exchange.response, ORIGIN);
+            missing_vary::note(&mut exchange.response, ORIGIN);
         }
         if let Some(templates) = &self.templates {
             as_it_came(exchange, seen.map(|seen| &mut seen.request), |exchange| {

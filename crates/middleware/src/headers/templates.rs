@@ -10,7 +10,7 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, EXPIRES, HOST, HeaderName, HeaderValue};
 
 use super::OF_CONNECTIONS;
-use crate::variables::Text;
+use crate::shared::variables::Text;
 
 /// What the options beyond Traefik's do.
 pub(super) struct Templates {

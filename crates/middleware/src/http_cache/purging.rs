@@ -10,7 +10,7 @@ use http::header::HeaderName;
 use http::{Method, StatusCode};
 
 use super::asked::Asked;
-use crate::compute::COMPUTATIONS;
+use crate::shared::compute::COMPUTATIONS;
 
 /// Who may forget responses.
 pub(super) struct Purging(IpRanges);

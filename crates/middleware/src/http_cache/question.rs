@@ -18,7 +18,7 @@ use super::asked::Asked;
 use super::fill::Filling;
 use super::flights::Lead;
 use super::{HttpCache, answer, now};
-use crate::varies;
+use crate::shared::missing_vary;
 
 /// A question to the server whose answer may be stored.
 pub(super) struct Question {
@@ -119,7 +119,7 @@ impl HttpCache {
         if side.is_some() || response.upgrade.is_some() || response.is_stand_in {
             return Flow::Continue;
         }
-        varies::tell(response);
+        missing_vary::tell(response);
         if response.status == StatusCode::NOT_MODIFIED
             && question.is_conditional
             && let Some(known) = question.known.take()

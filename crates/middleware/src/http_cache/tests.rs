@@ -10,7 +10,7 @@ use telemetry::Reason;
 
 use super::*;
 use crate::fixture::{self, Script, Step};
-use crate::varies;
+use crate::shared::missing_vary;
 
 /// A cache before a scripted server.
 struct Site {
@@ -376,7 +376,7 @@ fn what_middlewares_make_for_one_client_is_not_for_others() {
     let site = Site::new(Settings::default());
     let response = |body| {
         let mut response = good(body);
-        varies::note(&mut response, ORIGIN);
+        missing_vary::note(&mut response, ORIGIN);
         response
     };
     let one = [("origin", "https://one.test")];

@@ -16,7 +16,7 @@ use tls::ClientAuthorities;
 
 use super::sent_to;
 use super::text::{Scope, Text, Values};
-use crate::url_path::query_escape;
+use crate::shared::url_path::query_escape;
 
 const CERTIFICATE: HeaderName = HeaderName::from_static("ssl-client-cert");
 const VERIFY: HeaderName = HeaderName::from_static("ssl-client-verify");

@@ -9,7 +9,7 @@ use http::header::{HeaderName, HeaderValue, SET_COOKIE};
 use super::http_date;
 use super::text::{Scope, Text, Values};
 use super::{is_plain, snippet};
-use crate::body_limit;
+use crate::shared::body_limit;
 
 const PROXY: HeaderName = HeaderName::from_static("proxy");
 

@@ -22,7 +22,7 @@ use exchange::{BuildContext, Response, Stage};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue, LOCATION};
 
-use crate::url_path;
+use crate::shared::url_path;
 
 pub(crate) fn build(
     name: &Arc<str>,

@@ -7,7 +7,7 @@ use http::StatusCode;
 
 use super::sent_to;
 use super::text::{Scope, Text, Values, uri};
-use crate::client_address::client_scheme;
+use crate::shared::client_address::client_scheme;
 
 pub(super) struct Redirect {
     location: NginxLocation,

@@ -10,7 +10,7 @@ use http::header::HeaderValue;
 use super::sent_to;
 use super::text::{Scope, Text, Values};
 use crate::replace_path::with_slash;
-use crate::url_path;
+use crate::shared::url_path;
 
 pub(super) struct RewriteTarget {
     location: NginxLocation,

@@ -11,8 +11,8 @@ use exchange::header_names::X_FORWARDED_FOR;
 use header_list::HeaderList;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderName};
 
-use crate::client_address::{self, IpStrategy};
-use crate::url_path;
+use crate::shared::client_address::{self, IpStrategy};
+use crate::shared::url_path;
 
 /// A text, read once.
 #[derive(Clone, Debug)]

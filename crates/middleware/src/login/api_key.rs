@@ -15,7 +15,7 @@ use super::token_source::TokenSource;
 use crate::basic_auth::password::PasswordHash;
 use crate::basic_auth::proven::Proven;
 use crate::basic_auth::{Credentials, overload};
-use crate::compute::{COMPUTATIONS, Computations};
+use crate::shared::compute::{COMPUTATIONS, Computations};
 
 pub(crate) struct ApiKey {
     source: TokenSource,

@@ -18,7 +18,7 @@ use super::forward::{ForwardedClaims, header_value};
 use super::left_out::LeftOut;
 use super::token_source::TokenSource;
 use super::{checked_url, question_at, texts};
-use crate::report::Pauses;
+use crate::shared::report::Pauses;
 
 pub(crate) struct Introspection {
     name: Arc<str>,

@@ -16,8 +16,8 @@ use logins::claims::{Claims, Condition, Path, Test, TestKind};
 use logins::{Fault, Issuer, Keys, Outside, now, parameter};
 
 use super::answers::{away, forbidden, unauthorized};
-use super::asked::Asked;
 use super::forward::ForwardedClaims;
+use super::issuers::SharedIssuer;
 use super::left_out::LeftOut;
 use super::token_source::{TokenSource, hide_parameter, leave_parameter};
 use super::{checked_url, question, texts};
@@ -25,7 +25,7 @@ use super::{checked_url, question, texts};
 pub(crate) struct Jwt {
     /// Keys of the configuration and of a file.
     keys: Live<Keys>,
-    issuer: Arc<Asked<Issuer>>,
+    issuer: Arc<SharedIssuer<Issuer>>,
     source: TokenSource,
     /// Further places of tokens.
     other_source: Option<TokenSource>,
@@ -96,7 +96,7 @@ impl Jwt {
         paths.for_each(|path| path.leave_out("access_token"));
         Ok(Self {
             keys: fixed_keys(&settings, context)?,
-            issuer: Asked::shared(issuer, &asked, context, || Issuer::new(fetched))?,
+            issuer: SharedIssuer::shared(issuer, &asked, context, || Issuer::new(fetched))?,
             source: TokenSource::bearer(),
             other_source: other_source.transpose()?,
             is_optional: *optional,

@@ -17,7 +17,7 @@ use super::answers::{away, unauthorized};
 use super::forward::header_value;
 use super::texts;
 use crate::basic_auth::Credentials;
-use crate::report::Pauses;
+use crate::shared::report::Pauses;
 
 pub(crate) struct Ldap {
     name: Arc<str>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use logins::claims::{Claims, Condition};
 
-use crate::report::Pauses;
+use crate::shared::report::Pauses;
 
 pub(super) struct LeftOut {
     middleware: Arc<str>,

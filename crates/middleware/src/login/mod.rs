@@ -3,10 +3,10 @@
 mod answers;
 mod any_token;
 mod api_key;
-mod asked;
 mod forward;
 mod hmac;
 mod introspection;
+mod issuers;
 mod jwt;
 mod ldap;
 mod left_out;

@@ -10,7 +10,7 @@ use exchange::{CacheKey, Exchange, Flow, Middleware, Phases, Preview, StageState
 use http::header::{HeaderName, HeaderValue};
 
 use self::info::Info;
-use crate::url_path::query_escape;
+use crate::shared::url_path::query_escape;
 
 pub(crate) struct PassTlsClientCert {
     pem: bool,

@@ -19,10 +19,10 @@ use http::header::{HeaderName, HeaderValue, RETRY_AFTER};
 
 pub(crate) use self::pace::{Pace, Taken};
 use self::shared::SharedBuckets;
-use crate::client_address::IpStrategy;
 use crate::per_owner;
-use crate::report::Report;
-use crate::source::{Source, SourceKey};
+use crate::shared::client_address::IpStrategy;
+use crate::shared::report::Report;
+use crate::shared::source::{Source, SourceKey};
 use balance::table::{Retention, Table};
 
 /// The settings, once read; every chain has buckets of its own.

@@ -15,7 +15,7 @@ use exchange::{
 use http::StatusCode;
 
 use super::{RateLimit, pace, refusal};
-use crate::report::{Pauses, Report};
+use crate::shared::report::{Pauses, Report};
 
 /// A limit whose buckets are in Redis.
 pub(crate) struct SharedBuckets {

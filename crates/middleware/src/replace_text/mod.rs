@@ -14,7 +14,7 @@ use http::header::{
 use regex::bytes::{Regex, RegexBuilder};
 
 use self::replaced_body::ReplacedBody;
-use crate::variables::{Text, as_it_came};
+use crate::shared::variables::{Text, as_it_came};
 
 pub(crate) struct ReplaceText {
     wanted: Arc<Wanted>,

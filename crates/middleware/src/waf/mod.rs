@@ -26,7 +26,7 @@ use waf::{Limits, Refusal, Report, Rules, Transaction};
 
 use self::rule_set::RuleSet;
 pub use self::sources::bundled_rules;
-use crate::compute::COMPUTATIONS;
+use crate::shared::compute::COMPUTATIONS;
 use files::spool::{Fault as SpoolFault, Spooled, body_prefix};
 
 pub(crate) struct Waf {

@@ -24,10 +24,10 @@ use serde::Deserialize;
 
 use self::messages::{Data, Question, Session, Token, Verdict};
 use self::query::{Parameter, Query};
-use crate::asked::{Answer, Asked, NoAnswer};
 use crate::cloudflare::with_cloudflare;
+use crate::cloudflarewarp::{CF_CONNECTING_IP, believe};
+use crate::external_service::{Answer, ExternalService, NoAnswer};
 use crate::page::html;
-use crate::proxies::{CF_CONNECTING_IP, believe};
 use crate::source::peer;
 
 pub(crate) struct Badger {
@@ -40,7 +40,7 @@ pub(crate) struct Badger {
 }
 
 struct Login {
-    pangolin: Asked,
+    pangolin: ExternalService,
     cookie: String,
     session_parameter: String,
     token_parameter: String,
@@ -85,7 +85,7 @@ impl Login {
         let tokens = [&it.access_token_id_header, &it.access_token_header];
         let tokens = tokens.into_iter().filter(|name| !name.is_empty());
         Ok(Self {
-            pangolin: Asked::new("Pangolin", &it.api_base_url, None, TIMEOUT, context)?,
+            pangolin: ExternalService::new("Pangolin", &it.api_base_url, None, TIMEOUT, context)?,
             cookie: it.user_session_cookie_name.clone(),
             session_parameter: it.resource_session_request_param.clone(),
             token_parameter: it.access_token_query_param.clone(),

@@ -20,7 +20,7 @@ use super::database::{self, Database};
 use super::service::{Said, Service};
 use super::{addresses, is_proxy, tell};
 use crate::cloudflare::with_cloudflare;
-use crate::paths::patterns;
+use crate::patterns::patterns;
 use crate::source::{is_private, peer};
 use crate::status;
 

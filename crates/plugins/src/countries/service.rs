@@ -9,10 +9,10 @@ use exchange::{BuildContext, Exchange, Kept};
 use http::Method;
 
 use super::country::Country;
-use crate::asked::{Asked, NoAnswer};
+use crate::external_service::{ExternalService, NoAnswer};
 
 pub(super) struct Service {
-    asked: Asked,
+    asked: ExternalService,
     /// What stands before and behind the address in the path.
     target: (String, String),
     /// What it answers for addresses without a country.
@@ -67,7 +67,7 @@ impl Service {
         let make =
             || Ok(Known { began: Instant::now(), countries: Table::new(length_max, Oldest) });
         Ok(Self {
-            asked: Asked::new("The countries' service", server, None, timeout, context)?,
+            asked: ExternalService::new("The countries' service", server, None, timeout, context)?,
             target: (before.to_owned(), behind.to_owned()),
             unknown: unknown.to_owned(),
             lasts: lasts.map_or(u32::MAX, |it| u32::try_from(it.as_secs()).unwrap_or(u32::MAX)),

@@ -12,13 +12,13 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use serde::Deserialize;
 
 use super::local_api::LocalApi;
-use crate::asked::Asked;
-use crate::back::back;
+use crate::external_service::ExternalService;
 use crate::page::{Fields, Page, follow};
+use crate::redirect_back::back;
 
 pub(super) struct Captcha {
     page: Live<Page>,
-    checker: Asked,
+    checker: ExternalService,
     provider: Provider,
     site_key: String,
     secret_key: String,
@@ -114,7 +114,7 @@ impl Captcha {
         };
         Ok(Some(Self {
             page,
-            checker: Asked::new(
+            checker: ExternalService::new(
                 "The captcha's provider",
                 &provider.check_url,
                 None,

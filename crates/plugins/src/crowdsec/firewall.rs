@@ -13,10 +13,10 @@ use http::header::{
 use http::{Method, StatusCode, Version};
 use serde::Deserialize;
 
-use crate::asked::{Asked, NoAnswer};
+use crate::external_service::{ExternalService, NoAnswer};
 
 pub(super) struct Firewall {
-    pub(super) asked: Asked,
+    pub(super) asked: ExternalService,
     pub(super) key: Option<Live<HeaderValue>>,
     pub(super) body_bytes_max: u64,
     pub(super) blocks_failure: bool,
@@ -259,7 +259,7 @@ mod tests {
     ) -> Result<(), Refusal> {
         let mut answers = Answers(status, text);
         let timeout = Duration::from_secs(1);
-        let asked = Asked::new("It", "http://waf", None, timeout, &mut answers);
+        let asked = ExternalService::new("It", "http://waf", None, timeout, &mut answers);
         let firewall = Firewall {
             asked: asked.expect("a service"),
             key: None,

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use balance::table::{Retention, Table};
 use client::{Client, Error};
-use exchange::{Fares, Kept, Live, Work};
+use exchange::{Kept, Live, ServiceStatus, Work};
 use http::{HeaderValue, Request, StatusCode};
 use serde_json::json;
 use tokio::sync::{Notify, watch};
@@ -25,9 +25,9 @@ use crate::source::is_private;
 
 /// What all middlewares share that ask the same CrowdSec.
 pub(super) struct LocalApi {
-    pub(super) fares: Fares,
+    pub(super) status: ServiceStatus,
     /// Says that a proxy is banned, as it seems, in the place of clients.
-    banned_proxy: Fares,
+    banned_proxy: ServiceStatus,
     /// Its address.
     proxy: ArcSwapOption<IpAddr>,
     /// Such as `CrowdSec at crowdsec:8080`.
@@ -92,8 +92,8 @@ const RETRY_MAX: Duration = Duration::from_secs(10);
 impl LocalApi {
     pub(super) fn new(name: String, source: Api) -> Self {
         Self {
-            fares: Fares::default(),
-            banned_proxy: Fares::default(),
+            status: ServiceStatus::default(),
+            banned_proxy: ServiceStatus::default(),
             proxy: ArcSwapOption::empty(),
             name,
             source,
@@ -195,7 +195,7 @@ impl LocalApi {
 
     /// Takes note of what is wrong: words that follow CrowdSec's name.
     pub(super) fn trouble(&self, what: &str, hint: &'static str) {
-        self.fares.note(SystemTime::now(), format!("{} {what}", self.name), hint);
+        self.status.note(SystemTime::now(), format!("{} {what}", self.name), hint);
     }
 
     /// Takes note of a status that is no answer.
@@ -228,7 +228,7 @@ impl LocalApi {
                 Ok(()) => {
                     whole.came(asked, is_whole);
                     self.failing.store(0, Ordering::Relaxed);
-                    self.fares.is_well();
+                    self.status.is_well();
                 }
                 Err(error) => {
                     whole.failed();
@@ -354,8 +354,8 @@ impl Kept for LocalApi {
         }))
     }
 
-    fn fares(&self) -> Vec<&Fares> {
-        vec![&self.fares, &self.banned_proxy]
+    fn statuses(&self) -> Vec<&ServiceStatus> {
+        vec![&self.status, &self.banned_proxy]
     }
 }
 

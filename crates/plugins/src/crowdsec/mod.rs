@@ -30,9 +30,9 @@ use self::decisions::Verdict;
 use self::firewall::{Firewall, Refusal};
 use self::local_api::{Key, LocalApi, Patience, answer};
 use self::wants::Want;
-use crate::asked::Asked;
-use crate::back::back;
+use crate::external_service::ExternalService;
 use crate::page::{Fields, Page};
+use crate::redirect_back::back;
 use crate::source::Source;
 
 pub(crate) use self::settings::build;
@@ -58,7 +58,7 @@ enum Mode {
         patience: Patience,
     },
     /// By a question, whose answer counts for so many seconds.
-    Ask { asked: Asked, key: Key, seconds: u32 },
+    Ask { asked: ExternalService, key: Key, seconds: u32 },
     /// Not at all.
     FirewallOnly,
 }
@@ -206,7 +206,7 @@ const NAME: &str = concat!("ferrovia/", env!("CARGO_PKG_VERSION"));
 const X_API_KEY: HeaderName = HeaderName::from_static("x-api-key");
 
 /// Takes note of a status that is no answer.
-fn refused(asked: &Asked, status: StatusCode) {
+fn refused(asked: &ExternalService, status: StatusCode) {
     match status {
         StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => {
             asked.trouble("refuses the key", local_api::NEW_KEY);

@@ -20,7 +20,7 @@ use super::firewall::Firewall;
 use super::local_api::{Api, Key, LocalApi, Patience};
 use super::wants::Want;
 use super::{Crowdsec, Mode, PAGE, Refused};
-use crate::asked::Asked;
+use crate::external_service::ExternalService;
 use crate::page::follow;
 use crate::source::Source;
 use crate::status;
@@ -69,7 +69,7 @@ fn new(it: &settings::Crowdsec, context: &mut dyn BuildContext) -> Result<Crowds
         "live" | "none" => {
             let seconds = if it.crowdsec_mode == "none" { 0 } else { it.default_decision_seconds };
             Mode::Ask {
-                asked: Asked::new("CrowdSec", &local, tls.clone(), timeout, context)?,
+                asked: ExternalService::new("CrowdSec", &local, tls.clone(), timeout, context)?,
                 key: key.clone(),
                 seconds: u32::try_from(seconds.max(0)).unwrap_or(u32::MAX),
             }
@@ -223,7 +223,7 @@ fn firewall(
         context,
     )?;
     Ok(Firewall {
-        asked: Asked::new("CrowdSec's firewall", &url, tls, timeout, context)?,
+        asked: ExternalService::new("CrowdSec's firewall", &url, tls, timeout, context)?,
         key: own.or(local_key),
         body_bytes_max: u64::try_from(it.crowdsec_appsec_body_limit).unwrap_or(0),
         blocks_failure: it.crowdsec_appsec_failure_block,

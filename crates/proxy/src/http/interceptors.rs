@@ -11,7 +11,7 @@ use http::{HeaderValue, StatusCode};
 use routing::{Failover, Mirroring, PickContext, Service, ServiceKind};
 use telemetry::Reason;
 
-use crate::http::aside;
+use crate::http::background;
 use crate::http::downstream::Downstream;
 use crate::worker::Worker;
 
@@ -190,7 +190,7 @@ impl<'s> Interceptor<'s> {
                     for service in mirrors {
                         let mut request = self.request.clone_head();
                         request.body = self.request.body.clone_buffered();
-                        aside::mirror(worker, downstream.settings, exchange, service, request);
+                        background::mirror(worker, downstream.settings, exchange, service, request);
                     }
                 }
                 None

@@ -5,8 +5,8 @@
 
 pub(crate) mod admission;
 pub(crate) mod answers;
-mod aside;
 mod attempts;
+mod background;
 pub(crate) mod chain;
 pub(crate) mod client_address;
 mod client_side;
@@ -16,10 +16,10 @@ pub(crate) mod exchange;
 pub(crate) mod fields;
 mod interceptors;
 pub(crate) mod minimum_rate;
+mod response_phases;
 pub(crate) mod serve;
 mod subrequest;
 mod target;
-mod way_back;
 
 pub(crate) use self::client_side::ClientSide;
 pub(crate) use self::subrequest::Subrequests;

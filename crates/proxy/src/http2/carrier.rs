@@ -16,11 +16,11 @@ use crate::http::ClientSide;
 use crate::http::connection::ClientContext;
 use crate::http2::server::Session;
 use crate::runners::Runners;
-use crate::streams::{Abort, Carrier, Counters, Stream, StreamJob, UnderWay};
+use crate::streams::{Abort, Counters, OpenStreams, Stream, StreamJob, StreamProtocol};
 use crate::upstream::loops;
 use crate::worker::Worker;
 
-impl Carrier for Session {
+impl StreamProtocol for Session {
     type Id = u32;
 
     const VERSION: Version = Version::HTTP_2;
@@ -31,7 +31,7 @@ impl Carrier for Session {
         ClientContext { worker, connection, settings, trusts_peer: *trusts_peer }
     }
 
-    fn under_way(&self) -> &UnderWay {
+    fn under_way(&self) -> &OpenStreams {
         &self.under_way
     }
 

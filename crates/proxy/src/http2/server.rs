@@ -16,7 +16,7 @@ use crate::clock::Alarm;
 use crate::http::connection::{LINGER, NewConnection, REFUSAL_TIMEOUT};
 use crate::http2::transport::Transport;
 use crate::settings::EntryPointSettings;
-use crate::streams::{self, Bucket, UnderWay, count};
+use crate::streams::{self, Bucket, OpenStreams, count};
 use crate::worker::Worker;
 
 /// Bytes of a request's body that a client may send before any is taken; half of Go's, twice what
@@ -35,7 +35,7 @@ pub(crate) struct Session {
     pub(crate) settings: Arc<EntryPointSettings>,
     pub(crate) trusts_peer: bool,
     pub(crate) transport: Transport,
-    pub(super) under_way: UnderWay,
+    pub(super) under_way: OpenStreams,
 }
 
 /// Serves a connection until its end.
@@ -47,7 +47,7 @@ pub(crate) async fn serve(connection: NewConnection) {
         connection,
         trusts_peer,
         transport: Transport::new(wire, announced(&settings), &worker.clock),
-        under_way: UnderWay::new(now),
+        under_way: OpenStreams::new(now),
         settings,
         worker,
     });

@@ -18,10 +18,10 @@ use super::stream::Stream as State;
 use crate::http::ClientSide;
 use crate::http::connection::ClientContext;
 use crate::runners::Runners;
-use crate::streams::{Abort, Carrier, Counters, Stream, StreamJob, UnderWay, count};
+use crate::streams::{Abort, Counters, OpenStreams, Stream, StreamJob, StreamProtocol, count};
 use crate::worker::Worker;
 
-impl Carrier for Session {
+impl StreamProtocol for Session {
     type Id = StreamId;
 
     const VERSION: Version = Version::HTTP_3;
@@ -33,7 +33,7 @@ impl Carrier for Session {
         ClientContext { worker, connection, settings, trusts_peer: *trusts_peer }
     }
 
-    fn under_way(&self) -> &UnderWay {
+    fn under_way(&self) -> &OpenStreams {
         &self.under_way
     }
 

@@ -23,7 +23,7 @@ use super::stream::{Read, Stream, number};
 use crate::listener::EntryPoint;
 use crate::quic::{self, Link};
 use crate::settings::EntryPointSettings;
-use crate::streams::{self, Bucket, Counters, UnderWay, count};
+use crate::streams::{self, Bucket, Counters, OpenStreams, count};
 use crate::worker::Worker;
 
 /// Time for a client to say what it must of the connection.
@@ -40,7 +40,7 @@ pub(crate) struct Session {
     pub(super) settings: Arc<EntryPointSettings>,
     pub(super) trusts_peer: bool,
     pub(super) link: Rc<Link>,
-    pub(super) under_way: UnderWay,
+    pub(super) under_way: OpenStreams,
     pub(super) streams: RefCell<HashMap<StreamId, Stream>>,
     pub(super) control: RefCell<ControlStreams>,
     started: Instant,
@@ -103,7 +103,7 @@ impl Session {
             worker: Rc::clone(worker),
             settings,
             link: Rc::clone(link),
-            under_way: UnderWay::new(now),
+            under_way: OpenStreams::new(now),
             streams: RefCell::new(HashMap::new()),
             control: RefCell::new(ControlStreams::new()),
             started: now,

@@ -23,8 +23,8 @@ use super::Transfer;
 use super::record::GRPC_STATUS;
 use super::spans::Tracer;
 use crate::clock::Clock;
+use crate::header_pool::HeaderListPool;
 use crate::settings::EntryPointSettings;
-use crate::spares::HeaderListPool;
 
 /// What observes the requests of a worker.
 pub(crate) struct Observers {

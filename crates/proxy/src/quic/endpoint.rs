@@ -21,12 +21,12 @@ use quinn_proto::{
 use quinn_udp::RecvMeta;
 use tls::quic::TokenKeys;
 
-use super::agenda::{Agenda, Link};
 use super::connection_id::OwnIds;
+use super::forwarding::{WayBack, WayOn};
 use super::group::{Fate, SocketJob};
 use super::probe::Probe;
+use super::ready_list::{Link, ReadyList};
 use super::socket::{Received, Socket};
-use super::strays::{WayBack, WayOn};
 use super::timers::Timers;
 use super::transport;
 use crate::http3::Session;
@@ -56,7 +56,7 @@ struct Endpoint {
     connections: HashMap<ConnectionHandle, Served>,
     /// How many of them are not open yet.
     handshakes: usize,
-    agenda: Rc<Agenda>,
+    ready_list: Rc<ReadyList>,
     timers: Timers,
     takes_new: bool,
     generation: u8,
@@ -165,7 +165,7 @@ impl Endpoint {
             keys,
             connections: HashMap::new(),
             handshakes: 0,
-            agenda: Rc::default(),
+            ready_list: Rc::default(),
             timers: Timers::new(),
             takes_new: true,
             generation: ids.generation,
@@ -182,7 +182,7 @@ impl Endpoint {
 
     /// Does what is to be done now.
     fn poll(&mut self, context: &mut Context<'_>) {
-        self.agenda.remember(context.waker());
+        self.ready_list.remember(context.waker());
         let now = Instant::now();
         self.speak(now, context);
         let has_received = self.receive(now, context);
@@ -307,7 +307,7 @@ impl Endpoint {
         let peer = incoming.remote_address();
         match self.quic.accept(incoming, now, &mut self.answer, Some(server)) {
             Ok((connection, quic)) => {
-                let link = Rc::new(Link::new(connection, quic, &self.agenda));
+                let link = Rc::new(Link::new(connection, quic, &self.ready_list));
                 link.wake();
                 let state = State::Handshake(now + HANDSHAKE_TIME);
                 let served = Served { link, peer, state, scheduled: None, probe: None };
@@ -392,7 +392,7 @@ impl Endpoint {
                 return;
             }
         }
-        let mut list = self.agenda.exchange(std::mem::take(&mut self.spare));
+        let mut list = self.ready_list.exchange(std::mem::take(&mut self.spare));
         let mut waiting = list.drain(..);
         for connection in waiting.by_ref() {
             self.speak_for(connection, now);
@@ -401,7 +401,7 @@ impl Endpoint {
                 break;
             }
         }
-        waiting.for_each(|connection| self.agenda.add(connection));
+        waiting.for_each(|connection| self.ready_list.add(connection));
         self.spare = list;
     }
 

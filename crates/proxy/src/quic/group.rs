@@ -10,7 +10,7 @@ use tls::quic::TokenKeys;
 use tokio::sync::watch;
 
 use super::connection_id::OwnIds;
-use super::strays::{self, WayBack, WayOn};
+use super::forwarding::{self, WayBack, WayOn};
 use crate::listener::EntryPoint;
 
 /// Bytes of datagrams that wait to be read, or to be sent. The kernel gives what it allows.
@@ -135,7 +135,8 @@ impl Group {
 
     /// The same for whoever takes over while this group still has connections.
     pub(crate) fn copies_for_next(&self) -> io::Result<Http3Sockets> {
-        let ways = self.sockets.iter().map(|_| strays::pair()).collect::<io::Result<Vec<_>>>()?;
+        let ways =
+            self.sockets.iter().map(|_| forwarding::pair()).collect::<io::Result<Vec<_>>>()?;
         let (own, ways_back) = ways.into_iter().unzip();
         *self.ways_on.lock().unwrap_or_else(PoisonError::into_inner) = own;
         Ok(Http3Sockets { ways_back, ..self.copies()? })

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::agenda::Link;
+use super::ready_list::Link;
 
 /// How long a client is silent that is gone, at the least.
 const SILENCE_MIN: Duration = Duration::from_secs(3);

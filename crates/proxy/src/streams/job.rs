@@ -11,16 +11,16 @@ use crate::runners::Job;
 use crate::streams::flood::count;
 use crate::streams::head::{self, Head, Refusal};
 use crate::streams::stream::{self, Ended};
-use crate::streams::{Abort, Carrier};
+use crate::streams::{Abort, StreamProtocol};
 
 /// A stream under way.
-struct ActiveStream<C: Carrier> {
+struct ActiveStream<C: StreamProtocol> {
     session: Rc<C>,
     stream: C::Id,
     head_bytes: usize,
 }
 
-impl<C: Carrier> ActiveStream<C> {
+impl<C: StreamProtocol> ActiveStream<C> {
     fn take(session: &Rc<C>, stream: C::Id) -> Self {
         session.under_way().enter();
         Self { session: Rc::clone(session), stream, head_bytes: 0 }
@@ -33,7 +33,7 @@ impl<C: Carrier> ActiveStream<C> {
     }
 }
 
-impl<C: Carrier> Drop for ActiveStream<C> {
+impl<C: StreamProtocol> Drop for ActiveStream<C> {
     fn drop(&mut self) {
         let session = &self.session;
         session.close(self.stream);
@@ -45,12 +45,12 @@ impl<C: Carrier> Drop for ActiveStream<C> {
 }
 
 /// A stream that was opened, for a runner.
-pub(crate) struct StreamJob<C: Carrier> {
+pub(crate) struct StreamJob<C: StreamProtocol> {
     active: ActiveStream<C>,
     head: Head,
 }
 
-impl<C: Carrier> Job for StreamJob<C> {
+impl<C: StreamProtocol> Job for StreamJob<C> {
     type Output = ();
 
     async fn run(self) {
@@ -66,7 +66,12 @@ impl<C: Carrier> Job for StreamJob<C> {
 }
 
 /// Begins the request of a stream, or refuses it.
-pub(crate) fn begin<C: Carrier>(session: &Rc<C>, stream: C::Id, fields: Fields, is_whole: bool) {
+pub(crate) fn begin<C: StreamProtocol>(
+    session: &Rc<C>,
+    stream: C::Id,
+    fields: Fields,
+    is_whole: bool,
+) {
     let context = session.context();
     let counters = C::counters(context.worker);
     session.under_way().count_request();
@@ -103,7 +108,7 @@ pub(crate) fn begin<C: Carrier>(session: &Rc<C>, stream: C::Id, fields: Fields, 
 }
 
 /// Counts a stream that ended without its response.
-pub(crate) fn note_broken<C: Carrier>(session: &C) {
+pub(crate) fn note_broken<C: StreamProtocol>(session: &C) {
     if !session.under_way().note_broken(session.context().worker.clock.now()) {
         session.wake();
     }

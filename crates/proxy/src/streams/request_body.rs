@@ -10,10 +10,10 @@ use bytes::Bytes;
 use codec::Broken;
 use exchange::{Body, BodyError, BodyStream, Frame};
 
-use crate::streams::{Carrier, Stream};
+use crate::streams::{Stream, StreamProtocol};
 
 /// Reads a body off a stream.
-pub(crate) struct RequestBody<C: Carrier> {
+pub(crate) struct RequestBody<C: StreamProtocol> {
     stream: Rc<Stream<C>>,
     /// Bytes still to come, if the client said how many; it is held to its word.
     remaining: Option<u64>,
@@ -27,7 +27,7 @@ pub(crate) struct RequestBody<C: Carrier> {
 /// A body up to this length that came with its head is taken at once.
 const SMALL: usize = 4 * 1024;
 
-impl<C: Carrier> RequestBody<C> {
+impl<C: StreamProtocol> RequestBody<C> {
     pub(crate) fn new(stream: Rc<Stream<C>>, length: Option<u64>) -> Self {
         Self { stream, remaining: length, held: 0, is_data_over: false, early: None }
     }
@@ -62,7 +62,7 @@ impl<C: Carrier> RequestBody<C> {
     }
 }
 
-impl<C: Carrier> BodyStream for RequestBody<C> {
+impl<C: StreamProtocol> BodyStream for RequestBody<C> {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame, BodyError>>> {
         if let Some(early) = self.early.take() {
             return Poll::Ready(early);
@@ -104,7 +104,7 @@ impl<C: Carrier> BodyStream for RequestBody<C> {
     fn poll_upload(&mut self, _context: &mut Context<'_>) {}
 }
 
-impl<C: Carrier> Drop for RequestBody<C> {
+impl<C: StreamProtocol> Drop for RequestBody<C> {
     /// Unreleased bytes would count against the connection's window.
     fn drop(&mut self) {
         self.release();

@@ -13,7 +13,7 @@ use http::header::{CONTENT_LENGTH, DATE, HeaderValue};
 
 use crate::http::connection::ClientContext;
 use crate::http::fields;
-use crate::streams::{Carrier, Stream};
+use crate::streams::{Stream, StreamProtocol};
 
 /// Pieces shorter than this are gathered into one DATA frame.
 const GATHER_BELOW: usize = 4 * 1024;
@@ -31,7 +31,7 @@ pub(crate) enum Sent {
 
 /// Writes a response. Its body streams with back-pressure: nothing more is read from the server
 /// than the client takes.
-pub(crate) async fn send<C: Carrier>(
+pub(crate) async fn send<C: StreamProtocol>(
     client: &ClientContext<'_>,
     stream: &Stream<C>,
     is_head: bool,
@@ -107,7 +107,7 @@ fn announce(headers: &mut HeaderList, status: StatusCode, body: &Body, has_no_bo
 }
 
 /// A body on its way.
-struct Sending<'a, C: Carrier> {
+struct Sending<'a, C: StreamProtocol> {
     stream: &'a Stream<C>,
     body: Body,
     /// Bytes that were announced and did not come yet.
@@ -128,7 +128,7 @@ enum End {
     Broken(BodyError),
 }
 
-impl<C: Carrier> Sending<'_, C> {
+impl<C: StreamProtocol> Sending<'_, C> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BodyError>> {
         let polled = self.poll_frames(context);
         if polled.is_pending() {

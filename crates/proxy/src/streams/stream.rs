@@ -26,12 +26,12 @@ use crate::streams::head::Head;
 use crate::streams::request_body::RequestBody;
 use crate::streams::response::{self, Sent};
 use crate::streams::tunnel::Tunnel;
-use crate::streams::{Abort, Carrier};
+use crate::streams::{Abort, StreamProtocol};
 use crate::upstream::pool::Lease;
 use crate::worker::Worker;
 
 /// A stream as its exchange sees the client.
-pub(crate) struct Stream<C: Carrier> {
+pub(crate) struct Stream<C: StreamProtocol> {
     pub(crate) alarm: Rc<Alarm>,
     session: Rc<C>,
     id: C::Id,
@@ -57,7 +57,7 @@ pub(crate) enum Ended {
     Broken,
 }
 
-impl<C: Carrier> Stream<C> {
+impl<C: StreamProtocol> Stream<C> {
     fn new(session: &Rc<C>, id: C::Id, alarm: Rc<Alarm>, expects_continue: bool) -> Self {
         Self {
             alarm,
@@ -232,7 +232,7 @@ impl<C: Carrier> Stream<C> {
 }
 
 /// Serves a stream to its end.
-pub(crate) async fn serve<C: Carrier>(
+pub(crate) async fn serve<C: StreamProtocol>(
     session: &Rc<C>,
     id: C::Id,
     alarm: Rc<Alarm>,
@@ -261,7 +261,7 @@ pub(crate) async fn serve<C: Carrier>(
 }
 
 /// Answers a head that is not served.
-pub(crate) async fn refuse<C: Carrier>(session: &Rc<C>, id: C::Id, status: StatusCode) {
+pub(crate) async fn refuse<C: StreamProtocol>(session: &Rc<C>, id: C::Id, status: StatusCode) {
     let context = session.context();
     let stream = Rc::new(Stream::new(session, id, context.worker.clock.alarm(), false));
     let record = context.worker.observers.begin_unread(context.settings, C::VERSION);
@@ -272,14 +272,14 @@ pub(crate) async fn refuse<C: Carrier>(session: &Rc<C>, id: C::Id, status: Statu
 }
 
 /// Answers the request of a stream.
-struct Reply<'a, C: Carrier> {
+struct Reply<'a, C: StreamProtocol> {
     stream: &'a Stream<C>,
     is_head: bool,
     /// The request is an extended CONNECT.
     is_tunnel: bool,
 }
 
-impl<C: Carrier> Responder for Reply<'_, C> {
+impl<C: StreamProtocol> Responder for Reply<'_, C> {
     type End = Ended;
 
     fn client(&self) -> ClientSide<'_> {

@@ -7,13 +7,13 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 
 use crate::net::{ReadSize, Wire};
-use crate::streams::{Abort, Carrier, Stream};
+use crate::streams::{Abort, Stream, StreamProtocol};
 
 /// A side that cannot go on.
 struct Broken;
 
 /// A stream and the server's connection behind it.
-pub(crate) struct Tunnel<'a, C: Carrier> {
+pub(crate) struct Tunnel<'a, C: StreamProtocol> {
     pub(crate) stream: &'a Stream<C>,
     pub(crate) server: &'a RefCell<Wire>,
 }
@@ -31,7 +31,7 @@ struct Progress {
     waiting: Bytes,
 }
 
-impl<C: Carrier> Tunnel<'_, C> {
+impl<C: StreamProtocol> Tunnel<'_, C> {
     /// Carries bytes both ways. The end of one direction is passed on, and the other may go on.
     /// There is no time limit: tunnels may be silent.
     pub(crate) async fn carry(self) {

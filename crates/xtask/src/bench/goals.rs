@@ -1,6 +1,6 @@
 //! The goals of Ferrovia, as ratios to its peers.
 
-use super::findings::{Findings, median};
+use super::results::{Results, median};
 use super::row::Row;
 use crate::peers::{Peer, Routers};
 
@@ -48,15 +48,15 @@ const GOALS: [Goal; 22] = [
 ];
 
 /// One line for each goal: reached, missed or not measured.
-pub(super) fn lines(findings: &Findings) -> Vec<String> {
-    GOALS.iter().map(|goal| goal.line(findings)).collect()
+pub(super) fn lines(results: &Results) -> Vec<String> {
+    GOALS.iter().map(|goal| goal.line(results)).collect()
 }
 
 impl Goal {
-    fn line(&self, findings: &Findings) -> String {
+    fn line(&self, results: &Results) -> String {
         let name = self.measure.name();
         let at_most = self.at_most;
-        let ratios = self.measure.ratios(findings);
+        let ratios = self.measure.ratios(results);
         let lowest = ratios.iter().copied().fold(f64::MAX, f64::min);
         let highest = ratios.iter().copied().fold(f64::MIN, f64::max);
         let rounds = if ratios.len() > 1 {
@@ -86,19 +86,19 @@ impl Measure {
         }
     }
 
-    fn ratios(self, findings: &Findings) -> Vec<f64> {
+    fn ratios(self, results: &Results) -> Vec<f64> {
         let ours = Peer::Ferrovia;
         let cpu = |row: Row, peer, routers| {
-            let ferrovia = findings.speed_of(row, ours, row.routers())?;
-            let other = findings.speed_of(row, peer, routers)?;
+            let ferrovia = results.speed_of(row, ours, row.routers())?;
+            let other = results.speed_of(row, peer, routers)?;
             Some(ferrovia.ratios(other, |sample| sample.cpu_micros))
         };
         let ratios = match self {
             Self::Cpu(row, peer) => cpu(row, peer, row.routers()),
             Self::ToPlain(row) => cpu(row, ours, Routers::One),
-            Self::RoutersMemory(peer) => findings
+            Self::RoutersMemory(peer) => results
                 .routers_bytes(ours)
-                .zip(findings.routers_bytes(peer))
+                .zip(results.routers_bytes(peer))
                 .map(|(ours, theirs)| vec![ours / theirs]),
         };
         ratios.unwrap_or_default()
@@ -108,17 +108,17 @@ impl Measure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::findings::tests::speed;
+    use crate::bench::results::tests::speed;
 
     fn check(ours: &[f64], theirs: &[f64], expected: &str) {
-        let findings = Findings {
+        let results = Results {
             speed: vec![
                 speed(Peer::Ferrovia, Row::Tls, ours),
                 speed(Peer::Nginx, Row::Tls, theirs),
             ],
-            ..Findings::default()
+            ..Results::default()
         };
-        let lines = lines(&findings);
+        let lines = lines(&results);
         assert!(lines.iter().any(|line| line == expected), "{lines:?}");
         assert_eq!(lines.iter().filter(|line| line.starts_with("not measured")).count(), 21);
     }

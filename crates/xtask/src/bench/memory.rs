@@ -7,18 +7,18 @@ use anyhow::{Context, Result};
 use testkit::client::Connection;
 
 use super::Bench;
-use super::findings::{Findings, Memory, median};
+use super::results::{Memory, Results, median};
 use super::row::Row;
 use crate::peers::{Installed, Routers, Serving};
 
 /// Measures every peer, one after another: each runs alone.
-pub(super) fn measure(bench: &Bench, peers: &[Installed], findings: &mut Findings) -> Result<()> {
+pub(super) fn measure(bench: &Bench, peers: &[Installed], results: &mut Results) -> Result<()> {
     for installed in peers {
         let name = installed.peer.name();
         eprintln!("memory: {name}");
         match of(bench, installed) {
-            Ok(memory) => findings.memory.push(memory),
-            Err(error) => findings.notes.push(format!("memory: {name} left out: {error:#}")),
+            Ok(memory) => results.memory.push(memory),
+            Err(error) => results.notes.push(format!("memory: {name} left out: {error:#}")),
         }
     }
     Ok(())

@@ -9,7 +9,6 @@
 mod changes;
 mod cores;
 mod counts;
-mod findings;
 mod goals;
 mod h2load;
 mod handshake;
@@ -19,6 +18,7 @@ mod memory;
 pub(crate) mod middlewares;
 mod options;
 mod report;
+mod results;
 mod row;
 mod serving;
 mod speed;
@@ -36,9 +36,9 @@ use testkit::directory::Directory;
 use testkit::upstream::Upstream;
 
 use self::cores::Cores;
-use self::findings::Findings;
 use self::options::Options;
 pub(crate) use self::options::USAGE;
+use self::results::Results;
 use self::row::Row;
 use crate::peers::{self, HOST, Installed, Peer, Routers, Site};
 use crate::program::{raise_open_files, require};
@@ -53,25 +53,25 @@ fn measure(options: Options) -> Result<()> {
     if options.rows.iter().any(|row| row.needs_h2load()) {
         require("h2load", "nghttp2-client")?;
     }
-    let mut findings = Findings::default();
+    let mut results = Results::default();
     // Found, built and installed before the pinning below: a build may use every core.
-    let peers = find(&options, &mut findings.notes);
+    let peers = find(&options, &mut results.notes);
     if peers.is_empty() {
         bail!("none of the proxies that were asked for could be found or installed");
     }
     let bench = Bench::prepare()?;
     raise_open_files(OPEN_FILES)?;
     for peer in &peers {
-        findings.versions.push((peer.peer, format!("{} ({})", peer.version, peer.origin)));
+        results.versions.push((peer.peer, format!("{} ({})", peer.version, peer.origin)));
     }
     for &row in &options.rows {
         if row.is_speed() {
-            speed::measure(&bench, &options, &peers, row, &mut findings)?;
+            speed::measure(&bench, &options, &peers, row, &mut results)?;
         } else {
-            memory::measure(&bench, &peers, &mut findings)?;
+            memory::measure(&bench, &peers, &mut results)?;
         }
     }
-    print!("{}", report::render(&findings, &options));
+    print!("{}", report::render(&results, &options));
     Ok(())
 }
 

@@ -4,59 +4,59 @@ use std::fmt::Write as _;
 use std::fs;
 use std::time::Duration;
 
-use super::findings::{Findings, Memory, Sample, Speed};
 use super::goals;
 use super::options::Options;
+use super::results::{Memory, Results, Sample, Speed};
 use super::row::Row;
 use crate::peers::Peer;
 
 /// Renders everything that was found.
-pub(super) fn render(findings: &Findings, options: &Options) -> String {
+pub(super) fn render(results: &Results, options: &Options) -> String {
     let mut text = format!(
         "Measured with {} rounds of {} s on {}.\n\n",
         options.rounds,
         options.seconds,
         machine()
     );
-    if !findings.speed.is_empty() {
+    if !results.speed.is_empty() {
         text.push_str(SPEED_HEAD);
-        for speed in &findings.speed {
-            speed_line(&mut text, findings, speed);
+        for speed in &results.speed {
+            speed_line(&mut text, results, speed);
         }
         text.push('\n');
     }
-    if !findings.memory.is_empty() {
+    if !results.memory.is_empty() {
         text.push_str(MEMORY_HEAD);
-        for memory in &findings.memory {
-            memory_line(&mut text, findings, memory);
+        for memory in &results.memory {
+            memory_line(&mut text, results, memory);
         }
         text.push('\n');
     }
-    if findings.speed.iter().any(|speed| speed.median.others > OTHERS_MAX) {
+    if results.speed.iter().any(|speed| speed.median.others > OTHERS_MAX) {
         text.push_str(
             "Other programs were using the proxies' core: measure again when it is quiet.\n\n",
         );
     }
-    for line in goals::lines(findings) {
+    for line in goals::lines(results) {
         let _ = writeln!(text, "- {line}");
     }
-    if !findings.notes.is_empty() {
+    if !results.notes.is_empty() {
         text.push_str("\nNotes:\n\n");
-        for note in &findings.notes {
+        for note in &results.notes {
             let _ = writeln!(text, "- {note}");
         }
     }
     text
 }
 
-fn speed_line(text: &mut String, findings: &Findings, speed: &Speed) {
+fn speed_line(text: &mut String, results: &Results, speed: &Speed) {
     let Speed { row, peer, routers, median, spread, .. } = speed;
     let one_router = match row {
         _ if *routers == row.routers() => "",
         Row::Watched | Row::WatchedLimit => " (unwatched)",
         _ => " (one router)",
     };
-    let ferrovia = findings.speed_of(*row, Peer::Ferrovia, row.routers());
+    let ferrovia = results.speed_of(*row, Peer::Ferrovia, row.routers());
     let is_itself = *peer == Peer::Ferrovia && *routers == row.routers();
     let ratio = |measure: fn(&Sample) -> f64| match ferrovia {
         Some(ferrovia) if !is_itself => ferrovia.ratio(speed, measure),
@@ -68,7 +68,7 @@ fn speed_line(text: &mut String, findings: &Findings, speed: &Speed) {
         "| {} | {}{one_router} {} | {:.1} | {:.0} % | {:.0} % | {:.0} % | {:.0} | {} | {} | {} | {} | {} | {} | {} | {} |",
         row.name(),
         peer.name(),
-        version(findings, *peer),
+        version(results, *peer),
         median.cpu_micros,
         spread * 100.0,
         median.busy * 100.0,
@@ -85,8 +85,8 @@ fn speed_line(text: &mut String, findings: &Findings, speed: &Speed) {
     );
 }
 
-fn memory_line(text: &mut String, findings: &Findings, memory: &Memory) {
-    let ferrovia = findings.memory.iter().find(|it| it.peer == Peer::Ferrovia);
+fn memory_line(text: &mut String, results: &Results, memory: &Memory) {
+    let ferrovia = results.memory.iter().find(|it| it.peer == Peer::Ferrovia);
     let ratio = |of: fn(&Memory) -> Option<f64>| match ferrovia {
         Some(ferrovia) if memory.peer != Peer::Ferrovia => of(ferrovia)
             .zip(of(memory))
@@ -98,7 +98,7 @@ fn memory_line(text: &mut String, findings: &Findings, memory: &Memory) {
         text,
         "| {} {} | {} | {} | {:.1} | {:.1} | {} | {} | {} | {} |",
         memory.peer.name(),
-        version(findings, memory.peer),
+        version(results, memory.peer),
         megabytes(memory.one_router_bytes),
         memory.routers_bytes.map_or_else(|| "–".to_owned(), megabytes),
         memory.plain_connection_bytes / 1024.0,
@@ -111,8 +111,8 @@ fn memory_line(text: &mut String, findings: &Findings, memory: &Memory) {
 }
 
 /// The version, and where it is from.
-fn version(findings: &Findings, peer: Peer) -> &str {
-    findings.versions.iter().find(|(of, _)| *of == peer).map_or("", |(_, version)| version)
+fn version(results: &Results, peer: Peer) -> &str {
+    results.versions.iter().find(|(of, _)| *of == peer).map_or("", |(_, version)| version)
 }
 
 fn millis(duration: Duration) -> String {

@@ -7,9 +7,9 @@ use anyhow::{Context, Result, ensure};
 use super::changes::Changes;
 use super::cores::busy_time;
 use super::counts::Counts;
-use super::findings::{Findings, Sample, Speed};
 use super::h2load::{self, Ask};
 use super::options::Options;
+use super::results::{Results, Sample, Speed};
 use super::row::Row;
 use super::upstream::BODY_BYTES;
 use super::{Bench, handshake, http3, wrk};
@@ -24,7 +24,7 @@ pub(super) fn measure(
     options: &Options,
     peers: &[Installed],
     row: Row,
-    findings: &mut Findings,
+    results: &mut Results,
 ) -> Result<()> {
     // A long file may take that long.
     let warm_up = if row == Row::File1g { options.seconds } else { WARM_UP_SECONDS };
@@ -38,7 +38,7 @@ pub(super) fn measure(
         match started {
             Ok(contender) => contenders.push(contender),
             Err(error) => {
-                findings.notes.push(format!("{}: {} left out: {error:#}", row.name(), peer.name()));
+                results.notes.push(format!("{}: {} left out: {error:#}", row.name(), peer.name()));
             }
         }
     }
@@ -50,7 +50,7 @@ pub(super) fn measure(
             let run = contender.run(bench, row, options.seconds);
             if let Err(error) = &run {
                 let name = contender.peer.name();
-                findings.notes.push(format!("{}: {name}: a run failed: {error:#}", row.name()));
+                results.notes.push(format!("{}: {name}: a run failed: {error:#}", row.name()));
             }
             contender.rounds.push(run.ok());
         }
@@ -59,7 +59,7 @@ pub(super) fn measure(
     let measured = contenders.into_iter().filter_map(|contender| {
         Speed::new(row, contender.peer, contender.routers, contender.rounds)
     });
-    findings.speed.extend(measured);
+    results.speed.extend(measured);
     Ok(())
 }
 

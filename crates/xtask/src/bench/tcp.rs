@@ -15,7 +15,7 @@ use testkit::ports::ReservedPort;
 use testkit::proxy::Proxy;
 
 use super::cores::Cores;
-use super::findings::median;
+use super::results::median;
 use crate::options::Options as Words;
 use crate::peers::{self, Installed, Peer};
 use crate::program::{Invocation, raise_open_files};

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use exchange::Exchange;
 use logins::cookies::CookieSettings;
 
-use crate::client_address::client_scheme;
+use crate::shared::client_address::client_scheme;
 
 /// A path, host and path, or a URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

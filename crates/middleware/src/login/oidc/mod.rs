@@ -6,14 +6,14 @@
 mod address;
 mod csrf;
 mod fields;
-mod leaving;
+mod login;
+mod logout;
 mod other;
-mod plan;
 mod sessions;
+mod settings;
 mod store;
 #[cfg(test)]
 mod tests;
-mod way;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,18 +28,18 @@ use logins::openid::{LoginFault, Provider, ProviderSettings, Tokens};
 use logins::{Outside, Session, Tag, jwt, now, tag};
 
 use self::address::Site;
-pub(crate) use self::plan::check_secret;
-use self::plan::{Plan, Unauthenticated};
 use self::sessions::{Sessions, SharedNeeds};
+pub(crate) use self::settings::check_secret;
+use self::settings::{Plan, Unauthenticated};
 use super::answers::{away, unauthorized};
-use super::asked::Asked;
+use super::issuers::SharedIssuer;
 use super::left_out::LeftOut;
-use crate::report::Pauses;
+use crate::shared::report::Pauses;
 
 pub(crate) struct Oidc {
     name: Arc<str>,
     plan: Plan,
-    provider: Arc<Asked<Provider>>,
+    provider: Arc<SharedIssuer<Provider>>,
     sessions: Sessions,
     faults: Pauses,
     refused: Pauses,
@@ -96,7 +96,7 @@ impl Oidc {
         let ProviderSettings { issuer, client_secret, .. } = &plan.provider;
         let asked = (identity, client_secret, settings.user_info, &settings.client_config);
         let make = || Provider::new(plan.provider.clone(), Outside::current());
-        let provider = Asked::shared(issuer, &asked, context, make)?;
+        let provider = SharedIssuer::shared(issuer, &asked, context, make)?;
         let sessions = Sessions::new(sessions, needs, &plan.provider);
         Ok(Self {
             name: Arc::clone(name),

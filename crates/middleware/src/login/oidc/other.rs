@@ -9,7 +9,7 @@ use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, LOCATION}
 use logins::{Purpose, Session, parameter};
 
 use super::address::Site;
-use super::way::{hide_query, page, redirect};
+use super::login::{hide_query, page, redirect};
 use super::{Oidc, is_page};
 use crate::login::answers::{forbidden, uncached};
 

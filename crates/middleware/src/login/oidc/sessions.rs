@@ -15,9 +15,9 @@ use logins::{
 use serde_json::Value;
 
 use super::address::Site;
-use super::plan::SessionPlan;
+use super::login::page;
+use super::settings::SessionPlan;
 use super::store::Store;
-use super::way::page;
 use crate::login::answers::away;
 use crate::login::token_source::remove_cookies;
 

@@ -3,7 +3,7 @@
 use aws_lc_rs::digest;
 use exchange::{Exchange, RedisHandle, Script, ScriptError};
 
-use crate::report::Pauses;
+use crate::shared::report::Pauses;
 
 pub(super) struct Store {
     redis: RedisHandle,

@@ -7,7 +7,7 @@ use logins::{Fault, Purpose, Session, form, parameter};
 
 use super::Oidc;
 use super::address::Site;
-use super::way::{page, redirect, with_query};
+use super::login::{page, redirect, with_query};
 use crate::login::answers::{away, uncached};
 
 /// A logout token is short.

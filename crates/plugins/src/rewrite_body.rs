@@ -20,7 +20,7 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 
-use crate::paths::pattern;
+use crate::patterns::pattern;
 
 pub(crate) struct RewriteBody {
     changes: Arc<Changes>,

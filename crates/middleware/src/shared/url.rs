@@ -1,6 +1,6 @@
 //! URLs as Go's `net/url` reads, resolves and writes them: what `Location` headers need.
 
-use crate::url_path;
+use crate::shared::url_path;
 
 /// A URL or a relative reference, taken apart.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,13 +11,13 @@ use quinn_proto::{Connection, ConnectionHandle};
 
 /// The connections of a socket that want a turn.
 #[derive(Default)]
-pub(super) struct Agenda {
+pub(super) struct ReadyList {
     waiting: RefCell<Vec<ConnectionHandle>>,
     /// The task of the socket.
     task: RefCell<Option<Waker>>,
 }
 
-impl Agenda {
+impl ReadyList {
     /// Has `task` woken when a connection wants a turn.
     pub(super) fn remember(&self, task: &Waker) {
         match &mut *self.task.borrow_mut() {
@@ -45,14 +45,18 @@ impl Agenda {
 pub(crate) struct Link {
     handle: ConnectionHandle,
     quic: RefCell<Connection>,
-    agenda: Rc<Agenda>,
+    ready_list: Rc<ReadyList>,
     is_listed: Cell<bool>,
 }
 
 impl Link {
-    pub(super) fn new(handle: ConnectionHandle, quic: Connection, agenda: &Rc<Agenda>) -> Self {
-        let agenda = Rc::clone(agenda);
-        Self { handle, quic: RefCell::new(quic), agenda, is_listed: Cell::new(false) }
+    pub(super) fn new(
+        handle: ConnectionHandle,
+        quic: Connection,
+        ready_list: &Rc<ReadyList>,
+    ) -> Self {
+        let ready_list = Rc::clone(ready_list);
+        Self { handle, quic: RefCell::new(quic), ready_list, is_listed: Cell::new(false) }
     }
 
     /// Gives access to the protocol's state.
@@ -63,7 +67,7 @@ impl Link {
     /// Wants a turn: there is something to say, or something has changed.
     pub(crate) fn wake(&self) {
         if !self.is_listed.replace(true) {
-            self.agenda.add(self.handle);
+            self.ready_list.add(self.handle);
         }
     }
 

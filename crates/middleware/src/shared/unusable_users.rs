@@ -5,7 +5,8 @@ use std::fs;
 use config::dynamic::{BasicAuth, DigestAuth, Middleware};
 use config::references::Account;
 
-use crate::{basic_auth, digest_auth, users};
+use crate::shared::users;
+use crate::{basic_auth, digest_auth};
 
 /// A user who cannot log in.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use crate::peers::{Peer, Routers};
 
 /// All results, in the order in which they were measured.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct Results {
     /// Version and origin of each proxy.
     pub(super) versions: Vec<(Peer, String)>,
     pub(super) speed: Vec<Speed>,
@@ -16,7 +16,7 @@ pub(super) struct Findings {
     pub(super) notes: Vec<String>,
 }
 
-impl Findings {
+impl Results {
     pub(super) fn speed_of(&self, row: Row, peer: Peer, routers: Routers) -> Option<&Speed> {
         self.speed
             .iter()

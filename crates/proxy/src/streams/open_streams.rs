@@ -18,7 +18,7 @@ const HEAD_USUAL: usize = 4 * 1024;
 const LEAVE_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of a connection that its streams share, whatever version of HTTP it speaks.
-pub(crate) struct UnderWay {
+pub(crate) struct OpenStreams {
     started: Instant,
     requests: Cell<u64>,
     /// Streams under way, and since when there are none.
@@ -32,7 +32,7 @@ pub(crate) struct UnderWay {
     leaving_since: Cell<Option<Instant>>,
 }
 
-impl UnderWay {
+impl OpenStreams {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             started: now,

@@ -10,7 +10,7 @@ use exchange::Exchange;
 use http::header::HeaderName;
 
 pub(crate) use self::key::SourceKey;
-use crate::client_address::IpStrategy;
+use crate::shared::client_address::IpStrategy;
 use exchange::header_names::canonical;
 
 /// Tells whose request it is.

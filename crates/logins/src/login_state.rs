@@ -7,7 +7,7 @@ use aws_lc_rs::rand;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use crate::packing::{Packer, Unpacker};
+use crate::encoding::{Packer, Unpacker};
 use crate::{Purpose, Seals};
 
 /// What a browser keeps while it is at the provider.

@@ -13,11 +13,11 @@ use crate::http::ClientSide;
 use crate::http::connection::ClientContext;
 use crate::runners::Runners;
 use crate::streams::flood::Counters;
-use crate::streams::{Stream, StreamJob, UnderWay};
+use crate::streams::{OpenStreams, Stream, StreamJob};
 use crate::worker::Worker;
 
 /// A client's connection, which carries streams. All of them share it.
-pub(crate) trait Carrier: Sized + 'static {
+pub(crate) trait StreamProtocol: Sized + 'static {
     /// The number of a stream.
     type Id: Copy + 'static;
 
@@ -28,7 +28,7 @@ pub(crate) trait Carrier: Sized + 'static {
     /// The facts that all requests share.
     fn context(&self) -> ClientContext<'_>;
 
-    fn under_way(&self) -> &UnderWay;
+    fn under_way(&self) -> &OpenStreams;
 
     /// Counts measures against abuse.
     fn counters(worker: &Worker) -> &Counters;

@@ -4,7 +4,7 @@ use exchange::{Flow, Response};
 use http::header::{HeaderValue, LOCATION};
 use http::{Method, StatusCode};
 
-use crate::url::Url;
+use crate::shared::url::Url;
 
 /// Sends the client to `location`, or answers 502 when that is no URL, as Traefik does.
 pub(crate) fn answer(method: &Method, location: &str, is_permanent: bool) -> Flow {

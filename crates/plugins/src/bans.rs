@@ -8,7 +8,7 @@ use balance::table::{Retention, Table};
 use exchange::{BuildContext, Kept};
 
 /// What is known of clients. It survives reloads, and a section that changes.
-pub(crate) struct Offenders {
+pub(crate) struct Bans {
     began: Instant,
     /// A number has milliseconds in its upper 44 bits, then 19 for a count, and 1 that says whether the client is banned:
     /// until that time, or else the offences count since then.
@@ -23,7 +23,7 @@ pub(crate) struct Terms {
     pub(crate) banned_for: Duration,
 }
 
-impl Kept for Offenders {}
+impl Kept for Bans {}
 
 struct BansFirst;
 
@@ -38,7 +38,7 @@ const CLIENTS_MAX: usize = 200_000;
 const COUNT_MAX: u64 = (1 << 19) - 1;
 const TIME_MAX: u64 = (1 << 44) - 2;
 
-impl Offenders {
+impl Bans {
     /// Those of the middleware of that name.
     pub(crate) fn of(
         kind: &str,
@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn offences_count_for_a_while_and_bans_end() {
         let began = Instant::now();
-        let offenders = Offenders::new(began);
+        let offenders = Bans::new(began);
         let (count_for, banned_for) = (Duration::from_secs(10), Duration::from_secs(60));
         let terms = Terms { max: 3, count_for, banned_for };
         let client: IpAddr = "203.0.113.1".parse().expect("an address");

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use client::{Scheme, Url};
 use config::dynamic::ClientTls;
 use exchange::{
-    Authority, Body, BodyError, Buffered, BuildContext, Connection, Exchange, Fares, Kept,
-    OwnServer, Request, Response, ServiceHandle, Target, Upstreams,
+    Authority, Body, BodyError, Buffered, BuildContext, Connection, Exchange, Kept, OwnServer,
+    Request, Response, ServiceHandle, ServiceStatus, Target, Upstreams,
 };
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, StatusCode};
@@ -17,7 +17,7 @@ use serde::Serialize;
 use telemetry::Reason;
 
 /// A service at a URL.
-pub(crate) struct Asked {
+pub(crate) struct ExternalService {
     service: ServiceHandle,
     authority: Authority,
     /// Stands before the path of each question.
@@ -30,12 +30,12 @@ pub(crate) struct Asked {
 struct State {
     /// Such as `Pangolin at pangolin:3001`.
     name: String,
-    fares: Fares,
+    status: ServiceStatus,
 }
 
 impl Kept for State {
-    fn fares(&self) -> Vec<&Fares> {
-        vec![&self.fares]
+    fn statuses(&self) -> Vec<&ServiceStatus> {
+        vec![&self.status]
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Answer {
     pub(crate) body: Bytes,
 }
 
-impl Asked {
+impl ExternalService {
     /// `kind` says what it is, such as `Pangolin`.
     pub(crate) fn new(
         kind: &str,
@@ -77,7 +77,7 @@ impl Asked {
         let server = OwnServer { url: format!("{scheme}://{authority}"), tls, timeout };
         let service = context.own_server(&server).map_err(|error| wrong(&error))?;
         let name = format!("{kind} at {authority}");
-        let make = || Ok(State { name: name.clone(), fares: Fares::default() });
+        let make = || Ok(State { name: name.clone(), status: ServiceStatus::default() });
         let state = context.shared(&name, make)?;
         let host = HeaderValue::from_str(&authority).map_err(|_| wrong("invalid host"))?;
         let base = url.path_and_query.path().trim_end_matches('/').to_owned();
@@ -162,8 +162,8 @@ impl Asked {
 
     /// Takes note of what is wrong with the service: words that follow its name.
     pub(crate) fn trouble(&self, what: &str, hint: &'static str) {
-        let State { name, fares } = &*self.state;
-        fares.note(SystemTime::now(), format!("{name} {what}"), hint);
+        let State { name, status } = &*self.state;
+        status.note(SystemTime::now(), format!("{name} {what}"), hint);
     }
 
     /// Takes note of an answer that is none.
@@ -173,6 +173,6 @@ impl Asked {
 
     /// Takes note that the service does what it should.
     pub(crate) fn is_well(&self) {
-        self.state.fares.is_well();
+        self.state.status.is_well();
     }
 }

@@ -1,4 +1,4 @@
-//! `cloudflarewarp` and `realIp`: whose request it is behind proxies.
+//! `cloudflarewarp`: finds the client behind Cloudflare.
 
 use std::net::IpAddr;
 
@@ -62,7 +62,7 @@ pub(crate) fn believe(
     word
 }
 
-fn address_in(exchange: &Exchange, header: &HeaderName) -> Option<IpAddr> {
+pub(crate) fn address_in(exchange: &Exchange, header: &HeaderName) -> Option<IpAddr> {
     let value = exchange.request.headers.get(header)?.to_str().ok()?;
     // The first of several is the client's.
     read_address(value.split(',').next()?)
@@ -82,45 +82,6 @@ impl Middleware for Cloudflarewarp {
     fn on_request(&self, exchange: &mut Exchange, _state: &mut StageState) -> Flow {
         let word = believe(exchange, &self.proxies, &CF_CONNECTING_IP);
         exchange.request.headers.insert(X_IS_TRUSTED, HeaderValue::from_static(word));
-        Flow::Continue
-    }
-
-    fn phases(&self) -> Phases {
-        Phases::Request
-    }
-
-    fn preview(&self, scratch: &mut Exchange) -> Preview {
-        let preview = Preview::of(self, scratch);
-        preview.saying(&format!("finds the client {}", peer(scratch)))
-    }
-}
-
-pub(crate) struct RealIp {
-    proxies: IpRanges,
-}
-
-impl RealIp {
-    pub(crate) fn new(settings: &settings::RealIp) -> Result<Self, String> {
-        Ok(Self { proxies: IpRanges::new(&settings.excludednets)? })
-    }
-
-    /// The last address that is no proxy's. `X-Forwarded-For` comes from trusted proxies only.
-    fn client(&self, exchange: &Exchange) -> Option<IpAddr> {
-        let fields = &exchange.request.headers;
-        let forwarded = fields.get(X_FORWARDED_FOR).and_then(|value| value.to_str().ok());
-        let mut addresses = forwarded.into_iter().flat_map(|value| value.rsplit(','));
-        let found = addresses
-            .find_map(|text| read_address(text).filter(|address| !self.proxies.contains(*address)));
-        let is_behind_proxy = forwarded.is_some() || self.proxies.contains(peer(exchange));
-        found.or_else(|| address_in(exchange, &CF_CONNECTING_IP).filter(|_| is_behind_proxy))
-    }
-}
-
-impl Middleware for RealIp {
-    fn on_request(&self, exchange: &mut Exchange, _state: &mut StageState) -> Flow {
-        if let Some(client) = self.client(exchange) {
-            is_client(exchange, client);
-        }
         Flow::Continue
     }
 

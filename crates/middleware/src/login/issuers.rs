@@ -6,23 +6,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use exchange::{BuildContext, Fares, Kept, Work};
-use logins::{Attend, Attended, now, tag};
+use exchange::{BuildContext, Kept, ServiceStatus, Work};
+use logins::{Refresh, Refreshed, now, tag};
 use serde::Serialize;
 use tokio::sync::Notify;
 
-pub(super) struct Asked<T> {
+pub(super) struct SharedIssuer<T> {
     it: T,
     /// Its URL.
     name: String,
-    fares: Fares,
+    status: ServiceStatus,
     /// When a login came to nothing because of it, in seconds since 1970; 0: none did.
     failed: AtomicU64,
     /// Notified of the first of them.
     has_failed: Notify,
 }
 
-impl<T: Attend> Asked<T> {
+impl<T: Refresh> SharedIssuer<T> {
     /// Gives the one with these settings, or makes it.
     pub(super) fn shared(
         name: &str,
@@ -34,8 +34,8 @@ impl<T: Attend> Asked<T> {
         let settings = serde_json::to_vec(settings).map_err(|error| error.to_string())?;
         let key = format!("{} {:?}", std::any::type_name::<T>(), tag(&[&settings]));
         let make = || {
-            let (fares, failed, has_failed) = Default::default();
-            Ok(Self { it: make(), name: name.to_owned(), fares, failed, has_failed })
+            let (status, failed, has_failed) = Default::default();
+            Ok(Self { it: make(), name: name.to_owned(), status, failed, has_failed })
         };
         context.shared(&key, make)
     }
@@ -44,13 +44,13 @@ impl<T: Attend> Asked<T> {
     /// a day.
     pub(super) fn has_failed(&self) {
         self.failed.store(now(), Ordering::Relaxed);
-        if self.fares.trouble().is_none() {
+        if self.status.trouble().is_none() {
             self.has_failed.notify_one();
         }
     }
 }
 
-impl<T> Deref for Asked<T> {
+impl<T> Deref for SharedIssuer<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -58,18 +58,18 @@ impl<T> Deref for Asked<T> {
     }
 }
 
-impl<T: Attend> Kept for Asked<T> {
+impl<T: Refresh> Kept for SharedIssuer<T> {
     fn work(self: Arc<Self>) -> Option<Work> {
         Some(Box::pin(async move {
             loop {
-                let Attended { pause, away } = self.it.attend().await;
+                let Refreshed { pause, away } = self.it.refresh_ahead().await;
                 let failed = self.failed.load(Ordering::Relaxed);
                 let left = Duration::from_secs((failed + FAILED_SECONDS).saturating_sub(now()));
                 if away.is_none() && left.is_zero() {
-                    self.fares.is_well();
+                    self.status.is_well();
                 } else {
                     let what = format!("{} does not answer logins", self.name);
-                    self.fares.note(SystemTime::now(), what, HINT);
+                    self.status.note(SystemTime::now(), what, HINT);
                 }
                 let pause = if left.is_zero() { pause } else { pause.min(left) };
                 // Whoever is woken sooner only looks once more.
@@ -78,8 +78,8 @@ impl<T: Attend> Kept for Asked<T> {
         }))
     }
 
-    fn fares(&self) -> Vec<&Fares> {
-        vec![&self.fares]
+    fn statuses(&self) -> Vec<&ServiceStatus> {
+        vec![&self.status]
     }
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::replace_path::with_slash;
-use crate::url_path;
+use crate::shared::url_path;
 
 pub(crate) struct NewPath {
     /// Escaped. Empty, or with a leading slash.

@@ -1,4 +1,4 @@
-//! `htransformation` and `rewriteHeaders`: change header fields.
+//! `htransformation`: sets, joins, renames and rewrites header fields.
 
 use config::dynamic::{self as settings, HeaderRule};
 use config::go_regex::{GoRegex, Template};
@@ -7,7 +7,8 @@ use exchange::{Authority, Exchange, Flow, Middleware, Phases, Preview, Request, 
 use header_list::HeaderList;
 use http::header::{HOST, HeaderName, HeaderValue};
 
-use crate::paths::pattern;
+use crate::patterns::pattern;
+use crate::rewrite_headers::rewrite;
 
 pub(crate) struct Htransformation {
     rules: Vec<Rule>,
@@ -157,32 +158,6 @@ fn set(request: &mut Request, name: &HeaderName, value: HeaderValue) {
     }
 }
 
-/// Changes the values that match, each by itself.
-fn rewrite(
-    fields: &mut HeaderList,
-    is_meant: impl Fn(&HeaderName) -> bool,
-    values: &GoRegex,
-    replacement: &Template,
-) {
-    let mut is_changed = false;
-    let changed: HeaderList = fields
-        .iter()
-        .map(|(name, value)| {
-            let new = is_meant(name).then(|| {
-                let text = String::from_utf8_lossy(value.as_bytes());
-                let new = values.replace_all_by(&text, replacement)?;
-                HeaderValue::from_bytes(new.as_bytes()).ok()
-            });
-            let new = new.flatten();
-            is_changed |= new.is_some();
-            (name.clone(), new.unwrap_or_else(|| value.clone()))
-        })
-        .collect();
-    if is_changed {
-        *fields = changed;
-    }
-}
-
 impl Middleware for Htransformation {
     fn on_request(&self, exchange: &mut Exchange, _state: &mut StageState) -> Flow {
         for rule in self.rules.iter().filter(|rule| !rule.is_of_response) {
@@ -211,41 +186,6 @@ impl Middleware for Htransformation {
             Phases::Both => preview.saying("changes header fields of the response"),
             _ => preview,
         }
-    }
-}
-
-pub(crate) struct RewriteHeaders {
-    rewrites: Vec<(HeaderName, GoRegex, Template)>,
-}
-
-impl RewriteHeaders {
-    pub(crate) fn new(settings: &settings::RewriteHeaders) -> Result<Self, String> {
-        let rewrite = |rewrite: &settings::HeaderRewrite| {
-            let values = pattern(&rewrite.regex)?;
-            let replacement = values.template(&rewrite.replacement);
-            Ok((read_name(&rewrite.header)?, values, replacement))
-        };
-        Ok(Self { rewrites: settings.rewrites.iter().map(rewrite).collect::<Result<_, String>>()? })
-    }
-}
-
-impl Middleware for RewriteHeaders {
-    fn on_response(&self, exchange: &mut Exchange, _state: &mut StageState) -> Flow {
-        let fields = &mut exchange.response.headers;
-        for (name, values, replacement) in &self.rewrites {
-            if fields.contains_key(name) {
-                rewrite(fields, |it| it == name, values, replacement);
-            }
-        }
-        Flow::Continue
-    }
-
-    fn phases(&self) -> Phases {
-        Phases::Response
-    }
-
-    fn preview(&self, _scratch: &mut Exchange) -> Preview {
-        Preview::passes("changes header fields of the response")
     }
 }
 

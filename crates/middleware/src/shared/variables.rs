@@ -5,7 +5,7 @@ use exchange::{Exchange, Request};
 use http::Version;
 use http::header::{COOKIE, HeaderName};
 
-use crate::client_address::client_scheme;
+use crate::shared::client_address::client_scheme;
 
 /// A text, and what stands in the place of its variables.
 #[derive(Debug)]

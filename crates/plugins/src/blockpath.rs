@@ -1,0 +1,39 @@
+//! `blockpath`: refuses requests by their path.
+
+use config::dynamic as settings;
+use config::go_regex::GoRegex;
+use exchange::{Exchange, Flow, Middleware, Phases, Preview, Response, StageState};
+use http::StatusCode;
+
+use crate::patterns::patterns;
+
+pub(crate) struct Blockpath {
+    patterns: Vec<GoRegex>,
+}
+
+impl Blockpath {
+    pub(crate) fn new(settings: &settings::Blockpath) -> Result<Self, String> {
+        Ok(Self { patterns: patterns(&settings.regex)? })
+    }
+}
+
+impl Middleware for Blockpath {
+    fn on_request(&self, exchange: &mut Exchange, _state: &mut StageState) -> Flow {
+        let path = exchange.request.path();
+        match self.patterns.iter().any(|pattern| pattern.is_match(path)) {
+            true => Flow::respond(Response::new(StatusCode::FORBIDDEN)),
+            false => Flow::Continue,
+        }
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::Request
+    }
+
+    fn preview(&self, scratch: &mut Exchange) -> Preview {
+        match Preview::of(self, scratch) {
+            refused if refused.is_answer() => refused.saying("the path matches one of regex"),
+            passed => passed,
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! `modsecurity`: asks a firewall that runs as a service.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::dynamic as settings;
+use exchange::{
+    AsyncMiddleware, Body, BuildContext, Exchange, Flow, LocalFuture, Phases, Preview, Response,
+    StageState,
+};
+use files::spool::body_prefix;
+use http::StatusCode;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST};
+
+use crate::bans::{Bans, Terms};
+use crate::external_service::{ExternalService, NoAnswer};
+use crate::source::peer;
+
+pub(crate) struct Modsecurity {
+    firewall: ExternalService,
+    /// Who has had too many bad requests.
+    jail: Option<(Terms, Arc<Bans>)>,
+}
+
+/// What of a body the firewall looks at.
+const BODY_BYTES_MAX: u64 = 16 << 20;
+const ANSWER_BYTES_MAX: u64 = 1 << 20;
+
+impl Modsecurity {
+    pub(crate) fn new(
+        name: &str,
+        it: &settings::Modsecurity,
+        context: &mut dyn BuildContext,
+    ) -> Result<Self, String> {
+        if it.mod_security_url.is_empty() {
+            return Err("modSecurityUrl cannot be empty".to_owned());
+        }
+        let timeout = Duration::from_millis(it.timeout_millis.max(1).unsigned_abs());
+        let seconds = |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+        let jail = match it.jail_enabled {
+            false => None,
+            true => {
+                let terms = Terms {
+                    max: it.bad_requests_threshold_count,
+                    count_for: seconds(it.bad_requests_threshold_period_secs),
+                    banned_for: seconds(it.jail_time_duration_secs),
+                };
+                Some((terms, Bans::of("modsecurity", name, context)?))
+            }
+        };
+        Ok(Self {
+            firewall: ExternalService::new(
+                "The firewall",
+                &it.mod_security_url,
+                None,
+                timeout,
+                context,
+            )?,
+            jail,
+        })
+    }
+
+    async fn judge(&self, exchange: &mut Exchange) -> Flow {
+        let client = peer(exchange);
+        if self.jail.as_ref().is_some_and(|(_, jail)| jail.is_banned(client, exchange.started)) {
+            return Flow::respond(Response::error(
+                StatusCode::TOO_MANY_REQUESTS,
+                "Too Many Requests",
+            ));
+        }
+        let mut body = Body::Empty;
+        if !exchange.request.body.is_empty() {
+            match body_prefix(exchange.request.body.take(), BODY_BYTES_MAX).await {
+                Ok((part, whole)) => {
+                    exchange.request.body = whole;
+                    exchange.request.expects_continue = false;
+                    body = part.body();
+                }
+                Err(_) => return Flow::respond(Response::error(StatusCode::BAD_GATEWAY, "")),
+            }
+        }
+        let request = &exchange.request;
+        let mut question = self.firewall.question(request.method.clone(), request.target.as_str());
+        question.headers = request.headers.clone();
+        question.headers.remove(HOST);
+        question.headers.remove(CONTENT_LENGTH);
+        question.authority = request.authority.clone();
+        question.body = body;
+        let answer = match self.firewall.ask(exchange, question, ANSWER_BYTES_MAX).await {
+            Ok(answer) => answer,
+            Err(NoAnswer::ClientGone) => {
+                return Flow::respond(Response::new(StatusCode::BAD_REQUEST));
+            }
+            Err(_) => return Flow::respond(Response::new(StatusCode::BAD_GATEWAY)),
+        };
+        self.firewall.is_well();
+        if answer.response.status.as_u16() < 400 {
+            return Flow::Continue;
+        }
+        // Other statuses say that the firewall is not well, for which no client can help.
+        if let Some((terms, jail)) = &self.jail
+            && answer.response.status == StatusCode::FORBIDDEN
+        {
+            jail.count(client, exchange.started, terms);
+        }
+        let mut response = Response::bare(answer.response.status, answer.body);
+        if let Some(content_type) = answer.response.headers.get(CONTENT_TYPE) {
+            response.headers.insert(CONTENT_TYPE, content_type.clone());
+        }
+        Flow::respond(response)
+    }
+}
+
+impl AsyncMiddleware for Modsecurity {
+    fn on_request<'a>(
+        &'a self,
+        exchange: &'a mut Exchange,
+        _state: &'a mut StageState,
+    ) -> LocalFuture<'a, Flow> {
+        Box::pin(self.judge(exchange))
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::Request
+    }
+
+    fn preview(&self, _scratch: &mut Exchange) -> Preview {
+        Preview::may_pass("asks a firewall, which is not done here")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{self, Answers};
+
+    /// Asks a firewall that answers so, which jails clients after one bad request. Gives the status of the second answer.
+    async fn second(status: u16) -> u16 {
+        let mut answers = Answers(status, "");
+        let settings = settings::Modsecurity {
+            mod_security_url: "http://waf".to_owned(),
+            jail_enabled: true,
+            bad_requests_threshold_count: 1,
+            ..settings::Modsecurity::default()
+        };
+        let firewall = Modsecurity::new("m", &settings, &mut answers).expect("settings");
+        let mut exchange = fixture::exchange("192.0.2.7", "/", &[], answers);
+        drop(firewall.judge(&mut exchange).await);
+        match firewall.judge(&mut exchange).await {
+            Flow::Respond(response) => response.status.as_u16(),
+            _ => 0,
+        }
+    }
+
+    #[tokio::test]
+    async fn nobody_is_jailed_for_a_firewall_that_is_not_well() {
+        assert_eq!(second(403).await, 429);
+        assert_eq!(second(503).await, 503);
+    }
+}

@@ -1,0 +1,49 @@
+//! `realIp`: finds the client behind proxies.
+
+use std::net::IpAddr;
+
+use config::dynamic as settings;
+use exchange::header_names::X_FORWARDED_FOR;
+use exchange::{Exchange, Flow, IpRanges, Middleware, Phases, Preview, StageState, read_address};
+
+use crate::cloudflarewarp::{CF_CONNECTING_IP, address_in};
+use crate::source::{is_client, peer};
+
+pub(crate) struct RealIp {
+    proxies: IpRanges,
+}
+
+impl RealIp {
+    pub(crate) fn new(settings: &settings::RealIp) -> Result<Self, String> {
+        Ok(Self { proxies: IpRanges::new(&settings.excludednets)? })
+    }
+
+    /// The last address that is no proxy's. `X-Forwarded-For` comes from trusted proxies only.
+    fn client(&self, exchange: &Exchange) -> Option<IpAddr> {
+        let fields = &exchange.request.headers;
+        let forwarded = fields.get(X_FORWARDED_FOR).and_then(|value| value.to_str().ok());
+        let mut addresses = forwarded.into_iter().flat_map(|value| value.rsplit(','));
+        let found = addresses
+            .find_map(|text| read_address(text).filter(|address| !self.proxies.contains(*address)));
+        let is_behind_proxy = forwarded.is_some() || self.proxies.contains(peer(exchange));
+        found.or_else(|| address_in(exchange, &CF_CONNECTING_IP).filter(|_| is_behind_proxy))
+    }
+}
+
+impl Middleware for RealIp {
+    fn on_request(&self, exchange: &mut Exchange, _state: &mut StageState) -> Flow {
+        if let Some(client) = self.client(exchange) {
+            is_client(exchange, client);
+        }
+        Flow::Continue
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::Request
+    }
+
+    fn preview(&self, scratch: &mut Exchange) -> Preview {
+        let preview = Preview::of(self, scratch);
+        preview.saying(&format!("finds the client {}", peer(scratch)))
+    }
+}

@@ -1,0 +1,71 @@
+//! `rewriteHeaders`: changes the values of header fields in responses.
+
+use config::dynamic as settings;
+use config::go_regex::{GoRegex, Template};
+use exchange::header_names::read_name;
+use exchange::{Exchange, Flow, Middleware, Phases, Preview, StageState};
+use header_list::HeaderList;
+use http::header::{HeaderName, HeaderValue};
+
+use crate::patterns::pattern;
+
+pub(crate) struct RewriteHeaders {
+    rewrites: Vec<(HeaderName, GoRegex, Template)>,
+}
+
+impl RewriteHeaders {
+    pub(crate) fn new(settings: &settings::RewriteHeaders) -> Result<Self, String> {
+        let rewrite = |rewrite: &settings::HeaderRewrite| {
+            let values = pattern(&rewrite.regex)?;
+            let replacement = values.template(&rewrite.replacement);
+            Ok((read_name(&rewrite.header)?, values, replacement))
+        };
+        Ok(Self { rewrites: settings.rewrites.iter().map(rewrite).collect::<Result<_, String>>()? })
+    }
+}
+
+impl Middleware for RewriteHeaders {
+    fn on_response(&self, exchange: &mut Exchange, _state: &mut StageState) -> Flow {
+        let fields = &mut exchange.response.headers;
+        for (name, values, replacement) in &self.rewrites {
+            if fields.contains_key(name) {
+                rewrite(fields, |it| it == name, values, replacement);
+            }
+        }
+        Flow::Continue
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::Response
+    }
+
+    fn preview(&self, _scratch: &mut Exchange) -> Preview {
+        Preview::passes("changes header fields of the response")
+    }
+}
+
+/// Changes the values that match, each by itself.
+pub(crate) fn rewrite(
+    fields: &mut HeaderList,
+    is_meant: impl Fn(&HeaderName) -> bool,
+    values: &GoRegex,
+    replacement: &Template,
+) {
+    let mut is_changed = false;
+    let changed: HeaderList = fields
+        .iter()
+        .map(|(name, value)| {
+            let new = is_meant(name).then(|| {
+                let text = String::from_utf8_lossy(value.as_bytes());
+                let new = values.replace_all_by(&text, replacement)?;
+                HeaderValue::from_bytes(new.as_bytes()).ok()
+            });
+            let new = new.flatten();
+            is_changed |= new.is_some();
+            (name.clone(), new.unwrap_or_else(|| value.clone()))
+        })
+        .collect();
+    if is_changed {
+        *fields = changed;
+    }
+}

@@ -1,0 +1,145 @@
+//! `statiq`: serves the files of a folder.
+
+use config::dynamic as settings;
+use exchange::header_names::read_value;
+use exchange::{
+    AsyncMiddleware, Exchange, Flow, InternalService, LocalFuture, Phases, Preview, Response,
+    StageState,
+};
+use files::FileService;
+use http::StatusCode;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+
+pub(crate) struct Statiq {
+    files: FileService,
+    missing: Option<FileService>,
+    /// By the ends of names; an empty one stands for all others.
+    cache_control: Vec<(String, HeaderValue)>,
+    /// Files that also answer under other paths than their own.
+    pages: Vec<String>,
+}
+
+impl Statiq {
+    pub(crate) fn new(it: &settings::Statiq) -> Result<Self, String> {
+        let page = |name: &str| format!("/{}", name.trim_start_matches('/'));
+        let mut files = settings::Files {
+            root: it.root.to_string(),
+            index: it.index_files.clone(),
+            listing: it.enable_directory_listing,
+            ..settings::Files::default()
+        };
+        if it.spa_mode {
+            files.try_files = vec!["{path}".to_owned(), page(&it.spa_index)];
+        }
+        let missing = settings::Files {
+            root: it.root.to_string(),
+            try_files: vec![page(&it.error_page_404)],
+            ..settings::Files::default()
+        };
+        let missing = Some(missing).filter(|_| !it.error_page_404.is_empty());
+        let rule = |(end, value): (&String, &String)| {
+            let end = if end == "*" { String::new() } else { end.to_lowercase() };
+            Ok((end, read_value("Cache-Control", value)?))
+        };
+        let mut cache_control =
+            it.cache_control.iter().map(rule).collect::<Result<Vec<_>, String>>()?;
+        cache_control.sort_by_key(|(end, _)| std::cmp::Reverse(end.len()));
+        Ok(Self {
+            files: FileService::new(&files)?,
+            missing: missing.map(|files| FileService::new(&files)).transpose()?,
+            cache_control,
+            pages: it
+                .index_files
+                .iter()
+                .chain([&it.spa_index])
+                .map(|it| it.to_lowercase())
+                .collect(),
+        })
+    }
+
+    async fn answer(&self, exchange: &mut Exchange) -> Response {
+        let mut response = self.files.respond(exchange).await;
+        if response.status == StatusCode::NOT_FOUND
+            && let Some(missing) = &self.missing
+        {
+            response = missing.respond(exchange).await;
+            if response.status.is_success() {
+                response.status = StatusCode::NOT_FOUND;
+            }
+        }
+        if response.status.is_success()
+            && let Some(value) = self.cache_control(exchange.request.path(), &response)
+        {
+            response.headers.insert(CACHE_CONTROL, value.clone());
+        }
+        response
+    }
+
+    /// Finds the rule for the file that is served. A page whose path does not end like one is that of a folder, or of an
+    /// application in the browser.
+    fn cache_control(&self, path: &str, response: &Response) -> Option<&HeaderValue> {
+        let path = path.to_ascii_lowercase();
+        let content_type = response.headers.get(CONTENT_TYPE).map_or(&b""[..], |it| it.as_bytes());
+        let is_other = content_type.starts_with(b"text/html")
+            && !path.ends_with("html")
+            && !path.ends_with("htm");
+        let is_of = |end: &str| match is_other {
+            true => end.is_empty() || self.pages.iter().any(|page| page.ends_with(end)),
+            false => path.ends_with(end),
+        };
+        self.cache_control.iter().find(|(end, _)| is_of(end)).map(|(_, value)| value)
+    }
+}
+
+impl AsyncMiddleware for Statiq {
+    fn on_request<'a>(
+        &'a self,
+        exchange: &'a mut Exchange,
+        _state: &'a mut StageState,
+    ) -> LocalFuture<'a, Flow> {
+        Box::pin(async move { Flow::respond(self.answer(exchange).await) })
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::Request
+    }
+
+    fn preview(&self, scratch: &mut Exchange) -> Preview {
+        self.files.preview(scratch).unwrap_or_else(|| Preview::may_pass("serves a file"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::fixture::{self, Answers};
+
+    #[tokio::test]
+    async fn the_file_decides_how_long_it_is_cached() {
+        let folder = std::env::temp_dir().join(format!("statiq-{}", std::process::id()));
+        fs::create_dir_all(&folder).expect("a folder");
+        for name in ["index.html", "a.css"] {
+            fs::write(folder.join(name), "a").expect("a file");
+        }
+        let rules = [(".html", "no-cache"), (".css", "max-age=9"), ("*", "max-age=1")];
+        let settings = settings::Statiq {
+            root: folder.to_string_lossy().into_owned().into(),
+            spa_mode: true,
+            cache_control: rules.map(|(end, value)| (end.to_owned(), value.to_owned())).into(),
+            ..settings::Statiq::default()
+        };
+        let statiq = Statiq::new(&settings).expect("settings");
+        let paths = ["/", "/index.html", "/a.css", "/cart", "/gone.css"];
+        let mut told = Vec::new();
+        for path in paths {
+            let mut exchange = fixture::exchange("192.0.2.7", path, &[], Answers(200, ""));
+            let response = statiq.answer(&mut exchange).await;
+            let value = response.headers.get(CACHE_CONTROL).expect("a rule for all");
+            told.push(value.to_str().expect("a text").to_owned());
+        }
+        fs::remove_dir_all(&folder).expect("its end");
+        assert_eq!(told, ["no-cache", "no-cache", "max-age=9", "no-cache", "no-cache"]);
+    }
+}
