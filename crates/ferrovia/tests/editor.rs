@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 use testkit::client::Connection;
+use testkit::ports::ReservedPort;
 
 use crate::site::{Directory, Setup, Site, eventually, text_of};
 
@@ -34,41 +35,12 @@ impl Stage {
         Self::start("token: s3cret, editor: {confirm: 1s}", files)
     }
 
-    /// Sends a request just as it is given, but for the length of the body.
-    fn send(&self, to: SocketAddr, head: &str, body: &str) -> (Answer, String) {
-        let mut connection = Connection::plain(to).expect("a connection");
-        let (line, fields) = head.split_once('\n').unwrap_or((head, ""));
-        let fields: String = fields.lines().map(|field| format!("{field}\r\n")).collect();
-        let length = body.len();
-        let host = if fields.to_lowercase().contains("host:") { "" } else { "Host: api.org\r\n" };
-        connection.send(
-            format!("{line} HTTP/1.1\r\n{host}{fields}Content-Length: {length}\r\n\r\n{body}")
-                .as_bytes(),
-        );
-        let method = line.split(' ').next().unwrap_or_default().to_owned();
-        let response = connection.response(&method, b"", b"");
-        let cookie = response
-            .head
-            .as_ref()
-            .and_then(|head| head.field("Set-Cookie"))
-            .unwrap_or_default()
-            .to_owned();
-        let (status, body) = text_of(&response);
-        let json = serde_json::from_str(&body).unwrap_or(Value::String(body));
-        ((status.parse().unwrap_or(0), json), cookie)
-    }
-
     /// Calls the editor as whoever these header fields say.
     fn call(&self, call: &str, who: &str, body: &Value) -> Answer {
         let fields = "Content-Type: application/json\nX-Ferrovia-Edit: 1\nIf-Match: *";
         let (method, path) = call.split_once(' ').expect("a method and a path");
         let head = format!("{method} /api/edit/{path}\n{fields}\n{who}");
-        self.send(
-            self.0.api(),
-            &head,
-            &if method == "GET" { String::new() } else { body.to_string() },
-        )
-        .0
+        send(self.0.api(), &head, &if method == "GET" { String::new() } else { body.to_string() }).0
     }
 
     fn apply(&self, changes: Value) -> Answer {
@@ -113,6 +85,30 @@ impl Stage {
         assert_eq!(status, 200, "{history}");
         history.as_array().cloned().expect("a list")
     }
+}
+
+/// Sends a request just as it is given, but for the length of the body.
+fn send(to: SocketAddr, head: &str, body: &str) -> (Answer, String) {
+    let mut connection = Connection::plain(to).expect("a connection");
+    let (line, fields) = head.split_once('\n').unwrap_or((head, ""));
+    let fields: String = fields.lines().map(|field| format!("{field}\r\n")).collect();
+    let length = body.len();
+    let host = if fields.to_lowercase().contains("host:") { "" } else { "Host: api.org\r\n" };
+    connection.send(
+        format!("{line} HTTP/1.1\r\n{host}{fields}Content-Length: {length}\r\n\r\n{body}")
+            .as_bytes(),
+    );
+    let method = line.split(' ').next().unwrap_or_default().to_owned();
+    let response = connection.response(&method, b"", b"");
+    let cookie = response
+        .head
+        .as_ref()
+        .and_then(|head| head.field("Set-Cookie"))
+        .unwrap_or_default()
+        .to_owned();
+    let (status, body) = text_of(&response);
+    let json = serde_json::from_str(&body).unwrap_or(Value::String(body));
+    ((status.parse().unwrap_or(0), json), cookie)
 }
 
 const SHOP: &str = "\
@@ -164,6 +160,99 @@ fn a_change_is_in_force_when_its_answer_comes_and_can_be_taken_back() {
 }
 
 #[test]
+fn two_people_change_one_file_and_nothing_is_lost() {
+    let stage = Stage::with_token(&[("r.yml", SHOP)]);
+    let api = stage.0.api();
+    // As the page does it: look, save what was seen, and look again if somebody was faster.
+    let add = move |name: String| {
+        let router = json!({"rule": format!("Host(`{name}`)"), "service": "s"});
+        let change = json!({"file": "r.yml", "path": ["http", "routers", name], "value": router});
+        let body = json!({"changes": [change]}).to_string();
+        let fields = format!("Content-Type: application/json\nX-Ferrovia-Edit: 1\n{TOKEN}");
+        loop {
+            let ((_, seen), _) = send(api, &format!("POST /api/edit/preview\n{fields}"), &body);
+            let hash = &seen["files"][0]["hash"];
+            let head = format!("POST /api/edit/apply\n{fields}\nIf-Match: {hash}");
+            match send(api, &head, &body).0 {
+                (200, _) => return,
+                (status, answer) => assert_eq!(status, 412, "{answer}"),
+            }
+        }
+    };
+    let names = |person: &'static str| (0..10).map(move |number| format!("{person}{number}"));
+    std::thread::scope(|scope| {
+        for person in ["ann", "bob"] {
+            scope.spawn(move || names(person).for_each(add));
+        }
+    });
+    for name in names("ann").chain(names("bob")) {
+        assert_eq!(stage.0.get(&name, "/").1, "shop", "{name}");
+    }
+    assert_eq!(stage.history().len(), 20);
+}
+
+#[test]
+fn changes_are_taken_back_in_any_order() {
+    const CHANGES: usize = 100;
+    let router =
+        |number| format!("    r{number}:\n      rule: Host(`r{number}`)\n      service: s\n");
+    let routers: String = (0..CHANGES / 4).map(router).collect();
+    let text = SHOP.replace("  routers:\n", &format!("  routers:\n{routers}"));
+    let stage = Stage::with_token(&[("r.yml", &text)]);
+    for number in 0..CHANGES {
+        let name = format!("r{}", number / 4);
+        let (path, value) = match number % 4 {
+            0 | 1 => {
+                (json!(["http", "routers", name, "rule"]), json!(format!("Host(`h{number}`)")))
+            }
+            2 => (json!(["http", "routers", name, "priority"]), json!(number)),
+            _ => {
+                let router = json!({"rule": format!("Host(`n{number}`)"), "service": "s"});
+                (json!(["http", "routers", format!("n{number}")]), router)
+            }
+        };
+        stage.applied(json!([{"file": "r.yml", "path": path, "value": value}]));
+    }
+    // 37 and 100 have no common divisor. What a later change is in the way of waits for another round.
+    let mut left: Vec<usize> = (0..CHANGES).map(|turn| turn * 37 % CHANGES + 1).collect();
+    while !left.is_empty() {
+        let before = left.len();
+        left.retain(|number| {
+            let files = stage.files();
+            let answer = stage.call(&format!("POST history/{number}/undo"), TOKEN, &json!({}));
+            let is_refused = answer.0 != 200;
+            if is_refused {
+                stage.refused(answer, (409, "changed_since"), &files);
+            }
+            is_refused
+        });
+        assert!(left.len() < before, "{left:?} cannot be taken back:\n{}", stage.file("r.yml"));
+    }
+    assert_eq!(stage.file("r.yml"), text);
+}
+
+#[test]
+fn a_preview_says_that_other_nodes_have_their_own_files() {
+    let directory = Directory::create();
+    let (secret, data) = (directory.path().join("secret"), directory.path().join("data"));
+    fs::write(&secret, "0123456789abcdef0123456789abcdef\n").expect("a file");
+    let ports = [(); 2].map(|()| ReservedPort::claim().expect("a free port"));
+    let [own, other] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at].number()));
+    let sections = format!(
+        "dataDir: {}\ncluster: {{address: '{own}', peers: ['{own}', '{other}'], secretFile: {}}}\n",
+        data.display(),
+        secret.display()
+    );
+    let (api, files) = (", token: s3cret, editor: {}", &[("r.yml", SHOP)]);
+    let setup = Setup { directory, api, sections: &sections, files, ..Setup::default() };
+    let edit = json!({"changes": [{"path": ["http", "routers", "r", "priority"], "value": 2}]});
+    let has_others =
+        |stage: Stage| stage.call("POST preview", TOKEN, &edit).1["hasOtherNodes"].take();
+    assert_eq!(has_others(Stage(Site::start_with(setup))), true);
+    assert_eq!(has_others(Stage::with_token(files)), Value::Null);
+}
+
+#[test]
 fn a_preview_tells_what_a_change_would_do() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let site = json!({"changes": [
@@ -185,7 +274,7 @@ fn a_preview_tells_what_a_change_would_do() {
             "POST /api/edit/apply\nContent-Type: application/json\nX-Ferrovia-Edit: 1\n{TOKEN}\n{hash}"
         )
     };
-    let apply = |hash: &str| stage.send(stage.0.api(), &head(hash), &site.to_string()).0;
+    let apply = |hash: &str| send(stage.0.api(), &head(hash), &site.to_string()).0;
     stage.refused(apply("X-Other: 1"), (428, "if_match"), &before);
     stage.refused(apply("If-Match: \"abc\", W/\"def\""), (412, "changed"), &before);
     assert_eq!(apply(&format!("If-Match: \"abc\", \"{hash}\"")).0, 200);
@@ -293,12 +382,7 @@ fn no_page_of_another_site_changes_anything() {
     let body = json!({"changes": [{"path": ["http", "routers", "r", "priority"], "value": 5}]})
         .to_string();
     let send = |fields: &str| {
-        stage
-            .send(
-                stage.0.api(),
-                &format!("POST /api/edit/apply\n{TOKEN}\nIf-Match: *\n{fields}"),
-                &body,
-            )
+        send(stage.0.api(), &format!("POST /api/edit/apply\n{TOKEN}\nIf-Match: *\n{fields}"), &body)
             .0
     };
     let json = "Content-Type: application/json";
@@ -338,8 +422,7 @@ fn without_the_option_there_is_nothing() {
     let stage = Stage(site);
     for call in ["GET me", "GET schema", "GET history", "POST apply", "POST login"] {
         let (method, path) = call.split_once(' ').expect("a call");
-        let nothing =
-            stage.send(stage.0.api(), &format!("{method} /api/nothing/{path}\n{TOKEN}"), "").0;
+        let nothing = send(stage.0.api(), &format!("{method} /api/nothing/{path}\n{TOKEN}"), "").0;
         assert_eq!(stage.call(call, TOKEN, &json!({})), nothing, "{call}");
     }
 }
@@ -376,9 +459,7 @@ fn call_as(stage: &Stage, user: &str, call: &str, body: &Value) -> Answer {
         "{method} /api/edit/{path}\nHost: admin\nAuthorization: Basic {credentials}\n\
          Content-Type: application/json\nX-Ferrovia-Edit: 1\nIf-Match: *"
     );
-    stage
-        .send(stage.0.web(), &head, &if method == "GET" { String::new() } else { body.to_string() })
-        .0
+    send(stage.0.web(), &head, &if method == "GET" { String::new() } else { body.to_string() }).0
 }
 
 fn base64(text: &str) -> String {
@@ -640,7 +721,7 @@ fn the_first_owner_comes_by_a_link_that_works_once() {
         let head = format!(
             "POST /api/edit/{path}\nContent-Type: application/json\nX-Ferrovia-Edit: 1\nIf-Match: *\nCookie: {cookie}"
         );
-        stage.send(stage.0.api(), &head, &body.to_string())
+        send(stage.0.api(), &head, &body.to_string())
     };
     let (status, answer) = stage.call("GET me", "X-A: b", &json!(null));
     assert_eq!((status, &answer["ways"]), (401, &json!(["first"])), "{answer}");

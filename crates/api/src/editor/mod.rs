@@ -288,6 +288,9 @@ impl Editor {
         if judgement.is_some_and(|judgement| judgement.closes_way) {
             outcome["closesWay"] = true.into();
         }
+        if has_other_nodes(&self.state.borrow().static_configuration) {
+            outcome["hasOtherNodes"] = true.into();
+        }
         Ok(outcome)
     }
 
@@ -345,6 +348,12 @@ impl<'a> Author<'a> {
 fn editor_of(configuration: &StaticConfiguration) -> Option<(&Api, &Settings)> {
     let api = configuration.api.as_ref()?;
     Some((api, api.editor.as_ref()?))
+}
+
+/// Tells whether other control nodes may answer the same requests. Each has its own files.
+fn has_other_nodes(configuration: &StaticConfiguration) -> bool {
+    let cluster = configuration.cluster.as_ref();
+    cluster.is_some_and(|cluster| cluster.peers.len() > 1 || !cluster.store.is_empty())
 }
 
 /// What `preview` and `apply` answer.

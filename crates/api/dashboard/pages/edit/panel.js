@@ -74,6 +74,9 @@ export function panel({
             "This closes your own way to this page. It must be kept, or it is taken back.",
           )
         : null,
+      answer.hasOtherNodes && !isSame
+        ? mark("warning", "Other nodes have files of their own. Make this change there, too.")
+        : null,
       findings(answer.findings, toLine),
     );
     put(what, answer.lines ? lines(answer.lines) : null);
