@@ -1,6 +1,9 @@
 //! Gateways of two teams on one entry point: the bank lets in only clients with a certificate of its own authority, and the
 //! shop lets in everybody. Whoever comes through the shop does not get to the bank.
 
+#[path = "http3/client.rs"]
+mod client;
+
 use std::cell::RefCell;
 use std::fs;
 use std::net::SocketAddr;
@@ -19,6 +22,8 @@ use testkit::ports::ReservedPort;
 use testkit::proxy::Proxy;
 use testkit::upstream::{Log, Reply, Upstream, UpstreamSpec};
 use testkit::wait::wait_for;
+
+use crate::client::{Client, python};
 
 const PATIENCE: Duration = Duration::from_secs(40);
 const GROUP: &str = "gateway.networking.k8s.io";
@@ -162,11 +167,11 @@ impl Street {
         assert!(awaited.is_ok(), "{host}: {last}, not {expected}\n{}", self.proxy.log());
     }
 
-    /// The same over a later version of HTTP, with curl: `--http2` or `--http3-only`. `None`: it cannot do that.
-    fn curl(&self, version: &str, asked: &str, host: &str) -> Option<String> {
+    /// The same over HTTP/2, with curl. `None`: there is none.
+    fn over_http2(&self, asked: &str, host: &str) -> Option<String> {
         let port = self.web.port();
         let mut curl = Command::new("curl");
-        curl.args(["-q", "-sk", version, "--noproxy", "*", "--max-time", "10"]);
+        curl.args(["-q", "-sk", "--http2", "--noproxy", "*", "--max-time", "10"]);
         curl.args(["--resolve", &format!("{asked}:{port}:127.0.0.1")]);
         curl.args(["-H", &format!("Host: {host}"), "-w", " %{http_version} %{http_code}"]);
         let output = curl.arg(format!("https://{asked}:{port}/")).stderr(Stdio::null()).output();
@@ -226,14 +231,43 @@ fn nobody_gets_to_the_bank_through_the_shop() {
                 assert!(["no answer", "no handshake"].contains(&&*answer), "{host}: {answer}");
             }
         }
-        for (version, number) in [("--http2", "2"), ("--http3-only", "3")] {
-            let Some(shop) = street.curl(version, "a.test", "a.test") else { continue };
-            assert_eq!(shop, format!("shop {number} 200"));
-            let answer = street.curl(version, "a.test", host).unwrap_or_default();
-            assert!(answer.ends_with(&format!("{number} 421")), "{host}: {answer}");
-            let answer = street.curl(version, "vault.bank.test", host).unwrap_or_default();
-            assert!(answer.ends_with(" 000"), "{host}: {answer}");
+        let Some(shop) = street.over_http2("a.test", "a.test") else { continue };
+        assert_eq!(shop, "shop 2 200");
+        let answer = street.over_http2("a.test", host).unwrap_or_default();
+        assert!(answer.ends_with("2 421"), "{host}: {answer}");
+        let answer = street.over_http2("vault.bank.test", host).unwrap_or_default();
+        assert!(answer.ends_with(" 000"), "{host}: {answer}");
+    }
+}
+
+#[test]
+fn nobody_gets_to_the_bank_over_http3() {
+    let Some(python) = python() else { return };
+    let street = Street::open();
+    street.awaits("a.test", "a.test", "shop");
+    street.awaits("vault.bank.test", "vault.bank.test", "no answer");
+    let hosts = ["vault.bank.test", "VAULT.bank.test", "vault.bank.test.", "x.y.bank.test"];
+    // The statuses of all hosts on one connection; none where the handshake fails.
+    let statuses = |name: &str, client: Option<&str>| -> Vec<u64> {
+        let steps = hosts.map(|host| json!({"host": host, "path": "/"}));
+        let mut asked = json!({"port": street.web.port(), "name": name, "steps": steps});
+        if let Some(client) = client {
+            let mut certificates = street.certificates.borrow_mut();
+            let issued = certificates.issue(client).expect("a certificate");
+            asked["certificate"] = json!(issued.certificate_path);
+            asked["key"] = json!(issued.key_path);
         }
+        let said = Client::begin(&python, &asked).end();
+        let answers = said["answers"].as_array().into_iter().flatten();
+        answers.filter_map(|answer| answer["status"].as_u64()).collect()
+    };
+    assert_eq!(statuses("vault.bank.test", Some("staff/ann")), [200; 4]);
+    for client in [None, Some("others/eve")] {
+        assert_eq!(statuses("Vault.Bank.test", client), [0; 0], "{client:?}");
+        assert_eq!(statuses("x.y.bank.test", client), [0; 0], "{client:?}");
+    }
+    for client in [None, Some("staff/ann")] {
+        assert_eq!(statuses("a.test", client), [421; 4], "{client:?}");
     }
 }
 

@@ -4,11 +4,12 @@
 
 #[path = "http3/bad_days.rs"]
 mod bad_days;
+#[path = "http3/client.rs"]
+mod client;
 mod site;
 
-use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -16,6 +17,7 @@ use testkit::certificates::Certificates;
 use testkit::upstream::{BodyFraming, Log, Received, Reply, Upstream, UpstreamSpec};
 use testkit::websocket;
 
+use crate::client::{Client, python};
 use crate::site::{Setup, Site, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -275,73 +277,11 @@ impl Shop {
         if asked["name"].is_null() {
             asked["name"] = "shop.test".into();
         }
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/http3/client.py");
-        let mut command = Command::new(&self.python);
-        command.arg(script).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = command.spawn().expect("a client");
-        let mut input = process.stdin.take().expect("a way to the client");
-        writeln!(input, "{asked}").expect("a client that reads");
-        let output = BufReader::new(process.stdout.take().expect("a way back"));
-        Client { process, input, output }
+        Client::begin(&self.python, &asked)
     }
 
     /// The next request that has reached the server.
     fn received(&self) -> Received {
         self.log.take(1, PATIENCE).pop().expect("a request reached the upstream")
     }
-}
-
-/// A client under way.
-struct Client {
-    process: Child,
-    input: ChildStdin,
-    output: BufReader<ChildStdout>,
-}
-
-impl Client {
-    fn line(&mut self) -> String {
-        let mut line = String::new();
-        self.output.read_line(&mut line).expect("a client that speaks");
-        line
-    }
-
-    #[track_caller]
-    fn wait_for_pause(&mut self) {
-        assert_eq!(self.line(), "pause\n");
-    }
-
-    fn go_on(&mut self) {
-        writeln!(self.input).expect("a client that reads");
-    }
-
-    #[track_caller]
-    fn end(mut self) -> Value {
-        let line = self.line();
-        let status = self.process.wait().expect("a client that ends");
-        assert!(status.success(), "{status}: {line}");
-        serde_json::from_str(&line).expect("JSON")
-    }
-}
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-/// A Python that has aioquic, or none.
-fn python() -> Option<PathBuf> {
-    let target = Path::new(env!("CARGO_BIN_EXE_ferrovia")).ancestors().nth(2).expect("a folder");
-    let own = target.join("tools/http3/bin/python");
-    let has_it = |python: &PathBuf| {
-        let mut asking = Command::new(python);
-        asking.args(["-c", "import aioquic"]).stderr(Stdio::null());
-        asking.status().is_ok_and(|status| status.success())
-    };
-    let found = [own, "python3".into()].into_iter().find(has_it);
-    if found.is_none() {
-        println!("left out: there is no aioquic for Python; scripts/test --install brings it");
-    }
-    found
 }

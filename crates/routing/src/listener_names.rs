@@ -1,31 +1,47 @@
 //! Which listener of a Gateway a host belongs to: of those on a port, the one with the most exact name.
 
-use std::collections::HashSet;
+use std::borrow::Cow;
 
-/// The host names that listeners have on an entry point. An empty one stands for every host.
+use foldhash::HashSet;
+
+/// The host names that listeners have on an entry point.
 #[derive(Default)]
-pub struct ListenerNames(HashSet<Box<str>>);
+pub struct ListenerNames {
+    /// An empty one stands for every host.
+    exact: HashSet<Box<str>>,
+    /// What follows the asterisk, with its dot.
+    wildcards: HashSet<Box<str>>,
+}
 
 impl ListenerNames {
     pub(crate) fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        Self(names.into_iter().map(|name| name.to_ascii_lowercase().into()).collect())
+        let mut all = Self::default();
+        for name in names.into_iter().map(str::to_ascii_lowercase) {
+            match name.strip_prefix('*') {
+                Some(parent) => all.wildcards.insert(parent.into()),
+                None => all.exact.insert(name.into()),
+            };
+        }
+        all
     }
 
     /// Tells whether two hosts belong to different listeners, or one of them to none. `None`: the client asked for no
     /// name.
     pub(crate) fn are_apart(&self, asked: Option<&str>, host: &str) -> bool {
-        !self.0.is_empty() && self.of(asked.unwrap_or_default()) != self.of(host)
+        let has_any = !self.exact.is_empty() || !self.wildcards.is_empty();
+        has_any && self.of(asked.unwrap_or_default()) != self.of(host)
     }
 
-    /// The name of the listener that a host belongs to.
+    /// The name of the listener that a host belongs to; that of a wildcard begins with a dot.
     fn of(&self, host: &str) -> Option<&str> {
-        let host = host.trim_end_matches('.').to_ascii_lowercase();
-        if let Some(own) = self.0.get(&*host) {
-            return Some(own);
+        let mut host = Cow::Borrowed(host.trim_end_matches('.'));
+        if host.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            host.to_mut().make_ascii_lowercase();
         }
-        let parents = host.match_indices('.').map(|(dot, _)| format!("*{}", &host[dot..]));
-        let parent = parents.into_iter().find_map(|parent| self.0.get(&*parent));
-        parent.or_else(|| self.0.get("")).map(|name| &**name)
+        let mut parents = host.match_indices('.').map(|(dot, _)| &host[dot..]);
+        let parent = || parents.find_map(|parent| self.wildcards.get(parent));
+        let name = self.exact.get(&*host).or_else(parent).or_else(|| self.exact.get(""));
+        name.map(|name| &**name)
     }
 }
 
