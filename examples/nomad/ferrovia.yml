@@ -25,7 +25,13 @@ certificatesResolvers:
       storage: /etc/ferrovia/acme.json
       dnsChallenge: {provider: gandiv5}
 
-# OpenBSD counts: each demotion needs its end.
+# The kernel counts demotions, also those of /etc/rc while the machine starts. The file says that one of them is ours.
 hooks:
-  onReady: [/sbin/ifconfig, -g, carp, -carpdemote]
-  preDrain: [/sbin/ifconfig, -g, carp, carpdemote]
+  preDrain:
+    - /bin/sh
+    - -c
+    - test -e /var/run/demoted || { /sbin/ifconfig -g carp carpdemote && touch /var/run/demoted; }
+  onReady:
+    - /bin/sh
+    - -c
+    - test ! -e /var/run/demoted || { /sbin/ifconfig -g carp -carpdemote && rm /var/run/demoted; }

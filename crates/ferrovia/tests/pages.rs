@@ -160,7 +160,7 @@ fn an_edge_in_nomad_gives_its_address_away_before_it_ends() {
     let output = command.output().expect("a shell");
     assert_eq!(
         String::from_utf8_lossy(&output.stdout),
-        "it serves: -g carp -carpdemote\nit leaves: -g carp carpdemote; clients get 301\nit has ended\n",
+        "it leaves: -g carp carpdemote; clients get 301\nit has ended\nit is back: -g carp -carpdemote\n",
         "{}",
         std::fs::read_to_string(directory.0.join("log")).unwrap_or_default()
     );

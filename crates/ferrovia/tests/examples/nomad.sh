@@ -3,7 +3,7 @@
 set -euo pipefail
 ip link set lo up
 mkdir local
-sed "s|/sbin/ifconfig|$PWD/ifconfig|; s|/etc/ferrovia|$PWD|" "$1/ferrovia.yml" >local/ferrovia.yml
+sed "s|/sbin/ifconfig|$PWD/ifconfig|; s|/etc/ferrovia|$PWD|; s|/var/run|$PWD|g" "$1/ferrovia.yml" >local/ferrovia.yml
 cp -r "$1/dynamic" local/
 printf '#!/bin/sh\necho "$*" >>%s/told\n' "$PWD" >ifconfig
 chmod +x ifconfig
@@ -21,11 +21,15 @@ until_is() {
 ping() { curl -sf http://127.0.0.1:8080/ping; }
 told() { sed -n "$1p" told; }
 
-GANDIV5_PERSONAL_ACCESS_TOKEN_FILE=$PWD/gandi-token "$2" --configFile=local/ferrovia.yml >log 2>&1 &
+start() { GANDIV5_PERSONAL_ACCESS_TOKEN_FILE=$PWD/gandi-token exec "$1" --configFile=local/ferrovia.yml >>log 2>&1; }
+start "$2" &
 until_is ping
-until_is told 1
-echo "it serves: $(told 1)"
+until_is grep hooks.onReady log
 kill -INT $!
-until_is told 2
-echo "it leaves: $(told 2); clients get $(curl -s -o /dev/null -w '%{http_code}' http://127.0.0.1/)"
+# The first start has no demotion to take back.
+until_is told 1
+echo "it leaves: $(told 1); clients get $(curl -s -o /dev/null -w '%{http_code}' http://127.0.0.1/)"
 wait $! && echo "it has ended"
+start "$2" &
+until_is told 2
+echo "it is back: $(told 2)"
