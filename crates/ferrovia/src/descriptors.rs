@@ -73,7 +73,7 @@ pub(crate) fn send(to: impl AsFd, sockets: &[Named], flags: SendFlags) -> anyhow
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS_MAX))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     ancillary.push(SendAncillaryMessage::ScmRights(&descriptors));
-    sendmsg(to, &[IoSlice::new(&names)], &mut ancillary, flags | SendFlags::NOSIGNAL)?;
+    sendmsg(to, &[IoSlice::new(&names)], &mut ancillary, flags | system::NO_SIGNAL)?;
     Ok(())
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn receive(from: impl AsFd, flags: RecvFlags) -> Option<Vec<Named>> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS_MAX))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let into = &mut [IoSliceMut::new(&mut names)];
-    let flags = flags | RecvFlags::CMSG_CLOEXEC;
+    let flags = flags | system::RECEIVED_NOT_INHERITED;
     let length = recvmsg(from, into, &mut ancillary, flags).ok()?.bytes;
     let names: Vec<String> = serde_json::from_slice(&names[..length]).ok()?;
     let descriptors = ancillary.drain().filter_map(|message| match message {

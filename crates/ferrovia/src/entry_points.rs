@@ -156,12 +156,12 @@ fn address(entry_point: &EntryPoint) -> Result<SocketAddr, String> {
     found.next().ok_or_else(|| format!("host {:?} has no address", listen.host))
 }
 
-/// All addresses of the machine: `[::]`, which takes IPv4 too, unless IPv6 is switched off.
+/// All addresses of the machine: `[::]`, which takes IPv4 too. Where it does not, or IPv6 is switched off, those of IPv4.
 fn everywhere() -> IpAddr {
     let any: IpAddr = Ipv6Addr::UNSPECIFIED.into();
     match TcpListener::bind((any, 0)) {
-        Ok(_) => any,
-        Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+        Ok(_) if system::HAS_DUAL_STACK => any,
+        _ => Ipv4Addr::UNSPECIFIED.into(),
     }
 }
 

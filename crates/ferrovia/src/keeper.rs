@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::SigSet;
-use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, socketpair};
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, socketpair};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
 use system::Process;
 use tokio::signal::unix::{SignalKind, signal};
@@ -84,7 +84,7 @@ impl Queue {
 
 /// Both ends of the way from a process that serves to its keeper.
 fn channel() -> rustix::io::Result<(OwnedFd, OwnedFd)> {
-    socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
+    socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, system::SOCKET_NOT_INHERITED, None)
 }
 
 /// Stands for the process that serves, if this is what the program was started for.

@@ -153,10 +153,8 @@ fn listen(address: &str) -> anyhow::Result<Vec<SocketAddr>> {
     let invalid = || anyhow!("cluster.address {address:?} is no address such as 10.0.0.1:{PORT}");
     if let Some(port) = address.strip_prefix(':') {
         let port = port.parse().map_err(|_| invalid())?;
-        return Ok(vec![
-            (Ipv6Addr::UNSPECIFIED, port).into(),
-            (Ipv4Addr::UNSPECIFIED, port).into(),
-        ]);
+        let both = system::HAS_DUAL_STACK.then(|| (Ipv6Addr::UNSPECIFIED, port).into());
+        return Ok(both.into_iter().chain([(Ipv4Addr::UNSPECIFIED, port).into()]).collect());
     }
     address.parse().map(|address| vec![address]).map_err(|_| invalid())
 }

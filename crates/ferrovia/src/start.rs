@@ -100,6 +100,7 @@ pub(crate) fn run(plan: Plan) -> ExitCode {
     for diagnostic in &diagnostics {
         report::log(diagnostic);
     }
+    system::raise_open_files();
     // The control plane has little to do; the data plane has threads of its own.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(CONTROL_THREADS)

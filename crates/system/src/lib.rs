@@ -4,6 +4,7 @@
 //! callers have another way. With `--cfg portable` Linux takes the ways of the others, so that tests run them.
 
 mod datagrams;
+mod sockets;
 
 #[cfg(all(target_os = "linux", not(portable)))]
 #[path = "linux/mod.rs"]
@@ -14,16 +15,36 @@ mod own;
 mod own;
 
 pub use datagrams::{Received, receive_datagram, send_datagram, tell_destinations};
-pub use own::files::{TELLS_ENDS_OF_WRITES, TO_LOOK_AT, is_mounted, open_beneath, read_at_hand};
+pub use own::files::{HAS_FILE_EVENTS, TO_LOOK_AT, is_mounted, open_beneath, read_at_hand};
 pub use own::packets::{STEERS_PACKETS, steer_packets};
 pub use own::processes::{
     ADOPTS_CHILDREN, adopt_children, arguments_of_first_process, holder_of_port, ignores_hangup,
     list_processes, memory, process, usage,
 };
 pub use own::streams::{
-    ACCEPTED_HAVE_OPTIONS, LIMITS_UNSENT, keep_alive_probes, limit_unsent, move_bytes, open_pipe,
-    send_file, send_to_abstract_name,
+    ACCEPTED_HAVE_OPTIONS, LIMITS_UNSENT, NO_SIGNAL, RECEIVED_NOT_INHERITED, SOCKET_NOT_INHERITED,
+    keep_alive_probes, limit_unsent, move_bytes, open_pipe, send_file, send_to_abstract_name,
 };
+pub use sockets::{
+    HAS_DUAL_STACK, allow_long_datagrams, enlarge_receive_buffer, enlarge_send_buffer,
+    take_both_families,
+};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// Lets this process open as many files as it may, as every program in Go does. Systems begin with 1,024, OpenBSD's
+/// services with 128.
+pub fn raise_open_files() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    // macOS says that there is no limit, and refuses more than `OPEN_MAX` (setrlimit(2)).
+    for wanted in [maximum.unwrap_or(1 << 20), 10_240] {
+        if current.is_none_or(|current| current >= wanted)
+            || setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }).is_ok()
+        {
+            return;
+        }
+    }
+}
 
 /// The numbers of the user and the group that this process has.
 #[must_use]

@@ -3,7 +3,7 @@
 //! Directories are watched: what replaces a file (a rename, a symbolic link that points elsewhere,
 //! Kubernetes' `..data`) happens in a directory. Only files that are mounted one by one are watched
 //! themselves. What else happens in a directory, such as the writing of a log, wakes nobody. Whoever is
-//! woken looks at the files again, whatever it was. Where the system sends no events (network file
+//! woken looks at the files again, whatever it was. Where no events come (other systems than Linux, network file
 //! systems, some containers' mounts, too many watches), looking regularly finds changes later.
 
 mod entries;
@@ -13,12 +13,12 @@ mod watched;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use notify::event::{AccessKind, AccessMode, ModifyKind, RemoveKind, RenameMode};
 use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::guarded;
@@ -30,19 +30,26 @@ pub use self::watched::WatchedFiles;
 /// Held while configuration is read that may stand in several files.
 static TOGETHER: RwLock<()> = RwLock::new(());
 
+/// Changes when this program replaces files.
+static REPLACED: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
+
 /// Keeps files as they are for those who read several of them.
 pub fn reading() -> RwLockReadGuard<'static, ()> {
     TOGETHER.read().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Keeps others of this program from reading while several files change together.
+/// Keeps others of this program from reading while several files change together. Those who get no events look
+/// right afterwards.
 pub fn replacing() -> RwLockWriteGuard<'static, ()> {
-    TOGETHER.write().unwrap_or_else(PoisonError::into_inner)
+    let guard = TOGETHER.write().unwrap_or_else(PoisonError::into_inner);
+    REPLACED.send_replace(());
+    guard
 }
 
 /// Watches entries of directories.
 pub struct Watch {
     events: mpsc::Receiver<()>,
+    replaced: watch::Receiver<()>,
     /// Whether the last event ended something: a file was closed or has got its name.
     is_ended: Arc<AtomicBool>,
     sight: Arc<Mutex<WatchedPaths>>,
@@ -76,10 +83,27 @@ impl Default for Watch {
 impl Watch {
     /// Starts without any directory.
     pub fn new() -> Self {
+        if system::HAS_FILE_EVENTS { Self::with_events() } else { Self::without_events() }
+    }
+
+    fn without_events() -> Self {
+        Self {
+            events: mpsc::channel(1).1,
+            replaced: REPLACED.subscribe(),
+            is_ended: Arc::default(),
+            sight: Arc::default(),
+            watcher: None,
+            watched: BTreeMap::new(),
+            is_complete: false,
+            is_pending: false,
+            next_look: Instant::now() + LOOK_INTERVAL_BLIND,
+        }
+    }
+
+    fn with_events() -> Self {
+        let blind = Self::without_events();
         let (sender, events) = mpsc::channel(1);
-        let is_ended = Arc::new(AtomicBool::new(false));
-        let sight: Arc<Mutex<WatchedPaths>> = Arc::default();
-        let (ended, seen) = (Arc::clone(&is_ended), Arc::clone(&sight));
+        let (ended, seen) = (Arc::clone(&blind.is_ended), Arc::clone(&blind.sight));
         let on_event = move |event: notify::Result<Event>| {
             let is_end = match &event {
                 Ok(event) if lock(&seen).takes(event) => is_end(event.kind),
@@ -90,22 +114,15 @@ impl Watch {
             // A full channel says it already.
             let _ = sender.try_send(());
         };
-        let watcher = match notify::recommended_watcher(on_event) {
-            Ok(watcher) => Some(watcher),
+        match notify::recommended_watcher(on_event) {
+            Ok(watcher) => {
+                let next_look = Instant::now() + LOOK_INTERVAL;
+                Self { events, watcher: Some(watcher), next_look, ..blind }
+            }
             Err(error) => {
                 tracing::warn!(%error, "no file events, files are looked at every few seconds");
-                None
+                blind
             }
-        };
-        Self {
-            events,
-            is_ended,
-            sight,
-            watcher,
-            watched: BTreeMap::new(),
-            is_complete: false,
-            is_pending: false,
-            next_look: Instant::now() + LOOK_INTERVAL,
         }
     }
 
@@ -172,6 +189,7 @@ impl Watch {
                         self.is_complete = false;
                     }
                 }
+                _ = self.replaced.changed(), if !self.is_complete => {}
                 () = tokio::time::sleep_until(self.next_look) => {}
             }
         }
@@ -208,11 +226,11 @@ impl WatchedPaths {
 }
 
 /// Reading files makes events too; taking them for changes would never end. Of writing, the end
-/// counts where the system tells it.
+/// counts.
 fn is_change(kind: EventKind) -> bool {
     match kind {
         EventKind::Access(access) => access == AccessKind::Close(AccessMode::Write),
-        EventKind::Modify(ModifyKind::Data(_)) => !system::TELLS_ENDS_OF_WRITES,
+        EventKind::Modify(ModifyKind::Data(_)) => false,
         _ => true,
     }
 }
@@ -281,7 +299,7 @@ mod tests {
         let file = folder.0.join("a.yml");
         fs::write(&file, "a").expect("a written file");
         let before = Fingerprint::of(&file);
-        let mut watch = Watch::new();
+        let mut watch = Watch::with_events();
         assert!(watch.set(Entries::of(&file)));
         fs::write(folder.0.join("new"), "b").expect("a written file");
         fs::rename(folder.0.join("new"), &file).expect("a renamed file");
@@ -292,18 +310,28 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_could_not_be_read_is_looked_at_soon() {
-        let mut watch = Watch::new();
+        let mut watch = Watch::with_events();
+        watch.is_complete = true;
         watch.look_soon();
         let begun = Instant::now();
         watch.changed().await;
         assert_eq!(begun.elapsed(), LOOK_INTERVAL_UNREAD);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn without_events_what_this_program_writes_is_seen_at_once() {
+        let mut watch = Watch::without_events();
+        drop(replacing());
+        let begun = Instant::now();
+        watch.changed().await;
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+    }
+
     #[tokio::test]
     async fn a_directory_in_the_place_of_another_is_watched() {
         let folder = Directory::create("files").expect("a folder");
         let (parent, file) = (folder.0.join("site"), folder.0.join("site/a.yml"));
-        let mut watch = Watch::new();
+        let mut watch = Watch::with_events();
         for text in ["a", "b", "c"] {
             // File systems like to give the same inode away again.
             fs::create_dir(&parent).expect("a new directory");
@@ -326,7 +354,7 @@ mod tests {
         };
         let begun = EventKind::Modify(ModifyKind::Data(DataChange::Any));
         let closed = |mode| EventKind::Access(AccessKind::Close(mode));
-        check(begun, "a.yml", !system::TELLS_ENDS_OF_WRITES);
+        check(begun, "a.yml", false);
         check(closed(AccessMode::Read), "a.yml", false);
         check(closed(AccessMode::Write), "a.yml", true);
         check(closed(AccessMode::Write), "access.log", false);
@@ -336,7 +364,7 @@ mod tests {
     #[tokio::test]
     async fn another_file_of_a_watched_directory_is_new() {
         let folder = Directory::create("files").expect("a folder");
-        let mut watch = Watch::new();
+        let mut watch = Watch::with_events();
         assert!(watch.set(Entries::of(&folder.0.join("a.yml"))));
         assert!(!watch.set(Entries::of(&folder.0.join("a.yml"))));
         assert!(watch.set(Entries::of(&folder.0.join("b.yml"))));
@@ -344,7 +372,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_watcher_that_is_gone_is_noticed_and_not_waited_for() {
-        let mut watch = Watch::new();
+        let mut watch = Watch::with_events();
         let (sender, events) = mpsc::channel(1);
         watch.events = events;
         watch.is_pending = true;

@@ -51,9 +51,7 @@ pub(crate) fn listen(settings: &EntryPointSettings) -> io::Result<OwnedFd> {
     let (address, transport) = (settings.address, settings.listener().transport);
     let kind = if transport == Transport::Tcp { Type::STREAM } else { Type::DGRAM };
     let socket = socket2::Socket::new(Domain::for_address(address), kind, None)?;
-    if address.is_ipv6() && address.ip().is_unspecified() {
-        socket.set_only_v6(false)?;
-    }
+    system::take_both_families(&socket, address)?;
     if settings.reuse_port {
         socket.set_reuse_port(true)?;
     }
@@ -66,8 +64,9 @@ pub(crate) fn listen(settings: &EntryPointSettings) -> io::Result<OwnedFd> {
             socket.listen(LISTEN_BACKLOG)?;
         }
         Transport::Udp => {
-            // Hundreds of clients may begin at once. The kernel gives what it allows.
-            socket.set_recv_buffer_size(UDP_BUFFER)?;
+            system::allow_long_datagrams(&socket);
+            // Hundreds of clients may begin at once.
+            system::enlarge_receive_buffer(&socket, UDP_BUFFER);
             socket.bind(&address.into())?;
         }
     }

@@ -13,7 +13,6 @@ use std::task::{Context, Poll};
 
 use bytes::BytesMut;
 use quinn_udp::{EcnCodepoint, RecvMeta};
-use socket2::SockRef;
 
 use super::group::BUFFER;
 use super::socket::{PIECE_MAX, Received};
@@ -34,7 +33,7 @@ const DATAGRAMS: usize = 64;
 pub(super) fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
     let (from, to) = UnixDatagram::pair()?;
     // What the next process receives at a time comes all at once.
-    SockRef::from(&to).set_send_buffer_size(BUFFER)?;
+    system::enlarge_send_buffer(&to, BUFFER);
     Ok((from.into(), to.into()))
 }
 

@@ -206,13 +206,11 @@ impl Group {
 
 fn bind(address: SocketAddr, is_one_of_several: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
-    if address.is_ipv6() && address.ip().is_unspecified() {
-        socket.set_only_v6(false)?;
-    }
+    system::take_both_families(&socket, address)?;
     socket.set_reuse_port(is_one_of_several)?;
     socket.set_nonblocking(true)?;
-    socket.set_recv_buffer_size(BUFFER)?;
-    socket.set_send_buffer_size(BUFFER)?;
+    system::enlarge_receive_buffer(&socket, BUFFER);
+    system::enlarge_send_buffer(&socket, BUFFER);
     socket.bind(&address.into())?;
     Ok(socket)
 }

@@ -57,7 +57,7 @@ pub fn receive_datagram(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<
     Ok(Received { length: message.bytes, from, to })
 }
 
-/// Sends a datagram from an address of this machine; `None`, and over IPv6: the system chooses one.
+/// Sends a datagram from an address of this machine; `None`, and over IPv6 on OpenBSD: the system chooses one.
 ///
 /// # Errors
 /// Those of the system.
@@ -74,6 +74,13 @@ pub fn send_datagram(
         Some(IpAddr::V4(from)) => {
             let from = in_addr { s_addr: u32::from_ne_bytes(from.octets()) };
             sendmsg(socket, &parts, &[ControlMessage::Ipv4SendSrcAddr(&from)], flags, Some(&to))?;
+        }
+        // Also for IPv4 on a socket of both families (`udp_v4mapped_pktinfo`).
+        #[cfg(target_os = "freebsd")]
+        Some(IpAddr::V6(from)) => {
+            let ipi6_addr = nix::libc::in6_addr { s6_addr: from.octets() };
+            let info = in6_pktinfo { ipi6_addr, ipi6_ifindex: 0 };
+            sendmsg(socket, &parts, &[ControlMessage::Ipv6PacketInfo(&info)], flags, Some(&to))?;
         }
         _ => {
             sendmsg(socket, &parts, &[], flags, Some(&to))?;

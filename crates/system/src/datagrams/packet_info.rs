@@ -13,12 +13,17 @@ use nix::sys::socket::{
 
 use super::Received;
 
-/// Asks for the addresses that datagrams are sent to.
+/// Asks for the addresses that datagrams are sent to. A socket that has one address sends from that alone. On macOS it
+/// would listen on all of them after a datagram with a source (`udp_output`).
 ///
 /// # Errors
 /// Those of the system.
 pub fn tell_destinations(socket: &UdpSocket) -> io::Result<()> {
-    match socket.local_addr()? {
+    let own = socket.local_addr()?;
+    if !own.ip().is_unspecified() {
+        return Ok(());
+    }
+    match own {
         SocketAddr::V4(_) => setsockopt(socket, sockopt::Ipv4PacketInfo, &true)?,
         SocketAddr::V6(_) => setsockopt(socket, sockopt::Ipv6RecvPacketInfo, &true)?,
     }
@@ -77,7 +82,8 @@ pub fn send_datagram(
                 ipi_addr: in_addr { s_addr: 0 },
             };
             let control = [ControlMessage::Ipv4PacketInfo(&info)];
-            sendmsg(socket, &parts, &control, flags, Some(&SockaddrIn::from(to)))?;
+            let control = if from.is_unspecified() { &control[..0] } else { &control[..] };
+            sendmsg(socket, &parts, control, flags, Some(&SockaddrIn::from(to)))?;
         }
         SocketAddr::V6(to) => {
             let from = match from {

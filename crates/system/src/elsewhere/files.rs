@@ -8,8 +8,8 @@ use std::path::Path;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 
-/// Whether the system tells when a file that was written is closed.
-pub const TELLS_ENDS_OF_WRITES: bool = false;
+/// kqueue(2) says only that a folder has changed, and wants a descriptor for each file. Callers look regularly.
+pub const HAS_FILE_EVENTS: bool = false;
 
 /// Opens something that is only looked at. It has to be readable, and a pipe does not keep us waiting.
 pub const TO_LOOK_AT: OFlags = OFlags::NONBLOCK;

@@ -5,12 +5,18 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
+use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 use socket2::{Socket, TcpKeepalive};
 
 /// Whether an accepted connection has the options of its listener: systems differ, so it gets them again.
 pub const ACCEPTED_HAVE_OPTIONS: bool = false;
 /// Whether [`limit_unsent`] has an effect.
 pub const LIMITS_UNSENT: bool = false;
+
+/// Flags for sockets that are passed on to another process. macOS has none, and no process takes over here.
+pub const NO_SIGNAL: SendFlags = SendFlags::empty();
+pub const RECEIVED_NOT_INHERITED: RecvFlags = RecvFlags::empty();
+pub const SOCKET_NOT_INHERITED: SocketFlags = SocketFlags::empty();
 
 /// The kernel's own limit counts.
 ///

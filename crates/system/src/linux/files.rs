@@ -10,8 +10,8 @@ use rustix::fs::{
 };
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
-/// Whether the system tells when a file that was written is closed.
-pub const TELLS_ENDS_OF_WRITES: bool = true;
+/// Whether the system tells which file of a folder has changed, and when its writing is over.
+pub const HAS_FILE_EVENTS: bool = true;
 
 /// Opens something that is only looked at, and need not be readable.
 pub const TO_LOOK_AT: OFlags = OFlags::PATH;

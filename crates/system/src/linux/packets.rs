@@ -8,6 +8,8 @@ use nix::sys::socket::{setsockopt, sockopt};
 
 /// Whether several sockets of one address each get the packets of their connections.
 pub const STEERS_PACKETS: bool = true;
+/// Whether a new socket takes datagrams of every length.
+pub(crate) const HAS_ROOM_FOR_DATAGRAMS: bool = true;
 
 /// Has the kernel choose by the first byte of the connection ID of QUIC. A client's first packets carry one that it has
 /// drawn, and all go to the same socket for that. `first` is the first of the sockets; the choice holds for all.

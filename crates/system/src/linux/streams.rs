@@ -7,6 +7,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 use rustix::pipe::{PipeFlags, SpliceFlags, pipe_with};
 use socket2::{Socket, TcpKeepalive};
 
@@ -14,6 +15,11 @@ use socket2::{Socket, TcpKeepalive};
 pub const ACCEPTED_HAVE_OPTIONS: bool = true;
 /// Whether [`limit_unsent`] has an effect.
 pub const LIMITS_UNSENT: bool = true;
+
+/// Flags for sockets that are passed on to another process.
+pub const NO_SIGNAL: SendFlags = SendFlags::NOSIGNAL;
+pub const RECEIVED_NOT_INHERITED: RecvFlags = RecvFlags::CMSG_CLOEXEC;
+pub const SOCKET_NOT_INHERITED: SocketFlags = SocketFlags::CLOEXEC;
 
 /// Limits what the kernel takes of a connection and has not sent yet.
 ///

@@ -1,0 +1,67 @@
+//! Options of sockets whose limits differ.
+
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+
+use socket2::SockRef;
+
+/// Whether a socket at `[::]` can take IPv4, too. OpenBSD refuses that (ip6(4), `IPV6_V6ONLY`).
+pub const HAS_DUAL_STACK: bool = !cfg!(target_os = "openbsd");
+
+/// Lets a socket that will be bound to `[::]` take IPv4 where it can. FreeBSD's default is IPv6 alone.
+///
+/// # Errors
+/// Those of the system.
+pub fn take_both_families(socket: &impl AsFd, address: SocketAddr) -> io::Result<()> {
+    let is_everywhere = address.is_ipv6() && address.ip().is_unspecified();
+    if HAS_DUAL_STACK && is_everywhere { SockRef::from(socket).set_only_v6(false) } else { Ok(()) }
+}
+
+/// Makes room for so many bytes that wait to be read, or for as many as the system allows.
+pub fn enlarge_receive_buffer(socket: &impl AsFd, bytes: usize) {
+    as_many_as_allowed(bytes, |bytes| SockRef::from(socket).set_recv_buffer_size(bytes));
+}
+
+/// The same for bytes that wait to be sent.
+pub fn enlarge_send_buffer(socket: &impl AsFd, bytes: usize) {
+    as_many_as_allowed(bytes, |bytes| SockRef::from(socket).set_send_buffer_size(bytes));
+}
+
+/// Lets datagrams of every length pass. On the BSDs and macOS none is longer than the buffer for sending, which has
+/// 9,216 bytes for UDP and 2,048 for Unix sockets.
+pub fn allow_long_datagrams(socket: &impl AsFd) {
+    if !crate::own::packets::HAS_ROOM_FOR_DATAGRAMS {
+        enlarge_send_buffer(socket, DATAGRAM_BYTES_MAX);
+        enlarge_receive_buffer(socket, 2 * DATAGRAM_BYTES_MAX);
+    }
+}
+
+/// Linux gives what it allows. The others refuse what is above their limit (`sbreserve`), 2 MiB or less.
+fn as_many_as_allowed(mut bytes: usize, mut set: impl FnMut(usize) -> io::Result<()>) {
+    while bytes >= DATAGRAM_BYTES_MAX && set(bytes).is_err() {
+        bytes /= 2;
+    }
+}
+
+const DATAGRAM_BYTES_MAX: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_is_as_large_as_the_system_allows() {
+        let check = |allowed: usize, expected: Option<usize>| {
+            let mut given = None;
+            as_many_as_allowed(4 << 20, |bytes| {
+                given = Some(bytes).filter(|bytes| *bytes <= allowed);
+                given.map(drop).ok_or_else(|| io::ErrorKind::OutOfMemory.into())
+            });
+            assert_eq!(given, expected);
+        };
+        check(8 << 20, Some(4 << 20));
+        check(1_864_135, Some(1 << 20));
+        check(0, None);
+    }
+}
