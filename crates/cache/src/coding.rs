@@ -10,6 +10,8 @@ pub(crate) enum Readers {
     All,
     /// Those who take all of these encodings.
     Of(Box<str>),
+    /// The same, and those who name what its first client named, who got it without taking them.
+    OfAlike { codings: Box<str>, accepted: Box<str> },
     /// It came plain to somebody who takes nothing else. Others may get it compressed.
     OfPlain,
 }
@@ -22,7 +24,10 @@ impl Readers {
         match (is_compressed, takes_any(request)) {
             // Its server compresses it for everybody, if even for those who do not ask for that.
             (true, false) | (false, true) => Self::All,
-            (true, true) => Self::Of(codings.into()),
+            (true, true) if takes_all(request, &codings) => Self::Of(codings.into()),
+            (true, true) => {
+                Self::OfAlike { codings: codings.into(), accepted: text(request).into() }
+            }
             (false, false) => Self::OfPlain,
         }
     }
@@ -31,18 +36,34 @@ impl Readers {
     pub(crate) fn have(&self, request: &HeaderList) -> bool {
         match self {
             Self::All => true,
-            Self::Of(codings) => names(codings).all(|coding| takes(request, coding)),
+            Self::Of(codings) => takes_all(request, codings),
+            Self::OfAlike { codings, accepted } => {
+                takes_all(request, codings) || text(request) == **accepted
+            }
             Self::OfPlain => !takes_any(request),
         }
     }
 
     pub(crate) fn length(&self) -> usize {
-        if let Self::Of(codings) = self { codings.len() } else { 0 }
+        match self {
+            Self::Of(codings) => codings.len(),
+            Self::OfAlike { codings, accepted } => codings.len() + accepted.len(),
+            Self::All | Self::OfPlain => 0,
+        }
     }
 }
 
 fn names(codings: &str) -> impl Iterator<Item = &str> {
     codings.split(',').map(str::trim).filter(|it| !it.is_empty() && *it != IDENTITY)
+}
+
+fn takes_all(request: &HeaderList, codings: &str) -> bool {
+    names(codings).all(|coding| takes(request, coding))
+}
+
+/// What a client says of encodings, byte for byte.
+fn text(request: &HeaderList) -> String {
+    request.get_all(ACCEPT_ENCODING).map(|value| format!("{value:?}")).collect()
 }
 
 /// Tells whether a client takes an encoding (RFC 9110, 12.5.3). Some write `x-gzip` for `gzip`.
@@ -107,6 +128,15 @@ mod tests {
         check("gzip, br", &["br, gzip"], true);
         check("", &[], true);
         check("identity", &[], true);
+    }
+
+    #[test]
+    fn what_a_client_got_unasked_goes_to_those_who_ask_alike() {
+        check("zstd", "gzip, br", &["gzip, br"], true);
+        check("zstd", "gzip, br", &["zstd"], true);
+        // A server that looks for the word may be tricked by one client, but not for the others.
+        check("gzip", "br, gzip;q=0", &["br"], false);
+        check("gzip", "br, gzip;q=0", &[], false);
     }
 
     #[test]
