@@ -20,6 +20,8 @@ pub(crate) struct Advice {
     next: Option<Subject>,
     /// When the same configuration needs advice again, because certificates grow old.
     due: Option<Instant>,
+    /// Until then, changes of a large configuration are gathered.
+    rests_until: Option<Instant>,
 }
 
 /// What advice is about.
@@ -42,6 +44,11 @@ impl Advice {
 
     /// Asks for advice about a configuration.
     pub(crate) fn ask(&mut self, subject: Subject, now: Instant) {
+        if self.rests_until.is_some_and(|end| now < end) {
+            self.due = self.rests_until;
+            return;
+        }
+        self.rests_until = subject.is_large().then(|| now + REST);
         self.due = Some(now + subject.lasts());
         self.next = Some(subject);
         self.begin();
@@ -83,6 +90,11 @@ impl Subject {
         self.evaluated.advise(&self.static_configuration, &updates, SystemTime::now())
     }
 
+    fn is_large(&self) -> bool {
+        let runtime = &self.evaluated.runtime;
+        runtime.routers.len() + runtime.services.len() >= LARGE
+    }
+
     /// How long advice holds if nothing changes.
     fn lasts(&self) -> Duration {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
@@ -99,6 +111,9 @@ fn until_next(ends: impl Iterator<Item = i64>, now: i64) -> Duration {
     left.map_or(LASTS, |left| LASTS.min(Duration::from_secs(left)))
 }
 
+/// Advice looks at all objects. With so many, in a cluster whose pods come and go, it is given only once in a while.
+const LARGE: usize = 1000;
+const REST: Duration = Duration::from_secs(10);
 /// Certificates do not age faster than anybody looks.
 const LASTS: Duration = Duration::from_secs(6 * 3600);
 

@@ -1,14 +1,15 @@
 //! Objects become routers, part by part.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use config::decode_dynamic::{DynamicDecoded, Kind};
 use config::dynamic::{Answer, CertificateAndStores, Middleware, Router, Service, TlsCertificate};
 use config::{Diagnostic, Place};
+use foldhash::{HashMap, HashMapExt};
 use provider::{EntryPoints, Source};
 
-use crate::cluster::{Cluster, Mark, View};
+use crate::cluster::{Cluster, Mark, Marks, View};
 use crate::owned::Owned;
 use crate::status::Status;
 
@@ -94,7 +95,7 @@ pub(crate) struct Parts<T: Translator> {
     order: Vec<Arc<str>>,
     known: HashMap<Arc<str>, Known<T::Part>>,
     /// What the list of parts depends on; `None`: there is no list yet.
-    seen: Option<HashSet<Mark>>,
+    seen: Option<Marks>,
     /// Those that the last change has translated.
     renewed: HashSet<Arc<str>>,
 }
@@ -107,7 +108,7 @@ struct Known<P> {
 /// What became of a part.
 struct Outcome {
     /// What was looked at.
-    seen: HashSet<Mark>,
+    seen: Box<[Mark]>,
     content: Arc<DynamicDecoded>,
     statuses: Vec<Status>,
     owned: Vec<Owned>,
@@ -126,14 +127,15 @@ impl<T: Translator> Parts<T> {
     }
 
     /// Translates what has changed. Tells whether anything has.
-    pub(crate) fn refresh(&mut self, cluster: &Cluster, touched: &HashSet<Mark>) -> bool {
+    pub(crate) fn refresh(&mut self, cluster: &Cluster, touched: &Marks) -> bool {
         let mut has_changed = false;
         self.renewed.clear();
         if self.seen.as_ref().is_none_or(|seen| !seen.is_disjoint(touched)) {
             has_changed = self.list(cluster);
         }
         for (name, known) in &mut self.known {
-            if known.outcome.seen.is_disjoint(touched) || self.renewed.contains(name) {
+            let is_touched = known.outcome.seen.iter().any(|mark| touched.contains(mark));
+            if !is_touched || self.renewed.contains(name) {
                 continue;
             }
             let next = Outcome::of(&self.translator, cluster, &known.part);
@@ -152,6 +154,7 @@ impl<T: Translator> Parts<T> {
         let mut before = std::mem::take(&mut self.known);
         let mut has_changed = before.len() != parts.len();
         self.order.clear();
+        self.known.reserve(parts.len());
         for (name, part) in parts {
             let (name, known) = match before.remove_entry(name.as_str()) {
                 Some((name, known)) if known.part == part => (name, known),
@@ -208,7 +211,7 @@ impl Outcome {
         let view = View::new(cluster);
         let Translated { content, statuses, owned, entry_points } =
             translator.translate(&view, part);
-        let (content, seen) = (Arc::new(content), view.into_seen());
+        let (content, seen) = (Arc::new(content), view.into_seen().into_iter().collect());
         Self { seen, content, statuses, owned, entry_points }
     }
 }

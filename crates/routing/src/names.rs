@@ -6,7 +6,7 @@ use std::borrow::Cow;
 pub fn qualify<'a>(name: &'a str, owner: &str) -> Cow<'a, str> {
     match provider_of(owner) {
         provider if provider.is_empty() || name.contains('@') => Cow::Borrowed(name),
-        provider => Cow::Owned(format!("{name}@{provider}")),
+        provider => Cow::Owned([name, "@", provider].concat()),
     }
 }
 

@@ -8,7 +8,7 @@ mod servers;
 mod service;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -35,11 +35,12 @@ pub(crate) struct Cluster {
 
 /// What somebody looked at, as a hash: where two are one by chance, something is translated once more than needed.
 pub(crate) type Mark = u64;
+pub(crate) type Marks = foldhash::HashSet<Mark>;
 
 impl Cluster {
     /// Takes changes over. Gives marks of what is not the same now.
-    pub(crate) fn apply(&mut self, changes: impl IntoIterator<Item = Change>) -> HashSet<Mark> {
-        let mut touched = HashSet::new();
+    pub(crate) fn apply(&mut self, changes: impl IntoIterator<Item = Change>) -> Marks {
+        let mut touched = Marks::default();
         for change in changes {
             match change {
                 Change::Set(object) => self.set(object, &mut touched),
@@ -56,7 +57,7 @@ impl Cluster {
         touched
     }
 
-    fn set(&mut self, object: Arc<Object>, touched: &mut HashSet<Mark>) {
+    fn set(&mut self, object: Arc<Object>, touched: &mut Marks) {
         let known = self.objects.entry(object.kind).or_default();
         let before = known.insert(object.id.clone(), Arc::clone(&object));
         if let Some(before) = &before {
@@ -91,7 +92,7 @@ impl Cluster {
 }
 
 /// Marks everything through which an object can be looked at.
-fn touch(object: &Object, touched: &mut HashSet<Mark>) {
+fn touch(object: &Object, touched: &mut Marks) {
     touched.insert(mark(object.kind, ""));
     touched.insert(mark(object.kind, &object.id));
     if let Some((namespace, _)) = object.id.split_once('/') {
@@ -112,7 +113,7 @@ fn mark(kind: Kind, what: &str) -> Mark {
 /// The cluster as one translation sees it. Everything that is looked at is noted, also what is not there.
 pub(crate) struct View<'a> {
     cluster: &'a Cluster,
-    seen: RefCell<HashSet<Mark>>,
+    seen: RefCell<Marks>,
 }
 
 impl<'a> View<'a> {
@@ -120,7 +121,7 @@ impl<'a> View<'a> {
         Self { cluster, seen: RefCell::default() }
     }
 
-    pub(crate) fn into_seen(self) -> HashSet<Mark> {
+    pub(crate) fn into_seen(self) -> Marks {
         self.seen.into_inner()
     }
 

@@ -1,7 +1,8 @@
 //! One object, without what a proxy has no use for.
 
+use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use config::Place;
 use config::node::Node;
@@ -38,6 +39,8 @@ pub(crate) struct Object {
     /// Of a Secret.
     pub(crate) secret_type: String,
     typed: Typed,
+    /// See [`Self::kept_spec`].
+    kept: OnceLock<Arc<dyn Any + Send + Sync>>,
     /// Its text, if it is from a file and not from a server.
     pub(crate) text: Option<Arc<Node>>,
 }
@@ -120,6 +123,7 @@ impl Object {
             data: texts(data),
             secret_type: secret_type.unwrap_or_default(),
             typed,
+            kept: OnceLock::new(),
             text: None,
         })
     }
@@ -127,6 +131,9 @@ impl Object {
     /// Tells whether nothing has changed that somebody would look at. Versions change with every lease and every
     /// status, and most kinds' status is ours.
     pub(crate) fn says_the_same(&self, other: &Self) -> bool {
+        if std::ptr::eq(self, other) {
+            return true;
+        }
         let has_foreign_status =
             matches!(self.kind, Kind::Service | Kind::Pod | Kind::Node | Kind::Namespace);
         self.id == other.id
@@ -148,6 +155,16 @@ impl Object {
             Value::Null => Ok(T::default()),
             spec => T::deserialize(spec).map_err(|error| error.to_string()),
         }
+    }
+
+    /// The same for those who look at all objects of a kind after each change: it is read once. `None`: it is wrong.
+    pub(crate) fn kept_spec<T>(&self) -> Option<Arc<T>>
+    where
+        T: DeserializeOwned + Default + Send + Sync + 'static,
+    {
+        let read = || self.spec::<T>().ok().map(Arc::new);
+        let kept = self.kept.get_or_init(|| Arc::new(read()));
+        kept.downcast_ref().cloned().unwrap_or_else(read)
     }
 
     pub(crate) fn annotation(&self, name: &str) -> Option<&str> {

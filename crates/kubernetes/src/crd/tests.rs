@@ -1,6 +1,5 @@
 //! Objects in, dynamic configuration out.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -11,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::parts::Objects;
 use crate::api::Change;
-use crate::cluster::{Cluster, Kind, Object};
+use crate::cluster::{Cluster, Kind, Marks, Object};
 use crate::names::hash;
 use crate::translator::Parts;
 
@@ -81,7 +80,7 @@ pub(super) fn translate_in(
 ) -> Outcome {
     cluster.apply(objects.into_iter().map(|object| Change::Set(Arc::new(object))));
     let mut parts = Parts::new(Objects(settings));
-    parts.refresh(&cluster, &HashSet::new());
+    parts.refresh(&cluster, &Marks::default());
     let mut outcome = Outcome { configuration: json!({}), messages: Vec::new() };
     for Source { content, .. } in parts.sources() {
         let content = content.expect("a translation always has a result");
@@ -398,7 +397,7 @@ fn only_what_hangs_on_a_change_is_translated_again() {
     cluster.apply(set(vec![named("a", "a"), named("b", "b"), tls]));
     cluster.apply(set([service("a", &[1]), service("b", &[2])].into_iter().flatten().collect()));
     let mut parts = Parts::new(Objects(&settings));
-    parts.refresh(&cluster, &HashSet::new());
+    parts.refresh(&cluster, &Marks::default());
     let before = parts.sources();
     let names: Vec<&str> = before.iter().map(|source| &*source.name).collect();
     assert_eq!(names, ["IngressRoute shop/a", "IngressRoute shop/b", "certificate shop/tls"]);

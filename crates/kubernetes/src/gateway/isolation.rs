@@ -48,6 +48,11 @@ fn keep_own(on: &mut Attachment, names: &BTreeSet<&str>) -> bool {
         if on.hostnames.is_empty() {
             return false;
         }
+        // No other listener is within a single host, and there may be thousands.
+        if !on.hostnames.iter().any(|hostname| hostname.starts_with('*')) {
+            on.except = Vec::new();
+            return true;
+        }
     }
     let is_within = |name: &str| match on.hostnames.as_slice() {
         [] => true,

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::api::Change;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Marks};
 use crate::status::Wanted;
 use crate::translator::Parts;
 
@@ -70,7 +70,7 @@ fn gateways(settings: Settings) -> Gateways {
 fn translated(settings: Settings, cluster: &Cluster) -> (Configuration, Vec<(String, Value)>) {
     let gateways = gateways(settings);
     let mut parts = Parts::new(&gateways);
-    parts.refresh(cluster, &HashSet::new());
+    parts.refresh(cluster, &Marks::default());
     let mut whole = Configuration::default();
     for source in parts.sources() {
         let part = source.content.expect("a part").configuration.clone();
@@ -121,7 +121,7 @@ fn a_changed_slice_concerns_the_routes_of_its_service_alone() {
     ]);
     let gateways = gateways(Settings::default());
     let mut parts = Parts::new(&gateways);
-    assert!(parts.refresh(&cluster, &HashSet::new()));
+    assert!(parts.refresh(&cluster, &Marks::default()));
     let before = parts.sources();
     let touched = cluster.apply([slice("api", &["10.0.0.2", "10.0.0.3"])]);
     assert!(parts.refresh(&cluster, &touched));
@@ -281,7 +281,7 @@ fn a_rule_without_its_middleware_fails() {
         let gateways =
             Gateways { crd: Some(KubernetesCrd::default()), ..gateways(Settings::default()) };
         let mut parts = Parts::new(&gateways);
-        parts.refresh(cluster, &HashSet::new());
+        parts.refresh(cluster, &Marks::default());
         let sources = parts.sources();
         let contents = sources.iter().filter_map(|source| source.content.as_ref().ok());
         let mut https = contents.map(|content| &content.configuration.http);
@@ -622,7 +622,7 @@ fn gateways_with_addresses_of_their_own_share_no_entry_point() {
     let gateways = gateways(Settings { service_per_gateway: true, ..Settings::default() });
     let asked = |cluster: &Cluster| {
         let mut parts = Parts::new(&gateways);
-        parts.refresh(cluster, &HashSet::new());
+        parts.refresh(cluster, &Marks::default());
         let owned: Vec<_> = parts.owned().cloned().collect();
         (parts.entry_points(), owned)
     };

@@ -36,8 +36,13 @@ impl Rivals {
 
 /// What all Ingresses want, for each of them what concerns it.
 pub(super) fn rivals(ingresses: &[&Arc<Object>], is_strict: bool) -> Vec<Rivals> {
-    let specs: Vec<IngressSpec> =
-        ingresses.iter().map(|ingress| ingress.spec().unwrap_or_default()).collect();
+    let specs: Vec<Arc<IngressSpec>> =
+        ingresses.iter().map(|ingress| ingress.kept_spec().unwrap_or_default()).collect();
+    let contends =
+        |(host, path): (&str, &Path)| host.starts_with("*.") || path.path_type == PathType::Exact;
+    if !specs.iter().any(|spec| paths(spec).any(contends)) {
+        return vec![Rivals::default(); specs.len()];
+    }
     let mut prefixes: HashSet<(&str, &str)> = HashSet::new();
     let mut wildcards: HashMap<&str, usize> = HashMap::new();
     // The shortest rule of each host.
@@ -98,7 +103,7 @@ pub(super) fn rivals(ingresses: &[&Arc<Object>], is_strict: bool) -> Vec<Rivals>
         }
         rivals
     };
-    specs.iter().map(of_ingress).collect()
+    specs.iter().map(|spec| of_ingress(spec)).collect()
 }
 
 fn paths(spec: &IngressSpec) -> impl Iterator<Item = (&str, &Path)> {

@@ -1,12 +1,10 @@
 //! Whole Ingresses, from the cluster to routers.
 
-use std::collections::HashSet;
-
 use config::dynamic::{HttpConfiguration, Router};
 
 use super::*;
 use crate::api::Change;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Marks};
 use crate::translator::{NOT_SERVED, Parts};
 
 /// What becomes of some objects of the namespace `shop`, which has the Service `web` too.
@@ -24,7 +22,7 @@ fn translate(
         Change::Set(Arc::new(Object::read(*kind, object).expect("an object")))
     }));
     let mut parts = Parts::new(Ingresses(settings));
-    parts.refresh(&cluster, &HashSet::new());
+    parts.refresh(&cluster, &Marks::default());
     let (mut http, mut told) = (HttpConfiguration::default(), Vec::new());
     for source in parts.sources() {
         let content = source.content.expect("a translation always has a result");

@@ -4,7 +4,7 @@ use config::dynamic::{Configuration, HttpConfiguration, NginxStep};
 
 use super::*;
 use crate::api::Change;
-use crate::cluster::{Cluster, Object};
+use crate::cluster::{Cluster, Marks, Object};
 use crate::translator::{NOT_SERVED, Parts};
 
 /// A cluster with the service `web`, and what becomes of its Ingresses.
@@ -21,7 +21,7 @@ impl Rig {
         rig
     }
 
-    fn set(&mut self, kind: Kind, name: &str, mut object: Value) -> HashSet<u64> {
+    fn set(&mut self, kind: Kind, name: &str, mut object: Value) -> Marks {
         object["metadata"]["name"] = name.into();
         if object["metadata"]["namespace"].is_null() {
             object["metadata"]["namespace"] = "shop".into();
@@ -30,7 +30,7 @@ impl Rig {
         self.cluster.apply([Change::Set(Arc::new(object))])
     }
 
-    fn pod(&mut self, service: &str, address: &str) -> HashSet<u64> {
+    fn pod(&mut self, service: &str, address: &str) -> Marks {
         let slice = json!({
             "metadata": {"labels": {"kubernetes.io/service-name": service}},
             "ports": [{"name": "http", "port": 8080}],
@@ -607,7 +607,7 @@ fn a_changed_pod_touches_its_hosts_only() {
     let settings = Settings::default();
     let surroundings = Surroundings::default();
     let mut parts = Parts::new(Ingresses { settings: &settings, surroundings: &surroundings });
-    assert!(parts.refresh(&rig.cluster, &HashSet::new()));
+    assert!(parts.refresh(&rig.cluster, &Marks::default()));
     assert!(!parts.refresh(&rig.cluster, &touched));
     let touched = rig.pod("web", "10.0.0.9");
     assert!(parts.refresh(&rig.cluster, &touched));

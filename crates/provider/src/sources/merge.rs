@@ -61,6 +61,7 @@ impl<'a> Merging<'a> {
     fn reject(&mut self, rejected: &'a Rejected, content: &DynamicDecoded) {
         let Rejected { kind, name, .. } = rejected;
         if *kind != Kind::Certificate {
+            self.shared.insert((*kind, name.clone()));
             if self.is_taken(*kind, name) {
                 if self.same_names == SameNames::Conflict {
                     self.warn_of_conflict(*kind, name, content);

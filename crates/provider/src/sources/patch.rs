@@ -16,7 +16,7 @@ const MANY: usize = 32;
 pub(super) struct Merged {
     /// Without the provider's own diagnostics.
     pub(super) update: Update,
-    /// The names that several sources have.
+    /// The names that several sources have, and those of objects that cannot be read.
     pub(super) shared: HashSet<(Kind, String)>,
 }
 
@@ -31,6 +31,9 @@ impl Merged {
         for (index, content) in changed {
             let from = &content.configuration;
             for kind in Kind::ALL {
+                for name in self.update.places.sources[index].configuration.names(kind) {
+                    self.update.configuration.remove(kind, name);
+                }
                 for name in from.names(kind) {
                     self.update.configuration.copy(from, kind, name);
                 }
@@ -41,7 +44,7 @@ impl Merged {
         true
     }
 
-    /// The sources with another content, if they have the same names as before, and these for themselves.
+    /// The sources with another content, if they have their names for themselves, before and now.
     fn changed<'s>(
         &self,
         known: &[Known],
@@ -50,7 +53,7 @@ impl Merged {
         if known.len() != sources.len() || self.update.places.sources.len() != known.len() {
             return None;
         }
-        let mut changed = Vec::new();
+        let (mut changed, mut new_names) = (Vec::new(), HashSet::new());
         for (index, (known, source)) in known.iter().zip(sources).enumerate() {
             let (Some(before), Ok(now)) = (&known.good, &source.content) else { return None };
             if known.name != source.name || known.problem.is_some() {
@@ -58,7 +61,7 @@ impl Merged {
             }
             if !Arc::ptr_eq(before, now) && before != now {
                 let can_be_patched = known.hidden.is_empty() && is_plain(before) && is_plain(now);
-                if !can_be_patched || !self.has_same_names(before, now) {
+                if !can_be_patched || !self.has_own_names(before, now, &mut new_names) {
                     return None;
                 }
                 changed.push((index, now));
@@ -67,11 +70,23 @@ impl Merged {
         Some(changed)
     }
 
-    fn has_same_names(&self, before: &DynamicDecoded, now: &DynamicDecoded) -> bool {
+    /// `new_names` are those that other sources have got in the same change.
+    fn has_own_names<'s>(
+        &self,
+        before: &DynamicDecoded,
+        now: &'s DynamicDecoded,
+        new_names: &mut HashSet<(Kind, &'s String)>,
+    ) -> bool {
         Kind::ALL.into_iter().all(|kind| {
-            let names = now.configuration.names(kind);
-            let is_shared = |name: &&String| self.shared.contains(&(kind, (*name).clone()));
-            before.configuration.names(kind) == names && !names.iter().any(is_shared)
+            let is_shared = |name: &String| self.shared.contains(&(kind, name.clone()));
+            let is_free = |name: &'s String| {
+                !self.update.configuration.has(kind, name)
+                    && !is_shared(name)
+                    && new_names.insert((kind, name))
+            };
+            let names = now.configuration.names(kind).into_iter();
+            !before.configuration.names(kind).into_iter().any(is_shared)
+                && names.filter(|name| !before.configuration.has(kind, name)).all(is_free)
         })
     }
 }

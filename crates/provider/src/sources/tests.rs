@@ -133,10 +133,10 @@ fn what_is_patched_is_what_would_be_merged() {
     let mut sources = Sources::default();
     let mut contents: Vec<String> = (0..40).map(|number| content(number, 0, 0)).collect();
     let mut patched = 0;
-    for version in 1..200 {
+    for version in 1..600 {
         let number = random.usize(..contents.len());
         // Some sources have a name in common with others, some lose theirs, some have a mistake.
-        contents[number] = content(number, version, random.usize(..12));
+        contents[number] = content(number, version, random.usize(..14));
         let names: Vec<String> = (0..contents.len()).map(|number| number.to_string()).collect();
         let now: Vec<(&str, Content<'_>)> =
             names.iter().zip(&contents).map(|(name, text)| (&**name, Ok(&**text))).collect();
@@ -158,6 +158,8 @@ fn content(number: usize, version: usize, shape: usize) -> String {
         1 => "http: {routers: {common: {rule: x}}}".to_owned(),
         2 => format!("http: {{routers: {{r{number}: {{rul: x}}}}}}"),
         3 => "{}".to_owned(),
+        4 => format!("http: {{routers: {{r{}: {{rule: v{version}}}}}}}", version % 50),
+        5 => format!("http: {{routers: {{r{}: {{rul: x}}}}}}", version % 50),
         _ => format!("http: {{routers: {{r{number}: {{rule: v{version}}}}}}}"),
     }
 }

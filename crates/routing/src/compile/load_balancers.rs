@@ -12,7 +12,7 @@ use http::HeaderValue;
 
 use super::error::Error;
 use super::server_url::ServerUrl;
-use super::services::{Cached, Services, invalid};
+use super::services::{Cached, Parts, Services, invalid};
 use super::transports::DEFAULT_TRANSPORT;
 use crate::balancing::Settings;
 use crate::{
@@ -139,15 +139,14 @@ impl<'a> Services<'a> {
             Some(_) => format!("{} of {owner}@middleware", own.url),
         };
         // Another one of that name would take its place, and nobody would look this one's host up.
-        if let Some(Ok(cached)) = self.built.get(&name) {
+        if let Some(cached) = self.built.get(name.as_str()) {
             return Ok(Arc::clone(&cached.service));
         }
         let transport = self.transports.for_middleware(&name, own.tls.as_ref())?;
-        let parts = vec![Arc::as_ptr(&transport) as usize];
+        let parts = Parts::from_slice(&[Arc::as_ptr(&transport) as usize]);
         let settings = Arc::default();
         if let Some(cached) = self.unchanged(&name, &settings, &parts) {
-            self.built.insert(name, Ok(cached.clone()));
-            return Ok(cached.service);
+            return Ok(self.keep(cached));
         }
         let target = Target { name: own.url.clone(), address: None };
         let server = compile_server(&target, &own.url, &url, None, Health::default())?;
@@ -161,14 +160,9 @@ impl<'a> Services<'a> {
             limits: None,
             transport,
         };
-        let service = Arc::new(Service {
-            name: name.as_str().into(),
-            stages: Box::default(),
-            kind: ServiceKind::LoadBalancer(balancer),
-        });
-        let cached = Cached { settings, parts, service: Arc::clone(&service) };
-        self.built.insert(name, Ok(cached));
-        Ok(service)
+        let kind = ServiceKind::LoadBalancer(balancer);
+        let service = Service { name: name.into(), stages: Box::default(), kind };
+        Ok(self.keep(Cached::new(settings, parts, service)))
     }
 }
 

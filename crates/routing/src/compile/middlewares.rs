@@ -173,6 +173,9 @@ impl<'a> Middlewares<'a> {
         owner: Owner<'_>,
         services: &mut Services<'a>,
     ) -> Result<Vec<Stage>, Error> {
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
         // Last to first, as Traefik builds: of several faults the last is told.
         let mut groups = Vec::new();
         for (index, name) in names.iter().enumerate().rev() {

@@ -81,7 +81,7 @@ pub struct Compiled {
     pub health_checked: Vec<Arc<Service>>,
     /// The same for TCP.
     pub health_checked_tcp: Vec<Arc<l4::Service>>,
-    /// Where connections may go to, those of middlewares included: their names are to be resolved.
+    /// Servers whose names are to be resolved, those of middlewares included. Others may be among them.
     pub endpoints: Vec<Arc<Endpoint>>,
     /// What transports, certificates and TLS options have to report; objects that fail to build say
     /// so in the runtime.
@@ -105,8 +105,8 @@ impl Compiled {
 /// What a run keeps for the next.
 #[derive(Default)]
 struct Cache {
-    services: HashMap<String, services::Cached>,
-    transports: HashMap<String, transports::Cached>,
+    services: services::Cache,
+    transports: foldhash::HashMap<String, transports::Cached>,
     middlewares: middlewares::Cache,
     layer4: layer4::Cache,
     tls: tls_options::Cached,
@@ -136,9 +136,9 @@ pub fn compile(input: &Input<'_>, previous: Option<&Compiled>, generation: u64) 
     left_out::look(input, &mut runtime);
     runtime.certificates = tls.cached.certificates();
     let mut problems = tls.problems;
-    let (cached_services, health_checked, transports) = services.finish(&mut runtime);
-    let endpoints = cached_services.values().flat_map(services::Cached::endpoints);
-    let endpoints = endpoints.chain(layer4.endpoints).collect();
+    let services::Finished { cache: cached_services, checked, mut endpoints, transports } =
+        services.finish(&mut runtime);
+    endpoints.extend(layer4.endpoints);
     problems.extend(transports.problems);
     problems.extend(layer4.problems);
     let mut certificate_files = tls.files;
@@ -156,7 +156,7 @@ pub fn compile(input: &Input<'_>, previous: Option<&Compiled>, generation: u64) 
             keeps_sent: cached_middlewares.keeps_sent(),
         }),
         runtime: Arc::new(runtime),
-        health_checked,
+        health_checked: checked,
         health_checked_tcp: layer4.health_checked,
         endpoints,
         problems,
@@ -176,12 +176,12 @@ pub fn compile(input: &Input<'_>, previous: Option<&Compiled>, generation: u64) 
 /// The tables of clients that stay with their servers.
 fn shared_sticks(runtime: &Runtime) -> Vec<(String, SharedCounts)> {
     let http = runtime.services.iter().filter_map(|(name, info)| {
-        let balancer = info.built.as_ref()?.0.load_balancer()?;
-        Some((format!("http sticks {name}"), balancer.balancing.shared_sticks()?))
+        let sticks = info.built.as_ref()?.0.load_balancer()?.balancing.shared_sticks()?;
+        Some((format!("http sticks {name}"), sticks))
     });
     let tcp = runtime.tcp_services.iter().filter_map(|(name, info)| {
-        let balancer = info.built.as_ref()?.0.load_balancer()?;
-        Some((format!("tcp sticks {name}"), balancer.balancing.shared_sticks()?))
+        let sticks = info.built.as_ref()?.0.load_balancer()?.balancing.shared_sticks()?;
+        Some((format!("tcp sticks {name}"), sticks))
     });
     http.chain(tcp).map(|(name, sticks)| (name, SharedCounts::Sticks(sticks.into()))).collect()
 }

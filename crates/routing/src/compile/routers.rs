@@ -1,10 +1,10 @@
 //! Routers: rules parsed, chains and services found, the index of every entry point built.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use config::dynamic::{Router, TraceVerbosity};
 use exchange::Limited;
+use foldhash::HashMap;
 use telemetry::Observability;
 
 use super::Input;
@@ -59,12 +59,12 @@ pub(crate) fn build<'a>(
         info.is_compiled =
             if is_root { !info.using.is_empty() } else { info.status != Status::Disabled };
     }
-    let roots = roots(input, runtime);
+    let (roots, mut served) = roots(input, runtime);
     let mut builder = Builder { input, services, middlewares, tree };
     let mut entry_points = Vec::new();
     for entry_point in input.entry_points {
-        let is_served = |root: &&Root| root.using.contains(&entry_point.name);
-        let roots: Vec<&Root> = roots.iter().filter(is_served).collect();
+        let places = served.remove(&entry_point.name).unwrap_or_default();
+        let roots: Vec<&Root> = places.into_iter().map(|place| &roots[place]).collect();
         let built = builder.entry_point(&roots, &entry_point.denied_characters, tls, runtime);
         entry_points.push((Arc::clone(&entry_point.name), built));
     }
@@ -130,22 +130,33 @@ struct Root {
     name: Arc<str>,
     router: Arc<Router>,
     rule: Result<Arc<Rule>, Error>,
-    using: Vec<Arc<str>>,
     /// It has no place in the tree of routers.
     is_disabled: bool,
 }
 
-/// The routers without parents.
-fn roots(input: &Input<'_>, runtime: &mut Runtime) -> Vec<Root> {
-    let routers = runtime.routers.iter_mut().filter(|(_, info)| info.router.parent_refs.is_empty());
-    let root = |(name, info): (&String, &mut RouterInfo)| Root {
-        name: name.as_str().into(),
-        router: Arc::clone(&info.router),
-        rule: rule(info, input),
-        using: info.using.clone(),
-        is_disabled: info.status == Status::Disabled,
-    };
-    routers.map(root).collect()
+/// The routers without parents, and for each entry point the places of those that it serves.
+fn roots(input: &Input<'_>, runtime: &mut Runtime) -> (Vec<Root>, HashMap<Arc<str>, Vec<usize>>) {
+    let names = input.entry_points.iter().map(|entry_point| Arc::clone(&entry_point.name));
+    let mut served: HashMap<_, _> = names.map(|name| (name, Vec::new())).collect();
+    let mut roots = Vec::with_capacity(runtime.routers.len());
+    for (name, info) in runtime.routers.iter_mut().filter(|it| it.1.router.parent_refs.is_empty()) {
+        for entry_point in &info.using {
+            served.get_mut(entry_point).into_iter().for_each(|places| places.push(roots.len()));
+        }
+        roots.push(Root::new(name, info, input));
+    }
+    (roots, served)
+}
+
+impl Root {
+    fn new(name: &str, info: &mut RouterInfo, input: &Input<'_>) -> Self {
+        Self {
+            name: name.into(),
+            router: Arc::clone(&info.router),
+            rule: rule(info, input),
+            is_disabled: info.status == Status::Disabled,
+        }
+    }
 }
 
 /// The syntax of a rule, from what the router says of it.
@@ -197,9 +208,9 @@ impl<'a> Builder<'_, 'a> {
             if let Some(tls) = &router.tls
                 && let Ok(rule) = rule
             {
-                let options = tls_options::qualified(&tls.options, name).into_owned();
-                let of_listener = tls.listener.as_ref().map(|it| it.server_names.clone());
-                hosts.add(name, &router.rule, (rule.hosts().to_vec(), of_listener), options);
+                let options = tls_options::qualified(&tls.options, name);
+                let of_listener = tls.listener.as_ref().map(|it| it.server_names.as_slice());
+                hosts.add(name, &router.rule, (rule.hosts(), of_listener), options);
             }
         }
         let (settings, mut conflicts) = hosts.settle(tls);
@@ -253,13 +264,13 @@ impl<'a> Builder<'_, 'a> {
         name: &str,
         runtime: &mut Runtime,
     ) -> Option<&'o str> {
-        let info = runtime.routers.get_mut(name)?;
         if let Some(fault) = tls.fault(wanted) {
             let message = format!("building router handler: {}", fault.message);
-            info.disable(Error { message, ..fault });
+            disable(runtime, name, Error { message, ..fault });
             return None;
         }
         let Some(conflict) = conflict else { return Some(wanted) };
+        let info = runtime.routers.get_mut(name)?;
         if self.input.strict_tls_options {
             let error = Error::new("conflicting-tls-options", STRICT_CONFLICT);
             info.disable(error.at("tls.options"));
@@ -299,7 +310,7 @@ impl<'a> Builder<'_, 'a> {
             Next::Children(self.children(&children, denied, runtime, depth)?)
         };
         let service_name = match &next {
-            Next::Service(_) => qualify(&router.service, name).into(),
+            Next::Service(service) => Arc::clone(&service.name),
             Next::Children(_) => format!("{name}-muxer").into(),
         };
         let owner = Owner::Router(name);
@@ -311,7 +322,7 @@ impl<'a> Builder<'_, 'a> {
         let rule = root.rule.clone()?;
         let route = Route {
             name: Arc::clone(&root.name),
-            rule: router.rule.as_str().into(),
+            rule: rule.shared_text(),
             stages: stages.into(),
             next,
             service_name,
@@ -339,7 +350,7 @@ impl<'a> Builder<'_, 'a> {
         let service = closed::service(why);
         let route = Route {
             name: Arc::clone(&root.name),
-            rule: root.router.rule.as_str().into(),
+            rule: rule.shared_text(),
             stages: Box::default(),
             service_name: Arc::clone(&service.name),
             next: Next::Service(service),
@@ -387,13 +398,7 @@ impl<'a> Builder<'_, 'a> {
         let mut skipped = 0;
         for name in names {
             let Some(info) = runtime.routers.get_mut(name) else { continue };
-            let child = Root {
-                name: name.as_str().into(),
-                router: Arc::clone(&info.router),
-                rule: rule(info, self.input),
-                using: Vec::new(),
-                is_disabled: info.status == Status::Disabled,
-            };
+            let child = Root::new(name, info, self.input);
             if !child.is_disabled {
                 match self.entry(&child, None, denied, runtime, depth + 1) {
                     Ok(entry) => {
@@ -427,7 +432,8 @@ fn cert_resolver(router: &Router) -> Option<Arc<str>> {
 /// Who is told of a router's requests; the fields left open were filled in by then.
 fn observability(name: &str, router: &Router) -> Observability {
     let default = Observability::default();
-    let is_internal = qualify(&router.service, name).ends_with("@internal");
+    let owner = if router.service.contains('@') { &router.service } else { name };
+    let is_internal = owner.ends_with("@internal");
     let Some(wanted) = &router.observability else {
         return Observability { is_internal, ..default };
     };

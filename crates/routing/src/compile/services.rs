@@ -1,9 +1,10 @@
 //! The tree of services, built from the routers down: what no router needs is not built.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use config::dynamic::Service as ServiceSettings;
+use foldhash::{HashMap, HashMapExt};
+use smallvec::SmallVec;
 
 use super::answers::Answer;
 use super::error::Error;
@@ -13,34 +14,51 @@ use super::transports::Transports;
 use super::{Input, composite_services, is_same, load_balancers};
 use crate::{Endpoint, Scheme, Scripted, Service, ServiceKind};
 
+/// Services by their names.
+pub(crate) type Cache = HashMap<Arc<str>, Cached>;
+
 /// A service and what it was built from.
 #[derive(Clone)]
 pub(crate) struct Cached {
-    pub(super) settings: Arc<ServiceSettings>,
-    /// The transport, or the child services: if one of them changed, so did this.
-    pub(super) parts: Vec<usize>,
+    settings: Arc<ServiceSettings>,
+    parts: Parts,
     pub(super) service: Arc<Service>,
+    /// It has health checks, or servers with names. Of thousands of others no server is looked at after a change.
+    is_watched: bool,
 }
 
+/// The addresses of stages, and of the transport or the child services: if one of them changed, so did their service.
+pub(super) type Parts = SmallVec<[usize; 2]>;
+
 impl Cached {
-    /// Where its servers are, if it is a load balancer.
-    pub(crate) fn endpoints(&self) -> impl Iterator<Item = Arc<Endpoint>> {
-        let servers = self.service.load_balancer().map_or(&[][..], |balancer| &balancer.servers);
-        servers.iter().map(|server| Arc::clone(&server.endpoint))
+    pub(super) fn new(settings: Arc<ServiceSettings>, parts: Parts, service: Service) -> Self {
+        let is_watched = service.load_balancer().is_some_and(|balancer| {
+            balancer.health_check.is_some()
+                || balancer.servers.iter().any(|server| server.endpoint.name().is_some())
+        });
+        Self { settings, parts, service: Arc::new(service), is_watched }
     }
 }
 
-/// What `finish` hands back: services for the next run, checked load balancers, transports.
-pub(crate) type Finished =
-    (HashMap<String, Cached>, Vec<Arc<Service>>, super::transports::Finished);
+/// What `finish` hands back.
+pub(crate) struct Finished {
+    pub(crate) cache: Cache,
+    /// Load balancers with active health checks.
+    pub(crate) checked: Vec<Arc<Service>>,
+    /// All with names are among them.
+    pub(crate) endpoints: Vec<Arc<Endpoint>>,
+    pub(crate) transports: super::transports::Finished,
+}
 
 /// Builds services.
 pub(crate) struct Services<'a> {
     pub(super) input: &'a Input<'a>,
-    pub(super) previous: &'a HashMap<String, Cached>,
-    pub(super) built: HashMap<String, Result<Cached, Error>>,
+    settings: HashMap<&'a str, &'a Arc<ServiceSettings>>,
+    pub(super) previous: &'a Cache,
+    pub(super) built: Cache,
+    failed: HashMap<String, Error>,
     /// Names on the way down, to find circles.
-    path: Vec<String>,
+    path: Vec<&'a str>,
     /// Services found in a circle.
     circular: Vec<(String, Error)>,
     pub(crate) transports: Transports<'a>,
@@ -49,13 +67,16 @@ pub(crate) struct Services<'a> {
 impl<'a> Services<'a> {
     pub(crate) fn new(
         input: &'a Input<'a>,
-        previous: &'a HashMap<String, Cached>,
+        previous: &'a Cache,
         transports: Transports<'a>,
     ) -> Self {
+        let settings = input.configuration.http.services.iter();
         Self {
             input,
+            settings: settings.map(|(name, settings)| (name.as_str(), settings)).collect(),
             previous,
-            built: HashMap::new(),
+            built: HashMap::with_capacity(previous.len()),
+            failed: HashMap::new(),
             path: Vec::new(),
             circular: Vec::new(),
             transports,
@@ -68,10 +89,13 @@ impl<'a> Services<'a> {
         name: &str,
         middlewares: &mut Middlewares<'a>,
     ) -> Result<Arc<Service>, Error> {
-        if let Some(built) = self.built.get(name) {
-            return built.as_ref().map(|cached| Arc::clone(&cached.service)).map_err(Clone::clone);
+        if let Some(cached) = self.built.get(name) {
+            return Ok(Arc::clone(&cached.service));
         }
-        if let Some(start) = self.path.iter().position(|on_way| on_way == name) {
+        if let Some(error) = self.failed.get(name) {
+            return Err(error.clone());
+        }
+        if let Some(start) = self.path.iter().position(|on_way| *on_way == name) {
             let circle = self.path[start..].join("->service:");
             let message = format!(
                 "could not instantiate service {name}: recursion detected in \
@@ -81,29 +105,42 @@ impl<'a> Services<'a> {
             self.circular.push((name.to_owned(), error.clone()));
             return Err(error);
         }
-        self.path.push(name.to_owned());
-        let built = self.build(name, middlewares);
-        self.path.pop();
-        let service =
-            built.as_ref().map(|cached| Arc::clone(&cached.service)).map_err(Clone::clone);
-        self.built.insert(name.to_owned(), built);
+        let internal = name.ends_with("@internal").then(|| self.input.internal.get(name));
+        let built = match (internal.flatten(), self.settings.get_key_value(name)) {
+            (Some(internal), _) => {
+                let kind = ServiceKind::Internal(Arc::clone(internal));
+                let service = Service { name: name.into(), stages: Box::default(), kind };
+                Ok(Cached::new(Arc::default(), Parts::new(), service))
+            }
+            (None, Some((&name, &settings))) => {
+                self.path.push(name);
+                let built = self.build(name, settings, middlewares);
+                self.path.pop();
+                built
+            }
+            (None, None) => Err(missing(name)),
+        };
+        let built =
+            built.inspect_err(|error| drop(self.failed.insert(name.to_owned(), error.clone())));
+        built.map(|cached| self.keep(cached))
+    }
+
+    /// Has a service found by whoever names it next, also in the next run.
+    pub(super) fn keep(&mut self, cached: Cached) -> Arc<Service> {
+        let service = Arc::clone(&cached.service);
+        self.built.insert(Arc::clone(&service.name), cached);
         service
     }
 
-    fn build(&mut self, name: &str, middlewares: &mut Middlewares<'a>) -> Result<Cached, Error> {
-        if let Some(internal) = self.input.internal.get(name) {
-            let kind = ServiceKind::Internal(Arc::clone(internal));
-            let service = Service { name: name.into(), stages: Box::default(), kind };
-            let settings = Arc::default();
-            return Ok(Cached { settings, parts: Vec::new(), service: Arc::new(service) });
-        }
-        let configuration = self.input.configuration;
-        let Some(settings) = configuration.http.services.get(name) else {
-            return Err(missing(name));
-        };
+    fn build(
+        &mut self,
+        name: &str,
+        settings: &Arc<ServiceSettings>,
+        middlewares: &mut Middlewares<'a>,
+    ) -> Result<Cached, Error> {
         check_kind(name, settings)?;
         let mut stages = middlewares.stages(&settings.middlewares, Owner::Service(name), self)?;
-        let mut parts: Vec<usize> = stages.iter().map(super::middlewares::address).collect();
+        let mut parts: Parts = stages.iter().map(super::middlewares::address).collect();
         let kind = if let Some(files) = &settings.files {
             let mut children = self.children(name, settings, middlewares)?;
             parts.extend(children.iter().map(|child| Arc::as_ptr(child) as usize));
@@ -151,8 +188,8 @@ impl<'a> Services<'a> {
             }
             composite_services::compile(name, settings, children)?
         };
-        let service = Arc::new(Service { name: name.into(), stages: stages.into(), kind });
-        Ok(Cached { settings: Arc::clone(settings), parts, service })
+        let service = Service { name: name.into(), stages: stages.into(), kind };
+        Ok(Cached::new(Arc::clone(settings), parts, service))
     }
 
     pub(super) fn unchanged(
@@ -162,38 +199,31 @@ impl<'a> Services<'a> {
         parts: &[usize],
     ) -> Option<Cached> {
         let cached = self.previous.get(name)?;
-        (is_same(&cached.settings, settings) && cached.parts == parts).then(|| cached.clone())
+        (is_same(&cached.settings, settings) && *cached.parts == *parts).then(|| cached.clone())
     }
 
     /// Tells the runtime what became of the services.
     pub(crate) fn finish(self, runtime: &mut Runtime) -> Finished {
-        let mut cached_services = HashMap::new();
-        let mut checked = Vec::new();
-        for (name, error) in self.circular {
+        let failed = self.failed.into_iter();
+        for (name, error) in self.circular.into_iter().chain(failed) {
             if let Some(info) = runtime.services.get_mut(&name) {
+                info.is_compiled = true;
                 info.disable(error);
             }
         }
-        for (name, built) in self.built {
-            let info = runtime.services.get_mut(&name);
-            let built = built.map(|cached| {
-                let check = cached.service.load_balancer().and_then(|b| b.health_check.as_ref());
-                if check.is_some() {
-                    checked.push(Arc::clone(&cached.service));
-                }
-                let built = Built(Arc::clone(&cached.service));
-                cached_services.insert(name, cached);
-                built
-            });
-            if let Some(info) = info {
+        for (name, info) in &mut runtime.services {
+            if let Some(cached) = self.built.get(name.as_str()) {
                 info.is_compiled = true;
-                match built {
-                    Ok(built) => info.built = Some(built),
-                    Err(error) => info.disable(error),
-                }
+                info.built = Some(Built(Arc::clone(&cached.service)));
             }
         }
-        (cached_services, checked, self.transports.finish())
+        let (mut checked, mut endpoints) = (Vec::new(), Vec::new());
+        for Cached { service, .. } in self.built.values().filter(|cached| cached.is_watched) {
+            let Some(balancer) = service.load_balancer() else { continue };
+            checked.extend(balancer.health_check.as_ref().map(|_| Arc::clone(service)));
+            endpoints.extend(balancer.servers.iter().map(|server| Arc::clone(&server.endpoint)));
+        }
+        Finished { cache: self.built, checked, endpoints, transports: self.transports.finish() }
     }
 }
 

@@ -4,11 +4,11 @@
 //! different options fall back to the default ones, or disable the routers in strict mode.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::Severity;
+use foldhash::{HashMap, HashMapExt};
 use tls::{Certificates, Problem, ServerConfigs, ServerSettings, Subject};
 
 use super::Input;
@@ -46,16 +46,16 @@ pub(crate) struct TlsBuilt {
 
 /// The TLS routers of one entry point.
 #[derive(Default)]
-pub(crate) struct Hosts(Vec<Bound>);
+pub(crate) struct Hosts<'a>(Vec<Bound<'a>>);
 
 /// A TLS router, and the hosts it binds to its options.
-struct Bound {
-    router: String,
-    rule: String,
-    hosts: Vec<String>,
+struct Bound<'a> {
+    router: &'a str,
+    rule: &'a str,
+    hosts: &'a [String],
     /// Of a router of a listener: the names whose clients come to it.
-    of_listener: Option<Vec<String>>,
-    options: String,
+    of_listener: Option<&'a [String]>,
+    options: Cow<'a, str>,
 }
 
 /// Builds certificates and options.
@@ -124,16 +124,15 @@ impl TlsBuilt {
     }
 }
 
-impl Hosts {
+impl<'a> Hosts<'a> {
     /// Notes a TLS router, with the hosts of its rule and the names of its listener.
     pub(crate) fn add(
         &mut self,
-        router: &str,
-        rule: &str,
-        (hosts, of_listener): (Vec<String>, Option<Vec<String>>),
-        options: String,
+        router: &'a str,
+        rule: &'a str,
+        (hosts, of_listener): (&'a [String], Option<&'a [String]>),
+        options: Cow<'a, str>,
     ) {
-        let (router, rule) = (router.to_owned(), rule.to_owned());
         self.0.push(Bound { router, rule, hosts, of_listener, options });
     }
 
@@ -145,15 +144,15 @@ impl Hosts {
     ) -> (Arc<ServerSettings>, HashMap<String, Error>) {
         // Where all listeners have the default options, wildcards need not be told apart.
         let is_own =
-            |bound: &Bound| bound.of_listener.is_some() && bound.options != DEFAULT_OPTIONS;
+            |bound: &Bound<'_>| bound.of_listener.is_some() && bound.options != DEFAULT_OPTIONS;
         if self.0.iter().any(is_own) {
             for bound in &mut self.0 {
-                bound.hosts = bound.of_listener.take().unwrap_or(std::mem::take(&mut bound.hosts));
+                bound.hosts = bound.of_listener.unwrap_or(bound.hosts);
             }
         }
         let mut wanted: HashMap<&str, (&str, bool)> = HashMap::new();
         for bound in &self.0 {
-            for host in &bound.hosts {
+            for host in bound.hosts {
                 let entry = wanted.entry(host).or_insert((&bound.options, false));
                 entry.1 |= entry.0 != bound.options;
             }
@@ -174,7 +173,7 @@ impl Hosts {
             } else {
                 continue;
             };
-            conflicts.insert(bound.router.clone(), conflict.at("tls.options"));
+            conflicts.insert(bound.router.to_owned(), conflict.at("tls.options"));
         }
         let bound = wanted.iter().map(|(host, (options, is_disputed))| {
             let options = if *is_disputed { DEFAULT_OPTIONS } else { options };

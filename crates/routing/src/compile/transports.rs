@@ -1,12 +1,12 @@
 //! Transports to servers.
 
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use config::dynamic::{ClientTls, ServersTransport, TlsCertificate};
+use foldhash::{HashMap, HashMapExt};
 use tls::{ClientSettings, FileContents, Problem, Subject};
 
 use super::Input;
@@ -97,14 +97,12 @@ impl<'a> Transports<'a> {
     }
 
     fn build(&mut self, name: &str, settings: &ServersTransport) -> Result<Arc<Transport>, String> {
-        let find = |cached: &HashMap<String, Cached>| {
-            cached.get(name).filter(|cached| cached.settings == *settings).cloned()
-        };
-        if let Some(cached) = find(&self.built) {
-            return Ok(cached.transport);
+        let is_same = |cached: &&Cached| cached.settings == *settings;
+        if let Some(cached) = self.built.get(name).filter(is_same) {
+            return Ok(Arc::clone(&cached.transport));
         }
         let tls_settings = tls_settings(settings).map_err(|error| error.to_string())?;
-        let previous = find(self.previous);
+        let previous = self.previous.get(name).filter(is_same).cloned();
         let subject = || Subject::ServersTransport(name.to_owned());
         let kept = previous.as_ref().map(|previous| &previous.tls);
         let tls = client_tls(&tls_settings, kept, subject, &mut self.problems, &mut self.files)?;

@@ -13,6 +13,7 @@
 mod paths;
 mod shadow;
 
+use std::cmp::Reverse;
 use std::collections::hash_map;
 use std::sync::Arc;
 
@@ -70,9 +71,9 @@ enum Bucket {
 impl RouterIndex {
     /// Builds the index.
     pub fn build(mut entries: Vec<Entry>) -> Self {
-        entries.sort_by(|one, two| {
-            two.priority.cmp(&one.priority).then_with(|| one.tie.cmp(&two.tie))
-        });
+        // They come in the order of their names, as a rule: then the first sort compares each name once.
+        entries.sort_by(|one, two| one.tie.1.cmp(&two.tie.1));
+        entries.sort_by_key(|entry| (Reverse(entry.priority), entry.tie.0));
         let mut hosts = HashMap::with_capacity(entries.len());
         let mut wildcards = HashMap::new();
         let mut any_host = Bucket::Few(Vec::new());

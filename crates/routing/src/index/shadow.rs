@@ -3,10 +3,11 @@
 //! A router is looked up as its requests would be: only routers whose keys its own host and path lead
 //! to can be in its way. So the time does not grow with the square of the number of routers.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use super::{Candidate, Entry, RouterIndex};
-use crate::rule::key::{HostKey, PathKey};
+use crate::rule::key::{HostKey, Key, PathKey};
 use crate::rule::normal_form::{Clause, NormalForm};
 
 /// A router that never gets a request.
@@ -20,16 +21,27 @@ impl RouterIndex {
     /// Finds routers whose every request is taken by others. What is said is certain, but that
     /// `OPTIONS *` and hosts written with a trailing dot are left out of account.
     pub fn shadowed(&self) -> Vec<Shadowed<'_>> {
-        let forms: Vec<NormalForm<'_>> =
-            self.entries.iter().map(|entry| NormalForm::new(&entry.rule)).collect();
+        let forms: Vec<OnceCell<NormalForm<'_>>> =
+            self.entries.iter().map(|_| OnceCell::new()).collect();
+        let form = |rank: u32| {
+            let place = rank as usize;
+            forms[place].get_or_init(|| NormalForm::new(&self.entries[place].rule))
+        };
         let mut found = Vec::new();
-        for (rank, (entry, form)) in (0..u32::MAX).zip(self.entries.iter().zip(&forms)) {
+        for (rank, entry) in (0..u32::MAX).zip(&self.entries) {
+            // Most have a host or a path for themselves, which the index tells.
+            let is_alone = |key: &Key| self.taker(key, rank, |_| true).is_none();
+            if entry.rule.has_keys_of_clauses() && entry.rule.keys().iter().any(is_alone) {
+                continue;
+            }
             // A rule that takes nothing is in nobody's shadow.
-            let Some(clauses) = form.clauses().filter(|clauses| !clauses.is_empty()) else {
+            let Some(clauses) = form(rank).clauses().filter(|clauses| !clauses.is_empty()) else {
                 continue;
             };
-            let takers: Option<BTreeSet<u32>> =
-                clauses.iter().map(|clause| self.taker(clause, rank, &forms)).collect();
+            let taker = |clause: &Clause<'_>| {
+                self.taker(&clause.key(), rank, |other| form(other).covers(clause))
+            };
+            let takers: Option<BTreeSet<u32>> = clauses.iter().map(taker).collect();
             if let Some(takers) = takers {
                 let by = takers.iter().map(|rank| &self.entries[*rank as usize]).collect();
                 found.push(Shadowed { router: entry, by });
@@ -38,9 +50,8 @@ impl RouterIndex {
         found
     }
 
-    /// The first router before `rank` that takes every request that meets a clause.
-    fn taker(&self, clause: &Clause<'_>, rank: u32, forms: &[NormalForm<'_>]) -> Option<u32> {
-        let key = clause.key();
+    /// The first router before `rank` that requests with a key lead to, and that `covers` them.
+    fn taker(&self, key: &Key, rank: u32, covers: impl Fn(u32) -> bool) -> Option<u32> {
         let (host, parent) = match &key.host {
             HostKey::Any => (None, None),
             HostKey::Exact(name) => {
@@ -55,9 +66,9 @@ impl RouterIndex {
         };
         let mut best = None;
         let mut look = |candidates: &[Candidate]| {
-            let before = candidates.iter().map(|candidate| candidate.rank);
-            let before = before.take_while(|other| *other < best.unwrap_or(rank));
-            let taker = before.take(LOOKS_MAX).find(|other| forms[*other as usize].covers(clause));
+            let before = candidates.iter().take_while(|other| other.rank < best.unwrap_or(rank));
+            let mut near = before.take(LOOKS_MAX).filter(|other| other.path.admits(path));
+            let taker = near.find(|other| covers(other.rank)).map(|other| other.rank);
             best = taker.or(best);
         };
         for bucket in [host, parent, Some(&self.any_host)].into_iter().flatten() {

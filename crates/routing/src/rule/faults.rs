@@ -2,9 +2,10 @@
 
 use config::go_expression;
 
+use crate::rule::key::{Key, PathKey};
 use crate::rule::matchers::Match;
 use crate::rule::node::Node;
-use crate::rule::normal_form::NormalForm;
+use crate::rule::normal_form::{Clause, NormalForm};
 use crate::rule::term::Term;
 use crate::rule::tree::{self, Tree, Value};
 use crate::rule::{Rule, Syntax};
@@ -26,7 +27,47 @@ pub enum FaultKind {
     Template,
 }
 
+/// What a close look at a rule has found.
+#[derive(Clone, Copy)]
+pub(super) struct Verdict {
+    is_sound: bool,
+    has_keys_of_clauses: bool,
+}
+
 impl Rule {
+    /// Tells whether it has no faults, and may match a request.
+    pub fn is_sound(&self) -> bool {
+        self.verdict().is_sound
+    }
+
+    /// Tells whether each of its keys is that of a clause of its normal form.
+    pub(crate) fn has_keys_of_clauses(&self) -> bool {
+        self.verdict().has_keys_of_clauses
+    }
+
+    fn verdict(&self) -> Verdict {
+        *self.verdict.get_or_init(|| {
+            let form = NormalForm::new(self);
+            let is_of_clause = |key: &Key| {
+                let mut others = form.clauses().into_iter().flatten().map(Clause::key);
+                // Every path begins with a slash.
+                let any = |path: &PathKey| {
+                    matches!(path, PathKey::Prefix(path) if **path == *b"/")
+                        || *path == PathKey::Any
+                };
+                others.any(|other| {
+                    other.host == key.host
+                        && (other.path == key.path || any(&other.path) && any(&key.path))
+                })
+            };
+            Verdict {
+                is_sound: !form.is_empty() && self.faults().is_empty(),
+                has_keys_of_clauses: self.keys.len() <= KEYS_MAX
+                    && self.keys.iter().all(is_of_clause),
+            }
+        })
+    }
+
     /// Tells whether no request can ever match. `false`: it is not certain. Leaves `OPTIONS *` and
     /// hosts with a trailing dot out of account.
     pub fn never_matches(&self) -> bool {
@@ -68,6 +109,9 @@ impl Rule {
         found.collect()
     }
 }
+
+/// Each key is held against each clause.
+const KEYS_MAX: usize = 16;
 
 /// Why each of the matchers cannot match, in the order of the rule.
 fn collect_reasons(node: &Node, reasons: &mut Vec<Option<&'static str>>) {

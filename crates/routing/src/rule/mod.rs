@@ -26,8 +26,11 @@ pub use self::normal_form::Beginning;
 pub use self::refusal::Refusal;
 pub use self::view::View;
 
+use std::sync::{Arc, OnceLock};
+
 use config::go_expression::{self, text as go_text};
 
+use self::faults::Verdict;
 use self::key::Key;
 use self::node::Node;
 use self::tree::Tree;
@@ -50,11 +53,13 @@ impl Syntax {
 
 /// A rule, parsed and ready to be asked.
 pub struct Rule {
-    text: Box<str>,
+    text: Arc<str>,
     syntax: Syntax,
     node: Node,
     hosts: Box<[String]>,
     keys: Box<[Key]>,
+    /// Advice asks after each change, and a rule lives as long as its router.
+    verdict: OnceLock<Verdict>,
 }
 
 impl Rule {
@@ -74,7 +79,14 @@ impl Rule {
         let mut hosts = Vec::new();
         tree.collect("Host", &mut hosts);
         let keys = node.keys().into();
-        Ok(Self { text: text.into(), syntax, node, hosts: hosts.into(), keys })
+        Ok(Self {
+            text: text.into(),
+            syntax,
+            node,
+            hosts: hosts.into(),
+            keys,
+            verdict: OnceLock::new(),
+        })
     }
 
     /// Tells whether the rule takes a request.
@@ -120,6 +132,10 @@ impl Rule {
     /// The rule as the user wrote it.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    pub(crate) fn shared_text(&self) -> Arc<str> {
+        Arc::clone(&self.text)
     }
 
     /// The language that the rule is written in.

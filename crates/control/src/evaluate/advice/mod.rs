@@ -22,7 +22,6 @@ use config::static_config::{EntryPoint, Providers, StaticConfiguration};
 use config::{Diagnostic, Place};
 use provider::Update;
 use routing::compile::Runtime;
-use routing::provider_of;
 
 use super::Evaluated;
 use super::places::Places;
@@ -142,7 +141,7 @@ impl<'a> Advisor<'a> {
 
 /// Tells whether an object is one that users wrote.
 fn is_users(name: &str) -> bool {
-    provider_of(name) != INTERNAL
+    !name.strip_suffix(INTERNAL).is_some_and(|name| name.ends_with('@'))
 }
 
 /// The router of this name, as users know it.

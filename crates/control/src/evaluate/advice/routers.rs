@@ -24,7 +24,10 @@ impl Advisor<'_> {
     fn rules(&mut self) {
         let mut seen = BTreeSet::new();
         for (name, info) in &self.runtime.routers {
-            let Some(rule) = info.rule.as_ref().filter(|_| is_users(name)) else { continue };
+            let Some(rule) = info.rule.as_ref().filter(|rule| !rule.is_sound() && is_users(name))
+            else {
+                continue;
+            };
             let name = self.merged.written_name(name);
             // The copies that entry points make have the same rule.
             if seen.insert(name) {
@@ -173,21 +176,25 @@ impl Advisor<'_> {
 
     /// Finds routers that only serve clear text where clients speak TLS.
     fn without_tls(&mut self) {
+        let entry_points = self.static_configuration.entry_points.iter();
+        let secure =
+            entry_points.filter(|it| it.1.listen_address().is_ok_and(|it| it.port == HTTPS));
+        let secure: Vec<&str> = secure.map(|(name, _)| name.as_str()).collect();
         for (name, info) in &self.runtime.routers {
+            let is_secure = |entry_point: &Arc<str>| secure.contains(&&**entry_point);
+            if info.using.is_empty() || !info.using.iter().all(is_secure) {
+                continue;
+            }
             let is_plain = info.router.tls.is_none() && info.router.parent_refs.is_empty();
             if !is_plain || !is_users(name) || info.status == Status::Disabled {
                 continue;
             }
-            let entry_points = self.entry_points(&info.using);
-            let is_https = |port: u16| port == HTTPS;
-            let ports = entry_points.iter().filter_map(|entry| entry.listen_address().ok());
-            let ports: Vec<u16> = ports.map(|address| address.port).collect();
             let written = self.merged.written_name(name);
             // On other entry points the same router may be of use.
             let is_everywhere = self.merged.routers.get(written).is_some_and(|router| {
                 self.merged.models.entry_points(router).len() == info.using.len()
             });
-            if !is_everywhere || ports.is_empty() || !ports.into_iter().all(is_https) {
+            if !is_everywhere {
                 continue;
             }
             let message = format!(

@@ -26,9 +26,9 @@ impl Advisor<'_> {
                 self.say("readable-scripts", &id, "files.root", message, hint);
             }
         }
-        for (name, service) in services.iter().filter(|(name, _)| users(name)) {
+        for (name, service) in services {
             let balancer = service.load_balancer.as_ref();
-            if balancer.is_some_and(runs_nothing) && !run.contains(name) {
+            if balancer.is_some_and(runs_nothing) && users(&name) && !run.contains(name) {
                 let message = "its servers run no script: each request is answered with 404";
                 let hint = "set fastcgi.root, or name the service in files.scripts of another";
                 let id = Id::new(Kind::Service, name.as_str());

@@ -14,8 +14,10 @@ use crate::aggregate::Id;
 impl Advisor<'_> {
     pub(super) fn services(&mut self) {
         let http = &self.merged.configuration.http;
+        let mut id = Id::new(Kind::Service, "");
         for (name, service) in http.services.iter().filter(|(name, _)| is_users(name)) {
-            self.service(&Id::new(Kind::Service, name.as_str()), service);
+            name.clone_into(&mut id.name);
+            self.service(&id, service);
         }
         for (name, middleware) in http.middlewares.iter().filter(|(name, _)| is_users(name)) {
             self.middleware(&Id::new(Kind::Middleware, name.as_str()), middleware);
@@ -37,22 +39,22 @@ impl Advisor<'_> {
                 self.say("no-server", id, "loadBalancer.servers", message.to_owned(), hint);
             }
             for (at, server) in servers.iter().enumerate() {
-                let shown = telemetry::shown_url(&server.url);
+                let shown = || telemetry::shown_url(&server.url);
                 if client::unix_socket(&server.url).is_some() {
                     continue;
                 }
-                let url = server.url.split_once("://").map_or("", |(_, rest)| rest);
-                let path = url.split_once('/').map_or("", |(_, path)| path);
+                let url = server.url.split_once(':').and_then(|it| it.1.strip_prefix("//"));
+                let path = url.and_then(|url| url.split_once('/')).map_or("", |(_, path)| path);
                 if !path.is_empty() && !server.preserve_path {
                     let field = format!("loadBalancer.servers[{at}].url");
-                    let message = format!("{shown}: the path is not used");
+                    let message = format!("{}: the path is not used", shown());
                     let hint = "set preservePath, or use the middleware addPrefix";
                     self.say("path-without-effect", id, &field, message, hint);
                 }
                 let Some(fault) = scheme_fault(&server.url) else { continue };
                 let field = format!("loadBalancer.servers[{at}].url");
                 let hint = "write the scheme that the server speaks there";
-                self.say("scheme-of-other-port", id, &field, format!("{shown}: {fault}"), hint);
+                self.say("scheme-of-other-port", id, &field, format!("{}: {fault}", shown()), hint);
             }
         }
         if let Some(files) = &service.files
@@ -101,11 +103,12 @@ impl Advisor<'_> {
 
 /// Says why a server most certainly does not speak what its URL says.
 fn scheme_fault(url: &str) -> Option<&'static str> {
-    let (scheme, rest) = url.split_once("://")?;
-    let authority = rest.split(['/', '?']).next().unwrap_or_default();
-    match (scheme.to_ascii_lowercase().as_str(), authority.rsplit_once(':')?.1) {
-        ("http" | "h2c", "443") => Some("443 is the port of https"),
-        ("https", "80") => Some("80 is the port of http"),
+    let (scheme, rest) = url.split_once(':')?;
+    let authority = rest.strip_prefix("//")?.split(['/', '?']).next().unwrap_or_default();
+    let is = |known: &str| scheme.eq_ignore_ascii_case(known);
+    match authority.rsplit_once(':')?.1 {
+        "443" if is("http") || is("h2c") => Some("443 is the port of https"),
+        "80" if is("https") => Some("80 is the port of http"),
         _ => None,
     }
 }

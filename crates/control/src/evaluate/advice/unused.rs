@@ -1,9 +1,11 @@
 //! Objects that nothing uses.
 
+use std::cell::OnceCell;
 use std::collections::HashSet;
 
 use config::decode_dynamic::Kind;
 use config::dynamic::Configuration;
+use routing::compile::Runtime;
 use routing::split_name;
 
 use super::{Advisor, is_users};
@@ -16,12 +18,18 @@ impl Advisor<'_> {
         if !self.knows_all_providers() {
             return;
         }
-        let used = self.used();
+        // What was built is used, and that is all in most configurations.
+        let used = OnceCell::new();
+        let Runtime { middlewares, services, .. } = self.runtime;
         let configuration = &self.merged.configuration;
         let Configuration { http, tcp, udp, tls } = configuration;
         let kinds: [(Kind, &'static str, Vec<&String>); 8] = [
-            (Kind::Middleware, "unused-middleware", http.middlewares.keys().collect()),
-            (Kind::Service, "unused-service", http.services.keys().collect()),
+            (Kind::Middleware, "unused-middleware", {
+                middlewares.iter().filter(|it| !it.1.is_compiled).map(|it| it.0).collect()
+            }),
+            (Kind::Service, "unused-service", {
+                services.iter().filter(|it| !it.1.is_compiled).map(|it| it.0).collect()
+            }),
             (Kind::ServersTransport, "unused-servers-transport", {
                 http.servers_transports.keys().collect()
             }),
@@ -36,7 +44,7 @@ impl Advisor<'_> {
         for (kind, code, names) in kinds {
             for name in names.into_iter().filter(|name| is_users(name) && *name != DEFAULT) {
                 let id = Id::new(kind, name.as_str());
-                if !used.contains(&id) {
+                if !used.get_or_init(|| self.used()).contains(&id) {
                     let user = match kind {
                         Kind::Middleware => "no router, service or entry point uses it",
                         Kind::TcpMiddleware => "no router uses it",
