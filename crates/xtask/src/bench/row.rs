@@ -22,6 +22,8 @@ pub(super) enum Row {
     Grpc,
     /// HTTP/3, small responses, HTTP/1.1 to the servers.
     Http3,
+    /// The same with 32 streams on each of 32 connections.
+    Http3Streams,
     /// One full handshake of HTTP/3 and one request per connection.
     Http3Handshake,
     /// HTTP/3, responses of 1 MiB.
@@ -53,7 +55,7 @@ pub(super) enum Row {
 }
 
 impl Row {
-    pub(super) const ALL: [Self; 22] = [
+    pub(super) const ALL: [Self; 23] = [
         Self::Http1,
         Self::Watched,
         Self::WatchedLimit,
@@ -62,6 +64,7 @@ impl Row {
         Self::Http2,
         Self::Grpc,
         Self::Http3,
+        Self::Http3Streams,
         Self::Http3Handshake,
         Self::Http3Body1m,
         Self::Http3Upload1m,
@@ -78,8 +81,13 @@ impl Row {
         Self::Memory,
     ];
     /// Those that clients ask over QUIC.
-    pub(super) const HTTP3: [Self; 4] =
-        [Self::Http3, Self::Http3Handshake, Self::Http3Body1m, Self::Http3Upload1m];
+    pub(super) const HTTP3: [Self; 5] = [
+        Self::Http3,
+        Self::Http3Streams,
+        Self::Http3Handshake,
+        Self::Http3Body1m,
+        Self::Http3Upload1m,
+    ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -91,6 +99,7 @@ impl Row {
             Self::Http2 => "http2",
             Self::Grpc => "grpc",
             Self::Http3 => "http3",
+            Self::Http3Streams => "http3-streams",
             Self::Http3Handshake => "http3-handshake",
             Self::Http3Body1m => "http3-body1m",
             Self::Http3Upload1m => "http3-upload1m",
@@ -118,6 +127,7 @@ impl Row {
         let usual = Work { connections: 16, streams: 4, is_alone: false, upload: 0 };
         match self {
             Self::Http3 => Some(usual),
+            Self::Http3Streams => Some(Work { connections: 32, streams: 32, ..usual }),
             Self::Http3Handshake => {
                 Some(Work { connections: 32, streams: 1, is_alone: true, ..usual })
             }
@@ -153,9 +163,11 @@ impl Row {
             Self::Watched | Self::WatchedLimit => Routers::OneWatched,
             Self::Cached => Routers::OneCached,
             Self::File1k | Self::File100k | Self::File1g => Routers::Files,
-            Self::Http3 | Self::Http3Handshake | Self::Http3Body1m | Self::Http3Upload1m => {
-                Routers::OneQuic
-            }
+            Self::Http3
+            | Self::Http3Streams
+            | Self::Http3Handshake
+            | Self::Http3Body1m
+            | Self::Http3Upload1m => Routers::OneQuic,
             Self::Http1
             | Self::Tls
             | Self::Handshake
@@ -190,6 +202,7 @@ impl Row {
             | Self::Upload1m
             | Self::Latency
             | Self::Http3
+            | Self::Http3Streams
             | Self::Http3Handshake
             | Self::Http3Upload1m => vec![routers.request(0)],
             // The one router takes every path of its host: both tables are asked the same, since a
