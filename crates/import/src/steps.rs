@@ -21,6 +21,8 @@ pub(crate) struct Middleware {
     pub(crate) wish: String,
     pub(crate) body: Tree,
     pub(crate) span: Span,
+    /// The original may not do this: nobody knows its condition.
+    is_precaution: bool,
 }
 
 impl Middleware {
@@ -108,14 +110,17 @@ impl Step {
         }
     }
 
-    /// Takes the header of a request away that this changes. `None`: it changes none, or that of the host.
+    /// Takes the header of a request away that this may change. Conditions behind it know nothing of that header then.
+    /// `None`: it changes none, or that of the host.
     pub(crate) fn removed(&self) -> Option<Self> {
         let Self::Header(change) = self else {
             let Self::Other(middleware) = self else { return None };
-            return middleware.body.get("filterRequest").map(|_| self.clone());
+            let precaution =
+                || Self::Other(Middleware { is_precaution: true, ..middleware.clone() });
+            return middleware.body.get("filterRequest").map(|_| precaution());
         };
         let is_meant = change.side == Side::Request && !self.changes_host();
-        let (action, value) = (Action::Remove, Value::default());
+        let (action, value) = (Action::Remove, Value::unknown(&change.name));
         is_meant.then(|| Self::Header(HeaderChange { action, value, ..change.clone() }))
     }
 
@@ -130,7 +135,12 @@ impl Step {
 
     pub(crate) fn middleware(wish: &str, kind: &str, options: Tree, span: &Span) -> Self {
         let body = Tree::of(kind, options);
-        Self::Other(Middleware { wish: wish.to_owned(), body, span: span.clone() })
+        Self::Other(Middleware {
+            wish: wish.to_owned(),
+            body,
+            span: span.clone(),
+            is_precaution: false,
+        })
     }
 
     /// Answers without a server.
@@ -249,7 +259,7 @@ pub(crate) fn header_behind(steps: &[Step], name: &str) -> Known {
                 if change.side == Side::Request && change.name.eq_ignore_ascii_case(name) =>
             {
                 known = match (change.action, change.value.constant()) {
-                    (Action::Remove, _) => Known::Text(None),
+                    (Action::Remove, Some(_)) => Known::Text(None),
                     (Action::Set, Some(text)) => Known::Text(Some(text.to_owned())),
                     _ => Known::Nothing,
                 };
@@ -266,9 +276,11 @@ pub(crate) fn header_behind(steps: &[Step], name: &str) -> Known {
                 if names("forwardAuth", "authResponseHeaders") == Some(true) {
                     known = Known::Nothing;
                 } else if filter.is_some_and(|it| it.get("dropHeaders").is_some())
+                    && !name.eq_ignore_ascii_case("host")
                     && names("filterRequest", "keptHeaders") != Some(true)
                 {
-                    known = Known::Text(None);
+                    known =
+                        if middleware.is_precaution { Known::Nothing } else { Known::Text(None) };
                 }
             }
             Step::Header(_) => {}
@@ -287,7 +299,7 @@ pub(crate) fn middlewares(model: &mut Model, site: &str, steps: &[Step]) -> Vec<
     let mut rest = steps;
     while let Some((first, others)) = rest.split_first() {
         let Step::Header(header) = first else {
-            let Step::Other(Middleware { wish, body, span }) = first else { break };
+            let Step::Other(Middleware { wish, body, span, .. }) = first else { break };
             let wishes = [wish.clone(), format!("{site}-{wish}")];
             names.push(model.add(Kind::Middleware(Layer::Http), &wishes, body.clone(), span));
             rest = others;

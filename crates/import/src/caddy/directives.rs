@@ -4,6 +4,7 @@ use crate::caddy::Reader;
 use crate::caddy::matchers::{Matched, Matchers};
 use crate::caddy::order::sort;
 use crate::caddy::parse::Directive;
+use crate::caddy::routes::Routes;
 use crate::condition::Condition;
 use crate::flow::{Effect, Item, View};
 use crate::steps::{Side, Step};
@@ -60,13 +61,13 @@ impl Reader<'_> {
             }
         }
         context.roots.splice(..0, roots);
-        let mut items = Vec::new();
+        let mut routes = Routes::new(lines);
         for (line, matched, unknown) in found {
-            for item in self.directive(line, &matched, &context, matchers) {
-                items.extend(self.settled(line, item, &unknown, &context));
-            }
+            let items = self.directive(line, &matched, &context, matchers).into_iter();
+            let items = items.filter_map(|item| self.settled(line, item, &unknown, &context));
+            routes.add(line.name(), &matched.condition, items.collect());
         }
-        joined(items)
+        routes.into_items()
     }
 
     /// Drops an item whose condition nobody knows, or makes it refuse more.
@@ -154,7 +155,6 @@ impl Reader<'_> {
                 inner.extend(self.items(line.lines(), context, matchers, line.name() != "route"));
                 let mut items = item(Effect::Enter(inner));
                 items[0].name = name_of_path;
-                items[0].group = (line.name() != "route").then_some("handle");
                 items
             }
             "header" => {
@@ -305,24 +305,6 @@ impl Reader<'_> {
         let wish = format!("answer-{status}");
         Effect::Answer(vec![Step::middleware(&wish, "respond", options, &line.span)])
     }
-}
-
-/// Makes one of `handle` blocks beside each other that are for the same requests, as Caddy does: all of them count.
-fn joined(items: Vec<Item>) -> Vec<Item> {
-    let mut all: Vec<Item> = Vec::new();
-    for item in items {
-        let is_same = |last: &&mut Item| {
-            last.group.is_some() && last.group == item.group && last.condition == item.condition
-        };
-        let Some(last) = all.last_mut().filter(is_same) else {
-            all.push(item);
-            continue;
-        };
-        let within = |item: Item| Item { condition: Condition::Always, group: None, ..item };
-        let first = within(last.clone());
-        last.effect = Effect::Enter(vec![first, within(item)]);
-    }
-    all
 }
 
 /// Tells whether something in an item keeps requests from servers.

@@ -90,7 +90,7 @@ impl Reader<'_> {
         if let Some(unknown) = value.unknown_part() {
             let reason = format!("the header is left out: Ferrovia has no variable for {unknown}");
             self.report.missing(span, &reason, "");
-            (action, value) = (Action::Remove, Value::default());
+            (action, value) = (Action::Remove, Value::unknown(name));
         }
         let (owner, name) = (owner.to_owned(), name.to_owned());
         vec![Step::Header(HeaderChange { owner, side, action, name, value, span: span.clone() })]

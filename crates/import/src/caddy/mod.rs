@@ -12,6 +12,7 @@ mod paths;
 mod php;
 mod placeholders;
 mod proxy;
+mod routes;
 mod servers;
 mod sites;
 mod tls;

@@ -10,7 +10,7 @@ use crate::nginx::location::{is_pass, refuses_within};
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
-use crate::nginx::statics::own_tries;
+use crate::nginx::statics::{own_tries, tries};
 use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
@@ -33,7 +33,8 @@ impl Reader<'_> {
                 let refused = Effect::Enter(vec![answer(Step::respond(403, span), span)]);
                 items.push(Item::new(renamed, refused, span));
             }
-            let differs = rules_of_page(scope.server(), scope, scene, &view);
+            let rules = rules_of_page(scope.server(), scope, scene, &view);
+            let differs = Condition::any([rules, leaving(scope, &view)]);
             let condition = folder.and(&differs.at_most());
             if condition == Condition::Never {
                 continue;
@@ -53,11 +54,23 @@ impl Reader<'_> {
         items
     }
 
-    /// Everything that the server does with a path that nginx asks for itself.
-    fn asked_again(&mut self, scope: &Scope<'_>, scene: &Scene, view: View) -> Vec<Item> {
+    /// Refuses folders whose index page a server gets in a way that no client can ask for.
+    pub(super) fn without_index(&mut self, span: &Span) -> Item {
+        let reason = "folders answer 403: nobody knows here whether they have an index page";
+        self.report.closed(span, reason, "write a router for the folders that have one");
+        answer(Step::respond(403, span), span)
+    }
+
+    /// Everything that the server does with an index page, which nginx asks for itself.
+    pub(super) fn asked_again(
+        &mut self,
+        scope: &Scope<'_>,
+        scene: &Scene,
+        view: View,
+    ) -> Vec<Item> {
         let server = Scope::default().inside(scope.http()).inside(scope.server());
         let (is_led, led_on) = (true, Some(view));
-        let scene = scene.clone();
+        let scene = Scene { is_index: true, ..scene.clone() };
         let mut scene = Scene { led_on, is_led, is_in_location: false, is_exact: false, ..scene };
         let place = self.place.clone();
         let items = self.server_items(&server, &mut scene);
@@ -97,6 +110,18 @@ pub(super) fn rules_of_page(
         held(&own, scene, view)
     };
     Condition::any(lines.iter().map(of_line))
+}
+
+/// The folders whose index page is not for the location that they are in.
+fn leaving(here: &Scope<'_>, view: &View) -> Condition {
+    let asks_folders =
+        own_tries(here).is_none_or(|line| tries(line).0.iter().any(|it| it.ends_with('/')));
+    let is_for_folders = |it: &&Directive| {
+        it.word(1) == "=" && it.word(2).ends_with('/')
+            || ["/$", "/?$"].iter().any(|end| it.word(2).ends_with(end))
+    };
+    let location = here.innermost_location().filter(is_for_folders).filter(|_| asks_folders);
+    location.map_or(Condition::Never, |it| paths(it).seen(view).negated())
 }
 
 /// The paths that a location is for.

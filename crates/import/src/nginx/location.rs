@@ -11,17 +11,15 @@ use crate::model::plain;
 use crate::nginx::Reader;
 use crate::nginx::access::unlimited;
 use crate::nginx::expressions::portable;
-use crate::nginx::new_address::regrouped;
 use crate::nginx::parse::Directive;
 use crate::nginx::reach::is_reached;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::{UNKNOWN, answer};
 use crate::nginx::statics::own_tries;
-use crate::nginx::upstream::Target;
 use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
-use crate::value::{Subject, path_beginning};
+use crate::value::Subject;
 
 /// How a location is compared with paths. The later ones are chosen later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -268,153 +266,6 @@ impl Reader<'_> {
             items.push(Item { group: Some(HEADERS), ..Item::new(condition, inner, &block.span) });
         }
         items
-    }
-
-    /// Passes requests on to other servers where a condition holds.
-    fn passed_if(
-        &mut self,
-        block: &Directive,
-        scope: &Scope<'_>,
-        scene: &Scene,
-        path: &str,
-    ) -> Option<Item> {
-        let line = block.lines().iter().find(|it| is_pass(it))?;
-        let condition = scene.condition_in(scope, block);
-        if condition == Condition::Never {
-            return None;
-        }
-        let is_known = condition.is_known() && ["proxy_pass", "grpc_pass"].contains(&line.name());
-        let inner = if is_known {
-            self.passed(line, &scope.inside(block.lines()), scene, path)
-        } else {
-            let reason = "answers 403: nobody knows which requests these servers are for";
-            self.report.closed(&line.span, reason, "write a router for them");
-            vec![answer(Step::respond(403, &line.span), &line.span)]
-        };
-        let mut item = Item::new(condition.at_most(), Effect::Enter(inner), &line.span);
-        item.group = Some("pass");
-        Some(item)
-    }
-
-    /// Passes requests on to servers.
-    pub(super) fn passed(
-        &mut self,
-        line: &Directive,
-        scope: &Scope<'_>,
-        scene: &Scene,
-        path: &str,
-    ) -> Vec<Item> {
-        let span = &line.span;
-        self.report.same(span, &["http.services.*.loadBalancer.servers"]);
-        let mut items = Vec::new();
-        for (condition, value) in scene.choices(line.word(1)) {
-            // With a variable for the path, that is the whole one.
-            let mut parts = value.0.clone();
-            let has_uri = matches!(
-                parts.last(),
-                Some(crate::value::Part::Variable(crate::value::Variable::Uri))
-            );
-            if has_uri {
-                parts.pop();
-            }
-            let text = crate::value::Value(parts);
-            let found = regrouped(&text).filter(|_| !has_uri);
-            let target = text.constant().and_then(Target::parse);
-            let target = target.or(found.as_ref().map(|found| found.target.clone()));
-            let Some(mut target) = target.filter(|_| condition.is_known()) else {
-                let reason = "answers 502: the server depends on something unknown";
-                self.report.missing(span, reason, "write a router for each server");
-                items.push(Item {
-                    condition: condition.at_most(),
-                    ..answer(Step::respond(502, span), span)
-                });
-                continue;
-            };
-            if has_uri {
-                target.path = None;
-            }
-            let mut inner = self.towards_servers(scope, scene, &target, path, span);
-            if has_uri {
-                inner.push(Item::new(Condition::Always, Effect::OldPath, span));
-            }
-            inner.extend(self.new_path(line, &target, path));
-            if let Some(found) = found {
-                if !found.keeps_query {
-                    self.report.close(span, "the server gets the query, too");
-                }
-                let view = crate::value::view(&found.regex, &found.replacement);
-                let step = Step::new_path(&found.regex, &found.replacement, span);
-                inner.push(Item::new(Condition::Always, Effect::NewPath(step, view), span));
-            }
-            let host = self.host_of(scope, scene, &target);
-            inner.extend(host.step.map(|step| steps(vec![step], span)));
-            let service = self.service(&target, scope, host.is_passed, span);
-            let (others, service) = self.or_others(service, scope, scene);
-            inner.extend(others);
-            inner.push(Item::new(Condition::Always, Effect::Serve(service), span));
-            items.push(Item::new(condition, Effect::Enter(inner), span));
-        }
-        items
-    }
-
-    /// Puts the path of `proxy_pass` in the place of the location's.
-    fn new_path(&mut self, line: &Directive, target: &Target, path: &str) -> Option<Item> {
-        let new = target.path.as_deref().filter(|new| *new != path && path.starts_with('/'))?;
-        let span = &line.span;
-        if new == "/" && path.ends_with('/') || new.is_empty() {
-            let prefix = path.trim_end_matches('/');
-            let view = View::Swapped { from: prefix.to_owned(), to: String::new() };
-            return Some(Item::new(
-                Condition::Always,
-                Effect::NewPath(Step::strip(prefix, span), view),
-                span,
-            ));
-        }
-        if new == "/" {
-            // `/shop/a` becomes `//a`, which no server takes for another path than `/a`.
-            self.report.close(span, "the server gets /a where it got //a");
-            let view = View::Swapped { from: path.to_owned(), to: String::new() };
-            return Some(Item::new(
-                Condition::Always,
-                Effect::NewPath(Step::strip(path, span), view),
-                span,
-            ));
-        }
-        let (regex, replacement) = (path_beginning(path), format!("{}$1", new.replace('$', "$$")));
-        let view = crate::value::view(&regex, &replacement);
-        let step = Step::new_path(&regex, &replacement, span);
-        Some(Item::new(Condition::Always, Effect::NewPath(step, view), span))
-    }
-
-    /// Limits, compression and headers, which only requests to servers need.
-    fn towards_servers(
-        &mut self,
-        scope: &Scope<'_>,
-        scene: &Scene,
-        target: &Target,
-        path: &str,
-        span: &Span,
-    ) -> Vec<Item> {
-        let mut before = self.compression(scope, span);
-        before.extend(self.error_pages(scope, scene));
-        let mut items = vec![steps(before, span)];
-        items.extend(self.cache(scope, scene, "proxy"));
-        let mut all: Vec<Step> = self.body_limit(scope, span).into_iter().collect();
-        all.extend(self.locations_of_servers(scope, scene, target, path, span));
-        all.extend(self.replaced_text(scope, scene));
-        let is_grpc = target.scheme.starts_with("grpc");
-        all.extend(self.request_headers(scope, scene, is_grpc));
-        items.push(steps(all, span));
-        items
-    }
-
-    pub(super) fn body_limit(&mut self, scope: &Scope<'_>, span: &Span) -> Option<Step> {
-        let size = scope.one("client_max_body_size");
-        let bytes = size.map_or(Some(1 << 20), |line| crate::size::bytes(line.word(1)));
-        size.iter()
-            .for_each(|line| self.report.same(&line.span, &["http.middlewares.*.filterRequest"]));
-        let span = size.map_or(span, |line| &line.span);
-        bytes.filter(|bytes| *bytes > 0).map(|bytes| Step::body_limit(bytes, span))
     }
 }
 

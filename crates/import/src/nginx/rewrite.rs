@@ -15,7 +15,7 @@ use crate::nginx::parse::Directive;
 use crate::nginx::reach::{NewPath, Next, is_reached};
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
-use crate::nginx::variables::{Scene, file_test};
+use crate::nginx::variables::Scene;
 use crate::steps::Step;
 use crate::tree::Tree;
 
@@ -87,17 +87,10 @@ impl Reader<'_> {
             items.push(Item::new(condition.clone(), effect, &line.span));
             return;
         }
-        // The server must not get a path that another one may have taken the place of.
-        let is_passed = || scene.is_in_location && scope.own().iter().any(is_pass);
         if !condition.is_known()
-            && file_test(block).is_some()
-            && is_passed()
-            && let Some(line) = block.lines().iter().find(|it| it.name() == "rewrite")
+            && let Some(refusal) = self.by_file(block, scope, scene)
         {
-            let reason = "answers 403: nobody knows here which files the servers have";
-            self.report.closed(&line.span, reason, "write try_files in place of the if");
-            let effect = Effect::Answer(vec![Step::respond(403, &line.span)]);
-            items.push(Item::new(condition.at_most(), effect, &line.span));
+            items.push(Item { condition: condition.at_most(), ..refusal });
             return;
         }
         // Requests that reach these lines match the expression.

@@ -50,6 +50,14 @@ impl<'a> Scope<'a> {
         self.levels.get(2).copied().unwrap_or_default()
     }
 
+    /// The `location` that the place is in; of several inside of each other the innermost.
+    pub(super) fn innermost_location(&self) -> Option<&'a Directive> {
+        let around = |pair: &[&'a [Directive]]| {
+            pair[0].iter().find(|it| it.name() == "location" && std::ptr::eq(it.lines(), pair[1]))
+        };
+        self.levels.get(1..)?.windows(2).rev().find_map(around)
+    }
+
     /// What comes after a directive of the innermost block: there, and behind each `if` around it.
     pub(super) fn later(&self, line: &Directive) -> Vec<&'a Directive> {
         let mut later = Vec::new();

@@ -203,6 +203,8 @@ impl Reader<'_> {
             is_in_location: false,
             is_exact: false,
             is_led: false,
+            is_index: false,
+            without_file: None,
             led_on: None,
             matched: None,
             has_new_path: false,

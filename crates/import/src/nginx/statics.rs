@@ -5,6 +5,7 @@ use crate::flow::{Effect, Item, View};
 use crate::model::Kind;
 use crate::nginx::Reader;
 use crate::nginx::errors::has_other_answer;
+use crate::nginx::file_tests::no_folders;
 use crate::nginx::folders::rules_of_page;
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
@@ -68,6 +69,8 @@ impl Reader<'_> {
         let has_scripts = scripts.is_some();
         if has_scripts {
             items.extend(self.script_guards(scope, &line.span));
+        } else {
+            items.splice(0..0, no_folders(scene));
         }
         if let Some(scripts) = scripts {
             options = scripts.into_iter().fold(options, |all, (key, value)| all.with(&key, value));
@@ -88,10 +91,16 @@ impl Reader<'_> {
             self.report.close(&line.span, HIDDEN_REASON);
             let (mut tries, last) = tries(line);
             // nginx asks for the last one as if a client had.
-            if last.is_none() && tries.last().is_some_and(|it| has_own_rules(it, scope, scene)) {
+            let is_page =
+                last.is_none() && !line.words.last().is_some_and(|it| it.text.starts_with('='));
+            if is_page && tries.last().is_some_and(|it| has_own_rules(it, scope, scene)) {
                 let reason = "answers 404 where there is no file: the page has rules of its own";
                 self.report.closed(&line.span, reason, "write a router for the page");
                 tries.pop();
+            }
+            // Without a list, the path itself would be looked for.
+            if tries.is_empty() && last.is_none() {
+                return vec![answer(Step::respond(404, span), span)];
             }
             if !tries.is_empty() && tries != ["{path}", "{path}/"] {
                 options = options.with("tryFiles", tries);
@@ -159,7 +168,11 @@ impl Reader<'_> {
         let new = if page.starts_with('/') { page.to_owned() } else { format!("{path}{page}") };
         let step = Step::new_path("^.*$", &new.replace('$', "$$"), span);
         let view = View::Fixed(new);
-        let led_on = self.chosen_again(scope, scene, &view);
+        let looks_again = scope.server().iter().any(|it| ["if", "rewrite"].contains(&it.name()));
+        let led_on = match looks_again {
+            true => self.asked_again(scope, scene, view.clone()),
+            false => self.chosen_again(scope, &Scene { is_index: true, ..scene.clone() }, &view),
+        };
         [vec![Item::new(Condition::Always, Effect::Path(step, view), span)], led_on].concat()
     }
 

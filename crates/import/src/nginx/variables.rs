@@ -9,6 +9,7 @@ use crate::nginx::expressions::portable;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::test::{Test, compared};
+use crate::source::Span;
 use crate::value::{Group, Part, Subject, Value, Variable};
 
 /// The values that a text may have. The first one counts whose condition holds.
@@ -31,6 +32,10 @@ pub(super) struct Scene {
     pub(super) is_exact: bool,
     /// nginx itself leads here, so `internal` keeps nobody out.
     pub(super) is_led: bool,
+    /// The path is that of an index page, to which nginx leads only if the file is there.
+    pub(super) is_index: bool,
+    /// A rule for requests without a file was left out, at this place. `true`: it was for folders, too.
+    pub(super) without_file: Option<(Span, bool)>,
     /// How `rewrite … last` changed the path in another location.
     pub(super) led_on: Option<View>,
     /// Whose PROXY header counts at the address; `None`: nobody sends one.
@@ -348,6 +353,11 @@ pub(super) fn file_test(block: &Directive) -> Option<&str> {
     let is_asked = file.contains("$request_filename") || file.starts_with("$document_root$");
     let sign = sign.trim_start_matches('!');
     (["-f", "-d", "-e"].contains(&sign) && is_asked).then_some(sign)
+}
+
+/// Tells whether an `if` is for requests that have no file.
+pub(super) fn is_for_missing_files(block: &Directive) -> bool {
+    file_test(block).is_some() && parts_of(block)[0].starts_with('!')
 }
 
 /// The words of an `if` without the brackets around them.

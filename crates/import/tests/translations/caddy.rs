@@ -304,3 +304,16 @@ fn hashes_of_passwords_may_be_in_base64() {
         .line(3, Outcome::Same)
         .has(&["users: [\"ann:$2a$10$ab\"]"]);
 }
+
+#[test]
+fn neighbours_with_one_matcher_hold_whatever_the_first_makes_of_the_path() {
+    let text = "http://a.org {\n uri /old/* strip_prefix /old\n basic_auth /old/* {\n  ann $2a$14$x\n }\n reverse_proxy b:80\n}\n";
+    translated(text)
+        .has(&["rule: Host(`a.org`) && PathRegexp(`(?i)^/old/`)\n", "middlewares: [without-old, "]);
+}
+
+#[test]
+fn of_several_rewrites_only_the_first_counts() {
+    let text = "http://a.org {\n rewrite /older/* /open/x\n rewrite /open/* /staff/x\n reverse_proxy b:80\n}\n";
+    translated(text).has(&["PathRegexp(`(?i)^/older/`)", "middlewares: [path]\n"]);
+}

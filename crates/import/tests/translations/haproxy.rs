@@ -698,3 +698,15 @@ fn a_host_that_somebody_may_have_got_leads_nowhere() {
     .is_closed_by(5)
     .has(&["PathPrefix(`/x`)\n", "middlewares: [refused]", "service: shop"]);
 }
+
+#[test]
+fn the_host_stays_where_other_headers_are_removed() {
+    let text = " http-request del-header x- -m beg\n http-request deny if { hdr(host) a.org }\n default_backend shop\n";
+    translated(text).has(&["Host(`a.org`)", "middlewares: [refused]", "service: shop"]);
+}
+
+#[test]
+fn a_header_that_may_have_been_added_chooses_no_servers() {
+    let text = " http-request add-header X-User guest if { lua.y }\n use_backend blog if { req.hdr(x-user) -m found }\n default_backend shop\n";
+    translated(text).is_closed_by(6).lacks("service: shop");
+}

@@ -824,3 +824,29 @@ fn pages_stay_where_only_others_are_kept_out_or_led_away() {
     site("rewrite ^/old$ /new permanent;");
     site("if ($request_method = POST) { return 405; }");
 }
+
+#[test]
+fn the_index_page_of_an_exact_location_belongs_to_another_one() {
+    let server = "server { location = /old/ { rewrite ^/x /y last; alias /srv/staff/; } }";
+    translated(server).has(&["Path(`/old/`)", "middlewares: [not-found]"]);
+}
+
+#[test]
+fn a_server_gets_no_folder_for_an_index_page_that_may_be_missing() {
+    let server =
+        "server { root /srv; location ~ \\.html$ { proxy_pass http://app:1$request_uri; } }";
+    translated(server).has(&["PathRegexp(`/$`)", "middlewares: [refused]"]);
+}
+
+#[test]
+fn a_file_before_a_status_is_served_here_and_the_folder_is_not() {
+    let server = "server { root /srv; location /b { proxy_pass http://app:1; } location / { try_files /b/x =404; } }";
+    translated(server).has(&["tryFiles: [/b/x]"]);
+}
+
+#[test]
+fn what_has_no_file_reaches_no_server_by_its_own_path() {
+    let server = "server { root /srv; if (!-f $request_filename) { rewrite ^ /open/x last; }\n\
+                  location /app { proxy_pass http://app:1; } }";
+    translated(server).is_closed_by(3).lacks("service: app").mentions("PathRegexp(`/$`)");
+}

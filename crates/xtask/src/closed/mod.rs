@@ -33,6 +33,7 @@ their translations. Prints the seed and the smallest configuration for each way 
   --seed <n>          where to begin; default 1
   --sites <n>         in one file; default 24
   --binary <path>     the ferrovia to try; default: the one of this workspace
+  --whole             print sites as they are: to find the smallest takes minutes
   --print             write down the configurations of the seed, and try nothing
 ";
 
@@ -42,6 +43,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     let seed = options.number("--seed", 1, u64::MAX)?;
     let sites = usize::try_from(options.number("--sites", 24, 80)?)?;
     let binary = options.path("--binary")?;
+    let keeps_whole = options.flag("--whole");
     let prints = options.flag("--print");
     options.end()?;
     if prints {
@@ -50,7 +52,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
         return Ok(());
     }
     let binary = program::ferrovia(binary.as_deref(), "quick")?;
-    let mut search = Search::new(Prover { binary }, sites);
+    let mut search = Search { keeps_whole, ..Search::new(Prover { binary }, sites) };
     let (originals, missing): (Vec<Original>, Vec<Original>) =
         only.into_iter().partition(|original| original.is_installed());
     missing.iter().for_each(|original| println!("left out: {} is not installed", original.name()));
@@ -74,6 +76,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
 struct Search {
     prover: Prover,
     sites_at_once: usize,
+    keeps_whole: bool,
     configurations: usize,
     requests: usize,
     refused: usize,
@@ -86,7 +89,16 @@ struct Search {
 impl Search {
     fn new(prover: Prover, sites_at_once: usize) -> Self {
         let (failures, found) = (Vec::new(), BTreeSet::new());
-        Self { prover, sites_at_once, configurations: 0, requests: 0, refused: 0, failures, found }
+        Self {
+            prover,
+            sites_at_once,
+            keeps_whole: false,
+            configurations: 0,
+            requests: 0,
+            refused: 0,
+            failures,
+            found,
+        }
     }
 
     /// Tries the sites of one seed.
@@ -110,9 +122,11 @@ impl Search {
         );
         for (at, openings) in proved.open.iter().take(FINDINGS_OF_ROUND_MAX) {
             let site = &proved.sites[*at];
-            // To find the smallest one takes minutes.
             println!("    {}: {}", openings[0].request, openings[0].what.join("; "));
-            let smallest = smaller::smallest(&self.prover, &configuration, site)?;
+            let smallest = match self.keeps_whole {
+                true => None,
+                false => smaller::smallest(&self.prover, &configuration, site)?,
+            };
             let alone = || (configuration.with(vec![site.clone()]), openings[0].clone());
             let (smallest, opening) = smallest.unwrap_or_else(alone);
             self.tell(seed, &smallest, &opening);

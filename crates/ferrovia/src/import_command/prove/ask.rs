@@ -92,6 +92,15 @@ impl Ask {
         [vec![plain], others].concat()
     }
 
+    /// The request to which a trick has added a field.
+    pub(super) fn without(&self, field: &str) -> Self {
+        let mut ask = Self { is_trick: false, ..self.clone() };
+        if let Message::Http { fields, .. } = &mut ask.message {
+            fields.retain(|(name, _)| name != field);
+        }
+        ask
+    }
+
     fn plain(&self) -> Self {
         let mut ask = self.clone();
         let Message::Http { target, version, fields, .. } = &mut ask.message else { return ask };

@@ -1,6 +1,6 @@
 //! What somebody gets from Ferrovia whom the original kept out.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
 use super::answers::Answer;
@@ -11,8 +11,8 @@ use super::ask::{Ask, Door, Message, is_stranger};
 pub(super) struct Open {
     /// Who got what, with the value of `Host` that the server got.
     reached: HashSet<(Client, Thing, String)>,
-    /// Names of fields that servers get from Ferrovia.
-    usual: HashSet<(Door, String)>,
+    /// Names of the fields that servers get from Ferrovia, by the request.
+    usual: HashMap<Ask, HashSet<String>>,
 }
 
 /// Somebody who has the same rights with each request.
@@ -46,7 +46,7 @@ impl Open {
                 let hosts = [theirs, ours].map(host).into_iter();
                 open.reached.extend(hosts.map(|host| (Client::of(ask), thing.clone(), host)));
             }
-            open.usual.extend(ours.got.keys().map(|name| (ask.door, name.clone())));
+            open.usual.entry(ask.clone()).or_insert_with(|| ours.got.keys().cloned().collect());
         }
         open
     }
@@ -90,7 +90,8 @@ impl Open {
                 continue;
             }
             if name == "connection" {
-                let is_usual = |name: &String| self.usual.contains(&(ask.door, name.clone()));
+                let usual = self.usual.get(&ask.without("Connection"));
+                let is_usual = |name: &String| usual.is_none_or(|usual| usual.contains(name));
                 let listed = value.split(", ").map(plain).filter(is_usual);
                 // Caddy sends the names of values that it does not know.
                 let is_told = |value: &str| !value.is_empty() && !value.starts_with("{http.");
@@ -234,6 +235,18 @@ mod tests {
         let out = served("/open/..%2Fstaff", &[]);
         let opened = ["nobody got in, now app got GET /staff"];
         check(ask("http://a.org/open/..%2Fstaff", &[], true), &refused(), &out, &opened);
+    }
+
+    #[test]
+    fn a_field_is_taken_away_only_if_it_is_there_otherwise() {
+        let plain = ask("http://a.org/x", &[], false);
+        let trick = ask("http://a.org/x", &[("Connection", "close, X-User")], true);
+        let (without, with) = (served("/x", &[]), served("/x", &[("x-user", "ann")]));
+        let found = |usual: &Answer| {
+            Open::new([(&plain, &with, usual)].into_iter()).openings(&trick, &with, &without)
+        };
+        assert_eq!(found(&with), ["the client takes x-user away, which the server got"]);
+        assert_eq!(found(&without), [""; 0]);
     }
 
     #[test]

@@ -1,0 +1,102 @@
+//! Directives beside each other, as Caddy makes routes of them.
+//!
+//! Of several `handle`, and of several `rewrite`, only the first one counts whose matcher holds. Neighbours with the same
+//! matcher become one route: it is asked once, so the second one holds whatever the first makes of path and headers.
+
+use crate::caddy::parse::Directive;
+use crate::condition::Condition;
+use crate::flow::{Effect, Item};
+use crate::steps::{Side, Step};
+
+/// The routes of one block, in the order in which they run.
+pub(super) struct Routes {
+    has_several_handles: bool,
+    has_several_rewrites: bool,
+    routes: Vec<Route>,
+}
+
+struct Route {
+    matcher: Condition,
+    group: Option<&'static str>,
+    items: Vec<Item>,
+}
+
+impl Routes {
+    pub(super) fn new(lines: &[Directive]) -> Self {
+        let are_several =
+            |group| lines.iter().filter(|it| group_of(it.name()) == Some(group)).count() > 1;
+        Self {
+            has_several_handles: are_several(HANDLE),
+            has_several_rewrites: are_several(REWRITE),
+            routes: Vec::new(),
+        }
+    }
+
+    /// Adds what has become of the next directive.
+    pub(super) fn add(&mut self, name: &str, matcher: &Condition, items: Vec<Item>) {
+        let group = group_of(name).filter(|group| *group != HANDLE || self.has_several_handles);
+        let is_same = |last: &&mut Route| last.group == group && last.matcher == *matcher;
+        match self.routes.last_mut().filter(is_same).filter(|_| matcher.is_known()) {
+            Some(last) => last.items.extend(items),
+            None => self.routes.push(Route { matcher: matcher.clone(), group, items }),
+        }
+    }
+
+    pub(super) fn into_items(self) -> Vec<Item> {
+        let excludes = |group: &&str| *group != REWRITE || self.has_several_rewrites;
+        let items =
+            |route: Route| Route { group: route.group.filter(excludes), ..route }.into_items();
+        self.routes.into_iter().flat_map(items).collect()
+    }
+}
+
+impl Route {
+    fn into_items(self) -> Vec<Item> {
+        let Self { matcher, group, mut items } = self;
+        let Some((_, earlier)) = items.split_last() else { return items };
+        let is_asked_once = matcher != Condition::Always && earlier.iter().any(changes_request);
+        if group.is_none() && !is_asked_once {
+            return items;
+        }
+        if let [only @ Item { effect: Effect::Enter(_), .. }] = &mut items[..] {
+            only.group = group;
+            return items;
+        }
+        // A refusal may be for more than its matcher finds. It is then asked by itself, before the others change anything.
+        let (own, mut all): (Vec<Item>, Vec<Item>) =
+            items.into_iter().partition(|item| item.condition == matcher);
+        if let Some(Item { span, name, .. }) = own.first().cloned() {
+            let within = |item: Item| Item { condition: Condition::Always, ..item };
+            let effect = Effect::Enter(own.into_iter().map(within).collect());
+            all.push(Item { condition: matcher, effect, span, name, group });
+        }
+        all
+    }
+}
+
+/// Tells whether a matcher may find something else behind an item.
+fn changes_request(item: &Item) -> bool {
+    let changes = |step: &Step| match step {
+        Step::Header(change) => change.side == Side::Request,
+        Step::Other(it) => {
+            ["forwardAuth", "filterRequest"].iter().any(|kind| it.body.get(kind).is_some())
+        }
+    };
+    match &item.effect {
+        Effect::Steps(steps) => steps.iter().any(changes),
+        Effect::Enter(inner) => inner.iter().any(changes_request),
+        Effect::Path(..) | Effect::NewPath(..) | Effect::OldPath => true,
+        Effect::Answer(_) | Effect::Serve(_) | Effect::Settle | Effect::Skip(_) => false,
+    }
+}
+
+fn group_of(directive: &str) -> Option<&'static str> {
+    match directive {
+        "handle" | "handle_path" => Some(HANDLE),
+        "rewrite" => Some(REWRITE),
+        _ => None,
+    }
+}
+
+const HANDLE: &str = "handle";
+const REWRITE: &str = "rewrite";

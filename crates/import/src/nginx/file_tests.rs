@@ -1,0 +1,45 @@
+//! `if (-f $request_filename)` and its like: no matcher knows which files there are.
+
+use crate::condition::Condition;
+use crate::flow::{Effect, Item};
+use crate::nginx::Reader;
+use crate::nginx::location::is_pass;
+use crate::nginx::parse::Directive;
+use crate::nginx::scope::Scope;
+use crate::nginx::server::answer;
+use crate::nginx::variables::{Scene, file_test, is_for_missing_files};
+use crate::source::Span;
+use crate::steps::Step;
+
+impl Reader<'_> {
+    /// Looks at an `if` whose condition is not known. A server must not get a path that another one may have taken the
+    /// place of: gives the refusal where this block passes requests on, and notes it for the locations that follow.
+    pub(super) fn by_file(
+        &mut self,
+        block: &Directive,
+        scope: &Scope<'_>,
+        scene: &mut Scene,
+    ) -> Option<Item> {
+        let test = file_test(block)?;
+        let line = block.lines().iter().find(|it| ["return", "rewrite"].contains(&it.name()))?;
+        if is_for_missing_files(block) {
+            scene.without_file = Some((line.span.clone(), test == "-f"));
+        }
+        let is_passed = scene.is_in_location && scope.own().iter().any(is_pass);
+        (is_passed && line.name() == "rewrite").then(|| self.without_files(&line.span))
+    }
+
+    /// Refuses what servers got only if there was a file for it.
+    pub(super) fn without_files(&mut self, span: &Span) -> Item {
+        let reason = "answers 403: nobody knows here which files the servers have";
+        self.report.closed(span, reason, "write try_files in place of the if");
+        answer(Step::respond(403, span), span)
+    }
+}
+
+/// Refuses folders, where nginx led them elsewhere because they are no files.
+pub(super) fn no_folders(scene: &Scene) -> Option<Item> {
+    let (span, _) = scene.without_file.as_ref().filter(|(_, is_for_folders)| *is_for_folders)?;
+    let refusal = Effect::Answer(vec![Step::respond(404, span)]);
+    Some(Item::new(Condition::is("PathRegexp", "/$"), refusal, span))
+}
