@@ -5,9 +5,11 @@ use config::go_regex::GoRegex;
 use crate::condition::Condition;
 use crate::flow::{Effect, Item, View};
 use crate::nginx::Reader;
+use crate::nginx::errors::has_other_answer;
 use crate::nginx::expressions::portable;
-use crate::nginx::location::{is_pass, refuses_within};
+use crate::nginx::location::{is_pass, refuses, refuses_within};
 use crate::nginx::parse::Directive;
+use crate::nginx::reach::NewPath;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
 use crate::nginx::statics::{own_tries, tries};
@@ -61,6 +63,22 @@ impl Reader<'_> {
         answer(Step::respond(403, span), span)
     }
 
+    /// Refuses the folders that a rewrite makes, where nginx would choose another location for their index page.
+    pub(super) fn without_moved_folders(
+        &mut self,
+        condition: &Condition,
+        (pattern, to): (&str, &str),
+        scope: &Scope<'_>,
+        span: &Span,
+    ) -> Option<Item> {
+        let condition = condition.and(&moved_folders(pattern, to, scope));
+        (condition.is_known() && condition != Condition::Never).then(|| {
+            let reason = "folders answer 403: the index page of the new path has other rules";
+            self.report.closed(span, reason, "write last in place of break");
+            Item { condition, ..answer(Step::respond(403, span), span) }
+        })
+    }
+
     /// Everything that the server does with an index page, which nginx asks for itself.
     pub(super) fn asked_again(
         &mut self,
@@ -98,18 +116,72 @@ pub(super) fn rules_of_page(
                 let inner = rules_of_page(line.lines(), here, scene, view);
                 let is_meant = !std::ptr::eq(line.lines(), here.own())
                     && !sign.starts_with('@')
-                    && (refuses_within(line.lines()) || has_other_content(line.lines(), here));
+                    && (line.lines().iter().any(has_answer)
+                        || has_other_content(line.lines(), here));
                 if !is_meant {
                     return inner;
                 }
                 return Condition::any([new(&paths(line), view), inner]);
             }
-            ("if", _) if refuses_within(line.lines()) => scene.condition_in(here, line),
+            ("if", _) if has_answer(line) => scene.condition_in(here, line),
             _ => Condition::Never,
         };
         held(&own, scene, view)
     };
     Condition::any(lines.iter().map(of_line))
+}
+
+/// Tells whether a line, or one inside of it, may answer in place of an index page.
+fn has_answer(line: &Directive) -> bool {
+    // `if ($request_uri ~ index.html) { return 301 /; }` is for clients who name the page.
+    let asks_client = line.name() == "if" && line.word(1).contains("$request");
+    refuses(line)
+        || line.name() == "return"
+        || match asks_client {
+            true => refuses_within(line.lines()),
+            false => line.lines().iter().any(has_answer),
+        }
+}
+
+/// The paths of which `rewrite … break` makes a folder whose index page is for another location. The folder itself has
+/// not met the rules there, as nginx stays where it is.
+fn moved_folders(pattern: &str, to: &str, scope: &Scope<'_>) -> Condition {
+    let here = scope.innermost_location().map_or(&[][..], Directive::lines);
+    let is_other = |name: &str| {
+        let page = format!("{to}{name}");
+        let new = NewPath { pattern, to: &page, is_past_patterns: false, here };
+        new.may_be_refused(scope.server()) || has_other_answer(&page, scope)
+    };
+    if here.iter().any(is_pass)
+        || !scope.has_folder()
+        || !index_pages(scope).into_iter().any(is_other)
+    {
+        return Condition::Never;
+    }
+    let Some((_, last)) = to.strip_suffix('}').and_then(|it| it.rsplit_once("${")) else {
+        return if to.ends_with('/') { Condition::Always } else { Condition::Never };
+    };
+    // The last group ends with a slash, or is empty.
+    let is_plain = !pattern.contains("(?") && !pattern.contains(r"\(");
+    let number = last.parse::<usize>().ok().filter(|_| is_plain);
+    let start = number.and_then(|it| pattern.match_indices('(').nth(it.checked_sub(1)?));
+    let Some((before, group)) = start.map(|(at, _)| pattern.split_at(at)) else {
+        return Condition::Always;
+    };
+    let Some((group, after)) = group[1..].split_once(')').filter(|(it, _)| !it.contains('('))
+    else {
+        return Condition::Always;
+    };
+    match after.starts_with(['?', '*', '+', '{']) {
+        true => Condition::Always,
+        false if ["[^/]+", "[a-z]+", "[0-9]+", r"\d+", r"\w+"].contains(&group) => Condition::Never,
+        false => Condition::is("PathRegexp", format!("{before}(.*/)?{}", ended(after))),
+    }
+}
+
+/// A group at the end of an expression takes the rest of the path.
+fn ended(after: &str) -> &str {
+    if after.is_empty() { "$" } else { after }
 }
 
 /// The folders whose index page is not for the location that they are in.

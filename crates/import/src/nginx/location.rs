@@ -13,6 +13,7 @@ use crate::nginx::access::unlimited;
 use crate::nginx::expressions::portable;
 use crate::nginx::parse::Directive;
 use crate::nginx::reach::is_reached;
+use crate::nginx::rewrite::finds_all;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::{UNKNOWN, answer};
 use crate::nginx::statics::own_tries;
@@ -239,12 +240,9 @@ impl Reader<'_> {
                 items.extend(self.index(scope, scene, path, span));
             }
             None => {
-                let limit = scope.own().iter().find(|it| it.name() == "limit_except");
-                if let Some(line) = limit.filter(|_| own_tries(scope).is_some()) {
-                    // `try_files` is not for the other methods.
+                for (line, condition) in without_tries(scope, scene) {
                     let files = self.statics(&scope.inside(line.lines()), scene, path, span);
-                    let others = unlimited(line).negated();
-                    items.push(Item::new(others, Effect::Enter(files), &line.span));
+                    items.push(Item::new(condition, Effect::Enter(files), &line.span));
                 }
                 items.extend(self.statics(scope, scene, path, span));
             }
@@ -267,6 +265,25 @@ impl Reader<'_> {
         }
         items
     }
+}
+
+/// The blocks of a location that its `try_files` is not for, and the requests that get into them: those with other
+/// methods than `limit_except` names, and those that meet an `if`.
+fn without_tries<'a>(scope: &Scope<'a>, scene: &Scene) -> Vec<(&'a Directive, Condition)> {
+    let leads_away = |it: &Directive| {
+        let is_over = ["last", "redirect", "permanent"].contains(&it.word(3));
+        it.name() == "return" || is_pass(it) || is_over && finds_all(it.word(1))
+    };
+    let of_line = |line: &'a Directive| match line.name() {
+        "limit_except" => Some((line, unlimited(line).negated())),
+        "if" if scene.is_in_location && !line.lines().iter().any(leads_away) => {
+            Some((line, scene.condition_in(scope, line)))
+        }
+        _ => None,
+    };
+    let lines = if own_tries(scope).is_some() { scope.own() } else { &[] };
+    let all = lines.iter().rev().filter_map(of_line);
+    all.filter(|(_, condition)| condition.is_known() && *condition != Condition::Never).collect()
 }
 
 /// Finds the first location whose expression is met by the only path that there can be.

@@ -284,9 +284,10 @@ impl Reader<'_> {
             self.report.missing(span, reason, "write it without looking around");
             return false;
         };
-        let is_all = ["^", "^(.*)$", "^/(.*)$", "^/(.*)", "^(.*)", ".*", "^.*$"].contains(&pattern);
-        let matched =
-            if is_all { Condition::Always } else { Condition::is("PathRegexp", known.as_str()) };
+        let matched = match finds_all(pattern) {
+            true => Condition::Always,
+            false => Condition::is("PathRegexp", known.as_str()),
+        };
         let condition = condition.and(&matched);
         if scene.led_on.as_ref().is_some_and(|view| condition.seen(view) == Condition::Never) {
             return false;
@@ -358,6 +359,9 @@ impl Reader<'_> {
                 let refused = Effect::Answer(vec![Step::respond(403, span)]);
                 items.extend(self.certain(Item::new(condition.and(&name), refused, span)));
             }
+        }
+        if scene.is_in_location && flag == "break" {
+            items.extend(self.without_moved_folders(&condition, (&known, &path), scope, span));
         }
         let (is_end, led_on) = match flag {
             "last" if scene.is_in_location && condition.is_known() => {
@@ -461,6 +465,11 @@ impl Reader<'_> {
         }
         Vec::new()
     }
+}
+
+/// Tells whether the expression of a rewrite finds every path.
+pub(super) fn finds_all(pattern: &str) -> bool {
+    ["^", "^(.*)$", "^/(.*)$", "^/(.*)", "^(.*)", ".*", "^.*$"].contains(&pattern)
 }
 
 /// Finds paths of which nothing is left, which nginx answers by a 500: the shortest that the expression finds.

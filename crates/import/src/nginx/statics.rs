@@ -45,8 +45,8 @@ impl Reader<'_> {
         // The path of the location that names it is not known further inside.
         let is_inside = |it: &Directive| std::ptr::eq(it.lines(), scope.own());
         let is_own = || {
-            let limited = scope.location().iter().find(|it| it.name() == "limit_except");
-            let block = if limited.is_some_and(is_inside) { scope.location() } else { scope.own() };
+            let mut parts = scope.location().iter().filter(|it| it.name() != "location");
+            let block = if parts.any(is_inside) { scope.location() } else { scope.own() };
             block.iter().any(|it| std::ptr::eq(it, line))
         };
         let root = scene.value(line.word(1)).constant().map(|root| self.path(root));

@@ -850,3 +850,23 @@ fn what_has_no_file_reaches_no_server_by_its_own_path() {
                   location /app { proxy_pass http://app:1; } }";
     translated(server).is_closed_by(3).lacks("service: app").mentions("PathRegexp(`/$`)");
 }
+
+#[test]
+fn try_files_is_not_for_requests_that_meet_an_if() {
+    let server = "server { root /srv; location / { if ($http_x_key = a) { set $b 1; } try_files $uri /app.html; } }";
+    translated(server).has(&["Header(`X-Key`, `a`)", "app.html"]);
+}
+
+#[test]
+fn an_index_page_is_not_sent_where_its_location_answers() {
+    let server =
+        "server { root /srv; location ~ \\.html$ { if ($cookie_id = '') { return 302 /in; } } }";
+    translated(server).has(&["PathRegexp(`/$`)", "index.html"]);
+}
+
+#[test]
+fn a_rewrite_with_break_makes_no_folder_whose_index_page_is_protected() {
+    let server = "server { root /srv; location /staff/ { deny all; }\n\
+                  location / { rewrite ^/old/(.*)$ /staff/$1 break; } }";
+    translated(server).has(&["PathRegexp(`^/old/(.*/)?$`)", "middlewares: [refused]"]);
+}
