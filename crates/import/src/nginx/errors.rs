@@ -5,8 +5,8 @@ use crate::flow::{Effect, Item, View};
 use crate::model::Kind;
 use crate::nginx::Reader;
 use crate::nginx::location::is_pass;
+use crate::nginx::pages::is_met_by_server;
 use crate::nginx::parse::Directive;
-use crate::nginx::reach::{NewPath, keeps_out};
 use crate::nginx::scope::Scope;
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
@@ -17,7 +17,7 @@ impl Reader<'_> {
     pub(super) fn error_pages(&mut self, scope: &Scope<'_>, scene: &Scene) -> Vec<Step> {
         let takes_all = scope.is_on("proxy_intercept_errors");
         let is_meant = |status: &str| takes_all || OF_PROXIES.contains(&status);
-        self.pages(scope, Some(scene), &is_meant, takes_all)
+        self.pages(scope, scene, true, &is_meant, takes_all)
     }
 
     /// Has other servers answer where `error_page` leads to them: `error_page 502 = @other`.
@@ -100,14 +100,15 @@ impl Reader<'_> {
     }
 
     /// Pages for files that are not there.
-    pub(super) fn error_pages_of_files(&mut self, scope: &Scope<'_>) -> Vec<Step> {
-        self.pages(scope, None, &|status| ["403", "404"].contains(&status), true)
+    pub(super) fn error_pages_of_files(&mut self, scope: &Scope<'_>, scene: &Scene) -> Vec<Step> {
+        self.pages(scope, scene, false, &|status| ["403", "404"].contains(&status), true)
     }
 
     fn pages(
         &mut self,
         scope: &Scope<'_>,
-        scene: Option<&Scene>,
+        scene: &Scene,
+        has_servers: bool,
         is_meant: &dyn Fn(&str) -> bool,
         is_exact: bool,
     ) -> Vec<Step> {
@@ -138,7 +139,8 @@ impl Reader<'_> {
                 continue;
             }
             if let Some(location) = location
-                && let Some((file, status)) = self.written_page(location, scene)
+                && let Some((file, status)) =
+                    self.written_page(location, has_servers.then_some(scene))
             {
                 // The error keeps its status unless there is a `=`.
                 let rewrite = if words.contains(&"=") { status } else { rewrite };
@@ -149,10 +151,10 @@ impl Reader<'_> {
                 }
                 continue;
             }
-            let file = self.page_file(page, scope).filter(|_| !has_other_answer(page, scope));
-            let source = match (file, scene) {
-                (Some(file), _) => Some(Tree::of("file", file)),
-                (None, Some(scene)) if scene.led_on.is_none() && page.starts_with('/') => {
+            let is_asked = has_servers && scene.led_on.is_none() && page.starts_with('/');
+            let source = match self.page_file(page, scope, scene) {
+                Some(file) => Some(Tree::of("file", file)),
+                None if is_asked && !is_met_by_server(page, scope, scene) => {
                     let service = self.service_for(page, scope, scene, &[]);
                     service.map(|service| Tree::of("service", service).with("query", *page))
                 }
@@ -241,40 +243,6 @@ impl Reader<'_> {
         let file = format!("{}{}", folder.trim_end_matches('/'), rewrite.word(2));
         (is_file && is_whole && !folder.contains('$')).then_some((file, None))
     }
-
-    /// Finds the file that a page is in.
-    fn page_file(&self, page: &str, scope: &Scope<'_>) -> Option<String> {
-        if !page.starts_with('/') || page.contains('$') {
-            return None;
-        }
-        let is_meant =
-            |it: &&Directive| it.name() == "location" && it.word(1) == "=" && it.word(2) == page;
-        let location = scope.server().iter().find(is_meant);
-        let own = location.and_then(|it| it.lines().iter().find(|it| it.name() == "root"));
-        let root = own.map(|it| it.word(1)).or_else(|| scope.word("root"))?;
-        (!root.contains('$')).then(|| format!("{}{page}", self.path(root).trim_end_matches('/')))
-    }
-}
-
-/// Tells whether nginx may answer with something else than the file of a page, for which it chooses a location.
-pub(super) fn has_other_answer(page: &str, scope: &Scope<'_>) -> bool {
-    let here = scope.location();
-    let new = NewPath { pattern: "", to: page, is_past_patterns: false, here };
-    new.reached(scope.server()).iter().any(|it| match std::ptr::eq(it.lines(), here) {
-        // Who comes from there has got past all that keeps others out.
-        true => it.lines().iter().any(is_pass),
-        false => answers(it.lines(), &new.view()),
-    })
-}
-
-/// Tells whether something in a block may answer requests for a path, or lead them elsewhere.
-fn answers(lines: &[Directive], view: &View) -> bool {
-    lines.iter().any(|it| match it.name() {
-        "rewrite" => Condition::is("PathRegexp", it.word(1)).seen(view) != Condition::Never,
-        "return" => true,
-        "if" => answers(it.lines(), view),
-        _ => is_pass(it) || keeps_out(it),
-    })
 }
 
 /// The location that `@name` means.

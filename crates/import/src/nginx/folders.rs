@@ -5,9 +5,9 @@ use config::go_regex::GoRegex;
 use crate::condition::Condition;
 use crate::flow::{Effect, Item, View};
 use crate::nginx::Reader;
-use crate::nginx::errors::has_other_answer;
 use crate::nginx::expressions::portable;
 use crate::nginx::location::{is_pass, refuses, refuses_within};
+use crate::nginx::pages::may_be_answered;
 use crate::nginx::parse::Directive;
 use crate::nginx::reach::NewPath;
 use crate::nginx::scope::Scope;
@@ -56,7 +56,7 @@ impl Reader<'_> {
         items
     }
 
-    /// Refuses folders whose index page a server gets in a way that no client can ask for.
+    /// Refuses folders for which nginx has an answer only if they have an index page.
     pub(super) fn without_index(&mut self, span: &Span) -> Item {
         let reason = "folders answer 403: nobody knows here whether they have an index page";
         self.report.closed(span, reason, "write a router for the folders that have one");
@@ -150,7 +150,7 @@ fn moved_folders(pattern: &str, to: &str, scope: &Scope<'_>) -> Condition {
     let is_other = |name: &str| {
         let page = format!("{to}{name}");
         let new = NewPath { pattern, to: &page, is_past_patterns: false, here };
-        new.may_be_refused(scope.server()) || has_other_answer(&page, scope)
+        new.may_be_refused(scope.server()) || may_be_answered(&new, scope)
     };
     if here.iter().any(is_pass)
         || !scope.has_folder()
@@ -219,10 +219,11 @@ fn has_other_content(lines: &[Directive], here: &Scope<'_>) -> bool {
         scope.one_of(&["root", "alias"]).map(|it| (it.name().to_owned(), it.word(1).to_owned()))
     };
     let there = Scope::default().inside(here.http()).inside(here.server()).inside(lines);
+    let is_tried = |line| tries(line).0.iter().any(|it| it == "{path}");
     match lines.iter().any(is_pass) {
         // The page may be missing, and then somebody else answers here.
         true => own_tries(here).is_none(),
-        false => root(&there) != root(here),
+        false => root(&there) != root(here) || !own_tries(&there).is_none_or(is_tried),
     }
 }
 

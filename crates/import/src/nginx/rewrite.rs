@@ -167,6 +167,11 @@ impl Reader<'_> {
                 self.report.same(span, &[]);
                 false
             }
+            // nginx gets here only for a folder that has the page.
+            "return" if scene.is_index && scene.is_in_location && line.word(1).starts_with('2') => {
+                items.push(Item { condition: condition.at_most(), ..self.without_index(span) });
+                *condition == Condition::Always
+            }
             "return" => {
                 self.report.same(span, &["http.middlewares"]);
                 let answers = self.returned(line, scope, scene);

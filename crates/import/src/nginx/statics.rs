@@ -4,12 +4,10 @@ use crate::condition::{Condition, Layer};
 use crate::flow::{Effect, Item, View};
 use crate::model::Kind;
 use crate::nginx::Reader;
-use crate::nginx::errors::has_other_answer;
 use crate::nginx::file_tests::no_folders;
 use crate::nginx::folders::rules_of_page;
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
-use crate::nginx::reach::NewPath;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
 use crate::nginx::variables::Scene;
@@ -93,10 +91,14 @@ impl Reader<'_> {
             // nginx asks for the last one as if a client had.
             let is_page =
                 last.is_none() && !line.words.last().is_some_and(|it| it.text.starts_with('='));
-            if is_page && tries.last().is_some_and(|it| has_own_rules(it, scope, scene)) {
-                let reason = "answers 404 where there is no file: the page has rules of its own";
-                self.report.closed(&line.span, reason, "write a router for the page");
-                tries.pop();
+            if let Some(page) = tries.pop_if(|_| is_page) {
+                let page = self.last_page(&page, &root, scope, scene);
+                if page.is_none() {
+                    let reason =
+                        "answers 404 where there is no file: the page has rules of its own";
+                    self.report.closed(&line.span, reason, "write a router for the page");
+                }
+                tries.extend(page);
             }
             // Without a list, the path itself would be looked for.
             if tries.is_empty() && last.is_none() {
@@ -118,7 +120,7 @@ impl Reader<'_> {
             options = options.with("precompressed", vec!["gzip"]);
         }
         let mut all = self.compression(scope, span);
-        all.extend(self.error_pages_of_files(scope));
+        all.extend(self.error_pages_of_files(scope, scene));
         items.push(steps(all, span));
         let wishes = [format!("{}-files", self.site), format!("{}-files-{path}", self.site)];
         let body = Tree::of("files", options);
@@ -136,6 +138,28 @@ impl Reader<'_> {
         items.append(&mut before);
         items.push(Item::new(Condition::Always, Effect::Serve(either), span));
         items
+    }
+
+    /// The path below the root of the page that `try_files` leads to. `None`: it has rules that do not hold here.
+    fn last_page(
+        &self,
+        page: &str,
+        root: &str,
+        scope: &Scope<'_>,
+        scene: &Scene,
+    ) -> Option<String> {
+        if let Some(end) = page.strip_prefix("{path}") {
+            let view = View::Lengthened(end.to_owned());
+            let is_plain = ["", "/"].contains(&end)
+                || rules_of_page(scope.server(), scope, scene, &view) == Condition::Never;
+            return is_plain.then(|| page.to_owned());
+        }
+        let index = scope.word("index").unwrap_or("index.html");
+        let page = if page.ends_with('/') { format!("{page}{index}") } else { page.to_owned() };
+        let file = self.page_file(&page, scope, scene)?;
+        file.strip_prefix(root.trim_end_matches('/'))
+            .filter(|it| it.starts_with('/'))
+            .map(str::to_owned)
     }
 
     /// The type of files whose names say nothing: `default_type`, which nginx has for all of them.
@@ -321,18 +345,6 @@ fn take_paths(items: &mut Vec<Item>, outer: &Condition, found: &mut Vec<(Conditi
 /// The `try_files` of a block: it is not for the blocks inside.
 pub(super) fn own_tries<'a>(scope: &Scope<'a>) -> Option<&'a Directive> {
     scope.own().iter().rfind(|it| it.name() == "try_files")
-}
-
-/// Tells whether the page that `try_files` leads to has rules that do not hold here.
-fn has_own_rules(page: &str, scope: &Scope<'_>, scene: &Scene) -> bool {
-    if let Some(end) = page.strip_prefix("{path}") {
-        let view = View::Lengthened(end.to_owned());
-        return !end.is_empty()
-            && end != "/"
-            && rules_of_page(scope.server(), scope, scene, &view) != Condition::Never;
-    }
-    let new = NewPath { pattern: ".*", to: page, is_past_patterns: false, here: scope.own() };
-    new.may_be_refused(scope.server()) || has_other_answer(page, scope)
 }
 
 /// Reads what is looked for, and where to go if there is nothing of it.

@@ -870,3 +870,27 @@ fn a_rewrite_with_break_makes_no_folder_whose_index_page_is_protected() {
                   location / { rewrite ^/old/(.*)$ /staff/$1 break; } }";
     translated(server).has(&["PathRegexp(`^/old/(.*/)?$`)", "middlewares: [refused]"]);
 }
+
+#[test]
+fn a_page_that_nginx_asks_for_itself_meets_all_rules_for_its_path() {
+    for rules in [
+        "if ($uri ~ ^/staff) { return 403; }",
+        "rewrite ^/staff/(.*)$ /open/$1 last;",
+        "location /staff { location ~ keys { deny all; } }",
+        "location /staff { try_files /open/x =404; }",
+        "location /staff { limit_except PUT { deny all; } }",
+        "location /staff { root /other; }",
+        "auth_basic staff; auth_basic_user_file users;",
+    ] {
+        let here = "location /app { auth_basic off; try_files $uri /staff/keys; }";
+        translated(&format!("server {{ root /srv; {rules} {here} }}")).lacks("/staff/keys]");
+        let here = "location /app { auth_basic off; error_page 404 /staff/keys; }";
+        translated(&format!("server {{ root /srv; {rules} {here} }}")).lacks("/srv/staff/keys");
+    }
+}
+
+#[test]
+fn the_last_page_of_an_alias_is_below_its_folder() {
+    let server = "server { location /app/ { alias /srv/built/; try_files $uri /app/index.html; } }";
+    translated(server).has(&["root: /srv/built", "tryFiles: [\"{path}\", /index.html]"]);
+}
