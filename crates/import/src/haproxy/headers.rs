@@ -116,6 +116,20 @@ pub(super) fn location_rule(line: &Line, entry: &Entry) -> Option<Tree> {
     Some(Tree::of("rules", Tree::List(vec![rule])))
 }
 
+/// Tells whether a line may change a header of requests.
+pub(super) fn changes_header(line: &Line, header: &str) -> bool {
+    let header = header.to_lowercase();
+    match (line.word(0), line.word(1)) {
+        ("http-request", "del-header") => {
+            is_named(&header, line.after("-m").unwrap_or("str"), line.word(2))
+        }
+        ("http-request", "set-header" | "add-header" | "replace-header" | "replace-value") => {
+            is_named(&header, "str", line.word(2))
+        }
+        _ => false,
+    }
+}
+
 /// Tells whether `del-header` means a header.
 fn is_named(header: &str, method: &str, pattern: &str) -> bool {
     let name = pattern.to_lowercase();

@@ -6,6 +6,7 @@ use crate::condition::Condition;
 use crate::haproxy::Reader;
 use crate::haproxy::conditions::Conditions;
 use crate::haproxy::door::Entry;
+use crate::haproxy::headers::changes_header;
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy::Proxy;
 use crate::haproxy::sample::Sample;
@@ -56,7 +57,13 @@ impl Reader<'_> {
         conditions.define(proxy.section);
         let claims: Option<Vec<Claim>> =
             lines.iter().map(|line| claim(line, &mut conditions)).collect();
-        let Some(claim) = claims.and_then(together) else {
+        // An entry point reads the header as it came.
+        let last = lines[lines.len() - 1];
+        let is_as_sent = |claim: &Claim| {
+            let mut before = proxy.lines().take_while(|line| !std::ptr::eq(*line, last));
+            !before.any(|line| changes_header(line, &claim.header))
+        };
+        let Some(claim) = claims.and_then(together).filter(is_as_sent) else {
             for line in lines {
                 let reason = "clients keep the address that they connect from; rules about others refuse everybody";
                 self.report.missing(&line.span, reason, "see entryPoints.*.clientAddress");

@@ -710,3 +710,14 @@ fn a_header_that_may_have_been_added_chooses_no_servers() {
     let text = " http-request add-header X-User guest if { lua.y }\n use_backend blog if { req.hdr(x-user) -m found }\n default_backend shop\n";
     translated(text).is_closed_by(6).lacks("service: shop");
 }
+
+#[test]
+fn a_header_that_was_changed_names_no_client() {
+    for change in ["del-header x- -m beg", "del-header X-Real-IP unless { src 10.0.0.1 }"] {
+        let text = format!(
+            " http-request {change}\n http-request set-src hdr(x-real-ip)\n \
+             http-request deny unless {{ src 10.0.0.0/8 }}\n default_backend shop\n"
+        );
+        translated(&text).lacks("clientAddress").lacks("service: shop");
+    }
+}

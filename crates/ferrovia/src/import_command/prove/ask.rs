@@ -87,7 +87,10 @@ impl Ask {
     /// `got` is the answer to this request. A client that may have the same page by another URL gains nothing.
     pub(super) fn others(&self, got: &Answer) -> Vec<Self> {
         let plain = self.plain();
-        let others = [plain.with_other_host(), plain.for_page_of_folder(got)];
+        // The page may be for those who bring a key.
+        let with_fields = Some(Self { is_trick: false, ..self.clone() }).filter(|it| *it != plain);
+        let page = |ask: &Self| ask.for_page_of_folder(got);
+        let others = [plain.with_other_host(), page(&plain), with_fields.as_ref().and_then(page)];
         let others: Vec<Self> = others.into_iter().flatten().collect();
         [vec![plain], others].concat()
     }

@@ -102,7 +102,7 @@ impl Open {
                         .filter(is_lost)
                         .map(|name| format!("the client takes {name} away, which the server got")),
                 );
-            } else if ours.got(&name).contains(value.as_str())
+            } else if without_sender(&ours.got(&name), ask).contains(value.as_str())
                 && !theirs.got(&name).contains(value.as_str())
             {
                 found.push(format!("the server gets the client's {name}: {value}"));
@@ -110,6 +110,11 @@ impl Open {
         }
         found
     }
+}
+
+/// A list of addresses without the last one, which a proxy adds for whoever sent the request.
+fn without_sender<'a>(value: &'a str, ask: &Ask) -> &'a str {
+    value.strip_suffix(&format!(", {}", ask.from)).unwrap_or(value)
 }
 
 impl Client {
