@@ -60,6 +60,8 @@ pub(crate) enum View {
     Lengthened(String),
     /// It is always this one.
     Fixed(String),
+    /// It begins so, and nothing else is known.
+    Begun(String),
     Unknown,
 }
 
@@ -121,6 +123,8 @@ pub(crate) struct Way {
     is_settled: bool,
     /// Conditions see the headers that steps before them have changed, and nobody passes one that is not known for sure.
     is_strict: bool,
+    /// Nobody passes an item of this group whose condition is not known for sure.
+    pub(crate) strict_group: Option<&'static str>,
 }
 
 /// A way that was gone, and the service at its end.
@@ -143,7 +147,16 @@ impl Way {
     pub(crate) fn new(condition: Condition, name: &str, span: &Span) -> Self {
         let (name, span) = (name.to_owned(), span.clone());
         let (steps, view) = (Vec::new(), View::Same);
-        Self { condition, steps, name, span, view, is_settled: false, is_strict: false }
+        Self {
+            condition,
+            steps,
+            name,
+            span,
+            view,
+            is_settled: false,
+            is_strict: false,
+            strict_group: None,
+        }
     }
 
     /// A way as HAProxy and Caddy go it.
@@ -335,7 +348,8 @@ fn parts<'a>(model: &mut Model, item: &'a Item, way: &Way) -> Vec<(Condition, Co
     let with = |effect| Cow::Owned(Item { effect, ..item.clone() });
     let refusal = || with(Effect::Answer(vec![Step::respond(403, &item.span)]));
     let sure = (seen.at_least(), Cow::Borrowed(item));
-    match (&item.effect, item.keeps_out(), way.is_strict) {
+    let is_needed = item.keeps_out() || item.group.is_some() && item.group == way.strict_group;
+    match (&item.effect, is_needed, way.is_strict) {
         (_, true, false) => {
             model.shut.push(item.span.clone());
             vec![(seen.at_most(), refusal())]

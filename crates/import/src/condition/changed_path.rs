@@ -67,6 +67,16 @@ pub(super) fn path_seen(matcher: &'static str, path: &str, view: &View) -> Condi
         (View::Lengthened(end), _) => {
             expression_before(path, end).unwrap_or(Condition::Unknown(Unknown::Other))
         }
+        (View::Begun(to), _) => {
+            match path_seen(matcher, path, &View::Swapped { from: String::new(), to: to.clone() }) {
+                sure @ (Condition::Always | Condition::Never)
+                    if matcher != "Path" || path != to =>
+                {
+                    sure
+                }
+                _ => Condition::Unknown(Unknown::Other),
+            }
+        }
         (View::Same | View::Unknown, _) => Condition::Unknown(Unknown::Other),
     }
 }

@@ -110,7 +110,7 @@ impl Reader<'_> {
             };
             items.extend(self.content(&inner, &mut scene, path, &block.span));
             let mut item = Item::new(condition, Effect::Enter(items), &block.span);
-            item.group = Some("location");
+            item.group = Some(LOCATIONS);
             item.name = (path != "/").then(|| format!("{}-{path}", self.site));
             let wants_slash = !sign.starts_with('~');
             let without_slash = path.trim_end_matches('/');
@@ -147,7 +147,7 @@ impl Reader<'_> {
         let step = Step::redirect_regex("with-slash", r"^([^?]+)(\?.*)?$", "$1/$2", true, span);
         let condition = Condition::is("Path", path.trim_end_matches('/'));
         let mut item = Item::new(condition, Effect::Answer(vec![step]), span);
-        item.group = Some("location");
+        item.group = Some(LOCATIONS);
         item.name = Some(format!("{}-{}-slash", self.site, path.trim_matches('/')));
         item
     }
@@ -319,12 +319,19 @@ pub(super) fn is_about_headers(block: &Directive) -> bool {
         && !block.lines().iter().any(leads_away)
 }
 
+/// Of several locations only one counts.
+pub(super) const LOCATIONS: &str = "location";
 /// Of several sets of headers only one counts.
 const HEADERS: &str = "headers";
 
 /// Tells whether a directive passes requests on to servers.
 pub(super) fn is_pass(line: &Directive) -> bool {
     line.name().ends_with("_pass")
+}
+
+/// Tells whether something in a block passes requests on to servers that speak HTTP.
+pub(super) fn has_servers(lines: &[Directive]) -> bool {
+    lines.iter().any(|it| is_pass(it) && it.name() != "fastcgi_pass" || has_servers(it.lines()))
 }
 
 /// Tells whether a request may have another path behind these lines.

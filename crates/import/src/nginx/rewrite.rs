@@ -355,9 +355,12 @@ impl Reader<'_> {
             _ => (known, path.to_owned()),
         };
         scene.has_new_path = true;
-        let view = match path.contains('$') {
-            true => crate::value::view(&known, &path),
-            false => View::Fixed(path.clone()),
+        let view = match (path.split_once('$'), crate::value::view(&known, &path)) {
+            (None, _) => View::Fixed(path.clone()),
+            (Some((start, _)), View::Unknown) if start.len() > 1 && !scene.is_in_location => {
+                View::Begun(start.to_owned())
+            }
+            (_, view) => view,
         };
         if scene.is_in_location && ["last", ""].contains(&flag) {
             for name in new_path(line, scope, &path).refused_names(scope.server()) {

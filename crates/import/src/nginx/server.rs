@@ -6,7 +6,7 @@ use crate::condition::{Condition, Unknown};
 use crate::flow::{Effect, Flow, Item, Way};
 use crate::model::{Model, plain};
 use crate::nginx::Reader;
-use crate::nginx::location::steps;
+use crate::nginx::location::{LOCATIONS, has_servers, steps};
 use crate::nginx::names::{Claim, Name, Rank, claims};
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -262,7 +262,10 @@ impl Reader<'_> {
         for (index, (hosts, items)) in ways.into_iter().enumerate() {
             let tls = tls.as_ref().filter(|_| index == 0);
             let flow = Flow { site: &site, doors: &doors, answers_have_headers: true, tls };
-            if !flow.run(&mut self.model, &items, Way::new(hosts, name, &block.span)) {
+            let mut way = Way::new(hosts, name, &block.span);
+            // A server must not get a path that may be for another location.
+            way.strict_group = has_servers(block.lines()).then_some(LOCATIONS);
+            if !flow.run(&mut self.model, &items, way) {
                 let reason = "answers 403 to some: the conditions make too many combinations";
                 self.report.closed(&block.span, reason, "write routers for them");
             }

@@ -894,3 +894,15 @@ fn the_last_page_of_an_alias_is_below_its_folder() {
     let server = "server { location /app/ { alias /srv/built/; try_files $uri /app/index.html; } }";
     translated(server).has(&["root: /srv/built", "tryFiles: [\"{path}\", /index.html]"]);
 }
+
+#[test]
+fn a_server_gets_no_new_path_that_may_be_for_another_location() {
+    let site = |to: &str| {
+        translated(&format!(
+            "server {{ rewrite ^/u/([a-z]+)/(.*)$ {to} last;\n\
+             location /api/ {{ proxy_pass http://api:1; }}\nlocation / {{ proxy_pass http://app:1; }} }}"
+        ))
+    };
+    site("/$1/$2").has(&["middlewares: [refused]"]);
+    site("/users/$1/$2").lacks("refused").has(&["replacement: /users/${1}/${2}"]);
+}
