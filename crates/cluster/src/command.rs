@@ -44,7 +44,11 @@ async fn listen_at(cluster: Cluster, path: PathBuf) {
             }
         }
     };
-    while let Ok((stream, _)) = listener.accept().await {
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(RETRY_PAUSE).await;
+            continue;
+        };
         let cluster = cluster.clone();
         tokio::spawn(async move { serve(&cluster, stream, answer).await });
     }

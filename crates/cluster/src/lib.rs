@@ -361,7 +361,7 @@ fn listen(addresses: &[SocketAddr]) -> std::io::Result<TcpListener> {
             let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
             system::take_both_families(&socket, *address)?;
             socket.set_reuseaddr(true)?;
-            socket.set_reuseport(true)?;
+            socket.set_reuseport(system::SHARES_PORTS_SAFELY)?;
             socket.bind(*address)?;
             socket.listen(128)
         };

@@ -28,6 +28,7 @@ pub(crate) async fn serve_peers(cluster: Cluster, listener: TcpListener, tls: Pe
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
+            Err(error) if system::is_about_one_connection(&error) => continue,
             Err(error) => {
                 tracing::warn!(%error, "no connection of another node can be accepted");
                 tokio::time::sleep(Duration::from_secs(1)).await;

@@ -67,7 +67,11 @@ impl OpenFolder {
             let kind = if is_last { OFlags::empty() } else { OFlags::DIRECTORY };
             let above = folder.as_ref().unwrap_or(&self.0);
             let flags = flags | kind | OFlags::NOFOLLOW;
-            folder = Some(openat(above, name, flags, Mode::empty())?);
+            let opened = openat(above, name, flags, Mode::empty())?;
+            if !system::has_name(&opened, name) {
+                return Err(Errno::NOENT);
+            }
+            folder = Some(opened);
         }
         folder.ok_or(Errno::NOENT)
     }

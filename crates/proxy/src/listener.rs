@@ -128,7 +128,7 @@ async fn accept(job: ListenerJob, worker: &Rc<Worker>) -> io::Result<()> {
                     }
                 }
             }
-            Err(error) if is_passing(&error) => {}
+            Err(error) if system::is_about_one_connection(&error) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept connections for the moment");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -139,7 +139,11 @@ async fn accept(job: ListenerJob, worker: &Rc<Worker>) -> io::Result<()> {
     // before it has looked, or when this task has used up its budget.
     let listener = listener.into_std()?;
     for _ in 0..=net::LISTEN_BACKLOG {
-        let Ok((stream, peer)) = listener.accept() else { break };
+        let (stream, peer) = match listener.accept() {
+            Ok(accepted) => accepted,
+            Err(error) if system::is_about_one_connection(&error) => continue,
+            Err(_) => break,
+        };
         if stream.set_nonblocking(true).is_ok()
             && let Ok(stream) = TcpStream::from_std(stream)
         {
@@ -157,15 +161,4 @@ async fn rest() {
             return;
         }
     }
-}
-
-/// Tells errors of one connection from those of the process.
-fn is_passing(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionAborted
-            | io::ErrorKind::ConnectionReset
-            | io::ErrorKind::Interrupted
-            | io::ErrorKind::WouldBlock
-    )
 }

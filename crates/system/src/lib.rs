@@ -15,7 +15,9 @@ mod own;
 mod own;
 
 pub use datagrams::{Received, receive_datagram, send_datagram, tell_destinations};
-pub use own::files::{HAS_FILE_EVENTS, TO_LOOK_AT, is_mounted, open_beneath, read_at_hand};
+pub use own::files::{
+    HAS_FILE_EVENTS, TO_LOOK_AT, has_name, is_mounted, open_beneath, read_at_hand,
+};
 pub use own::packets::{STEERS_PACKETS, steer_packets};
 pub use own::processes::{
     ADOPTS_CHILDREN, adopt_children, arguments_of_first_process, holder_of_port, ignores_hangup,
@@ -26,8 +28,8 @@ pub use own::streams::{
     keep_alive_probes, limit_unsent, move_bytes, open_pipe, send_file, send_to_abstract_name,
 };
 pub use sockets::{
-    HAS_DUAL_STACK, allow_long_datagrams, enlarge_receive_buffer, enlarge_send_buffer,
-    take_both_families,
+    HAS_DUAL_STACK, SHARES_PORTS_SAFELY, allow_long_datagrams, enlarge_receive_buffer,
+    enlarge_send_buffer, is_about_one_connection, take_both_families,
 };
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -36,13 +38,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// services with 128.
 pub fn raise_open_files() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    // macOS says that there is no limit, and refuses more than `OPEN_MAX` (setrlimit(2)).
-    for wanted in [maximum.unwrap_or(1 << 20), 10_240] {
-        if current.is_none_or(|current| current >= wanted)
-            || setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }).is_ok()
-        {
-            return;
-        }
+    // macOS says that there is no limit and takes any number, but keeps to `kern.maxfilesperproc`, which is 10,240 or more.
+    let wanted = maximum.unwrap_or(if cfg!(target_os = "macos") { 10_240 } else { 1 << 20 });
+    if current.is_some_and(|current| current < wanted) {
+        // If that is refused, the limit of before holds.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum });
     }
 }
 

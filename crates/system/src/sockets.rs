@@ -9,6 +9,22 @@ use socket2::SockRef;
 /// Whether a socket at `[::]` can take IPv4, too. OpenBSD refuses that (ip6(4), `IPV6_V6ONLY`).
 pub const HAS_DUAL_STACK: bool = !cfg!(target_os = "openbsd");
 
+/// Whether only its own user can join a socket that shares its port. On macOS everybody can, where both have no address of
+/// their own (`in_pcbbind`).
+pub const SHARES_PORTS_SAFELY: bool = !cfg!(target_os = "macos");
+
+/// Tells whether accepting has failed for one connection only, so that the next one can be taken at once.
+#[must_use]
+pub fn is_about_one_connection(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted, InvalidInput};
+    match error.kind() {
+        ConnectionAborted | ConnectionReset | Interrupted => true,
+        // macOS accepts a connection that was reset in the queue, and gives no address (`tcp6_usr_accept`).
+        InvalidInput => error.raw_os_error().is_none(),
+        _ => false,
+    }
+}
+
 /// Lets a socket that will be bound to `[::]` take IPv4 where it can. FreeBSD's default is IPv6 alone.
 ///
 /// # Errors
@@ -48,7 +64,18 @@ const DATAGRAM_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
+    use rustix::io::Errno;
+
     use super::*;
+
+    #[test]
+    fn a_client_that_has_left_is_no_fault_of_the_listener() {
+        assert!(is_about_one_connection(&Errno::CONNABORTED.into()));
+        assert!(is_about_one_connection(&io::ErrorKind::InvalidInput.into()));
+        for lasting in [Errno::INVAL, Errno::MFILE, Errno::AGAIN] {
+            assert!(!is_about_one_connection(&lasting.into()), "{lasting}");
+        }
+    }
 
     #[test]
     fn a_buffer_is_as_large_as_the_system_allows() {

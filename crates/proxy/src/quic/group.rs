@@ -96,7 +96,8 @@ impl Group {
         }
         // In their order: the kernel knows them by it.
         let count = if system::STEERS_PACKETS { workers.clamp(1, SOCKETS_MAX) } else { 1 };
-        let sockets = (0..count).map(|_| bind(address, true)).collect::<io::Result<Vec<_>>>()?;
+        let shares = system::SHARES_PORTS_SAFELY || sharing != Sharing::Nobody;
+        let sockets = (0..count).map(|_| bind(address, shares)).collect::<io::Result<Vec<_>>>()?;
         // Sockets of others change places as processes come and go: then the kernel chooses by the client's address.
         if let [first, _, ..] = &sockets[..]
             && sharing != Sharing::Anybody

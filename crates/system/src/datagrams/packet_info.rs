@@ -1,14 +1,14 @@
 //! With `IP_PKTINFO` (ip(7)) and `IPV6_PKTINFO` (RFC 3542).
 
 use std::io::{self, IoSlice, IoSliceMut};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 
 use nix::cmsg_space;
 use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
 use nix::sys::socket::{
-    ControlMessage, ControlMessageOwned, MsgFlags, SockaddrIn, SockaddrIn6, SockaddrStorage,
-    recvmsg, sendmsg, setsockopt, sockopt,
+    ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt,
+    sockopt,
 };
 
 use super::Received;
@@ -70,33 +70,51 @@ pub fn send_datagram(
 ) -> io::Result<()> {
     let parts = [IoSlice::new(datagram)];
     let (socket, flags) = (socket.as_raw_fd(), MsgFlags::empty());
-    match to {
-        SocketAddr::V4(to) => {
-            let from = match from {
-                Some(IpAddr::V4(from)) => from,
-                _ => Ipv4Addr::UNSPECIFIED,
-            };
+    let to = SockaddrStorage::from(to);
+    // For IPv4 on a socket of both families, macOS reads only what is meant for IPv4 (`udp_check_pktinfo`).
+    match from.map(|from| from.to_canonical()).filter(|from| !from.is_unspecified()) {
+        Some(IpAddr::V4(from)) => {
             let info = in_pktinfo {
                 ipi_ifindex: 0,
                 ipi_spec_dst: in_addr { s_addr: u32::from_ne_bytes(from.octets()) },
                 ipi_addr: in_addr { s_addr: 0 },
             };
-            let control = [ControlMessage::Ipv4PacketInfo(&info)];
-            let control = if from.is_unspecified() { &control[..0] } else { &control[..] };
-            sendmsg(socket, &parts, control, flags, Some(&SockaddrIn::from(to)))?;
+            sendmsg(socket, &parts, &[ControlMessage::Ipv4PacketInfo(&info)], flags, Some(&to))?;
         }
-        SocketAddr::V6(to) => {
-            let from = match from {
-                Some(IpAddr::V6(from)) => from,
-                _ => Ipv6Addr::UNSPECIFIED,
-            };
+        Some(IpAddr::V6(from)) => {
             let info =
                 in6_pktinfo { ipi6_addr: in6_addr { s6_addr: from.octets() }, ipi6_ifindex: 0 };
-            let control = [ControlMessage::Ipv6PacketInfo(&info)];
-            // An unspecified address is none of the other family.
-            let control = if from.is_unspecified() { &control[..0] } else { &control[..] };
-            sendmsg(socket, &parts, control, flags, Some(&SockaddrIn6::from(to)))?;
+            sendmsg(socket, &parts, &[ControlMessage::Ipv6PacketInfo(&info)], flags, Some(&to))?;
+        }
+        None => {
+            sendmsg(socket, &parts, &[], flags, Some(&to))?;
         }
     }
     Ok(())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_comes_from_the_address_that_was_asked() {
+        for everywhere in ["0.0.0.0:0", "[::]:0"] {
+            let Ok(server) = UdpSocket::bind(everywhere) else {
+                eprintln!("left out: this machine has no {everywhere}");
+                continue;
+            };
+            tell_destinations(&server).expect("an option");
+            let port = server.local_addr().expect("an address").port();
+            let asked = SocketAddr::from(([127, 0, 0, 2], port));
+            let client = UdpSocket::bind("127.0.0.1:0").expect("a port");
+            client.set_read_timeout(Some(Duration::from_secs(10))).expect("an option");
+            client.send_to(b"?", asked).expect("a question");
+            let Received { from, to, .. } = receive_datagram(&server, &mut [0]).expect("it");
+            send_datagram(&server, b"!", from, to).expect("an answer");
+            assert_eq!(client.recv_from(&mut [0]).expect("it"), (1, asked), "{everywhere}");
+        }
+    }
 }

@@ -27,6 +27,20 @@ pub fn open_beneath(_: impl AsFd, _: &str, _: OFlags) -> rustix::io::Result<Owne
     Err(Errno::NOSYS)
 }
 
+/// Tells whether what was opened by a name has exactly that name. macOS also finds `Data` for `data`, past every rule about
+/// paths.
+#[cfg(target_os = "macos")]
+pub fn has_name(opened: impl AsFd, name: &str) -> bool {
+    let is_last = |path: &[u8]| path.rsplit(|byte| *byte == b'/').next() == Some(name.as_bytes());
+    name == "." || rustix::fs::getpath(opened).is_ok_and(|path| is_last(path.as_bytes()))
+}
+
+/// Names are compared byte by byte.
+#[cfg(not(target_os = "macos"))]
+pub fn has_name(_: impl AsFd, _: &str) -> bool {
+    true
+}
+
 /// Tells whether another file system begins at this path.
 #[must_use]
 pub fn is_mounted(path: &Path) -> bool {

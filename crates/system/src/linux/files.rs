@@ -16,6 +16,11 @@ pub const HAS_FILE_EVENTS: bool = true;
 /// Opens something that is only looked at, and need not be readable.
 pub const TO_LOOK_AT: OFlags = OFlags::PATH;
 
+/// Tells whether what was opened by a name has exactly that name: they are compared byte by byte.
+pub fn has_name(_: impl AsFd, _: &str) -> bool {
+    true
+}
+
 /// Reads what the kernel has in memory; `None`: nothing, or it cannot tell.
 pub fn read_at_hand(file: &File, bytes: &mut [u8], offset: u64) -> Option<usize> {
     let read = preadv2(file, &mut [IoSliceMut::new(bytes)], offset, ReadWriteFlags::NOWAIT);
