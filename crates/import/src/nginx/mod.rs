@@ -17,6 +17,7 @@ mod leftovers;
 mod location;
 mod names;
 mod new_address;
+mod next_location;
 mod pages;
 mod parse;
 mod pass;

@@ -1,0 +1,98 @@
+//! The location that nginx chooses after a rewrite in another one.
+
+use crate::flow::{Item, View};
+use crate::nginx::Reader;
+use crate::nginx::parse::Directive;
+use crate::nginx::reach::{NewPath, Next, is_reached};
+use crate::nginx::scope::Scope;
+use crate::nginx::server::answer;
+use crate::nginx::variables::Scene;
+use crate::steps::Step;
+
+impl Reader<'_> {
+    /// What follows a rewrite without a flag in a location, and whether no other line matters: nginx chooses a location
+    /// again after the last one.
+    pub(super) fn led_on_later(
+        &mut self,
+        line: &Directive,
+        scope: &Scope<'_>,
+        scene: &Scene,
+        (path, view): (&str, &View),
+    ) -> (bool, Vec<Item>) {
+        let new = new_path(line, scope, path);
+        let next = new.next(&scope.later(line));
+        let anything = NewPath { pattern: ".*", to: "$", is_past_patterns: false, here: new.here };
+        let is_refused = match next {
+            Next::Stay => false,
+            Next::Choice if !scene.is_led => {
+                return (true, self.led_on(line, scope, scene, (path, view)));
+            }
+            Next::Depends { changes_path: true } => anything.may_be_refused(scope.server()),
+            _ => new.may_be_refused(scope.server()),
+        };
+        if !is_refused {
+            return (false, Vec::new());
+        }
+        let span = &line.span;
+        let reason = "answers 403: the new path may belong to a protected location";
+        self.report.closed(span, reason, "write break behind it if the request stays here");
+        (true, vec![answer(Step::respond(403, span), span)])
+    }
+
+    /// What follows `last` in a location: nginx chooses one again, for the new path.
+    pub(super) fn led_on(
+        &mut self,
+        line: &Directive,
+        scope: &Scope<'_>,
+        scene: &Scene,
+        (path, view): (&str, &View),
+    ) -> Vec<Item> {
+        let span = &line.span;
+        if scene.led_on.is_some() {
+            self.report.close(span, "who is led on for the second time gets a 403");
+            return vec![answer(Step::respond(403, span), span)];
+        }
+        let hint = "write a router for the old path";
+        let path = new_path(line, scope, path);
+        // Nobody knows the path if the server has changed it before.
+        let changes = |it: &Directive| {
+            it.name() == "rewrite"
+                && it.word(2).starts_with('/')
+                && !["redirect", "permanent"].contains(&it.word(3))
+        };
+        let here = scope.server().iter().find(|it| std::ptr::eq(it.lines(), scope.location()));
+        let leads_here = |it: &Directive| {
+            let to = it.word(2).split('?').next().unwrap_or_default();
+            let new = NewPath { pattern: "", to, is_past_patterns: false, here: &[] };
+            changes(it) && here.is_none_or(|here| is_reached(here, &new.view()))
+        };
+        let is_changed = scope
+            .server()
+            .iter()
+            .any(|it| leads_here(it) || it.lines().iter().any(leads_here) && it.name() == "if");
+        let is_known = *view != View::Unknown;
+        if (is_changed || !is_known) && path.may_be_refused(scope.server()) {
+            let reason =
+                "answers 403: nobody knows whether the new path belongs to a protected location";
+            self.report.closed(span, reason, hint);
+            return vec![answer(Step::respond(403, span), span)];
+        }
+        if is_known {
+            return self.chosen_again(scope, scene, view);
+        }
+        let is_here = |it: &Directive| std::ptr::eq(it.lines(), scope.location());
+        if !matches!(&path.reached(scope.server())[..], [only] if is_here(only)) {
+            let reason = "the request stays in this location, whatever the new path";
+            self.report.missing(span, reason, hint);
+        }
+        Vec::new()
+    }
+}
+
+pub(super) fn new_path<'a>(line: &'a Directive, scope: &Scope<'a>, to: &'a str) -> NewPath<'a> {
+    let here = scope.location();
+    let is_plain = |it: &Directive| std::ptr::eq(it.lines(), here) && it.words.len() == 2;
+    let is_past_patterns =
+        scope.server().iter().any(is_plain) && !here.iter().any(|it| it.name() == "location");
+    NewPath { pattern: line.word(1), to, is_past_patterns, here }
+}
