@@ -109,7 +109,9 @@ impl Search {
         self.requests += proved.requests;
         self.refused += proved.refused;
         let name = original.name();
-        if let Some(failure) = proved.failure {
+        // So it is where the program cannot run at all, and then nothing is known.
+        let all_refused = || proved.sites.is_empty().then(|| format!("{name} refuses every site"));
+        if let Some(failure) = proved.failure.clone().or_else(all_refused) {
             println!("{name}, seed {seed}: not compared: {failure}");
             self.failures.push(failure);
             return Ok(());
