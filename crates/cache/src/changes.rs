@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const PLACES: usize = 1024;
+const PLACES: usize = 4096;
 
 /// When addresses were invalidated: a response that was asked for before is outdated when it comes.
 pub(crate) struct Changes {
@@ -33,7 +33,9 @@ impl Changes {
 
     pub(crate) fn note(&self, hash: u64) {
         let now = self.now.fetch_add(1, Ordering::AcqRel) + 1;
-        self.of[hash as usize % PLACES].fetch_max(now, Ordering::AcqRel);
+        for place in self.places_of(hash) {
+            place.fetch_max(now, Ordering::AcqRel);
+        }
     }
 
     pub(crate) fn note_all(&self) {
@@ -42,8 +44,13 @@ impl Changes {
     }
 
     pub(crate) fn came_after(&self, hash: u64, since: u64) -> bool {
-        let of = self.of[hash as usize % PLACES].load(Ordering::Acquire);
-        of.max(self.all.load(Ordering::Acquire)) > since
+        let is_later = |place: &AtomicU64| place.load(Ordering::Acquire) > since;
+        is_later(&self.all) || self.places_of(hash).into_iter().all(is_later)
+    }
+
+    /// An address has several places, so that a busy site's other addresses seldom take all of them.
+    fn places_of(&self, hash: u64) -> [&AtomicU64; 3] {
+        [0, 16, 32].map(|shift| &self.of[(hash >> shift) as usize % PLACES])
     }
 }
 
@@ -81,6 +88,16 @@ mod tests {
         assert_eq!(came_after(after), [false, false]);
         changes.note_all();
         assert_eq!(came_after(after), [true, true]);
+    }
+
+    #[test]
+    fn changes_of_other_addresses_outdate_nothing() {
+        let hashes = foldhash::quality::FixedState::with_seed(1);
+        let hash = |number: u32| std::hash::BuildHasher::hash_one(&hashes, number);
+        let changes = Changes::new();
+        (0..25).for_each(|number| changes.note(hash(number)));
+        let outdated = (0..2000).filter(|number| changes.came_after(hash(*number), 0));
+        assert!(outdated.eq(0..25));
     }
 
     #[test]
