@@ -328,7 +328,12 @@ impl Flow<'_> {
 /// Tells whether every request that enters these items ends there.
 fn is_end(items: &[Item]) -> bool {
     let Some((last, before)) = items.split_last() else { return false };
-    let skips = |item: &Item| matches!(item.effect, Effect::Skip(_));
+    let skips = |item: &Item| match &item.effect {
+        Effect::Skip(_) => true,
+        // Who enters it does not meet the others of its group.
+        Effect::Enter(inner) => item.group.is_some() && item.group == last.group && !is_end(inner),
+        _ => false,
+    };
     last.condition == Condition::Always
         && !before.iter().any(skips)
         && match &last.effect {

@@ -295,10 +295,14 @@ impl<'a> Conditions<'a> {
                     [Some(true), Some(false), Some(false), Some(false), Some(false)] => {
                         Some(some.negated())
                     }
-                    // Too many of one are load, and who sends few of them is not let off.
+                    // Who sends few of them is not let off.
                     [Some(without), Some(with), ..] if without == with => {
                         self.found.unknown.get_or_insert_with(|| format!("hdr_cnt({name})"));
-                        let load = if self.is_refusal { Unknown::Load } else { Unknown::Other };
+                        let load = if self.is_refusal && is_load(sample, test) {
+                            Unknown::Load
+                        } else {
+                            Unknown::Other
+                        };
                         let many = some.and(&Condition::Unknown(load));
                         Some(if without { many.negated() } else { many })
                     }
@@ -473,10 +477,14 @@ fn field(
 /// Tells whether a sample counts what is under way: such conditions limit load.
 fn is_load(sample: &Sample, test: &Test) -> bool {
     let (name, _) = call(&sample.name);
-    // Whether there is a header at all is no load. Each request has a Host.
+    // Whether a header is there, or twice, is no load. Ferrovia itself refuses a doubt about the host or the body's length.
     if name.ends_with("hdr_cnt") || name.ends_with("cook_cnt") {
-        let is_same = test.has_number(0) == test.has_number(1) && test.has_number(0).is_some();
-        return sample.is_host() || is_same;
+        let is_alike = |count| {
+            test.has_number(count).is_some() && test.has_number(count) == test.has_number(0)
+        };
+        let is_framing = name.ends_with("hdr_cnt")
+            && ["content-length", "transfer-encoding"].contains(&&*sample.argument.to_lowercase());
+        return sample.is_host() || is_alike(1) && (is_framing || is_alike(2));
     }
     ["_rate", "_cur", "_cnt", "_conn", "_free", "_queue", "_size"]
         .iter()

@@ -39,7 +39,7 @@ impl Reader<'_> {
         let any = scope.one("satisfy").filter(|line| line.word(1) == "any");
         let mut allowed = of_addresses(scope).into_iter().take_while(|it| it.name() == "allow");
         if any.is_some() && allowed.any(|it| it.word(1) == "all") {
-            return Vec::new();
+            return without_login(&logins);
         }
         let Some(any) = any.filter(|_| !addresses.is_empty() && !logins.is_empty()) else {
             return [addresses, logins].concat();
@@ -56,13 +56,15 @@ impl Reader<'_> {
         }
         if self.is_simple {
             // Whoever takes the rule for these addresses away leaves the password.
-            let mut known = either("access", allowed, Vec::new(), &any.span);
+            let mut known = either("access", allowed, without_login(&logins), &any.span);
             known.name = Some(format!("{}-without-password", self.site));
             return vec![known, either("access", Condition::Always, logins, &any.span)];
         }
-        let is_other = allowed.negated();
+        let known = without_login(&logins).into_iter();
+        let known = known.map(|item| Item { condition: allowed.clone(), ..item });
+        let is_other = allowed.clone().negated();
         let with = |item: Item| Item { condition: is_other.and(&item.condition), ..item };
-        logins.into_iter().map(with).collect()
+        logins.into_iter().map(with).chain(known).collect()
     }
 
     /// `allow` and `deny`: the first one counts that fits.
@@ -260,7 +262,7 @@ impl Reader<'_> {
         for name in &unforged {
             let change = (Side::Request, Action::Remove, name.as_str());
             if let Step::Header(mut header) = self.change(change, Value::default(), &line.span) {
-                "unforged".clone_into(&mut header.owner);
+                UNFORGED.clone_into(&mut header.owner);
                 steps.push(Step::Header(header));
             }
         }
@@ -391,6 +393,20 @@ impl Reader<'_> {
         }
     }
 }
+
+/// What is left of logins for a client that needs none: it cannot claim what the login server would say.
+fn without_login(logins: &[Item]) -> Vec<Item> {
+    let removals = |item: &Item| {
+        let Effect::Steps(all) = &item.effect else { return None };
+        let is_removal = |it: &&Step| matches!(it, Step::Header(it) if it.owner == UNFORGED);
+        let found: Vec<Step> = all.iter().filter(is_removal).cloned().collect();
+        (!found.is_empty()).then(|| steps(found, &item.span))
+    };
+    logins.iter().filter_map(removals).collect()
+}
+
+/// Names the removal of headers that only a login server may set.
+const UNFORGED: &str = "unforged";
 
 /// Where people go who are not logged in.
 enum SignIn {

@@ -14,7 +14,6 @@ use crate::nginx::new_address::{redirection, rewritten, with_groups};
 use crate::nginx::next_location::new_path;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
-use crate::nginx::server::answer;
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
 use crate::tree::Tree;

@@ -485,12 +485,15 @@ fn a_limit_on_the_number_of_headers_refuses_nobody() {
         "req.hdr_cnt(host) gt 1",
         "hdr_cnt(host) eq 0",
         "hdr_cnt(cookie) gt 30",
-        "hdr_cnt(a) ge 2",
+        "hdr_cnt(Content-Length) ge 2",
     ];
     for limit in limits {
         let text = format!(" http-request deny if {{ {limit} }}\n default_backend shop\n");
         translated(&text).line(5, Outcome::Missing).lacks("refused");
     }
+    // Servers may believe the second of two.
+    translated(" http-request deny if { hdr_cnt(a) ge 2 }\n default_backend shop\n")
+        .has(&["HeaderRegexp(`a`, `.*`)", "middlewares: [refused]"]);
     // Who sends few is not let off.
     translated(
         " http-request deny if !{ hdr_cnt(a) gt 1 } { path_beg /staff }\n default_backend shop\n",

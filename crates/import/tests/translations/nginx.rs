@@ -906,3 +906,25 @@ fn a_server_gets_no_new_path_that_may_be_for_another_location() {
     site("/$1/$2").has(&["middlewares: [refused]"]);
     site("/users/$1/$2").lacks("refused").has(&["replacement: /users/${1}/${2}"]);
 }
+
+#[test]
+fn a_client_that_needs_no_login_cannot_claim_one() {
+    let site = |allowed: &str| {
+        translated(&format!(
+            "server {{ location = /auth {{ internal; proxy_pass http://login/verify; }}\n\
+             location / {{ satisfy any; allow {allowed}; deny all; auth_request /auth;\n\
+             auth_request_set $user $upstream_http_x_user; proxy_set_header X-User $user; proxy_pass http://a; }} }}"
+        ))
+    };
+    site("all").lacks("forwardAuth").has(&["X-User: \"\""]);
+    site("10.0.0.0/8").mentions("[unforged-headers, login,").mentions("[unforged-headers, uploads");
+}
+
+#[test]
+fn a_break_keeps_a_return_from_its_clients_beside_limit_except() {
+    translated(
+        "server { location / { limit_except GET { deny all; }\n\
+         if ($arg_a) { break; } return 200 here; proxy_pass http://a; } }",
+    )
+    .mentions("QueryRegexp(`a`");
+}
