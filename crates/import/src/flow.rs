@@ -178,6 +178,15 @@ impl Item {
         }
     }
 
+    /// Tells whether something in it changes the path or the host.
+    fn leads_elsewhere(&self) -> bool {
+        match &self.effect {
+            Effect::Enter(inner) => inner.iter().any(Self::leads_elsewhere),
+            Effect::Steps(steps) => steps.iter().any(|it| it.changes_host() || it.changes_path()),
+            effect => matches!(effect, Effect::Path(..) | Effect::NewPath(..)),
+        }
+    }
+
     /// Tells whether it keeps requests from servers.
     pub(crate) fn protects(&self) -> bool {
         let asks = |step: &Step| matches!(step, Step::Other(middleware) if middleware.protects());
@@ -226,8 +235,9 @@ impl Flow<'_> {
     /// Finds the ends of all ways: what was gone, and the service there.
     fn walk(&self, model: &mut Model, items: &[Item], mut way: Way, found: &mut Ends) {
         for (index, item) in items.iter().enumerate() {
-            for (seen, item) in parts(model, item, &way) {
-                if self.step(model, (&seen, &item), &items[index + 1..], &mut way, found) {
+            let rest = &items[index + 1..];
+            for (seen, item) in parts(model, (item, rest), &way) {
+                if self.step(model, (&seen, &item), rest, &mut way, found) {
                     return;
                 }
             }
@@ -344,7 +354,11 @@ fn is_end(items: &[Item]) -> bool {
 }
 
 /// What an item does, and for whom. Where that is not known for sure, nobody gets further.
-fn parts<'a>(model: &mut Model, item: &'a Item, way: &Way) -> Vec<(Condition, Cow<'a, Item>)> {
+fn parts<'a>(
+    model: &mut Model,
+    (item, rest): (&'a Item, &[Item]),
+    way: &Way,
+) -> Vec<(Condition, Cow<'a, Item>)> {
     let seen = item.condition.seen(&way.view);
     let seen = if way.is_strict { seen.behind(&way.steps) } else { seen };
     if seen.is_known() {
@@ -373,8 +387,10 @@ fn parts<'a>(model: &mut Model, item: &'a Item, way: &Way) -> Vec<(Condition, Co
                 false => vec![(seen.at_most(), with(Effect::Steps(removed)))],
             }
         }
-        // Who is not let off meets all that follows.
-        (Effect::Skip(_), ..) => vec![sure],
+        // Who is not let off meets all that follows, unless that leads to other pages.
+        (Effect::Skip(count), ..) if !rest.iter().take(*count).any(Item::leads_elsewhere) => {
+            vec![sure]
+        }
         _ => {
             model.shut.push(item.span.clone());
             vec![sure, (seen.at_most(), refusal())]

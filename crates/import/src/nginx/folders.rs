@@ -186,14 +186,17 @@ fn ended(after: &str) -> &str {
 
 /// The folders whose index page is not for the location that they are in.
 fn leaving(here: &Scope<'_>, view: &View) -> Condition {
-    let asks_folders =
-        own_tries(here).is_none_or(|line| tries(line).0.iter().any(|it| it.ends_with('/')));
     let is_for_folders = |it: &&Directive| {
         it.word(1) == "=" && it.word(2).ends_with('/')
             || ["/$", "/?$"].iter().any(|end| it.word(2).ends_with(end))
     };
-    let location = here.innermost_location().filter(is_for_folders).filter(|_| asks_folders);
+    let location = here.innermost_location().filter(is_for_folders).filter(|_| asks_folders(here));
     location.map_or(Condition::Never, |it| paths(it).seen(view).negated())
+}
+
+/// Tells whether nginx looks for folders here, and so for their index pages.
+pub(super) fn asks_folders(here: &Scope<'_>) -> bool {
+    own_tries(here).is_none_or(|line| tries(line).0.iter().any(|it| it.ends_with('/')))
 }
 
 /// The paths that a location is for.
@@ -221,8 +224,7 @@ fn has_other_content(lines: &[Directive], here: &Scope<'_>) -> bool {
     let there = Scope::default().inside(here.http()).inside(here.server()).inside(lines);
     let is_tried = |line| tries(line).0.iter().any(|it| it == "{path}");
     match lines.iter().any(is_pass) {
-        // The page may be missing, and then somebody else answers here.
-        true => own_tries(here).is_none(),
+        true => asks_folders(here),
         false => root(&there) != root(here) || !own_tries(&there).is_none_or(is_tried),
     }
 }

@@ -5,7 +5,7 @@ use crate::flow::{Effect, Item, View};
 use crate::model::Kind;
 use crate::nginx::Reader;
 use crate::nginx::file_tests::no_folders;
-use crate::nginx::folders::rules_of_page;
+use crate::nginx::folders::{asks_folders, rules_of_page};
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -81,10 +81,7 @@ impl Reader<'_> {
                 options = options.with("index", names);
             }
         }
-        let (mut fallback, mut asks_folders) = (None, true);
-        if let Some(line) = own_tries(scope) {
-            asks_folders = tries(line).0.iter().any(|it| it.ends_with('/'));
-        }
+        let mut fallback = None;
         if let Some(line) = own_tries(scope).filter(|_| !has_scripts) {
             self.report.close(&line.span, HIDDEN_REASON);
             let (mut tries, last) = tries(line);
@@ -112,7 +109,7 @@ impl Reader<'_> {
         if let Some(line) = scope.one("autoindex").filter(|line| line.word(1) == "on") {
             self.report.close(&line.span, "the list of a folder looks different");
             options = options.with("listing", true);
-        } else if asks_folders {
+        } else if asks_folders(scope) {
             options = options.with("endsAtFolders", true);
         }
         options = options.with_some("contentTypes", self.other_types(scope));

@@ -724,3 +724,12 @@ fn a_header_that_was_changed_names_no_client() {
         translated(&text).lacks("clientAddress").lacks("service: shop");
     }
 }
+
+#[test]
+fn nobody_gets_another_path_who_may_be_let_off() {
+    translated(
+        " http-request allow if { ssl_c_used }\n http-request set-path /staff%[path]\n default_backend shop\n",
+    )
+    .is_closed_by(5)
+    .lacks("/staff");
+}

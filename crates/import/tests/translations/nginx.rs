@@ -928,3 +928,12 @@ fn a_break_keeps_a_return_from_its_clients_beside_limit_except() {
     )
     .mentions("QueryRegexp(`a`");
 }
+
+#[test]
+fn an_index_page_that_a_server_answers_for_is_not_sent_from_the_disk() {
+    translated(
+        "server { root /srv; location /staff/index.html { proxy_pass http://a; }\n\
+         location / { try_files $uri $uri/ =404; } }",
+    )
+    .mentions("Path(`/staff/`)");
+}
