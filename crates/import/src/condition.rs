@@ -7,8 +7,8 @@ use std::fmt::Write;
 
 pub(crate) use self::asked::{Asked, Choice};
 use self::changed_path::path_seen;
-use crate::flow::View;
 use crate::steps::{Known, Step, header_behind};
+use crate::view::View;
 
 /// A condition on requests, or on connections.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -24,6 +24,7 @@ mod source;
 mod steps;
 mod tree;
 mod value;
+mod view;
 mod writer;
 
 use std::cell::RefCell;

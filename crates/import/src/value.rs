@@ -1,7 +1,7 @@
 //! Texts with variables of the request, such as the value of a header.
 
 use crate::condition::escaped;
-use crate::flow::View;
+use crate::view::View;
 
 /// A text in which some parts are known only with the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

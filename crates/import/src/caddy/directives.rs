@@ -6,9 +6,10 @@ use crate::caddy::order::sort;
 use crate::caddy::parse::Directive;
 use crate::caddy::routes::Routes;
 use crate::condition::Condition;
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::steps::{Side, Step};
 use crate::tree::Tree;
+use crate::view::View;
 
 /// What holds in a block and those inside of it.
 #[derive(Clone, Debug, Default)]

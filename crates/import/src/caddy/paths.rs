@@ -3,11 +3,12 @@
 use crate::caddy::Reader;
 use crate::caddy::parse::Directive;
 use crate::condition::{Condition, escaped};
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::source::Span;
 use crate::steps::Step;
 use crate::tree::Tree;
 use crate::value::Variable;
+use crate::view::View;
 
 impl Reader<'_> {
     /// Takes a beginning off the path, whatever the case of its letters.

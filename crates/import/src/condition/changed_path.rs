@@ -2,8 +2,8 @@
 
 use super::{Condition, Unknown, escaped};
 use crate::ending::{Before, before, before_only};
-use crate::flow::View;
 use crate::remainder::{Remainder, alternatives, anywhere, at_start, has_start};
+use crate::view::View;
 
 /// What a matcher for the new path means for the old one.
 pub(super) fn path_seen(matcher: &'static str, path: &str, view: &View) -> Condition {

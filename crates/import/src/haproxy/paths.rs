@@ -1,11 +1,11 @@
 //! `set-path`, `replace-path` and their like.
 
-use crate::flow::View;
 use crate::haproxy::Reader;
 use crate::haproxy::parse::Line;
 use crate::haproxy::sample::Sample;
 use crate::steps::Step;
 use crate::value::path_beginning;
+use crate::view::View;
 
 impl Reader<'_> {
     pub(super) fn path(&self, line: &Line, keyword: &str, at: usize) -> Option<(Step, View)> {

@@ -1,7 +1,7 @@
 //! `error_page`
 
 use crate::condition::{Condition, Layer};
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::model::Kind;
 use crate::nginx::Reader;
 use crate::nginx::location::is_pass;
@@ -11,6 +11,7 @@ use crate::nginx::scope::Scope;
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
 use crate::tree::Tree;
+use crate::view::View;
 
 impl Reader<'_> {
     /// Pages for errors of servers. nginx leaves those alone that servers make themselves, unless it is told otherwise.

@@ -3,7 +3,7 @@
 use config::go_regex::GoRegex;
 
 use crate::condition::Condition;
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
 use crate::nginx::expressions::portable;
 use crate::nginx::location::{is_pass, refuses, refuses_within};
@@ -16,6 +16,7 @@ use crate::nginx::statics::{own_tries, tries};
 use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
+use crate::view::View;
 
 impl Reader<'_> {
     /// Leads folders on whose index page has rules of its own.

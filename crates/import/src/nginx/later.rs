@@ -1,10 +1,10 @@
 //! What the lines behind a rewrite mean for it.
 
 use crate::condition::Condition;
-use crate::flow::View;
 use crate::nginx::location::{refuses, refuses_within};
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
+use crate::view::View;
 
 /// Tells whether a rewrite has no flag and is the last one because of a `break`, which is as if the flag were `break`.
 pub(super) fn is_before_break(line: &Directive, scope: &Scope<'_>) -> bool {

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use crate::condition::Condition;
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::model::plain;
 use crate::nginx::Reader;
 use crate::nginx::access::unlimited;
@@ -21,6 +21,7 @@ use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
 use crate::value::Subject;
+use crate::view::View;
 
 /// How a location is compared with paths. The later ones are chosen later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

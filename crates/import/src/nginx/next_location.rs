@@ -1,6 +1,6 @@
 //! The location that nginx chooses after a rewrite in another one.
 
-use crate::flow::{Item, View};
+use crate::flow::Item;
 use crate::nginx::Reader;
 use crate::nginx::parse::Directive;
 use crate::nginx::reach::{NewPath, Next, is_reached};
@@ -8,6 +8,7 @@ use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
+use crate::view::View;
 
 impl Reader<'_> {
     /// What follows a rewrite without a flag in a location, and whether no other line matters: nginx chooses a location

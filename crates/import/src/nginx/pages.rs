@@ -2,7 +2,6 @@
 //! their file may only be sent where nothing else would happen to them.
 
 use crate::condition::Condition;
-use crate::flow::View;
 use crate::nginx::Reader;
 use crate::nginx::expressions::portable;
 use crate::nginx::location::is_pass;
@@ -11,6 +10,7 @@ use crate::nginx::reach::{NewPath, keeps_out};
 use crate::nginx::scope::Scope;
 use crate::nginx::statics::{own_tries, tries};
 use crate::nginx::variables::Scene;
+use crate::view::View;
 
 impl Reader<'_> {
     /// Finds the file that nginx surely sends for a page to everybody who has got to this place.

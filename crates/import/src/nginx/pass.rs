@@ -1,7 +1,7 @@
 //! `proxy_pass` and `grpc_pass`: which servers get a request, and with which path.
 
 use crate::condition::Condition;
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
 use crate::nginx::location::{is_pass, steps};
 use crate::nginx::new_address::regrouped;
@@ -13,6 +13,7 @@ use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
 use crate::value::path_beginning;
+use crate::view::View;
 
 impl Reader<'_> {
     /// Passes requests on to other servers where a condition holds.

@@ -1,10 +1,10 @@
 //! The locations that a rewritten path can lead to, as far as the text of the rewrite tells.
 
 use crate::condition::Condition;
-use crate::flow::View;
 use crate::nginx::expressions::portable;
 use crate::nginx::location::refuses;
 use crate::nginx::parse::Directive;
+use crate::view::View;
 
 /// What nginx does after a rewrite without a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

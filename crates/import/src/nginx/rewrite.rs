@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use config::go_regex::GoRegex;
 
 use crate::condition::{Condition, Layer};
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
 use crate::nginx::expressions::{for_urls, portable};
 use crate::nginx::later::{asks_before_rewrite, is_before_break};
@@ -17,6 +17,7 @@ use crate::nginx::scope::Scope;
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
 use crate::tree::Tree;
+use crate::view::View;
 
 impl Reader<'_> {
     /// Gives what these directives do, and whether they answer in any case.

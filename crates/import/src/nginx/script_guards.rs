@@ -4,7 +4,7 @@
 use config::go_regex::GoRegex;
 
 use crate::condition::Condition;
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
 use crate::nginx::expressions::portable;
 use crate::nginx::folders::new;
@@ -14,6 +14,7 @@ use crate::nginx::scope::Scope;
 use crate::remainder::alternatives;
 use crate::source::Span;
 use crate::steps::Step;
+use crate::view::View;
 
 impl Reader<'_> {
     /// Refuses the other paths of scripts that have a location which may refuse somebody.

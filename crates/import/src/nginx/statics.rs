@@ -1,7 +1,7 @@
 //! Files: `root`, `alias`, `index`, `try_files` and `autoindex`.
 
 use crate::condition::{Condition, Layer};
-use crate::flow::{Effect, Item, View};
+use crate::flow::{Effect, Item};
 use crate::model::Kind;
 use crate::nginx::Reader;
 use crate::nginx::file_tests::no_folders;
@@ -14,6 +14,7 @@ use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
 use crate::tree::Tree;
+use crate::view::View;
 
 impl Reader<'_> {
     /// Serves files where no server is asked.

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::condition::{Condition, Unknown};
-use crate::flow::View;
 use crate::nginx::expressions::portable;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::test::{Test, compared};
 use crate::source::Span;
 use crate::value::{Group, Part, Subject, Value, Variable};
+use crate::view::View;
 
 /// The values that a text may have. The first one counts whose condition holds.
 pub(super) type Choices = Vec<(Condition, Value)>;
