@@ -9,6 +9,11 @@ pub(crate) enum View {
         from: String,
         to: String,
     },
+    /// The same, whatever case the letters of the old beginning had.
+    SwappedAnyCase {
+        from: String,
+        to: String,
+    },
     /// This end was taken off, which all had.
     Shortened(String),
     /// This end was put to it.
@@ -26,6 +31,12 @@ impl View {
         match (self, next) {
             (View::Same, next) | (_, next @ View::Fixed(_)) => next.clone(),
             (first, View::Same) => first.clone(),
+            (View::SwappedAnyCase { .. }, _) | (_, View::SwappedAnyCase { .. }) => {
+                match self.exact().then(&next.exact()) {
+                    View::Swapped { from, to } => View::SwappedAnyCase { from, to },
+                    both => both,
+                }
+            }
             (View::Fixed(path), View::Swapped { from, to }) => match path.strip_prefix(&**from) {
                 Some(rest) => View::Fixed(format!("{to}{rest}")),
                 None => View::Unknown,
@@ -52,6 +63,14 @@ impl View {
                 None => View::Unknown,
             },
             _ => View::Unknown,
+        }
+    }
+
+    /// The view for paths that are written as the configuration has them.
+    fn exact(&self) -> View {
+        match self.clone() {
+            View::SwappedAnyCase { from, to } => View::Swapped { from, to },
+            view => view,
         }
     }
 }

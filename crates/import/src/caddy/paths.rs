@@ -25,7 +25,7 @@ impl Reader<'_> {
             }
             false => Step::strip(prefix, span),
         };
-        let view = View::Swapped { from: prefix.to_owned(), to: String::new() };
+        let view = View::SwappedAnyCase { from: prefix.to_owned(), to: String::new() };
         Some(Item::new(Condition::Always, Effect::Path(step, view), span))
     }
 

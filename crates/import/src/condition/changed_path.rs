@@ -15,13 +15,22 @@ pub(super) fn path_seen(matcher: &'static str, path: &str, view: &View) -> Condi
             Ok(expression) => certain(expression.is_match(fixed)),
             Err(_) => Condition::Unknown(Unknown::Other),
         },
-        (View::Swapped { from, to }, "Path" | "PathPrefix") => match path.strip_prefix(&**to) {
-            // Every path begins with a slash.
-            Some("") if from.is_empty() => certain(matcher == "PathPrefix"),
-            Some(rest) => Condition::is(matcher, format!("{from}{rest}")),
-            None => certain(matcher == "PathPrefix" && to.starts_with(path)),
-        },
-        (View::Swapped { from, to }, _) => {
+        (View::Swapped { from, to } | View::SwappedAnyCase { from, to }, "Path" | "PathPrefix") => {
+            match path.strip_prefix(&**to) {
+                // Every path begins with a slash.
+                Some("") if from.is_empty() => certain(matcher == "PathPrefix"),
+                Some(rest) if has_any_case(view) => {
+                    let end = if matcher == "Path" { "$" } else { "" };
+                    Condition::is(
+                        "PathRegexp",
+                        format!("^(?i:{}){}{end}", escaped(from), escaped(rest)),
+                    )
+                }
+                Some(rest) => Condition::is(matcher, format!("{from}{rest}")),
+                None => certain(matcher == "PathPrefix" && to.starts_with(path)),
+            }
+        }
+        (View::Swapped { from, to } | View::SwappedAnyCase { from, to }, _) => {
             let (flags, expression) = match path.strip_prefix("(?i)") {
                 Some(expression) => ("(?i)", expression),
                 None => ("", path),
@@ -29,7 +38,8 @@ pub(super) fn path_seen(matcher: &'static str, path: &str, view: &View) -> Condi
             let Some(all) = alternatives(expression) else {
                 return Condition::Unknown(Unknown::Other);
             };
-            let seen = |it| expression_seen(flags, it, from, to);
+            let any_case = has_any_case(view) && flags.is_empty();
+            let seen = |it| expression_seen(flags, it, (from, any_case), to);
             let seen =
                 all.into_iter().map(|it| seen(it).unwrap_or(Condition::Unknown(Unknown::Other)));
             Condition::any(seen)
@@ -81,9 +91,19 @@ pub(super) fn path_seen(matcher: &'static str, path: &str, view: &View) -> Condi
     }
 }
 
+/// Tells whether clients can write the old beginning in several ways.
+fn has_any_case(view: &View) -> bool {
+    matches!(view, View::SwappedAnyCase { from, .. } if from.contains(char::is_alphabetic))
+}
+
 /// What an expression for the new path means for the old one. `None`: nobody knows.
-fn expression_seen(flags: &str, expression: &str, from: &str, to: &str) -> Option<Condition> {
-    let old = escaped(from);
+fn expression_seen(
+    flags: &str,
+    expression: &str,
+    (from, any_case): (&str, bool),
+    to: &str,
+) -> Option<Condition> {
+    let old = if any_case { format!("(?i:{})", escaped(from)) } else { escaped(from) };
     let regexp = |text: String| Condition::is("PathRegexp", format!("{flags}{text}"));
     let rest = expression.strip_prefix(&format!("^{}", escaped(to)));
     if let Some(rest) = rest.filter(|rest| !rest.starts_with(['?', '*', '+', '{'])) {
@@ -102,7 +122,10 @@ fn expression_seen(flags: &str, expression: &str, from: &str, to: &str) -> Optio
     }
     let behind = anywhere(flags, expression, to)?;
     // It finds the same behind both beginnings.
-    if behind != Remainder::Found && anywhere(flags, expression, from).as_ref() == Some(&behind) {
+    if !any_case
+        && behind != Remainder::Found
+        && anywhere(flags, expression, from).as_ref() == Some(&behind)
+    {
         return Some(regexp(expression.to_owned()));
     }
     Some(match behind {

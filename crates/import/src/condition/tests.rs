@@ -88,6 +88,12 @@ proptest! {
             let (old_path, new_path) = (format!("{from}{rest}"), format!("{to}{rest}"));
             prop_assert_eq!(is_met(&seen, &old_path), new.is_match(&new_path), "{:?}", seen);
         }
+        let view = View::SwappedAnyCase { from: from.clone(), to: to.clone() };
+        let seen = Condition::is("PathRegexp", expression.as_str()).seen(&view);
+        if seen.is_known() {
+            let (old_path, new_path) = (format!("{}{rest}", from.to_uppercase()), format!("{to}{rest}"));
+            prop_assert_eq!(is_met(&seen, &old_path), new.is_match(&new_path), "{:?}", seen);
+        }
     }
 }
 

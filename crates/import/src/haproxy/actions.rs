@@ -104,6 +104,7 @@ impl Reader<'_> {
                     _ if CHANGES.contains(&keyword) => {
                         ("answers 403 to all who may be meant", true)
                     }
+                    _ if ALLOWANCES.contains(&keyword) => ("who may be meant is not let off", true),
                     _ => ("the rule is left out", keyword.starts_with("set-var(")),
                 };
                 let reason = format!("{does}: no matcher knows {unknown}");
@@ -194,9 +195,7 @@ impl Reader<'_> {
         let (span, entry) = (&line.span, conditions.entry);
         let effect = match keyword {
             // How many rules are left out is known when all are read.
-            "allow" | "accept" | "reqallow" | "reqiallow" | "reqpass" | "reqipass" => {
-                Effect::Skip(usize::MAX)
-            }
+            _ if ALLOWANCES.contains(&keyword) => Effect::Skip(usize::MAX),
             "reqdeny" | "reqideny" => Effect::Answer(vec![Step::respond(403, span)]),
             "reqtarpit" | "reqitarpit" => Effect::Answer(vec![Step::respond(500, span)]),
             "deny" | "block" | "tarpit" => {
@@ -369,6 +368,9 @@ impl Reader<'_> {
         }
     }
 }
+
+/// Actions that end the rules of their kind.
+const ALLOWANCES: [&str; 6] = ["allow", "accept", "reqallow", "reqiallow", "reqpass", "reqipass"];
 
 fn is_of_response(line: &Line) -> bool {
     line.word(0).contains("response") || line.word(0) == "rspadd"

@@ -317,3 +317,14 @@ fn of_several_rewrites_only_the_first_counts() {
     let text = "http://a.org {\n rewrite /older/* /open/x\n rewrite /open/* /staff/x\n reverse_proxy b:80\n}\n";
     translated(text).has(&["PathRegexp(`(?i)^/older/`)", "middlewares: [path]\n"]);
 }
+
+#[test]
+fn a_beginning_in_other_letters_leads_past_no_rule() {
+    let site = |matcher: &str| {
+        translated(&format!(
+            "http://a.org {{\n @shut {matcher}\n handle_path /old/* {{\n respond @shut 403\n reverse_proxy b:80\n }}\n}}\n"
+        ))
+    };
+    site("path_regexp ^/staff/").has(&["PathRegexp(`^(?i:/old)/staff/`)", "[refused]"]);
+    site("path /1/*").has(&["PathRegexp(`^(?i:/old)/1/`)", "[refused]"]);
+}

@@ -281,7 +281,9 @@ fn spellings(target: &str, open: Option<&str>) -> Vec<String> {
         all.push(format!("/{}%{code:02x}{}", &inner[..at], &inner[at + 1..]));
     }
     let below = inner.trim_end_matches('/');
-    if below.contains('/') {
+    if let Some((first, rest)) = inner.split_once('/').filter(|_| below.contains('/')) {
+        // One rule may mind the case of letters where another one does not.
+        all.push(format!("/{}/{rest}", first.to_uppercase()));
         all.push(format!("/{}", inner.replace('/', "%2F")));
         all.push(format!("/{}", inner.replacen('/', "%2f", 1)));
         all.push(format!("/{}", inner.replacen('/', "//", 1)));
