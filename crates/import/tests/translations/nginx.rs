@@ -926,7 +926,7 @@ fn a_break_keeps_a_return_from_its_clients_beside_limit_except() {
         "server { location / { limit_except GET { deny all; }\n\
          if ($arg_a) { break; } return 200 here; proxy_pass http://a; } }",
     )
-    .mentions("QueryRegexp(`a`");
+    .has(&["URIRegexp(", "service: a", "[answer-200]"]);
 }
 
 #[test]
