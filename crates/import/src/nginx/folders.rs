@@ -219,15 +219,17 @@ fn paths(location: &Directive) -> Condition {
 
 /// Tells whether the same path has another answer there.
 fn has_other_content(lines: &[Directive], here: &Scope<'_>) -> bool {
-    let root = |scope: &Scope<'_>| {
-        scope.one_of(&["root", "alias"]).map(|it| (it.name().to_owned(), it.word(1).to_owned()))
-    };
     let there = Scope::default().inside(here.http()).inside(here.server()).inside(lines);
     let is_tried = |line| tries(line).0.iter().any(|it| it == "{path}");
     match lines.iter().any(is_pass) {
         true => asks_folders(here),
         false => root(&there) != root(here) || !own_tries(&there).is_none_or(is_tried),
     }
+}
+
+/// The line that names the folder of files, and that folder.
+fn root<'a>(scope: &Scope<'a>) -> Option<(&'a str, &'a str)> {
+    scope.one_of(&["root", "alias"]).map(|it| (it.name(), it.word(1)))
 }
 
 /// The folders whose index page gets another path, though they keep theirs.
@@ -237,13 +239,18 @@ fn rewrites_of_page(
     scene: &Scene,
     view: &View,
 ) -> Condition {
+    let looks_elsewhere = || {
+        let server = Scope::default().inside(here.http()).inside(here.server());
+        std::ptr::eq(lines, here.server()) && root(&server) != root(here)
+    };
     let of_line = |line: &Directive| match (line.name(), portable(line.word(1))) {
         ("rewrite", Some(pattern)) => held(&Condition::is("PathRegexp", pattern), scene, view),
-        // Those that ask for files are not about pages that exist.
+        // Those that ask for files are not about pages that exist, unless they look in another folder.
         ("if", _) => match scene.condition_in(here, line) {
             condition if condition.is_known() => {
                 condition.and(&rewrites_of_page(line.lines(), here, scene, view))
             }
+            _ if looks_elsewhere() => rewrites_of_page(line.lines(), here, scene, view),
             _ => Condition::Never,
         },
         ("location", _) => {

@@ -937,3 +937,15 @@ fn an_index_page_that_a_server_answers_for_is_not_sent_from_the_disk() {
     )
     .mentions("Path(`/staff/`)");
 }
+
+#[test]
+fn an_index_page_is_missing_for_a_server_that_looks_in_another_folder() {
+    let site = |root: &str| {
+        translated(&format!(
+            "server {{ {root} if (!-f $request_filename) {{ rewrite (.*)\\.html$ $1 last; }}\n\
+             location / {{ root /srv; }} }}"
+        ))
+    };
+    site("").mentions("[refused]");
+    site("root /srv;").lacks("[refused]");
+}
