@@ -395,6 +395,9 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_image_starts_and_is_healthy() {
+    if system::arguments_of_first_process().is_none() {
+        return eprintln!("left out: the image has the program for Linux");
+    }
     in_namespaces("an_image_of_this_program");
 }
 
