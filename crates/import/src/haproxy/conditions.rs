@@ -7,7 +7,7 @@ use crate::condition::{Condition, Unknown, escaped};
 use crate::haproxy::door::Entry;
 use crate::haproxy::filters::filtered;
 use crate::haproxy::parse::{Line, Section};
-use crate::haproxy::sample::{Sample, call};
+use crate::haproxy::sample::{Sample, is_load};
 use crate::haproxy::source::Source;
 use crate::haproxy::test::Test;
 use crate::ranges::range;
@@ -472,24 +472,6 @@ fn field(
             Some(Condition::Is(regexp, vec![name.to_owned(), pattern]))
         }
     })
-}
-
-/// Tells whether a sample counts what is under way: such conditions limit load.
-fn is_load(sample: &Sample, test: &Test) -> bool {
-    let (name, _) = call(&sample.name);
-    // Whether a header is there, or twice, is no load. Ferrovia itself refuses a doubt about the host or the body's length.
-    if name.ends_with("hdr_cnt") || name.ends_with("cook_cnt") {
-        let is_alike = |count| {
-            test.has_number(count).is_some() && test.has_number(count) == test.has_number(0)
-        };
-        let is_framing = name.ends_with("hdr_cnt")
-            && ["content-length", "transfer-encoding"].contains(&&*sample.argument.to_lowercase());
-        return sample.is_host() || is_alike(1) && (is_framing || is_alike(2));
-    }
-    ["_rate", "_cur", "_cnt", "_conn", "_free", "_queue", "_size"]
-        .iter()
-        .any(|end| name.ends_with(end))
-        || ["nbsrv", "queue", "avg_queue", "srv_is_up", "connslots", "date", "rand"].contains(&name)
 }
 
 pub(super) const TRUST_HINT: &str =

@@ -1,6 +1,7 @@
 //! HAProxy's samples: `req.hdr(host),lower` and the texts that contain them.
 
 use crate::haproxy::door::Entry;
+use crate::haproxy::test::Test;
 use crate::value::{Value, Variable};
 
 /// What a sample looks at, and what is done with that.
@@ -170,6 +171,24 @@ fn closing(text: &str) -> Option<usize> {
         }
     }
     None
+}
+
+/// Tells whether a sample counts what is under way: such conditions limit load.
+pub(super) fn is_load(sample: &Sample, test: &Test) -> bool {
+    let (name, _) = call(&sample.name);
+    // Whether a header is there, or twice, is no load. Ferrovia itself refuses a doubt about the host or the body's length.
+    if name.ends_with("hdr_cnt") || name.ends_with("cook_cnt") {
+        let is_alike = |count| {
+            test.has_number(count).is_some() && test.has_number(count) == test.has_number(0)
+        };
+        let is_framing = name.ends_with("hdr_cnt")
+            && ["content-length", "transfer-encoding"].contains(&&*sample.argument.to_lowercase());
+        return sample.is_host() || is_alike(1) && (is_framing || is_alike(2));
+    }
+    ["_rate", "_cur", "_cnt", "_conn", "_free", "_queue", "_size"]
+        .iter()
+        .any(|end| name.ends_with(end))
+        || ["nbsrv", "queue", "avg_queue", "srv_is_up", "connslots", "date", "rand"].contains(&name)
 }
 
 #[cfg(test)]
