@@ -184,7 +184,7 @@ impl<'a> Run<'a> {
         let wanted = Wanted {
             present: expand(&step.wait_for)?,
             absent: expand(&step.wait_gone)?,
-            unchanged_for: if step.settle { SETTLED } else { Duration::ZERO },
+            unchanged_for: if step.settle { settled_after_change() } else { Duration::ZERO },
         };
         rawdata::wait(self.api, &wanted, || self.proxy.check_running())
     }
@@ -279,6 +279,12 @@ impl<'a> Run<'a> {
 /// How long the API must not change to count as settled. Both proxies react to a file within a
 /// few milliseconds.
 const SETTLED: Duration = Duration::from_millis(300);
+
+/// The same after a file was written. Without events of files, Ferrovia looks at them every two seconds.
+fn settled_after_change() -> Duration {
+    let has_events = std::env::var_os("FERROVIA_PORTABLE").is_none();
+    if has_events { SETTLED } else { SETTLED + Duration::from_millis(2500) }
+}
 /// The name of the access log.
 const ACCESS_LOG: &str = "access.log";
 const PATIENCE: Duration = Duration::from_secs(5);
