@@ -23,7 +23,7 @@ impl Reader<'_> {
         let (there, _) = chosen(page, server)?;
         let own = here.innermost_location().map_or(here.server(), Directive::lines);
         let view = View::Fixed(page.to_owned());
-        // Who comes from there has got past all that does not depend on the path.
+        // A request from that location has passed every rule that does not depend on the path.
         let is_answered = match std::ptr::eq(there.own(), own) {
             true => own.iter().any(is_pass) || is_met(own, &view, here, scene),
             false => there.innermost_location().is_some() && answers(there.own(), &view),
