@@ -38,6 +38,8 @@ pub(crate) enum Effect {
     NewPath(Step, View),
     /// The path is settled, and only [`Effect::Path`] may change it again.
     Settle,
+    /// This is the answer if the path is settled.
+    AnswerIfSettled(Vec<Step>),
     /// Servers get the path that the client asked for.
     OldPath,
     /// Other items come first, then those that follow.
@@ -251,7 +253,8 @@ impl Flow<'_> {
                 taken.view = View::Same;
                 self.walk(model, rest, taken, found);
             }
-            Effect::Answer(steps) => {
+            Effect::AnswerIfSettled(_) if !way.is_settled => return false,
+            Effect::Answer(steps) | Effect::AnswerIfSettled(steps) => {
                 taken.span = item.span.clone();
                 taken.steps.retain(|step| match step {
                     Step::Header(it) => self.answers_have_headers && it.side != Side::Request,

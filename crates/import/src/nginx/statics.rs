@@ -57,6 +57,11 @@ impl Reader<'_> {
         };
         self.report.close(&line.span, HIDDEN_REASON);
         let mut items = self.folders(scope, scene, span);
+        // nginx cannot tell what `alias` stands for in a path that `rewrite … break` has made.
+        if alias.is_some() && [scope.server(), scope.own()].into_iter().any(has_break) {
+            let failed = Effect::AnswerIfSettled(vec![Step::respond(500, &line.span)]);
+            items.insert(0, Item::new(Condition::Always, failed, &line.span));
+        }
         if alias.is_some() && !path.trim_end_matches('/').is_empty() {
             let prefix = path.trim_end_matches('/');
             let view = View::Swapped { from: prefix.to_owned(), to: String::new() };
@@ -293,6 +298,14 @@ impl Reader<'_> {
         }
         steps
     }
+}
+
+/// Tells whether `break` ends the rewrites of a block, by itself or as the flag of one.
+fn has_break(lines: &[Directive]) -> bool {
+    lines.iter().any(|it| match it.name() {
+        "if" => has_break(it.lines()),
+        name => name == "break" || name == "rewrite" && it.word(3) == "break",
+    })
 }
 
 /// Takes the blocks away that are entered in any case.

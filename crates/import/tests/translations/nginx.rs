@@ -949,3 +949,14 @@ fn an_index_page_is_missing_for_a_server_that_looks_in_another_folder() {
     site("").mentions("[refused]");
     site("root /srv;").lacks("[refused]");
 }
+
+#[test]
+fn an_alias_has_no_file_for_a_path_that_a_rewrite_with_break_has_made() {
+    let site = |flag: &str| {
+        translated(&format!(
+            "server {{ rewrite ^/old/(.*)$ /img/$1 {flag}; location /img/ {{ alias /srv/img/; }} }}"
+        ))
+    };
+    site("break").has(&["status: 500", "root: /srv/img"]);
+    site("last").lacks("status: 500");
+}

@@ -135,15 +135,14 @@ impl Ask {
 
     /// The index page that a server was asked for, where the client asked for the folder.
     fn for_page_of_folder(&self, got: &Answer) -> Option<Self> {
-        let page = got.asked.split_once(' ')?.1;
+        let asked = got.asked.split_once(' ')?.1;
         let folder = self.target().split('?').next().filter(|it| it.ends_with('/'))?;
-        let name = page.split('?').next()?.strip_prefix(folder)?;
-        if name.is_empty() || name.contains('/') {
-            return None;
-        }
+        // The server may know the folder by another path.
+        let at = asked.split('?').next().filter(|it| !it.ends_with('/'))?.rfind('/')?;
+        let page = format!("{folder}{}", &asked[at + 1..]);
         let mut ask = self.clone();
         let Message::Http { target, .. } = &mut ask.message else { return None };
-        page.clone_into(target);
+        *target = page;
         Some(ask)
     }
 
@@ -233,11 +232,15 @@ mod tests {
                 "GET http://a.org/staff/index.html",
             ],
         );
-        // A page elsewhere has other rules.
+        // A page elsewhere has other rules: only one of the folder is asked for.
         check(
             "http://a.org/open/",
             "/staff/keys",
-            &["GET http://a.org/open/", "GET http://a.org/open/ | Host: a.org:80"],
+            &[
+                "GET http://a.org/open/",
+                "GET http://a.org/open/ | Host: a.org:80",
+                "GET http://a.org/open/keys",
+            ],
         );
     }
 }
