@@ -16,7 +16,7 @@ use crate::nginx::reach::is_reached;
 use crate::nginx::rewrite::finds_all;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::{UNKNOWN, answer};
-use crate::nginx::statics::own_tries;
+use crate::nginx::statics::{lost_alias, own_tries};
 use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
@@ -220,6 +220,7 @@ impl Reader<'_> {
             items.extend(self.passed_if(block, scope, scene, path));
         }
         let pass = scope.own().iter().find(|it| is_pass(it));
+        items.extend(lost_alias(scope).filter(|_| pass.is_none()));
         match pass.map(|it| (it, it.name())) {
             Some((line, "proxy_pass" | "grpc_pass")) => {
                 items.extend(self.passed(line, scope, scene, path));

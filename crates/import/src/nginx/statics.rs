@@ -57,11 +57,6 @@ impl Reader<'_> {
         };
         self.report.close(&line.span, HIDDEN_REASON);
         let mut items = self.folders(scope, scene, span);
-        // nginx cannot tell what `alias` stands for in a path that `rewrite … break` has made.
-        if alias.is_some() && [scope.server(), scope.own()].into_iter().any(has_break) {
-            let failed = Effect::AnswerIfSettled(vec![Step::respond(500, &line.span)]);
-            items.insert(0, Item::new(Condition::Always, failed, &line.span));
-        }
         if alias.is_some() && !path.trim_end_matches('/').is_empty() {
             let prefix = path.trim_end_matches('/');
             let view = View::Swapped { from: prefix.to_owned(), to: String::new() };
@@ -298,6 +293,14 @@ impl Reader<'_> {
         }
         steps
     }
+}
+
+/// The answer of nginx where it cannot tell what `alias` stands for: in a path that `rewrite … break` has made.
+pub(super) fn lost_alias(scope: &Scope<'_>) -> Option<Item> {
+    let line = scope.one_of(&["root", "alias"]).filter(|it| it.name() == "alias")?;
+    let failed = Effect::AnswerIfSettled(vec![Step::respond(500, &line.span)]);
+    let may_fail = has_break(scope.server()) || has_break(scope.own());
+    may_fail.then(|| Item::new(Condition::Always, failed, &line.span))
 }
 
 /// Tells whether `break` ends the rewrites of a block, by itself or as the flag of one.
