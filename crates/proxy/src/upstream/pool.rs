@@ -20,6 +20,12 @@ use crate::upstream::sequential::Connection;
 /// Identifies a server and the transport it is reached by.
 type Key = (u64, u64);
 
+/// How long a connection beyond the limit waits for another request. Clients with many streams send their requests in
+/// waves, and each wave would open hundreds of connections that the last one has closed.
+const SURPLUS_TIME: Duration = Duration::from_millis(500);
+/// A lower limit is somebody's choice, as for a server with few processes, and holds at every moment.
+const USUAL_IDLE_MAX: usize = 200;
+
 /// Holds a worker's connections.
 #[derive(Default)]
 pub(crate) struct Pool {
@@ -266,12 +272,13 @@ impl Lease {
         }
         let mut servers = pool.servers.borrow_mut();
         let connections = servers.entry((server.endpoint.id, transport.id)).or_default();
-        let timeout = transport.idle_timeout;
+        let is_surplus = connections.idle.len() >= transport.idle_max;
+        let timeout = if is_surplus { Some(SURPLUS_TIME) } else { transport.idle_timeout };
         let idle = Idle { connection, since: now, timeout, server: Arc::downgrade(&server) };
         if !connections.waiting.is_empty() {
             return connections.hand_on(idle);
         }
-        if connections.idle.len() < transport.idle_max {
+        if !is_surplus || transport.idle_max >= USUAL_IDLE_MAX {
             connections.idle.push(idle);
         }
     }

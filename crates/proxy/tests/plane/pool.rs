@@ -144,6 +144,33 @@ fn a_new_connection_that_is_closed_is_no_reason_to_try_again() {
 }
 
 #[test]
+fn connections_beyond_the_usual_limit_wait_for_the_next_wave_and_no_longer() {
+    let server = Server::start();
+    let mut setup = Setup::new(server.address);
+    setup.transport.max_idle_conns_per_host = 200;
+    let rig = setup.start();
+    let (mut clients, mut peers) = (Vec::new(), Vec::new());
+    for _ in 0..201 {
+        clients.push(rig.client_sending(get("/")));
+        let mut peer = server.accept();
+        peer.request();
+        peers.push(peer);
+    }
+    for (client, peer) in clients.iter_mut().zip(&mut peers) {
+        peer.send(ok("done"));
+        client.answer();
+    }
+    let mut surplus = peers.pop().expect("the last one");
+    clients[0].send(get("/"));
+    surplus.request();
+    surplus.send(ok("again"));
+    clients[0].answer();
+    surplus.is_silent_for(std::time::Duration::from_secs(20));
+    assert!(surplus.has_ended());
+    assert!(!peers.iter_mut().any(|peer| peer.has_ended()));
+}
+
+#[test]
 fn no_more_connections_than_allowed_stay_idle() {
     for (idle_max, kept) in [(2, 2), (-1, 0)] {
         let server = Server::start();

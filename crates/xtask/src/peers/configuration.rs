@@ -262,14 +262,14 @@ http {{
   upstream bench {{
     server 127.0.0.1:{first};
     server 127.0.0.1:{second};
-    keepalive 128;
+    keepalive 1024;
     keepalive_requests 1000000000;
     keepalive_timeout 300s;
   }}
   upstream grpc {{
     server 127.0.0.1:{first_grpc};
     server 127.0.0.1:{second_grpc};
-    keepalive 128;
+    keepalive 1024;
     keepalive_requests 1000000000;
     keepalive_timeout 300s;
   }}
@@ -448,7 +448,7 @@ fn caddy(site: &Site) -> String {
     import same
     transport http {{
       keepalive 300s
-      keepalive_idle_conns_per_host 256
+      keepalive_idle_conns_per_host 1024
     }}
   }}
 }}
