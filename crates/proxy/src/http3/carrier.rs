@@ -80,7 +80,7 @@ impl StreamProtocol for Session {
             let asked = asked.unwrap_or(Priority { is_incremental: true, ..Priority::default() });
             self.prioritize(stream, asked.with(value.as_bytes()));
         }
-        let mut head = BytesMut::new();
+        let mut head = BytesMut::with_capacity(HEAD_USUAL);
         http3::put_head(&mut head, status, headers);
         self.send(stream, [head.freeze()], is_last)
     }
@@ -94,8 +94,14 @@ impl StreamProtocol for Session {
         if data.is_empty() {
             return self.send(stream, [], is_last);
         }
-        let mut head = BytesMut::with_capacity(FRAME_HEAD_MAX);
+        let is_copied = data.len() <= COPIED_MAX;
+        let room = FRAME_HEAD_MAX + if is_copied { data.len() } else { 0 };
+        let mut head = BytesMut::with_capacity(room);
         http3::put_data_head(&mut head, data.len());
+        if is_copied {
+            head.extend_from_slice(&data);
+            return self.send(stream, [head.freeze()], is_last);
+        }
         self.send(stream, [head.freeze(), data], is_last)
     }
 
@@ -191,3 +197,8 @@ impl Session {
 
 /// Two integers.
 const FRAME_HEAD_MAX: usize = 16;
+/// Bytes of most heads of responses.
+const HEAD_USUAL: usize = 256;
+/// Data up to this length is copied behind the head of its frame. QUIC keeps each piece until it is acknowledged, and
+/// with it all of the buffer that it was read into.
+const COPIED_MAX: usize = 1024;

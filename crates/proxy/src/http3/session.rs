@@ -161,8 +161,15 @@ impl Session {
         self.streams.borrow_mut().values_mut().for_each(|stream| stream.break_off(Broken::Gone));
     }
 
-    /// Takes in what has happened to a stream.
-    pub(crate) fn handle(self: &Rc<Self>, event: StreamEvent) {
+    /// Takes in what has happened to a stream. Tells how many requests have begun.
+    pub(crate) fn handle(self: &Rc<Self>, event: StreamEvent) -> usize {
+        let before = self.next_request.get();
+        self.follow(event);
+        // Every fourth number is that of a request.
+        usize::try_from((self.next_request.get() - before) / 4).unwrap_or_default()
+    }
+
+    fn follow(self: &Rc<Self>, event: StreamEvent) {
         match event {
             StreamEvent::Opened { dir } => {
                 while let Some(id) = self.link.with(|quic| quic.streams().accept(dir)) {

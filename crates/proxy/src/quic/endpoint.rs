@@ -3,6 +3,7 @@
 //! The task of a socket: receives what is there, lets connections take it in, then lets each that has something to
 //! say speak once.
 
+use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
@@ -44,6 +45,9 @@ const HANDSHAKES_MAX: usize = 10 * HANDSHAKES_USUAL;
 const SENDINGS: usize = 4;
 /// Times that datagrams are received before what they began gets its turn.
 const RECEIPTS: usize = 4;
+/// Requests that begin before those under way get their turn. The others wait as datagrams, of a hundredth of the memory:
+/// a busy worker so finds its requests in the processor's cache, and needs fewer connections to servers.
+const BEGUN_MAX: usize = 32;
 
 /// A socket, and the connections on it.
 struct Endpoint {
@@ -69,10 +73,13 @@ struct Endpoint {
     out: Vec<u8>,
     /// What is answered to datagrams that belong to no connection.
     answer: Vec<u8>,
-    received: Vec<Received>,
-    /// Room for lists of connections.
+    received: VecDeque<Received>,
+    /// Room for a list of connections.
     spare: Vec<ConnectionHandle>,
-    touched: Vec<ConnectionHandle>,
+    /// Who got the last datagrams, and has not taken them in.
+    touched: Option<ConnectionHandle>,
+    /// Requests that began in this turn.
+    begun: usize,
 }
 
 /// A connection.
@@ -174,9 +181,10 @@ impl Endpoint {
             blocked: None,
             out: Vec::new(),
             answer: Vec::new(),
-            received: Vec::new(),
+            received: VecDeque::new(),
             spare: Vec::new(),
-            touched: Vec::new(),
+            touched: None,
+            begun: 0,
         })
     }
 
@@ -222,36 +230,47 @@ impl Endpoint {
         }
     }
 
-    /// Receives what is there. Tells whether there was anything.
+    /// Receives what is there, until enough requests have begun. Tells whether there was anything.
     fn receive(&mut self, now: Instant, context: &mut Context<'_>) -> bool {
-        let mut received = std::mem::take(&mut self.received);
-        for _ in 0..RECEIPTS {
-            let came = match &mut self.way_on {
-                Some(way) => way.poll_receive(context, &mut received),
-                None => self.socket.poll_receive(context, &mut received),
+        let (mut has_received, mut receipts) = (false, 0);
+        self.begun = 0;
+        while self.begun < BEGUN_MAX {
+            let Some(Received { meta, datagram }) = self.received.pop_front() else {
+                receipts += 1;
+                if receipts > RECEIPTS || self.poll_receive(context).is_pending() {
+                    break;
+                }
+                continue;
             };
-            match came {
-                Poll::Ready(Ok(())) => {}
-                // Such as that an answer did not reach its client.
-                Poll::Ready(Err(error)) => tracing::trace!(%error, "cannot receive datagrams"),
-                Poll::Pending => break,
+            if !std::mem::replace(&mut has_received, true) {
+                self.worker.rest.end(&self.worker);
             }
-        }
-        let has_received = !received.is_empty();
-        if has_received {
-            self.worker.rest.end(&self.worker);
-        }
-        for Received { meta, datagram } in received.drain(..) {
             match &self.way_back {
                 Some(way) if self.is_of_another(&datagram) => way.pass(&meta, &datagram),
                 _ => self.take(datagram, &meta, now),
             }
         }
-        self.received = received;
-        let mut touched = std::mem::take(&mut self.touched);
-        touched.drain(..).for_each(|connection| self.attend(connection, now));
-        self.touched = touched;
+        self.touch(None, now);
         has_received
+    }
+
+    fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let came = match &mut self.way_on {
+            Some(way) => way.poll_receive(context, &mut self.received),
+            None => self.socket.poll_receive(context, &mut self.received),
+        };
+        // Such as that an answer did not reach its client.
+        came.map(|it| {
+            it.unwrap_or_else(|error| tracing::trace!(%error, "cannot receive datagrams"))
+        })
+    }
+
+    /// Takes note of who got a datagram. Who got those before takes them in.
+    fn touch(&mut self, connection: Option<ConnectionHandle>, now: Instant) {
+        let before = std::mem::replace(&mut self.touched, connection);
+        if let Some(before) = before.filter(|it| Some(*it) != connection) {
+            self.attend(before, now);
+        }
     }
 
     fn is_of_another(&self, datagram: &[u8]) -> bool {
@@ -270,9 +289,7 @@ impl Endpoint {
                 let Some(served) = self.connections.get(&connection) else { return };
                 served.link.with(|quic| quic.handle_event(event));
                 served.link.wake();
-                if self.touched.last() != Some(&connection) {
-                    self.touched.push(connection);
-                }
+                self.touch(Some(connection), now);
             }
         }
     }
@@ -313,7 +330,7 @@ impl Endpoint {
                 let served = Served { link, peer, state, scheduled: None, probe: None };
                 self.connections.insert(connection, served);
                 self.handshakes += 1;
-                self.touched.push(connection);
+                self.touch(Some(connection), now);
             }
             Err(AcceptError { response, .. }) => {
                 if let Some(transmit) = response {
@@ -351,7 +368,7 @@ impl Endpoint {
                 }
                 Some(Event::Stream(event)) => {
                     if let State::Open { session, .. } = &served.state {
-                        session.handle(event);
+                        self.begun += session.handle(event);
                     }
                 }
                 Some(Event::ConnectionLost { reason }) => {

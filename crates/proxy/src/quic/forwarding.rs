@@ -5,6 +5,7 @@
 //! connections. That one still answers through its copy of the socket for clients, and has the same with the
 //! process before it.
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -63,7 +64,7 @@ impl WayOn {
     pub(super) fn poll_receive(
         &mut self,
         context: &mut Context<'_>,
-        received: &mut Vec<Received>,
+        received: &mut VecDeque<Received>,
     ) -> Poll<io::Result<()>> {
         for count in 0..DATAGRAMS {
             let mut buffer = tokio::io::ReadBuf::new(&mut self.buffer);
@@ -74,7 +75,7 @@ impl WayOn {
             }
             if let Some((head, datagram)) = buffer.filled().split_first_chunk() {
                 let meta = meta(head, datagram.len());
-                received.push(Received { meta, datagram: BytesMut::from(datagram) });
+                received.push_back(Received { meta, datagram: BytesMut::from(datagram) });
             }
         }
         Poll::Ready(Ok(()))
@@ -148,7 +149,7 @@ mod tests {
             sent.dst_ip = local.map(|ip| ip.parse().expect("an address"));
             sent.ecn = ecn;
             back.pass(&sent, b"a datagram");
-            let mut received = Vec::new();
+            let mut received = VecDeque::new();
             poll_fn(|context| on.poll_receive(context, &mut received)).await.expect("a datagram");
             let Received { meta, datagram } = &received[0];
             assert_eq!((meta.addr, meta.dst_ip, meta.ecn), (sent.addr, sent.dst_ip, ecn));
@@ -164,7 +165,7 @@ mod tests {
         sent.addr = "10.1.2.3:40".parse().expect("an address");
         // As many as a socket has room for without a word.
         (0..150).for_each(|_| back.pass(&sent, &[7; 1200]));
-        let mut received = Vec::new();
+        let mut received = VecDeque::new();
         while received.len() < 150 {
             poll_fn(|context| on.poll_receive(context, &mut received)).await.expect("datagrams");
         }

@@ -2,6 +2,7 @@
 //!
 //! A worker's socket: many datagrams for one call of the kernel, in both directions.
 
+use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -58,7 +59,7 @@ impl Socket {
     pub(super) fn poll_receive(
         &mut self,
         context: &mut Context<'_>,
-        received: &mut Vec<Received>,
+        received: &mut VecDeque<Received>,
     ) -> Poll<io::Result<()>> {
         let Self { io, state, buffer } = self;
         loop {
