@@ -162,6 +162,25 @@ fn a_reset_is_passed_on() {
 }
 
 #[test]
+fn an_end_or_a_reset_that_comes_with_the_last_bytes_stays_what_it_is() {
+    let server = serve(|mut stream| {
+        let mut wish = [0];
+        stream.read_exact(&mut wish)?;
+        stream.write_all(b"last")?;
+        SockRef::from(&stream).set_linger((wish == *b"r").then_some(Duration::ZERO))
+    });
+    let site = Site::start(&file(ALL, &servers(&[server]), ""));
+    for wish in [b"e", b"r"].repeat(200) {
+        let mut stream = connect(site.web()).expect("a connection");
+        stream.write_all(wish).expect("a server that reads");
+        let mut received = Vec::new();
+        let end = stream.read_to_end(&mut received).map_err(|error| error.kind());
+        let expected = if wish == b"e" { Ok(4) } else { Err(io::ErrorKind::ConnectionReset) };
+        assert_eq!((end, &received[..]), (expected, &b"last"[..]));
+    }
+}
+
+#[test]
 fn postgresql_asks_for_tls_in_clear_text() {
     let server = serve(answer_at_end);
     let router = "rule: 'HostSNI(`db.org`)', tls: {}";

@@ -7,6 +7,8 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Buf;
+
 use crate::clock::{Alarm, Clock};
 use crate::net::{Pipe, Pipes, ReadSize, Wire};
 use crate::observe::Transfer;
@@ -17,6 +19,8 @@ enum Flow {
     Open,
     /// The source is done; the end is still to be passed on.
     Ending,
+    /// The source has failed; what came before is still to be passed on.
+    Failing(io::ErrorKind),
     Ended,
 }
 
@@ -132,6 +136,7 @@ impl<'a> Direction<'a> {
                     }
                     Poll::Pending => return Ok(()),
                 },
+                Flow::Failing(kind) => return Err(kind.into()),
                 Flow::Open => {}
             }
             let mut source = self.source.borrow_mut();
@@ -181,7 +186,18 @@ impl<'a> Direction<'a> {
             let length = source.read.len();
             self.is_busy = length >= BUSY;
             self.carried.set(self.carried.get() + length as u64);
-            let data = source.take(length);
+            let mut data = source.take(length);
+            // The end often comes with the last bytes, and goes on in one packet with them.
+            if length > 0 && !self.is_busy {
+                match source.socket.has_ended() {
+                    Ok(false) => {}
+                    Ok(true) => {
+                        data.advance(sink.socket.write_before_end(&data)?);
+                        self.flow = Flow::Ending;
+                    }
+                    Err(error) => self.flow = Flow::Failing(error.kind()),
+                }
+            }
             sink.queue(data, b"");
         }
     }

@@ -24,8 +24,9 @@ pub use own::processes::{
     list_processes, memory, process, usage,
 };
 pub use own::streams::{
-    ACCEPTED_HAVE_OPTIONS, LIMITS_UNSENT, NO_SIGNAL, RECEIVED_NOT_INHERITED, SOCKET_NOT_INHERITED,
-    keep_alive_probes, limit_unsent, move_bytes, open_pipe, send_file, send_to_abstract_name,
+    ACCEPTED_HAVE_OPTIONS, LIMITS_UNSENT, MORE_FOLLOWS, NO_SIGNAL, RECEIVED_NOT_INHERITED,
+    SOCKET_NOT_INHERITED, acknowledge_with_first_bytes, keep_alive_probes, limit_unsent,
+    move_bytes, open_pipe, send_file, send_to_abstract_name,
 };
 pub use sockets::{
     HAS_DUAL_STACK, SHARES_PORTS_SAFELY, allow_long_datagrams, enlarge_receive_buffer,

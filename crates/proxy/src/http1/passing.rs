@@ -29,8 +29,10 @@ pub(super) struct Passing {
     is_flowing: bool,
     /// The kernel sends a file.
     is_file: bool,
-    /// It takes more of the file at once.
-    is_long_file: bool,
+    /// So much of the file is sent.
+    sent: u64,
+    /// The kernel takes so much of it at once, which is more than usual.
+    unsent_max: Option<u32>,
 }
 
 impl Passing {
@@ -49,10 +51,12 @@ impl Passing {
                 _ => 0,
             };
             let goes_on = polled.is_some() && rest != Some(sent);
-            let is_long = goes_on && (self.is_long_file || rest >= Some(LONG_FILE_MIN));
-            if is_long != self.is_long_file {
-                self.is_long_file = is_long;
-                client.wire.borrow().socket.expect_long_file(is_long);
+            self.sent += sent;
+            let is_long = goes_on && (self.unsent_max.is_some() || rest >= Some(LONG_FILE_MIN));
+            let unsent_max = is_long.then(|| unsent_of_file_max(self.sent));
+            if unsent_max != self.unsent_max {
+                self.unsent_max = unsent_max;
+                client.wire.borrow().socket.widen(unsent_max);
             }
             if let Some(polled) = polled {
                 return polled;
@@ -123,6 +127,13 @@ impl Passing {
     }
 }
 
+/// Bytes of a long file that the kernel may hold unsent. They count against the memory that it has for TCP, so a client
+/// earns more by what it has taken: one that stops holds an eighth of that at most, and a fast one wakes nobody for MiB.
+fn unsent_of_file_max(sent: u64) -> u32 {
+    let earned = u32::try_from(sent / 8).unwrap_or(u32::MAX);
+    1 << earned.clamp(256 << 10, 4 << 20).ilog2()
+}
+
 /// Has the kernel send the next bytes of a file; `None` if they have to be read.
 fn poll_file(
     context: &mut Context<'_>,
@@ -146,5 +157,16 @@ fn poll_file(
         // To read them finds out why.
         Poll::Ready(_) => None,
         Poll::Pending => Some(Poll::Pending),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_earns_room_in_the_kernel_by_what_it_takes() {
+        let room = [0, 3 << 20, 4 << 20, 31 << 20, 32 << 20, u64::MAX].map(unsent_of_file_max);
+        assert_eq!(room.map(|bytes| bytes >> 10), [256, 256, 512, 2048, 4096, 4096]);
     }
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use socket2::{Domain, Type};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
 use crate::listener::Transport;
@@ -125,27 +125,44 @@ fn probes(interval: Duration) -> socket2::TcpKeepalive {
     system::keep_alive_probes(interval)
 }
 
+/// What follows the handshake of a connection to a server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Opening {
+    /// The server may speak first.
+    Unknown,
+    /// Bytes are sent at once. They carry the end of the handshake, which saves a packet and a wake-up of the server.
+    Bytes,
+}
+
 /// Connects to the first of `addresses` that answers. Without a descriptor for it, waits until
 /// there is one; its limit of time is the caller's, and [`EXHAUSTED_MAX`].
-pub(crate) async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let mut result = try_connect(addresses).await;
+pub(crate) async fn connect(addresses: &[SocketAddr], opening: Opening) -> io::Result<TcpStream> {
+    let mut result = try_connect(addresses, opening).await;
     let mut waited = Duration::ZERO;
     while waited < EXHAUSTED_MAX && result.as_ref().is_err_and(is_exhaustion) {
         tokio::time::sleep(EXHAUSTED_PAUSE).await;
         waited += EXHAUSTED_PAUSE;
-        result = try_connect(addresses).await;
+        result = try_connect(addresses, opening).await;
     }
     result
 }
 
+async fn connect_to(address: SocketAddr, opening: Opening) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if opening == Opening::Bytes {
+        system::acknowledge_with_first_bytes(&socket2::SockRef::from(&socket))?;
+    }
+    socket.connect(address).await
+}
+
 /// Asks one address after the other. A silent one does not hold up the next (RFC 8305).
-async fn try_connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+async fn try_connect(addresses: &[SocketAddr], opening: Opening) -> io::Result<TcpStream> {
     let mut others = addresses.iter();
     let mut asked = Vec::new();
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the server's name has no address");
     loop {
         match others.next() {
-            Some(address) => asked.push(Box::pin(TcpStream::connect(*address))),
+            Some(address) => asked.push(Box::pin(connect_to(*address, opening))),
             None if asked.is_empty() => return Err(last),
             None => {}
         }
@@ -228,10 +245,10 @@ mod tests {
         let _only = std::net::TcpStream::connect(address).expect("a connection");
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a listener");
         let live = listener.local_addr().expect("an address");
-        let stream = connect(&[address, live]).await.expect("a connection");
+        let stream = connect(&[address, live], Opening::Unknown).await.expect("a connection");
         assert_eq!(stream.peer_addr().expect("an address"), live);
         drop((listener, stream));
-        let refused = connect(&[live, live]).await.expect_err("nobody");
+        let refused = connect(&[live, live], Opening::Bytes).await.expect_err("nobody");
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     }
 

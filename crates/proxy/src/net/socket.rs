@@ -20,8 +20,6 @@ use crate::net::{Prefixed, UNSENT_MAX};
 /// Bytes that the kernel holds of what would wait here, once the client takes nothing
 /// ([`Socket::write_ahead`]).
 const UNSENT_AHEAD_MAX: u32 = 2 * UNSENT_MAX;
-/// The same while a long file is sent, whose pages the kernel has anyway.
-const UNSENT_OF_FILE_MAX: u32 = 256 * 1024;
 /// Bytes of a read that count as one operation of a task's budget.
 const BYTES_PER_OPERATION: usize = 16 * 1024;
 
@@ -121,10 +119,19 @@ impl Socket {
         written
     }
 
-    /// Lets the kernel take more at once while a long file is sent: a GiB for a fast client takes a third less processor
-    /// time.
-    pub(crate) fn expect_long_file(&self, is_long: bool) {
-        let limit = if is_long { UNSENT_OF_FILE_MAX } else { UNSENT_MAX };
+    /// Writes bytes of a connection without TLS that wait for its end, which has to follow. Gives how many were taken.
+    pub(crate) fn write_before_end(&self, bytes: &[u8]) -> io::Result<usize> {
+        let Self::Plain(stream) = self else { return Ok(0) };
+        let send = || Ok(rustix::net::send(stream, bytes, system::MORE_FOLLOWS)?);
+        match stream.try_io(Interest::WRITABLE, send) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
+            sent => sent,
+        }
+    }
+
+    /// Lets the kernel take so many bytes at once while a long file is sent; `None`: as many as of anything else.
+    pub(crate) fn widen(&self, unsent_max: Option<u32>) {
+        let limit = unsent_max.unwrap_or(UNSENT_MAX);
         if let Err(error) = system::limit_unsent(&socket2::SockRef::from(self.tcp()), limit) {
             tracing::debug!(%error, "a long file goes in short pieces");
         }
@@ -210,6 +217,22 @@ impl Socket {
             self.tcp().try_read(&mut [0; 1]),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock
         )
+    }
+
+    /// Tells whether the peer of a connection without TLS is done, and all was read. Asks the kernel only when its last
+    /// word was that there is something to read.
+    pub(crate) fn has_ended(&self) -> io::Result<bool> {
+        let Self::Plain(stream) = self else { return Ok(false) };
+        let peek = || socket2::SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
+        match stream.try_io(Interest::READABLE, peek) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
+            peeked => Ok(peeked? == 0),
+        }
+    }
+
+    /// Tells whether bytes of a connection without TLS wait in the kernel. An error stays there for whoever reads.
+    pub(crate) fn has_unread(&self) -> bool {
+        self.is_plain() && rustix::io::ioctl_fionread(self.tcp()).is_ok_and(|bytes| bytes > 0)
     }
 
     /// As [`Self::is_quiet`], but asks the kernel in any case: what came since the last turn of the

@@ -154,7 +154,7 @@ impl Node {
     async fn connect(&self) -> io::Result<TimedSocket> {
         let addresses: Vec<SocketAddr> =
             tokio::net::lookup_host((self.host.as_str(), self.port)).await?.collect();
-        let stream = net::connect(&addresses).await?;
+        let stream = net::connect(&addresses, net::Opening::Unknown).await?;
         let socket = match &self.settings.tls {
             None => net::Socket::Plain(stream),
             Some(config) => {

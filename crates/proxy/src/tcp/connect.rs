@@ -17,7 +17,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::postgres;
 use crate::connection_log::ConnectionLog;
-use crate::net::{self, Socket, Wire};
+use crate::net::{self, Opening, Socket, Wire};
 use crate::upstream::connect::{
     SERVER_HANDSHAKE_TIMEOUT, begin_tls, connect_failure, reach_within,
 };
@@ -33,6 +33,8 @@ pub(super) struct From {
     pub(super) socket: (SocketAddr, SocketAddr),
     /// The server is to be asked for TLS as PostgreSQL does.
     pub(super) asks_for_tls: bool,
+    /// Something has come that the server gets as soon as there is one.
+    pub(super) has_spoken: bool,
 }
 
 /// A connection to a server, and what counts it as open.
@@ -95,7 +97,9 @@ async fn open(pick: &Pick<'_>, from: &From, rounds: Option<&Rounds>) -> Result<C
     if connecting.is_some() && loops::next_round(rounds).is_none() {
         return Err(loops::failure(endpoint));
     }
-    let mut stream = reach_within(endpoint, transport.dial_timeout).await?;
+    let speaks = from.has_spoken || transport.proxy_protocol.is_some() || endpoint.is_tls;
+    let opening = if speaks { Opening::Bytes } else { Opening::Unknown };
+    let mut stream = reach_within(endpoint, opening, transport.dial_timeout).await?;
     let returns = Return::new(&stream, endpoint, rounds);
     drop(connecting);
     if transport.keep_alive != Some(net::KEEP_ALIVE_INTERVAL) {

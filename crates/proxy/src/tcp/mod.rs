@@ -91,6 +91,7 @@ async fn pass(
         socket: connection.socket,
         asks_for_tls: connection.is_postgres
             && matches!(route.encryption, Encryption::PassedThrough),
+        has_spoken: !wire.read.is_empty() || wire.socket.has_unread(),
     };
     // In a box: the connection outlives it.
     let connecting = Box::pin(connect::connect(&worker, route, &from, passage));

@@ -14,7 +14,7 @@ use rustls::pki_types::ServerName;
 use telemetry::Reason;
 use tokio::net::TcpStream;
 
-use crate::net::{self, Socket};
+use crate::net::{self, Opening, Socket};
 use crate::upstream::loops::{Connecting, Return, Rounds};
 use crate::upstream::{forward_proxy, http2, sequential};
 
@@ -81,7 +81,7 @@ async fn secure(
 /// Connects to a server, or to the proxy before it.
 async fn dial(server: &Server, limit: Option<Duration>) -> Result<TcpStream, Failure> {
     let connecting = async {
-        let mut stream = reach(&server.endpoint).await?;
+        let mut stream = reach(&server.endpoint, Opening::Unknown).await?;
         if let Some(proxy) = &server.forward_proxy {
             forward_proxy::open_tunnel(&mut stream, proxy).await?;
         }
@@ -93,9 +93,10 @@ async fn dial(server: &Server, limit: Option<Duration>) -> Result<TcpStream, Fai
 /// Connects to an endpoint.
 pub(crate) async fn reach_within(
     endpoint: &Endpoint,
+    opening: Opening,
     limit: Option<Duration>,
 ) -> Result<TcpStream, Failure> {
-    within(limit, reach(endpoint)).await
+    within(limit, reach(endpoint, opening)).await
 }
 
 async fn within(
@@ -113,7 +114,7 @@ async fn within(
 
 /// Connects to one of the addresses of an endpoint. Names are looked up again before, for containers change their
 /// addresses, and once more if nobody is there.
-async fn reach(endpoint: &Endpoint) -> Result<TcpStream, Failure> {
+async fn reach(endpoint: &Endpoint, opening: Opening) -> Result<TcpStream, Failure> {
     if let Some(path) = &endpoint.socket {
         return net::connect_unix(path).await.map_err(|error| socket_failure(path, &error));
     }
@@ -123,13 +124,13 @@ async fn reach(endpoint: &Endpoint) -> Result<TcpStream, Failure> {
         return Err(Failure::before_sending(Reason::DnsFailed)
             .detail(format_args!("{} has no known address", endpoint.host)));
     }
-    let connected = net::connect(&addresses).await;
+    let connected = net::connect(&addresses, opening).await;
     let Err(error) = connected else { return connected.map_err(|error| connect_failure(&error)) };
     if endpoint.has_names() {
         endpoint.look_up(true).await;
         let others = endpoint.next_addresses();
         if others.iter().any(|address| !addresses.contains(address)) {
-            return net::connect(&others).await.map_err(|error| connect_failure(&error));
+            return net::connect(&others, opening).await.map_err(|error| connect_failure(&error));
         }
     }
     Err(connect_failure(&error))

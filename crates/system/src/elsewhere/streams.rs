@@ -18,6 +18,17 @@ pub const NO_SIGNAL: SendFlags = SendFlags::empty();
 pub const RECEIVED_NOT_INHERITED: RecvFlags = RecvFlags::empty();
 pub const SOCKET_NOT_INHERITED: SocketFlags = SocketFlags::empty();
 
+/// Bytes are sent at once, whatever follows.
+pub const MORE_FOLLOWS: SendFlags = SendFlags::empty();
+
+/// The handshake ends with a packet of its own.
+///
+/// # Errors
+/// None.
+pub fn acknowledge_with_first_bytes(_: &Socket) -> io::Result<()> {
+    Ok(())
+}
+
 /// The kernel's own limit counts.
 ///
 /// # Errors

@@ -21,6 +21,17 @@ pub const NO_SIGNAL: SendFlags = SendFlags::NOSIGNAL;
 pub const RECEIVED_NOT_INHERITED: RecvFlags = RecvFlags::CMSG_CLOEXEC;
 pub const SOCKET_NOT_INHERITED: SocketFlags = SocketFlags::CLOEXEC;
 
+/// Has bytes wait for what is sent next, or for the end, so that they share a packet.
+pub const MORE_FOLLOWS: SendFlags = SendFlags::MORE.union(SendFlags::NOSIGNAL);
+
+/// Has the last packet of a handshake wait for the first bytes, for up to 200 ms. Must come before `connect`.
+///
+/// # Errors
+/// Those of the system.
+pub fn acknowledge_with_first_bytes(socket: &Socket) -> io::Result<()> {
+    socket.set_tcp_quickack(false)
+}
+
 /// Limits what the kernel takes of a connection and has not sent yet.
 ///
 /// # Errors
