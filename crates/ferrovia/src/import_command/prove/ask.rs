@@ -133,9 +133,10 @@ impl Ask {
         Some(ask)
     }
 
-    /// The index page that a server was asked for, where the client asked for the folder.
+    /// The index page that was given, where the client asked for the folder.
     fn for_page_of_folder(&self, got: &Answer) -> Option<Self> {
-        let asked = got.asked.split_once(' ')?.1;
+        // A file does not say its name.
+        let asked = got.asked.split_once(' ').map_or("/index.html", |(_, target)| target);
         let folder = self.target().split('?').next().filter(|it| it.ends_with('/'))?;
         // The server may know the folder by another path.
         let at = asked.split('?').next().filter(|it| !it.ends_with('/'))?.rfind('/')?;

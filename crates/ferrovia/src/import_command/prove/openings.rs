@@ -184,7 +184,9 @@ fn understood(target: &str) -> String {
             _ => segments.push(segment),
         }
     }
-    let end = if text.ends_with('/') && !segments.is_empty() { "/" } else { "" };
+    // Dots at the end name a folder (RFC 3986, 5.2.4).
+    let is_folder = ["/", "/.", "/.."].iter().any(|end| text.ends_with(end));
+    let end = if is_folder && !segments.is_empty() { "/" } else { "" };
     format!("/{}{end}", segments.join("/"))
 }
 
@@ -193,6 +195,12 @@ mod tests {
     use explain::Question;
 
     use super::*;
+
+    #[test]
+    fn dots_at_the_end_of_a_path_name_a_folder() {
+        let paths = ["/a/.", "/a/b/%2e.", "/a/..", "/a/b.", "/a/./b"].map(understood);
+        assert_eq!(paths, ["/a/", "/a/", "/", "/a/b.", "/a/b"]);
+    }
 
     fn ask(url: &str, fields: &[(&str, &str)], is_trick: bool) -> Ask {
         let headers = fields.iter().map(|(name, value)| ((*name).into(), (*value).into()));
