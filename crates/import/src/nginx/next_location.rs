@@ -2,6 +2,7 @@
 
 use crate::flow::Item;
 use crate::nginx::Reader;
+use crate::nginx::location::is_pass;
 use crate::nginx::parse::Directive;
 use crate::nginx::reach::{NewPath, Next, is_reached};
 use crate::nginx::scope::Scope;
@@ -82,7 +83,15 @@ impl Reader<'_> {
             return self.chosen_again(scope, scene, view);
         }
         let is_here = |it: &Directive| std::ptr::eq(it.lines(), scope.location());
-        if !matches!(&path.reached(scope.server())[..], [only] if is_here(only)) {
+        let is_nested = scope.innermost_location().is_some_and(|it| !is_here(it));
+        if is_nested || !matches!(&path.reached(scope.server())[..], [only] if is_here(only)) {
+            // A server for some paths would get requests that nginx gives to somebody else.
+            let is_for_all = scope.innermost_location().is_none_or(|it| it.word(1) == "/");
+            if !is_for_all && scope.own().iter().chain(scope.location()).any(is_pass) {
+                let reason = "answers 403: nobody knows which location the new path belongs to";
+                self.report.closed(span, reason, hint);
+                return vec![answer(Step::respond(403, span), span)];
+            }
             let reason = "the request stays in this location, whatever the new path";
             self.report.missing(span, reason, hint);
         }

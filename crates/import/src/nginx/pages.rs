@@ -40,6 +40,8 @@ impl Reader<'_> {
         let location = there.innermost_location().filter(is_own)?;
         let rest = page.strip_prefix(&location.words.last()?.text)?;
         Some(match rest.trim_start_matches('/') {
+            // nginx leads the client to the folder.
+            "" if folder.ends_with('/') || line.word(1).ends_with('/') => return None,
             "" => folder,
             rest => format!("{}/{rest}", folder.trim_end_matches('/')),
         })

@@ -56,7 +56,7 @@ impl Reader<'_> {
             return vec![answer(Step::respond(404, span), span)];
         };
         self.report.close(&line.span, HIDDEN_REASON);
-        let mut items = self.folders(scope, scene, span);
+        let mut items = Vec::new();
         if alias.is_some() && !path.trim_end_matches('/').is_empty() {
             let prefix = path.trim_end_matches('/');
             let view = View::Swapped { from: prefix.to_owned(), to: String::new() };
@@ -66,6 +66,9 @@ impl Reader<'_> {
         let mut options = Tree::of("root", root.trim_end_matches('/'));
         let scripts = self.scripts_of(scope, scene, root.trim_end_matches('/'));
         let has_scripts = scripts.is_some();
+        if has_scripts || asks_folders(scope) {
+            items.splice(0..0, self.folders(scope, scene, span));
+        }
         if has_scripts {
             items.extend(self.script_guards(scope, &line.span));
         } else {

@@ -960,3 +960,21 @@ fn an_alias_has_no_file_for_a_path_that_a_rewrite_with_break_has_made() {
     site("break").has(&["status: 500", "root: /srv/img"]);
     site("last").lacks("status: 500");
 }
+
+#[test]
+fn a_server_gets_no_request_that_a_rewrite_may_lead_to_another_location() {
+    translated(
+        "server { location / { proxy_pass http://a; }\n\
+         location /img/ { rewrite ^/img/([a-z]+)/(.*)$ /$1/$2 last; proxy_pass http://b; } }",
+    )
+    .has(&["middlewares: [refused]"]);
+}
+
+#[test]
+fn a_folder_has_no_index_page_where_only_files_are_tried() {
+    translated(
+        "server { root /srv; location / { try_files $uri =404; }\n\
+         location /staff/index.html { allow 10.0.0.0/8; deny all; } }",
+    )
+    .lacks("${1}index.html");
+}
