@@ -51,8 +51,7 @@ impl Php {
 
     /// Ends it and starts it again, as an update of PHP does. `between` runs while there is none.
     pub fn restart(&mut self, between: impl FnOnce()) -> Result<()> {
-        self.signal("QUIT")?;
-        self.process.wait()?;
+        self.end("QUIT")?;
         between();
         self.process = spawn(&self.settings)?;
         self.wait()
@@ -63,6 +62,19 @@ impl Php {
         let id = self.process.id().to_string();
         let status = Command::new("kill").args([&format!("-{name}"), &id]).status()?;
         anyhow::ensure!(status.success(), "kill ended with {status}");
+        Ok(())
+    }
+
+    /// Repeats a signal until the process has ended: one gets lost while php-fpm reads its settings again.
+    fn end(&mut self, signal: &str) -> Result<()> {
+        let mut sent: Option<Instant> = None;
+        while self.process.try_wait()?.is_none() {
+            if sent.is_none_or(|at| at.elapsed() > Duration::from_secs(1)) {
+                self.signal(signal)?;
+                sent = Some(Instant::now());
+            }
+            thread::sleep(Duration::from_millis(2));
+        }
         Ok(())
     }
 
@@ -92,8 +104,7 @@ impl Php {
 impl Drop for Php {
     fn drop(&mut self) {
         // The master would leave its children behind if it were killed.
-        let _ = self.signal("TERM");
-        let _ = self.process.wait();
+        let _ = self.end("TERM");
     }
 }
 
