@@ -31,13 +31,18 @@ pub fn list_processes() -> Vec<Process> {
 /// Finds a process by its number.
 #[must_use]
 pub fn process(id: i32) -> Option<Process> {
-    let text = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+    from_stat(id, &fs::read_to_string(format!("/proc/{id}/stat")).ok()?)
+}
+
+fn from_stat(id: i32, text: &str) -> Option<Process> {
     // The name may have spaces and parentheses of its own.
     let (start, rest) = text.rsplit_once(") ")?;
     let mut fields = rest.split(' ');
     let name = start.split_once('(')?.1.to_owned();
-    let has_ended = fields.next()? == "Z";
-    Some(Process { id, name, parent: fields.next()?.parse().ok()?, has_ended })
+    let (state, parent, threads) = (fields.next()?, fields.next()?, fields.nth(15)?);
+    // The state is that of the first thread. The children of a process stay with it until the last one has ended.
+    let has_ended = state == "Z" && threads.parse::<u32>().ok()? <= 1;
+    Some(Process { id, name, parent: parent.parse().ok()?, has_ended })
 }
 
 /// The command line of the first process, which is the program of a container.
@@ -188,6 +193,15 @@ mod tests {
     use std::net::{TcpListener, UdpSocket};
 
     use super::*;
+
+    #[test]
+    fn a_process_has_ended_with_its_last_thread() {
+        let has_ended = |state: &str, threads: u32| {
+            let text = format!("7 (a) b) {state} 1 7 7 0 -1 4 9 0 0 0 3 2 0 0 20 0 {threads} 0 55");
+            from_stat(7, &text).expect("a process").has_ended
+        };
+        assert_eq!([has_ended("S", 1), has_ended("Z", 3), has_ended("Z", 1)], [false, false, true]);
+    }
 
     #[test]
     fn the_programs_name_may_hold_anything() {
