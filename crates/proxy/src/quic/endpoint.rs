@@ -76,7 +76,7 @@ struct Endpoint {
     received: VecDeque<Received>,
     /// Room for a list of connections.
     spare: Vec<ConnectionHandle>,
-    /// Who got the last datagrams, and has not taken them in.
+    /// The connection that got the last datagrams. Its events are not handled yet.
     touched: Option<ConnectionHandle>,
     /// Requests that began in this turn.
     begun: usize,
