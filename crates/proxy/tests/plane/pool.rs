@@ -143,14 +143,10 @@ fn a_new_connection_that_is_closed_is_no_reason_to_try_again() {
     assert!(!server.was_connected_again());
 }
 
-#[test]
-fn connections_beyond_the_usual_limit_wait_for_the_next_wave_and_no_longer() {
-    let server = Server::start();
-    let mut setup = Setup::new(server.address);
-    setup.transport.max_idle_conns_per_host = 200;
-    let rig = setup.start();
+/// Has so many requests under way at once, and answers them. Gives the clients, and the connections of the server.
+fn wave(rig: &Rig, server: &Server, count: usize) -> (Vec<Peer>, Vec<Peer>) {
     let (mut clients, mut peers) = (Vec::new(), Vec::new());
-    for _ in 0..201 {
+    for _ in 0..count {
         clients.push(rig.client_sending(get("/")));
         let mut peer = server.accept();
         peer.request();
@@ -160,12 +156,22 @@ fn connections_beyond_the_usual_limit_wait_for_the_next_wave_and_no_longer() {
         peer.send(ok("done"));
         client.answer();
     }
+    (clients, peers)
+}
+
+#[test]
+fn connections_beyond_the_usual_limit_wait_for_the_next_wave_and_no_longer() {
+    let server = Server::start();
+    let mut setup = Setup::new(server.address);
+    setup.transport.max_idle_conns_per_host = 200;
+    let rig = setup.start();
+    let (mut clients, mut peers) = wave(&rig, &server, 201);
     let mut surplus = peers.pop().expect("the last one");
     clients[0].send(get("/"));
     surplus.request();
     surplus.send(ok("again"));
     clients[0].answer();
-    surplus.is_silent_for(std::time::Duration::from_secs(20));
+    surplus.is_silent_for(Duration::from_secs(20));
     assert!(surplus.has_ended());
     assert!(!peers.iter_mut().any(|peer| peer.has_ended()));
 }
@@ -177,18 +183,7 @@ fn no_more_connections_than_allowed_stay_idle() {
         let mut setup = Setup::new(server.address);
         setup.transport.max_idle_conns_per_host = idle_max;
         let rig = setup.start();
-        let mut clients = Vec::new();
-        let mut peers = Vec::new();
-        for _ in 0..4 {
-            clients.push(rig.client_sending(get("/")));
-            let mut peer = server.accept();
-            peer.request();
-            peers.push(peer);
-        }
-        for (client, peer) in clients.iter_mut().zip(&mut peers) {
-            peer.send(ok("done"));
-            client.answer();
-        }
+        let (_clients, mut peers) = wave(&rig, &server, 4);
         let open = peers.iter_mut().map(|peer| usize::from(!peer.has_ended())).sum::<usize>();
         assert_eq!(open, kept, "with idleMax {idle_max}");
     }
