@@ -317,12 +317,18 @@ fn tcp_is_told_from_http_and_counts_as_much() {
     open("/", down);
     open("/", "document.querySelector('.changes a[href=\"#/tcp/services/db%40file\"]')");
     open("/tcp/servers?status=DOWN", "document.querySelectorAll('tbody tr').length === 1");
-    open("/tcp/routers/r%40file", "document.querySelector('.findings .finding')");
+    // The way of a request is drawn after the findings.
+    let is_broken =
+        "document.querySelector('.findings .finding') && document.querySelector('.line')";
+    open("/tcp/routers/r%40file", is_broken);
     let is_clean = "document.querySelector('.branches') && !document.querySelector('.finding')";
     open("/http/routers/r%40file", is_clean);
     let text = "document.body.innerText.includes('no request gets to its servers')";
     open("/http/services/odd%40file", text);
-    assert_eq!(browser.complaints(), Vec::<String>::new());
+    // The page of the TCP router asks for its service, and the browser logs every 404.
+    let mut complaints = browser.complaints();
+    complaints.retain(|it| !it.contains("/api/tcp/services/none%40file"));
+    assert_eq!(complaints, Vec::<String>::new());
 }
 
 /// Where cargo builds.
