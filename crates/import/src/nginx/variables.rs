@@ -176,7 +176,11 @@ impl Scene {
             Test::Is("") | Test::IsTrue => return None,
             Test::Is(text) => match text.rsplit_once(':') {
                 Some((host, port)) if port == self.port => name(host),
-                _ => Condition::Never,
+                // Clients write this where a port is forwarded, and no matcher tells them from the others.
+                other => {
+                    let host = other.map_or(*text, |(host, _)| host);
+                    name(host).and(&Condition::Unknown(Unknown::Other))
+                }
             },
             Test::Matches { pattern, .. } if !pattern.contains(['$', ':', '.']) => return None,
             _ => Condition::Unknown(Unknown::Other),

@@ -762,6 +762,16 @@ fn the_port_belongs_to_the_header_of_the_host() {
 }
 
 #[test]
+fn a_host_that_is_refused_behind_a_forwarded_port_stays_refused() {
+    for name in ["admin.a.org", "admin.a.org:8080"] {
+        translated(&format!(
+            "server {{ listen 81; if ($http_host = {name}) {{ return 403; }} location / {{ proxy_pass http://a; }} }}"
+        ))
+        .has(&["rule: Host(`admin.a.org`)", "middlewares: [refused]", "service: a\n"]);
+    }
+}
+
+#[test]
 fn rewrites_do_not_change_what_clients_asked_for() {
     translated(
         "server { rewrite ^/a/(.*)$ /b/$1 break; location / { proxy_pass http://a$request_uri; } }",
