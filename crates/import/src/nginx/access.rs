@@ -3,18 +3,17 @@
 use crate::condition::Condition;
 use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
+use crate::nginx::auth_request::without_login;
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
 use crate::nginx::ranges::let_in;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
 use crate::nginx::simple::hides_password;
-use crate::nginx::upstream::Target;
 use crate::nginx::variables::Scene;
 use crate::source::Span;
-use crate::steps::{Action, Side, Step};
+use crate::steps::Step;
 use crate::tree::Tree;
-use crate::value::{Part, Value, Variable};
 
 impl Reader<'_> {
     pub(super) fn access(&mut self, scope: &Scope<'_>, scene: &mut Scene) -> Vec<Item> {
@@ -201,132 +200,6 @@ impl Reader<'_> {
         Some(answer(Step::respond(403, &line.span), &line.span))
     }
 
-    /// Asks the server to which the location of `auth_request` leads.
-    fn login(
-        &mut self,
-        line: &Directive,
-        scope: &Scope<'_>,
-        scene: &mut Scene,
-    ) -> Result<Vec<Step>, String> {
-        let path = line.word(1);
-        let is_meant = |it: &&Directive| {
-            it.name() == "location" && it.words.last().is_some_and(|it| it.text == path)
-        };
-        let location = scope.server().iter().find(is_meant);
-        let mut there = scene.clone();
-        for set in location.map_or(&[][..], Directive::lines).iter().filter(|it| it.name() == "set")
-        {
-            self.report.same(&set.span, &[]);
-            there.set(set.word(1), set.word(2), &Condition::Always);
-        }
-        let pass = location.and_then(|it| it.lines().iter().find(|it| it.name() == "proxy_pass"));
-        let target = pass.and_then(|pass| Target::parse(there.value(pass.word(1)).constant()?));
-        let (Some(location), Some(pass), Some(target)) = (location, pass, target) else {
-            return Err("the login server is not known".to_owned());
-        };
-        self.report.same(&pass.span, &["http.middlewares.*.forwardAuth.address"]);
-        let inner = Scope::default().inside(scope.http()).inside(scope.server());
-        let inner = inner.inside(location.lines());
-        let [told, untold] = self
-            .login_headers(&inner, &there)
-            .map_err(|name| format!("the login server would not get the header {name}"))?;
-        let host = self.upstreams.get(&target.authority).and_then(|group| {
-            let server = group.lines().iter().find(|it| it.name() == "server")?;
-            Some(server.word(1).to_owned())
-        });
-        let host = host.unwrap_or_else(|| target.authority.clone());
-        let address =
-            format!("{}://{host}{}", target.scheme, target.path.as_deref().unwrap_or(path));
-        self.report.same(&line.span, &["http.middlewares.*.forwardAuth"]);
-        // What the login server says of the user is used by these variables.
-        let mut copied: Vec<String> = Vec::new();
-        for line in scope.all(&["auth_request_set"]) {
-            self.report.same(&line.span, &["http.middlewares.*.forwardAuth.authResponseHeaders"]);
-            scene.set(line.word(1), line.word(2), &Condition::Always);
-            if let [Part::Variable(Variable::ResponseHeader(name))] =
-                &scene.value(line.word(2)).0[..]
-            {
-                copied.push(name.clone());
-            }
-        }
-        let mut steps = Vec::new();
-        let mut unforged: Vec<String> = copied.clone();
-        for line in scope.all(&["proxy_set_header"]) {
-            let is_copied =
-                |part: &Part| matches!(part, Part::Variable(Variable::ResponseHeader(_)));
-            if scene.value(line.word(2)).0.iter().any(is_copied) {
-                let is_new = !unforged.iter().any(|it| it.eq_ignore_ascii_case(line.word(1)));
-                unforged.extend(is_new.then(|| line.word(1).to_owned()));
-            }
-        }
-        for name in &unforged {
-            let change = (Side::Request, Action::Remove, name.as_str());
-            if let Step::Header(mut header) = self.change(change, Value::default(), &line.span) {
-                UNFORGED.clone_into(&mut header.owner);
-                steps.push(Step::Header(header));
-            }
-        }
-        let options = Tree::of("address", address)
-            .with("trustForwardHeader", false)
-            .with_any("authResponseHeaders", copied);
-        let is_withheld = inner.word("proxy_pass_request_headers") == Some("off");
-        let options = match is_withheld {
-            true => {
-                let set = inner.all(&["proxy_set_header"]).into_iter();
-                let set = set.filter(|it| !it.word(2).is_empty()).map(|it| it.word(1));
-                // Without a name, the login server would get all headers.
-                options.with("authRequestHeaders", set.chain(["X-Real-IP"]).collect::<Vec<_>>())
-            }
-            false => options,
-        };
-        let options = match self.sign_in(scope, scene) {
-            SignIn::Nowhere => options.with("refusal", "status"),
-            SignIn::Told => options.with("refusal", "redirect"),
-            SignIn::At(url) => options.with("refusal", "status").with("authSigninURL", url),
-        };
-        steps.extend(told);
-        steps.push(Step::middleware("login", "forwardAuth", options, &line.span));
-        steps.extend(untold);
-        Ok(steps)
-    }
-
-    /// Finds out where `error_page` leads people who are not logged in.
-    fn sign_in(&mut self, scope: &Scope<'_>, scene: &Scene) -> SignIn {
-        let pages = scope.all(&["error_page"]);
-        let Some(line) = pages.into_iter().find(|it| it.has("401")) else { return SignIn::Nowhere };
-        let page = line.words.last().map_or("", |word| &word.text);
-        let mut to = page;
-        if page.starts_with('@') {
-            let is_meant = |it: &&Directive| it.name() == "location" && it.word(1) == page;
-            let location = scope.server().iter().find(is_meant);
-            let back = location.and_then(|it| it.lines().iter().find(|it| it.name() == "return"));
-            let Some(back) = back else { return SignIn::Nowhere };
-            self.report.same(&back.span, &["http.middlewares.*.forwardAuth.authSigninURL"]);
-            to = back.words.last().map_or("", |word| &word.text);
-        }
-        self.report.same(&line.span, &["http.middlewares.*.forwardAuth"]);
-        let value = scene.value(to);
-        let is_location = |name: &str| name.eq_ignore_ascii_case("location");
-        match &value.0[..] {
-            [Part::Variable(Variable::ResponseHeader(name))] if is_location(name) => {
-                return SignIn::Told;
-            }
-            [Part::Text(text)] => return SignIn::At(text.clone()),
-            // The page to come back to is one of the parameters.
-            [Part::Text(start), ..] if start.contains('?') => {
-                let reason = "after the login, people come to the first page of the login server";
-                self.report.close(&line.span, reason);
-                let end = start.find('?').unwrap_or_default();
-                return SignIn::At(start[..end].to_owned());
-            }
-            _ => {}
-        }
-        let reason =
-            "who is not logged in gets a 401: the new address depends on something unknown";
-        self.report.missing(&line.span, reason, "see forwardAuth.authSigninURL");
-        SignIn::Nowhere
-    }
-
     /// `limit_req` and `limit_conn`
     fn limits(&mut self, scope: &Scope<'_>, scene: &Scene) -> Vec<Item> {
         let is_trusted = scene.fronts(scope).iter().all(|it| scene.trusted.contains(it));
@@ -392,28 +265,6 @@ impl Reader<'_> {
             },
         }
     }
-}
-
-/// What is left of logins for a client that needs none: it cannot claim what the login server would say.
-fn without_login(logins: &[Item]) -> Vec<Item> {
-    let removals = |item: &Item| {
-        let Effect::Steps(all) = &item.effect else { return None };
-        let is_removal = |it: &&Step| matches!(it, Step::Header(it) if it.owner == UNFORGED);
-        let found: Vec<Step> = all.iter().filter(is_removal).cloned().collect();
-        (!found.is_empty()).then(|| steps(found, &item.span))
-    };
-    logins.iter().filter_map(removals).collect()
-}
-
-/// Names the removal of headers that only a login server may set.
-const UNFORGED: &str = "unforged";
-
-/// Where people go who are not logged in.
-enum SignIn {
-    Nowhere,
-    /// The login server says it in `Location`.
-    Told,
-    At(String),
 }
 
 /// Names those users in a file whose hashes `basicAuth` does not know.

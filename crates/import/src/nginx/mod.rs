@@ -4,6 +4,7 @@
 
 mod accel;
 mod access;
+mod auth_request;
 mod cache;
 mod clients;
 mod errors;
