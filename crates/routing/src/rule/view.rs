@@ -47,12 +47,16 @@ impl<'a> View<'a> {
         self.request.authority.name()
     }
 
+    /// Host and port as the client wrote them.
+    pub(crate) fn authority(&self) -> &'a str {
+        // Bytes that are not ASCII are in no header field that got here; the name covers it.
+        self.request.authority.text().to_str().unwrap_or_else(|_| self.host())
+    }
+
     /// The host as the client wrote it, without the port. Keeps the brackets of an IPv6 address
     /// that no port follows, as Go's mux package does.
     pub fn raw_host(&self) -> &'a str {
-        let text = self.request.authority.text();
-        // Bytes that are not ASCII are in no header field that got here; the name covers it.
-        let Ok(text) = text.to_str() else { return self.host() };
+        let text = self.authority();
         let Some((host, _)) = text.rsplit_once(':') else { return text };
         match host.strip_prefix('[').and_then(|inside| inside.strip_suffix(']')) {
             Some(address) => address,

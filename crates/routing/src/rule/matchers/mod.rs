@@ -3,6 +3,7 @@
 //! A matcher checks its arguments when it is built, so that holding a request against it cannot
 //! fail. It sees requests through [`View`] only.
 
+mod authority_regexp;
 pub(super) mod client_ip;
 mod header;
 mod header_regexp;
@@ -28,6 +29,7 @@ use crate::rule::{Syntax, View};
 
 /// The matchers of the v3 syntax.
 const DEFINITIONS: &[&Definition] = &[
+    &authority_regexp::DEFINITION,
     &client_ip::DEFINITION,
     &header::DEFINITION,
     &header_regexp::DEFINITION,

@@ -164,6 +164,13 @@ fn patterns_find_path_and_query_as_they_were_sent() {
 }
 
 #[test]
+fn patterns_find_host_and_port_as_they_were_sent() {
+    matches("AuthorityRegexp(`^A\\.b:81$`)", get("A.b:81", "/"));
+    rejects("AuthorityRegexp(`^a\\.b$`)", get("a.b:81", "/"));
+    rejects("AuthorityRegexp(`^a\\.b$`)", get("A.b", "/"));
+}
+
+#[test]
 fn rules_compare_the_resolved_path_where_there_is_one() {
     let resolved = || {
         let mut asked = get("a.b", "/x/..%2Fstaff%2Fc%2B%2B");
