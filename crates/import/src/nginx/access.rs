@@ -123,7 +123,7 @@ impl Reader<'_> {
     }
 
     fn logins(&mut self, scope: &Scope<'_>, scene: &mut Scene) -> Vec<Item> {
-        let mut steps = Vec::new();
+        let (mut items, mut steps) = (Vec::new(), Vec::new());
         if let Some(line) = scope.one("auth_basic").filter(|line| line.word(1) != "off") {
             let file = scope.one("auth_basic_user_file");
             self.report.same(&line.span, &["http.middlewares.*.basicAuth"]);
@@ -159,6 +159,7 @@ impl Reader<'_> {
             steps.push(Step::middleware("password", "basicAuth", options, &line.span));
         }
         if let Some(line) = scope.one("auth_request").filter(|line| line.word(1) != "off") {
+            items.extend(self.without_login_server(line, scope, scene));
             match self.login(line, scope, scene) {
                 Ok(login) => steps.extend(login),
                 Err(reason) => {
@@ -179,7 +180,8 @@ impl Reader<'_> {
             Some(line) if !steps.is_empty() => line.span.clone(),
             _ => return Vec::new(),
         };
-        vec![Item::new(Condition::Always, Effect::Steps(steps), &span)]
+        items.push(Item::new(Condition::Always, Effect::Steps(steps), &span));
+        items
     }
 
     /// Refuses everybody if nginx asks whether a certificate is revoked. It does so before all else.

@@ -4,6 +4,7 @@ use crate::condition::Condition;
 use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
 use crate::nginx::location::steps;
+use crate::nginx::pages::met;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::upstream::Target;
@@ -11,8 +12,24 @@ use crate::nginx::variables::Scene;
 use crate::steps::{Action, Side, Step};
 use crate::tree::Tree;
 use crate::value::{Part, Value, Variable};
+use crate::view::View;
 
 impl Reader<'_> {
+    /// Refuses those for whom nginx does not get to the login server: its request meets the server's `if` and `rewrite`.
+    pub(super) fn without_login_server(
+        &mut self,
+        line: &Directive,
+        scope: &Scope<'_>,
+        scene: &Scene,
+    ) -> Option<Item> {
+        let condition = met(scope.server(), &View::Fixed(line.word(1).to_owned()), scope, scene);
+        (condition != Condition::Never).then(|| {
+            let reason = "answers 403 where an if or a rewrite of the server keeps nginx from the login server";
+            self.report.closed(&line.span, reason, "leave the path of the login out of that rule");
+            Item::new(condition, Effect::Answer(vec![Step::respond(403, &line.span)]), &line.span)
+        })
+    }
+
     /// Asks the server to which the location of `auth_request` leads.
     pub(super) fn login(
         &mut self,

@@ -55,20 +55,25 @@ pub(super) fn is_met_by_server(page: &str, here: &Scope<'_>, scene: &Scene) -> b
 
 /// Tells whether lines that a request has got past do something to it when it has another path.
 fn is_met(lines: &[Directive], view: &View, here: &Scope<'_>, scene: &Scene) -> bool {
-    lines.iter().any(|line| match line.name() {
-        "rewrite" => is_rewritten(line, view),
+    met(lines, view, here, scene) != Condition::Never
+}
+
+/// The requests to which they do so.
+pub(super) fn met(lines: &[Directive], view: &View, here: &Scope<'_>, scene: &Scene) -> Condition {
+    Condition::any(lines.iter().filter_map(|line| match line.name() {
+        "rewrite" => is_rewritten(line, view).then_some(Condition::Always),
         "if" => {
-            let condition = scene.condition_in(here, line);
-            match condition.seen(view) {
-                Condition::Never => false,
-                // Those that ask for files are not about pages that exist.
-                _ if !condition.is_known() => false,
-                seen if seen == condition => line.lines().iter().any(|it| is_rewritten(it, view)),
-                _ => answers(line.lines(), view),
-            }
+            // Those that ask for files are not about pages that exist.
+            let condition = Some(scene.condition_in(here, line)).filter(Condition::is_known)?;
+            let seen = condition.seen(view);
+            let does_something = match seen == condition {
+                true => line.lines().iter().any(|it| is_rewritten(it, view)),
+                false => answers(line.lines(), view),
+            };
+            does_something.then_some(seen)
         }
-        _ => false,
-    })
+        _ => None,
+    }))
 }
 
 fn is_rewritten(line: &Directive, view: &View) -> bool {

@@ -121,6 +121,16 @@ fn host(test: &Test<'_>) -> Option<Condition> {
     }
 }
 
+/// Looks at host and port as the client wrote them.
+pub(super) fn authority(test: &Test<'_>) -> Condition {
+    let pattern = match test {
+        // A `map` with `hostnames` takes them in lower case.
+        Test::IsHostname(_) => expression(test).map(|pattern| format!("(?i){pattern}")),
+        _ => expression(test),
+    };
+    pattern.map_or(Condition::Unknown(Unknown::Other), |it| Condition::is("AuthorityRegexp", it))
+}
+
 fn method(test: &Test<'_>) -> Option<Condition> {
     match test {
         Test::Is(name) => Some(Condition::is("Method", *name)),

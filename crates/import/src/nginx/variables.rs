@@ -7,7 +7,7 @@ use crate::condition::{Condition, Unknown};
 use crate::nginx::expressions::portable;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
-use crate::nginx::test::{Test, compared};
+use crate::nginx::test::{Test, authority, compared};
 use crate::source::Span;
 use crate::value::{Group, Part, Subject, Value, Variable};
 use crate::view::View;
@@ -165,26 +165,19 @@ impl Scene {
         }
     }
 
-    /// Compares `$http_host`, which has the port at all but the usual ones. `None`: here it is the name alone.
+    /// Compares `$http_host` where it may have a port. That need not be nginx's own: ports are forwarded. `None`: here it
+    /// is the name alone.
     fn with_port(&self, text: &str, test: &Test<'_>) -> Option<Condition> {
-        let usual = if self.is_tls { "443" } else { "80" };
-        if text != "$http_host" || self.port == usual {
+        if text != "$http_host" {
             return None;
         }
-        let name = |name| self.met(&self.value("$host"), &Test::Is(name));
-        Some(match test {
-            Test::Is("") | Test::IsTrue => return None,
-            Test::Is(text) => match text.rsplit_once(':') {
-                Some((host, port)) if port == self.port => name(host),
-                // Clients write this where a port is forwarded, and no matcher tells them from the others.
-                other => {
-                    let host = other.map_or(*text, |(host, _)| host);
-                    name(host).and(&Condition::Unknown(Unknown::Other))
-                }
-            },
-            Test::Matches { pattern, .. } if !pattern.contains(['$', ':', '.']) => return None,
-            _ => Condition::Unknown(Unknown::Other),
-        })
+        let is_usual = self.port == if self.is_tls { "443" } else { "80" };
+        match test {
+            Test::Is("") | Test::IsTrue => None,
+            Test::Is(text) | Test::IsHostname(text) | Test::Matches { pattern: text, .. } => {
+                (!is_usual || text.replace("(?:", "").contains(':')).then(|| authority(test))
+            }
+        }
     }
 
     fn met(&self, value: &Value, test: &Test<'_>) -> Condition {
@@ -220,7 +213,7 @@ impl Scene {
             "args" | "query_string" => Variable::Query,
             "request_method" => Variable::Method,
             "server_protocol" => Variable::Protocol,
-            "ssl_protocol" | "ssl_cipher" if !self.is_tls => return Value::default(),
+            _ if BUILT_IN_OF_TLS.contains(&name) && !self.is_tls => return Value::default(),
             "ssl_cipher" => Variable::TlsCipher,
             "ssl_protocol" => {
                 let mut value = Value::text("TLSv");
@@ -426,5 +419,8 @@ pub(super) fn is_header(value: &Value, name: &str) -> bool {
     matches!(&value.0[..], [Part::Variable(Variable::RequestHeader(known))] if known.eq_ignore_ascii_case(name))
 }
 
+/// Variables that are empty without TLS.
+const BUILT_IN_OF_TLS: [&str; 5] =
+    ["ssl_protocol", "ssl_cipher", "ssl_client_verify", "ssl_client_s_dn", "ssl_client_i_dn"];
 const DEPTH_MAX: usize = 8;
 const CHOICES_MAX: usize = 64;

@@ -357,7 +357,9 @@ fn who_is_not_known_does_not_get_past_a_login() {
         "joinHeaders: true",
         "!HeaderRegexp(`Cookie`, `^(?i:(?:(?:(?:[^;i][^;]*)?|i(?:(?:[^;=][^;]*)?)); *)*i *= *)1(?:;|$)`)",
     ]);
-    sent_away("$ssl_client_verify != SUCCESS").is_closed_by(4);
+    sent_away("$remote_user != ann").is_closed_by(4);
+    // Without TLS nobody has a certificate.
+    sent_away("$ssl_client_verify != SUCCESS").lacks("service: a\n");
     sent_away("$cookie_in !~ ^a.b").is_closed_by(4);
     sent_away("$cookie_lang ~ ^d.").line(4, Outcome::Missing).lacks("status: 403");
     sent_away("$unheard_of").line(4, Outcome::Missing).lacks("status: 403");
@@ -485,8 +487,8 @@ fn streams_ask_for_no_certificates_of_websites() {
 fn logins_are_found_behind_variables() {
     let site = |test: &str| {
         translated(&format!(
-            "map $ssl_client_s_dn $ok {{ default 0; ~CN=admin 1; }} map $ok $fine {{ 1 yes; }}\n\
-             server {{ set $in 0; if ($ssl_client_verify = SUCCESS) {{ set $in 1; }}\n\
+            "map $ssl_client_serial $ok {{ default 0; ~CN=admin 1; }} map $ok $fine {{ 1 yes; }}\n\
+             server {{ set $in 0; if ($remote_user = ann) {{ set $in 1; }}\n\
              if ({test}) {{ return 302 /login; }}\nlocation / {{ proxy_pass http://a; }} }}"
         ))
     };
@@ -757,18 +759,17 @@ fn the_port_belongs_to_the_header_of_the_host() {
         ))
     };
     site("80", "a.org").has(&["!Host(`a.org`)", "service: a\n"]);
-    site("81", "a.org").lacks("service: a\n");
-    site("81", "a.org:81").has(&["!Host(`a.org`)", "service: a\n"]);
+    site("81", "a.org").has(&[r"!AuthorityRegexp(`^a\.org$`)", "service: a\n"]);
+    site("81", "a.org:81").has(&[r"!AuthorityRegexp(`^a\.org:81$`)", "service: a\n"]);
+    site("80", "a.org:81").has(&[r"!AuthorityRegexp(`^a\.org:81$`)", "service: a\n"]);
 }
 
 #[test]
 fn a_host_that_is_refused_behind_a_forwarded_port_stays_refused() {
-    for name in ["admin.a.org", "admin.a.org:8080"] {
-        translated(&format!(
-            "server {{ listen 81; if ($http_host = {name}) {{ return 403; }} location / {{ proxy_pass http://a; }} }}"
-        ))
-        .has(&["rule: Host(`admin.a.org`)", "middlewares: [refused]", "service: a\n"]);
-    }
+    translated(
+        "server { listen 81; if ($http_host = admin) { return 403; } location / { proxy_pass http://a; } }",
+    )
+    .has(&["rule: AuthorityRegexp(`^admin$`)", "middlewares: [refused]", "service: a\n"]);
 }
 
 #[test]
@@ -797,6 +798,20 @@ fn login_servers_get_no_more_than_from_nginx() {
     };
     login("proxy_pass_request_headers off").has(&["authRequestHeaders: [X-Real-IP]"]);
     login("proxy_set_header Cookie ''").is_closed_by(4);
+}
+
+#[test]
+fn the_request_to_a_login_server_meets_the_rules_of_the_server() {
+    let site = |test: &str| {
+        translated(&format!(
+            "server {{ if ({test}) {{ return 403; }} location = /auth {{ internal; proxy_pass http://l; }}\n\
+             location / {{ auth_request /auth; proxy_pass http://a; }} }}"
+        ))
+    };
+    site("$uri !~ ^/app").lacks("service: a\n");
+    for test in ["$uri !~ ^/(app|auth)", "$request_uri !~ ^/app", "$http_x_key != k"] {
+        site(test).has(&["forwardAuth", "service: a\n"]);
+    }
 }
 
 #[test]
