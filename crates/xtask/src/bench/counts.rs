@@ -13,12 +13,14 @@ pub(super) struct Counts {
     pub(super) p999: Duration,
     /// Responses other than 2xx and 3xx, and failed connections.
     pub(super) errors: u64,
+    /// All that came, also of responses that did not end. Only wrk counts it.
+    pub(super) bytes: Option<u64>,
 }
 
 impl Counts {
     /// Sums up how long each request took.
     pub(super) fn of(latencies: &Latencies, elapsed: Duration, errors: u64) -> Self {
         let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|share| latencies.quantile(share));
-        Self { requests: latencies.count(), elapsed, p50, p99, p999, errors }
+        Self { requests: latencies.count(), elapsed, p50, p99, p999, errors, bytes: None }
     }
 }

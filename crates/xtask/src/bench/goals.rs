@@ -22,7 +22,7 @@ enum Measure {
     RoutersMemory(Peer),
 }
 
-const GOALS: [Goal; 22] = [
+const GOALS: [Goal; 25] = [
     Goal { measure: Measure::Cpu(Row::Http1, Peer::Haproxy), at_most: 0.88 },
     Goal { measure: Measure::Cpu(Row::Http1, Peer::Nginx), at_most: 0.92 },
     Goal { measure: Measure::Cpu(Row::Http1, Peer::Traefik), at_most: 0.32 },
@@ -35,6 +35,9 @@ const GOALS: [Goal; 22] = [
     Goal { measure: Measure::Cpu(Row::Http2, Peer::Envoy), at_most: 0.45 },
     Goal { measure: Measure::Cpu(Row::Grpc, Peer::Haproxy), at_most: 0.85 },
     Goal { measure: Measure::Cpu(Row::Grpc, Peer::Envoy), at_most: 0.45 },
+    Goal { measure: Measure::Cpu(Row::Http3, Peer::Nginx), at_most: 1.0 },
+    Goal { measure: Measure::Cpu(Row::Http3Streams, Peer::Nginx), at_most: 1.0 },
+    Goal { measure: Measure::Cpu(Row::Http3Body1m, Peer::Nginx), at_most: 1.0 },
     Goal { measure: Measure::Cpu(Row::Body1m, Peer::Haproxy), at_most: 1.0 },
     Goal { measure: Measure::Cpu(Row::Upload1m, Peer::Haproxy), at_most: 1.0 },
     Goal { measure: Measure::Cpu(Row::Cached, Peer::Nginx), at_most: 1.0 },

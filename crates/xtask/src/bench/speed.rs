@@ -128,7 +128,7 @@ impl Contender {
         // After a body that it throws away, the upstream server ends the connection.
         let keeps_alive = row.has_uploads() || opened <= most;
         ensure!(keeps_alive, "{opened} upstream connections for {} requests", load.requests);
-        Ok(sample(&load, cpu, others))
+        Ok(sample(row, &load, cpu, others))
     }
 
     fn load(&self, bench: &Bench, row: Row, seconds: u64) -> Result<Counts> {
@@ -172,11 +172,16 @@ fn accepted(bench: &Bench) -> Result<u64> {
     Ok(bench.upstream.accepted()? + grpc as u64)
 }
 
-fn sample(load: &Counts, cpu: Duration, others: Duration) -> Sample {
+fn sample(row: Row, load: &Counts, cpu: Duration, others: Duration) -> Sample {
+    // Few long files fit into a run, so the one that has not ended counts by its part.
+    let requests = match (row, load.bytes) {
+        (Row::File1g, Some(bytes)) => bytes as f64 / f64::from(1 << 30),
+        _ => load.requests as f64,
+    };
     let elapsed = load.elapsed.as_secs_f64();
     Sample {
-        cpu_micros: cpu.as_secs_f64() * 1e6 / load.requests as f64,
-        requests_per_second: load.requests as f64 / elapsed,
+        cpu_micros: cpu.as_secs_f64() * 1e6 / requests,
+        requests_per_second: requests / elapsed,
         p50: load.p50,
         p99: load.p99,
         p999: load.p999,

@@ -97,7 +97,9 @@ fn lua(requests: &[Request], lines: &str, body_bytes: usize) -> String {
 fn parse(output: &str) -> Option<Counts> {
     let line = output.lines().find_map(|line| line.strip_prefix(MARK))?;
     let numbers: Vec<u64> = line.split_whitespace().map_while(|word| word.parse().ok()).collect();
-    let &[requests, elapsed, p50, p99, p999, errors] = numbers.as_slice() else { return None };
+    let &[requests, elapsed, p50, p99, p999, errors, bytes] = numbers.as_slice() else {
+        return None;
+    };
     Some(Counts {
         requests,
         elapsed: Duration::from_micros(elapsed),
@@ -105,6 +107,7 @@ fn parse(output: &str) -> Option<Counts> {
         p99: Duration::from_micros(p99),
         p999: Duration::from_micros(p999),
         errors,
+        bytes: Some(bytes),
     })
 }
 
@@ -121,9 +124,9 @@ function request()
 end
 function done(summary, latency)
   local failed = summary.errors
-  io.write(string.format("counted: %.0f %.0f %.0f %.0f %.0f %.0f\n",
+  io.write(string.format("counted: %.0f %.0f %.0f %.0f %.0f %.0f %.0f\n",
     summary.requests, summary.duration, latency:percentile(50), latency:percentile(99), latency:percentile(99.9),
-    failed.status + failed.connect + failed.read + failed.write + failed.timeout))
+    failed.status + failed.connect + failed.read + failed.write + failed.timeout, summary.bytes))
 end
 "#;
 
@@ -150,7 +153,7 @@ mod tests {
 
     #[test]
     fn reads_the_counted_line() {
-        check("Running 1s test\ncounted: 1234 1000500 90 300 900 2\n", Some((1234, 2)));
+        check("Running 1s test\ncounted: 1234 1000500 90 300 900 2 4000\n", Some((1234, 2)));
         check("unable to connect\n", None);
         check("counted: 1 2\n", None);
     }
