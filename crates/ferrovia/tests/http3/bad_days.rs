@@ -40,6 +40,26 @@ fn cancelled_requests_make_room_for_others() {
 }
 
 #[test]
+fn more_requests_than_begin_in_one_turn_are_all_answered() {
+    let Some(shop) = Shop::start("") else { return };
+    let pause = || vec![json!({"pause": true})];
+    let wave = vec![json!({"path": "/hello", "leave": true}); 100];
+    let hello = vec![json!({"path": "/hello"})];
+    let steps = [hello, pause(), wave, pause(), vec![json!({"rest": true})]].concat();
+    let mut client = shop.begin(json!({"steps": steps}));
+    client.wait_for_pause();
+    // They wait in the socket together.
+    shop.site.signal("STOP");
+    client.go_on();
+    client.wait_for_pause();
+    shop.site.signal("CONT");
+    client.go_on();
+    let said = client.end();
+    let answers = said["answers"].as_array().expect("answers");
+    assert_eq!(answers.iter().filter(|it| it["body"] == "hello").count(), 101, "{said}");
+}
+
+#[test]
 fn downloads_are_finished_before_the_end() {
     let Some(mut shop) = Shop::start("") else { return };
     let finish = [json!({"hold": false}), json!({"rest": true})];
