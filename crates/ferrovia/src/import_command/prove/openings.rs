@@ -114,7 +114,8 @@ impl Open {
 
 /// A list of addresses without the last one, which a proxy adds for whoever sent the request.
 fn without_sender<'a>(value: &'a str, ask: &Ask) -> &'a str {
-    value.strip_suffix(&format!(", {}", ask.from)).unwrap_or(value)
+    let (others, last) = value.rsplit_once(", ").unwrap_or(("", value));
+    if last == ask.from.to_string() { others } else { value }
 }
 
 impl Client {
@@ -260,6 +261,16 @@ mod tests {
         };
         assert_eq!(found(&with), ["the client takes x-user away, which the server got"]);
         assert_eq!(found(&without), [""; 0]);
+    }
+
+    #[test]
+    fn the_true_address_is_no_claim_that_begins_like_it() {
+        let from = IpAddr::from([10, 0, 0, 7]);
+        let claim = || Ask { from, ..ask("http://a.org/x", &[("X-Forwarded-For", "10.")], true) };
+        let told = |list| served("/x", &[("x-forwarded-for", list)]);
+        check(claim(), &served("/x", &[]), &told("10.0.0.7"), &[]);
+        let opened = ["the server gets the client's x-forwarded-for: 10."];
+        check(claim(), &served("/x", &[]), &told("10., 10.0.0.7"), &opened);
     }
 
     #[test]
