@@ -181,10 +181,17 @@ impl Scene {
     }
 
     fn met(&self, value: &Value, test: &Test<'_>) -> Condition {
-        match self.has_other_client && value.is(&Variable::Client) {
+        match self.has_other_client && value.is(&Variable::Client) || self.is_replaced(value) {
             true => Condition::Unknown(Unknown::Other),
             false => compared(value, test),
         }
+    }
+
+    /// Tells whether a value is a header into which Ferrovia has written the client's address before rules see it.
+    fn is_replaced(&self, value: &Value) -> bool {
+        let is_believed = !self.trusted.is_empty();
+        is_header(value, "X-Real-IP") && (self.knows_clients || !is_believed)
+            || is_header(value, "X-Forwarded-For") && self.knows_clients && !is_believed
     }
 
     /// A value inside of a map, which must not have several itself.

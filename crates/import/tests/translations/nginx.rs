@@ -287,6 +287,19 @@ fn balancers_have_to_be_trusted() {
 }
 
 #[test]
+fn addresses_that_ferrovia_writes_into_headers_let_nobody_in() {
+    let site = |header: &str, variable: &str| {
+        translated(&format!(
+            "real_ip_header {header}; set_real_ip_from 10.0.0.1; server {{\n\
+             if ($http_{variable} !~ ^10) {{ return 403; }}\nlocation / {{ proxy_pass http://a; }} }}"
+        ))
+    };
+    site("X-Real-IP", "x_forwarded_for").is_closed_by(4);
+    site("X-Forwarded-For", "x_real_ip").is_closed_by(4);
+    site("X-Forwarded-For", "x_forwarded_for").line(4, Outcome::Same);
+}
+
+#[test]
 fn rewritten_paths_lead_to_another_location() {
     let rewritten = |flag: &str| {
         translated(&format!(
