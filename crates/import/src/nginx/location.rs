@@ -243,8 +243,15 @@ impl Reader<'_> {
             }
             None => {
                 for (line, condition) in without_tries(scope, scene) {
-                    let files = self.statics(&scope.inside(line.lines()), scene, path, span);
-                    items.push(Item::new(condition, Effect::Enter(files), &line.span));
+                    if condition.is_known() {
+                        let files = self.statics(&scope.inside(line.lines()), scene, path, span);
+                        items.push(Item::new(condition, Effect::Enter(files), &line.span));
+                    } else if self.asks_who(&line.arguments().join(" "), scope) {
+                        // They do not get to where `try_files` leads.
+                        let condition = self.refusal(&line.span, &condition);
+                        let refused = answer(Step::respond(403, &line.span), &line.span);
+                        items.push(Item { condition, ..refused });
+                    }
                 }
                 items.extend(self.statics(scope, scene, path, span));
             }
@@ -285,7 +292,7 @@ fn without_tries<'a>(scope: &Scope<'a>, scene: &Scene) -> Vec<(&'a Directive, Co
     };
     let lines = if own_tries(scope).is_some() { scope.own() } else { &[] };
     let all = lines.iter().rev().filter_map(of_line);
-    all.filter(|(_, condition)| condition.is_known() && *condition != Condition::Never).collect()
+    all.filter(|(_, condition)| *condition != Condition::Never).collect()
 }
 
 /// Finds the first location whose expression is met by the only path that there can be.

@@ -127,7 +127,7 @@ impl Reader<'_> {
     }
 
     /// Tells whether a text depends on who the client is, also by variables of `map` and `set`.
-    fn asks_who(&self, text: &str, scope: &Scope<'_>) -> bool {
+    pub(super) fn asks_who(&self, text: &str, scope: &Scope<'_>) -> bool {
         let mut known = BTreeSet::new();
         let mut open = vec![text.to_owned()];
         while let Some(text) = open.pop() {
@@ -412,7 +412,9 @@ fn without_path(known: &str, to: &str) -> Option<String> {
 }
 
 /// Variables that say who the client is.
-const IDENTITIES: [&str; 7] = [
+const IDENTITIES: [&str; 9] = [
+    "$http_x_forwarded_for",
+    "$http_x_real_ip",
     "$ssl_client_",
     "$remote_user",
     "$remote_addr",

@@ -300,6 +300,18 @@ fn addresses_that_ferrovia_writes_into_headers_let_nobody_in() {
 }
 
 #[test]
+fn who_meets_an_if_gets_no_further_by_try_files() {
+    let site = |test: &str| {
+        translated(&format!(
+            "server {{ root /www; location / {{\nif ({test}) {{ set $a 1; }}\n\
+             try_files $uri @app; }} location @app {{ proxy_pass http://a; }} }}"
+        ))
+    };
+    site("$remote_user != ann").is_closed_by(4);
+    site("$unheard_of").lacks("status: 403");
+}
+
+#[test]
 fn rewritten_paths_lead_to_another_location() {
     let rewritten = |flag: &str| {
         translated(&format!(
@@ -371,6 +383,7 @@ fn who_is_not_known_does_not_get_past_a_login() {
         "!HeaderRegexp(`Cookie`, `^(?i:(?:(?:(?:[^;i][^;]*)?|i(?:(?:[^;=][^;]*)?)); *)*i *= *)1(?:;|$)`)",
     ]);
     sent_away("$remote_user != ann").is_closed_by(4);
+    sent_away("$http_x_real_ip != 10.0.0.1").is_closed_by(4);
     // Without TLS nobody has a certificate.
     sent_away("$ssl_client_verify != SUCCESS").lacks("service: a\n");
     sent_away("$cookie_in !~ ^a.b").is_closed_by(4);
