@@ -211,6 +211,10 @@ impl Reader<'_> {
         scene: &Scene,
         has_files: bool,
     ) -> Option<(Vec<Item>, String)> {
+        // nginx leads to an index page only if its file is there, and nobody else gets to this place.
+        if scene.is_index && scope.one("internal").is_some() {
+            return None;
+        }
         let is_meant = |it: &&Directive| {
             it.name() == "location" && it.words.last().is_some_and(|it| it.text == last)
         };

@@ -312,6 +312,15 @@ fn who_meets_an_if_gets_no_further_by_try_files() {
 }
 
 #[test]
+fn a_folder_that_is_not_there_leads_to_no_internal_application() {
+    translated(
+        r"server { location / { root /www; } location @app { proxy_pass http://a; }
+          location ~ \.html$ { internal; try_files $uri @app; } }",
+    )
+    .lacks("service: a\n");
+}
+
+#[test]
 fn rewritten_paths_lead_to_another_location() {
     let rewritten = |flag: &str| {
         translated(&format!(
