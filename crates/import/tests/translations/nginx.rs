@@ -75,7 +75,7 @@ fn bodies_have_a_limit_that_the_file_need_not_say() {
 #[test]
 fn refusals_that_nobody_knows_refuse_more() {
     translated("server {\nlocation / {\nauth_jwt a;\nproxy_pass http://a; } }").is_closed_by(5);
-    translated("server {\nif ($ssl_client_s_dn != x) { return 403; }\nlocation / { proxy_pass http://a; } }")
+    translated("server {\nif ($remote_user != x) { return 403; }\nlocation / { proxy_pass http://a; } }")
         .is_closed_by(4);
     translated(
         "server {\nif ($args ~ union) { return 403; }\nlocation / { proxy_pass http://a; } }",
@@ -845,7 +845,7 @@ fn the_request_to_a_login_server_meets_the_rules_of_the_server() {
     };
     site("$uri !~ ^/app").lacks("service: a\n");
     for test in ["$uri !~ ^/(app|auth)", "$request_uri !~ ^/app", "$http_x_key != k"] {
-        site(test).has(&["forwardAuth", "service: a\n"]);
+        site(test).has(&["service: a\n", "forwardAuth"]);
     }
 }
 
