@@ -27,6 +27,8 @@ pub struct FileBody {
     rest: u64,
     /// What was found in memory last, or fetched. A socket may take it in several turns.
     in_memory: Range<u64>,
+    /// Bytes that were found in memory since a thread had to fetch some.
+    found: u64,
     /// A thread fetches this part.
     fetching: Option<(Range<u64>, JoinHandle<io::Result<()>>)>,
 }
@@ -54,11 +56,15 @@ const SENT_BYTES: u64 = 1 << 20;
 const FETCHED_BYTES: u64 = 1 << 20;
 /// Which bytes are looked for in memory. The kernel reads as much together.
 const STEP_BYTES: usize = 128 << 10;
+/// After so many bytes that were all in memory the file is likely to be there as a whole.
+const TRUSTED_BYTES: u64 = 32 << 20;
+/// Bytes of such a file that are sent at once, after a look at the last one.
+const TRUSTED_SENT_BYTES: u64 = 2 << 20;
 
 impl FileBody {
     pub(crate) fn new(file: Arc<File>, pieces: VecDeque<Piece>) -> Self {
         let rest = pieces.iter().map(Piece::length).sum();
-        Self { file, pieces, rest, in_memory: 0..0, fetching: None }
+        Self { file, pieces, rest, in_memory: 0..0, found: 0, fetching: None }
     }
 
     /// Gives the bytes that come next, if they are those of the file, once they can be sent without waiting for a disk.
@@ -66,9 +72,13 @@ impl FileBody {
     pub fn poll_at_hand(&mut self, context: &mut Context<'_>) -> Poll<Option<AtHand<'_>>> {
         let Some(Piece::Part(part)) = self.pieces.front() else { return Poll::Ready(None) };
         let part = part.clone();
-        let next = part.start..part.end.min(part.start + SENT_BYTES);
+        let is_trusted = self.found >= TRUSTED_BYTES;
+        let most = if is_trusted { TRUSTED_SENT_BYTES } else { SENT_BYTES };
+        let next = part.start..part.end.min(part.start + most);
         if self.fetching.is_some() || !self.in_memory.contains(&next.start) {
-            if self.fetching.is_none() && is_in_memory(&self.file, &next) {
+            let looked_at = if is_trusted { next.end - 1..next.end } else { next.clone() };
+            if self.fetching.is_none() && is_in_memory(&self.file, &looked_at) {
+                self.found += next.end - next.start;
                 self.in_memory = next.clone();
             } else if ready!(self.poll_fetch(&part, context)).is_err() {
                 return Poll::Ready(None);
@@ -104,7 +114,7 @@ impl FileBody {
         });
         let result = ready!(Pin::new(thread).poll(context));
         if let Some((part, _)) = self.fetching.take() {
-            self.in_memory = part;
+            (self.in_memory, self.found) = (part, 0);
         }
         Poll::Ready(result.map_err(io::Error::other).flatten())
     }
@@ -238,7 +248,8 @@ mod tests {
 
     #[test]
     fn what_is_at_hand_can_be_sent_by_others() {
-        let (mut body, bytes, _) = body("at-hand", 3 << 20, vec![Piece::Part(5..3 << 20)]);
+        const END: u64 = TRUSTED_BYTES + (3 << 20);
+        let (mut body, bytes, _) = body("at-hand", END as usize, vec![Piece::Part(5..END)]);
         let sent = block_on(async {
             let mut sent = Vec::new();
             while body.remaining() != Some(0) {
@@ -256,7 +267,7 @@ mod tests {
             }
             sent
         });
-        assert_eq!(sent, bytes[5..]);
+        assert!(sent == bytes[5..], "{} bytes were sent", sent.len());
     }
 
     #[test]
