@@ -123,7 +123,10 @@ mod tests {
         };
         let lines = lines(&results);
         assert!(lines.iter().any(|line| line == expected), "{lines:?}");
-        assert_eq!(lines.iter().filter(|line| line.starts_with("not measured")).count(), 21);
+        assert_eq!(
+            lines.iter().filter(|line| line.starts_with("not measured")).count(),
+            GOALS.len() - 1
+        );
     }
 
     #[test]
