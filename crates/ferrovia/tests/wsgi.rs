@@ -79,6 +79,8 @@ fn serve(folder: &Path) -> Option<Child> {
     let _ = fs::remove_file(&socket);
     let server = Command::new("uwsgi")
         .args(["--plugin", "python3", "--master", "--processes", "2", "--buffer-size", "65535"])
+        // A worker that is just starting may miss the signal, and would get a minute.
+        .args(["--reload-mercy", "1", "--worker-reload-mercy", "1"])
         .args(["--no-orphans", "--need-app", "--socket"])
         .arg(&socket)
         .arg("--wsgi-file")

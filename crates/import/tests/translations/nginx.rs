@@ -75,8 +75,10 @@ fn bodies_have_a_limit_that_the_file_need_not_say() {
 #[test]
 fn refusals_that_nobody_knows_refuse_more() {
     translated("server {\nlocation / {\nauth_jwt a;\nproxy_pass http://a; } }").is_closed_by(5);
-    translated("server {\nif ($remote_user != x) { return 403; }\nlocation / { proxy_pass http://a; } }")
-        .is_closed_by(4);
+    translated(
+        "server {\nif ($remote_user != x) { return 403; }\nlocation / { proxy_pass http://a; } }",
+    )
+    .is_closed_by(4);
     translated(
         "server {\nif ($args ~ union) { return 403; }\nlocation / { proxy_pass http://a; } }",
     )
