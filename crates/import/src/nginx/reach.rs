@@ -34,7 +34,7 @@ impl NewPath<'_> {
     pub(super) fn view(&self) -> View {
         match self.to.split_once('$') {
             None => View::Fixed(self.to.to_owned()),
-            Some((start, _)) => View::Swapped { from: String::new(), to: start.to_owned() },
+            Some((start, _)) => View::Begun(start.to_owned()),
         }
     }
 

@@ -323,6 +323,15 @@ fn a_folder_that_is_not_there_leads_to_no_internal_application() {
 }
 
 #[test]
+fn a_group_that_finds_nothing_leads_to_the_location_of_the_beginning() {
+    translated(
+        "server { location = /a/ { deny all; } location /a/ {\n\
+         rewrite ^/a/(.*)\\.png$ /a/$1 last;\nproxy_pass http://a; } }",
+    )
+    .is_closed_by(4);
+}
+
+#[test]
 fn rewritten_paths_lead_to_another_location() {
     let rewritten = |flag: &str| {
         translated(&format!(
