@@ -19,6 +19,7 @@ use system::Process;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::descriptors::{self, Named};
+use crate::late_signals::LateSignals;
 use crate::server::Server;
 use crate::signals::{Event, Events};
 use crate::systemd;
@@ -75,8 +76,10 @@ impl Queue {
     }
 
     /// Gives the channel to the keeper, with the last word still in it.
-    pub(crate) fn into_channel(mut self) -> OwnedFd {
+    pub(crate) fn into_channel(mut self, late: &LateSignals) -> OwnedFd {
         self.look();
+        // Apart from the sockets: a keeper that does not know them drops them with the next word.
+        let _ = descriptors::send(&self.others, late.sockets(), SendFlags::DONTWAIT);
         let _ = descriptors::send(&self.others, &self.sockets, SendFlags::DONTWAIT);
         self.own
     }
@@ -165,7 +168,8 @@ impl Kept {
     fn follow(&self, channel: OwnedFd) {
         let kept = self.clone();
         thread::spawn(move || {
-            while let Some(sockets) = descriptors::receive(&channel, RecvFlags::empty()) {
+            while let Some(mut sockets) = descriptors::receive(&channel, RecvFlags::empty()) {
+                LateSignals::raise(&mut sockets);
                 *kept.0.lock().unwrap_or_else(PoisonError::into_inner) = sockets;
             }
         });
@@ -217,28 +221,26 @@ impl Successor {
     pub(crate) fn send(&mut self, event: Event) {
         self.shall_end |= event == Event::Terminate;
         let _ = kill_process(self.process, event.signal());
-        // One that has ended does not pass it on, though the kernel takes the signal.
-        let has_ended = system::process(number(self.process)).is_none_or(|it| it.has_ended);
-        let may_be_lost = has_ended || !children(self.process).is_empty();
+        // One that ends does not pass it on, though the kernel takes the signal. Its children are looked for first,
+        // because it loses them when it ends.
+        let may_be_lost = !children(self.process).is_empty()
+            || system::process(number(self.process)).is_none_or(|it| it.has_ended);
         self.doubtful = may_be_lost.then_some(event);
     }
 
     /// Tells whether the service has ended, and whether it has ended well. A process that has handed over is
     /// followed by the next one, which is a child of this process then.
     pub(crate) fn ended(&mut self) -> Option<bool> {
-        let Ok(Some((_, status))) = waitpid(Some(self.process), WaitOptions::NOHANG) else {
-            return None;
-        };
-        match children(getpid()).first() {
-            Some(next) => {
-                self.process = *next;
-                // The one before may have ended without passing it on.
-                if let Some(event) = self.doubtful.take() {
-                    self.send(event);
-                }
-                None
+        loop {
+            let (_, status) = waitpid(Some(self.process), WaitOptions::NOHANG).ok()??;
+            let Some(next) = children(getpid()).first().copied() else {
+                return Some(status.exit_status() == Some(0));
+            };
+            self.process = next;
+            // The one before may have ended without passing it on.
+            if let Some(event) = self.doubtful.take() {
+                self.send(event);
             }
-            None => Some(status.exit_status() == Some(0)),
         }
     }
 
@@ -253,14 +255,14 @@ impl Successor {
     }
 }
 
-/// The children of a process that are the same program as this one.
+/// The children of a process that are the same program as this one. Those that have ended come last: while their last
+/// threads end, the process that serves is still their child.
 fn children(parent: Pid) -> Vec<Pid> {
     let Some(own) = system::process(number(getpid())) else { return Vec::new() };
-    let is_child = |other: &Process| {
-        other.name == own.name && !other.has_ended && other.parent == number(parent)
-    };
-    let found = system::list_processes().into_iter().filter(is_child);
-    found.filter_map(|child| Pid::from_raw(child.id)).collect()
+    let is_child = |other: &Process| other.name == own.name && other.parent == number(parent);
+    let mut found: Vec<_> = system::list_processes().into_iter().filter(is_child).collect();
+    found.sort_by_key(|child| child.has_ended);
+    found.iter().filter_map(|child| Pid::from_raw(child.id)).collect()
 }
 
 fn number(process: Pid) -> i32 {
@@ -268,7 +270,7 @@ fn number(process: Pid) -> i32 {
 }
 
 impl Event {
-    fn signal(self) -> Signal {
+    pub(crate) fn signal(self) -> Signal {
         match self {
             Self::Reload => Signal::HUP,
             Self::ReopenLog => Signal::USR1,

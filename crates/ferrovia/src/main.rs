@@ -24,6 +24,7 @@ mod http3_secret;
 mod import_command;
 mod internal;
 mod keeper;
+mod late_signals;
 mod logging;
 mod logs;
 mod metering;

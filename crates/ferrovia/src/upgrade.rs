@@ -24,6 +24,7 @@ use tokio::sync::watch;
 
 use crate::descriptors::{self, Named};
 use crate::keeper::{Keeper, Queue, SUPERVISES, Successor, forwarded};
+use crate::late_signals::LateSignals;
 use crate::logging::Logging;
 use crate::server::Server;
 use crate::signals::{Event, Events};
@@ -257,33 +258,45 @@ pub(crate) async fn retire(
             ensure!(is_well, "the process that served has failed");
             Ok(())
         }
-        None if is_first && told_in_time(events, &mut successor).await => {
-            while successor.ended().is_none() {
-                tokio::time::sleep(LOOK_PAUSE).await;
-            }
-            Ok(())
-        }
         None if is_first => {
-            let mut command = program.command();
-            command.env(SUPERVISES, successor.process.as_raw_nonzero().to_string());
-            if let Some(queue) = next.queue {
-                command.stdin(queue.into_channel());
-            }
-            // The next program passes on a signal that comes now.
-            let _ = forwarded().thread_block();
-            logging.settle();
-            Err(command.exec()).context("this process cannot stand for the other one")
+            let kept = become_keeper(program, successor, next.queue, events, logging).await;
+            kept.context("this process cannot stand for the other one")
         }
         _ => Ok(()),
     }
 }
 
-/// Passes on what came in the last moment. Tells whether the service shall end.
-async fn told_in_time(events: &mut Events, successor: &mut Successor) -> bool {
+/// Replaces this program with the keeper. If the service shall end, it only waits for that.
+async fn become_keeper(
+    program: &Program,
+    mut successor: Successor,
+    queue: Option<Queue>,
+    events: &mut Events,
+    logging: &Logging,
+) -> std::io::Result<()> {
+    let late = LateSignals::record()?;
+    // What came before that is not noted there.
     while let Ok(event) = tokio::time::timeout(LAST_MOMENT, events.next()).await {
+        late.forget(event.signal());
         successor.send(event);
     }
-    successor.shall_end
+    if successor.shall_end {
+        // Clients shall be refused, not wait for nobody.
+        drop(queue);
+        while successor.ended().is_none() {
+            tokio::time::sleep(LOOK_PAUSE).await;
+        }
+        return Ok(());
+    }
+    let mut command = program.command();
+    command.env(SUPERVISES, successor.process.as_raw_nonzero().to_string());
+    if let Some(queue) = queue {
+        command.stdin(queue.into_channel(&late));
+    }
+    // The next program passes on a signal that comes now.
+    let _ = forwarded().thread_block();
+    logging.settle();
+    Err(command.exec())
 }
 
 /// Variable with the process before this one.

@@ -8,8 +8,9 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use testkit::client::Connection;
 use testkit::directory::Directory;
 use testkit::ports::ReservedPort;
@@ -177,6 +178,44 @@ fn a_new_program_takes_over_without_a_lost_request() {
     let status = proxy.wait(PATIENCE).expect("it ends");
     assert!(status.success(), "{status}\n{}", proxy.log());
     assert_eq!(site.get("/"), None, "nobody is left");
+}
+
+/// Tells whether the first process is about to become the keeper, or is that by now. It blocks SIGTERM for that, but not
+/// SIGQUIT as it does for starting a thread.
+fn becomes_keeper(first: u32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{first}/status")).unwrap_or_default();
+    let blocked = status.lines().find_map(|line| line.strip_prefix("SigBlk:"));
+    let blocked = blocked.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
+    let blocks = |signal: Signal| blocked >> (signal.as_raw() - 1) & 1 == 1;
+    blocks(Signal::TERM) && !blocks(Signal::QUIT) || is_keeper(first)
+}
+
+fn is_keeper(first: u32) -> bool {
+    let variables = fs::read(format!("/proc/{first}/environ")).unwrap_or_default();
+    String::from_utf8_lossy(&variables).contains("FERROVIA_SUPERVISES=")
+}
+
+#[test]
+fn no_signal_is_lost_while_the_first_process_becomes_the_keeper() {
+    if !system::ADOPTS_CHILDREN {
+        return;
+    }
+    let site = Site::prepare();
+    for (signal, sign) in [(Signal::TERM, "ended"), (Signal::USR1, "opened the log files again")] {
+        let proxy = site.start();
+        proxy.signal("USR2").expect("a signal");
+        // The moment lasts about a millisecond, so nothing pauses here.
+        let begun = Instant::now();
+        while !becomes_keeper(proxy.id()) {
+            assert!(begun.elapsed() < PATIENCE, "{}", proxy.log());
+        }
+        let first = i32::try_from(proxy.id()).ok().and_then(Pid::from_raw).expect("a number");
+        kill_process(first, signal).expect("a signal");
+        eventually(sign, &proxy, || proxy.log().contains(sign));
+        drop(proxy);
+        let is_free = || Ok(TcpStream::connect(site.web).is_err().then_some(()));
+        wait_for("a free port", PATIENCE, is_free).expect("nobody is left");
+    }
 }
 
 /// Gives a configuration for `/far` unless it is away, and counts how often it was asked for that in vain. It also serves
@@ -358,11 +397,7 @@ fn after_a_crash_clients_wait_for_the_next_process() {
     let site = Site::prepare();
     let mut proxy = site.start();
     proxy.signal("USR2").expect("a signal");
-    let environment = format!("/proc/{}/environ", proxy.id());
-    eventually("a keeper", &proxy, || {
-        let variables = fs::read(&environment).unwrap_or_default();
-        String::from_utf8_lossy(&variables).contains("FERROVIA_SUPERVISES=")
-    });
+    eventually("a keeper", &proxy, || is_keeper(proxy.id()));
     kill(serving(proxy.id()));
     assert_eq!(site.get("/").as_deref(), Some("ok"), "{}", proxy.log());
     assert!(proxy.log().contains(" has crashed, process "), "{}", proxy.log());
