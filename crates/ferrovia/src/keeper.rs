@@ -209,8 +209,8 @@ pub(crate) fn forwarded() -> SigSet {
 pub(crate) struct Successor {
     pub(crate) process: Pid,
     pub(crate) shall_end: bool,
-    /// What was sent while the process may have handed over already.
-    doubtful: Option<Event>,
+    /// What was sent while the process may have handed over already, and when.
+    doubtful: Option<(Event, Instant)>,
 }
 
 impl Successor {
@@ -220,12 +220,24 @@ impl Successor {
 
     pub(crate) fn send(&mut self, event: Event) {
         self.shall_end |= event == Event::Terminate;
-        let _ = kill_process(self.process, event.signal());
         // One that ends does not pass it on, though the kernel takes the signal. Its children are looked for first,
         // because it loses them when it ends.
         let may_be_lost = !children(self.process).is_empty()
             || system::process(number(self.process)).is_none_or(|it| it.has_ended);
-        self.doubtful = may_be_lost.then_some(event);
+        self.doubtful = may_be_lost.then(|| (event, Instant::now()));
+        let _ = kill_process(self.process, event.signal());
+    }
+
+    /// The last signal, if it has to be sent again when the process ends now.
+    pub(crate) fn doubtful(&self) -> Option<Event> {
+        self.doubtful.filter(|(_, sent)| sent.elapsed() < ENDING_TIME_MAX).map(|(event, _)| event)
+    }
+
+    /// Waits for the end of the service.
+    pub(crate) async fn await_end(&mut self) {
+        while self.ended().is_none() {
+            tokio::time::sleep(LOOK_PAUSE).await;
+        }
     }
 
     /// Tells whether the service has ended, and whether it has ended well. A process that has handed over is
@@ -238,7 +250,7 @@ impl Successor {
             };
             self.process = next;
             // The one before may have ended without passing it on.
-            if let Some(event) = self.doubtful.take() {
+            if let Some(event) = self.doubtful() {
                 self.send(event);
             }
         }
@@ -284,3 +296,6 @@ impl Event {
 pub(crate) const SUPERVISES: &str = "FERROVIA_SUPERVISES";
 /// A process that goes on after a crash, and lives for a shorter time itself, is the last one.
 const LIFE_MIN: Duration = Duration::from_secs(2);
+/// A process that lives longer after a signal was not ending yet, and has passed it on.
+const ENDING_TIME_MAX: Duration = Duration::from_secs(30);
+pub(crate) const LOOK_PAUSE: Duration = Duration::from_millis(100);

@@ -1,8 +1,8 @@
 //! Signals that come while this process becomes the [`keeper`](crate::keeper).
 //!
-//! The thread that calls `exec` blocks them, so they wait for the next program. But any other thread may take one until
-//! `exec` ends it, and what that thread has noted in memory is lost. So each signal also writes a byte to a socket, which
-//! the keeper gets.
+//! The thread that calls `exec` blocks them, so they wait for the next program. But any other thread may take one until it
+//! has ended, and what that thread has noted in memory is lost. So each signal also writes a byte to a socket, which the
+//! keeper gets.
 
 use std::io;
 use std::os::unix::net::UnixStream;

@@ -2,10 +2,13 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
 use std::pin::Pin;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
+use std::time::Duration;
 
+use anyhow::Context;
 use config::load::{Loaded, Source};
 use config::static_config::StaticConfiguration;
 use exporters::Exporters;
@@ -120,9 +123,19 @@ pub(crate) fn run(plan: Plan) -> ExitCode {
                 exporters.stop().await;
                 outcome
             });
-            // A task that blocks, such as a name being resolved, shall not hold the end up.
-            runtime.shutdown_background();
-            outcome
+            match outcome {
+                Ok(Some(mut keeper)) => {
+                    // A thread that `exec` ends in the middle of a signal loses it.
+                    runtime.shutdown_timeout(THREADS_END_TIME);
+                    logging.settle();
+                    Err(keeper.exec()).context("this process cannot stand for the other one")
+                }
+                outcome => {
+                    // A task that blocks, such as a name being resolved, shall not hold the end up.
+                    runtime.shutdown_background();
+                    outcome.map(drop)
+                }
+            }
         }
         Err(error) => Err(anyhow::Error::new(error).context("the control plane cannot be started")),
     };
@@ -138,11 +151,12 @@ pub(crate) fn run(plan: Plan) -> ExitCode {
     }
 }
 
+/// Serves until the end. After a take-over it may give the program that this process has to become.
 async fn serve(
     plan: Plan,
     configuration: StaticConfiguration,
     logging: &Logging,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Option<Command>> {
     let Plan { origin, providers, beside, announcement } = plan;
     let mut events = Events::listen()?;
     let program = Program::current();
@@ -156,7 +170,7 @@ async fn serve(
     }
     let mut server = tokio::select! {
         server = Server::start(configuration, providers, taken_over) => server?,
-        () = events.terminated() => return Ok(()),
+        () = events.terminated() => return Ok(None),
     };
     // What somebody tries out in a terminal has nothing to read again.
     let is_trial = announcement.is_some();
@@ -203,15 +217,7 @@ async fn serve(
                 };
                 match next {
                     Ok(next) => {
-                        return upgrade::retire(
-                            program,
-                            server,
-                            next,
-                            &mut events,
-                            is_first,
-                            logging,
-                        )
-                        .await;
+                        return upgrade::retire(program, server, next, &mut events, is_first).await;
                     }
                     Err(error) => tracing::error!("this program serves on: {error:#}"),
                 }
@@ -244,7 +250,7 @@ async fn serve(
         },
         () = events.terminated() => tracing::warn!("second signal: ended without waiting"),
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Reads everything again. What is wrong stays as it was; the error says what that is.
@@ -272,3 +278,4 @@ async fn reload(origin: &Origin, server: &mut Server, logging: &Logging) -> Resu
 }
 
 const CONTROL_THREADS: usize = 2;
+const THREADS_END_TIME: Duration = Duration::from_secs(1);

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::Arc;
@@ -23,9 +22,8 @@ use rustix::process::{Pid, getpid, getppid};
 use tokio::sync::watch;
 
 use crate::descriptors::{self, Named};
-use crate::keeper::{Keeper, Queue, SUPERVISES, Successor, forwarded};
+use crate::keeper::{Keeper, LOOK_PAUSE, Queue, SUPERVISES, Successor, forwarded};
 use crate::late_signals::LateSignals;
-use crate::logging::Logging;
 use crate::server::Server;
 use crate::signals::{Event, Events};
 
@@ -223,15 +221,14 @@ pub(crate) async fn hand_over(
 }
 
 /// Ends what is under way, while signals go to the process that serves now. Then this process only stands for that
-/// one, unless another does so already.
+/// one, unless another does so already: the command is the program that it has to become for that.
 pub(crate) async fn retire(
     program: &Program,
     server: Server,
     mut next: Next,
     events: &mut Events,
     is_first: bool,
-    logging: &Logging,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Option<Command>> {
     tracing::info!("process {} serves now; what is under way ends here", next.child.id());
     let mut successor = Successor::new(Pid::from_child(&next.child));
     let ended = {
@@ -253,50 +250,59 @@ pub(crate) async fn retire(
             }
         }
     };
-    match ended {
-        Some(is_well) if is_first => {
-            ensure!(is_well, "the process that served has failed");
-            Ok(())
-        }
+    let ended = match ended {
         None if is_first => {
-            let kept = become_keeper(program, successor, next.queue, events, logging).await;
-            kept.context("this process cannot stand for the other one")
+            let late = LateSignals::record().context("signals cannot be kept")?;
+            let ended = pass_on_last_signals(&mut successor, events, &late).await;
+            if ended.is_none() && !successor.shall_end {
+                return Ok(Some(keeper_command(program, &successor, next.queue, &late)));
+            }
+            ended
         }
-        _ => Ok(()),
+        ended => ended,
+    };
+    drop(next.queue);
+    match ended {
+        Some(is_well) => ensure!(is_well || !is_first, "the process that served has failed"),
+        // If this one ended now, the one before would repeat the signal, and a second one cuts connections.
+        None if successor.shall_end => successor.await_end().await,
+        None => {}
+    }
+    Ok(None)
+}
+
+/// Passes on what came in the last moment, until that has surely arrived. Tells what [`Successor::ended`] tells.
+async fn pass_on_last_signals(
+    successor: &mut Successor,
+    events: &mut Events,
+    late: &LateSignals,
+) -> Option<bool> {
+    loop {
+        while let Ok(event) = tokio::time::timeout(LAST_MOMENT, events.next()).await {
+            late.forget(event.signal());
+            successor.send(event);
+        }
+        let ended = successor.ended();
+        if ended.is_some() || successor.shall_end || successor.doubtful().is_none() {
+            return ended;
+        }
     }
 }
 
-/// Replaces this program with the keeper. If the service shall end, it only waits for that.
-async fn become_keeper(
+/// The command that makes the keeper of this process. Signals that come from now on are passed on by that.
+fn keeper_command(
     program: &Program,
-    mut successor: Successor,
+    successor: &Successor,
     queue: Option<Queue>,
-    events: &mut Events,
-    logging: &Logging,
-) -> std::io::Result<()> {
-    let late = LateSignals::record()?;
-    // What came before that is not noted there.
-    while let Ok(event) = tokio::time::timeout(LAST_MOMENT, events.next()).await {
-        late.forget(event.signal());
-        successor.send(event);
-    }
-    if successor.shall_end {
-        // Clients shall be refused, not wait for nobody.
-        drop(queue);
-        while successor.ended().is_none() {
-            tokio::time::sleep(LOOK_PAUSE).await;
-        }
-        return Ok(());
-    }
+    late: &LateSignals,
+) -> Command {
     let mut command = program.command();
     command.env(SUPERVISES, successor.process.as_raw_nonzero().to_string());
     if let Some(queue) = queue {
-        command.stdin(queue.into_channel(&late));
+        command.stdin(queue.into_channel(late));
     }
-    // The next program passes on a signal that comes now.
     let _ = forwarded().thread_block();
-    logging.settle();
-    Err(command.exec())
+    command
 }
 
 /// Variable with the process before this one.
@@ -311,7 +317,6 @@ const START_TIME: Duration = Duration::from_secs(60);
 const PROVIDERS_TIME: Duration = Duration::from_secs(30);
 /// Longer than signals wait for others of their kind.
 const LAST_MOMENT: Duration = Duration::from_millis(150);
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {

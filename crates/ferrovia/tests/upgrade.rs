@@ -180,6 +180,22 @@ fn a_new_program_takes_over_without_a_lost_request() {
     assert_eq!(site.get("/"), None, "nobody is left");
 }
 
+#[test]
+fn updates_in_quick_succession_all_take_place() {
+    if !system::ADOPTS_CHILDREN {
+        return;
+    }
+    let site = Site::prepare();
+    let proxy = site.start();
+    for upgrade in 1..=8 {
+        proxy.signal("USR2").expect("a signal");
+        let serving = || proxy.log().matches(" serves now").count();
+        eventually("another process", &proxy, || serving() >= upgrade);
+    }
+    proxy.stop().expect("it ends well");
+    assert_eq!(site.get("/"), None, "nobody is left");
+}
+
 /// Tells whether the first process is about to become the keeper, or is that by now. It blocks SIGTERM for that, but not
 /// SIGQUIT as it does for starting a thread.
 fn becomes_keeper(first: u32) -> bool {

@@ -60,7 +60,7 @@ pub struct Process {
     pub id: i32,
     pub name: String,
     pub parent: i32,
-    /// It has ended, and its parent has not asked for its end yet.
+    /// It has ended, though its last threads may not have, and its parent has not asked for its end yet.
     pub has_ended: bool,
 }
 

@@ -56,9 +56,11 @@ impl Output {
         let destination = place.open()?;
         let (output, received) = Self::new(place);
         let waiting = Arc::clone(&output.waiting);
-        thread::Builder::new()
-            .name("log".to_owned())
-            .spawn(move || run(destination, &received, &waiting))?;
+        thread::Builder::new().name("log".to_owned()).spawn(move || {
+            // It lives until this process becomes another program, and would lose a signal that it has then.
+            let _ = crate::keeper::forwarded().thread_block();
+            run(destination, &received, &waiting);
+        })?;
         Ok(output)
     }
 

@@ -39,9 +39,9 @@ fn from_stat(id: i32, text: &str) -> Option<Process> {
     let (start, rest) = text.rsplit_once(") ")?;
     let mut fields = rest.split(' ');
     let name = start.split_once('(')?.1.to_owned();
-    let (state, parent, threads) = (fields.next()?, fields.next()?, fields.nth(15)?);
-    // The state is that of the first thread. The children of a process stay with it until the last one has ended.
-    let has_ended = state == "Z" && threads.parse::<u32>().ok()? <= 1;
+    let (state, parent) = (fields.next()?, fields.next()?);
+    // The state is that of the first thread. Others may be counted for a while after the process has lost its children.
+    let has_ended = matches!(state, "Z" | "X");
     Some(Process { id, name, parent: parent.parse().ok()?, has_ended })
 }
 
@@ -195,12 +195,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_has_ended_with_its_last_thread() {
+    fn a_process_has_ended_with_its_first_thread() {
         let has_ended = |state: &str, threads: u32| {
             let text = format!("7 (a) b) {state} 1 7 7 0 -1 4 9 0 0 0 3 2 0 0 20 0 {threads} 0 55");
             from_stat(7, &text).expect("a process").has_ended
         };
-        assert_eq!([has_ended("S", 1), has_ended("Z", 3), has_ended("Z", 1)], [false, false, true]);
+        assert_eq!([has_ended("S", 1), has_ended("Z", 3), has_ended("Z", 1)], [false, true, true]);
     }
 
     #[test]
