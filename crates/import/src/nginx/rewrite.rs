@@ -66,9 +66,13 @@ impl Reader<'_> {
             let hint = "name the balancer in entryPoints.*.forwardedHeaders.trustedIPs";
             self.report.missing(&block.span, reason, hint);
         }
+        let words = block.arguments().join(" ");
+        if words.contains("$http_x_forwarded_for") && scene.trusted.is_empty() {
+            let hint = "name the balancer with set_real_ip_from and real_ip_header X-Forwarded-For, and import again";
+            self.report.missing(&block.span, "X-Forwarded-For is believed from nobody here", hint);
+        }
         let inner = scope.inside(block.lines());
         // Who is not known is led to a login, which is a refusal, too. A cookie may be there for a language as well.
-        let words = block.arguments().join(" ");
         let asks_who =
             self.asks_who(&words, scope) || words.contains("$cookie_") && words.contains(" !~");
         let leads_away = |it: &Directive| ["return", "rewrite"].contains(&it.name());

@@ -187,11 +187,11 @@ impl Scene {
         }
     }
 
-    /// Tells whether a value is a header into which Ferrovia has written the client's address before rules see it.
+    /// Tells whether a value is a header that Ferrovia has dropped, or filled with the client's address, before rules see it.
     fn is_replaced(&self, value: &Value) -> bool {
         let is_believed = !self.trusted.is_empty();
         is_header(value, "X-Real-IP") && (self.knows_clients || !is_believed)
-            || is_header(value, "X-Forwarded-For") && self.knows_clients && !is_believed
+            || is_header(value, "X-Forwarded-For") && !is_believed
     }
 
     /// A value inside of a map, which must not have several itself.

@@ -332,6 +332,18 @@ fn a_group_that_finds_nothing_leads_to_the_location_of_the_beginning() {
 }
 
 #[test]
+fn a_ban_by_a_header_that_nobody_believes_is_not_lifted() {
+    let site = |trust: &str| {
+        translated(&format!(
+            "{trust} server {{\nif ($http_x_forwarded_for ~ ^192) {{\nreturn 403; }}\n\
+             location / {{ proxy_pass http://a; }} }}"
+        ))
+    };
+    site("").is_closed_by(5).line(4, Outcome::Missing);
+    site("real_ip_header X-Forwarded-For; set_real_ip_from 10.0.0.1;").line(4, Outcome::Same);
+}
+
+#[test]
 fn rewritten_paths_lead_to_another_location() {
     let rewritten = |flag: &str| {
         translated(&format!(
