@@ -13,7 +13,7 @@ pub(super) struct Counts {
     pub(super) p999: Duration,
     /// Responses other than 2xx and 3xx, and failed connections.
     pub(super) errors: u64,
-    /// All that came, also of responses that did not end. Only wrk counts it.
+    /// All that came, also of responses that did not end. Not every kind of load counts it.
     pub(super) bytes: Option<u64>,
 }
 

@@ -48,7 +48,8 @@ pub(super) fn run(
         load.turn()?;
     }
     load.leave()?;
-    Ok(Counts::of(&load.latencies, began.elapsed(), load.errors))
+    let counts = Counts::of(&load.latencies, began.elapsed(), load.errors);
+    Ok(Counts { bytes: Some(load.bytes), ..counts })
 }
 
 struct Load {
@@ -62,6 +63,7 @@ struct Load {
     clients: HashMap<ConnectionHandle, Client>,
     latencies: Latencies,
     errors: u64,
+    bytes: u64,
     datagram: Vec<u8>,
     out: Vec<u8>,
 }
@@ -103,6 +105,7 @@ impl Load {
             clients: HashMap::new(),
             latencies: Latencies::default(),
             errors: 0,
+            bytes: 0,
             datagram: vec![0; 2048],
             out: Vec::new(),
         })
@@ -164,7 +167,7 @@ impl Load {
             match event {
                 Event::Connected => client.open_control(),
                 Event::Stream(StreamEvent::Readable { id }) => {
-                    let Some(done) = client.read(id) else { continue };
+                    let Some(done) = client.read(id, &mut self.bytes) else { continue };
                     match done {
                         Ok(took) => self.latencies.add(took),
                         Err(()) => self.errors += 1,
@@ -273,14 +276,15 @@ impl Client {
         Ok(())
     }
 
-    /// Reads what came; the time that the request took if that was all, and an error if it was refused.
-    fn read(&mut self, id: StreamId) -> Option<Result<Duration, ()>> {
+    /// Reads and counts what came; the time that the request took if that was all, and an error if it was refused.
+    fn read(&mut self, id: StreamId, bytes: &mut u64) -> Option<Result<Duration, ()>> {
         let exchange = self.requests.get_mut(&id)?;
         let mut stream = self.quic.recv_stream(id);
         let Ok(mut chunks) = stream.read(true) else { return None };
         let end = loop {
             match chunks.next(usize::MAX) {
                 Ok(Some(chunk)) => {
+                    *bytes += chunk.bytes.len() as u64;
                     let missing = BEGINNING - exchange.answer.len();
                     exchange.answer.extend(chunk.bytes.iter().take(missing));
                 }

@@ -1,6 +1,7 @@
 //! The rows of the table and the requests that each sends.
 
 use super::http3::Work;
+use super::upstream::{LONG_BODY_BYTES, LONG_BODY_PATH};
 use crate::peers::{BODY_PATH, CALL_PREFIX, FILES_PREFIX, HOST, Request, Routers};
 
 /// One row of the benchmark.
@@ -28,6 +29,8 @@ pub(super) enum Row {
     Http3Handshake,
     /// HTTP/3, responses of 1 MiB.
     Http3Body1m,
+    /// Responses of 100 MiB over HTTP/3.
+    Http3Body100m,
     /// HTTP/3, requests of 1 MiB.
     Http3Upload1m,
     /// HTTP/1.1 with keep-alive, responses of 1 MiB.
@@ -55,7 +58,7 @@ pub(super) enum Row {
 }
 
 impl Row {
-    pub(super) const ALL: [Self; 23] = [
+    pub(super) const ALL: [Self; 24] = [
         Self::Http1,
         Self::Watched,
         Self::WatchedLimit,
@@ -67,6 +70,7 @@ impl Row {
         Self::Http3Streams,
         Self::Http3Handshake,
         Self::Http3Body1m,
+        Self::Http3Body100m,
         Self::Http3Upload1m,
         Self::Body1m,
         Self::Upload1m,
@@ -81,11 +85,12 @@ impl Row {
         Self::Memory,
     ];
     /// Those that clients ask over QUIC.
-    pub(super) const HTTP3: [Self; 5] = [
+    pub(super) const HTTP3: [Self; 6] = [
         Self::Http3,
         Self::Http3Streams,
         Self::Http3Handshake,
         Self::Http3Body1m,
+        Self::Http3Body100m,
         Self::Http3Upload1m,
     ];
 
@@ -102,6 +107,7 @@ impl Row {
             Self::Http3Streams => "http3-streams",
             Self::Http3Handshake => "http3-handshake",
             Self::Http3Body1m => "http3-body1m",
+            Self::Http3Body100m => "http3-body100m",
             Self::Http3Upload1m => "http3-upload1m",
             Self::Body1m => "body1m",
             Self::Upload1m => "upload1m",
@@ -131,10 +137,21 @@ impl Row {
             Self::Http3Handshake => {
                 Some(Work { connections: 32, streams: 1, is_alone: true, ..usual })
             }
-            Self::Http3Body1m => Some(Work { connections: 8, streams: 1, ..usual }),
+            Self::Http3Body1m | Self::Http3Body100m => {
+                Some(Work { connections: 8, streams: 1, ..usual })
+            }
             Self::Http3Upload1m => {
                 Some(Work { connections: 8, streams: 1, upload: 1 << 20, ..usual })
             }
+            _ => None,
+        }
+    }
+
+    /// The length of the responses, if only few fit into a run.
+    pub(super) fn long_response(self) -> Option<u64> {
+        match self {
+            Self::File1g => Some(1 << 30),
+            Self::Http3Body100m => Some(LONG_BODY_BYTES),
             _ => None,
         }
     }
@@ -167,6 +184,7 @@ impl Row {
             | Self::Http3Streams
             | Self::Http3Handshake
             | Self::Http3Body1m
+            | Self::Http3Body100m
             | Self::Http3Upload1m => Routers::OneQuic,
             Self::Http1
             | Self::Tls
@@ -184,6 +202,9 @@ impl Row {
         match self {
             Self::Body1m | Self::Http3Body1m => {
                 vec![Request { host: HOST.to_owned(), path: BODY_PATH.to_owned() }]
+            }
+            Self::Http3Body100m => {
+                vec![Request { host: HOST.to_owned(), path: LONG_BODY_PATH.to_owned() }]
             }
             Self::File1k | Self::File100k | Self::File1g => {
                 let name = &self.name()["file".len()..];

@@ -26,8 +26,8 @@ pub(super) fn measure(
     row: Row,
     results: &mut Results,
 ) -> Result<()> {
-    // A long file may take that long.
-    let warm_up = if row == Row::File1g { options.seconds } else { WARM_UP_SECONDS };
+    // A long response may take that long.
+    let warm_up = if row.long_response().is_some() { options.seconds } else { WARM_UP_SECONDS };
     let mut contenders = Vec::new();
     for (place, (installed, routers)) in line_up(peers, row).into_iter().enumerate() {
         let peer = installed.peer;
@@ -116,7 +116,8 @@ impl Contender {
         let cpu = self.serving.running.processor_time()? - before;
         let others = (busy_time(core)? - core_before).saturating_sub(cpu);
         let opened = accepted(bench)? - accepted_before;
-        ensure!(load.requests > 0, "no request was answered");
+        let has_part = row.long_response().is_some() && load.bytes > Some(0);
+        ensure!(load.requests > 0 || has_part, "no request was answered");
         ensure!(load.errors == 0, "{} of {} requests failed", load.errors, load.requests);
         // Beyond a connection to each server for each of the load's, and one per hundred requests,
         // the proxy is not keeping its connections to the upstream servers alive.
@@ -173,9 +174,9 @@ fn accepted(bench: &Bench) -> Result<u64> {
 }
 
 fn sample(row: Row, load: &Counts, cpu: Duration, others: Duration) -> Sample {
-    // Few long files fit into a run, so the one that has not ended counts by its part.
-    let requests = match (row, load.bytes) {
-        (Row::File1g, Some(bytes)) => bytes as f64 / f64::from(1 << 30),
+    // The long response that has not ended counts by its part.
+    let requests = match (row.long_response(), load.bytes) {
+        (Some(length), Some(bytes)) => bytes as f64 / length as f64,
         _ => load.requests as f64,
     };
     let elapsed = load.elapsed.as_secs_f64();

@@ -27,6 +27,8 @@ impl Nginx {
         let dir = dir.join("upstream");
         fs::create_dir_all(&dir).with_context(|| dir.display().to_string())?;
         fs::write(dir.join(&BODY_PATH[1..]), vec![b'x'; BODY_BYTES]).context("body file")?;
+        let long = fs::File::create(dir.join(&LONG_BODY_PATH[1..]));
+        long.and_then(|file| file.set_len(LONG_BODY_BYTES)).context("long body file")?;
         let port = || Ok::<_, anyhow::Error>(ReservedPort::claim()?.number());
         let (ports, status) = ([port()?, port()?], port()?);
         fs::write(dir.join("nginx.conf"), nginx_conf(&dir, ports, status)).context("nginx.conf")?;
@@ -94,6 +96,7 @@ http {{
       return 200 "upstream: $server_port\nhost: $http_host\nx-forwarded-for: $http_x_forwarded_for\nx-forwarded-host: $http_x_forwarded_host\nx-forwarded-port: $http_x_forwarded_port\nx-forwarded-proto: $http_x_forwarded_proto\nx-forwarded-server: $http_x_forwarded_server\nx-real-ip: $http_x_real_ip\n";
     }}
     location = {BODY_PATH} {{ }}
+    location = {LONG_BODY_PATH} {{ }}
     location / {{ return 200 "hello from upstream\n"; }}
   }}
   server {{
@@ -109,3 +112,5 @@ http {{
 pub(super) const REPORT_QUERY: &str = "report";
 /// Length of the large response.
 pub(super) const BODY_BYTES: usize = 1024 * 1024;
+pub(super) const LONG_BODY_PATH: &str = "/body100m";
+pub(super) const LONG_BODY_BYTES: u64 = 100 << 20;
