@@ -8,6 +8,7 @@ use crate::nginx::location::is_pass;
 use crate::nginx::pages::is_met_by_server;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
+use crate::nginx::statics::Fallback;
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
 use crate::tree::Tree;
@@ -43,7 +44,8 @@ impl Reader<'_> {
             if statuses.is_empty() || scene.is_led || !passes() {
                 continue;
             }
-            let Some((items, other)) = self.fallback(line, name, scope, scene, false) else {
+            let found = self.fallback(line, name, scope, scene, false);
+            let Some(Fallback { before: items, service: other, .. }) = found else {
                 continue;
             };
             if !is_own {

@@ -16,6 +16,15 @@ use crate::steps::Step;
 use crate::tree::Tree;
 use crate::view::View;
 
+/// The servers that answer where there is no file.
+pub(super) struct Fallback {
+    /// What happens before them, for files too.
+    pub(super) before: Vec<Item>,
+    pub(super) service: String,
+    /// Requests that would reach them with another path than in nginx.
+    pub(super) misled: Condition,
+}
+
 impl Reader<'_> {
     /// Serves files where no server is asked.
     pub(super) fn statics(
@@ -31,7 +40,7 @@ impl Reader<'_> {
             if let Some((line, last)) = tries {
                 self.report.same(&line.span, &["http.services"]);
                 let found = self.fallback(line, &last, scope, scene, false);
-                let Some((mut items, service)) = found else {
+                let Some(Fallback { before: mut items, service, .. }) = found else {
                     return vec![answer(Step::respond(404, span), span)];
                 };
                 items.push(Item::new(Condition::Always, Effect::Serve(service), span));
@@ -126,17 +135,21 @@ impl Reader<'_> {
         let wishes = [format!("{}-files", self.site), format!("{}-files-{path}", self.site)];
         let body = Tree::of("files", options);
         let files = self.model.add(Kind::Service(Layer::Http), &wishes, body, &line.span);
-        let Some((mut before, service)) = fallback else {
+        let Some(Fallback { mut before, service, misled }) = fallback else {
             items.push(Item::new(Condition::Always, Effect::Serve(files), span));
             return items;
         };
         let errors = Tree::of("status", vec!["404"]);
-        let body =
-            Tree::of("service", files).with("fallback", service.as_str()).with("errors", errors);
+        let body = Tree::of("service", files.as_str())
+            .with("fallback", service.as_str())
+            .with("errors", errors);
         let wishes = [format!("{}-files-or-{service}", self.site)];
         let (kind, body) = (Kind::Service(Layer::Http), Tree::of("failover", body));
         let either = self.model.add(kind, &wishes, body, span);
         items.append(&mut before);
+        if misled != Condition::Never {
+            items.push(Item::new(misled, Effect::Serve(files), span));
+        }
         items.push(Item::new(Condition::Always, Effect::Serve(either), span));
         items
     }
@@ -210,7 +223,7 @@ impl Reader<'_> {
         scope: &Scope<'_>,
         scene: &Scene,
         has_files: bool,
-    ) -> Option<(Vec<Item>, String)> {
+    ) -> Option<Fallback> {
         // nginx leads to an index page only if its file is there, and nobody else gets to this place.
         if scene.is_index && scope.one("internal").is_some() {
             return None;
@@ -250,11 +263,11 @@ impl Reader<'_> {
                 steps.retain(|step| !known.contains(step));
             }
         }
-        let mut paths = Vec::new();
+        let (mut paths, mut misled) = (Vec::new(), Condition::Never);
         if has_files {
             let mut found = Vec::new();
             take_paths(&mut items, &Condition::Always, &mut found);
-            paths = self.paths_of_servers(found);
+            (paths, misled) = self.paths_of_servers(found);
         }
         let straight = |item: &Item| match &item.effect {
             Effect::Steps(steps) if item.condition == Condition::Always => Some(steps.clone()),
@@ -268,16 +281,22 @@ impl Reader<'_> {
         let wish = format!("{service}-{}", last.trim_start_matches(['@', '/']));
         let Some(steps) = items.iter().map(straight).collect::<Option<Vec<_>>>() else {
             self.report.close(&location.span, "what is said here holds for files, too");
-            return Some((items, self.model.behind(&service, &wish, &self.site, &paths)));
+            let service = self.model.behind(&service, &wish, &self.site, &paths);
+            return Some(Fallback { before: items, service, misled });
         };
         let steps = [steps.concat(), paths].concat();
-        Some((Vec::new(), self.model.behind(&service, &wish, &self.site, &steps)))
+        let service = self.model.behind(&service, &wish, &self.site, &steps);
+        Some(Fallback { before: Vec::new(), service, misled })
     }
 
-    /// Changes of the path, as middlewares of a service: they have no condition but their own expression.
-    fn paths_of_servers(&mut self, found: Vec<(Condition, Step)>) -> Vec<Step> {
-        let mut steps = Vec::new();
+    /// Changes of the path, as middlewares of a service: they have no condition but their own expression. Also gives the
+    /// requests whose path one that is left out may change.
+    fn paths_of_servers(&mut self, found: Vec<(Condition, Step)>) -> (Vec<Step>, Condition) {
+        let (mut steps, mut misled) = (Vec::new(), Condition::Never);
+        // A condition may ask for the path that an earlier line has made.
+        let mut changed = Vec::new();
         for (condition, step) in found {
+            changed.push(condition.at_most());
             let Step::Other(middleware) = &step else { continue };
             let options = middleware.body.get("replacePathRegex");
             let is_own = match (&condition, options.and_then(|it| it.get("regex"))) {
@@ -288,8 +307,9 @@ impl Reader<'_> {
                 _ => false,
             };
             if !is_own {
-                let reason = "the application gets the path as it was: files are looked for first";
-                self.report.missing(&middleware.span, reason, "");
+                let reason = "answers 404 where there is no file: the application would get the path as it was";
+                self.report.closed(&middleware.span, reason, "write a router for the condition");
+                misled = Condition::any(changed.clone());
                 continue;
             }
             if !steps.is_empty() {
@@ -298,7 +318,7 @@ impl Reader<'_> {
             }
             steps.push(step);
         }
-        steps
+        (steps, misled)
     }
 }
 

@@ -332,6 +332,17 @@ fn a_group_that_finds_nothing_leads_to_the_location_of_the_beginning() {
 }
 
 #[test]
+fn an_application_behind_files_gets_no_path_that_a_condition_would_have_changed() {
+    translated(
+        "server { root /w; location / { try_files $uri @app; }\n\
+         location @app { if ($request_method = POST) {\n\
+         rewrite ^/(.*)$ /api/$1 break; }\nproxy_pass http://a; } }",
+    )
+    .line(5, Outcome::Missing)
+    .has(&["Method(`POST`)", "service: default-files\n", "service: default-files-or-a"]);
+}
+
+#[test]
 fn a_ban_by_a_header_that_nobody_believes_is_not_lifted() {
     let site = |trust: &str| {
         translated(&format!(
