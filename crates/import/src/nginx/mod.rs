@@ -9,6 +9,7 @@ mod cache;
 mod clients;
 mod errors;
 mod expressions;
+mod fallback;
 mod file_tests;
 mod folders;
 mod headers;

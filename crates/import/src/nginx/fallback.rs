@@ -1,0 +1,173 @@
+//! The location to which `try_files` or `error_page` leads if the first answer is none.
+
+use crate::condition::Condition;
+use crate::flow::{Effect, Item};
+use crate::nginx::Reader;
+use crate::nginx::parse::Directive;
+use crate::nginx::scope::Scope;
+use crate::nginx::variables::Scene;
+use crate::steps::Step;
+use crate::tree::Tree;
+
+/// The servers that answer where there is no file.
+pub(super) struct Fallback {
+    /// What happens before them, for files too.
+    pub(super) before: Vec<Item>,
+    pub(super) service: String,
+    /// Requests that would reach them with another path than in nginx.
+    pub(super) misled: Condition,
+}
+
+impl Reader<'_> {
+    /// Finds the servers that answer where there is no file, and what happens before them for files, too. Files have the
+    /// paths that clients ask for, so only the servers get another one.
+    pub(super) fn fallback(
+        &mut self,
+        line: &Directive,
+        last: &str,
+        scope: &Scope<'_>,
+        scene: &Scene,
+        has_files: bool,
+    ) -> Option<Fallback> {
+        // nginx leads to an index page only if its file is there, and nobody else gets to this place.
+        if scene.is_index && scope.one("internal").is_some() {
+            return None;
+        }
+        let is_meant = |it: &&Directive| {
+            it.name() == "location" && it.words.last().is_some_and(|it| it.text == last)
+        };
+        let location = scope.server().iter().find(is_meant);
+        let is_asked = |it: &Directive| ["proxy_pass", "uwsgi_pass"].contains(&it.name());
+        let location = location.filter(|it| it.lines().iter().any(is_asked));
+        let http = Scope::default();
+        let http = http.inside(scope.http()).inside(scope.server());
+        let mut items = location.map_or(Vec::new(), |it| {
+            let mut scene = Scene { is_led: true, ..scene.clone() };
+            self.content(&http.inside(it.lines()), &mut scene, "/", &it.span)
+        });
+        items = flat(items);
+        let (Some(location), Some(Effect::Serve(service))) =
+            (location, items.pop().map(|item| item.effect))
+        else {
+            let reason = format!("answers 404 where there is no file: {last} cannot be asked");
+            let hint = "put a small web server before the application";
+            self.report.missing(&line.span, &reason, hint);
+            return None;
+        };
+        self.report.same(&location.span, &["http.services.*.failover"]);
+        // What holds in both places has happened already.
+        let mut known = self.response_headers(scope, scene);
+        known.extend(self.compression(scope, &line.span));
+        for item in flat(self.access(scope, &mut scene.clone())) {
+            if let Effect::Steps(steps) = item.effect {
+                known.extend(steps);
+            }
+        }
+        for item in &mut items {
+            if let Effect::Steps(steps) = &mut item.effect {
+                steps.retain(|step| !known.contains(step));
+            }
+        }
+        let (mut paths, mut misled) = (Vec::new(), Condition::Never);
+        if has_files {
+            let mut found = Vec::new();
+            take_paths(&mut items, &Condition::Always, &mut found);
+            (paths, misled) = self.paths_of_servers(found);
+        }
+        let straight = |item: &Item| match &item.effect {
+            Effect::Steps(steps) if item.condition == Condition::Always => Some(steps.clone()),
+            Effect::Path(step, _) | Effect::NewPath(step, _)
+                if item.condition == Condition::Always =>
+            {
+                Some(vec![step.clone()])
+            }
+            _ => None,
+        };
+        let wish = format!("{service}-{}", last.trim_start_matches(['@', '/']));
+        let Some(steps) = items.iter().map(straight).collect::<Option<Vec<_>>>() else {
+            self.report.close(&location.span, "what is said here holds for files, too");
+            let service = self.model.behind(&service, &wish, &self.site, &paths);
+            return Some(Fallback { before: items, service, misled });
+        };
+        let steps = [steps.concat(), paths].concat();
+        let service = self.model.behind(&service, &wish, &self.site, &steps);
+        Some(Fallback { before: Vec::new(), service, misled })
+    }
+
+    /// Changes of the path, as middlewares of a service: they have no condition but their own expression. Also gives the
+    /// requests whose path one that is left out may change.
+    fn paths_of_servers(&mut self, found: Vec<(Condition, Step)>) -> (Vec<Step>, Condition) {
+        let (mut steps, mut misled) = (Vec::new(), Condition::Never);
+        // A condition may ask for the path that an earlier line has made.
+        let mut changed = Vec::new();
+        for (condition, step) in found {
+            changed.push(condition.at_most());
+            let Step::Other(middleware) = &step else { continue };
+            let options = middleware.body.get("replacePathRegex");
+            let is_own = match (&condition, options.and_then(|it| it.get("regex"))) {
+                (Condition::Always, _) => true,
+                (Condition::Is("PathRegexp", found), Some(Tree::Text(regex))) => {
+                    regex.contains(&found[0])
+                }
+                _ => false,
+            };
+            if !is_own {
+                let reason = "answers 404 where there is no file: the application would get the path as it was";
+                self.report.closed(&middleware.span, reason, "write a router for the condition");
+                misled = Condition::any(changed.clone());
+                continue;
+            }
+            if !steps.is_empty() {
+                let reason = "the path is changed here, too, if an earlier line changed it";
+                self.report.missing(&middleware.span, reason, "");
+            }
+            steps.push(step);
+        }
+        (steps, misled)
+    }
+}
+
+/// Takes the blocks away that are entered in any case.
+fn flat(items: Vec<Item>) -> Vec<Item> {
+    let (mut all, mut is_over) = (Vec::new(), false);
+    for item in items {
+        let is_rewrite = item.group == Some("rewrites");
+        if is_rewrite && is_over {
+            continue;
+        }
+        match item.effect {
+            Effect::Enter(inner)
+                if item.condition == Condition::Always && (is_rewrite || item.group.is_none()) =>
+            {
+                is_over |= is_rewrite;
+                all.extend(flat(inner));
+            }
+            _ => all.push(item),
+        }
+    }
+    all
+}
+
+/// Takes the changes of the path out of the items, each with its condition.
+fn take_paths(items: &mut Vec<Item>, outer: &Condition, found: &mut Vec<(Condition, Step)>) {
+    items.retain_mut(|item| {
+        let condition = outer.and(&item.condition);
+        match &mut item.effect {
+            Effect::Path(step, _) | Effect::NewPath(step, _) => {
+                found.push((condition, step.clone()));
+            }
+            Effect::Settle => {}
+            Effect::Enter(inner) => {
+                take_paths(inner, &condition, found);
+                return true;
+            }
+            _ => return true,
+        }
+        false
+    });
+    // A block without anything matters only if it keeps requests from others of its group.
+    let is_empty = |item: &Item| matches!(&item.effect, Effect::Enter(inner) if inner.is_empty());
+    if items.iter().all(|item| item.group.is_none() || is_empty(item)) {
+        items.retain(|item| !is_empty(item));
+    }
+}
