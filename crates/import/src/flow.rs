@@ -32,6 +32,8 @@ pub(crate) enum Effect {
     Answer(Vec<Step>),
     /// A service answers.
     Serve(String),
+    /// As before, but only if the path is not the one that the client asked for.
+    ServeIfChanged(String),
     /// The path is another one for what follows.
     Path(Step, View),
     /// As before, unless the path is settled.
@@ -263,7 +265,8 @@ impl Flow<'_> {
                 taken.steps.extend(steps.iter().cloned());
                 found.all.push((taken, NOBODY.to_owned()));
             }
-            Effect::Serve(service) => {
+            Effect::ServeIfChanged(_) if !way.steps.iter().any(Step::changes_path) => return false,
+            Effect::Serve(service) | Effect::ServeIfChanged(service) => {
                 taken.span = item.span.clone();
                 found.all.push((taken, service.clone()));
             }

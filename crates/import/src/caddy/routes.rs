@@ -86,7 +86,10 @@ fn changes_request(item: &Item) -> bool {
         Effect::Steps(steps) => steps.iter().any(changes),
         Effect::Enter(inner) => inner.iter().any(changes_request),
         Effect::Path(..) | Effect::NewPath(..) | Effect::OldPath => true,
-        Effect::Answer(_) | Effect::AnswerIfSettled(_) | Effect::Serve(_) => false,
+        Effect::Answer(_)
+        | Effect::AnswerIfSettled(_)
+        | Effect::Serve(_)
+        | Effect::ServeIfChanged(_) => false,
         Effect::Settle | Effect::Skip(_) => false,
     }
 }

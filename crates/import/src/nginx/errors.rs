@@ -4,7 +4,6 @@ use crate::condition::{Condition, Layer};
 use crate::flow::{Effect, Item};
 use crate::model::Kind;
 use crate::nginx::Reader;
-use crate::nginx::fallback::Fallback;
 use crate::nginx::location::is_pass;
 use crate::nginx::pages::is_met_by_server;
 use crate::nginx::parse::Directive;
@@ -22,10 +21,11 @@ impl Reader<'_> {
         self.pages(scope, scene, true, &is_meant, takes_all)
     }
 
-    /// Has other servers answer where `error_page` leads to them: `error_page 502 = @other`.
+    /// Has other servers answer where `error_page` leads to them: `error_page 502 = @other`. `has_own_path`:
+    /// `proxy_pass` gives the first ones another path than nginx goes on with.
     pub(super) fn or_others(
         &mut self,
-        service: String,
+        (service, has_own_path): (String, bool),
         scope: &Scope<'_>,
         scene: &Scene,
     ) -> (Vec<Item>, String) {
@@ -44,10 +44,13 @@ impl Reader<'_> {
             if statuses.is_empty() || scene.is_led || !passes() {
                 continue;
             }
-            let found = self.fallback(line, name, scope, scene, false);
-            let Some(Fallback { before: items, service: other, .. }) = found else {
+            if has_own_path {
+                let reason = "these errors have Ferrovia's own page: the other servers would get the path of proxy_pass";
+                self.report.missing(&line.span, reason, "see the service failover");
                 continue;
-            };
+            }
+            let Some(fallback) = self.fallback(line, name, scope, scene, true) else { continue };
+            let other = &fallback.service;
             if !is_own {
                 self.report.close(&line.span, "the answer has the status of the other server");
             } else if !takes_all {
@@ -59,7 +62,8 @@ impl Reader<'_> {
                 .with("errors", errors);
             let wishes = [format!("{service}-or-{other}")];
             let (kind, body) = (Kind::Service(Layer::Http), Tree::of("failover", body));
-            return (items, self.model.add(kind, &wishes, body, &line.span));
+            let either = self.model.add(kind, &wishes, body, &line.span);
+            return (fallback.before_both(&service, &line.span), either);
         }
         (Vec::new(), service)
     }

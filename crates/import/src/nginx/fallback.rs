@@ -6,28 +6,46 @@ use crate::nginx::Reader;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::variables::Scene;
+use crate::source::Span;
 use crate::steps::Step;
 use crate::tree::Tree;
 
-/// The servers that answer where there is no file.
+/// The servers that answer where the first service does not.
 pub(super) struct Fallback {
-    /// What happens before them, for files too.
+    /// What happens before them, and so before the first service too.
     pub(super) before: Vec<Item>,
     pub(super) service: String,
     /// Requests that would reach them with another path than in nginx.
-    pub(super) misled: Condition,
+    misled: Condition,
+    /// They get the path that the client asked for.
+    needs_old_path: bool,
+}
+
+impl Fallback {
+    /// Gives what happens before the two services. Requests whose path would be wrong for the second only get the first.
+    pub(super) fn before_both(self, first: &str, span: &Span) -> Vec<Item> {
+        let mut items = self.before;
+        if self.misled != Condition::Never {
+            items.push(Item::new(self.misled, Effect::Serve(first.to_owned()), span));
+        }
+        if self.needs_old_path {
+            let effect = Effect::ServeIfChanged(first.to_owned());
+            items.push(Item::new(Condition::Always, effect, span));
+        }
+        items
+    }
 }
 
 impl Reader<'_> {
-    /// Finds the servers that answer where there is no file, and what happens before them for files, too. Files have the
-    /// paths that clients ask for, so only the servers get another one.
+    /// Finds the servers of the location `last`. If another service is asked first, the changes of the path in that
+    /// location are only for these servers.
     pub(super) fn fallback(
         &mut self,
         line: &Directive,
         last: &str,
         scope: &Scope<'_>,
         scene: &Scene,
-        has_files: bool,
+        is_second: bool,
     ) -> Option<Fallback> {
         // nginx leads to an index page only if its file is there, and nobody else gets to this place.
         if scene.is_index && scope.one("internal").is_some() {
@@ -69,10 +87,16 @@ impl Reader<'_> {
             }
         }
         let (mut paths, mut misled) = (Vec::new(), Condition::Never);
-        if has_files {
+        let needs_old_path = is_second && take_old_path(&mut items);
+        if is_second {
             let mut found = Vec::new();
             take_paths(&mut items, &Condition::Always, &mut found);
-            (paths, misled) = self.paths_of_servers(found);
+            if !needs_old_path {
+                (paths, misled) = self.paths_of_servers(found);
+            } else if scene.has_new_path || scene.led_on.is_some() {
+                let reason = "is not asked for a path that rewrite has changed";
+                self.report.missing(&location.span, reason, "leave $request_uri out");
+            }
         }
         let straight = |item: &Item| match &item.effect {
             Effect::Steps(steps) if item.condition == Condition::Always => Some(steps.clone()),
@@ -87,11 +111,11 @@ impl Reader<'_> {
         let Some(steps) = items.iter().map(straight).collect::<Option<Vec<_>>>() else {
             self.report.close(&location.span, "what is said here holds for files, too");
             let service = self.model.behind(&service, &wish, &self.site, &paths);
-            return Some(Fallback { before: items, service, misled });
+            return Some(Fallback { before: items, service, misled, needs_old_path });
         };
         let steps = [steps.concat(), paths].concat();
         let service = self.model.behind(&service, &wish, &self.site, &steps);
-        Some(Fallback { before: Vec::new(), service, misled })
+        Some(Fallback { before: Vec::new(), service, misled, needs_old_path })
     }
 
     /// Changes of the path, as middlewares of a service: they have no condition but their own expression. Also gives the
@@ -112,7 +136,7 @@ impl Reader<'_> {
                 _ => false,
             };
             if !is_own {
-                let reason = "answers 404 where there is no file: the application would get the path as it was";
+                let reason = "these servers are not asked in the place of others: they would get the path as it was";
                 self.report.closed(&middleware.span, reason, "write a router for the condition");
                 misled = Condition::any(changed.clone());
                 continue;
@@ -146,6 +170,20 @@ fn flat(items: Vec<Item>) -> Vec<Item> {
         }
     }
     all
+}
+
+/// Takes out that servers get the path that the client asked for. Tells whether they did.
+fn take_old_path(items: &mut Vec<Item>) -> bool {
+    let mut is_found = false;
+    items.retain_mut(|item| {
+        match &mut item.effect {
+            Effect::OldPath => is_found = true,
+            Effect::Enter(inner) => is_found |= take_old_path(inner),
+            _ => {}
+        }
+        item.effect != Effect::OldPath
+    });
+    is_found
 }
 
 /// Takes the changes of the path out of the items, each with its condition.

@@ -29,6 +29,18 @@ impl Reader<'_> {
         (is_passed && line.name() == "rewrite").then(|| self.without_files(&line.span))
     }
 
+    /// Takes other files out of the list of `try_files` where nginx only got to it if the path itself has one.
+    pub(super) fn only_own_file(&mut self, tries: &mut Vec<String>, scene: &Scene) {
+        let Some((span, _)) = &scene.without_file else { return };
+        let own =
+            tries.iter().take_while(|it| ["{path}", "{path}/"].contains(&it.as_str())).count();
+        if own < tries.len() {
+            let reason = "try_files gives no other file than that of the path: nginx did not get there without it";
+            self.report.closed(span, reason, "write try_files in place of the if");
+            tries.truncate(own);
+        }
+    }
+
     /// Refuses what servers got only if there was a file for it.
     pub(super) fn without_files(&mut self, span: &Span) -> Item {
         let reason = "answers 403: nobody knows here which files the servers have";

@@ -103,7 +103,12 @@ impl Reader<'_> {
             let host = self.host_of(scope, scene, &target);
             inner.extend(host.step.map(|step| steps(vec![step], span)));
             let service = self.service(&target, scope, host.is_passed, span);
-            let (others, service) = self.or_others(service, scope, scene);
+            let has_own_path = inner.iter().any(|item| match item.effect {
+                Effect::OldPath => scene.has_new_path || scene.led_on.is_some(),
+                Effect::NewPath(..) => true,
+                _ => false,
+            });
+            let (others, service) = self.or_others((service, has_own_path), scope, scene);
             inner.extend(others);
             inner.push(Item::new(Condition::Always, Effect::Serve(service), span));
             items.push(Item::new(condition, Effect::Enter(inner), span));

@@ -58,12 +58,13 @@ impl Reader<'_> {
         };
         self.report.close(&line.span, HIDDEN_REASON);
         let mut items = Vec::new();
-        if alias.is_some() && !path.trim_end_matches('/').is_empty() {
-            let prefix = path.trim_end_matches('/');
+        let prefix = path.trim_end_matches('/');
+        let strip = alias.filter(|_| !prefix.is_empty()).map(|_| Step::strip(prefix, &line.span));
+        let stripping = strip.clone().map(|strip| {
             let view = View::Swapped { from: prefix.to_owned(), to: String::new() };
-            let effect = Effect::Path(Step::strip(prefix, &line.span), view);
-            items.push(Item::new(Condition::Always, effect, &line.span));
-        }
+            Item::new(Condition::Always, Effect::Path(strip, view), &line.span)
+        });
+        items.extend(stripping.clone());
         let mut options = Tree::of("root", root.trim_end_matches('/'));
         let scripts = self.scripts_of(scope, scene, root.trim_end_matches('/'));
         let has_scripts = scripts.is_some();
@@ -93,7 +94,9 @@ impl Reader<'_> {
             // nginx asks for the last one as if a client had.
             let is_page =
                 last.is_none() && !line.words.last().is_some_and(|it| it.text.starts_with('='));
-            if let Some(page) = tries.pop_if(|_| is_page) {
+            let page = tries.pop_if(|_| is_page);
+            self.only_own_file(&mut tries, scene);
+            if let Some(page) = page {
                 let page = self.last_page(&page, &root, scope, scene);
                 if page.is_none() {
                     let reason =
@@ -127,21 +130,22 @@ impl Reader<'_> {
         let wishes = [format!("{}-files", self.site), format!("{}-files-{path}", self.site)];
         let body = Tree::of("files", options);
         let files = self.model.add(Kind::Service(Layer::Http), &wishes, body, &line.span);
-        let Some(Fallback { mut before, service, misled }) = fallback else {
+        let Some(fallback) = fallback else {
             items.push(Item::new(Condition::Always, Effect::Serve(files), span));
             return items;
         };
-        let errors = Tree::of("status", vec!["404"]);
+        // The servers get the whole path.
+        items.retain(|item| Some(item) != stripping.as_ref());
+        let wish = format!("{files}-alias");
+        let files = self.model.behind(&files, &wish, &self.site, strip.as_slice());
+        let (service, errors) = (&fallback.service, Tree::of("status", vec!["404"]));
         let body = Tree::of("service", files.as_str())
             .with("fallback", service.as_str())
             .with("errors", errors);
         let wishes = [format!("{}-files-or-{service}", self.site)];
         let (kind, body) = (Kind::Service(Layer::Http), Tree::of("failover", body));
         let either = self.model.add(kind, &wishes, body, span);
-        items.append(&mut before);
-        if misled != Condition::Never {
-            items.push(Item::new(misled, Effect::Serve(files), span));
-        }
+        items.extend(fallback.before_both(&files, span));
         items.push(Item::new(Condition::Always, Effect::Serve(either), span));
         items
     }

@@ -86,3 +86,47 @@ fn headers_of_a_condition_take_the_place_of_the_others() {
     );
     found.line(3, Outcome::Same).has(&["Method(`GET`)", "X-Get: \"1\"", "X-All: \"1\""]);
 }
+
+#[test]
+fn an_application_behind_an_alias_gets_the_whole_path() {
+    translated(
+        "location /s/ { alias /srv/s/; try_files $uri @app; }\n\
+         location /admin { deny all; } location @app { proxy_pass http://a; }",
+    )
+    .has(&[
+        "rule: PathPrefix(`/s/`)\n      service: ",
+        "text/plain\n      middlewares: [without-s]",
+    ]);
+}
+
+#[test]
+fn files_keep_a_rewritten_path_that_the_application_behind_them_does_not_get() {
+    translated(
+        "root /w; location / { rewrite ^/(.*)$ /public/$1 break; try_files $uri @app; }\n\
+         location @app { proxy_pass http://a$request_uri; }",
+    )
+    .line(3, Outcome::Missing)
+    .has(&["replacement: /public/"]);
+}
+
+#[test]
+fn the_servers_for_errors_and_the_first_ones_do_not_get_each_others_paths() {
+    let other = "error_page 502 = @other; }\nlocation @other {";
+    translated(&format!("location /a/ {{ proxy_pass http://a/; {other} proxy_pass http://b; }}"))
+        .line(2, Outcome::Missing)
+        .lacks("failover");
+    translated(&format!(
+        "location / {{ proxy_pass http://a; {other} rewrite ^/x/(.*)$ /y/$1 break; proxy_pass http://b; }}"
+    ))
+    .has(&["replacement: /y/", "b-location, path]", "failover"])
+    .lacks("PathRegexp");
+}
+
+#[test]
+fn a_test_for_the_file_keeps_other_files_of_try_files_away() {
+    translated(
+        "root /w; location / { return 301 /x; } location /a/ { if (!-f $request_filename) {\n\
+         rewrite ^ /x last; }\ntry_files /secret =404; }",
+    )
+    .lacks("/secret");
+}

@@ -234,7 +234,12 @@ fn handler(random: &mut Random, path: &str, has_condition: bool) -> Vec<Item> {
         1 => line("root /srv/www;"),
         2 if !path.is_empty() => line(format!("proxy_pass {server}/;")),
         3 if !path.is_empty() => line(format!("proxy_pass {server}/open{path};")),
-        4 if !path.is_empty() => line(random.pick(&["alias /srv/www/;", "alias /srv/www/staff/;"])),
+        4 if !path.is_empty() => line(random.pick(&[
+            "alias /srv/www/;",
+            "alias /srv/www/staff/;",
+            "alias /srv/www/open/; try_files $uri @app;",
+            "alias /srv/www/open/; try_files $uri $uri/ =404;",
+        ])),
         5 => line(random.pick(&[
             "try_files $uri @app;",
             "try_files $uri $uri/ /staff/keys;",
