@@ -8,6 +8,7 @@ use crate::nginx::location::is_pass;
 use crate::nginx::pages::is_met_by_server;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
+use crate::nginx::statics::{own_tries, tries};
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
 use crate::tree::Tree;
@@ -108,7 +109,10 @@ impl Reader<'_> {
 
     /// Pages for files that are not there.
     pub(super) fn error_pages_of_files(&mut self, scope: &Scope<'_>, scene: &Scene) -> Vec<Step> {
-        self.pages(scope, scene, false, &|status| ["403", "404"].contains(&status), true)
+        // `try_files` leads on in the place of a 404.
+        let leads_on = own_tries(scope).is_some_and(|line| tries(line).1.is_some());
+        let is_meant = |status: &str| status == "403" || status == "404" && !leads_on;
+        self.pages(scope, scene, false, &is_meant, true)
     }
 
     fn pages(

@@ -41,6 +41,14 @@ impl Reader<'_> {
         }
     }
 
+    /// Refuses the requests of a location that has servers beside its `try_files`: they only got those that have a file.
+    pub(super) fn only_with_files(&mut self, span: &Span) -> Item {
+        let reason = "answers 403: the servers here get only the paths that have a file";
+        let hint = "take try_files out, or move the servers to a named location behind it";
+        self.report.closed(span, reason, hint);
+        answer(Step::respond(403, span), span)
+    }
+
     /// Refuses what servers got only if there was a file for it.
     pub(super) fn without_files(&mut self, span: &Span) -> Item {
         let reason = "answers 403: nobody knows here which files the servers have";

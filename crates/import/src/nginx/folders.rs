@@ -99,7 +99,7 @@ impl Reader<'_> {
 }
 
 /// The names of index pages, without those that are scripts.
-fn index_pages<'a>(scope: &Scope<'a>) -> Vec<&'a str> {
+pub(super) fn index_pages<'a>(scope: &Scope<'a>) -> Vec<&'a str> {
     let names = scope.one("index").map_or(vec!["index.html"], Directive::arguments);
     names.into_iter().filter(|it| !it.ends_with(".php") && !it.contains(['/', '$'])).collect()
 }

@@ -221,6 +221,12 @@ impl Reader<'_> {
         }
         let pass = scope.own().iter().find(|it| is_pass(it));
         items.extend(lost_alias(scope).filter(|_| pass.is_none()));
+        if let Some(line) =
+            own_tries(scope).filter(|_| pass.is_some_and(|it| it.name() != "fastcgi_pass"))
+        {
+            items.push(self.only_with_files(&line.span));
+            return items;
+        }
         match pass.map(|it| (it, it.name())) {
             Some((line, "proxy_pass" | "grpc_pass")) => {
                 items.extend(self.passed(line, scope, scene, path));

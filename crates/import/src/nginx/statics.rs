@@ -6,7 +6,7 @@ use crate::model::Kind;
 use crate::nginx::Reader;
 use crate::nginx::fallback::Fallback;
 use crate::nginx::file_tests::no_folders;
-use crate::nginx::folders::{asks_folders, rules_of_page};
+use crate::nginx::folders::{asks_folders, index_pages, rules_of_page};
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -81,9 +81,12 @@ impl Reader<'_> {
         }
         if let Some(line) = scope.one("index").filter(|_| !has_scripts) {
             self.report.same(&line.span, &["http.services.*.files.index"]);
-            let names: Vec<&str> =
-                line.arguments().into_iter().filter(|it| !it.ends_with(".php")).collect();
-            if names != ["index.html"] && !names.is_empty() {
+            if has_foreign_index(scope) {
+                let reason = "an index page with a path or a variable is left out";
+                self.report.missing(&line.span, reason, "name it in services.*.files.tryFiles");
+            }
+            let names = index_pages(scope);
+            if names != ["index.html"] {
                 options = options.with("index", names);
             }
         }
@@ -114,7 +117,8 @@ impl Reader<'_> {
             }
             fallback = last.and_then(|last| self.fallback(line, &last, scope, scene, true));
         }
-        if let Some(line) = scope.one("autoindex").filter(|line| line.word(1) == "on") {
+        let listing = scope.one("autoindex").filter(|line| line.word(1) == "on");
+        if let Some(line) = listing.filter(|_| !has_foreign_index(scope)) {
             self.report.close(&line.span, "the list of a folder looks different");
             options = options.with("listing", true);
         } else if asks_folders(scope) {
@@ -209,6 +213,12 @@ impl Reader<'_> {
         };
         [vec![Item::new(Condition::Always, Effect::Path(step, view), span)], led_on].concat()
     }
+}
+
+/// Tells whether `index` names a page that is not known to lie in the folder. nginx takes one that begins with a slash for
+/// every folder.
+fn has_foreign_index(scope: &Scope<'_>) -> bool {
+    scope.one("index").is_some_and(|line| line.arguments().iter().any(|it| it.contains(['/', '$'])))
 }
 
 /// The answer of nginx where it cannot tell what `alias` stands for: in a path that `rewrite … break` has made.

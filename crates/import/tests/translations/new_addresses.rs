@@ -130,3 +130,18 @@ fn a_test_for_the_file_keeps_other_files_of_try_files_away() {
     )
     .lacks("/secret");
 }
+
+#[test]
+fn servers_beside_try_files_do_not_get_all_requests() {
+    translated("root /w; location / {\ntry_files $uri =404;\nproxy_pass http://a; }")
+        .is_closed_by(3)
+        .lacks("http://a");
+}
+
+#[test]
+fn an_index_page_with_a_path_neither_breaks_the_service_nor_lists_folders() {
+    translated("root /w; autoindex on;\nindex /open/x;")
+        .line(3, Outcome::Missing)
+        .has(&["index: []"])
+        .lacks("listing");
+}

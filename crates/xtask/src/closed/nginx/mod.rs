@@ -248,6 +248,17 @@ fn handler(random: &mut Random, path: &str, has_condition: bool) -> Vec<Item> {
             "try_files $uri =404;",
             "try_files /nothing /staff/x;",
         ])),
+        7 => line(random.pick(&FILES)),
+        8 if !path.is_empty() && random.chance(40) => {
+            let alias = random.pick(&["alias /srv/www/open/;", "alias /srv/www/open;"]);
+            line(format!("{alias} {}", random.pick(&FILES)))
+        }
+        9 if random.chance(40) => line(match random.below(4) {
+            0 if !path.is_empty() => format!("proxy_pass {server}/open;"),
+            1 => format!("proxy_pass {server}$uri;"),
+            2 => format!("try_files $uri =404; proxy_pass {server};"),
+            _ => format!("try_files $uri /open/x; proxy_pass {server};"),
+        }),
         6 => line(format!("proxy_pass {server}$request_uri;")),
         _ => line(format!("proxy_pass {server};")),
     }];
@@ -263,6 +274,18 @@ fn handler(random: &mut Random, path: &str, has_condition: bool) -> Vec<Item> {
     items
 }
 
+/// Less usual ways to find a file.
+const FILES: [&str; 9] = [
+    "try_files $uri $uri/ @app;",
+    "try_files /open$uri @app;",
+    "try_files /open$uri =404;",
+    "try_files $uri.html $uri/index.html @app;",
+    "try_files $uri /open/x?path=$uri;",
+    "try_files $uri /index.html;",
+    "index keys;",
+    "index /open/x;",
+    "autoindex on;",
+];
 const PATHS: [&str; 11] = [
     "/staff/index.html",
     "/staff",
