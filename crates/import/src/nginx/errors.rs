@@ -8,7 +8,6 @@ use crate::nginx::location::is_pass;
 use crate::nginx::pages::is_met_by_server;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
-use crate::nginx::statics::{own_tries, tries};
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
 use crate::tree::Tree;
@@ -107,10 +106,13 @@ impl Reader<'_> {
         None
     }
 
-    /// Pages for files that are not there.
-    pub(super) fn error_pages_of_files(&mut self, scope: &Scope<'_>, scene: &Scene) -> Vec<Step> {
-        // `try_files` leads on in the place of a 404.
-        let leads_on = own_tries(scope).is_some_and(|line| tries(line).1.is_some());
+    /// Pages for files that are not there. `leads_on`: `try_files` leads elsewhere in the place of a 404.
+    pub(super) fn error_pages_of_files(
+        &mut self,
+        scope: &Scope<'_>,
+        scene: &Scene,
+        leads_on: bool,
+    ) -> Vec<Step> {
         let is_meant = |status: &str| status == "403" || status == "404" && !leads_on;
         self.pages(scope, scene, false, &is_meant, true)
     }

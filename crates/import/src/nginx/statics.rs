@@ -56,6 +56,17 @@ impl Reader<'_> {
             self.report.missing(&line.span, reason, "name it in services.*.files.root");
             return vec![answer(Step::respond(404, span), span)];
         };
+        if alias.is_some() && path.ends_with('/') && !line.word(1).ends_with('/') && !scene.is_exact
+        {
+            let reason =
+                "answers 404: without a slash at its end, nginx finds no file in this folder";
+            self.report.closed(
+                &line.span,
+                reason,
+                "end the alias with a slash, as its location does",
+            );
+            return vec![answer(Step::respond(404, span), span)];
+        }
         self.report.close(&line.span, HIDDEN_REASON);
         let mut items = Vec::new();
         let prefix = path.trim_end_matches('/');
@@ -99,6 +110,10 @@ impl Reader<'_> {
                 last.is_none() && !line.words.last().is_some_and(|it| it.text.starts_with('='));
             let page = tries.pop_if(|_| is_page);
             self.only_own_file(&mut tries, scene);
+            // nginx takes the location's part off only at the beginning of a name.
+            for name in tries.iter_mut().filter(|it| strip.is_some() && !it.starts_with("{path}")) {
+                *name = name.replace("{path}", &format!("{prefix}{{path}}"));
+            }
             if let Some(page) = page {
                 let page = self.last_page(&page, &root, scope, scene);
                 if page.is_none() {
@@ -129,7 +144,8 @@ impl Reader<'_> {
             options = options.with("precompressed", vec!["gzip"]);
         }
         let mut all = self.compression(scope, span);
-        all.extend(self.error_pages_of_files(scope, scene));
+        let leads_on = !has_scripts && own_tries(scope).is_some_and(|it| tries(it).1.is_some());
+        all.extend(self.error_pages_of_files(scope, scene, leads_on));
         items.push(steps(all, span));
         let wishes = [format!("{}-files", self.site), format!("{}-files-{path}", self.site)];
         let body = Tree::of("files", options);

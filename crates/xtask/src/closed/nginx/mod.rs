@@ -275,7 +275,7 @@ fn handler(random: &mut Random, path: &str, has_condition: bool) -> Vec<Item> {
 }
 
 /// Less usual ways to find a file.
-const FILES: [&str; 9] = [
+const FILES: [&str; 8] = [
     "try_files $uri $uri/ @app;",
     "try_files /open$uri @app;",
     "try_files /open$uri =404;",
@@ -283,8 +283,7 @@ const FILES: [&str; 9] = [
     "try_files $uri /open/x?path=$uri;",
     "try_files $uri /index.html;",
     "index keys;",
-    "index /open/x;",
-    "autoindex on;",
+    "index /open/x; autoindex on;",
 ];
 const PATHS: [&str; 11] = [
     "/staff/index.html",
