@@ -9,6 +9,7 @@ use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
 use crate::tree::Tree;
+use crate::view::View;
 
 /// The servers that answer where the first service does not.
 pub(super) struct Fallback {
@@ -24,7 +25,7 @@ pub(super) struct Fallback {
 impl Fallback {
     /// Gives what happens before the two services. Requests whose path would be wrong for the second only get the first.
     pub(super) fn before_both(self, first: &str, span: &Span) -> Vec<Item> {
-        let mut items = self.before;
+        let mut items = Vec::new();
         if self.misled != Condition::Never {
             items.push(Item::new(self.misled, Effect::Serve(first.to_owned()), span));
         }
@@ -32,6 +33,7 @@ impl Fallback {
             let effect = Effect::ServeIfChanged(first.to_owned());
             items.push(Item::new(Condition::Always, effect, span));
         }
+        items.extend(self.before);
         items
     }
 }
@@ -89,10 +91,12 @@ impl Reader<'_> {
         let (mut paths, mut misled) = (Vec::new(), Condition::Never);
         let needs_old_path = is_second && take_old_path(&mut items);
         if is_second {
+            misled = self.take_led_on(&mut items, &Condition::Always);
             let mut found = Vec::new();
             take_paths(&mut items, &Condition::Always, &mut found);
             if !needs_old_path {
-                (paths, misled) = self.paths_of_servers(found);
+                let (steps, left_out) = self.paths_of_servers(found);
+                (paths, misled) = (steps, Condition::any([misled, left_out]));
             } else if scene.has_new_path || scene.led_on.is_some() {
                 let reason = "is not asked for a path that rewrite has changed";
                 self.report.missing(&location.span, reason, "leave $request_uri out");
@@ -118,6 +122,33 @@ impl Reader<'_> {
         Some(Fallback { before: Vec::new(), service, misled, needs_old_path })
     }
 
+    /// Takes out what depends on a new path, as the next location does: routers only see the old one. Gives the requests
+    /// that got there.
+    fn take_led_on(&mut self, items: &mut Vec<Item>, outer: &Condition) -> Condition {
+        let mut misled = Vec::new();
+        for index in 0..items.len() {
+            let (item, later) = items[index..].split_first_mut().expect("an item");
+            let condition = outer.and(&item.condition);
+            match &mut item.effect {
+                Effect::Path(..) if later.iter().any(needs_path) => {
+                    self.report.closed(
+                        &item.span,
+                        MISLED_REASON,
+                        "write a router for the old path",
+                    );
+                    misled.push(condition.at_most());
+                    if item.condition == Condition::Always {
+                        items.truncate(index);
+                        break;
+                    }
+                }
+                Effect::Enter(inner) => misled.push(self.take_led_on(inner, &condition)),
+                _ => {}
+            }
+        }
+        Condition::any(misled)
+    }
+
     /// Changes of the path, as middlewares of a service: they have no condition but their own expression. Also gives the
     /// requests whose path one that is left out may change.
     fn paths_of_servers(&mut self, found: Vec<(Condition, Step)>) -> (Vec<Step>, Condition) {
@@ -136,8 +167,11 @@ impl Reader<'_> {
                 _ => false,
             };
             if !is_own {
-                let reason = "these servers are not asked in the place of others: they would get the path as it was";
-                self.report.closed(&middleware.span, reason, "write a router for the condition");
+                self.report.closed(
+                    &middleware.span,
+                    MISLED_REASON,
+                    "write a router for the condition",
+                );
                 misled = Condition::any(changed.clone());
                 continue;
             }
@@ -170,6 +204,20 @@ fn flat(items: Vec<Item>) -> Vec<Item> {
         }
     }
     all
+}
+
+/// Tells whether an item has servers of its own, or asks for the path for anything else than to change it.
+fn needs_path(item: &Item) -> bool {
+    let asks = item.condition.seen(&View::Unknown) != item.condition;
+    let is_change =
+        |it: &Item| matches!(it.effect, Effect::Path(..) | Effect::NewPath(..) | Effect::Settle);
+    match &item.effect {
+        Effect::Serve(_) => true,
+        Effect::Enter(inner) => {
+            asks && !inner.iter().all(is_change) || inner.iter().any(needs_path)
+        }
+        _ => asks && !is_change(item),
+    }
 }
 
 /// Takes out that servers get the path that the client asked for. Tells whether they did.
@@ -209,3 +257,6 @@ fn take_paths(items: &mut Vec<Item>, outer: &Condition, found: &mut Vec<(Conditi
         items.retain(|item| !is_empty(item));
     }
 }
+
+const MISLED_REASON: &str =
+    "these servers are not asked in the place of others: they would get the path as it was";

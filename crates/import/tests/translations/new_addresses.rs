@@ -152,3 +152,13 @@ fn an_alias_gives_no_files_that_nginx_does_not_find() {
     translated("location /a/ { alias /srv/a/; try_files /new$uri $uri =404; }")
         .has(&["/new/a{path}"]);
 }
+
+#[test]
+fn a_rewrite_behind_files_does_not_get_around_the_location_of_the_new_path() {
+    translated(
+        "root /w; location / { try_files $uri @app; } location /admin/ { deny all; }\n\
+         location @app { rewrite ^/old/(.*)$ /admin/$1 last; proxy_pass http://a; }",
+    )
+    .line(3, Outcome::Missing)
+    .lacks("replacement: /admin/");
+}
