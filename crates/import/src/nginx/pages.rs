@@ -39,6 +39,10 @@ impl Reader<'_> {
         let is_own = |it: &&Directive| it.lines().iter().any(|it| std::ptr::eq(it, line));
         let location = there.innermost_location().filter(is_own)?;
         let rest = page.strip_prefix(&location.words.last()?.text)?;
+        // nginx puts no slash between the two.
+        if !rest.is_empty() && !rest.starts_with('/') && !line.word(1).ends_with('/') {
+            return None;
+        }
         Some(match rest.trim_start_matches('/') {
             // nginx leads the client to the folder.
             "" if folder.ends_with('/') || line.word(1).ends_with('/') => return None,

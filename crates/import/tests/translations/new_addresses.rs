@@ -149,6 +149,8 @@ fn an_index_page_with_a_path_neither_breaks_the_service_nor_lists_folders() {
 #[test]
 fn an_alias_gives_no_files_that_nginx_does_not_find() {
     translated("location /a/ {\nalias /srv/a; }").line(3, Outcome::Missing).lacks("/srv/a");
+    translated("root /w; error_page 404 /a/x; location /a/ { alias /srv/a; } location / { }")
+        .lacks("/srv/a");
     translated("location /a/ { alias /srv/a/; try_files /new$uri $uri =404; }")
         .has(&["/new/a{path}"]);
 }
