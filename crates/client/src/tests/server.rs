@@ -17,6 +17,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::{ClientConfig, ServerConfig};
 use testkit::certificates::Certificates;
+use testkit::directory::Directory;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio_rustls::TlsAcceptor;
@@ -97,16 +98,15 @@ pub(super) fn serve_unix() -> PathBuf {
 }
 
 fn tls() -> (TlsAcceptor, Arc<ClientConfig>) {
-    let directory = temporary_path();
-    std::fs::create_dir(&directory).expect("a directory");
-    let mut certificates = Certificates::new(&directory);
+    let directory = Directory::create("authority").expect("a directory");
+    let mut certificates = Certificates::new(&directory.0);
     let issued = certificates.issue("127.0.0.1+shop.test").expect("a certificate");
     let mut server = ServerConfig::builder()
         .with_no_client_auth()
         .with_single_cert(vec![issued.certificate.clone()], issued.key.clone_key())
         .expect("a good certificate");
     server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let authority = directory.join("ca.ca.pem").display().to_string();
+    let authority = directory.0.join("ca.ca.pem").display().to_string();
     let settings = tls::ClientSettings { root_cas: vec![authority], ..Default::default() };
     let (client, _) = tls::client_config(&settings).expect("good settings");
     (TlsAcceptor::from(Arc::new(server)), client)
@@ -115,7 +115,11 @@ fn tls() -> (TlsAcceptor, Arc<ClientConfig>) {
 fn temporary_path() -> PathBuf {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
-    std::env::temp_dir().join(format!("ferrovia-client-{}-{number}", std::process::id()))
+    let path =
+        std::env::temp_dir().join(format!("ferrovia-socket-{}-{number}", std::process::id()));
+    // An earlier process may have had this number.
+    let _ = std::fs::remove_file(&path);
+    path
 }
 
 pub(super) async fn read_head(stream: &mut TcpStream) -> String {

@@ -125,7 +125,9 @@ pub(super) fn run(options: &Options, translated: &Translated) -> Result<Proof, S
         named: Named::read(program, translated.files.texts().map(|(_, text)| text)),
         login: options.login.as_ref().map(|login| format!("Basic {}", STANDARD.encode(login))),
     };
-    let folder = std::env::temp_dir().join(format!("ferrovia-proof-{}", std::process::id()));
+    // A proof that was interrupted has left its folder, and may have had this process's number.
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let folder = std::env::temp_dir().join(format!("ferrovia-proof-{}-{now}", std::process::id()));
     let problem = |error: std::io::Error| format!("{}: {error}", folder.display());
     // The job has hashes of passwords, so it is for nobody else.
     fs::DirBuilder::new().mode(0o700).create(&folder).map_err(problem)?;
