@@ -115,7 +115,9 @@ impl Reader<'_> {
         let Some(steps) = items.iter().map(straight).collect::<Option<Vec<_>>>() else {
             self.report.close(&location.span, "what is said here holds for files, too");
             let service = self.model.behind(&service, &wish, &self.site, &paths);
-            return Some(Fallback { before: items, service, misled, needs_old_path });
+            // A `break` in the first location does not end the rewrites of this one.
+            let before = vec![Item::new(Condition::Always, Effect::Enter(items), &location.span)];
+            return Some(Fallback { before, service, misled, needs_old_path });
         };
         let steps = [steps.concat(), paths].concat();
         let service = self.model.behind(&service, &wish, &self.site, &steps);

@@ -164,3 +164,12 @@ fn a_rewrite_behind_files_does_not_get_around_the_location_of_the_new_path() {
     .line(3, Outcome::Missing)
     .lacks("replacement: /admin/");
 }
+
+#[test]
+fn a_break_before_the_files_does_not_skip_the_refusals_behind_them() {
+    translated(
+        "root /w; location / { rewrite ^/(.*)$ /api/$1 break; try_files $uri @app; }\n\
+         location @app { if ($request_method = POST) { return 403; } proxy_pass http://a; }",
+    )
+    .has(&["Method(`POST`)", "status: 403"]);
+}
