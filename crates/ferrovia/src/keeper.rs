@@ -233,10 +233,12 @@ impl Successor {
         self.doubtful.filter(|(_, sent)| sent.elapsed() < ENDING_TIME_MAX).map(|(event, _)| event)
     }
 
-    /// Waits for the end of the service.
-    pub(crate) async fn await_end(&mut self) {
+    /// Waits for the end of the service. A second signal to end still reaches it.
+    pub(crate) async fn await_end(&mut self, events: &mut Events) {
         while self.ended().is_none() {
-            tokio::time::sleep(LOOK_PAUSE).await;
+            if let Ok(event) = tokio::time::timeout(LOOK_PAUSE, events.next()).await {
+                self.send(event);
+            }
         }
     }
 

@@ -265,7 +265,7 @@ pub(crate) async fn retire(
     match ended {
         Some(is_well) => ensure!(is_well || !is_first, "the process that served has failed"),
         // If this one ended now, the one before would repeat the signal, and a second one cuts connections.
-        None if successor.shall_end => successor.await_end().await,
+        None if successor.shall_end => successor.await_end(events).await,
         None => {}
     }
     Ok(None)
