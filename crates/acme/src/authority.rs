@@ -208,8 +208,12 @@ impl Authority {
             }
             let error = problem(&response);
             match &error {
-                Error::Refused { kind, .. } if kind == BAD_NONCE && nonces < NONCES_MAX => {
-                    nonces += 1
+                Error::Refused { kind, why } if kind == BAD_NONCE => {
+                    match nonces < BAD_NONCES_MAX {
+                        true => nonces += 1,
+                        // The authority has not looked at the request, so the order is still good.
+                        false => return Err(Error::unavailable(why)),
+                    }
                 }
                 Error::Unavailable { retry_after: None, .. } if accidents < ACCIDENTS_MAX => {
                     accidents += 1;
@@ -350,7 +354,9 @@ fn problem(response: &Response) -> Error {
 }
 
 const BAD_NONCE: &str = "badNonce";
-/// Also how many are kept.
+/// How often a step is repeated at once with a new nonce.
+const BAD_NONCES_MAX: u32 = 20;
+/// How many are kept.
 const NONCES_MAX: usize = 10;
 /// How often a step is repeated after an answer such as 500.
 const ACCIDENTS_MAX: u32 = 3;

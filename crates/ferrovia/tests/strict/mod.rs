@@ -1,4 +1,5 @@
-//! An authority with what Pebble lacks: renewal information (RFC 9773), profiles, limits, and chains to choose from.
+//! An authority with what Pebble lacks: renewal information (RFC 9773), profiles, limits, bad nonces in a row, and chains
+//! to choose from.
 //!
 //! OpenSSL signs its certificates. It believes every request; Pebble looks at signatures.
 
@@ -146,6 +147,11 @@ impl Server {
                     "x509 -req -inform DER -in csr -CA by-New.pem -CAkey between.key -days 90";
                 openssl(&self.folder, &format!("{sign} -extfile leaf -out leaf-{id}.pem"));
                 (200, String::new(), order(id, "valid"))
+            }
+            // For a while no nonce is good, which must not cost the order.
+            "certificate" if count("/certificate") <= 30 => {
+                let kind = "urn:ietf:params:acme:error:badNonce";
+                (400, String::new(), json!({"type": kind, "detail": "an old nonce"}))
             }
             "certificate" => {
                 let issuer = if path.ends_with("/other") { "by-Old.pem" } else { "by-New.pem" };
