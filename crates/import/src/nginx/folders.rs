@@ -89,13 +89,32 @@ impl Reader<'_> {
     ) -> Vec<Item> {
         let server = Scope::default().inside(scope.http()).inside(scope.server());
         let (is_led, led_on) = (true, Some(view));
-        let scene = Scene { is_index: true, ..scene.clone() };
+        let scene = at_index_page(scope, scene);
         let mut scene = Scene { led_on, is_led, is_in_location: false, is_exact: false, ..scene };
         let place = self.place.clone();
         let items = self.server_items(&server, &mut scene);
         self.place = place;
         items
     }
+}
+
+/// What is known where nginx has led a folder to its index page.
+pub(super) fn at_index_page(folder: &Scope<'_>, scene: &Scene) -> Scene {
+    Scene { is_index: true, index_root: plain_root(folder).map(str::to_owned), ..scene.clone() }
+}
+
+/// Tells whether a place that clients cannot ask for may give another file than the index page that led there. That file
+/// would also go to folders without such a page.
+pub(super) fn hides_other_page(here: &Scope<'_>, scene: &Scene) -> bool {
+    let is_same_root = plain_root(here).is_some_and(|it| Some(it) == scene.index_root.as_deref());
+    let tries_others = own_tries(here)
+        .is_some_and(|line| tries(line).0.iter().any(|it| it != "{path}" && it != "{path}/"));
+    scene.is_index && here.one("internal").is_some() && (!is_same_root || tries_others)
+}
+
+/// The folder of files, unless it is an `alias`, whose meaning depends on its location.
+fn plain_root<'a>(scope: &Scope<'a>) -> Option<&'a str> {
+    root(scope).filter(|(name, _)| *name == "root").map(|(_, folder)| folder)
 }
 
 /// The names of index pages, without those that are scripts.

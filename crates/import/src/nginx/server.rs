@@ -204,6 +204,7 @@ impl Reader<'_> {
             is_exact: false,
             is_led: false,
             is_index: false,
+            index_root: None,
             without_file: None,
             led_on: None,
             matched: None,

@@ -6,8 +6,11 @@ use crate::model::Kind;
 use crate::nginx::Reader;
 use crate::nginx::fallback::Fallback;
 use crate::nginx::file_tests::no_folders;
-use crate::nginx::folders::{asks_folders, index_pages, rules_of_page};
+use crate::nginx::folders::{
+    asks_folders, at_index_page, hides_other_page, index_pages, rules_of_page,
+};
 use crate::nginx::location::steps;
+use crate::nginx::pages::met;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
@@ -41,6 +44,9 @@ impl Reader<'_> {
             // nginx looks in a folder of its own, which has nothing but a greeting.
             return vec![answer(Step::respond(404, span), span)];
         };
+        if hides_other_page(scope, scene) {
+            return vec![self.without_index(span)];
+        }
         let alias = (line.name() == "alias").then_some(line);
         // The path of the location that names it is not known further inside.
         let is_inside = |it: &Directive| std::ptr::eq(it.lines(), scope.own());
@@ -222,12 +228,19 @@ impl Reader<'_> {
         let new = if page.starts_with('/') { page.to_owned() } else { format!("{path}{page}") };
         let step = Step::new_path("^.*$", &new.replace('$', "$$"), span);
         let view = View::Fixed(new);
+        let mut items = Vec::new();
+        // nginx leads to a page with a path of its own without looking for the file.
+        let moved = met(scope.server(), &view, scope, scene);
+        if moved != Condition::Never && !page.starts_with('/') {
+            items.push(Item { condition: moved.at_most(), ..self.without_index(span) });
+        }
         let looks_again = scope.server().iter().any(|it| ["if", "rewrite"].contains(&it.name()));
         let led_on = match looks_again {
             true => self.asked_again(scope, scene, view.clone()),
-            false => self.chosen_again(scope, &Scene { is_index: true, ..scene.clone() }, &view),
+            false => self.chosen_again(scope, &at_index_page(scope, scene), &view),
         };
-        [vec![Item::new(Condition::Always, Effect::Path(step, view), span)], led_on].concat()
+        items.push(Item::new(Condition::Always, Effect::Path(step, view), span));
+        [items, led_on].concat()
     }
 }
 

@@ -34,6 +34,8 @@ pub(super) struct Scene {
     pub(super) is_led: bool,
     /// The path is that of an index page, to which nginx leads only if the file is there.
     pub(super) is_index: bool,
+    /// The `root` in which nginx has found that file; `None` for an `alias`.
+    pub(super) index_root: Option<String>,
     /// A rule for requests without a file was left out, at this place. `true`: it was for folders, too.
     pub(super) without_file: Option<(Span, bool)>,
     /// How `rewrite … last` changed the path in another location.

@@ -173,3 +173,24 @@ fn a_break_before_the_files_does_not_skip_the_refusals_behind_them() {
     )
     .has(&["Method(`POST`)", "status: 403"]);
 }
+
+#[test]
+fn a_folder_gets_no_internal_page_from_another_root() {
+    let site = |inside: &str| {
+        let text =
+            format!("root /w; location ~ \\.html$ {{ internal; {inside} }} location / {{ }}");
+        translated(&text)
+    };
+    site("root /hidden;").lacks("/hidden").has(&["status: 403"]);
+    site("try_files /hidden =404;").lacks("/hidden");
+    site("").lacks("status: 403");
+}
+
+#[test]
+fn a_folder_is_not_led_to_servers_by_a_rewrite_of_a_page_that_it_may_lack() {
+    translated(
+        "rewrite ^/index.html$ /app/start; location /app/ { proxy_pass http://a; }\n\
+         location = / { root /w; }",
+    )
+    .is_closed_by(3);
+}
