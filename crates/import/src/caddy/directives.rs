@@ -7,6 +7,7 @@ use crate::caddy::parse::Directive;
 use crate::caddy::routes::Routes;
 use crate::condition::Condition;
 use crate::flow::{Effect, Item};
+use crate::source::Span;
 use crate::steps::{Side, Step};
 use crate::tree::Tree;
 use crate::view::View;
@@ -193,14 +194,20 @@ impl Reader<'_> {
             }
             "php_fastcgi" => item(Effect::Enter(self.php(line, &arguments, context))),
             "method" => {
-                self.report.close(span, "other methods get a 405, as none is changed");
-                let method = arguments.first().copied().unwrap_or_default().to_uppercase();
-                let others = condition.and(&Condition::is("Method", method).negated());
-                vec![Item::new(others, Effect::Answer(vec![Step::respond(405, span)]), span)]
+                let refusal = self.other_methods(&arguments, span);
+                vec![Item { condition: condition.and(&refusal.condition), ..refusal }]
             }
             "root" | "try_files" | "import" => Vec::new(),
             name => self.other(line, name, &condition),
         }
+    }
+
+    /// Refuses the methods that `method` has changed.
+    pub(super) fn other_methods(&mut self, arguments: &[&str], span: &Span) -> Item {
+        self.report.close(span, "other methods get a 405, as none is changed");
+        let method = arguments.first().copied().unwrap_or_default().to_uppercase();
+        let others = Condition::is("Method", method).negated();
+        Item::new(others, Effect::Answer(vec![Step::respond(405, span)]), span)
     }
 
     /// Directives that change nothing, and those of plug-ins.
@@ -217,9 +224,8 @@ impl Reader<'_> {
             self.mistakes.push(crate::source::Mistake::at(span, message));
             return Vec::new();
         }
-        let protects =
-            ["auth", "jwt", "oidc", "saml", "geo", "crowdsec", "block", "allow", "deny", "waf"];
-        if protects.iter().any(|word| name.contains(word)) {
+        // A name does not say whether a plug-in keeps somebody out.
+        if !HARMLESS.contains(&name) {
             let reason = format!("answers 403 to everybody: Ferrovia has no {name:?}");
             self.report.closed(
                 span,
@@ -358,6 +364,23 @@ fn takes_matcher(line: &Directive) -> bool {
 
 const QUIET: &[&str] =
     &["log", "log_skip", "skip_log", "log_append", "log_name", "tracing", "push", "fs", "metrics"];
+
+/// Directives of Caddy and of widespread plug-ins that ask nobody who they are.
+const HARMLESS: &[&str] = &[
+    "map",
+    "vars",
+    "templates",
+    "intercept",
+    "copy_response",
+    "copy_response_headers",
+    "handle_errors",
+    "acme_server",
+    "cache",
+    "cors",
+    "rate_limit",
+    "replace",
+    "request_id",
+];
 
 /// Directives of Caddy 1 that Caddy 2 refuses.
 const OLD: &[&str] = &[

@@ -17,7 +17,7 @@ impl Reader<'_> {
             return Effect::Answer(vec![Step::respond(403, span)]);
         };
         let uri = line.line("uri").map_or("/", |line| line.word(1));
-        let (mut copied, mut renamed) = (Vec::new(), Vec::new());
+        let (mut copied, mut renamed, mut for_login) = (Vec::new(), Vec::new(), Vec::new());
         for inner in line.lines() {
             let words: Vec<&str> = match inner.name() {
                 "uri" => continue,
@@ -29,6 +29,16 @@ impl Reader<'_> {
                     inner.lines().iter().map(|it| it.word(0)).collect()
                 }
                 "copy_headers" => inner.arguments(),
+                "header_up" if !is_sent_to_login(inner.word(1)) => {
+                    let Some(header) = self.login_header(inner) else {
+                        let reason =
+                            "answers 403 to everybody: the login server would not get this header";
+                        self.report.closed(&inner.span, reason, "see the middleware forwardAuth");
+                        return Effect::Answer(vec![Step::respond(403, span)]);
+                    };
+                    for_login.push(header);
+                    continue;
+                }
                 other => {
                     let reason = format!("the login server is asked without {other:?}");
                     self.report.close(&inner.span, &reason);
@@ -57,15 +67,35 @@ impl Reader<'_> {
         names.dedup();
         let mut steps: Vec<Step> =
             names.into_iter().map(|name| header("unforged", name, Value::default())).collect();
+        steps
+            .extend(for_login.iter().map(|(name, value)| header("for-login", name, value.clone())));
+        // What the login server has answered stays.
+        for_login.retain(|(name, _)| !copied.iter().any(|it| it.eq_ignore_ascii_case(name)));
         let address = format!("{}{uri}", server.url);
         let options = Tree::of("address", address)
             .with("trustForwardHeader", false)
             .with_any("authResponseHeaders", copied);
         steps.push(Step::middleware("login", "forwardAuth", options, span));
+        steps.extend(
+            for_login.iter().map(|(name, _)| header("after-login", name, Value::default())),
+        );
         for (from, to) in renamed {
             steps.push(header("login", &to, Value::variable(Variable::RequestHeader(from))));
         }
         Effect::Steps(steps)
+    }
+
+    /// Reads a header for the login server alone. It may decide by it, so the client's own must not get there. `None`: its
+    /// value is not known, or the servers behind need the client's.
+    fn login_header(&mut self, line: &Directive) -> Option<(String, Value)> {
+        let (name, value) = (line.word(1).trim_start_matches('-'), self.value(line.word(2)));
+        let is_needed = ["cookie", "authorization"].iter().any(|it| name.eq_ignore_ascii_case(it));
+        let is_plain = !name.contains(['+', '*', '?', '>']) && line.words.len() <= 3;
+        if is_needed || !is_plain || value.unknown_part().is_some() {
+            return None;
+        }
+        self.report.close(&line.span, "the servers behind get no header of this name");
+        Some((name.to_owned(), value))
     }
 
     pub(super) fn password(&mut self, line: &Directive, arguments: &[&str]) -> Effect {
@@ -92,6 +122,14 @@ impl Reader<'_> {
         let options = Tree::of("users", users).with("realm", realm);
         Effect::Steps(vec![Step::middleware("password", "basicAuth", options, span)])
     }
+}
+
+/// Tells whether `forwardAuth` writes a header itself, or nobody decides by it who gets in.
+fn is_sent_to_login(name: &str) -> bool {
+    let name = name.trim_start_matches('-').to_lowercase();
+    let forwarded = name.strip_prefix("x-forwarded-");
+    forwarded.is_some_and(|it| ["for", "host", "method", "port", "proto", "uri"].contains(&it))
+        || ["host", "x-real-ip", "connection", "upgrade"].contains(&&*name)
 }
 
 /// Reads base64, as far as it is some.

@@ -29,7 +29,7 @@ impl Reader<'_> {
     ) -> Vec<Item> {
         let span = &line.span;
         let mut addresses: Vec<&str> = arguments.to_vec();
-        let mut steps = Vec::new();
+        let (mut steps, mut changes) = (Vec::new(), Vec::new());
         let mut balancer = Balancer::default();
         for inner in line.lines() {
             self.report.same(&inner.span, &["http.services.*.loadBalancer"]);
@@ -74,7 +74,12 @@ impl Reader<'_> {
                         span,
                     )];
                 }
-                "handle_response" | "replace_status" | "method" | "rewrite" | "dynamic" => {
+                "method" => changes.push(self.other_methods(&words, &inner.span)),
+                "rewrite" => {
+                    let path = self.rewrite(inner, &words);
+                    changes.extend(path.map(|it| Item::new(Condition::Always, it, &inner.span)));
+                }
+                "handle_response" | "replace_status" | "dynamic" => {
                     inner
                         .lines()
                         .iter()
@@ -129,7 +134,7 @@ impl Reader<'_> {
         let body = Tree::of("loadBalancer", options);
         let kind = Kind::Service(Layer::Http);
         let service = self.model.add_with(kind, &wishes, body, transport, span);
-        vec![item(Effect::Steps(steps)), item(Effect::Serve(service))]
+        [vec![item(Effect::Steps(steps))], changes, vec![item(Effect::Serve(service))]].concat()
     }
 
     /// Reads `app:3000`, `:3000`, `https://example.org` and `h2c://app`.
@@ -366,7 +371,9 @@ fn refuses(proxy: &Directive, line: &Directive) -> bool {
             || it.name() == "respond"
                 && it.arguments().iter().any(|word| word.len() == 3 && word.starts_with('4'))
     };
-    !is_of_errors && line.lines().iter().any(is_refusal)
+    // So `forward_auth` is written in full: the server is only asked, and the request goes on to others.
+    let only_asks = proxy.line("method").is_some() && proxy.line("rewrite").is_some();
+    !is_of_errors && (only_asks || line.lines().iter().any(is_refusal))
 }
 
 fn set_host(name: &str, line: &Directive, context: &Context) -> Step {

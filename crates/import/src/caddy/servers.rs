@@ -93,6 +93,11 @@ impl Reader<'_> {
                     server.compares_names = how != "insecure_off";
                     self.report.same(span, &["http.routers.*.tls.options"]);
                 }
+                ("listener_wrappers", _) if line.line("proxy_protocol").is_some() => {
+                    let reason = "connections that begin with a PROXY header get a 400";
+                    self.report.missing(span, reason, "see entryPoints.*.proxyProtocol");
+                    unneeded(&mut self.report, line.lines());
+                }
                 _ => {
                     self.report.unneeded(span);
                     unneeded(&mut self.report, line.lines());

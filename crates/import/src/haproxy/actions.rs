@@ -3,9 +3,9 @@
 use crate::condition::{Condition, Unknown};
 use crate::flow::{Effect, Item};
 use crate::haproxy::Reader;
-use crate::haproxy::answers::place_of_target;
 use crate::haproxy::conditions::{Conditions, Found, TRUST_HINT};
 use crate::haproxy::door::Entry;
+use crate::haproxy::guards::{keeps_out, may_refuse};
 use crate::haproxy::headers::location_rule;
 use crate::haproxy::parse::Line;
 use crate::haproxy::paths::first_line;
@@ -288,7 +288,16 @@ impl Reader<'_> {
                 }
                 return None;
             }
-            name if name.starts_with("lua.") && is_guard(name) => {
+            "use-service" => {
+                let reason = "answers 403: Ferrovia has no such service, and no server was asked";
+                self.report.closed(span, reason, "write a router for these requests");
+                Effect::Answer(vec![Step::respond(403, span)])
+            }
+            "reqdel" | "reqidel" => {
+                self.forget(conditions, |it| it.name == "hdr");
+                Effect::Steps(self.deleted_headers(line, owner, entry)?)
+            }
+            name if may_refuse(name) => {
                 let reason = "answers 403 to everybody: scripts do not run";
                 self.report.closed(span, reason, "see the middlewares forwardAuth and basicAuth");
                 Effect::Answer(vec![Step::respond(403, span)])
@@ -376,21 +385,6 @@ fn is_of_response(line: &Line) -> bool {
     line.word(0).contains("response") || line.word(0) == "rspadd"
 }
 
-/// Tells whether an answer is there to keep somebody out: an error, or the way to a login.
-fn keeps_out(line: &Line, keyword: &str, at: usize) -> bool {
-    match keyword {
-        "return" => line.after("status").is_some_and(|status| status.starts_with('4')),
-        "redirect" => is_guard(line.word(place_of_target(line, at) + 1)),
-        keyword => keyword.starts_with("lua.") && is_guard(keyword),
-    }
-}
-
-/// Tells whether a name is one of those that people give to what keeps others out.
-pub(super) fn is_guard(name: &str) -> bool {
-    let name = name.to_lowercase();
-    GUARDS.iter().any(|word| name.contains(word))
-}
-
 /// What a line does where its condition holds.
 pub(super) fn item(line: &Line, condition: Condition, effect: Effect) -> Item {
     let name = match &effect {
@@ -436,12 +430,21 @@ pub(super) const REFUSALS: &[&str] = &[
 ];
 
 /// What changes a header of requests.
-const HEADERS: &[&str] =
-    &["set-header", "add-header", "del-header", "reqadd", "replace-header", "replace-value"];
+const HEADERS: &[&str] = &[
+    "set-header",
+    "add-header",
+    "del-header",
+    "reqadd",
+    "replace-header",
+    "replace-value",
+    "reqdel",
+    "reqidel",
+];
 /// What decides on the server that gets a request, and on what it gets.
 const CHANGES: &[&str] = &[
     "redirect",
     "return",
+    "use-service",
     "set-method",
     "set-path",
     "set-pathq",
@@ -453,11 +456,6 @@ const CHANGES: &[&str] = &[
 /// Samples of the path, or of more.
 const OF_PATHS: &[&str] = &["path", "pathq", "url", "base", "capture.req.uri"];
 const UNKNOWN_HINT: &str = "write a rule of your own for those who belong there";
-
-const GUARDS: &[&str] = &[
-    "auth", "login", "signin", "sign-in", "denied", "deny", "forbid", "block", "captcha", "jwt",
-    "oidc", "saml", "waf", "crowdsec",
-];
 
 /// What changes nothing that clients or servers notice.
 const QUIET: &[&str] = &[
@@ -483,6 +481,9 @@ const QUIET: &[&str] = &[
     "disable-l7-retry",
     "set-bandwidth-limit",
 ];
+
+/// How older versions remove a header.
+pub(super) const DELETIONS: &[&str] = &["reqdel", "reqidel"];
 
 /// Changes of older versions: they replace a whole line of a request.
 pub(super) const REPLACEMENTS: &[&str] = &["reqrep", "reqirep"];

@@ -56,12 +56,11 @@ impl Reader<'_> {
             self.report.same(&line.span, &["entryPoints.*.address"]);
             let clients = if is_tls { self.client_certificates(line) } else { None };
             let accepts_proxy = line.texts(2).contains(&"accept-proxy");
-            let is_closed = clients.is_some() && line.after("crl-file").is_some();
+            let too_open = self.too_open(line, clients.is_some());
             let options = if is_tls { self.own_options(proxy, line, clients) } else { None };
-            if is_closed {
-                let reason = "nobody gets in: Ferrovia knows no lists of revoked certificates";
-                let hint = "import again without crl-file if none is revoked";
-                self.report.closed(&line.span, reason, hint);
+            let is_closed = too_open.is_some();
+            if let Some((reason, hint)) = too_open {
+                self.report.closed(&line.span, &format!("nobody gets in: {reason}"), hint);
             }
             for address in line.word(1).split(',') {
                 let Some((host, ports)) = self.address(address, line) else { continue };
@@ -81,6 +80,37 @@ impl Reader<'_> {
             (entry.first_source, entry.source) = self.set_src(proxy, entry);
         }
         entries
+    }
+
+    /// Says why an entry point would let in more clients than a `bind` did, and what helps.
+    fn too_open(
+        &mut self,
+        line: &Line,
+        asks_certificates: bool,
+    ) -> Option<(&'static str, &'static str)> {
+        let is_any = |address: &str| {
+            let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+            let host = host.rsplit('@').next().unwrap_or_default().trim_matches(['[', ']']);
+            ["", "*", "0.0.0.0", "::", ":"].contains(&host)
+        };
+        let has_any = line.word(1).split(',').any(is_any);
+        if line.after("namespace").is_some() || line.after("interface").is_some() && has_any {
+            let hint = "write the address of the interface in bind, and import again";
+            return Some(("the entry point would listen on other interfaces, too", hint));
+        }
+        let listed = self.options_of_list(line);
+        let mut of_names = listed.iter().map(|words| Verification::of(words, line));
+        let common = Verification::common(&listed, line);
+        if asks_certificates
+            && (common.has_revocations || of_names.clone().any(|it| it.has_revocations))
+        {
+            let hint = "import again without crl-file if none is revoked";
+            return Some(("Ferrovia knows no lists of revoked certificates", hint));
+        }
+        of_names.any(|it| it.how != "none" && it != common).then_some((
+            "the names of crt-list ask for different certificates",
+            "write tls.options for each of them",
+        ))
     }
 
     /// Splits an address; an empty host is any.
@@ -165,8 +195,7 @@ impl Reader<'_> {
         // Named options have nothing of the default ones.
         let usual = self.model.tls_options.iter().find(|(name, _)| name == "default");
         let usual = usual.and_then(|(_, usual)| usual.get("minVersion").cloned());
-        let is_new = line.after("ssl-min-ver") == Some("TLSv1.3");
-        let version = is_new.then(|| "VersionTLS13".into()).or(usual);
+        let version = wants_tls13(line).then(|| "VersionTLS13".into()).or(usual);
         let is_strict = line.texts(2).contains(&"strict-sni");
         let options = Tree::new()
             .with_some("clientAuth", clients)
@@ -182,33 +211,34 @@ impl Reader<'_> {
         Some(name)
     }
 
-    /// Reads which certificates clients need.
+    /// Reads which certificates clients need. If those of some names in a `crt-list` need one, all do.
     fn client_certificates(&mut self, line: &Line) -> Option<Tree> {
-        let mut words: Vec<String> = line.texts(2).into_iter().map(str::to_owned).collect();
-        if line.after("verify").is_none() {
-            words = self.client_certificates_of_list(line)?;
+        let listed = self.options_of_list(line);
+        let Verification { how, authorities, .. } = Verification::common(&listed, line);
+        if how == "none" {
+            return None;
         }
-        let after = |keyword: &str| {
-            let position = words.iter().position(|word| word == keyword)?;
-            words.get(position + 1)
-        };
-        let how = after("verify").filter(|how| *how != "none")?;
-        let files = after("ca-file").map(|path| vec![self.below_ca_base(path)]);
+        if line.after("verify") != Some(how) {
+            let reason = "asks the clients of all names for a certificate, not only those of some";
+            self.report.missing(
+                &line.span,
+                reason,
+                "write tls.options for the names that need none",
+            );
+        }
+        let files = authorities.map(|path| vec![self.below_ca_base(path)]);
         let kind = (how == "optional").then_some("VerifyClientCertIfGiven");
         self.report.same(&line.span, &["tls.options.*.clientAuth"]);
         Some(Tree::new().with_some("caFiles", files).with_some("clientAuthType", kind))
     }
 
-    /// Finds the first names of a `crt-list` whose clients need a certificate. Then all need one.
-    fn client_certificates_of_list(&mut self, line: &Line) -> Option<Vec<String>> {
-        let (_, text) = self.files.borrow_mut().read(line.after("crt-list")?).ok()?;
-        let options = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-        let mut options = options.filter_map(|line| line.split_once('[')?.1.split_once(']'));
-        let asks = |text: &&str| text.contains("verify") && !text.contains("verify none");
-        let asking = options.by_ref().map(|(inside, _)| inside).find(asks)?;
-        let reason = "asks the clients of all names for a certificate, not only those of some";
-        self.report.missing(&line.span, reason, "write tls.options for the names that need none");
-        Some(asking.split_whitespace().map(str::to_owned).collect())
+    /// What stands between brackets, for each line of a `crt-list`.
+    fn options_of_list(&mut self, line: &Line) -> Vec<String> {
+        let read = line.after("crt-list").and_then(|path| self.files.borrow_mut().read(path).ok());
+        let Some((_, text)) = read else { return Vec::new() };
+        let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let options = lines.filter_map(|line| line.split_once('[')?.1.split_once(']'));
+        options.map(|(inside, _)| inside.to_owned()).collect()
     }
 
     /// Takes over the certificate for clients that ask for no name, or for one that nobody knows: the first one.
@@ -267,6 +297,9 @@ impl Reader<'_> {
                 "name the proxy in front in proxyProtocol.trustedIPs, in place of insecure",
             );
         }
+        if wants_tls13(line) {
+            self.tls_option("minVersion", "VersionTLS13".into());
+        }
         self.default_certificate(line);
         let mut words = line.words.iter().skip(2);
         while let Some(word) = words.next() {
@@ -287,14 +320,8 @@ impl Reader<'_> {
                     self.certificate_list(line, &path.text);
                 }
                 "strict-sni" => self.tls_option("sniStrict", true.into()),
-                "ssl-min-ver" => {
-                    let version = words.next().map_or("", |word| &word.text);
-                    if version == "TLSv1.3" {
-                        self.tls_option("minVersion", "VersionTLS13".into());
-                    }
-                }
-                "interface" | "namespace" => {
-                    let reason = "the entry point listens on all interfaces";
+                "interface" => {
+                    let reason = "the address is reached by all interfaces";
                     self.report.close(&line.span, reason);
                 }
                 _ => {}
@@ -342,6 +369,41 @@ impl Reader<'_> {
     fn below_ca_base(&self, path: &str) -> String {
         crate::source::below(&self.ca_base, path)
     }
+}
+
+/// What is asked of the certificates of clients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Verification<'a> {
+    /// `none`, `optional` or `required`
+    how: &'a str,
+    authorities: Option<&'a str>,
+    has_revocations: bool,
+}
+
+impl<'a> Verification<'a> {
+    /// For a name with these options of its own.
+    fn of(options: &'a str, bind: &'a Line) -> Self {
+        let after = |keyword: &str| {
+            let own = options.split_whitespace().skip_while(|word| *word != keyword).nth(1);
+            own.or_else(|| bind.after(keyword))
+        };
+        let (how, has_revocations) =
+            (after("verify").unwrap_or("none"), after("crl-file").is_some());
+        Self { how, authorities: after("ca-file"), has_revocations }
+    }
+
+    /// What holds for all names: that of the `bind`, or of the first name that asks for a certificate.
+    fn common(listed: &'a [String], bind: &'a Line) -> Self {
+        let all = std::iter::once("").chain(listed.iter().map(String::as_str));
+        let asking = all.map(|options| Self::of(options, bind)).find(|it| it.how != "none");
+        asking.unwrap_or_else(|| Self::of("", bind))
+    }
+}
+
+/// Tells whether the options of a line leave clients nothing but TLS 1.3.
+pub(super) fn wants_tls13(line: &Line) -> bool {
+    let is_only = |word: &&str| ["force-tlsv13", "no-tlsv12"].contains(word);
+    line.after("ssl-min-ver") == Some("TLSv1.3") || line.texts(1).iter().any(is_only)
 }
 
 /// Ranges of ports that become entry points.

@@ -3,9 +3,10 @@
 use crate::condition::Condition;
 use crate::flow::{Effect, Flow, Item, Way};
 use crate::haproxy::Reader;
-use crate::haproxy::actions::{FILTERS, REPLACEMENTS, forwarded_reason, is_guard, item};
+use crate::haproxy::actions::{DELETIONS, FILTERS, REPLACEMENTS, forwarded_reason, item};
 use crate::haproxy::conditions::{Conditions, TRUST_HINT};
 use crate::haproxy::door::Entry;
+use crate::haproxy::guards::is_guard;
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy::Proxy;
 use crate::haproxy::sample::{call, split};
@@ -81,7 +82,7 @@ impl Reader<'_> {
                 }
             }
             let is_of_kind = |line: &&Line| match kind {
-                ["req"] => [FILTERS, REPLACEMENTS].concat().contains(&line.word(0)),
+                ["req"] => [DELETIONS, FILTERS, REPLACEMENTS].concat().contains(&line.word(0)),
                 kind => line.is(kind),
             };
             let is_expectation = |line: &&Line| line.word(2) == "expect-proxy";

@@ -66,6 +66,33 @@ impl Reader<'_> {
         })])
     }
 
+    /// Reads `reqidel ^X-User:.*`, whose expression looks at whole lines. The header goes whatever its value.
+    pub(super) fn deleted_headers(
+        &mut self,
+        line: &Line,
+        owner: &str,
+        entry: &Entry,
+    ) -> Option<Vec<Step>> {
+        let text = line.word(1).trim_end_matches('$').trim_end_matches(".*");
+        let pattern = text.split_once(':').map_or(text, |(name, _)| name);
+        let is_name = |it: &&str| it.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
+        let name = pattern.strip_prefix('^').filter(is_name).filter(|it| !it.is_empty());
+        // Without the colon, `^X-` is the beginning of many names.
+        let Some(name) = name.filter(|_| text.contains(':')) else {
+            let is_meant = |header: &str| is_named(header, "reg", pattern);
+            return self.without_headers(line, (Side::Request, owner), is_meant, entry);
+        };
+        self.report.same(&line.span, &["http.middlewares.*.headers"]);
+        Some(vec![Step::Header(HeaderChange {
+            owner: owner.to_owned(),
+            side: Side::Request,
+            action: Change::Remove,
+            name: name.to_owned(),
+            value: Value::default(),
+            span: line.span.clone(),
+        })])
+    }
+
     /// Removes headers by a part of their names.
     fn without_headers(
         &mut self,

@@ -1,6 +1,7 @@
 //! Lines that no rule, server or address is made of.
 
 use crate::haproxy::Reader;
+use crate::haproxy::door::wants_tls13;
 use crate::haproxy::parse::{Line, Section};
 
 impl Reader<'_> {
@@ -10,7 +11,7 @@ impl Reader<'_> {
                 "crt-base" => self.crt_base = line.word(1).to_owned(),
                 "ca-base" => self.ca_base = line.word(1).to_owned(),
                 "ssl-server-verify" => self.verifies_servers = line.word(1) != "none",
-                "ssl-default-bind-options" if line.after("ssl-min-ver") == Some("TLSv1.3") => {
+                "ssl-default-bind-options" if wants_tls13(line) => {
                     self.tls_option("minVersion", "VersionTLS13".into());
                     self.report.same(&line.span, &["tls.options.default.minVersion"]);
                 }
@@ -88,17 +89,14 @@ impl Reader<'_> {
                 self.report.missing(span, reason, "");
             }
             ("filter", "compression" | "trace") => self.report.unneeded(span),
-            (
-                "reqrep" | "reqirep" | "rsprep" | "rspirep" | "reqidel" | "rspidel" | "reqdel"
-                | "rspdel",
-                _,
-            ) => {
+            ("reqrep" | "reqirep" | "rsprep" | "rspirep" | "rspidel" | "rspdel", _) => {
                 let reason = "nothing is replaced here";
                 let hint = "HAProxy has no such line since 2.1; see replacePathRegex and headers";
                 self.report.missing(span, reason, hint);
             }
             (
-                "redirect" | "use_backend" | "http-request" | "acl" | "server" | "server-template",
+                "redirect" | "use_backend" | "http-request" | "acl" | "server" | "server-template"
+                | "reqdel" | "reqidel",
                 _,
             ) => {
                 // Nothing leads to this backend.

@@ -9,6 +9,7 @@ mod door;
 mod extras;
 mod filters;
 mod frontend;
+mod guards;
 mod headers;
 mod health;
 mod leftovers;

@@ -4,6 +4,7 @@ use crate::condition::{Condition, Layer};
 use crate::haproxy::Reader;
 use crate::haproxy::conditions::TLS;
 use crate::haproxy::door::Entry;
+use crate::haproxy::guards::may_refuse;
 use crate::haproxy::proxy::Proxy;
 use crate::haproxy::source::{Senders, Source};
 use crate::model::Rule;
@@ -87,8 +88,18 @@ impl Reader<'_> {
                     choices.push(Choice { condition, backend: name.clone(), ..refusal });
                 }
             }
-            let span = span.clone();
-            choices.push(Choice { condition, span, backend: name, is_refused: false });
+            // HAProxy goes on with HTTP there, and the rules of that backend hold.
+            let is_refused = !backend.is_tcp();
+            if is_refused {
+                let reason =
+                    "connections are closed: the backend speaks HTTP, and the frontend does not";
+                self.report.closed(
+                    span,
+                    reason,
+                    "write mode http in the frontend, and import again",
+                );
+            }
+            choices.push(Choice { condition, span: span.clone(), backend: name, is_refused });
         }
         choices
     }
@@ -108,7 +119,14 @@ impl Reader<'_> {
             let mut unknown = None;
             for line in proxy.lines().filter(|line| line.is(&["tcp-request", kind])) {
                 let span = &line.span;
-                let is_refusal = ["reject", "silent-drop"].contains(&line.word(2));
+                let is_unknown = ["use-service", "switch-mode"].contains(&line.word(2))
+                    || may_refuse(line.word(2));
+                if is_unknown {
+                    let reason =
+                        format!("refuses who is meant: Ferrovia has no {:?}", line.word(2));
+                    self.report.closed(span, &reason, "write a rule for those who may pass");
+                }
+                let is_refusal = is_unknown || ["reject", "silent-drop"].contains(&line.word(2));
                 if !is_refusal && line.word(2) != "accept" {
                     self.report.unneeded(span);
                     continue;
@@ -157,7 +175,7 @@ impl Reader<'_> {
         if condition == Condition::Never {
             return;
         }
-        let backend = self.backend_of(proxies, &choice.backend);
+        let backend = self.backend_of(proxies, &choice.backend).filter(|it| it.is_tcp());
         let service = backend.and_then(|backend| self.service(backend, &entry.port));
         let mut middlewares = Vec::new();
         // Connections to a backend without servers are closed, too.

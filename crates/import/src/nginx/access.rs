@@ -10,6 +10,7 @@ use crate::nginx::ranges::let_in;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
 use crate::nginx::simple::hides_password;
+use crate::nginx::tls::{asks_certificates, stricter_verification};
 use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::Step;
@@ -17,7 +18,8 @@ use crate::tree::Tree;
 
 impl Reader<'_> {
     pub(super) fn access(&mut self, scope: &Scope<'_>, scene: &mut Scene) -> Vec<Item> {
-        let mut items = self.limits(scope, scene);
+        let mut items = self.before_access(scope);
+        items.extend(self.limits(scope, scene));
         let guards = self.guards(scope, scene);
         let Some(line) = scope.own().iter().find(|it| it.name() == "limit_except") else {
             items.extend(guards);
@@ -169,12 +171,8 @@ impl Reader<'_> {
                 }
             }
         }
-        for name in UNKNOWN_LOGINS {
-            if let Some(line) = scope.one(name).filter(|line| line.word(1) != "off") {
-                let reason = format!("answers 403 to everybody: Ferrovia has no {name:?}");
-                self.report.closed(&line.span, &reason, "see the middleware forwardAuth");
-                return vec![answer(Step::respond(403, &line.span), &line.span)];
-            }
+        if let Some(refusal) = self.unknown_login(scope) {
+            return vec![refusal];
         }
         let span = match scope.all(&["auth_basic", "auth_request"]).first() {
             Some(line) if !steps.is_empty() => line.span.clone(),
@@ -184,12 +182,10 @@ impl Reader<'_> {
         items
     }
 
-    /// Refuses everybody if nginx asks whether a certificate is revoked. It does so before all else.
+    /// Refuses everybody if nginx asks more of certificates than Ferrovia does. It does so before all else.
     pub(super) fn revocation(&mut self, scope: &Scope<'_>, scene: &Scene) -> Option<Item> {
-        let lists = ["ssl_crl", "ssl_ocsp"].into_iter().filter_map(|name| scope.one(name));
-        let line = lists.into_iter().find(|line| line.word(1) != "off")?;
-        let is_asked = scope.word("ssl_verify_client").is_some_and(|it| it != "off");
-        if !scene.is_tls || !is_asked {
+        let line = stricter_verification(scope)?;
+        if !scene.is_tls || !asks_certificates(scope) {
             self.report.same(&line.span, &[]);
             return None;
         }
@@ -327,20 +323,3 @@ fn in_turn(lines: &[&Directive]) -> Vec<Item> {
 /// Beginnings of the hashes that `basicAuth` knows.
 const HASHES: [&str; 4] = ["$2", "$1$", "$apr1$", "{SHA}"];
 const NAMES_MAX: usize = 5;
-
-/// Directives that ask who somebody is. Lua is what most people use for OpenID
-/// Connect.
-const UNKNOWN_LOGINS: [&str; 12] = [
-    "auth_jwt",
-    "auth_oidc",
-    "auth_digest",
-    "auth_ldap",
-    "auth_pam",
-    "auth_gss",
-    "auth_spnego",
-    "shib_request",
-    "secure_link",
-    "access_by_lua",
-    "access_by_lua_block",
-    "access_by_lua_file",
-];

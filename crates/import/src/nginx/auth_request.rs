@@ -169,7 +169,7 @@ pub(super) fn without_login(logins: &[Item]) -> Vec<Item> {
 }
 
 /// Names the removal of headers that only a login server may set.
-const UNFORGED: &str = "unforged";
+pub(super) const UNFORGED: &str = "unforged";
 
 /// Where people go who are not logged in.
 enum SignIn {

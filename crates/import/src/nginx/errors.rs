@@ -4,6 +4,7 @@ use crate::condition::{Condition, Layer};
 use crate::flow::{Effect, Item};
 use crate::model::Kind;
 use crate::nginx::Reader;
+use crate::nginx::auth_request::UNFORGED;
 use crate::nginx::location::is_pass;
 use crate::nginx::pages::is_met_by_server;
 use crate::nginx::parse::Directive;
@@ -78,8 +79,12 @@ impl Reader<'_> {
         own: &[Item],
     ) -> Option<String> {
         let known: Vec<Step> = own.iter().flat_map(steps_of).cloned().collect();
+        let is_simple = self.is_simple;
         let is_lost = |step: &Step| {
-            let protects = matches!(step, Step::Other(middleware) if middleware.protects());
+            let protects = match step {
+                Step::Other(middleware) => middleware.protects(),
+                Step::Header(change) => change.owner == UNFORGED && !is_simple,
+            };
             protects && !known.contains(step)
         };
         let view = View::Fixed(path.to_owned());

@@ -1,7 +1,9 @@
 //! Headers of requests and responses, and changed bodies.
 
 use crate::nginx::Reader;
+use crate::nginx::auth_request::UNFORGED;
 use crate::nginx::cache::{CACHE_STATUS, has_cache};
+use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::simple::hides_password;
 use crate::nginx::upstream::{Target, duration};
@@ -69,7 +71,7 @@ impl Reader<'_> {
         steps
     }
 
-    fn expires(&mut self, time: &str, line: &crate::nginx::parse::Directive) -> Option<Step> {
+    fn expires(&mut self, time: &str, line: &Directive) -> Option<Step> {
         self.report.same(&line.span, &["http.middlewares.*.headers.expires"]);
         let time = match time {
             "off" => return None,
@@ -134,7 +136,7 @@ impl Reader<'_> {
                 && is_removed
                 && self.is_simple
             {
-                "unforged".clone_into(&mut header.owner);
+                UNFORGED.clone_into(&mut header.owner);
             }
             steps.push(step);
         }
@@ -319,6 +321,21 @@ impl Reader<'_> {
         let wish = format!("{}-text", self.site);
         Some(Step::middleware(&wish, "replaceText", options, &first.span))
     }
+}
+
+/// The header that a `fastcgi_param` or `uwsgi_param` such as `HTTP_REMOTE_USER` takes the place of, and its value. nginx
+/// does not send what the client wrote there. `None`: the line is about no header, or Ferrovia sends the same.
+pub(super) fn replaced_header(line: &Directive, scene: &Scene) -> Option<(String, Value)> {
+    let words = line.word(1).strip_prefix("HTTP_")?.split('_').map(|word| {
+        let (first, rest) = word.split_at_checked(1).unwrap_or((word, ""));
+        format!("{}{}", first.to_uppercase(), rest.to_lowercase())
+    });
+    let name = words.collect::<Vec<_>>().join("-");
+    let value = header_value(line.word(2), scene);
+    let is_same = is_header(&value, &name) || is_sent(&name, &value, scene, line.word(2));
+    let value = Value(value.0.into_iter().map(from_login).collect());
+    // Applications never get `Proxy`.
+    (!is_same && !["Host", "Proxy"].contains(&&*name)).then_some((name, value))
 }
 
 /// How Ferrovia says what became of a request in its cache.

@@ -11,6 +11,7 @@ use crate::model::plain;
 use crate::nginx::Reader;
 use crate::nginx::access::unlimited;
 use crate::nginx::expressions::portable;
+use crate::nginx::modules::{is_script_handler, is_unknown_guard};
 use crate::nginx::parse::Directive;
 use crate::nginx::reach::is_reached;
 use crate::nginx::rewrite::finds_all;
@@ -339,9 +340,9 @@ pub(super) const LOCATIONS: &str = "location";
 /// Of several sets of headers only one counts.
 const HEADERS: &str = "headers";
 
-/// Tells whether a directive passes requests on to servers.
+/// Tells whether a directive passes requests on to servers, or to a script.
 pub(super) fn is_pass(line: &Directive) -> bool {
-    line.name().ends_with("_pass")
+    line.name().ends_with("_pass") || is_script_handler(line.name())
 }
 
 /// Tells whether something in a block passes requests on to servers that speak HTTP.
@@ -357,7 +358,8 @@ fn changes_path(lines: &[Directive]) -> bool {
 /// Tells whether a directive may keep requests out.
 pub(super) fn refuses(line: &Directive) -> bool {
     ["deny", "allow", "internal"].contains(&line.name())
-        || ["auth_", "access_by_lua"].iter().any(|start| line.name().starts_with(start))
+        || line.name().starts_with("auth_")
+        || is_unknown_guard(line.name())
         || line.name() == "return" && line.word(1).starts_with('4')
 }
 

@@ -17,6 +17,7 @@ mod include;
 mod later;
 mod leftovers;
 mod location;
+mod modules;
 mod names;
 mod new_address;
 mod next_location;

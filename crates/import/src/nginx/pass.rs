@@ -156,7 +156,8 @@ impl Reader<'_> {
     ) -> Vec<Item> {
         let mut before = self.compression(scope, span);
         before.extend(self.error_pages(scope, scene));
-        let mut items = vec![steps(before, span)];
+        let mut items = Vec::from_iter(self.unchanged_requests(scope, "proxy"));
+        items.push(steps(before, span));
         items.extend(self.cache(scope, scene, "proxy"));
         let mut all: Vec<Step> = self.body_limit(scope, span).into_iter().collect();
         all.extend(self.locations_of_servers(scope, scene, target, path, span));

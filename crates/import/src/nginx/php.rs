@@ -4,6 +4,7 @@ use crate::condition::{Condition, Layer};
 use crate::flow::{Effect, Item};
 use crate::model::Kind;
 use crate::nginx::Reader;
+use crate::nginx::headers::replaced_header;
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -57,6 +58,7 @@ impl Reader<'_> {
         if !scene.is_exact {
             items = self.script_guards(scope, span);
         }
+        items.extend(self.unchanged_requests(scope, "fastcgi"));
         items.push(steps(self.compression(scope, span), span));
         items.extend(self.cache(scope, scene, "fastcgi"));
         items.push(steps(self.towards_scripts(scope, span, "fastcgi"), span));
@@ -136,6 +138,7 @@ impl Reader<'_> {
             if OWN.contains(&name) && (line.word(2).contains('$') || line.word(2).is_empty()) {
                 continue;
             }
+            let replaces = replaced_header(line, scene).is_some();
             match value.constant() {
                 _ if ["SCRIPT_FILENAME", "SCRIPT_NAME"].contains(&name) => {}
                 Some("CGI/1.1") if name == "GATEWAY_INTERFACE" => {}
@@ -153,8 +156,15 @@ impl Reader<'_> {
                 {
                     self.report.close(&line.span, "scripts are told no names that nobody checked");
                 }
-                Some("") if line.has("if_not_empty") || name == "HTTP_PROXY" => {}
+                Some("") if line.has("if_not_empty") && !replaces || name == "HTTP_PROXY" => {}
                 Some(value) => params = params.with(name, value),
+                // An empty variable keeps the client's own header from scripts.
+                None if replaces => {
+                    let reason = format!("the variable {name} is empty, whatever clients send");
+                    self.report.missing(&line.span, &reason, "");
+                    params = params.with(name, "");
+                }
+                None if name.starts_with("HTTP_") && name != "HTTP_HOST" => {}
                 None => {
                     let reason = format!("scripts do not get the variable {name}");
                     self.report.missing(&line.span, &reason, "");

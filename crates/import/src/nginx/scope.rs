@@ -97,6 +97,23 @@ impl<'a> Scope<'a> {
         found.find(|found| !found.is_empty()).unwrap_or_default()
     }
 
+    /// The same of all levels, the outermost first.
+    pub(super) fn of_all_levels(&self, names: &[&str]) -> Vec<&'a Directive> {
+        (0..self.levels.len()).flat_map(|level| self.named(level, names)).collect()
+    }
+
+    /// The names of such directives that some level has.
+    pub(super) fn names(&self, is_meant: impl Fn(&str) -> bool) -> Vec<&'a str> {
+        let mut names = Vec::new();
+        for (lines, named) in self.levels.iter().copied().zip(&self.named) {
+            match named {
+                Some(named) => names.extend(named.keys().copied().filter(|it| is_meant(it))),
+                None => names.extend(lines.iter().map(Directive::name).filter(|it| is_meant(it))),
+            }
+        }
+        names
+    }
+
     /// The directives of a level that have one of these names.
     fn named(&self, level: usize, names: &[&str]) -> Vec<&'a Directive> {
         let lines = self.levels[level];

@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use crate::condition::{Condition, Layer};
 use crate::model::{Kind, Model, Rule, plain};
 use crate::nginx::Reader;
+use crate::nginx::expressions::portable;
+use crate::nginx::modules::{is_unknown_guard, switched_on};
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::test::hostname;
+use crate::nginx::tls::{asks_certificates, stricter_verification};
 use crate::nginx::upstream::duration;
 use crate::source::Span;
 use crate::tree::Tree;
@@ -24,12 +27,12 @@ impl Reader<'_> {
                 continue;
             };
             self.report.same(&pass.span, &["tcp.services"]);
-            let Some((doors, port)) = self.stream_doors(block) else { continue };
+            let Some((doors, port)) = self.stream_doors(block, &scope) else { continue };
             let target = pass.word(1);
             let map = target.strip_prefix('$').and_then(|_| find("map", target, 2));
             // Each name of the map has a rule; the default comes last.
             let mut targets: Vec<(Condition, String, Span)> = Vec::new();
-            let mut default = None;
+            let (mut default, mut lacks_name) = (None, false);
             match map {
                 Some(map) if map.word(1) == "$ssl_preread_server_name" => {
                     self.report.same(&map.span, &["tcp.routers.*.rule"]);
@@ -40,9 +43,11 @@ impl Reader<'_> {
                             default = Some((Condition::Always, to, line.span.clone()));
                             continue;
                         }
-                        let condition = match name.contains('*') || name.starts_with('.') {
-                            true => Condition::is("HostSNIRegexp", hostname(name)),
-                            false => Condition::is("HostSNI", name.to_lowercase()),
+                        let Some(condition) = server_name(name) else {
+                            let reason = "other names are refused: no matcher knows this one";
+                            self.report.closed(&line.span, reason, "write a HostSNIRegexp");
+                            lacks_name = true;
+                            continue;
                         };
                         targets.push((condition, to, line.span.clone()));
                     }
@@ -55,11 +60,20 @@ impl Reader<'_> {
                     self.report.missing(&pass.span, reason, "write a router for each server");
                 }
             }
-            targets.extend(default);
+            // nginx looks for whole names first.
+            targets
+                .sort_by_key(|(condition, ..)| !matches!(condition, Condition::Is("HostSNI", _)));
+            targets.extend(default.filter(|_| !lacks_name));
             for (condition, target, span) in targets {
+                // nginx closes connections for which the map has no server.
+                let is_nowhere = target.is_empty();
+                let target = if is_nowhere { NOWHERE.to_owned() } else { target };
                 let group = find("upstream", &target, 1);
                 let service = self.stream_service(&target, group, &scope, &span);
-                let middlewares = self.stream_clients(&scope);
+                let middlewares = match is_nowhere {
+                    true => self.stream_allow_list(vec![NOBODY], &span),
+                    false => self.stream_clients(&scope),
+                };
                 let name = plain(if target.contains(':') { &port } else { &target });
                 // A port with `ssl` takes TLS off, others pass it on.
                 let (with_tls, without): (Vec<usize>, Vec<usize>) =
@@ -100,7 +114,11 @@ impl Reader<'_> {
         }
     }
 
-    fn stream_doors(&mut self, block: &Directive) -> Option<(Vec<usize>, String)> {
+    fn stream_doors(
+        &mut self,
+        block: &Directive,
+        scope: &Scope<'_>,
+    ) -> Option<(Vec<usize>, String)> {
         let mut doors = Vec::new();
         let mut name = String::new();
         for line in block.lines().iter().filter(|it| it.name() == "listen") {
@@ -116,6 +134,15 @@ impl Reader<'_> {
                 self.model.door(&format!("tcp-{port}"), &format!("{host}:{port}"), &line.span);
             self.model.doors[door].layer = Layer::Tcp;
             self.model.doors[door].is_tls |= line.has("ssl");
+            if line.has("proxy_protocol") {
+                self.report.close(&line.span, "who sends no PROXY header is served, too");
+                let lines = scope.all(&["set_real_ip_from"]);
+                let key = "entryPoints.*.proxyProtocol.trustedIPs";
+                lines.iter().for_each(|it| self.report.same(&it.span, &[key]));
+                let balancers = lines.iter().map(|it| it.word(1)).filter(|it| *it != "unix:");
+                let trusted = Tree::new().with_any("trustedIPs", balancers.collect::<Vec<_>>());
+                self.model.doors[door].proxy_protocol.get_or_insert(trusted);
+            }
             port.clone_into(&mut name);
             if !doors.contains(&door) {
                 doors.push(door);
@@ -189,6 +216,12 @@ impl Reader<'_> {
     }
 
     fn stream_clients(&mut self, scope: &Scope<'_>) -> Vec<String> {
+        let stricter = stricter_verification(scope).filter(|_| asks_certificates(scope));
+        if let Some(line) = stricter.or_else(|| switched_on(scope, is_unknown_guard)) {
+            let reason = format!("refuses everybody: Ferrovia has no {:?}", line.name());
+            self.report.closed(&line.span, &reason, "see tcp.middlewares.*.ipAllowList");
+            return self.stream_allow_list(vec![NOBODY], &line.span);
+        }
         let lines = scope.all(&["allow", "deny"]);
         let Some(first) = lines.first() else { return Vec::new() };
         lines.iter().for_each(|it| self.report.same(&it.span, &["tcp.middlewares.*.ipAllowList"]));
@@ -198,18 +231,36 @@ impl Reader<'_> {
         if allowed.contains(&"all") {
             return Vec::new();
         }
-        let ranges =
-            if is_plain && !allowed.is_empty() { allowed } else { vec!["255.255.255.255/32"] };
+        let ranges = if is_plain && !allowed.is_empty() { allowed } else { vec![NOBODY] };
         if !is_plain {
             let reason = "refuses everybody: only allow lines before deny all can be taken over";
             self.report.closed(&first.span, reason, "see tcp.middlewares.*.ipAllowList");
         }
+        self.stream_allow_list(ranges, &first.span)
+    }
+
+    fn stream_allow_list(&mut self, ranges: Vec<&str>, span: &Span) -> Vec<String> {
         let body = Tree::of("ipAllowList", Tree::of("sourceRange", ranges));
-        vec![self.model.add(
-            Kind::Middleware(Layer::Tcp),
-            &["clients".to_owned()],
-            body,
-            &first.span,
-        )]
+        vec![self.model.add(Kind::Middleware(Layer::Tcp), &["clients".to_owned()], body, span)]
     }
 }
+
+/// The connections that an entry of a map of server names is for. `None`: no matcher finds them.
+fn server_name(name: &str) -> Option<Condition> {
+    if let Some(expression) = name.strip_prefix('~') {
+        let expression = portable(expression.strip_prefix('*').unwrap_or(expression))?;
+        return Some(Condition::is("HostSNIRegexp", format!("(?i){expression}")));
+    }
+    match name {
+        "" => None,
+        _ if name.contains('*') || name.starts_with('.') => {
+            Some(Condition::is("HostSNIRegexp", hostname(name)))
+        }
+        _ => Some(Condition::is("HostSNI", name.to_lowercase())),
+    }
+}
+
+/// No client has this address.
+const NOBODY: &str = "255.255.255.255/32";
+/// A router needs a server, even if nobody gets to it.
+const NOWHERE: &str = "nowhere.invalid:9";

@@ -118,8 +118,9 @@ impl Reader<'_> {
         let nothing = || Tree::of("clientAuthType", "NoClientCert");
         let is_asked = self.model.tls_options.iter().any(is_common);
         let asked = asked.or_else(|| is_asked.then(nothing));
-        asked
-            .map_or_else(Tree::new, |asked| self.named_options(Tree::of("clientAuth", asked), site))
+        let body = Tree::new().with_some("minVersion", least_version(scope));
+        let body = body.with_some("clientAuth", asked);
+        if body == Tree::new() { body } else { self.named_options(body, site) }
     }
 
     fn named_options(&mut self, body: Tree, site: &str) -> Tree {
@@ -177,6 +178,17 @@ impl Reader<'_> {
             *tree = std::mem::take(tree).with(key, value);
         }
     }
+}
+
+pub(super) fn asks_certificates(scope: &Scope<'_>) -> bool {
+    scope.word("ssl_verify_client").is_some_and(|it| it != "off")
+}
+
+/// The line by which nginx refuses certificates that Ferrovia takes: revoked ones, or those of an intermediate authority.
+pub(super) fn stricter_verification<'a>(scope: &Scope<'a>) -> Option<&'a Directive> {
+    let mut lists = ["ssl_crl", "ssl_ocsp"].into_iter().filter_map(|name| scope.one(name));
+    let depth = || scope.one("ssl_verify_depth").filter(|line| line.word(1) == "0");
+    lists.find(|line| line.word(1) != "off").or_else(depth)
 }
 
 /// The oldest version that clients may use, if it is not what all have.

@@ -3,6 +3,7 @@
 use crate::condition::Condition;
 use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
+use crate::nginx::headers::replaced_header;
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
 use crate::nginx::php::OWN;
@@ -10,8 +11,10 @@ use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
 use crate::nginx::upstream::{Target, limits};
 use crate::nginx::variables::Scene;
-use crate::steps::Step;
+use crate::source::Span;
+use crate::steps::{Action, Side, Step};
 use crate::tree::Tree;
+use crate::value::Value;
 
 impl Reader<'_> {
     /// Passes requests on to an application.
@@ -30,10 +33,11 @@ impl Reader<'_> {
             return vec![answer(Step::respond(502, span), span)];
         }
         self.report.same(span, &["http.services.*.loadBalancer.servers"]);
-        let mut items = vec![steps(self.compression(scope, span), span)];
+        let mut items = Vec::from_iter(self.unchanged_requests(scope, "uwsgi"));
+        items.push(steps(self.compression(scope, span), span));
         items.extend(self.cache(scope, scene, "uwsgi"));
         items.push(steps(self.towards_scripts(scope, span, "uwsgi"), span));
-        self.variables_of_application(scope);
+        items.push(steps(self.variables_of_application(scope, scene), span));
         let target =
             Target { scheme: "uwsgi".to_owned(), authority: address.to_owned(), path: None };
         let transport = Tree::of("forwardingTimeouts", limits(scope, "uwsgi"));
@@ -42,10 +46,18 @@ impl Reader<'_> {
         items
     }
 
-    fn variables_of_application(&mut self, scope: &Scope<'_>) {
+    /// Gives the changes of headers that variables stand for.
+    fn variables_of_application(&mut self, scope: &Scope<'_>, scene: &Scene) -> Vec<Step> {
+        let mut changes = Vec::new();
         for line in scope.all(&["uwsgi_param"]) {
+            if let Some((name, value)) = replaced_header(line, scene) {
+                changes.push(self.replacement(&name, value, &line.span));
+                continue;
+            }
             let (name, value) = (line.word(1), line.word(2));
-            let is_sent = OWN.contains(&name) && value.starts_with('$') || SENT.contains(&name);
+            let is_sent = OWN.contains(&name) && value.starts_with('$')
+                || name == "UWSGI_SCHEME"
+                || name.starts_with("HTTP_");
             // Such a name is that of no variable.
             match is_sent || name.contains('-') || name == "Host" {
                 true => self.report.same(&line.span, &["http.services.*.loadBalancer.servers"]),
@@ -61,14 +73,18 @@ impl Reader<'_> {
                 self.report.missing(&line.span, reason, "set mount and manage-script-name there");
             }
         }
+        changes
+    }
+
+    /// Sets a header. If its value is not known, the client's is removed.
+    fn replacement(&mut self, name: &str, mut value: Value, span: &Span) -> Step {
+        self.report.same(span, &["http.middlewares.*.headers"]);
+        if let Some(unknown) = value.unknown_part() {
+            let reason = format!("the header is removed: Ferrovia has no variable for {unknown}");
+            self.report.missing(span, &reason, "");
+            value = Value::default();
+        }
+        let action = if value.0.is_empty() { Action::Remove } else { Action::Set };
+        self.change((Side::Request, action, name), value, span)
     }
 }
-
-/// Variables that applications get in any case, beside the usual ones.
-const SENT: [&str; 5] = [
-    "UWSGI_SCHEME",
-    "HTTP_HOST",
-    "HTTP_X_REAL_IP",
-    "HTTP_X_FORWARDED_HOST",
-    "HTTP_X_FORWARDED_PROTO",
-];

@@ -3,6 +3,7 @@
 mod cache;
 mod caddy;
 mod haproxy;
+mod left_out;
 mod new_addresses;
 mod nginx;
 mod php;

@@ -147,6 +147,7 @@ fn field(random: &mut Random) -> Item {
         "proxy_set_header Authorization \"\";",
         "proxy_set_header Remote-User $http_x_user;",
         "proxy_pass_request_headers off;",
+        "proxy_method GET;",
     ]))
 }
 

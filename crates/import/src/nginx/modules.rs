@@ -1,0 +1,145 @@
+//! Directives of modules that Ferrovia does not have, where leaving them out would let somebody in.
+
+use crate::condition::Condition;
+use crate::flow::Item;
+use crate::nginx::Reader;
+use crate::nginx::auth_request::UNFORGED;
+use crate::nginx::location::steps;
+use crate::nginx::parse::Directive;
+use crate::nginx::scope::Scope;
+use crate::nginx::server::answer;
+use crate::steps::{Action, HeaderChange, Side, Step};
+use crate::value::Value;
+
+impl Reader<'_> {
+    /// Refuses everybody where a module asks who somebody is.
+    pub(super) fn unknown_login(&mut self, scope: &Scope<'_>) -> Option<Item> {
+        let line = switched_on(scope, is_unknown_login)?;
+        Some(self.without_module(line, "see the middleware forwardAuth"))
+    }
+
+    /// What modules do before the rules of access, so that `satisfy any` does not let anybody around it.
+    pub(super) fn before_access(&mut self, scope: &Scope<'_>) -> Vec<Item> {
+        if let Some(line) = switched_on(scope, is_early_guard) {
+            return vec![self.without_module(line, "write middlewares for what it does")];
+        }
+        let lines = scope.of_all_levels(&["more_clear_input_headers", "more_set_input_headers"]);
+        lines.into_iter().map(|line| self.without_input_headers(line)).collect()
+    }
+
+    /// Removes the headers that nginx has taken from clients, or has written itself.
+    fn without_input_headers(&mut self, line: &Directive) -> Item {
+        let (mut names, mut words) = (Vec::new(), line.arguments().into_iter());
+        while let Some(word) = words.next() {
+            match word {
+                "-t" => _ = words.next(),
+                "-r" => {}
+                header => names.push(header.split(':').next().unwrap_or_default().trim()),
+            }
+        }
+        let is_whole = |name: &&str| !name.contains('*') && !name.eq_ignore_ascii_case("host");
+        if !names.iter().all(is_whole) {
+            return self.without_module(line, "see the middlewares headers and filterRequest");
+        }
+        match line.name() == "more_clear_input_headers" && !line.has("-t") {
+            true => self.report.same(&line.span, &["http.middlewares.*.headers"]),
+            false => {
+                let reason = "the header is removed, so that no client can send it";
+                self.report.missing(&line.span, reason, "see the middleware headers");
+            }
+        }
+        let removal = |name: &str| {
+            Step::Header(HeaderChange {
+                owner: UNFORGED.to_owned(),
+                side: Side::Request,
+                action: Action::Remove,
+                name: name.to_owned(),
+                value: Value::default(),
+                span: line.span.clone(),
+            })
+        };
+        steps(names.into_iter().map(removal).collect(), &line.span)
+    }
+
+    /// Refuses the requests whose method, body or headers nginx kept from servers, where Ferrovia would send them.
+    pub(super) fn unchanged_requests(&mut self, scope: &Scope<'_>, protocol: &str) -> Option<Item> {
+        if protocol != "proxy" {
+            let names = ["headers", "body"].map(|it| format!("{protocol}_pass_request_{it}"));
+            let mut lines = names.iter().filter_map(|name| scope.one(name));
+            let line = lines.find(|line| line.word(1) == "off")?;
+            return Some(self.without_module(line, "see the middleware filterRequest"));
+        }
+        if let Some(line) = scope.one("proxy_set_body") {
+            return Some(self.without_module(line, "see the middleware filterRequest"));
+        }
+        let line = scope.one("proxy_method").filter(|line| line.word(1) != "$request_method")?;
+        if line.word(1).contains('$') {
+            return Some(self.without_module(line, "write a router for each method"));
+        }
+        self.report.close(&line.span, "other methods get a 405, as none is changed");
+        let mut kept = Condition::is("Method", line.word(1));
+        if line.word(1) == "GET" {
+            kept = Condition::any([kept, Condition::is("Method", "HEAD")]);
+        }
+        let refused = answer(Step::respond(405, &line.span), &line.span);
+        Some(Item { condition: kept.negated(), ..refused })
+    }
+
+    fn without_module(&mut self, line: &Directive, hint: &str) -> Item {
+        let reason = format!("answers 403 to everybody: Ferrovia has no {:?}", line.name());
+        self.report.closed(&line.span, &reason, hint);
+        answer(Step::respond(403, &line.span), &line.span)
+    }
+}
+
+/// Finds a directive of such a name that holds at a place, and does not say `off`.
+pub(super) fn switched_on<'a>(
+    scope: &Scope<'a>,
+    is_meant: impl Fn(&str) -> bool,
+) -> Option<&'a Directive> {
+    let lines = scope.names(is_meant).into_iter().filter_map(|name| scope.one(name));
+    let on = lines.filter(|line| line.word(1) != "off");
+    on.min_by_key(|line| (line.span.line, line.span.column))
+}
+
+/// Tells whether a directive of a module may keep somebody out.
+pub(super) fn is_unknown_guard(name: &str) -> bool {
+    is_unknown_login(name) || is_early_guard(name)
+}
+
+/// Tells whether a script makes the answer, in the place of a file.
+pub(super) fn is_script_handler(name: &str) -> bool {
+    name.starts_with("content_by_lua") || ["js_content", "perl"].contains(&name)
+}
+
+/// Modules for logins call their directives `auth_…`. Of those that are known, one switches it on and the others are
+/// settings, which often stand there for all sites.
+fn is_unknown_login(name: &str) -> bool {
+    let is_known = |start: &&str| name.starts_with(start);
+    LOGINS.contains(&name)
+        || name.starts_with("access_by_lua") && !name.ends_with("_no_postpone")
+        || name.starts_with("auth_") && !LOGINS.iter().chain(&BUILT_IN).any(is_known)
+}
+
+/// Scripts may refuse a request in any phase.
+fn is_early_guard(name: &str) -> bool {
+    let is_script = EARLY_SCRIPTS.iter().any(|start| name.starts_with(start));
+    is_script && !name.ends_with("_no_postpone") || name == "testcookie"
+}
+
+const BUILT_IN: [&str; 4] = ["auth_basic", "auth_request", "auth_delay", "auth_http"];
+const LOGINS: [&str; 11] = [
+    "auth_jwt",
+    "auth_jwt_enabled",
+    "auth_oidc",
+    "auth_digest",
+    "auth_ldap",
+    "auth_pam",
+    "auth_gss",
+    "auth_spnego",
+    "shib_request",
+    "secure_link",
+    "js_access",
+];
+const EARLY_SCRIPTS: [&str; 4] =
+    ["rewrite_by_lua", "server_rewrite_by_lua", "preread_by_lua", "js_preread"];
