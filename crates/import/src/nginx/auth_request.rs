@@ -53,6 +53,9 @@ impl Reader<'_> {
         let (Some(location), Some(pass), Some(target)) = (location, pass, target) else {
             return Err("the login server is not known".to_owned());
         };
+        if let Some(rule) = location.lines().iter().find(|it| decides(it)) {
+            return Err(format!("the location of the login has its own {:?}", rule.name()));
+        }
         self.report.same(&pass.span, &["http.middlewares.*.forwardAuth.address"]);
         let inner = Scope::default().inside(scope.http()).inside(scope.server());
         let inner = inner.inside(location.lines());
@@ -154,6 +157,17 @@ impl Reader<'_> {
             "who is not logged in gets a 401: the new address depends on something unknown";
         self.report.missing(&line.span, reason, "see forwardAuth.authSigninURL");
         SignIn::Nowhere
+    }
+}
+
+/// Tells whether a line in the location of a login may refuse somebody, or change what the login server is asked. One that
+/// only lets some in without asking may be left out.
+fn decides(line: &Directive) -> bool {
+    let lets_in = |it: &Directive| it.name() == "return" && it.word(1).starts_with('2');
+    match line.name() {
+        "if" => !line.lines().iter().all(lets_in),
+        "return" => !lets_in(line),
+        name => name == "rewrite" || name == "proxy_set_body" && !line.word(1).is_empty(),
     }
 }
 

@@ -10,6 +10,7 @@ use crate::nginx::Reader;
 use crate::nginx::expressions::{for_urls, portable};
 use crate::nginx::later::{asks_before_rewrite, is_before_break};
 use crate::nginx::location::{is_about_headers, is_pass};
+use crate::nginx::modules::is_unknown_guard;
 use crate::nginx::new_address::{redirection, rewritten, with_groups};
 use crate::nginx::next_location::new_path;
 use crate::nginx::parse::Directive;
@@ -117,7 +118,9 @@ impl Reader<'_> {
             {
                 continue;
             }
-            if ["allow", "deny", "auth_basic"].contains(&line.name()) {
+            if ["allow", "deny", "auth_basic"].contains(&line.name())
+                || is_unknown_guard(line.name())
+            {
                 self.report.closed(&line.span, "answers 403: it stands inside of an if", "");
                 let condition = condition.at_most();
                 let effect = Effect::Answer(vec![Step::respond(403, &line.span)]);

@@ -167,15 +167,23 @@ impl Reader<'_> {
     fn transport(&mut self, target: &Target, scope: &Scope<'_>) -> Tree {
         let mut tls = Tree::new();
         if ["https", "grpcs"].contains(&target.scheme.as_str()) {
-            match (scope.is_on("proxy_ssl_verify"), scope.word("proxy_ssl_trusted_certificate")) {
+            let module = if target.scheme == "grpcs" { "grpc" } else { "proxy" };
+            let word = |end: &str| scope.word(&format!("{module}_ssl_{end}"));
+            match (word("verify") == Some("on"), word("trusted_certificate")) {
                 (true, Some(file)) => tls = tls.with("rootCAs", vec![self.path(file)]),
                 (true, None) => {}
                 (false, _) => tls = tls.with("insecureSkipVerify", true),
             }
-            let name = scope.word("proxy_ssl_name").filter(|name| !name.contains('$'));
+            for end in ["verify", "trusted_certificate", "name", "certificate", "certificate_key"] {
+                let line = scope.one(&format!("{module}_ssl_{end}"));
+                if let Some(line) = line.filter(|line| !line.word(1).contains('$')) {
+                    self.report.same(&line.span, &["http.serversTransports"]);
+                }
+            }
+            let name = word("name").filter(|name| !name.contains('$'));
             tls = tls.with_some("serverName", name);
-            if let Some(cert) = scope.word("proxy_ssl_certificate") {
-                let key = scope.word("proxy_ssl_certificate_key").unwrap_or(cert);
+            if let Some(cert) = word("certificate") {
+                let key = word("certificate_key").unwrap_or(cert);
                 let pair = Tree::of("certFile", self.path(cert)).with("keyFile", self.path(key));
                 tls = tls.with("certificates", Tree::List(vec![pair]));
             }

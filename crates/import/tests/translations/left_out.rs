@@ -44,6 +44,21 @@ fn modules_that_may_ask_for_a_login_let_nobody_in() {
 }
 
 #[test]
+fn a_script_inside_of_an_if_keeps_out_who_gets_there() {
+    nginx("location / { if ($request_method = POST) { access_by_lua_file /a.lua; } proxy_pass http://a; }")
+        .is_closed_by(2)
+        .mentions("Method(`POST`)");
+}
+
+#[test]
+fn servers_of_grpc_are_verified_as_before() {
+    nginx("location / { grpc_pass grpcs://a;\ngrpc_ssl_verify on; grpc_ssl_trusted_certificate /ca.pem; }")
+        .line(3, Outcome::Same)
+        .mentions("/ca.pem")
+        .lacks("insecureSkipVerify");
+}
+
+#[test]
 fn settings_of_such_modules_keep_nobody_out() {
     for line in
         ["auth_ldap_cache_enabled on;", "auth_jwt_key k;", "auth_delay 1s;", "auth_cas off;"]
@@ -104,6 +119,19 @@ fn servers_get_no_methods_and_bodies_that_nginx_kept_from_them() {
         .has(&["status: 405"]);
     nginx("location / { proxy_set_body a; proxy_pass http://a; }").is_closed_by(2);
     nginx("location / { uwsgi_pass_request_headers off; uwsgi_pass a:1; }").is_closed_by(2);
+}
+
+#[test]
+fn rules_in_the_location_of_a_login_are_not_lost() {
+    let site = |rule: &str| {
+        nginx(&format!(
+            "location / {{ auth_request /auth; proxy_pass http://a; }}\n\
+             location = /auth {{ internal; {rule} proxy_pass http://login; }}"
+        ))
+    };
+    site("if ($http_x_key != k) { return 403; }").is_closed_by(2);
+    site("rewrite ^ /admins break;").is_closed_by(2);
+    site("if ($request_method = OPTIONS) { return 200; }").mentions("forwardAuth");
 }
 
 #[test]

@@ -90,10 +90,11 @@ fn server(random: &mut Random, name: &str, listen: &str, has_condition: bool) ->
         locations.push(block("location /", handler(random, "/", has_condition)));
     }
     if random.chance(60) {
-        locations.push(block(
-            "location = /verify",
-            vec![line("internal;"), line("proxy_pass http://127.9.§.3:9000/verify;")],
-        ));
+        let mut lines = vec![line("internal;"), line("proxy_pass http://127.9.§.3:9000/verify;")];
+        if random.chance(20) {
+            lines.extend(protection(random, has_condition));
+        }
+        locations.push(block("location = /verify", lines));
     }
     let mut named = handler(random, "", has_condition);
     if random.chance(40) {
