@@ -51,8 +51,9 @@ impl Object {
         self.annotation(&format!("{PREFIX}{name}")).map(str::trim).filter(|text| !text.is_empty())
     }
 
+    /// What cannot be read counts as not written: `enable-global-auth: "yes"` must not switch the login off.
     pub(super) fn nginx_flag(&self, name: &str) -> Option<bool> {
-        self.nginx(name).map(|text| text.eq_ignore_ascii_case("true"))
+        flag(self.nginx(name)?)
     }
 
     pub(super) fn nginx_number(&self, name: &str) -> Option<i64> {
@@ -101,10 +102,7 @@ fn problem(name: &str, value: &str) -> Option<Problem> {
     let value = value.trim();
     let (is_good, wanted) = match wanted {
         Value::Text => (true, ""),
-        Value::Flag => {
-            let is_flag = ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word));
-            (is_flag, "write \"true\" or \"false\"")
-        }
+        Value::Flag => (flag(value).is_some(), "write \"true\" or \"false\""),
         Value::Number => (value.parse::<i64>().is_ok(), "write a whole number without a unit"),
         Value::Size => (size(value).is_some(), "write a size such as \"8m\""),
         Value::Protocol => {
@@ -115,6 +113,15 @@ fn problem(name: &str, value: &str) -> Option<Problem> {
     match is_good || value.is_empty() {
         true => None,
         false => problem("invalid-value", &format!("cannot be {value:?}"), wanted.to_owned()),
+    }
+}
+
+/// Reads yes or no in the words that ingress-nginx takes.
+fn flag(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "t" | "1" => Some(true),
+        "false" | "f" | "0" => Some(false),
+        _ => None,
     }
 }
 
@@ -176,7 +183,7 @@ pub(super) const KNOWN: &[Known] = known! {
     "auth-keepalive-share-vars" not_needed("connections are always kept"),
     "auth-keepalive-timeout" not_needed("connections are always kept"),
     "auth-method" TEXT,
-    "auth-proxy-set-headers" missing("write proxy_set_header in auth-snippet"),
+    "auth-proxy-set-headers" TEXT,
     "auth-realm" TEXT,
     "auth-request-redirect" TEXT,
     "auth-response-headers" TEXT,

@@ -75,10 +75,7 @@ pub(super) fn custom_headers(
     ingress: &Object,
 ) -> Result<Vec<(String, String)>, String> {
     let Some(written) = ingress.nginx("custom-headers") else { return Ok(Vec::new()) };
-    let SecretName { namespace, name } =
-        SecretName::new(settings, ingress, "custom-headers", written)?;
-    let map = view.get(Kind::ConfigMap, &namespace, &name);
-    let map = map.ok_or_else(|| format!("there is no ConfigMap {}", id_of(&namespace, &name)))?;
+    let map = config_map(view, &SecretName::new(settings, ingress, "custom-headers", written)?)?;
     let allowed = &settings.global_allowed_response_headers;
     let is_allowed = |name: &String| allowed.iter().any(|it| it.eq_ignore_ascii_case(name));
     if let Some(name) = map.data.keys().find(|name| !is_allowed(name)) {
@@ -88,6 +85,30 @@ pub(super) fn custom_headers(
         ));
     }
     Ok(map.data.clone().into_iter().collect())
+}
+
+/// The fields of `auth-proxy-set-headers`, as directives. The authentication server may decide by them, so the client's own
+/// must not get there in their place.
+pub(super) fn auth_headers(
+    settings: &Settings,
+    view: &View<'_>,
+    ingress: &Object,
+) -> Result<String, String> {
+    let annotation = "auth-proxy-set-headers";
+    let written = ingress.nginx(annotation).filter(|_| ingress.nginx("auth-url").is_some());
+    let Some(written) = written else { return Ok(String::new()) };
+    let map = config_map(view, &SecretName::new(settings, ingress, annotation, written)?)?;
+    let quoted = |text: &str| text.trim().replace('\\', "\\\\").replace('"', "\\\"");
+    let line = |(name, value): (&String, &String)| {
+        format!("proxy_set_header \"{}\" \"{}\";\n", quoted(name), quoted(value))
+    };
+    Ok(map.data.iter().map(line).collect())
+}
+
+fn config_map<'a>(view: &View<'a>, named: &SecretName) -> Result<&'a Object, String> {
+    let SecretName { namespace, name } = named;
+    let map = view.get(Kind::ConfigMap, namespace, name);
+    map.map(|map| &**map).ok_or_else(|| format!("there is no ConfigMap {}", id_of(namespace, name)))
 }
 
 /// PEM of the authorities in a Secret.

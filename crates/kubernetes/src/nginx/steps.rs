@@ -32,6 +32,7 @@ pub(super) struct Steps<'a> {
     /// From Secrets and ConfigMaps.
     pub(super) users: Option<Vec<String>>,
     pub(super) custom_headers: Vec<(String, String)>,
+    pub(super) auth_headers: String,
 }
 
 /// The end of a middleware's name, and its settings.
@@ -54,8 +55,19 @@ impl<'a> Steps<'a> {
             }
         };
         let custom_headers = secrets::custom_headers(settings, view, ingress)?;
+        let auth_headers = secrets::auth_headers(settings, view, ingress)?;
         let (client_tls, servers) = (None, 0);
-        Ok(Self { settings, host, ingress, location, client_tls, servers, users, custom_headers })
+        Ok(Self {
+            settings,
+            host,
+            ingress,
+            location,
+            client_tls,
+            servers,
+            users,
+            custom_headers,
+            auth_headers,
+        })
     }
 
     /// All of them for a router with or without TLS, in nginx's order: rewriting, limits, addresses, logins, and then the
@@ -347,7 +359,7 @@ impl<'a> Steps<'a> {
             signin_parameter: self.text("auth-signin-redirect-param"),
             redirect: self.text("auth-request-redirect"),
             response_headers: self.ingress.nginx_list("auth-response-headers").unwrap_or_default(),
-            snippet: self.text("auth-snippet"),
+            snippet: self.auth_headers.clone() + &self.text("auth-snippet"),
             server: self.host.server_snippet.clone(),
             always_sets_cookies: self.ingress.nginx_flag("auth-always-set-cookie") == Some(true),
         };

@@ -612,3 +612,40 @@ fn a_changed_pod_touches_its_hosts_only() {
     let touched = rig.pod("web", "10.0.0.9");
     assert!(parts.refresh(&rig.cluster, &touched));
 }
+
+/// The settings of `auth-url` for the first path of the Ingress `site`.
+fn auth(http: &HttpConfiguration) -> Option<&config::dynamic::NginxAuth> {
+    let middleware = http.middlewares.get("shop-site-rule-0-path-0-snippet")?;
+    match &middleware.ingress_nginx.as_ref()?.step {
+        NginxStep::Auth(auth) => Some(auth),
+        _ => None,
+    }
+}
+
+#[test]
+fn only_a_clear_no_switches_the_login_of_all_off() {
+    let global_auth_url = "http://login/verify".to_owned();
+    let mut rig = Rig::new(Settings { global_auth_url, ..Settings::default() });
+    for (word, is_asked) in
+        [("1", true), ("yes", true), ("T", true), ("False", false), ("0", false)]
+    {
+        rig.ingress("site", json!({"enable-global-auth": word}), "a.test", ROOT);
+        assert_eq!(auth(&rig.read().0).is_some(), is_asked, "{word}");
+    }
+}
+
+#[test]
+fn the_authentication_server_gets_the_fields_of_a_config_map_or_nobody_passes() {
+    let mut rig = Rig::new(Settings::default());
+    let annotations = json!({"auth-url": "http://login/", "auth-proxy-set-headers": "shop/fields"});
+    rig.ingress("site", annotations, "a.test", ROOT);
+    let (http, told) = rig.read();
+    assert!(told.iter().any(|it| it.contains("there is no ConfigMap shop/fields")), "{told:?}");
+    assert_ne!(http.routers["shop-site-rule-0-path-0"].service, "shop-site-web-80");
+
+    let data = json!({"X-Group": "admins\n", "X-Note": "a\"; return 200; #\\"});
+    rig.set(Kind::ConfigMap, "fields", json!({"data": data}));
+    let expected = "proxy_set_header \"X-Group\" \"admins\";\n\
+                    proxy_set_header \"X-Note\" \"a\\\"; return 200; #\\\\\";\n";
+    assert_eq!(auth(&rig.read().0).expect("a login").snippet, expected);
+}
