@@ -129,6 +129,9 @@ impl Configuration {
             fs::create_dir_all(page.parent().context("a page lies in a folder")?)?;
             fs::write(&page, format!("the page {}\n", page.strip_prefix(root)?.display()))?;
         }
+        // A file hides the folder with nginx's greeting, which keeps nobody out and which no translation has.
+        fs::create_dir_all(root.join("usr/share/nginx"))?;
+        fs::write(root.join("usr/share/nginx/html"), "")?;
         Ok(fs::write(file, self.text())?)
     }
 
