@@ -168,6 +168,7 @@ impl Reader<'_> {
         items: &mut Vec<Item>,
     ) -> bool {
         let span = &line.span;
+        let is_text = line.word(1).starts_with('2') && !line.word(2).is_empty();
         match line.name() {
             "set" => {
                 scene.set(line.word(1), line.word(2), condition);
@@ -177,6 +178,11 @@ impl Reader<'_> {
             // nginx gets here only for a folder that has the page.
             "return" if scene.is_index && scene.is_in_location && line.word(1).starts_with('2') => {
                 items.push(Item { condition: condition.at_most(), ..self.without_index(span) });
+                *condition == Condition::Always
+            }
+            "return" if is_text && scene.without_file.is_some() => {
+                let test = scene.without_file.as_ref().map_or(span, |(test, _)| test);
+                items.push(Item { condition: condition.at_most(), ..self.without_files(test) });
                 *condition == Condition::Always
             }
             "return" => {

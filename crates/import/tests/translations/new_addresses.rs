@@ -194,3 +194,13 @@ fn a_folder_is_not_led_to_servers_by_a_rewrite_of_a_page_that_it_may_lack() {
     )
     .is_closed_by(3);
 }
+
+#[test]
+fn a_text_is_not_given_for_paths_that_nginx_led_away_for_lack_of_a_file() {
+    translated(
+        "root /w; if (!-f $request_filename) { rewrite ^ /x last; }\n\
+         location /hidden { return 200 secret; }",
+    )
+    .is_closed_by(2)
+    .lacks("secret");
+}
