@@ -31,7 +31,7 @@ impl Answer {
             }
         }
         let text = String::from_utf8_lossy(body).into_owned();
-        let told = if told.is_empty() { &text } else { &told };
+        let told = if text.is_empty() { &told } else { &text };
         match serde_json::from_str::<Value>(told) {
             Ok(told) if told["by"].is_string() => {
                 answer.by = told["by"].as_str().map(str::to_owned);

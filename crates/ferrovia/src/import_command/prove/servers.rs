@@ -123,11 +123,10 @@ fn converse(mut stream: TcpStream, name: &str, logins: &Logins) -> std::io::Resu
         }
         let told =
             json!({"by": name, "asked": format!("{method} {target}"), "got": headers}).to_string();
-        // An answer to HEAD has no body that could tell it.
-        let (head, body) = match method {
-            "HEAD" => (format!("{TOLD}: {told}\r\n"), ""),
-            _ => (String::new(), told.as_str()),
-        };
+        // An answer to HEAD has no body that could tell it, and a proxy may have made a GET of a HEAD.
+        let is_in_head = method == "HEAD" || method == "GET" && told.len() <= TOLD_BYTES_MAX;
+        let head = if is_in_head { format!("{TOLD}: {told}\r\n") } else { String::new() };
+        let body = if method == "HEAD" { "" } else { told.as_str() };
         let length = told.len();
         write!(
             stream,
@@ -138,6 +137,8 @@ fn converse(mut stream: TcpStream, name: &str, logins: &Logins) -> std::io::Resu
 
 /// The field in which servers tell what reached them, where a body cannot.
 pub(super) const TOLD: &str = "x-reached-the-proof";
+/// nginx has 4 KiB for the whole head of a response.
+const TOLD_BYTES_MAX: usize = 2048;
 /// The cookie of somebody who has logged in.
 pub(super) const SESSION: &str = "proof=logged-in";
 const PATIENCE: Duration = Duration::from_secs(20);
