@@ -499,7 +499,7 @@ mod tests {
         let files = RefCell::new(Files::new(Path::new("/"), BTreeMap::new()));
         let mut mistakes = Vec::new();
         let text = format!("frontend f\n {}", text.replace(" / ", "\n "));
-        let sections = parse(&"f".into(), &text, &files.borrow(), &mut mistakes);
+        let (sections, _) = parse(&"f".into(), &text, &files.borrow(), &mut mistakes);
         let entry = Entry { port: "443".to_owned(), is_tls: true, ..Entry::default() };
         let mut conditions = Conditions::new(&entry, &files);
         conditions.define(&sections[0]);

@@ -6,7 +6,7 @@ use crate::haproxy::Reader;
 use crate::haproxy::actions::{DELETIONS, FILTERS, REPLACEMENTS, forwarded_reason, item};
 use crate::haproxy::conditions::{Conditions, TRUST_HINT};
 use crate::haproxy::door::Entry;
-use crate::haproxy::guards::is_guard;
+use crate::haproxy::guards::{is_guard, is_of_first_bytes};
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy::Proxy;
 use crate::haproxy::sample::{call, split};
@@ -198,9 +198,11 @@ impl Reader<'_> {
                 self.report.closed(&line.span, &reason, hint);
                 return vec![(widened, true)];
             }
-            if !conditions.entry.is_tcp && widened != Condition::Never {
-                let reason =
-                    format!("answers 403 to all who may be meant: no matcher knows {unknown}");
+            // A client that chooses its backend by its first bytes can choose the next one, too.
+            let is_choice = conditions.entry.is_tcp && is_of_first_bytes(&unknown);
+            if !is_choice && widened != Condition::Never {
+                let does = if conditions.entry.is_tcp { "refuses" } else { "answers 403 to" };
+                let reason = format!("{does} all who may be meant: no matcher knows {unknown}");
                 let hint = "write a rule of your own for those who belong there";
                 self.report.closed(&line.span, &reason, hint);
                 return vec![(condition.at_least(), true), (widened, false)];
@@ -271,7 +273,7 @@ impl Reader<'_> {
             Some("_reg" | "_regm") => "reg",
             _ => {
                 let found = self.named_like_hosts(line, text, proxies, conditions);
-                if found.is_empty() && !conditions.entry.is_tcp {
+                if found.is_empty() {
                     return refused(condition);
                 }
                 return found.into_iter().map(|(it, name)| (condition.and(&it), name)).collect();
@@ -336,7 +338,7 @@ fn unknown_map(sample: &str) -> String {
 
 const MAP_HINT: &str = "write a router for each backend";
 /// In the place of a backend's name: nobody knows whether requests belong there.
-const REFUSED: &str = "";
+pub(super) const REFUSED: &str = "";
 
 /// The kinds of rules in the order in which they run.
 const RULES_OF_FRONTENDS: &[&[&str]] = &[

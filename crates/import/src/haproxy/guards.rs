@@ -25,6 +25,13 @@ pub(super) fn may_refuse(keyword: &str) -> bool {
     is_guard(name) || !name.split(['_', '-']).any(is_harmless)
 }
 
+/// Tells whether a sample only says which protocol a client speaks.
+pub(super) fn is_of_first_bytes(sample: &str) -> bool {
+    ["HTTP", "payload", "req.len", "req_len", "proto_http", "ssl_ver", "_alpn", "rdp_cookie"]
+        .iter()
+        .any(|part| sample.contains(part))
+}
+
 const HARMLESS: &[&str] = &["cors", "log", "metrics", "trace", "mirror"];
 const GUARDS: &[&str] = &[
     "auth", "login", "signin", "sign-in", "denied", "deny", "forbid", "block", "captcha", "jwt",

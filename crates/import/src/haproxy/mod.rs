@@ -4,6 +4,7 @@
 
 mod actions;
 mod answers;
+mod branches;
 mod conditions;
 mod door;
 mod extras;
@@ -77,7 +78,7 @@ pub(crate) fn read(
             None
         }
     };
-    let sections = sections.map_or_else(Vec::new, |(name, text)| {
+    let (sections, left_out) = sections.map_or_else(Default::default, |(name, text)| {
         parse::parse(&name, &text, &files.borrow(), &mut mistakes)
     });
     let mut reader = Reader {
@@ -97,6 +98,7 @@ pub(crate) fn read(
         backends: HashMap::new(),
         writes_host: false,
     };
+    left_out.iter().for_each(|span| reader.report.unneeded(span));
     reader.all(&sections);
     (reader.model, reader.report, reader.mistakes)
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::haproxy::branches::Branches;
 use crate::source::{Files, Mistake, Span, Word};
 
 /// A section and its lines.
@@ -53,17 +54,32 @@ impl Line {
     }
 }
 
-/// Reads sections, and goes on after mistakes.
+/// Reads sections, and goes on after mistakes. Also gives the lines that `.if` leaves out, and its own.
 pub(super) fn parse(
     file: &Arc<str>,
     text: &str,
     files: &Files,
     mistakes: &mut Vec<Mistake>,
-) -> Vec<Section> {
-    let mut sections: Vec<Section> = Vec::new();
+) -> (Vec<Section>, Vec<Span>) {
+    let (mut sections, mut left_out) = (Vec::<Section>::new(), Vec::new());
     let mut reader = Reader { file, text, at: 0, line: 1, start: 0, files, mistakes };
+    let mut branches = Branches::default();
+    let mut known = reader.mistakes.len();
     while let Some(line) = reader.line() {
+        // Lines that do not count need no variables.
+        if !branches.are_taken() && line.word(0) != ".elif" {
+            reader.mistakes.truncate(known);
+        }
+        let is_branch = branches.follow(&line, files).unwrap_or_else(|mistake| {
+            reader.mistakes.push(mistake);
+            true
+        });
+        known = reader.mistakes.len();
         if line.words.is_empty() {
+            continue;
+        }
+        if is_branch || !branches.are_taken() {
+            left_out.push(line.span);
             continue;
         }
         let line = reader.with_address(in_new_words(line));
@@ -75,8 +91,10 @@ pub(super) fn parse(
             let message = format!("{:?} stands before the first section", line.word(0));
             reader.mistakes.push(Mistake::at(&line.span, message));
         }
+        known = reader.mistakes.len();
     }
-    sections
+    mistakes.extend(branches.end());
+    (sections, left_out)
 }
 
 /// Splits `{NAME}` or `NAME` from the text after it.
@@ -321,7 +339,7 @@ mod tests {
         let environment = BTreeMap::from([("PORT".to_owned(), "80".to_owned())]);
         let files = Files::new(Path::new("/"), environment);
         let mut mistakes = Vec::new();
-        let sections = parse(&"f".into(), text, &files, &mut mistakes);
+        let (sections, _) = parse(&"f".into(), text, &files, &mut mistakes);
         (sections, mistakes)
     }
 

@@ -2,28 +2,33 @@
 
 use crate::haproxy::parse::{Line, Section};
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Proxy<'a> {
     pub(super) section: &'a Section,
-    defaults: Option<&'a Section>,
+    /// Its own, behind those from which they take their settings.
+    defaults: Vec<&'a Section>,
 }
 
 impl<'a> Proxy<'a> {
     /// Finds the proxies, each with the last `defaults` before it, or the one that it names by `from`.
     pub(super) fn all(sections: &'a [Section]) -> Vec<Self> {
-        let mut last = None;
+        // Each `defaults` so far, as the last of those that it is made of.
+        let mut known: Vec<Vec<&Section>> = Vec::new();
         let mut proxies = Vec::new();
         for section in sections {
-            if section.kind() == "defaults" {
-                last = Some(section);
-            }
-            if !["frontend", "backend", "listen"].contains(&section.kind()) {
-                continue;
-            }
             let named = section.head.after("from").and_then(|name| {
-                sections.iter().find(|it| it.kind() == "defaults" && it.name() == name)
+                known.iter().rfind(|all| all.last().is_some_and(|it| it.name() == name))
             });
-            proxies.push(Self { section, defaults: named.or(last) });
+            match section.kind() {
+                "defaults" => {
+                    known.push(named.into_iter().flatten().copied().chain([section]).collect())
+                }
+                "frontend" | "backend" | "listen" => {
+                    let defaults = named.or(known.last()).cloned().unwrap_or_default();
+                    proxies.push(Self { section, defaults });
+                }
+                _ => {}
+            }
         }
         proxies
     }
@@ -34,8 +39,7 @@ impl<'a> Proxy<'a> {
 
     /// The lines of the defaults, then those of the section.
     pub(super) fn lines(&self) -> impl DoubleEndedIterator<Item = &'a Line> {
-        let defaults = self.defaults.map(|defaults| defaults.lines.iter());
-        defaults.into_iter().flatten().chain(&self.section.lines)
+        self.defaults.iter().flat_map(|defaults| &defaults.lines).chain(&self.section.lines)
     }
 
     /// The last line that begins so.

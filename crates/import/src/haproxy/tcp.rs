@@ -4,6 +4,7 @@ use crate::condition::{Condition, Layer};
 use crate::haproxy::Reader;
 use crate::haproxy::conditions::TLS;
 use crate::haproxy::door::Entry;
+use crate::haproxy::frontend::REFUSED;
 use crate::haproxy::guards::may_refuse;
 use crate::haproxy::proxy::Proxy;
 use crate::haproxy::source::{Senders, Source};
@@ -77,6 +78,15 @@ impl Reader<'_> {
             choices.iter_mut().for_each(|choice| choice.backend.clone_from(first));
         }
         for (condition, name, span) in ways {
+            if name == REFUSED {
+                choices.push(Choice {
+                    condition,
+                    span: span.clone(),
+                    backend: name,
+                    is_refused: true,
+                });
+                continue;
+            }
             self.report.same(span, &["tcp.routers.*.service"]);
             let Some(backend) = self.backend_of(proxies, &name) else {
                 self.mistakes.push(Mistake::at(span, format!("there is no backend {name:?}")));

@@ -2,7 +2,7 @@
 
 use import::Outcome;
 
-use crate::Translation;
+use crate::{Translation, check_refused};
 
 fn nginx(server: &str) -> Translation {
     let text = format!("server {{ server_name a.org; root /srv/www;\n{server}\n}}\n");
@@ -254,10 +254,35 @@ fn connections_do_not_get_around_scripts_and_rules_for_http() {
     for rule in [
         "tcp-request content lua.check",
         "tcp-request content switch-mode http",
+        "use_backend web unless { lua.is_staff }",
         "use_backend web if { src 10.0.0.0/8 }",
     ] {
         site(rule).line(3, Outcome::Missing).mentions("middlewares: [refused]");
     }
+}
+
+#[test]
+fn rules_for_http_hold_where_defaults_take_the_mode_from_others() {
+    let text = "defaults base\n mode http\ndefaults web from base\n timeout client 5s\n\
+                listen in from web\n bind :80\n http-request deny if { path_beg /admin }\n server a a:80\n";
+    Translation::of("/h.cfg", &[("/h.cfg", text)])
+        .expect("a translation")
+        .has(&["PathPrefix(`/admin`)", "status: 403"]);
+}
+
+#[test]
+fn only_one_branch_of_a_conditional_block_counts() {
+    haproxy(
+        ".if defined(DEV)\n http-request allow\n .if 1\n http-request allow if { src \"$LAN\" }\n .endif\n\
+         .elif 1\n http-request deny if { path_beg /a }\n .else\n http-request deny if { path_beg /b }\n .endif",
+    )
+    .line(5, Outcome::Unneeded)
+    .has(&["PathPrefix(`/a`)", "status: 403"])
+    .lacks("PathPrefix(`/b`)");
+    let refused = |text: &str, expected| check_refused("/h.cfg", &[("/h.cfg", text)], expected);
+    refused("global\n.if feature(QUIC)\n.endif\n", "/h.cfg:2:1: nobody knows here whether");
+    refused("global\n.if 0\n", "/h.cfg:2:1: .if has no .endif");
+    refused("global\n.else\n", "/h.cfg:2:1: .else has no .if");
 }
 
 const NOBODY: &str = "255.255.255.255/32";

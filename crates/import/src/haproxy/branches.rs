@@ -1,0 +1,108 @@
+//! `.if`, `.elif`, `.else` and `.endif`: which lines of a file count.
+
+use crate::haproxy::parse::Line;
+use crate::source::{Files, Mistake, Span};
+
+/// The blocks that are open at a line, the outermost first.
+#[derive(Default)]
+pub(super) struct Branches(Vec<Block>);
+
+struct Block {
+    span: Span,
+    /// The lines of the present branch count.
+    is_taken: bool,
+    /// No later branch may be taken.
+    is_done: bool,
+}
+
+impl Branches {
+    /// Tells whether the lines at this place count.
+    pub(super) fn are_taken(&self) -> bool {
+        self.0.iter().all(|block| block.is_taken)
+    }
+
+    /// Follows a line. `false`: it is none of a conditional block.
+    pub(super) fn follow(&mut self, line: &Line, files: &Files) -> Result<bool, Mistake> {
+        let keyword = line.word(0);
+        match keyword {
+            ".if" => {
+                let is_done = !self.are_taken();
+                self.0.push(Block { span: line.span.clone(), is_taken: false, is_done });
+            }
+            ".elif" | ".else" | ".endif" => {}
+            _ => return Ok(false),
+        }
+        let Some(block) = self.0.last_mut() else {
+            return Err(Mistake::at(&line.span, format!("{keyword} has no .if before it")));
+        };
+        if keyword == ".endif" {
+            self.0.pop();
+            return Ok(true);
+        }
+        block.is_taken = false;
+        if !block.is_done {
+            let text = line.texts(1).join(" ");
+            block.is_taken = keyword == ".else"
+                || holds(&text, files).ok_or_else(|| {
+                    let message =
+                        format!("nobody knows here whether {text:?} holds; write .if 1 or .if 0");
+                    Mistake::at(&line.span, message)
+                })?;
+            block.is_done = block.is_taken;
+        }
+        Ok(true)
+    }
+
+    /// Says which blocks are still open at the end of the file.
+    pub(super) fn end(self) -> impl Iterator<Item = Mistake> {
+        self.0.into_iter().map(|block| Mistake::at(&block.span, ".if has no .endif"))
+    }
+}
+
+/// `None`: it depends on how HAProxy was built, or has brackets around its parts.
+fn holds(condition: &str, files: &Files) -> Option<bool> {
+    let all = |part: &str| {
+        part.split("&&").try_fold(true, |all, term| Some(term_holds(term, files)? && all))
+    };
+    condition.split("||").try_fold(false, |any, part| Some(all(part)? || any))
+}
+
+fn term_holds(term: &str, files: &Files) -> Option<bool> {
+    let term = term.trim();
+    let positive = term.trim_start_matches(['!', ' ']);
+    let is_negated = term[..term.len() - positive.len()].matches('!').count() % 2 == 1;
+    let call = positive.strip_suffix(')').and_then(|call| call.split_once('('));
+    let holds = match call {
+        None if positive.is_empty() => false,
+        None => positive.parse::<i64>().ok()? != 0,
+        Some((_, arguments)) if arguments.contains(['(', ')']) => return None,
+        Some(("defined", name)) => files.variable(name).is_some(),
+        Some((name, arguments)) => match (name, arguments.split_once(',')?) {
+            ("streq", (one, other)) => one == other,
+            ("strneq", (one, other)) => one != other,
+            ("strstr", (text, part)) => text.contains(part),
+            _ => return None,
+        },
+    };
+    Some(holds != is_negated)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn conditions_are_decided_only_where_the_environment_says_it() {
+        let files = Files::new("/".as_ref(), BTreeMap::from([("DEV".to_owned(), String::new())]));
+        let check = |text, expected| assert_eq!(holds(text, &files), expected, "{text}");
+        check("defined(DEV)", Some(true));
+        check("! defined(DEV) || streq(a,b)", Some(false));
+        check("0 && 1 || strneq(a,b) && strstr(abc,b)", Some(true));
+        check("", Some(false));
+        check("feature(OPENSSL)", None);
+        check("version_atleast(2.4)", None);
+        check("(1 || 0) && 0", None);
+    }
+}
