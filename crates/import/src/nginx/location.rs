@@ -18,7 +18,7 @@ use crate::nginx::rewrite::finds_all;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::{UNKNOWN, answer};
 use crate::nginx::statics::{lost_alias, own_tries};
-use crate::nginx::variables::Scene;
+use crate::nginx::variables::{Scene, is_for_missing_files};
 use crate::source::Span;
 use crate::steps::Step;
 use crate::value::Subject;
@@ -253,6 +253,15 @@ impl Reader<'_> {
                     if condition.is_known() {
                         let files = self.statics(&scope.inside(line.lines()), scene, path, span);
                         items.push(Item::new(condition, Effect::Enter(files), &line.span));
+                    } else if is_for_missing_files(line) {
+                        // Only paths that have a file get to `try_files`, so it leads nowhere else.
+                        self.report.missing(
+                            &line.span,
+                            "try_files gives only the file of the path, as in nginx",
+                            "take the if out",
+                        );
+                        items.extend(self.statics(&scope.inside(line.lines()), scene, path, span));
+                        return items;
                     } else if self.asks_who(&line.arguments().join(" "), scope) {
                         // They do not get to where `try_files` leads.
                         let condition = self.refusal(&line.span, &condition);

@@ -204,3 +204,12 @@ fn a_text_is_not_given_for_paths_that_nginx_led_away_for_lack_of_a_file() {
     .is_closed_by(2)
     .lacks("secret");
 }
+
+#[test]
+fn an_if_for_missing_files_keeps_them_from_the_application_behind_try_files() {
+    translated(
+        "root /w; location / { if (!-f $request_filename) { set $a b; } try_files $uri @app; }\n\
+         location @app { proxy_pass http://a; }",
+    )
+    .lacks("failover");
+}
