@@ -55,15 +55,16 @@ impl Matchers {
     pub(super) fn define(&mut self, lines: &[Directive]) {
         for line in lines.iter().filter(|line| line.name().starts_with('@')) {
             let definition = match &line.block {
-                Some(block) => block.clone(),
-                None => {
+                Some(block) if line.words.len() == 1 => block.clone(),
+                // In `@name not { … }` the block belongs to the matcher.
+                block => {
                     let mut words = line.words.clone();
                     let first = words.remove(0);
                     // A quoted text alone is an expression.
                     if words.first().is_some_and(|word| word.is_quoted) {
                         words.insert(0, Word { text: "expression".to_owned(), ..first });
                     }
-                    vec![Directive { words, block: None, span: line.span.clone() }]
+                    vec![Directive { words, block: block.clone(), span: line.span.clone() }]
                 }
             };
             self.named.insert(line.name().to_owned(), definition);

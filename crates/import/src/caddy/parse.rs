@@ -176,11 +176,24 @@ impl Scanner<'_> {
                 c if c.is_whitespace() => self.step(),
                 _ => {
                     let word = self.word();
-                    words.push(word);
+                    words.extend(self.parts(word));
                 }
             }
         }
         Some(words)
+    }
+
+    /// Caddy puts variables in before it looks for words, so one may have several, or none.
+    fn parts(&mut self, word: Word) -> Vec<Word> {
+        if word.is_quoted {
+            return vec![word];
+        }
+        if word.text.trim().contains(['\n', '"', '`']) && word.text.contains(char::is_whitespace) {
+            let message = "the variable has several lines or quotes; write its text in the file";
+            self.mistakes.push(Mistake::at(&word.span, message));
+        }
+        let part = |text: &str| Word { text: text.to_owned(), ..word.clone() };
+        word.text.split_whitespace().map(part).collect()
     }
 
     fn word(&mut self) -> Word {
@@ -209,7 +222,9 @@ impl Scanner<'_> {
                 }
             }
         } else {
-            while self.peek().is_some_and(|c| !c.is_whitespace()) {
+            // The default of a variable may have blanks.
+            let is_open = |text: &str| text.rsplit_once("{$").is_some_and(|it| !it.1.contains('}'));
+            while self.peek().is_some_and(|c| !c.is_whitespace() || c == ' ' && is_open(&text)) {
                 self.push(&mut text);
             }
             if let Some(mark) = text.strip_prefix("<<").filter(|mark| !mark.is_empty()) {
@@ -380,17 +395,29 @@ fn tree_of_import(
     Scanner { file, text, at: 0, line: 1, start: 0, files, mistakes, depth: 0 }.block(None)
 }
 
-/// Puts arguments in the place of `{args[0]}` and `{args[:]}`.
+/// Puts arguments in the place of `{args[0]}`, and several words in that of `{args[1:]}`.
 fn fill(directive: &mut Directive, arguments: &[String]) {
+    let words = std::mem::take(&mut directive.words).into_iter();
+    let words = words.flat_map(|word| match range_of(&word.text, arguments) {
+        Some(texts) => texts.iter().map(|it| Word { text: it.clone(), ..word.clone() }).collect(),
+        None => vec![word],
+    });
+    directive.words = words.collect();
     for word in directive.words.iter_mut().filter(|word| word.text.contains("{args")) {
         for (index, argument) in arguments.iter().enumerate() {
             for mark in [format!("{{args[{index}]}}"), format!("{{args.{index}}}")] {
                 word.text = word.text.replace(&mark, argument);
             }
         }
-        word.text = word.text.replace("{args[:]}", &arguments.join(" "));
     }
     directive.block.iter_mut().flatten().for_each(|line| fill(line, arguments));
+}
+
+/// The arguments that a word such as `{args[1:]}` stands for.
+fn range_of<'a>(word: &str, arguments: &'a [String]) -> Option<&'a [String]> {
+    let (start, end) = word.strip_prefix("{args[")?.strip_suffix("]}")?.split_once(':')?;
+    let place = |text: &str, usual| if text.is_empty() { Some(usual) } else { text.parse().ok() };
+    arguments.get(place(start, 0)?..place(end, arguments.len())?)
 }
 
 const DEPTH_MAX: usize = 50;

@@ -285,4 +285,37 @@ fn only_one_branch_of_a_conditional_block_counts() {
     refused("global\n.else\n", "/h.cfg:2:1: .else has no .if");
 }
 
+#[test]
+fn a_variable_of_caddy_may_have_several_words_or_none() {
+    caddy("@closed path {$CLOSED:/a* /b*}\n respond @closed 403\n {$MORE:}\n reverse_proxy b:80")
+        .has(&["(?i)^/a", "/b", "middlewares: [refused]", "service: b"])
+        .lacks("CLOSED");
+    let text = "a.org {\n {$MORE:respond \"a b\"}\n}\n";
+    check_refused(
+        "/Caddyfile",
+        &[("/Caddyfile", text)],
+        "/Caddyfile:2:2: the variable has several",
+    );
+}
+
+#[test]
+fn each_argument_of_a_snippet_is_a_word_of_its_own() {
+    let text = "(closed) {\n @closed path {args[1:]}\n respond @closed {args[0]}\n}\n\
+                http://a.org {\n import closed 403 /1* /2*\n reverse_proxy b:80\n}\n";
+    Translation::of("/Caddyfile", &[("/Caddyfile", text)]).expect("a translation").has(&[
+        "PathPrefix(`/1`)",
+        "PathPrefix(`/2`)",
+        "status: 403",
+    ]);
+}
+
+#[test]
+fn a_matcher_keeps_the_not_before_its_block() {
+    let site = |matcher: &str| caddy(&format!("{matcher}\n respond @out 403\n reverse_proxy b:80"));
+    let short = site("@out not {\n remote_ip 10.0.0.0/8\n }\n\n");
+    let long = site("@out {\n not {\n remote_ip 10.0.0.0/8\n }\n }");
+    assert_eq!(short.text, long.text);
+    short.mentions("10.0.0.0/8");
+}
+
 const NOBODY: &str = "255.255.255.255/32";
