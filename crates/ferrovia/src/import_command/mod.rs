@@ -1,5 +1,6 @@
 //! `ferrovia import`: translates the configuration of another program.
 
+mod broken;
 mod prove;
 mod render;
 
@@ -159,6 +160,12 @@ impl Translated {
             true => self.as_json(proof.as_ref()),
             false => render::text(self, &options.main, proof.as_ref()),
         });
+        let broken = broken::find(&self.import.files);
+        if !broken.is_empty() {
+            let lines = broken.iter().map(|line| format!("error: {line}\n"));
+            let advice = "do not use this as it is: other routers would get these requests";
+            return refuse(&format!("{}{advice}", lines.collect::<String>()));
+        }
         if proof.as_ref().is_some_and(Proof::opens) {
             return ExitCode::from(2);
         }

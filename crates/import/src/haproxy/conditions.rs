@@ -316,10 +316,18 @@ impl<'a> Conditions<'a> {
             "url" | "pathq" if test.method == "beg" => {
                 each(&|value| (!value.contains('?')).then(|| path(value, test)).flatten())
             }
-            "method" => each(&|value| Some(Condition::is("Method", value))),
+            "method" if ["", "str"].contains(&test.method.as_str()) => {
+                each(&|value| Some(Condition::is("Method", value)))
+            }
             "src" if test.method.is_empty() || test.method == "ip" => {
                 let matcher = self.source.matcher()?;
                 each(&|value| range(value).map(|_| Condition::is(matcher, value)))
+            }
+            "ssl_fc" if test.method == "int" => {
+                Some(match test.has_number(self.entry.is_tls.into())? {
+                    true => Condition::Always,
+                    false => Condition::Never,
+                })
             }
             "ssl_fc" | "ssl_hello_type" | "proto_http" | "always_true" => {
                 let holds = sample.name != "ssl_fc" || self.entry.is_tls;

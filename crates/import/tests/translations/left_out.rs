@@ -318,4 +318,10 @@ fn a_matcher_keeps_the_not_before_its_block() {
     short.mentions("10.0.0.0/8");
 }
 
+#[test]
+fn a_way_of_comparing_is_not_overlooked() {
+    haproxy("http-request deny if { method -m reg ^(PUT|DELETE)$ }").is_closed_by(4);
+    haproxy("http-request deny if { ssl_fc -m int 0 }").has(&["status: 403"]).lacks("http://a");
+}
+
 const NOBODY: &str = "255.255.255.255/32";

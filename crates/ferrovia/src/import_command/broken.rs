@@ -1,0 +1,84 @@
+//! Finds what Ferrovia itself would not take of a translation. A router that is left out gives its requests to a wider one,
+//! so this must not wait for `ferrovia check`.
+
+use std::collections::BTreeSet;
+
+use config::decode_dynamic::{DynamicDecoded, Kind, decode_dynamic};
+use config::parse::{Format, parse};
+use import::Written;
+use routing::rule::{ConnectionRule, Rule, Syntax};
+
+/// Says what cannot be read, and which routers have no valid rule or no service.
+pub(super) fn find(files: &[Written]) -> Vec<String> {
+    let (mut found, mut decoded) = (Vec::new(), Vec::new());
+    for file in files.iter().filter(|file| file.path.starts_with("dynamic/")) {
+        // Files are templates, in which this is all that an import writes.
+        let text = file.text.replace("{{ \"{{\" }}", "{{");
+        match parse(&text, &file.path, Format::Yaml) {
+            Ok(root) => decoded.push(decode_dynamic(root)),
+            Err(error) => found.push(format!("{}: {}", file.path, error.message)),
+        }
+    }
+    let services = |kind| -> BTreeSet<&str> {
+        let names = decoded.iter().flat_map(|file| file.configuration.names(kind));
+        names.map(String::as_str).collect()
+    };
+    let (of_http, of_tcp) = (services(Kind::Service), services(Kind::TcpService));
+    for file in &decoded {
+        let errors = file.diagnostics.iter().filter(|it| it.is_error());
+        found.extend(errors.map(|it| format!("{}: {}", file.file(), it.message)));
+        for (name, router) in &file.configuration.http.routers {
+            let rule = Rule::parse(&router.rule, Syntax::V3).err();
+            found.extend(fault(file, name, rule, &router.service, &of_http));
+        }
+        for (name, router) in &file.configuration.tcp.routers {
+            let rule = ConnectionRule::parse(&router.rule, Syntax::V3).err();
+            let rule = rule.map(|_| format!("{} is no rule", router.rule));
+            found.extend(fault(file, name, rule, &router.service, &of_tcp));
+        }
+    }
+    found
+}
+
+fn fault(
+    file: &DynamicDecoded,
+    router: &str,
+    of_rule: Option<String>,
+    service: &str,
+    services: &BTreeSet<&str>,
+) -> Option<String> {
+    let is_missing = !service.ends_with("@internal") && !services.contains(service);
+    let fault =
+        of_rule.or_else(|| is_missing.then(|| format!("there is no service {service:?}")))?;
+    Some(format!("{}: router {router:?}: {fault}", file.file()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(text: &str, expected: Option<&str>) {
+        let file = |path: &str, text: &str| Written {
+            path: path.into(),
+            text: text.into(),
+            is_secret: false,
+        };
+        let shared = "http: {services: {web: {loadBalancer: {servers: [{url: \"http://a\"}]}}}}";
+        let found = find(&[file("dynamic/a.yml", text), file("dynamic/shared.yml", shared)]);
+        match expected {
+            Some(words) => assert!(found.len() == 1 && found[0].contains(words), "{found:?}"),
+            None => assert_eq!(found, [""; 0]),
+        }
+    }
+
+    #[test]
+    fn routers_that_would_be_left_out_are_found() {
+        check("http: {routers: {a: {rule: \"Path(`/a`)\", service: web}}}", None);
+        check("http: {routers: {a: {rule: \"Path(`/a`)\", service: noop@internal}}}", None);
+        check("http: {middlewares: {a: {respond: {body: \"{{ \"{{\" }}\"}}}}", None);
+        check("http: {routers: {a: {rule: \"Path(`a`)\", service: web}}}", Some("router \"a\""));
+        check("tcp: {routers: {a: {rule: \"HostSNI(`*`)\", service: web}}}", Some("no service"));
+        check("tcp: {routers: {a: {rule: \"Path(`/`)\", service: web}}}", Some("is no rule"));
+        check("http: {services: {a: {loadBalancer: {servers: 3}}}}", Some("dynamic/a.yml"));
+    }
+}
