@@ -38,7 +38,7 @@ impl Format {
         if lines().next().is_some_and(is_section) {
             return Some(Self::Haproxy);
         }
-        let ends = lines().filter(|line| line.ends_with(';')).count();
+        let ends = lines().filter(|line| line.trim_end_matches(['}', ' ']).ends_with(';')).count();
         if ends > 0 && ends * 4 >= lines().count() {
             return Some(Self::Nginx);
         }

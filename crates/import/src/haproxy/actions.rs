@@ -5,6 +5,7 @@ use crate::flow::{Effect, Item};
 use crate::haproxy::Reader;
 use crate::haproxy::conditions::{Conditions, Found, TRUST_HINT};
 use crate::haproxy::door::Entry;
+use crate::haproxy::filters::FILTERS;
 use crate::haproxy::guards::{keeps_out, may_refuse};
 use crate::haproxy::headers::location_rule;
 use crate::haproxy::parse::Line;
@@ -480,22 +481,4 @@ const QUIET: &[&str] = &[
     "sc-set-gpt0",
     "disable-l7-retry",
     "set-bandwidth-limit",
-];
-
-/// How older versions remove a header.
-pub(super) const DELETIONS: &[&str] = &["reqdel", "reqidel"];
-
-/// Changes of older versions: they replace a whole line of a request.
-pub(super) const REPLACEMENTS: &[&str] = &["reqrep", "reqirep"];
-
-/// Filters of older versions: they look at the lines of a request, one after the other.
-pub(super) const FILTERS: &[&str] = &[
-    "reqdeny",
-    "reqideny",
-    "reqtarpit",
-    "reqitarpit",
-    "reqallow",
-    "reqiallow",
-    "reqpass",
-    "reqipass",
 ];

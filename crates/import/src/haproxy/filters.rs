@@ -1,4 +1,4 @@
-//! The expressions of filters such as `reqdeny`, which older versions had.
+//! Filters such as `reqdeny`, which older versions had, and their expressions.
 
 use crate::condition::Condition;
 use crate::haproxy::sample::split;
@@ -65,4 +65,22 @@ pub(super) fn filtered(text: &str, flags: &str) -> Option<Condition> {
 const ANY_METHOD: &[&str] = &[
     "[^ ]*", "[^ ]+", "([^ ]*)", "([^ ]+)", "[^: ]*", "[^ :]*", "([^: ]*)", "([^ :]*)", "[^: ]+",
     "[^ :]+", "([^: ]+)", "([^ :]+)", ".*", "[A-Z]+", "[A-Z]*", "([A-Z]+)", "\\w+", "\\S+",
+];
+
+/// How older versions remove a header.
+pub(super) const DELETIONS: &[&str] = &["reqdel", "reqidel"];
+
+/// Changes of older versions: they replace a whole line of a request.
+pub(super) const REPLACEMENTS: &[&str] = &["reqrep", "reqirep"];
+
+/// Filters of older versions: they look at the lines of a request, one after the other.
+pub(super) const FILTERS: &[&str] = &[
+    "reqdeny",
+    "reqideny",
+    "reqtarpit",
+    "reqitarpit",
+    "reqallow",
+    "reqiallow",
+    "reqpass",
+    "reqipass",
 ];

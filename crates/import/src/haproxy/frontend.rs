@@ -3,9 +3,10 @@
 use crate::condition::Condition;
 use crate::flow::{Effect, Flow, Item, Way};
 use crate::haproxy::Reader;
-use crate::haproxy::actions::{DELETIONS, FILTERS, REPLACEMENTS, forwarded_reason, item};
+use crate::haproxy::actions::{forwarded_reason, item};
 use crate::haproxy::conditions::{Conditions, TRUST_HINT};
 use crate::haproxy::door::Entry;
+use crate::haproxy::filters::{DELETIONS, FILTERS, REPLACEMENTS};
 use crate::haproxy::guards::{is_guard, is_of_first_bytes};
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy::Proxy;

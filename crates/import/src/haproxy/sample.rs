@@ -35,24 +35,20 @@ impl Sample {
 
     /// Tells whether it is the host, whatever was taken off it.
     pub(super) fn is_host(&self) -> bool {
-        self.name.starts_with("hdr") && self.argument.to_lowercase().starts_with("host")
+        let name = self.argument.split(',').next().unwrap_or_default();
+        self.name.starts_with("hdr") && name.eq_ignore_ascii_case("host")
     }
 
     /// Tells whether the port is taken off the host.
     pub(super) fn drops_port(&self) -> bool {
-        let drops = |converter: &String| {
-            let (name, argument) = call(converter);
-            name == "host_only" || ["word", "field"].contains(&name) && argument.starts_with("1,:")
-        };
-        self.converters.iter().any(drops)
+        self.converters.iter().any(|converter| drops_port(converter))
     }
 
     /// Tells whether the converters only change the case of letters or take the port off.
     pub(super) fn is_plain(&self) -> bool {
         self.converters.iter().all(|converter| {
             ["lower", "upper"].contains(&converter.as_str())
-                || self.drops_port() && converter.ends_with(')')
-                || converter == "host_only"
+                || drops_port(converter) && (self.is_host() || self.name.contains("sni"))
                 || self.name.starts_with("path") && call(converter).0 == "url_dec"
         })
     }
@@ -63,7 +59,7 @@ impl Sample {
     }
 
     pub(super) fn ignores_case(&self) -> bool {
-        self.converters.iter().any(|converter| converter == "lower")
+        self.converters.iter().any(|converter| converter == "lower" || converter == "upper")
     }
 
     /// The value that it has at an address. `None`: Ferrovia has no such variable.
@@ -89,6 +85,11 @@ impl Sample {
         };
         Some(Value::variable(variable))
     }
+}
+
+fn drops_port(converter: &str) -> bool {
+    let (name, argument) = call(converter);
+    name == "host_only" || ["word", "field"].contains(&name) && argument.starts_with("1,:")
 }
 
 /// Reads a log format: text with `%[sample]`, `%ci` and `%%`.

@@ -42,10 +42,12 @@ pub(super) struct Claim {
 impl Name {
     /// Reads a name. `_` and the like are names that nobody asks for.
     pub(super) fn parse(text: &str, place: usize) -> Vec<Self> {
-        let text = text.to_lowercase();
         if let Some(pattern) = text.strip_prefix('~') {
-            return vec![Self::Pattern(pattern.to_owned(), place)];
+            // In small letters, `\S` would be `\s`.
+            let flags = if pattern.contains(char::is_uppercase) { "(?i)" } else { "" };
+            return vec![Self::Pattern(format!("{flags}{pattern}"), place)];
         }
+        let text = text.to_lowercase();
         if let Some(name) = text.strip_prefix("*.") {
             return vec![Self::Below(name.to_owned())];
         }

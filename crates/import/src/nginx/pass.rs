@@ -88,7 +88,8 @@ impl Reader<'_> {
                 continue;
             }
             let mut inner = self.towards_servers(scope, scene, &target, path, span);
-            if has_uri {
+            // `$uri$is_args$args` is the path as it is by now.
+            if has_uri && !line.word(1).contains("uri$is_args") {
                 inner.push(Item::new(Condition::Always, Effect::OldPath, span));
             }
             inner.extend(self.new_path(line, &target, path));

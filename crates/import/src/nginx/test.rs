@@ -247,9 +247,19 @@ fn first_value(test: &Test<'_>, end: &str) -> Option<FirstValue> {
         Test::Matches { pattern: "." | ".+" | "^.+$", .. } => (format!("[^{end}]"), false),
         Test::Is("") => (format!("[^{end}]"), true),
         Test::Is(value) => (format!("{}(?:{end}|$)", escaped(value)), false),
-        Test::Matches { .. } | Test::IsHostname(_) => return None,
+        Test::Matches { pattern, ignores_case } => {
+            let flags = if *ignores_case { "i" } else { "" };
+            (format!("(?{flags}:{})(?:{end}|$)", whole_text(pattern)?), false)
+        }
+        Test::IsHostname(_) => return None,
     };
     Some(FirstValue { pattern, is_negated })
+}
+
+/// The inside of an expression that finds one text and nothing else.
+fn whole_text(pattern: &str) -> Option<&str> {
+    let inner = pattern.strip_prefix('^')?.strip_suffix('$')?;
+    (!inner.is_empty() && escaped(&inner.replace('\\', "")) == inner).then_some(inner)
 }
 
 /// Finds parts of a list that are not of this name: they do not begin with it and `=`.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::condition::{Condition, Unknown};
+use crate::condition::{Condition, Unknown, escaped};
 use crate::nginx::expressions::portable;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -131,16 +131,24 @@ impl Scene {
             }
             let is_hostname = map.lines().iter().any(|it| it.name() == "hostnames");
             let key = key.strip_prefix('\\').unwrap_or(key);
+            let whole = format!("^{}$", escaped(key));
             let (test, list) = match key.strip_prefix('~') {
                 Some(pattern) => match pattern.strip_prefix('*') {
                     Some(pattern) => (Test::Matches { pattern, ignores_case: true }, &mut patterns),
                     None => (Test::Matches { pattern, ignores_case: false }, &mut patterns),
                 },
-                None if is_hostname && key.contains('*') => (Test::IsHostname(key), &mut patterns),
+                None if is_hostname && (key.contains('*') || key.starts_with('.')) => {
+                    (Test::IsHostname(key), &mut patterns)
+                }
+                // nginx compares the keys of a map whatever the case of their letters.
+                None if has_any_case(source) && key.contains(|c: char| c.is_ascii_alphabetic()) => {
+                    (Test::Matches { pattern: &whole, ignores_case: true }, &mut exact)
+                }
                 None => (Test::Is(key), &mut exact),
             };
             let met = self.with_port(map.word(1), &test);
-            list.push((met.unwrap_or_else(|| self.met(source, &test)), self.only(value, depth)));
+            let met = met.unwrap_or_else(|| self.met(source, &test));
+            list.push((self.or_without_host(met, map.word(1), &test), self.only(value, depth)));
         }
         // A header that clients may write, else what Ferrovia knows: it decides by `trustedIPs` whom to believe.
         let is_forwarded = matches!(&source.0[..], [Part::Variable(Variable::RequestHeader(name))]
@@ -179,6 +187,15 @@ impl Scene {
             Test::Is(text) | Test::IsHostname(text) | Test::Matches { pattern: text, .. } => {
                 (!is_usual || text.replace("(?:", "").contains(':')).then(|| authority(test))
             }
+        }
+    }
+
+    /// For a request that names no host, `$host` is the first name of the server.
+    fn or_without_host(&self, met: Condition, text: &str, test: &Test<'_>) -> Condition {
+        let name = Value::text(self.server_name.to_lowercase().as_str());
+        match text == "$host" && compared(&name, test) == Condition::Always {
+            true => Condition::any([met, Condition::is("HostRegexp", ".").negated()]),
+            false => met,
         }
     }
 
@@ -313,14 +330,23 @@ impl Scene {
             [left, sign, right, ..] => (left, sign, right),
             [] => return Condition::Never,
         };
+        let other = self.value(right);
         let test = match sign.trim_start_matches('!') {
             "" => Test::IsTrue,
-            "=" => Test::Is(right),
+            "=" => match other.constant() {
+                Some(text) => Test::Is(text),
+                None => return Condition::Unknown(Unknown::Other),
+            },
             "~" => Test::Matches { pattern: right, ignores_case: false },
             "~*" => Test::Matches { pattern: right, ignores_case: true },
             _ => return Condition::Unknown(Unknown::Other),
         };
-        let holds = self.holds(left, &test);
+        let mut holds = self.holds(left, &test);
+        // A redirection has no use for a request without a host.
+        let redirects = |it: &Directive| it.name() == "return" && it.word(1).starts_with('3');
+        if !directive.lines().iter().any(redirects) {
+            holds = self.or_without_host(holds, left, &test);
+        }
         match (sign.starts_with('!'), &holds) {
             // A list of bad texts is one thing, a secret that must be there another.
             (true, it) if !it.is_known() => Condition::Unknown(Unknown::Other),
@@ -350,6 +376,15 @@ impl Scene {
         }
         holds
     }
+}
+
+/// Tells whether clients may write a value in other letters.
+fn has_any_case(value: &Value) -> bool {
+    use Variable::{Cookie, Parameter, Path, Query, RequestHeader, Uri};
+    matches!(
+        &value.0[..],
+        [Part::Variable(Cookie(_) | Parameter(_) | Path | Query | RequestHeader(_) | Uri)]
+    )
 }
 
 /// How an `if` looks for the file that a request is for: `-f`, `-d` or `-e`.

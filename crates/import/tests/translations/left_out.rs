@@ -321,7 +321,54 @@ fn a_matcher_keeps_the_not_before_its_block() {
 #[test]
 fn a_way_of_comparing_is_not_overlooked() {
     haproxy("http-request deny if { method -m reg ^(PUT|DELETE)$ }").is_closed_by(4);
+    haproxy("http-request deny if { path,upper -m beg /ADMIN }").mentions("(?i)^/ADMIN");
+    haproxy("http-request deny if { hdr(host),word(1,:),map(/m) -m str old }").is_closed_by(4);
+    haproxy("http-request deny if { hdr(x-user),word(1,:) -m str guest }").is_closed_by(4);
     haproxy("http-request deny if { ssl_fc -m int 0 }").has(&["status: 403"]).lacks("http://a");
+}
+
+#[test]
+fn a_variable_is_compared_by_its_value_and_not_by_its_name() {
+    let site = |test: &str| {
+        nginx(&format!(
+            "set $key k1; if ({test}) {{ return 403; }} location / {{ proxy_pass http://a; }}"
+        ))
+    };
+    site("$http_x_key != $key").mentions("Header(`X-Key`, `k1`)").lacks("$key");
+    site("$http_x_key = $cookie_key").is_closed_by(2);
+}
+
+#[test]
+fn keys_of_a_map_hold_in_any_case() {
+    let site = |map: &str| {
+        let text = format!(
+            "map {map}\nserver {{\nif ($shut) {{ return 403; }}\nlocation / {{ proxy_pass http://a; }} }}"
+        );
+        Translation::of("/nginx.conf", &[("/nginx.conf", &text)]).expect("a translation")
+    };
+    site("$uri $shut { /admin 1; }").mentions("(?i)^/admin$");
+    site("$arg_role $shut { guest 1; }").mentions("(?i:guest)");
+    site("$host $shut { hostnames; .old.org 1; }").mentions(r"^(.+\.)?old\.org");
+}
+
+#[test]
+fn servers_get_the_rewritten_path_for_uri_with_args() {
+    nginx("location / { rewrite ^/(.*)$ /public/$1 break; proxy_pass http://a$uri$is_args$args; }")
+        .mentions("/public");
+}
+
+#[test]
+fn capitals_keep_their_meaning_in_the_expression_of_a_name() {
+    nginx(
+        r"server_name ~^\S+\.b\.org$; return 403; } server { listen 80 default_server; return 204;",
+    )
+    .mentions(r"\S+");
+}
+
+#[test]
+fn a_request_without_a_host_has_the_name_of_its_server() {
+    nginx("if ($host = a.org) { return 403; } location / { proxy_pass http://a; }")
+        .mentions("!HostRegexp(`.`)");
 }
 
 const NOBODY: &str = "255.255.255.255/32";

@@ -5,7 +5,7 @@ use crate::closed::random::Random;
 
 /// A variable that says who is shut out.
 pub(super) fn condition(random: &mut Random) -> Item {
-    let (from, entries): (&str, &[&str]) = match random.below(11) {
+    let (from, entries): (&str, &[&str]) = match random.below(13) {
         0 => ("map $uri", &["default 0;", "~^/staff 1;"]),
         1 => ("map $request_uri", &["default 0;", "~*staff 1;"]),
         2 => ("map $http_x_key", &["default 1;", "k1 0;"]),
@@ -16,6 +16,8 @@ pub(super) fn condition(random: &mut Random) -> Item {
         7 => ("map \"$request_method:$uri\"", &["default 0;", "~^POST:/staff 1;"]),
         8 => ("map $http_authorization", &["default 1;", "~^Basic 0;"]),
         9 => ("geo $http_x_real_ip", &["default 1;", "10.0.0.0/8 0;"]),
+        10 => ("map $uri", &["default 0;", "/staff/keys 1;", "/staff/ 1;"]),
+        11 => ("map $host", &["hostnames;", "default 0;", ".s§.test 1;"]),
         _ => ("map $remote_addr", &["default 1;", "~^10\\. 0;", "192.168.1.1 0;"]),
     };
     block(format!("{from} $shut§"), entries.iter().map(|entry| line(*entry)).collect())
@@ -124,7 +126,7 @@ fn counted(random: &mut Random) -> Vec<Item> {
 }
 
 const PASSWORD: [&str; 2] = ["auth_basic \"staff\";", "auth_basic_user_file users;"];
-pub(super) const CONDITIONS: [&str; 26] = [
+pub(super) const CONDITIONS: [&str; 27] = [
     "$request_method = POST",
     "$request_method !~ ^(GET|HEAD)$",
     "$http_x_key != k1",
@@ -143,6 +145,7 @@ pub(super) const CONDITIONS: [&str; 26] = [
     "$host != s§.test",
     "$http_host != s§.test",
     "$host ~ ^other",
+    "$host = $server_name",
     "$http_authorization = \"\"",
     "$remote_user != ann",
     "$http_x_forwarded_for !~ ^10\\.",
