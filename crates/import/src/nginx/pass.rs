@@ -89,7 +89,9 @@ impl Reader<'_> {
             }
             let mut inner = self.towards_servers(scope, scene, &target, path, span);
             // `$uri$is_args$args` is the path as it is by now.
-            if has_uri && !line.word(1).contains("uri$is_args") {
+            if has_uri && line.word(1).contains("uri$is_args") {
+                self.report.close(span, "the server gets the path with its escapes, such as %20");
+            } else if has_uri {
                 inner.push(Item::new(Condition::Always, Effect::OldPath, span));
             }
             inner.extend(self.new_path(line, &target, path));

@@ -257,7 +257,7 @@ fn handler(random: &mut Random, path: &str, has_condition: bool) -> Vec<Item> {
         }
         9 if random.chance(40) => line(match random.below(4) {
             0 if !path.is_empty() => format!("proxy_pass {server}/open;"),
-            1 => format!("proxy_pass {server}$uri{};", random.pick(&["", "$is_args$args"])),
+            1 => format!("proxy_pass {server}$uri;"),
             2 => format!("try_files $uri =404; proxy_pass {server};"),
             _ => format!("try_files $uri /open/x; proxy_pass {server};"),
         }),
