@@ -43,6 +43,12 @@ impl Reader<'_> {
                             default = Some((Condition::Always, to, line.span.clone()));
                             continue;
                         }
+                        if name.is_empty() {
+                            // Such clients could name any server, and get to the default one.
+                            let reason = "clients that name no server go to the default one";
+                            self.report.missing(&line.span, reason, "write a router without tls");
+                            continue;
+                        }
                         let Some(condition) = server_name(name) else {
                             let reason = "other names are refused: no matcher knows this one";
                             self.report.closed(&line.span, reason, "write a HostSNIRegexp");
@@ -251,13 +257,10 @@ fn server_name(name: &str) -> Option<Condition> {
         let expression = portable(expression.strip_prefix('*').unwrap_or(expression))?;
         return Some(Condition::is("HostSNIRegexp", format!("(?i){expression}")));
     }
-    match name {
-        "" => None,
-        _ if name.contains('*') || name.starts_with('.') => {
-            Some(Condition::is("HostSNIRegexp", hostname(name)))
-        }
-        _ => Some(Condition::is("HostSNI", name.to_lowercase())),
-    }
+    Some(match name.contains('*') || name.starts_with('.') {
+        true => Condition::is("HostSNIRegexp", hostname(name)),
+        false => Condition::is("HostSNI", name.to_lowercase()),
+    })
 }
 
 /// No client has this address.

@@ -162,6 +162,7 @@ fn names_without_a_server_do_not_get_the_default_one() {
     };
     site("~^admin\\. \"\";").has(&["HostSNIRegexp(`(?i)^admin\\.`)", NOBODY]);
     site("~^(a)\\1 closed:1;").lacks("open:1");
+    site("\"\" ssh:22;").line(3, Outcome::Missing).mentions("open:1");
 }
 
 #[test]
