@@ -304,6 +304,9 @@ fn is_end(items: &[Item]) -> bool {
         }
 }
 
+/// The group of items that give a request less than what follows them. They hold for all who may be meant.
+pub(crate) const NARROWER: &str = "narrower";
+
 /// What an item does, and for whom. Where that is not known for sure, nobody gets further.
 fn parts<'a>(
     model: &mut Model,
@@ -314,6 +317,9 @@ fn parts<'a>(
     let seen = if way.is_strict { seen.behind(&way.steps) } else { seen };
     if seen.is_known() {
         return vec![(seen, Cow::Borrowed(item))];
+    }
+    if item.group == Some(NARROWER) {
+        return vec![(seen.at_most(), Cow::Borrowed(item))];
     }
     let with = |effect| Cow::Owned(Item { effect, ..item.clone() });
     let refusal = || with(Effect::Answer(vec![Step::respond(403, &item.span)]));

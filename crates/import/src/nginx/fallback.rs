@@ -1,7 +1,7 @@
 //! The location to which `try_files` or `error_page` leads if the first answer is none.
 
 use crate::condition::Condition;
-use crate::flow::{Effect, Item};
+use crate::flow::{Effect, Item, NARROWER};
 use crate::nginx::Reader;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -27,7 +27,8 @@ impl Fallback {
     pub(super) fn before_both(self, first: &str, span: &Span) -> Vec<Item> {
         let mut items = Vec::new();
         if self.misled != Condition::Never {
-            items.push(Item::new(self.misled, Effect::Serve(first.to_owned()), span));
+            let only_first = Item::new(self.misled, Effect::Serve(first.to_owned()), span);
+            items.push(Item { group: Some(NARROWER), ..only_first });
         }
         if self.needs_old_path {
             let effect = Effect::ServeIfChanged(first.to_owned());

@@ -213,3 +213,12 @@ fn an_if_for_missing_files_keeps_them_from_the_application_behind_try_files() {
     )
     .lacks("failover");
 }
+
+#[test]
+fn an_application_behind_files_gets_no_path_that_its_rewrite_may_have_changed_again() {
+    translated(
+        "root /w; rewrite ^/img/(.*)\\.png$ /img/$1 last; location / { try_files $uri @app; }\n\
+         location @app { rewrite ^(.*)/$ $1 last; proxy_pass http://a; }",
+    )
+    .has(&["png", "service: a.org-files\n", "PathRegexp(`^(.*)/$`)"]);
+}
