@@ -183,7 +183,7 @@ impl Reader<'_> {
     }
 
     /// Refuses everybody if nginx asks more of certificates than Ferrovia does. It does so before all else.
-    pub(super) fn revocation(&mut self, scope: &Scope<'_>, scene: &Scene) -> Option<Item> {
+    pub(super) fn unverified_clients(&mut self, scope: &Scope<'_>, scene: &Scene) -> Option<Item> {
         let line = stricter_verification(scope)?;
         if !scene.is_tls || !asks_certificates(scope) {
             self.report.same(&line.span, &[]);

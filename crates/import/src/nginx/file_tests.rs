@@ -7,6 +7,7 @@ use crate::nginx::location::is_pass;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
+use crate::nginx::statics::{own_tries, tries};
 use crate::nginx::variables::{Scene, file_test, is_for_missing_files};
 use crate::source::Span;
 use crate::steps::Step;
@@ -27,6 +28,26 @@ impl Reader<'_> {
         }
         let is_passed = scene.is_in_location && scope.own().iter().any(is_pass);
         (is_passed && line.name() == "rewrite").then(|| self.without_files(&line.span))
+    }
+
+    /// Serves a location whose `if` takes the paths without a file from `try_files`. Both give the file of the path only
+    /// if `try_files` looks for that first.
+    pub(super) fn before_tries(
+        &mut self,
+        block: &Directive,
+        scope: &Scope<'_>,
+        scene: &Scene,
+        (path, span): (&str, &Span),
+    ) -> Vec<Item> {
+        let own: &[&str] =
+            if file_test(block) == Some("-f") { &["{path}"] } else { &["{path}", "{path}/"] };
+        let names = own_tries(scope).map_or(Vec::new(), |line| tries(line).0);
+        if !names.iter().take(own.len()).eq(own) {
+            return vec![self.without_files(&block.span)];
+        }
+        let reason = "try_files gives only the file of the path, as in nginx";
+        self.report.missing(&block.span, reason, "take the if out");
+        self.statics(&scope.inside(block.lines()), scene, path, span)
     }
 
     /// Takes other files out of the list of `try_files` where nginx only got to it if the path itself has one.

@@ -254,13 +254,7 @@ impl Reader<'_> {
                         let files = self.statics(&scope.inside(line.lines()), scene, path, span);
                         items.push(Item::new(condition, Effect::Enter(files), &line.span));
                     } else if is_for_missing_files(line) {
-                        // Only paths that have a file get to `try_files`, so it leads nowhere else.
-                        self.report.missing(
-                            &line.span,
-                            "try_files gives only the file of the path, as in nginx",
-                            "take the if out",
-                        );
-                        items.extend(self.statics(&scope.inside(line.lines()), scene, path, span));
+                        items.extend(self.before_tries(line, scope, scene, (path, span)));
                         return items;
                     } else if self.asks_who(&line.arguments().join(" "), scope) {
                         // They do not get to where `try_files` leads.

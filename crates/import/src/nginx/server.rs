@@ -275,7 +275,7 @@ impl Reader<'_> {
 
     /// What a server does before it looks for a location, and its locations.
     pub(super) fn server_items(&mut self, scope: &Scope<'_>, scene: &mut Scene) -> Vec<Item> {
-        if let Some(refusal) = self.revocation(scope, scene) {
+        if let Some(refusal) = self.unverified_clients(scope, scene) {
             return vec![refusal];
         }
         let (mut items, is_over) = self.rewrites(scope, scene);

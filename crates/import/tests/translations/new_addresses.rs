@@ -222,3 +222,10 @@ fn an_application_behind_files_gets_no_path_that_its_rewrite_may_have_changed_ag
     )
     .has(&["png", "service: a.org-files\n", "PathRegexp(`^(.*)/$`)"]);
 }
+
+#[test]
+fn an_if_for_missing_files_gives_no_file_that_try_files_passes_over() {
+    translated("root /w; location / { if (!-f $request_filename) { set $a b; } try_files /public$uri =404; }")
+        .is_closed_by(2)
+        .lacks("root: /w");
+}
