@@ -191,10 +191,7 @@ fn clients_get_what_the_authority_says_about_a_certificate() {
 
 #[test]
 fn an_authority_gets_its_way() {
-    if Command::new("openssl").arg("version").output().is_err() {
-        eprintln!("left out: there is no OpenSSL; scripts/test --install installs it");
-        return;
-    }
+    let Some(_) = testkit::require("openssl") else { return };
     let directory = Directory::create("strict").expect("a folder");
     let authority = StrictAuthority::start(&directory.0);
     let port = ReservedPort::claim().expect("a free port");
@@ -248,10 +245,7 @@ fn an_authority_gets_its_way() {
 
 #[test]
 fn certificates_on_demand_are_renewed_when_the_authority_wants_it() {
-    if Command::new("openssl").arg("version").output().is_err() {
-        eprintln!("left out: there is no OpenSSL; scripts/test --install installs it");
-        return;
-    }
+    let Some(_) = testkit::require("openssl") else { return };
     let directory = Directory::create("strict-on-demand").expect("a folder");
     let authority = StrictAuthority::start(&directory.0);
     let [port, nobody] = [(); 2].map(|()| ReservedPort::claim().expect("a free port"));

@@ -16,11 +16,10 @@ const PROBE: &str = "command -v keepalived python3 curl && ip link add port type
 #[test]
 fn an_address_moves_without_a_lost_request() {
     let options = ["-nmpf", "--mount-proc", "--kill-child"];
-    let probe = Command::new("unshare").args(options).args(["sh", "-c", PROBE]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        eprintln!(
-            "left out: there is no keepalived or nftables, or this user cannot make namespaces"
-        );
+    if testkit::require("keepalived").is_none()
+        || testkit::require("nft").is_none()
+        || !testkit::require_namespaces(&options, PROBE)
+    {
         return;
     }
     let directory = Directory::create("address").expect("a folder");
@@ -92,10 +91,7 @@ fn cloud() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
 fn a_cloud_address_is_moved_by_its_api() {
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/keepalived/cloud-address.sh");
-    if !Command::new("curl").arg("--version").output().is_ok_and(|output| output.status.success()) {
-        eprintln!("left out: there is no curl");
-        return;
-    }
+    let Some(_) = testkit::require("curl") else { return };
     let (address, orders) = cloud();
     let mut command = Command::new(script);
     command.args(["7", "42"]).env("HCLOUD_TOKEN", "t0ken");

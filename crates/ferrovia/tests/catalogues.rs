@@ -23,7 +23,7 @@ use testkit::ports::ReservedPort;
 use testkit::proxy::Proxy;
 use testkit::wait::wait_for;
 
-use crate::programs::{PATIENCE, Program, find, port, start_consul, start_etcd};
+use crate::programs::{PATIENCE, Program, port, start_consul, start_etcd};
 
 /// A ferrovia with one provider.
 struct Site {
@@ -179,7 +179,7 @@ fn check_store(
 
 #[test]
 fn routes_come_from_etcd() {
-    let Some(etcd) = find("etcd") else { return };
+    let Some(etcd) = testkit::require("etcd") else { return };
     let claimed = [port(), port()];
     let ports = [claimed[0].1, claimed[1].1];
     let client = ports[0];
@@ -231,7 +231,7 @@ fn route_in_redis(address: SocketAddr, server: SocketAddr) {
 
 #[test]
 fn routes_come_from_redis() {
-    let Some(redis) = find("redis-server") else { return };
+    let Some(redis) = testkit::require("redis-server") else { return };
     let (_port, address) = port();
     let folder = Directory::create("redis").expect("a folder");
     let start = || start_redis(&redis, &folder.0, address, &[]);
@@ -241,7 +241,7 @@ fn routes_come_from_redis() {
 
 #[test]
 fn a_user_of_redis_needs_no_channels() {
-    let Some(redis) = find("redis-server") else { return };
+    let Some(redis) = testkit::require("redis-server") else { return };
     let (_port, address) = port();
     let folder = Directory::create("redis-user").expect("a folder");
     let user = ["--user", "proxy", "on", ">secret", "~traefik/*", "+@all"];
@@ -254,7 +254,7 @@ fn a_user_of_redis_needs_no_channels() {
 
 #[test]
 fn keys_of_redis_come_from_the_master() {
-    let Some(redis) = find("redis-server") else { return };
+    let Some(redis) = testkit::require("redis-server") else { return };
     let claimed = [port(), port()];
     let [old, new] = [0, 1].map(|index: usize| claimed[index].1);
     let folders = ["old", "new"].map(|name| Directory::create(name).expect("a folder"));
@@ -282,7 +282,7 @@ fn keys_of_redis_come_from_the_master() {
 
 #[test]
 fn routes_come_from_keys_of_consul() {
-    let Some(consul) = find("consul") else { return };
+    let Some(consul) = testkit::require("consul") else { return };
     let folder = Directory::create("consul").expect("a folder");
     let claimed = [port(), port(), port(), port()];
     let ports = [0, 1, 2, 3].map(|index: usize| claimed[index].1);
@@ -297,10 +297,9 @@ fn routes_come_from_keys_of_consul() {
 #[test]
 fn routes_come_from_zookeeper() {
     let jar = Path::new("/usr/share/java/zookeeper.jar");
-    let Some(java) = find("java").filter(|_| jar.exists()) else {
-        eprintln!("left out: there is no ZooKeeper");
-        return;
-    };
+    let java =
+        testkit::require("java").filter(|_| testkit::require_that("ZooKeeper", jar.exists()));
+    let Some(java) = java else { return };
     let (_port, address) = port();
     let folder = Directory::create("zookeeper").expect("a folder");
     let start = || {
@@ -370,7 +369,7 @@ fn zookeeper(address: SocketAddr, key: &str, value: Option<&str>) {
 
 #[test]
 fn routes_come_from_services_of_consul() {
-    let Some(consul) = find("consul") else { return };
+    let Some(consul) = testkit::require("consul") else { return };
     let folder = Directory::create("catalogue").expect("a folder");
     let claimed = [port(), port(), port(), port()];
     let ports = [0, 1, 2, 3].map(|index: usize| claimed[index].1);

@@ -161,13 +161,11 @@ fn a_websocket_that_is_half_closed_still_receives() {
 #[test]
 fn python_speaks_websocket() {
     let shop = Shop::start();
-    if !has("python3", &["-c", "import websockets.sync.client"]) {
-        return left_out("python3 with the package websockets is not installed");
-    }
+    let Some(python) = testkit::require_python("websockets.sync.client") else { return };
     let authority = shop.authority.display().to_string();
     for (url, tls) in [(shop.url("/ws"), ""), (shop.secure_url("/ws"), authority.as_str())] {
         let url = url.replacen("http", "ws", 1);
-        let output = run("python3", &["-c", PYTHON, &url, tls]).expect("it has just run");
+        let output = run(&python, &["-c", PYTHON, &url, tls]).expect("it has just run");
         assert_eq!(success(&output).trim(), "closed with 1000", "{url}");
     }
 }
@@ -176,7 +174,7 @@ fn python_speaks_websocket() {
 fn a_browser_shows_a_page_with_all_that_belongs_to_it() {
     let shop = Shop::start();
     let Some(browser) = BROWSERS.into_iter().find(|name| has(name, &["--version"])) else {
-        return left_out("no Chromium is installed");
+        return testkit::skip("chromium");
     };
     for (name, url) in [("plain", shop.url("/page")), ("secure", shop.secure_url("/page"))] {
         let profile = shop.site.directory().path().join(name);
@@ -247,11 +245,7 @@ impl Shop {
         let mut all: Vec<&OsStr> =
             ["-q", "-sS", "--noproxy", "*", "--max-time", "60"].iter().map(OsStr::new).collect();
         all.extend(arguments.iter().map(AsRef::as_ref));
-        let output = run("curl", &all);
-        if output.is_none() {
-            left_out("curl is not installed");
-        }
-        output
+        run(testkit::require("curl")?, &all)
     }
 
     fn file_of_megabytes(&self, megabytes: usize) -> PathBuf {
@@ -326,16 +320,12 @@ fn replies() -> Vec<Reply> {
 }
 
 /// Runs a program to its end; `None` if there is no such program.
-fn run(program: &str, arguments: &[impl AsRef<OsStr>]) -> Option<Output> {
+fn run(program: impl AsRef<OsStr>, arguments: &[impl AsRef<OsStr>]) -> Option<Output> {
     Command::new(program).args(arguments).output().ok()
 }
 
 fn has(program: &str, arguments: &[&str]) -> bool {
     run(program, arguments).is_some_and(|output| output.status.success())
-}
-
-fn left_out(why: &str) {
-    println!("left out: {why}");
 }
 
 /// The standard output of a program that succeeded.

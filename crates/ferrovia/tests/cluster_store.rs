@@ -17,7 +17,7 @@ use testkit::kubernetes::{Kubernetes, TOKEN};
 use testkit::proxy::Proxy;
 use testkit::wait::wait_for;
 
-use crate::programs::{PATIENCE, find, port, start_consul, start_etcd};
+use crate::programs::{PATIENCE, port, start_consul, start_etcd};
 
 fn command(folder: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
@@ -90,7 +90,7 @@ fn check(store: &str, stored: impl Fn(&str) -> Option<String>) {
 
 #[test]
 fn nodes_meet_in_etcd() {
-    let Some(etcd) = find("etcd") else { return };
+    let Some(etcd) = testkit::require("etcd") else { return };
     let folder = Directory::create("etcd").expect("a folder");
     let claimed = [port(), port()];
     let _program = start_etcd(&etcd, &folder.0, [claimed[0].1, claimed[1].1]);
@@ -109,7 +109,7 @@ fn nodes_meet_in_etcd() {
 
 #[test]
 fn nodes_meet_in_consul() {
-    let Some(consul) = find("consul") else { return };
+    let Some(consul) = testkit::require("consul") else { return };
     let folder = Directory::create("consul").expect("a folder");
     let claimed = [port(), port(), port(), port()];
     let ports = [0, 1, 2, 3].map(|index: usize| claimed[index].1);

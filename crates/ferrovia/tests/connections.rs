@@ -456,14 +456,11 @@ impl Dns {
         let ports = [(); 2].map(|()| ReservedPort::claim().expect("a free port"));
         let [address, management] =
             ports.each_ref().map(|port| SocketAddr::from(([127, 0, 0, 1], port.number())));
-        let mut program = Command::new("pebble-challtestsrv");
+        let mut program = Command::new(testkit::require("pebble-challtestsrv")?);
         program.args(["-defaultIPv4", "", "-defaultIPv6", "", "-http01", "", "-https01", ""]);
         program.args(["-tlsalpn01", "", "-dns01", &address.to_string()]);
         program.args(["-management", &management.to_string()]);
-        let Ok(mut process) = Proxy::run(&mut program, folder) else {
-            eprintln!("left out: there is no Pebble; scripts/test --install installs it");
-            return None;
-        };
+        let mut process = Proxy::run(&mut program, folder).expect("a running DNS server");
         let listens = || TcpStream::connect(management).is_ok();
         process.await_ready(PATIENCE, listens).expect("a DNS server");
         Some(Self { address, management, _ports: ports, _process: process })

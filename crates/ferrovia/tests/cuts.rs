@@ -8,10 +8,10 @@ use testkit::directory::Directory;
 #[test]
 fn a_data_node_starts_while_no_packet_reaches_the_control_nodes() {
     let options = ["-nmpf", "--mount-proc", "--kill-child"];
-    let probe = "command -v curl && nft add table ip probe";
-    let probe = Command::new("unshare").args(options).args(["sh", "-c", probe]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        eprintln!("left out: there is no nftables, or this user cannot make namespaces");
+    if testkit::require("curl").is_none()
+        || testkit::require("nft").is_none()
+        || !testkit::require_namespaces(&options, "nft add table ip probe")
+    {
         return;
     }
     let directory = Directory::create("cuts").expect("a folder");

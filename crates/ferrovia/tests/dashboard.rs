@@ -6,7 +6,6 @@ use std::fmt::Write as _;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::json;
@@ -168,7 +167,7 @@ fn every_page_is_readable_on_a_phone_and_takes_names_for_text() {
 
 #[test]
 fn no_page_shuts_anybody_out() {
-    let Some(axe) = browser::axe(&target()) else { return };
+    let Some(axe) = browser::axe() else { return };
     let Some(mut browser) = Browser::start() else { return };
     let site = busy_site();
     // The page itself would not let anything else in.
@@ -329,10 +328,4 @@ fn tcp_is_told_from_http_and_counts_as_much() {
     let mut complaints = browser.complaints();
     complaints.retain(|it| !it.contains("/api/tcp/services/none%40file"));
     assert_eq!(complaints, Vec::<String>::new());
-}
-
-/// Where cargo builds.
-fn target() -> std::path::PathBuf {
-    let program = Path::new(env!("CARGO_BIN_EXE_ferrovia"));
-    program.ancestors().nth(2).expect("target/debug/ferrovia").to_owned()
 }

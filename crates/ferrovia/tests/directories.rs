@@ -63,8 +63,7 @@ impl Slapd {
         // A folder with an unpacked package, or nothing.
         let root = std::env::var("SLAPD_ROOT").unwrap_or_default();
         let program = PathBuf::from(format!("{root}/usr/sbin/slapd"));
-        if !program.is_file() {
-            println!("skipped: slapd is not installed (scripts/test --install does it)");
+        if !testkit::require_that("slapd", program.is_file()) {
             return None;
         }
         let folder = Directory::create();

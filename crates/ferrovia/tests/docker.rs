@@ -21,33 +21,28 @@ use testkit::wait::wait_for;
 
 /// Runs a test of this file in new namespaces, if Docker is there.
 fn in_namespaces(test: &str) {
-    let tools = tools();
-    if !tools.join("usr/sbin/dockerd").exists() {
-        eprintln!(
-            "left out: there is no Docker in {}; scripts/test --install brings it",
-            tools.display()
-        );
-        return;
-    }
-    let unshare = |program: &mut Command| {
-        program.args(["-mnpf", "--mount-proc", "--kill-child"]);
-    };
-    let mut probe = Command::new("unshare");
-    unshare(&mut probe);
-    if !probe.arg("true").status().is_ok_and(|status| status.success()) {
-        eprintln!("left out: this user cannot make namespaces");
+    let options = ["-mnpf", "--mount-proc", "--kill-child"];
+    let has_docker = tools().join("usr/sbin/dockerd").exists();
+    if !testkit::require_that("Docker", has_docker)
+        || !testkit::require_namespaces(&options, "true")
+    {
         return;
     }
     let mut command = Command::new("unshare");
-    unshare(&mut command);
+    command.args(options);
     let this = std::env::current_exe().expect("a path");
-    command.arg(this).args([test, "--exact", "--ignored", "--nocapture"]);
-    assert!(command.status().expect("it was there before").success());
+    // The test runner's names do not include the crate.
+    let modules = module_path!().split("::").skip(1);
+    let test = modules.chain([test]).collect::<Vec<_>>().join("::");
+    command.arg(this).args([&test, "--exact", "--ignored", "--nocapture"]).stderr(Stdio::inherit());
+    let output = command.output().expect("unshare runs");
+    let report = String::from_utf8_lossy(&output.stdout);
+    // A filter that matches no test succeeds too.
+    assert!(output.status.success() && report.contains("ok. 1 passed"), "{report}");
 }
 
 fn tools() -> PathBuf {
-    let target = Path::new(env!("CARGO_BIN_EXE_ferrovia")).ancestors().nth(2).expect("a folder");
-    target.join("tools/docker")
+    testkit::tools().join("docker")
 }
 
 /// A running daemon, and an image whose containers answer with their name.
@@ -396,7 +391,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 #[test]
 fn the_image_starts_and_is_healthy() {
     if system::arguments_of_first_process().is_none() {
-        return eprintln!("left out: the image has the program for Linux");
+        return testkit::skip("Linux");
     }
     in_namespaces("an_image_of_this_program");
 }
@@ -437,9 +432,7 @@ fn image() -> Vec<u8> {
 
 #[test]
 fn the_home_lab_works_as_it_is_written() {
-    let missing = |name: &&str| Command::new(name).arg("--version").output().is_err();
-    if let Some(name) = ["docker-compose", "curl"].iter().find(|name| missing(name)) {
-        eprintln!("left out: there is no {name}; scripts/test --install brings it");
+    if ["docker-compose", "curl"].into_iter().any(|name| testkit::require(name).is_none()) {
         return;
     }
     in_namespaces("a_home_lab");

@@ -3,7 +3,6 @@
 mod site;
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::json;
 use testkit::browser::{self, Browser};
@@ -394,7 +393,7 @@ fn pages() -> Vec<(String, &'static str)> {
 
 #[test]
 fn every_page_is_for_phones_and_for_everybody_and_takes_names_for_text() {
-    let axe = browser::axe(&target());
+    let axe = browser::axe();
     let Some(mut desk) = Desk::start("{}", &[("r.yml", &hostile_file())]) else { return };
     desk.begin();
     desk.open("editor/files/r.yml");
@@ -501,10 +500,4 @@ fn a_form_that_nobody_touches_changes_nothing_and_one_field_changes_one_value() 
         })()",
     );
     assert_eq!(found, json!({"wrong": [], "isMuch": true}), "{found:#}");
-}
-
-/// Where cargo builds.
-fn target() -> std::path::PathBuf {
-    let program = Path::new(env!("CARGO_BIN_EXE_ferrovia"));
-    program.ancestors().nth(2).expect("target/debug/ferrovia").to_owned()
 }

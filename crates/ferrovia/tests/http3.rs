@@ -59,7 +59,7 @@ fn servers_get_the_same_requests_as_over_http2() {
         }
         let output = curl.arg(format!("https://shop.test:{}{path}", shop.port()));
         let output = output.args(["--resolve", &format!("shop.test:{}:127.0.0.1", shop.port())]);
-        let Ok(output) = output.output() else { return println!("left out: there is no curl") };
+        let Ok(output) = output.output() else { return testkit::skip("curl") };
         let status = format!("2 {}", answer["status"]);
         assert_eq!(String::from_utf8_lossy(&output.stdout), status, "{method} {path}");
         let over_http2 = shop.received();
@@ -118,7 +118,7 @@ fn clients_learn_of_it_and_can_be_kept_from_it() {
     };
     let offer = format!("h3=\":{}\"; ma=2592000", shop.port());
     let Some(own) = told("shop.test", "https") else {
-        return println!("left out: there is no curl");
+        return testkit::skip("curl");
     };
     assert_eq!(own, Some(offer.clone()));
     assert_eq!(told("unknown.test", "https"), Some(Some(offer)), "errors too");
@@ -176,7 +176,7 @@ tls:
 
 #[test]
 fn connections_outlive_changes_moves_and_updates() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let Some(mut shop) = Shop::start("") else { return };

@@ -94,11 +94,11 @@ fn mistakes_have_their_place() {
 #[test]
 fn both_programs_answer_alike() {
     let options = ["--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"];
-    let script = "command -v haproxy ip && mount -t tmpfs tmpfs /mnt && mkdir /mnt/a /mnt/b /mnt/c && \
+    let script = "mount -t tmpfs tmpfs /mnt && mkdir /mnt/a /mnt/b /mnt/c && \
                   mount -t overlay overlay -o lowerdir=/,upperdir=/mnt/a,workdir=/mnt/b /mnt/c";
-    let probe = Command::new("unshare").args(options).args(["sh", "-c", script]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        eprintln!("left out: there is no haproxy, or this user cannot make namespaces");
+    if ["haproxy", "ip"].into_iter().any(|name| testkit::require(name).is_none())
+        || !testkit::require_namespaces(&options, script)
+    {
         return;
     }
     let folder = Folder::new("haproxy.cfg", HAPROXY);
@@ -194,6 +194,6 @@ fn nobody_gets_around_a_refusal_of_nginx() {
         Ok(output) if output.status.success() => {
             check_paths(Proxy::run(&mut nginx, &folder.0.0).expect("it starts"), number);
         }
-        _ => eprintln!("left out: there is no nginx that this user may start"),
+        _ => testkit::skip("nginx (root)"),
     }
 }

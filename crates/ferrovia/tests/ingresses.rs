@@ -276,10 +276,7 @@ fn nobody_asks_an_api_server_without_a_section() {
 /// The real nginx is asked the same, with what ingress-nginx would write for it. `cargo xtask ingresses` does so for longer.
 #[test]
 fn whom_ingress_nginx_keeps_out_stays_out() {
-    let Some(nginx) = testkit::ingresses::nginx() else {
-        eprintln!("left out: nginx is not installed");
-        return;
-    };
+    let Some(nginx) = testkit::require("nginx") else { return };
     let ferrovia = Path::new(env!("CARGO_BIN_EXE_ferrovia"));
     let found = testkit::ingresses::compare(ferrovia, &nginx, 1, 40).expect("both programs run");
     assert!(found.open.is_empty(), "{}", found.open.join("\n\n"));

@@ -198,7 +198,7 @@ fn traefiks_own_dashboards_find_their_series() {
 }
 
 /// Runs a program on an input; `None` if there is no such program.
-fn pipe(program: &str, arguments: &[&str], input: &str) -> Option<(bool, String)> {
+fn pipe(program: &std::path::Path, arguments: &[&str], input: &str) -> Option<(bool, String)> {
     let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())
@@ -215,14 +215,12 @@ fn pipe(program: &str, arguments: &[&str], input: &str) -> Option<(bool, String)
 
 #[test]
 fn promtool_finds_no_fault() {
+    let Some(promtool) = testkit::require("promtool") else { return };
     let running = Running::start("promtool", DYNAMIC);
     Running::ask(&running.web, "GET /app");
     running.page_after(1.0);
     let page = Running::ask(&running.page, "GET /metrics");
-    match pipe("promtool", &["check", "metrics"], &page) {
-        Some(told) => assert_eq!(told, (true, String::new())),
-        None => println!("left out: there is no promtool (Debian's package prometheus has it)"),
-    }
+    assert_eq!(pipe(&promtool, &["check", "metrics"], &page), Some((true, String::new())));
 }
 
 /// Asks for everything that two clients of Traefik's API know: `traefik`, which Home Assistant uses,
@@ -256,16 +254,12 @@ asyncio.run(main(sys.argv[1]))
 
 #[test]
 fn clients_made_for_traefik_understand() {
-    let import = ["-c", "import traefik, tt_tui.api"];
-    if !pipe("python3", &import, "").is_some_and(|(is_there, _)| is_there) {
-        println!("left out: Python has no modules traefik and tt_tui (of tt-tui-for-traefik)");
-        return;
-    }
+    let Some(python) = testkit::require_python("traefik, tt_tui.api") else { return };
     let running = Running::start("clients", DYNAMIC);
     Running::ask(&running.web, "GET /app");
     running.page_after(1.0);
     let url = format!("http://127.0.0.1:{}", running.page.number());
-    let told = pipe("python3", &["-c", CLIENTS, &url], "").expect("Python runs");
+    let told = pipe(&python, &["-c", CLIENTS, &url], "").expect("Python runs");
     assert_eq!(told, (true, String::new()));
 }
 

@@ -72,16 +72,9 @@ impl Drop for Provider {
 }
 
 fn installed() -> Option<PathBuf> {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("the target folder");
-    let tools =
-        std::env::var_os("OIDC_PROVIDER").map_or_else(|| target.join("tools"), PathBuf::from);
-    if tools.join("node_modules/oidc-provider").is_dir() {
-        return Some(tools);
-    }
-    println!(
-        "skipped: oidc-provider is not installed (scripts/test --install does it where npm is)"
-    );
-    None
+    let tools = std::env::var_os("OIDC_PROVIDER").map_or_else(testkit::tools, PathBuf::from);
+    let is_installed = tools.join("node_modules/oidc-provider").is_dir();
+    testkit::require_that("oidc-provider", is_installed).then_some(tools)
 }
 
 /// A server that tells what it gets.

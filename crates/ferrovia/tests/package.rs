@@ -93,9 +93,7 @@ fn read(directory: &Directory, name: &str) -> String {
 
 /// Builds the package, and expects what a script says with it.
 fn check(script: &str, expected: &str) {
-    let probe = Command::new("unshare").args(OPTIONS).args(["dpkg-deb", "--version"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        eprintln!("left out: there is no dpkg, or this user cannot make namespaces");
+    if testkit::require("dpkg-deb").is_none() || !testkit::require_namespaces(&OPTIONS, "true") {
         return;
     }
     let directory = Directory::create("package").expect("a folder");
@@ -149,9 +147,7 @@ build 1000000240 ""
 
 #[test]
 fn each_build_is_newer_than_the_one_before() {
-    let has = |name| Command::new(name).arg("--version").output().is_ok();
-    if !has("git") || !has("dpkg") {
-        eprintln!("left out: there is no git or dpkg");
+    if ["git", "dpkg"].into_iter().any(|name| testkit::require(name).is_none()) {
         return;
     }
     let directory = Directory::create("version").expect("a folder");
@@ -176,9 +172,7 @@ fn each_build_is_newer_than_the_one_before() {
 
 #[test]
 fn a_release_has_everything_that_its_page_offers() {
-    let has = |name| Command::new(name).arg("--version").output().is_ok();
-    if !has("git") || !has("dpkg-deb") {
-        eprintln!("left out: there is no git or dpkg-deb");
+    if ["git", "dpkg-deb"].into_iter().any(|name| testkit::require(name).is_none()) {
         return;
     }
     let directory = Directory::create("release").expect("a folder");
@@ -206,7 +200,7 @@ fn a_release_has_everything_that_its_page_offers() {
 
 #[test]
 fn systemd_runs_the_service_through_updates_and_crashes() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let probe = "test -x /lib/systemd/systemd && command -v curl dpkg-deb && mkdir m && \
@@ -218,8 +212,10 @@ fn systemd_runs_the_service_through_updates_and_crashes() {
     let mut command = Command::new("unshare");
     let probe =
         command.args(&namespaces).args(["sh", "-c", probe]).current_dir(&directory.0).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        eprintln!("left out: there is no systemd or dpkg, or this user cannot make namespaces");
+    if !testkit::require_that(
+        "systemd and cgroups (root)",
+        probe.is_ok_and(|output| output.status.success()),
+    ) {
         return;
     }
     let package = package(&directory);
@@ -228,8 +224,7 @@ fn systemd_runs_the_service_through_updates_and_crashes() {
     command.args(["--signal=KILL", "300", "unshare"]).args(&namespaces);
     command.arg("bash").arg(script).arg(package);
     let output = command.current_dir(&directory.0).output().expect("a shell");
-    if read(&directory, "said").is_empty() {
-        eprintln!("left out: systemd does not start in a container here");
+    if !testkit::require_that("systemd in a container", !read(&directory, "said").is_empty()) {
         return;
     }
     assert_eq!(

@@ -35,19 +35,8 @@ fn blocks(page: &str) -> Vec<(&str, &str)> {
 
 /// Whether a test can have namespaces of its own and finds its programs.
 fn can_run(programs: &[&str]) -> bool {
-    let probe = Command::new("unshare").args(NAMESPACES).arg("true").status();
-    if !probe.is_ok_and(|status| status.success()) {
-        eprintln!("left out: this user cannot make namespaces");
-        return false;
-    }
-    let missing = programs.iter().find(|name| {
-        let folders = std::env::var_os("PATH").unwrap_or_default();
-        !std::env::split_paths(&folders).any(|folder| folder.join(name).is_file())
-    });
-    if let Some(name) = missing {
-        eprintln!("left out: there is no {name}; scripts/test --install brings it");
-    }
-    missing.is_none()
+    testkit::require_namespaces(&NAMESPACES, "true")
+        && programs.iter().all(|name| testkit::require(name).is_some())
 }
 
 /// Runs the blocks of a page in a folder, and expects the answers that stand behind them. Gives the number of blocks.

@@ -25,10 +25,7 @@ const ECHO: &str = include_str!("php/echo.php");
 impl Application {
     /// Starts all of them. The folder has scripts that say what arrives. `None`: there is no PHP.
     fn start(pool: &str, files: &str, balancer: &str) -> Option<Self> {
-        if Php::program().is_none() {
-            eprintln!("left out: there is no php-fpm; scripts/test --install brings it");
-            return None;
-        }
+        testkit::require_some("php-fpm", Php::program())?;
         let folder = directory::Directory::create("php").expect("a new folder");
         let root = folder.0.join("www");
         for (name, text) in [

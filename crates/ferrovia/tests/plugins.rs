@@ -152,8 +152,7 @@ prometheus: {enabled: false}
 fn crowdsecs_bans_count_and_its_troubles_are_told() {
     let setup = Setup { web: PROXY, ..Setup::default() };
     let Some(mut crowdsec) = CrowdSec::new(setup.directory.path()) else {
-        eprintln!("left out: there is no CrowdSec; scripts/test --install brings it");
-        return;
+        return testkit::skip("CrowdSec");
     };
     crowdsec.start();
     crowdsec.tell(&["decisions", "add", "--ip", "203.0.113.7", "-d", "10m"]);
@@ -238,7 +237,7 @@ impl News {
 
 #[test]
 fn each_ban_counts_for_all_middlewares_and_for_the_next_program() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let (port, news) = News::start();

@@ -29,10 +29,7 @@ fn can_run() -> bool {
     command.args(["--reuid=nobody", "--regid=65534", "--clear-groups", "--"]);
     let output = command.args([env!("CARGO_BIN_EXE_ferrovia"), "version"]).output();
     let can_run = is_root && output.is_ok_and(|output| output.status.success());
-    if !can_run {
-        println!("left out: this needs root, and a program that others may start");
-    }
-    can_run
+    testkit::require_that("root, and a binary that other users can execute", can_run)
 }
 
 #[test]

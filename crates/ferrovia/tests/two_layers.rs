@@ -165,10 +165,7 @@ impl Layers {
 
     /// Starts HAProxy with the outer layer of the site that the page is made after.
     fn haproxy(&self) -> Option<(Proxy, SocketAddr)> {
-        if Command::new("haproxy").arg("-v").output().is_err() {
-            eprintln!("left out: there is no HAProxy; scripts/test --install installs it");
-            return None;
-        }
+        testkit::require("haproxy")?;
         let https = claim();
         let servers = self.nodes.iter().enumerate().map(|(number, node)| {
             let address = local(&node.port);

@@ -141,7 +141,7 @@ fn eventually(what: &str, proxy: &Proxy, mut is_so: impl FnMut() -> bool) {
 
 #[test]
 fn a_new_program_takes_over_without_a_lost_request() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -182,7 +182,7 @@ fn a_new_program_takes_over_without_a_lost_request() {
 
 #[test]
 fn updates_in_quick_succession_all_take_place() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -213,7 +213,7 @@ fn is_keeper(first: u32) -> bool {
 
 #[test]
 fn no_signal_is_lost_while_the_first_process_becomes_the_keeper() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -270,7 +270,7 @@ fn far_away(is_away: Arc<AtomicBool>, in_vain: Arc<AtomicUsize>) -> SocketAddr {
 
 #[test]
 fn a_new_program_waits_for_the_routes_of_the_old_one() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -297,7 +297,7 @@ fn a_new_program_waits_for_the_routes_of_the_old_one() {
 
 #[test]
 fn a_mistake_in_the_configuration_takes_no_route_away() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -328,7 +328,7 @@ fn a_mistake_in_the_configuration_takes_no_route_away() {
 
 #[test]
 fn datagrams_of_new_clients_reach_the_new_program() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -352,7 +352,7 @@ fn datagrams_of_new_clients_reach_the_new_program() {
 
 #[test]
 fn an_entry_point_that_the_new_program_does_not_have_is_closed() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -372,7 +372,7 @@ fn an_entry_point_that_the_new_program_does_not_have_is_closed() {
 
 #[test]
 fn a_program_that_does_not_run_takes_over_nothing() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -407,7 +407,7 @@ fn kill(process: u32) {
 
 #[test]
 fn after_a_crash_clients_wait_for_the_next_process() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
@@ -424,13 +424,11 @@ fn after_a_crash_clients_wait_for_the_next_process() {
 
 #[test]
 fn process_1_survives_a_crash() {
-    if !system::ADOPTS_CHILDREN {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let options = ["-pf", "--mount-proc", "--kill-child"];
-    let probe = Command::new("unshare").args(options).arg("true").status();
-    if !probe.is_ok_and(|status| status.success()) {
-        eprintln!("left out: this user cannot make namespaces");
+    if !testkit::require_namespaces(&options, "true") {
         return;
     }
     let site = Site::prepare();
@@ -455,7 +453,7 @@ fn process_1_survives_a_crash() {
 
 #[test]
 fn where_children_cannot_be_adopted_the_program_serves_on() {
-    if system::ADOPTS_CHILDREN {
+    if !testkit::require_that("portable build", !system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();

@@ -3,7 +3,6 @@
 #[path = "site/mod.rs"]
 mod site;
 
-use std::path::Path;
 use std::process::Command;
 
 use testkit::browser::Browser;
@@ -14,15 +13,9 @@ use crate::site::{Site, eventually};
 
 /// Where `scripts/test --install` unpacks it.
 fn wiki() -> Option<std::path::PathBuf> {
-    let target = Path::new(env!("CARGO_BIN_EXE_ferrovia")).ancestors().nth(2).expect("a folder");
-    let wiki = target.join("tools/dokuwiki");
-    if !wiki.join("doku.php").exists() || Php::program().is_none() {
-        eprintln!(
-            "left out: there is no DokuWiki or no php-fpm; scripts/test --install brings them"
-        );
-        return None;
-    }
-    Some(wiki)
+    let wiki = testkit::tools().join("dokuwiki");
+    testkit::require_some("php-fpm", Php::program())?;
+    testkit::require_that("DokuWiki", wiki.join("doku.php").exists()).then_some(wiki)
 }
 
 /// Writes a page of the wiki in the browser, and reads it.

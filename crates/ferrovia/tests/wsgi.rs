@@ -26,10 +26,7 @@ impl Application {
     fn start(balancer: &str) -> Option<Self> {
         let folder = directory::Directory::create("wsgi").expect("a new folder");
         fs::write(folder.0.join("echo.py"), include_str!("wsgi/echo.py")).expect("a file");
-        let Some(server) = serve(&folder.0) else {
-            eprintln!("left out: there is no uWSGI; scripts/test --install brings it");
-            return None;
-        };
+        let server = testkit::require_some("uwsgi", serve(&folder.0))?;
         let socket = folder.0.join("app.sock");
         let site = Site::start(&format!(
             "http:

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::env;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{self, Receiver};
@@ -28,13 +28,11 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts Chromium with an empty profile. Without one on this machine a test has to be left
-    /// out, which is said: `None`.
+    /// Starts Chromium with an empty profile, or skips the test.
     pub fn start() -> Option<Self> {
-        let Some(program) = program() else {
-            eprintln!("left out: no chromium on PATH (Debian: apt-get install chromium)");
-            return None;
-        };
+        let names = ["chromium", "chromium-browser", "google-chrome"];
+        let program =
+            crate::require_some("chromium", names.into_iter().find_map(crate::find_program))?;
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let profile = format!("ferrovia-browser-{}-{number}", std::process::id());
         let profile = env::temp_dir().join(profile);
@@ -301,26 +299,15 @@ fn complaint(event: &Value) -> Option<String> {
     }
 }
 
-fn program() -> Option<PathBuf> {
-    let path = env::var_os("PATH")?;
-    let names = ["chromium", "chromium-browser", "google-chrome"];
-    let all = env::split_paths(&path).flat_map(|folder| names.map(|name| folder.join(name)));
-    all.into_iter().find(|path| path.is_file())
-}
-
 fn is_root() -> bool {
     let output = Command::new("id").arg("-u").output();
     output.is_ok_and(|output| output.stdout.trim_ascii() == b"0")
 }
 
-/// The path of axe-core where `scripts/test` puts it; without it a test has to be left out, which is
-/// said: `None`.
-pub fn axe(target: &Path) -> Option<String> {
-    let found = fs::read_to_string(target.join("tools/node_modules/axe-core/axe.min.js")).ok();
-    if found.is_none() {
-        eprintln!("left out: axe-core is not installed (scripts/test does it where npm is)");
-    }
-    found
+/// Returns the source of axe-core, or skips the test.
+pub fn axe() -> Option<String> {
+    let source = fs::read_to_string(crate::tools().join("node_modules/axe-core/axe.min.js"));
+    crate::require_some("axe-core", source.ok())
 }
 
 static NEXT: AtomicU32 = AtomicU32::new(0);

@@ -10,7 +10,6 @@ use anyhow::{Result, bail};
 
 use crate::compare::differences;
 use crate::differs::Marks;
-use crate::redis::Redis;
 use crate::run::run;
 use crate::scenario::{Scenario, ScenarioFile};
 
@@ -129,7 +128,7 @@ fn report(file: &ScenarioFile, outcome: &Outcome, took: Duration, summary: &mut 
 fn run_one(file: &ScenarioFile, options: &Options) -> Outcome {
     let scenario = match file.read() {
         Ok(Scenario { ignored: Some(reason), .. }) => return Outcome::Ignored(reason),
-        Ok(Scenario { redis: true, .. }) if !Redis::is_installed() => {
+        Ok(Scenario { redis: true, .. }) if crate::require("redis-server").is_none() => {
             return Outcome::Ignored("redis-server is not installed".to_owned());
         }
         Ok(Scenario { later: Some(what), .. }) if options.leaves_out_later() => {

@@ -31,6 +31,7 @@ pub mod ports;
 pub mod proxy;
 pub mod rawdata;
 pub mod redis;
+mod requirements;
 pub mod rest;
 pub mod run;
 pub mod scenario;
@@ -38,3 +39,8 @@ pub mod upstream;
 pub mod wait;
 pub mod websocket;
 pub mod wire;
+
+pub use requirements::{
+    find_program, require, require_namespaces, require_python, require_some, require_that, skip,
+    tools,
+};

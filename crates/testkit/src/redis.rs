@@ -17,12 +17,6 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// Tells whether there is a `redis-server` on `PATH`.
-    pub fn is_installed() -> bool {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        std::env::split_paths(&path).any(|directory| directory.join(PROGRAM).is_file())
-    }
-
     /// Starts a server on a port of loopback, with further options, and waits until it listens.
     pub fn start(port: u16, options: &[&str]) -> Result<Self> {
         let name = format!("ferrovia-redis-{}-{port}", std::process::id());

@@ -24,7 +24,8 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     let nginx: Option<PathBuf> = options.path("--nginx")?;
     let binary = program::ferrovia(options.path("--ferrovia")?.as_deref(), "debug")?;
     options.end()?;
-    let nginx = nginx.or_else(ingresses::nginx).context("nginx is not installed")?;
+    let nginx =
+        nginx.or_else(|| testkit::find_program("nginx")).context("nginx is not installed")?;
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut all = Found::default();
     for seed in first.. {

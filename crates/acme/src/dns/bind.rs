@@ -29,10 +29,7 @@ const ZONE: &str =
 
 #[tokio::test]
 async fn a_real_server_takes_updates_where_a_name_is_delegated_to() {
-    if Command::new("named").arg("-v").output().is_err() {
-        eprintln!("left out: there is no BIND; scripts/test --install installs it");
-        return;
-    }
+    let Some(_) = testkit::require("named") else { return };
     let directory = Directory::create("bind").expect("a folder");
     let folder = &directory.0;
     let port = ReservedPort::claim().expect("a free port").number();

@@ -36,10 +36,7 @@ pub(crate) struct Authority {
 impl Authority {
     /// Starts it; `None` if there is no Pebble. `lifetime`: seconds that a certificate is valid.
     pub(crate) fn start(name: &str, lifetime: u64, pause: u64) -> Option<Self> {
-        if Command::new("pebble").arg("-version").output().is_err() {
-            eprintln!("left out: there is no Pebble; scripts/test --install installs it");
-            return None;
-        }
+        testkit::require("pebble")?;
         let directory = Directory::create(name).expect("a folder");
         let claim = || ReservedPort::claim().expect("a free port");
         let (port, dns_port, records_port) = (claim(), claim(), claim());

@@ -47,13 +47,14 @@ impl Request {
     }
 }
 
+/// The directory of an OWASP CRS 4 release, which `scripts/test` passes on.
+pub(super) fn core_rule_set() -> Option<String> {
+    testkit::require_some("OWASP CRS (CORE_RULE_SET)", std::env::var("CORE_RULE_SET").ok())
+}
+
 #[test]
 fn ordinary_requests_pass_and_attacks_do_not() {
-    let Ok(folder) = std::env::var("CORE_RULE_SET") else {
-        return eprintln!(
-            "left out: CORE_RULE_SET names no folder with a release of github.com/coreruleset/coreruleset"
-        );
-    };
+    let Some(folder) = core_rule_set() else { return };
     assert!(Path::new(&folder).join("rules").is_dir(), "{folder} has no rules");
     let requests = include_str!("requests.json");
     let Requests { clients, ordinary, attacks } =

@@ -61,16 +61,5 @@ impl Drop for Client {
 
 /// A Python that has aioquic, or none.
 pub(crate) fn python() -> Option<PathBuf> {
-    let target = Path::new(env!("CARGO_BIN_EXE_ferrovia")).ancestors().nth(2).expect("a folder");
-    let own = target.join("tools/http3/bin/python");
-    let has_it = |python: &PathBuf| {
-        let mut asking = Command::new(python);
-        asking.args(["-c", "import aioquic"]).stderr(Stdio::null());
-        asking.status().is_ok_and(|status| status.success())
-    };
-    let found = [own, "python3".into()].into_iter().find(has_it);
-    if found.is_none() {
-        println!("left out: there is no aioquic for Python; scripts/test --install brings it");
-    }
-    found
+    testkit::require_python("aioquic")
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -38,18 +38,6 @@ impl Drop for Program {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// Finds a program on `PATH` or among the tools that `scripts/test` unpacks.
-pub(crate) fn find(name: &str) -> Option<PathBuf> {
-    let target = Path::new(env!("CARGO_BIN_EXE_ferrovia")).ancestors().nth(2).expect("a folder");
-    let mut folders = vec![target.join("tools/consul/usr/bin")];
-    folders.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
-    let found = folders.into_iter().map(|folder| folder.join(name)).find(|path| path.is_file());
-    if found.is_none() {
-        eprintln!("left out: there is no {name}; scripts/test --install brings it");
-    }
-    found
 }
 
 pub(crate) fn port() -> (ReservedPort, SocketAddr) {

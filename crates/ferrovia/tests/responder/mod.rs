@@ -18,10 +18,7 @@ pub(crate) struct Responder {
 impl Responder {
     /// Starts it; `None` if there is no OpenSSL.
     pub(crate) fn start(folder: &Path) -> Option<Self> {
-        if Command::new("openssl").arg("version").output().is_err() {
-            eprintln!("left out: there is no OpenSSL; scripts/test --install installs it");
-            return None;
-        }
+        testkit::require("openssl")?;
         openssl(folder, &format!("req -x509 {KEY} -keyout ca.key -out ca.pem -subj /CN=Example"));
         openssl(
             folder,

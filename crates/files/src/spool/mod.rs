@@ -359,7 +359,8 @@ mod tests {
     #[test]
     fn a_full_disk_is_told_and_its_room_given_back() {
         let Ok(file) = File::options().write(true).open("/dev/full") else {
-            println!("skipped: there is no /dev/full");
+            // Only Linux and FreeBSD have the device, and CI runs on Linux.
+            assert!(std::env::var_os("FERROVIA_REQUIRE_TOOLS").is_none(), "missing /dev/full");
             return;
         };
         let full = Arc::new(Spool { file, length: AtomicU64::new(0) });

@@ -103,7 +103,11 @@ mod tests {
     fn an_answer_comes_from_the_address_that_was_asked() {
         for everywhere in ["0.0.0.0:0", "[::]:0"] {
             let Ok(server) = UdpSocket::bind(everywhere) else {
-                eprintln!("left out: this machine has no {everywhere}");
+                // The rule of `testkit::skip`; this crate is also checked alone, without that dependency.
+                assert!(
+                    std::env::var_os("FERROVIA_REQUIRE_TOOLS").is_none(),
+                    "cannot bind {everywhere}"
+                );
                 continue;
             };
             tell_destinations(&server).expect("an option");

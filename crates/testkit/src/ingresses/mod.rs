@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
@@ -39,14 +39,6 @@ pub struct Found {
     pub closed: Vec<String>,
     /// They come to another pod.
     pub elsewhere: Vec<String>,
-}
-
-/// Where nginx is, if it is installed.
-pub fn nginx() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    // Debian has it where users do not look.
-    let mut folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    folders.find_map(|folder| Some(folder.join("nginx")).filter(|file| file.is_file()))
 }
 
 /// Compares some sites.

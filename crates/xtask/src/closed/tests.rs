@@ -1,5 +1,4 @@
 use std::env;
-use std::process::Command;
 
 use super::*;
 
@@ -20,16 +19,16 @@ fn nobody_gets_into_translations() {
     let tests = env::current_exe().expect("a path");
     let binary = tests.ancestors().nth(2).expect("a folder").join("ferrovia");
     let options = ["--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"];
-    let has_namespaces = Command::new("unshare").args(options).arg("true").status();
-    if !program::is_program(&binary) || !has_namespaces.is_ok_and(|status| status.success()) {
-        eprintln!("left out: ferrovia is not built, or this user cannot make namespaces");
+    if !testkit::require_that("the ferrovia binary", program::is_program(&binary))
+        || !testkit::require_namespaces(&options, "true")
+    {
         return;
     }
     let mut search = Search::new(Prover { binary }, 2);
     for original in Original::ALL {
         match original.is_installed() {
             true => search.round(original, 1).expect("a comparison"),
-            false => eprintln!("left out: {} is not installed", original.name()),
+            false => testkit::skip(original.name()),
         }
     }
     assert!(search.found.is_empty(), "{}", search.summary());

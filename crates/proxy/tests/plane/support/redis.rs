@@ -30,10 +30,7 @@ impl Redis {
 
     /// Starts a server at an address of loopback.
     pub(crate) fn start_at(address: SocketAddr, options: &[&str]) -> Option<Self> {
-        if !redis::Redis::is_installed() {
-            println!("skipped: redis-server is not installed");
-            return None;
-        }
+        testkit::require("redis-server")?;
         let server = redis::Redis::start(address.port(), options).expect("redis-server starts");
         Some(Self { address, _server: server, _port: None })
     }
