@@ -113,7 +113,8 @@ impl Street {
         fs::write(&token, TOKEN).expect("a file");
         let text = format!(
             "entryPoints: {{web: {{address: '{web}', http3: {{}}}}}}\n\
-             providers: {{providersThrottleDuration: 1ms, kubernetesGateway: {{endpoint: 'http://{}', token: {}}}}}\n",
+             providers: {{providersThrottleDuration: 1ms, kubernetesGateway: {{endpoint: 'http://{0}', token: {1}}}, \
+             kubernetesCRD: {{endpoint: 'http://{0}', token: {1}}}}}\nping: {{manualRouting: true}}\n",
             cluster.address,
             token.display()
         );
@@ -175,7 +176,8 @@ impl Street {
         curl.args(["--resolve", &format!("{asked}:{port}:127.0.0.1")]);
         curl.args(["-H", &format!("Host: {host}"), "-w", " %{http_version} %{http_code}"]);
         let output = curl.arg(format!("https://{asked}:{port}/")).stderr(Stdio::null()).output();
-        let output = output.ok().filter(|output| output.status.code() != Some(2))?;
+        let output = output.ok().filter(|output| output.status.code() != Some(2));
+        let output = testkit::require_some("curl with HTTP/2", output)?;
         Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 }
@@ -303,5 +305,51 @@ fn without_its_authority_the_bank_is_closed() {
     for client in [None, Some("staff/ann")] {
         let answer = street.get(Some("vault.bank.test"), "vault.bank.test", client);
         assert_ne!(answer, "bank");
+    }
+}
+
+#[test]
+fn middlewares_of_a_reference_to_a_traefik_service_apply() {
+    let street = Street::open();
+    let apply = |kind: &str, name: &str, spec: Value| {
+        let mut object = object(kind, &format!("shop/{name}"), 5, spec);
+        if kind != "HTTPRoute" {
+            object["apiVersion"] = json!("traefik.io/v1alpha1");
+        }
+        street.cluster.apply(&format!("{}s", kind.to_lowercase()), object);
+    };
+    apply(
+        "TraefikService",
+        "pool",
+        json!({"weighted": {"services": [{"name": "web", "port": 80}]}}),
+    );
+    apply("Middleware", "deny", json!({"ipAllowList": {"sourceRange": ["192.0.2.1/32"]}}));
+    apply("Middleware", "allow", json!({"ipAllowList": {"sourceRange": ["127.0.0.1/32"]}}));
+    let cases = [
+        ("pool", "deny", "403"),
+        ("pool", "allow", "shop"),
+        ("ping@internal", "deny", "403"),
+        ("ping@internal", "allow", "OK"),
+    ];
+    for (index, (service, middleware, expected)) in cases.into_iter().enumerate() {
+        let reference = json!({"group": "traefik.io", "kind": "Middleware", "name": middleware});
+        let filters = json!([{"type": "ExtensionRef", "extensionRef": reference}]);
+        let backend = json!({"group": "traefik.io", "kind": "TraefikService", "name": service, "filters": filters});
+        let (name, rules) = (format!("gateway{index}"), json!([{"backendRefs": [backend]}]));
+        let host = format!("{name}.example");
+        apply(
+            "HTTPRoute",
+            &name,
+            json!({"parentRefs": [{"name": "gw"}], "hostnames": [host], "rules": rules}),
+        );
+        street.awaits(&host, &host, expected);
+
+        let backend = json!({"kind": "TraefikService", "name": service, "middlewares": [{"name": middleware}]});
+        for (name, services) in [("one", json!([backend])), ("two", json!([backend, backend]))] {
+            let host = format!("{name}{index}.example");
+            let routes = json!([{"match": format!("Host(`{host}`)"), "priority": 1000, "services": services}]);
+            apply("IngressRoute", &format!("{name}{index}"), json!({"routes": routes, "tls": {}}));
+            street.awaits(&host, &host, expected);
+        }
     }
 }

@@ -4,7 +4,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use config::decode_dynamic::{DynamicDecoded, Kind};
-use config::dynamic::{Answer, CertificateAndStores, Middleware, Router, Service, TlsCertificate};
+use config::dynamic::{
+    Answer, CertificateAndStores, Middleware, Router, Service, TlsCertificate, WeightedRoundRobin,
+    WeightedService,
+};
 use config::{Diagnostic, Place};
 use foldhash::{HashMap, HashMapExt};
 use provider::{EntryPoints, Source};
@@ -214,6 +217,14 @@ impl Outcome {
         let (content, seen) = (Arc::new(content), view.into_seen().into_iter().collect());
         Self { seen, content, statuses, owned, entry_points }
     }
+}
+
+/// A service that runs middlewares and then forwards to `target`, which another object defines.
+// Traefik: ignores the filters and middlewares of a reference to a TraefikService.
+pub(crate) fn with_middlewares(target: String, middlewares: Vec<String>) -> Service {
+    let services = vec![WeightedService { name: target, weight: Some(1) }];
+    let weighted = WeightedRoundRobin { services, ..WeightedRoundRobin::default() };
+    Service { middlewares, weighted: Some(weighted), ..Service::default() }
 }
 
 #[cfg(test)]

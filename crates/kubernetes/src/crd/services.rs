@@ -13,6 +13,7 @@ use super::translation::Translation;
 use super::tree;
 use crate::cluster::{Balancing, Kind, Lacks, PortName, Protocol, Servers, ServicePort};
 use crate::names::hash;
+use crate::translator::with_middlewares;
 
 /// Where requests go, and how.
 #[derive(Debug, Default, Deserialize)]
@@ -101,10 +102,23 @@ impl Translation<'_> {
         let target = (reference.namespace.as_str(), name.as_str());
         match reference.kind.as_str() {
             "TraefikService" => {
-                let called = self.name(&node, Kind::TraefikService, target, own)?;
+                let target = self.name(&node, Kind::TraefikService, target, own)?;
                 self.look_elsewhere(&node, Kind::TraefikService, (&namespace, name));
-                let name = called;
-                return Ok(Found { name, weight, made: None, place });
+                if reference.middlewares.is_empty() {
+                    return Ok(Found { name: target, weight, made: None, place });
+                }
+                let name = match called {
+                    Called::So(name) => name.clone(),
+                    Called::ByRole(role) => {
+                        let member = self.names.member(role, own, &name.replace('@', "-"), "");
+                        format!(
+                            "{member}-{}",
+                            hash(&format!("{target} {:?}", reference.middlewares))
+                        )
+                    }
+                };
+                let made = Some(with_middlewares(target, reference.middlewares));
+                return Ok(Found { name, weight, made, place });
             }
             "" | "Service" => {}
             other => {

@@ -22,7 +22,7 @@ use super::rules::{Match, with_hosts, without};
 use super::sessions::SessionPersistence;
 use super::spec::BackendRef;
 use crate::cluster::{Kind, Object, View};
-use crate::translator::Translated;
+use crate::translator::{Translated, with_middlewares};
 
 #[derive(Default, Deserialize)]
 #[serde(default, bound = "M: Default + DeserializeOwned")]
@@ -255,7 +255,10 @@ impl HttpRoutes<'_> {
 
     /// Adds the services of a rule. Gives the one that its router names.
     fn services<M>(&mut self, router: &str, ready: &Ready<'_, M>, path: &str) -> String {
-        if let [Found { backend: Some(Backend::Named(name)), .. }] = ready.backends.as_slice()
+        if let [Found { backend: Some(Backend::Named(name)), reference, .. }] =
+            ready.backends.as_slice()
+            && reference.filters.is_empty()
+            && ready.mirrors.is_empty()
             && name.ends_with("@internal")
         {
             return name.clone();
@@ -265,17 +268,20 @@ impl HttpRoutes<'_> {
         for (number, found) in ready.backends.iter().enumerate() {
             let to = &found.reference.to;
             let namespace = to.to.namespace(&self.route.namespace);
-            let name = format!("{router}-svc-{namespace}-{}-{number}", to.to.name);
+            let name =
+                format!("{router}-svc-{namespace}-{}-{number}", to.to.name.replace('@', "-"));
             let filters = &found.reference.filters;
-            let middlewares = match &found.backend {
-                Some(Backend::Servers(_)) => self.middlewares(&name, filters, path, &ready.place),
-                _ => Vec::new(),
-            };
             let name = match &found.backend {
-                Some(Backend::Named(name)) => name.clone(),
-                Some(Backend::Servers(servers)) => {
-                    let service = self.balancer(&name, servers, timeout, &ready.place);
-                    let service = Service { middlewares, ..service };
+                Some(Backend::Named(target)) if filters.is_empty() => target.clone(),
+                Some(backend) => {
+                    let middlewares = self.middlewares(&name, filters, path, &ready.place);
+                    let service = match backend {
+                        Backend::Named(target) => with_middlewares(target.clone(), middlewares),
+                        Backend::Servers(servers) => Service {
+                            middlewares,
+                            ..self.balancer(&name, servers, timeout, &ready.place)
+                        },
+                    };
                     self.mirrored(name, service, &found.mirrors, timeout, &ready.place)
                 }
                 None => {
