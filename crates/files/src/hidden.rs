@@ -24,7 +24,8 @@ impl Hidden {
             }
             let start = if is_path { "^" } else { "(^|/)" };
             let mut expression = start.to_owned();
-            let mut characters = inner.trim_start_matches('/').chars().peekable();
+            let inner = normalized(inner);
+            let mut characters = inner.chars().peekable();
             while let Some(c) = characters.next() {
                 match c {
                     '*' if characters.next_if_eq(&'*').is_some() => expression.push_str("(?s:.*)"),
@@ -45,7 +46,11 @@ impl Hidden {
 
     /// Tells whether a path in the folder, without a slash before it, is hidden or lies in something hidden.
     pub(crate) fn has(&self, path: &str) -> bool {
-        self.patterns.iter().any(|pattern| pattern.is_match(path))
+        if self.patterns.is_empty() {
+            return false;
+        }
+        let path = normalized(path);
+        self.patterns.iter().any(|pattern| pattern.is_match(&path))
     }
 
     /// Tells whether a file that a page would list is hidden.
@@ -53,6 +58,19 @@ impl Hidden {
         is_hidden(name) && !self.allows_dots
             || !self.patterns.is_empty() && self.has(&format!("{folder}{name}"))
     }
+}
+
+/// Drops the segments that the file system ignores, so that all spellings of a path compare equal.
+fn normalized(path: &str) -> String {
+    let mut normalized = String::with_capacity(path.len());
+    for segment in path.split('/').filter(|segment| !matches!(*segment, "" | ".")) {
+        normalized.push_str(segment);
+        normalized.push('/');
+    }
+    if !path.ends_with('/') {
+        normalized.pop();
+    }
+    normalized
 }
 
 #[cfg(test)]
@@ -79,5 +97,14 @@ mod tests {
         check("/a/**.txt", "a/b/c.txt", true);
         check("/a/**.txt", "a/b/c.txt.png", false);
         assert!(Hidden::new(&["a/b".to_owned()], false).is_err());
+    }
+
+    #[test]
+    fn empty_and_dot_segments_do_not_change_a_match() {
+        for path in ["/a/b/c.txt", "a//b/c.txt", "a/b///c.txt", "./a/./b/c.txt", "a/b/c.txt//"] {
+            check("/a/b/*.txt", path, true);
+            check("/a/b/*.png", path, false);
+        }
+        check("//a//b/./c", "a/b/c", true);
     }
 }

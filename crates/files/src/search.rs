@@ -283,7 +283,7 @@ impl Search {
     fn script(&self, folder: &OpenFolder, path: &str, path_info: String) -> Option<Outcome> {
         let is_plain =
             ![path, &path_info].iter().any(|it| it.contains(|c: char| c.is_ascii_control()));
-        if !is_script(path) || !is_plain || !folder.has_file(path) {
+        if !is_script(path) || !is_plain || self.hidden.has(path) || !folder.has_file(path) {
             return None;
         }
         // A link may lead to a new release, whose scripts are others although they have the same names.

@@ -396,3 +396,23 @@ fn a_script_need_not_be_readable() {
     std::fs::set_permissions(path, mode).expect("a mode");
     assert_eq!(script(&site, "/x.php"), Some(("/x.php".to_owned(), String::new())));
 }
+
+#[test]
+fn repeated_slashes_do_not_reach_hidden_files() {
+    let site = Site::new("slashes", |settings| {
+        settings.scripts = "php".to_owned();
+        settings.try_files = ["{path}", "{path}/page.html"].map(str::to_owned).to_vec();
+        settings.hide = ["/a/uploads/**.php", "/a/private/page.html"].map(str::to_owned).to_vec();
+    });
+    for path in ["a/x.php", "a/uploads/x.php", "a/private/page.html", "a/public/page.html"] {
+        site.folder.write(path, "text");
+    }
+    assert!(script(&site, "/a//x.php").is_some());
+    site.check("/a//public/", 200, "text");
+    for target in ["/a//uploads/x.php", "//a/uploads/x.php", "/a///uploads//x.php/info"] {
+        assert_eq!(script(&site, target), None, "{target}");
+    }
+    for target in ["/a//private/page.html", "//a/private/page.html", "/a/private/"] {
+        site.check(target, 404, "Not Found");
+    }
+}
