@@ -20,10 +20,20 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         Ok(password) => password,
         Err(error) => return crate::complain(&format!("the password cannot be read: {error}")),
     };
-    match bcrypt::hash(password, COST) {
+    match hash(&password) {
         Ok(hash) => crate::say(&format!("{name}:{hash}")),
-        Err(error) => crate::complain(&format!("the password cannot be hashed: {error}")),
+        Err(error) => crate::complain(&format!("failed to hash the password: {error}")),
     }
+}
+
+/// Hashes a password with bcrypt, which would ignore everything after 72 bytes.
+pub(crate) fn hash(password: &str) -> anyhow::Result<String> {
+    let length = password.len();
+    anyhow::ensure!(
+        length <= BYTES_MAX,
+        "it has {length} bytes, and bcrypt accepts at most {BYTES_MAX}"
+    );
+    Ok(bcrypt::hash(password, COST)?)
 }
 
 /// Reads a line; from a terminal, without showing it.
@@ -42,8 +52,10 @@ fn read_password(name: &str) -> std::io::Result<String> {
         tcsetattr(&input, OptionalActions::Now, shown)?;
         writeln!(std::io::stderr())?;
     }
-    read.map(|_| line.trim_end_matches(['\r', '\n']).to_owned())
+    // Editors on Windows start a file with a byte order mark.
+    read.map(|_| line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// As `htpasswd -B` and Go have it: some milliseconds for each login.
 const COST: u32 = 10;
+const BYTES_MAX: usize = 72;

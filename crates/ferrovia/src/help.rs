@@ -297,7 +297,7 @@ The exit code is 0 if the answer is 200, else 1.";
 
 const HASH_PASSWORD: &str = "\
 Asks for a password and shows the line that basicAuth wants: name and hash. In a Compose file, write
-each $ of it twice.
+each $ of it twice. A password has at most 72 bytes.
 
 Usage:
   ferrovia hash-password <name>

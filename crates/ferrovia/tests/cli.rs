@@ -315,3 +315,22 @@ fn compose_files_of_the_manual_have_no_mistakes() {
     }
     assert_eq!(number, 2);
 }
+
+#[test]
+fn hash_password_rejects_what_bcrypt_would_truncate() {
+    let folder = Folder::new();
+    let run = |input: &str| {
+        folder.write("password", input);
+        let file = fs::File::open(folder.0.join("password")).expect("a file");
+        command(&folder.0, &["hash-password", "ann"]).stdin(file).output().expect("it runs")
+    };
+    let longest = "é".repeat(36);
+    for input in [longest.clone(), format!("\u{feff}{longest}\r\n")] {
+        let line = String::from_utf8(run(&input).stdout).expect("text");
+        let hash = line.trim_end().strip_prefix("ann:").expect("a user");
+        assert!(bcrypt::verify(&longest, hash).expect("a hash"), "{input}");
+    }
+    let output = run(&format!("{longest}x"));
+    assert!(!output.status.success() && output.stdout.is_empty());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("73 bytes"));
+}

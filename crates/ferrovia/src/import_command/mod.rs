@@ -125,7 +125,7 @@ impl Options {
             format: self.format,
             folder: &folder_text,
             is_simple: self.is_simple,
-            hash: |password| bcrypt::hash(password, COST).ok(),
+            hash: |password| crate::hash_password::hash(password).ok(),
             new_password: logins::random,
         };
         let import = import::import(&settings, &files).map_err(|mistakes| {
@@ -241,8 +241,6 @@ fn refuse(problem: &str) -> ExitCode {
 }
 
 const PACKAGED: &str = include_str!("../../../../packaging/ferrovia.yml");
-/// As `ferrovia hash-password` has it.
-const COST: u32 = 10;
 
 #[cfg(test)]
 mod tests {
