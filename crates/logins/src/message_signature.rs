@@ -2,6 +2,7 @@
 //! draft-ietf-webbotauth-httpsig-protocol-01 says; older ones send a string in the place of a dictionary.
 
 use std::fmt::Write;
+use std::ops::RangeInclusive;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
@@ -19,8 +20,8 @@ pub struct PublicKeys(Vec<Key>);
 struct Key {
     id: String,
     key: PublicKey,
-    /// Seconds since 1970.
-    until: Option<u64>,
+    /// From `nbf` to `exp`, in seconds since 1970.
+    validity: RangeInclusive<u64>,
 }
 
 /// A key of Ed25519.
@@ -100,11 +101,11 @@ impl PublicKeys {
         Ok(Self(keys.take(KEYS_MAX).collect()))
     }
 
-    /// The key with a thumbprint, unless it has ended.
+    /// Returns the key with this thumbprint, if it is valid at `now`.
     #[must_use]
     pub fn get(&self, id: &str, now: u64) -> Option<PublicKey> {
         let key = self.0.iter().find(|key| key.id == id)?;
-        key.until.is_none_or(|until| now <= until.saturating_add(SKEW)).then_some(key.key)
+        key.validity.contains(&now).then_some(key.key)
     }
 }
 
@@ -119,7 +120,14 @@ impl Key {
         let shown = URL_SAFE_NO_PAD.encode(key);
         let shown = format!("{{\"crv\":\"Ed25519\",\"kty\":\"OKP\",\"x\":\"{shown}\"}}");
         let id = URL_SAFE_NO_PAD.encode(digest(&SHA256, shown.as_bytes()));
-        Some(Self { id, key, until: jwk.get("exp").and_then(Value::as_u64) })
+        // A key whose validity cannot be parsed is not used. Times may have a fraction (RFC 7519, 2).
+        let time = |name, default| match jwk.get(name) {
+            None | Some(Value::Null) => Some(default),
+            Some(value) => value.as_f64().map(|seconds| seconds as u64),
+        };
+        let validity =
+            time("nbf", 0)?.saturating_sub(SKEW)..=time("exp", u64::MAX)?.saturating_add(SKEW);
+        Some(Self { id, key, validity })
     }
 }
 
@@ -395,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_have_an_end_and_nobody_has_that_of_the_examples() {
+    fn keys_are_used_within_their_validity_and_the_example_key_never() {
         let read = |keys: &str| PublicKeys::read(format!("{{\"keys\": [{keys}]}}").as_bytes());
         let key = |x: &str, more: &str| {
             format!("{{\"kty\": \"OKP\", \"crv\": \"Ed25519\", \"x\": \"{x}\"{more}}}")
@@ -406,6 +414,12 @@ mod tests {
         );
         let ended = read(&key(own, ", \"exp\": 1000")).expect("a set");
         assert!(ended.get(id, 1060).is_some() && ended.get(id, 1061).is_none());
+        let later = read(&key(own, ", \"nbf\": 1000, \"exp\": 2000.5")).expect("a set");
+        let valid = [939, 940, 2060, 2061].map(|now| later.get(id, now).is_some());
+        assert_eq!(valid, [false, true, true, false]);
+        for invalid in [", \"exp\": \"1000\"", ", \"nbf\": []", ", \"exp\": -1"] {
+            assert_eq!(read(&key(own, invalid)).expect("a set").get(id, 500), None, "{invalid}");
+        }
         let example = key("JrQLj5P_89iXES9-vFgrIy29clF9CC_oPPsw3c5D0bs", "");
         let all = [example, key(own, ", \"use\": \"enc\""), key("AAAA", "")].join(",");
         assert!(read(&all).expect("a set").0.is_empty());
