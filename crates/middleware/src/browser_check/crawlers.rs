@@ -26,25 +26,30 @@ struct Crawler {
     domains: Vec<String>,
 }
 
-/// Whose addresses have proven what, for all checks. A network is looked up once a day.
+/// Results of forward-confirmed reverse DNS, shared by all bot challenges. An address is looked up once a day.
 pub(super) struct NameProofs {
     /// DNS servers to ask; `None`: those of the system.
     servers: Option<Vec<String>>,
-    known: Remembered<Proof>,
+    addresses: Remembered<Proof>,
+    /// Networks in which a lookup failed. Their other addresses get no benefit of the doubt.
+    suspects: Remembered<Suspicion>,
     places: Arc<Semaphore>,
     outside: Outside,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proof {
-    /// It is looked for, and the client passes meanwhile.
-    Sought,
-    Found,
-    /// This address has none. Another one of the network may have one, but does not pass before that is known.
-    Missing {
-        address: IpAddr,
-        next: u64,
-    },
+    /// The lookup is in progress, and the client passes meanwhile.
+    Pending,
+    Verified,
+    Unverified,
+}
+
+/// Times are seconds since 1970.
+#[derive(Clone, Copy)]
+struct Suspicion {
+    next_lookup: u64,
+    expires: u64,
 }
 
 type Words = &'static [&'static str];
@@ -91,10 +96,10 @@ const ANY_CRAWLER: Words = &["bot", "crawl", "spider", "archive", "http"];
 /// Seconds for which an answer is kept, and the same where there was none.
 const KEPT: u64 = 86_400;
 const KEPT_WITHOUT_ANSWER: u64 = 600;
-/// Seconds between two look-ups for a network that has proven nothing.
+/// Seconds between a failed lookup and the next one for the same network.
 const PAUSE: u64 = 60;
 const PATIENCE: Duration = Duration::from_secs(8);
-/// So many networks are looked up at the same time. Others prove nothing meanwhile.
+/// So many addresses are looked up at the same time. Others prove nothing meanwhile.
 const LOOKUPS_MAX: usize = 32;
 
 impl Welcome {
@@ -139,8 +144,8 @@ impl Welcome {
             .peekable();
         claimed.peek()?;
         let has = |crawler: &Crawler| {
-            let known = self.proofs.known.get(&crawler.tag(address), now);
-            known.is_some_and(|proof| matches!(*proof, Proof::Found))
+            let known = self.proofs.addresses.get(&crawler.address_tag(address), now);
+            known.is_some_and(|proof| *proof == Proof::Verified)
         };
         Some(claimed.any(has))
     }
@@ -154,10 +159,19 @@ impl Crawler {
         self.domains.iter().any(is_in)
     }
 
-    fn tag(&self, address: IpAddr) -> Tag {
-        let mut parts: Vec<&[u8]> = self.domains.iter().map(String::as_bytes).collect();
-        let network = Network::of(address);
-        parts.push(network.as_bytes());
+    fn address_tag(&self, address: IpAddr) -> Tag {
+        match address.to_canonical() {
+            IpAddr::V4(address) => self.tag(&address.octets()),
+            IpAddr::V6(address) => self.tag(&address.octets()),
+        }
+    }
+
+    fn network_tag(&self, address: IpAddr) -> Tag {
+        self.tag(Network::of(address).as_bytes())
+    }
+
+    fn tag(&self, client: &[u8]) -> Tag {
+        let parts: Vec<&[u8]> = self.domains.iter().map(String::as_bytes).chain([client]).collect();
         tag(&parts)
     }
 }
@@ -166,54 +180,69 @@ impl NameProofs {
     pub(super) fn new(servers: Option<Vec<String>>) -> Self {
         Self {
             servers,
-            known: Remembered::default(),
+            addresses: Remembered::default(),
+            suspects: Remembered::default(),
             places: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             outside: Outside::current(),
         }
     }
 
     fn have(self: &Arc<Self>, crawler: &Crawler, address: IpAddr, now: u64) -> bool {
-        let tag = crawler.tag(address);
-        let known = self.known.get(&tag, now);
-        let passes = match known.as_deref() {
-            Some(Proof::Found | Proof::Sought) => return true,
-            Some(Proof::Missing { address: other, next }) if *other == address || now < *next => {
-                return false;
-            }
-            Some(Proof::Missing { .. }) => false,
-            None => true,
-        };
+        let tag = crawler.address_tag(address);
+        if let Some(proof) = self.addresses.get(&tag, now) {
+            return *proof != Proof::Unverified;
+        }
+        let network = crawler.network_tag(address);
+        let suspicion = self.suspects.get(&network, now).map(|suspicion| *suspicion);
+        if suspicion.is_some_and(|suspicion| now < suspicion.next_lookup) {
+            return false;
+        }
         let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else { return false };
-        // Longer than the look-up takes, so that there is one at a time.
+        // Longer than the lookup takes, so that there is one at a time.
         let until = now + PATIENCE.as_secs() + 2;
-        let proof = if passes { Proof::Sought } else { Proof::Missing { address, next: until } };
-        self.known.insert(tag, until, Arc::new(proof), now);
+        match suspicion {
+            Some(suspicion) => {
+                self.suspect(network, Suspicion { next_lookup: until, ..suspicion }, now)
+            }
+            None => self.addresses.insert(tag, until, Arc::new(Proof::Pending), now),
+        }
         let (proofs, crawler) = (Arc::clone(self), crawler.clone());
         self.outside.start(async move {
             let _place = place;
-            proofs.look_up(tag, &crawler, address).await;
+            proofs.look_up(&crawler, address).await;
         });
-        passes
+        suspicion.is_none()
     }
 
-    async fn look_up(&self, tag: Tag, crawler: &Crawler, address: IpAddr) {
+    async fn look_up(&self, crawler: &Crawler, address: IpAddr) {
         let servers = self.servers.clone().unwrap_or_else(dns::system_servers);
         let name = dns::proven_name(&servers, address, |name| crawler.has(name));
-        let missing = |now| Proof::Missing { address, next: now + PAUSE };
-        let found = tokio::time::timeout(PATIENCE, name).await;
-        let now = now();
-        let (proof, lasts) = match found {
+        let (proof, lasts) = match tokio::time::timeout(PATIENCE, name).await {
             Ok(Ok(Some(name))) => {
-                tracing::debug!(%address, name, "a crawler is who it says");
-                (Proof::Found, KEPT)
+                tracing::debug!(%address, name, "crawler verified by reverse DNS");
+                (Proof::Verified, KEPT)
             }
             Ok(Ok(None)) => {
-                tracing::debug!(%address, "a client is not the crawler that it calls itself");
-                (missing(now), KEPT)
+                tracing::debug!(%address, "reverse DNS does not confirm the claimed crawler");
+                (Proof::Unverified, KEPT)
             }
-            Ok(Err(_)) | Err(_) => (missing(now), KEPT_WITHOUT_ANSWER),
+            Ok(Err(_)) | Err(_) => (Proof::Unverified, KEPT_WITHOUT_ANSWER),
         };
-        self.known.insert(tag, now + lasts, Arc::new(proof), now);
+        let (now, network) = (now(), crawler.network_tag(address));
+        self.addresses.insert(crawler.address_tag(address), now + lasts, Arc::new(proof), now);
+        if proof == Proof::Unverified {
+            self.suspect(
+                network,
+                Suspicion { next_lookup: now + PAUSE, expires: now + lasts },
+                now,
+            );
+        } else if let Some(suspicion) = self.suspects.get(&network, now) {
+            self.suspect(network, Suspicion { next_lookup: now, ..*suspicion }, now);
+        }
+    }
+
+    fn suspect(&self, network: Tag, suspicion: Suspicion, now: u64) {
+        self.suspects.insert(network, suspicion.expires, Arc::new(suspicion), now);
     }
 }
 
@@ -296,8 +325,14 @@ mod tests {
             settled(&welcome).await;
             assert_eq!(has(), is_one, "{client}");
         }
-        // Its neighbours need no look-up, and it is no other crawler.
+        // It does not vouch for its neighbours, and they do not harm it.
+        assert_eq!(welcome.is_known(GOOGLEBOT, address("192.0.2.8"), now()), Some(false));
         assert!(welcome.has(GOOGLEBOT, address("192.0.2.8"), now()));
+        settled(&welcome).await;
+        for (client, is_one) in [("192.0.2.8", false), ("192.0.2.9", false), ("192.0.2.7", true)] {
+            assert_eq!(welcome.has(GOOGLEBOT, address(client), now()), is_one, "{client}");
+        }
+        // It is no other crawler.
         assert!(welcome.has("mozilla/5.0 bingbot", address("192.0.2.7"), now()));
         settled(&welcome).await;
         assert!(!welcome.has("mozilla/5.0 bingbot", address("192.0.2.7"), now()));
