@@ -2,6 +2,7 @@
 
 mod attempts;
 mod factor;
+mod sessions;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -9,15 +10,14 @@ use std::time::Instant;
 
 use config::static_config::{Api, Editor as Settings};
 use http::HeaderValue;
-use logins::cookies::{CookieSettings, SameSite};
-use logins::shared::{self, End};
-use logins::{Purpose, Seals, now, random};
+use logins::{now, random};
 use provider::store::{Condition, Folder, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
 use self::attempts::Attempts;
+use self::sessions::{Session, Sessions};
 use super::asked::Asked;
 use super::people::{By, Person, Role};
 use super::refusal::Refused;
@@ -29,7 +29,7 @@ pub(super) struct Accounts {
     /// Makes whoever knows it the first owner.
     first: Mutex<Option<String>>,
     attempts: Attempts,
-    seals: OnceLock<Seals>,
+    sessions: Sessions,
     /// The hash of something that nobody knows.
     decoy: OnceLock<String>,
     /// One change at a time.
@@ -55,14 +55,6 @@ struct Account {
 }
 
 type Users = BTreeMap<String, Account>;
-
-/// What the cookie of a session has.
-#[derive(Serialize, Deserialize)]
-struct Session {
-    id: String,
-    name: String,
-    began: u64,
-}
 
 /// Somebody who has just logged in, with the cookie.
 pub(super) type Welcome = (Person, Vec<HeaderValue>);
@@ -132,7 +124,7 @@ impl Accounts {
             runtime,
             first: Mutex::default(),
             attempts: Attempts::default(),
-            seals: OnceLock::new(),
+            sessions: Sessions::default(),
             decoy: OnceLock::new(),
             changing: Mutex::default(),
         }
@@ -164,26 +156,11 @@ impl Accounts {
 
     /// Whose session it is.
     pub(super) fn of_session(&self, asked: &Asked) -> Result<Option<Person>, Refused> {
-        let Some((session, account)) = self.session(asked)? else { return Ok(None) };
-        Ok(Some(account.person(&session.name)))
-    }
-
-    fn session(&self, asked: &Asked) -> Result<Option<(Session, Account)>, Refused> {
-        let cookies = cookies().read(asked.cookies.iter(), asked.is_https);
-        if cookies.is_empty() {
+        let sessions = self.sessions.read(asked);
+        if sessions.is_empty() {
             return Ok(None);
         }
-        let users = self.users()?;
-        let open = |sealed: &String| {
-            let session = self.seals().open(purpose(&asked.host), sealed)?;
-            let session: Session = serde_json::from_slice(&session).ok()?;
-            let account = users.get(&session.name)?;
-            let is_over = session.began + SESSION_SECONDS <= now()
-                || session.began < account.since
-                || shared::has_ended(&session.key(), session.began);
-            (!is_over).then(|| (session, account.clone()))
-        };
-        Ok(cookies.iter().find_map(open))
+        Ok(user_of(&sessions, &self.users()?))
     }
 
     pub(super) fn log_in(&self, asked: &Asked) -> Result<Welcome, Refused> {
@@ -207,12 +184,8 @@ impl Accounts {
     }
 
     /// Ends the session that asks, here and at other nodes.
-    pub(super) fn log_out(&self, asked: &Asked) -> Result<Vec<HeaderValue>, Refused> {
-        if let Some((session, _)) = self.session(asked)? {
-            let end = End { at: now(), forgotten: session.began + SESSION_SECONDS + 60 };
-            shared::end(session.key(), end);
-        }
-        Ok(cookies().remove(1, asked.is_https))
+    pub(super) fn log_out(&self, asked: &Asked) -> Vec<HeaderValue> {
+        self.sessions.revoke(asked)
     }
 
     /// Makes the first owner.
@@ -365,25 +338,15 @@ impl Accounts {
     }
 
     fn welcome(&self, asked: &Asked, name: &str, account: &Account) -> Result<Welcome, Refused> {
-        let no_randomness = || Refused::failed("there is no randomness for a session");
-        let session = Session {
-            id: random().ok_or_else(no_randomness)?,
-            name: name.to_owned(),
-            began: now(),
-        };
-        let session = serde_json::to_vec(&session).unwrap_or_default();
-        let sealed = self.seals().seal(purpose(&asked.host), session).ok_or_else(no_randomness)?;
-        let cookies = cookies().write(&sealed, 0, asked.is_https).ok_or_else(no_randomness)?;
+        let cookies = self.sessions.issue(asked, name);
+        let cookies =
+            cookies.ok_or_else(|| Refused::failed("there is no randomness for a session"))?;
         Ok((account.person(name), cookies))
     }
 
     fn decoy(&self) -> &str {
         self.decoy
             .get_or_init(|| bcrypt::hash(random().unwrap_or_default(), COST).unwrap_or_default())
-    }
-
-    fn seals(&self) -> &Seals {
-        self.seals.get_or_init(|| Seals::new(""))
     }
 
     fn users(&self) -> Result<Users, Refused> {
@@ -417,10 +380,12 @@ impl Account {
     }
 }
 
-impl Session {
-    fn key(&self) -> String {
-        shared::ended_key("editor", "", "sid", &self.id)
-    }
+/// Returns the user of the first session that is valid for its account.
+fn user_of(sessions: &[Session], users: &Users) -> Option<Person> {
+    sessions.iter().find_map(|session| {
+        let account = users.get(&session.name).filter(|account| session.is_for(account))?;
+        Some(account.person(&session.name))
+    })
 }
 
 /// Makes the line for a list of users, such as that of `basicAuth`.
@@ -467,24 +432,7 @@ fn failed(error: impl std::fmt::Display) -> Refused {
     Refused::failed("the users cannot be read or written: see the log")
 }
 
-fn cookies() -> CookieSettings {
-    CookieSettings {
-        name: "ferrovia-editor".to_owned(),
-        path: "/".to_owned(),
-        domain: String::new(),
-        max_age: Some(SESSION_SECONDS),
-        same_site: SameSite::Strict,
-        is_http_only: true,
-        is_secure: false,
-    }
-}
-
-fn purpose(host: &str) -> Purpose<'_> {
-    Purpose { kind: "editor", name: "ferrovia-editor", place: host }
-}
-
 const USERS: &str = "editor/users";
-const SESSION_SECONDS: u64 = 12 * 3600;
 const PASSWORD_LENGTH_MIN: usize = 10;
 /// bcrypt looks no further.
 const PASSWORD_BYTES_MAX: usize = 72;

@@ -195,7 +195,7 @@ impl Editor {
             ("POST", ["first"]) => return Ok(welcome(self.accounts.begin(asked, api, settings)?)),
             ("POST", ["login"]) => return Ok(welcome(self.accounts.log_in(asked)?)),
             ("POST", ["logout"]) => {
-                return Ok(with_cookies(Answer::json(&json!({})), self.accounts.log_out(asked)?));
+                return Ok(with_cookies(Answer::json(&json!({})), self.accounts.log_out(asked)));
             }
             ("POST", ["password"]) => {
                 return Ok(welcome(self.accounts.set_password(asked, &person()?)?));

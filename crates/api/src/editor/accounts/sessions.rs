@@ -1,0 +1,89 @@
+//! Sessions of the editor's users, in encrypted cookies.
+
+use std::sync::OnceLock;
+
+use http::HeaderValue;
+use logins::cookies::{CookieSettings, SameSite};
+use logins::shared::{self, End};
+use logins::{Purpose, Seals, now, random};
+use serde::{Deserialize, Serialize};
+
+use super::Account;
+use crate::editor::asked::Asked;
+
+/// Issues, opens and revokes session cookies.
+#[derive(Default)]
+pub(super) struct Sessions {
+    seals: OnceLock<Seals>,
+}
+
+/// The content of a session cookie.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Session {
+    id: String,
+    pub(super) name: String,
+    began: u64,
+}
+
+impl Sessions {
+    /// Returns the sessions in a request that have not expired and are not revoked.
+    pub(super) fn read(&self, asked: &Asked) -> Vec<Session> {
+        let open = |sealed: &String| {
+            let session = self.seals().open(purpose(&asked.host), sealed)?;
+            let session: Session = serde_json::from_slice(&session).ok()?;
+            let is_over = session.began + SESSION_SECONDS <= now()
+                || shared::has_ended(&session.key(), session.began);
+            (!is_over).then_some(session)
+        };
+        cookies().read(asked.cookies.iter(), asked.is_https).iter().filter_map(open).collect()
+    }
+
+    /// Returns the `Set-Cookie` values of a new session, or `None` if the random number generator fails.
+    pub(super) fn issue(&self, asked: &Asked, name: &str) -> Option<Vec<HeaderValue>> {
+        let session = Session { id: random()?, name: name.to_owned(), began: now() };
+        let sealed = self.seals().seal(purpose(&asked.host), serde_json::to_vec(&session).ok()?)?;
+        cookies().write(&sealed, 0, asked.is_https)
+    }
+
+    /// Revokes the sessions in a request on all nodes. Returns the `Set-Cookie` values that delete the cookie.
+    pub(super) fn revoke(&self, asked: &Asked) -> Vec<HeaderValue> {
+        for session in self.read(asked) {
+            let end = End { at: now(), forgotten: session.began + SESSION_SECONDS + 60 };
+            shared::end(session.key(), end);
+        }
+        cookies().remove(1, asked.is_https)
+    }
+
+    fn seals(&self) -> &Seals {
+        self.seals.get_or_init(|| Seals::new(""))
+    }
+}
+
+impl Session {
+    /// Returns `true` if the session is valid for the account that has its name.
+    pub(super) fn is_for(&self, account: &Account) -> bool {
+        self.began >= account.since
+    }
+
+    fn key(&self) -> String {
+        shared::ended_key("editor", "", "sid", &self.id)
+    }
+}
+
+fn cookies() -> CookieSettings {
+    CookieSettings {
+        name: "ferrovia-editor".to_owned(),
+        path: "/".to_owned(),
+        domain: String::new(),
+        max_age: Some(SESSION_SECONDS),
+        same_site: SameSite::Strict,
+        is_http_only: true,
+        is_secure: false,
+    }
+}
+
+fn purpose(host: &str) -> Purpose<'_> {
+    Purpose { kind: "editor", name: "ferrovia-editor", place: host }
+}
+
+const SESSION_SECONDS: u64 = 12 * 3600;
