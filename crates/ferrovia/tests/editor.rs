@@ -1,5 +1,7 @@
 //! Changes of files through the API: what they do, who may make them, and how they are taken back.
 
+#[path = "editor/accounts.rs"]
+mod accounts;
 mod site;
 
 use std::fs;

@@ -49,7 +49,7 @@ struct Account {
     /// The time step whose code was used last: each counts once.
     #[serde(default)]
     used: u64,
-    /// Sessions that began before are over. Seconds since 1970.
+    /// Cookies of earlier releases are valid if they began at or after this time, in seconds since 1970.
     #[serde(default)]
     since: u64,
 }
@@ -208,7 +208,7 @@ impl Accounts {
             }
         })?;
         check_name(&name)?;
-        let account = Account::new(&password, Role::Owner, None)?;
+        let account = Account::new(hash(&password)?, Role::Owner, None);
         self.change(|users| {
             // Another one was faster.
             if !users.is_empty() {
@@ -225,10 +225,10 @@ impl Accounts {
     pub(super) fn set_password(&self, asked: &Asked, person: &Person) -> Result<Welcome, Refused> {
         let NewPassword { password, new } = read(asked)?;
         let old = self.own(asked, person, &password)?;
-        let account = Account { since: now(), password: hash(&new)?, ..old };
-        self.change(|users| {
-            *users.get_mut(&person.name).ok_or_else(nobody)? = account.clone();
-            Ok(())
+        let hash = hash(&new)?;
+        let account = self.change_own(&person.name, &old, |account| {
+            account.set_password(hash);
+            Ok(account.clone())
         })?;
         self.welcome(asked, &person.name, &account)
     }
@@ -236,10 +236,16 @@ impl Accounts {
     /// Sets up a second factor, or ends it.
     pub(super) fn set_factor(&self, asked: &Asked, person: &Person) -> Result<Value, Refused> {
         let Factor { password, secret, code, remove } = read(asked)?;
-        self.own(asked, person, &password)?;
+        let own = self.own(asked, person, &password)?;
+        let store = |factor, used| {
+            self.change_own(&person.name, &own, |account| {
+                (account.factor, account.used) = (factor, used);
+                Ok(())
+            })
+        };
         let Some(secret) = secret.filter(|_| !remove) else {
             if remove {
-                self.set_own_factor(person, None, 0)?;
+                store(None, 0)?;
                 return Ok(json!({"factor": false}));
             }
             let secret =
@@ -248,20 +254,22 @@ impl Accounts {
             return Ok(json!({"secret": secret, "uri": uri}));
         };
         let step = factor::step(&secret, code.as_deref().unwrap_or_default(), now());
-        self.set_own_factor(person, Some(secret), step.ok_or_else(Refused::code)?)?;
+        store(Some(secret), step.ok_or_else(Refused::code)?)?;
         Ok(json!({"factor": true}))
     }
 
-    fn set_own_factor(
+    /// Changes the current state of an account whose password was verified against `verified`. Verifying takes long
+    /// enough for an owner to change or replace the account in between.
+    fn change_own<T>(
         &self,
-        person: &Person,
-        factor: Option<String>,
-        used: u64,
-    ) -> Result<(), Refused> {
+        name: &str,
+        verified: &Account,
+        change: impl FnOnce(&mut Account) -> Result<T, Refused>,
+    ) -> Result<T, Refused> {
         self.change(|users| {
-            let account = users.get_mut(&person.name).ok_or_else(nobody)?;
-            (account.factor, account.used) = (factor, used);
-            Ok(())
+            let account =
+                users.get_mut(name).filter(|account| account.password == verified.password);
+            change(account.ok_or_else(|| Refused::login("the account has changed; log in again"))?)
         })
     }
 
@@ -275,7 +283,7 @@ impl Accounts {
     }
 
     /// Adds, changes or removes a user.
-    pub(super) fn manage(&self, asked: &Asked) -> Result<Value, Refused> {
+    pub(super) fn manage(&self, asked: &Asked, owner: &Person) -> Result<Value, Refused> {
         let Managed { name, password, role, hosts, remove } = read(asked)?;
         check_name(&name)?;
         if hosts.as_ref().is_some_and(|hosts| hosts.as_ref().is_some_and(Vec::is_empty)) {
@@ -283,6 +291,13 @@ impl Accounts {
         }
         let password = password.as_deref().map(hash).transpose()?;
         self.change(|users| {
+            // The caller may have been demoted or removed while the password was hashed.
+            if owner.by == By::Password {
+                let current = user_of(&self.sessions.read(asked), users);
+                current
+                    .ok_or_else(|| Refused::login("the session has ended"))?
+                    .check(Role::Owner)?;
+            }
             if remove {
                 users
                     .remove(&name)
@@ -293,19 +308,12 @@ impl Accounts {
                     account.hosts = hosts;
                 }
                 if let Some(password) = password {
-                    (account.password, account.since) = (password, now());
+                    account.set_password(password);
                 }
             } else {
                 let password =
                     password.ok_or_else(|| Refused::request("a new user needs a password"))?;
-                let account = Account {
-                    password,
-                    role: role.unwrap_or(Role::Viewer),
-                    hosts: hosts.flatten(),
-                    factor: None,
-                    used: 0,
-                    since: 0,
-                };
+                let account = Account::new(password, role.unwrap_or(Role::Viewer), hosts.flatten());
                 users.insert(name, account);
             }
             match users.values().any(|account| account.role == Role::Owner) {
@@ -338,7 +346,7 @@ impl Accounts {
     }
 
     fn welcome(&self, asked: &Asked, name: &str, account: &Account) -> Result<Welcome, Refused> {
-        let cookies = self.sessions.issue(asked, name);
+        let cookies = self.sessions.issue(asked, name, account);
         let cookies =
             cookies.ok_or_else(|| Refused::failed("there is no randomness for a session"))?;
         Ok((account.person(name), cookies))
@@ -356,22 +364,27 @@ impl Accounts {
         users.map(Option::unwrap_or_default).map_err(failed)
     }
 
-    fn change(
+    fn change<T>(
         &self,
-        change: impl FnOnce(&mut Users) -> Result<(), Refused>,
-    ) -> Result<(), Refused> {
+        change: impl FnOnce(&mut Users) -> Result<T, Refused>,
+    ) -> Result<T, Refused> {
         let _one = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut users = self.users()?;
-        change(&mut users)?;
+        let result = change(&mut users)?;
         let value = serde_json::to_value(&users).map_err(failed)?;
         self.runtime.block_on(self.store.put(USERS, value, Condition::Any)).map_err(failed)?;
-        Ok(())
+        Ok(result)
     }
 }
 
 impl Account {
-    fn new(password: &str, role: Role, hosts: Option<Vec<String>>) -> Result<Self, Refused> {
-        Ok(Self { password: hash(password)?, role, hosts, factor: None, used: 0, since: 0 })
+    fn new(hash: String, role: Role, hosts: Option<Vec<String>>) -> Self {
+        Self { password: hash, role, hosts, factor: None, used: 0, since: now() + 1 }
+    }
+
+    /// Also ends all sessions of the account.
+    fn set_password(&mut self, hash: String) {
+        (self.password, self.since) = (hash, now() + 1);
     }
 
     fn person(&self, name: &str) -> Person {
@@ -421,10 +434,6 @@ fn hash(password: &str) -> Result<String, Refused> {
         ));
     }
     bcrypt::hash(password, COST).map_err(failed)
-}
-
-fn nobody() -> Refused {
-    Refused::login("there is no such user any more")
 }
 
 fn failed(error: impl std::fmt::Display) -> Refused {

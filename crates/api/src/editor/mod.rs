@@ -188,10 +188,7 @@ impl Editor {
                 person_as(Role::Owner)?;
                 self.accounts.list()?
             }
-            ("POST", ["users"]) => {
-                person_as(Role::Owner)?;
-                self.accounts.manage(asked)?
-            }
+            ("POST", ["users"]) => self.accounts.manage(asked, &person_as(Role::Owner)?)?,
             ("POST", ["first"]) => return Ok(welcome(self.accounts.begin(asked, api, settings)?)),
             ("POST", ["login"]) => return Ok(welcome(self.accounts.log_in(asked)?)),
             ("POST", ["logout"]) => {

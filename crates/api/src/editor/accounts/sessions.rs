@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use http::HeaderValue;
 use logins::cookies::{CookieSettings, SameSite};
 use logins::shared::{self, End};
-use logins::{Purpose, Seals, now, random};
+use logins::{Purpose, Seals, Tag, now, random, tag};
 use serde::{Deserialize, Serialize};
 
 use super::Account;
@@ -23,6 +23,9 @@ pub(super) struct Session {
     id: String,
     pub(super) name: String,
     began: u64,
+    /// Binds the session to one account and one password, whatever the clock says. Cookies of earlier releases lack it.
+    #[serde(default)]
+    credential: Option<Tag>,
 }
 
 impl Sessions {
@@ -39,8 +42,14 @@ impl Sessions {
     }
 
     /// Returns the `Set-Cookie` values of a new session, or `None` if the random number generator fails.
-    pub(super) fn issue(&self, asked: &Asked, name: &str) -> Option<Vec<HeaderValue>> {
-        let session = Session { id: random()?, name: name.to_owned(), began: now() };
+    pub(super) fn issue(
+        &self,
+        asked: &Asked,
+        name: &str,
+        account: &Account,
+    ) -> Option<Vec<HeaderValue>> {
+        let credential = Some(credential(account));
+        let session = Session { id: random()?, name: name.to_owned(), began: now(), credential };
         let sealed = self.seals().seal(purpose(&asked.host), serde_json::to_vec(&session).ok()?)?;
         cookies().write(&sealed, 0, asked.is_https)
     }
@@ -62,12 +71,20 @@ impl Sessions {
 impl Session {
     /// Returns `true` if the session is valid for the account that has its name.
     pub(super) fn is_for(&self, account: &Account) -> bool {
-        self.began >= account.since
+        match self.credential {
+            Some(own) => own == credential(account),
+            None => self.began >= account.since,
+        }
     }
 
     fn key(&self) -> String {
         shared::ended_key("editor", "", "sid", &self.id)
     }
+}
+
+/// Each password hash has a random salt, so a new account of the same name differs even with the same password.
+fn credential(account: &Account) -> Tag {
+    tag(&[account.password.as_bytes()])
 }
 
 fn cookies() -> CookieSettings {
@@ -87,3 +104,21 @@ fn purpose(host: &str) -> Purpose<'_> {
 }
 
 const SESSION_SECONDS: u64 = 12 * 3600;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::editor::people::Role;
+
+    #[test]
+    fn cookies_of_earlier_releases_are_valid_until_the_account_changes() {
+        let session = format!(r#"{{"id": "a", "name": "tom", "began": {}}}"#, now());
+        let session: Session = serde_json::from_str(&session).expect("a session");
+        let stored = r#"{"password": "$2b$10$a", "role": "viewer", "hosts": null, "factor": null, "used": 0, "since": 0}"#;
+        let mut account: Account = serde_json::from_str(stored).expect("an account");
+        assert!(session.is_for(&account));
+        account.set_password("$2b$10$b".to_owned());
+        assert!(!session.is_for(&account));
+        assert!(!session.is_for(&Account::new("$2b$10$a".to_owned(), Role::Owner, None)));
+    }
+}
