@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
 use self::attempts::Attempts;
+use self::factor::Lockout;
 use self::sessions::{Session, Sessions};
 use super::asked::Asked;
 use super::people::{By, Person, Role};
@@ -49,6 +50,8 @@ struct Account {
     /// The time step whose code was used last: each counts once.
     #[serde(default)]
     used: u64,
+    #[serde(default)]
+    lockout: Lockout,
     /// Cookies of earlier releases are valid if they began at or after this time, in seconds since 1970.
     #[serde(default)]
     since: u64,
@@ -166,19 +169,12 @@ impl Accounts {
     pub(super) fn log_in(&self, asked: &Asked) -> Result<Welcome, Refused> {
         let Login { name, password, code } = read(asked)?;
         let account = self.prove(asked, &name, &password)?;
-        if let Some(secret) = &account.factor {
-            let step =
-                self.attempts.judge(&[&name, &asked.from.to_string()], Instant::now(), || {
-                    factor::step(secret, code.as_deref().unwrap_or_default(), now())
-                        .filter(|step| *step > account.used)
-                        .ok_or_else(Refused::code)
-                })?;
-            // Whoever has looked over a shoulder comes too late.
-            self.change(|users| {
-                let account = users.get_mut(&name).filter(|account| account.used < step);
-                account.ok_or_else(Refused::code)?.used = step;
-                Ok(())
-            })?;
+        if account.factor.is_some() {
+            // A login without a code only learns that it needs one.
+            let code = code.filter(|code| !code.is_empty()).ok_or_else(Refused::code)?;
+            if !self.change_own(&name, &account, |account| account.check_code(&code, now()))? {
+                return Err(Refused::code());
+            }
         }
         self.welcome(asked, &name, &account)
     }
@@ -379,12 +375,28 @@ impl Accounts {
 
 impl Account {
     fn new(hash: String, role: Role, hosts: Option<Vec<String>>) -> Self {
-        Self { password: hash, role, hosts, factor: None, used: 0, since: now() + 1 }
+        let lockout = Lockout::default();
+        Self { password: hash, role, hosts, factor: None, used: 0, lockout, since: now() + 1 }
     }
 
-    /// Also ends all sessions of the account.
+    /// Also ends all sessions of the account, and its lockout.
     fn set_password(&mut self, hash: String) {
         (self.password, self.since) = (hash, now() + 1);
+        self.lockout = Lockout::default();
+    }
+
+    /// Checks a code of the second factor, and records the result. Each code is accepted once.
+    fn check_code(&mut self, code: &str, now: u64) -> Result<bool, Refused> {
+        let Some(secret) = &self.factor else { return Ok(true) };
+        if let wait @ 1.. = self.lockout.remaining(now) {
+            return Err(Refused::too_many_codes(wait));
+        }
+        let step = factor::step(secret, code, now).filter(|step| *step > self.used);
+        match step {
+            Some(step) => (self.used, self.lockout) = (step, Lockout::default()),
+            None => self.lockout.record_failure(now),
+        }
+        Ok(step.is_some())
     }
 
     fn person(&self, name: &str) -> Person {

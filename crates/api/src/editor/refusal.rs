@@ -99,6 +99,13 @@ impl Refused {
         Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message)
     }
 
+    pub(super) fn too_many_codes(wait_seconds: u64) -> Self {
+        let message = format!(
+            "too many wrong codes: wait {wait_seconds} seconds, or ask an owner to reset the password"
+        );
+        Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message)
+    }
+
     /// What nobody asked for went wrong, such as a full disk.
     pub(super) fn failed(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", message)

@@ -1,7 +1,9 @@
 //! The editor's own users: sessions, concurrent changes and second factors.
 
 use std::thread;
+use std::time::{SystemTime, UNIX_EPOCH};
 
+use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
 use super::{SHOP, Stage, TOKEN, send};
@@ -69,4 +71,32 @@ fn a_concurrent_call_of_the_demoted_user_does_not_undo_the_demotion() {
             "{path}"
         );
     }
+}
+
+/// The TOTP code of the secret in RFC 6238, some time steps from now.
+fn code(steps_ahead: u64) -> String {
+    let step = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs() / 30;
+    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, b"12345678901234567890");
+    let tag = hmac::sign(&key, &(step + steps_ahead).to_be_bytes());
+    let word = &tag.as_ref()[usize::from(tag.as_ref()[19] & 15)..][..4];
+    let number = u32::from_be_bytes(word.try_into().expect("four bytes")) & 0x7fff_ffff;
+    format!("{:06}", number % 1_000_000)
+}
+
+#[test]
+fn wrong_codes_lock_the_account_until_an_owner_resets_the_password() {
+    let stage = start();
+    let cookie = add_user(&stage, "tom", "editor");
+    let secret = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ";
+    let factor = json!({"password": PASSWORD, "secret": secret, "code": code(0)});
+    assert_eq!(stage.call("POST factor", &cookie, &factor).0, 200);
+    let log_in = |code: &str| {
+        let body = json!({"name": "tom", "password": PASSWORD, "code": code});
+        stage.call("POST login", "Accept: */*", &body).0
+    };
+    assert_eq!(["", "", "", "x", "x", "x"].map(log_in), [401; 6]);
+    assert_eq!(log_in(&code(1)), 429);
+    manage(&stage, json!({"name": "tom", "password": PASSWORD}));
+    let code = code(1);
+    assert_eq!([log_in(&code), log_in(&code)], [200, 401]);
 }

@@ -2,6 +2,30 @@
 
 use aws_lc_rs::{hmac, rand};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+
+/// Exponential backoff after consecutive wrong codes (RFC 4226, 7.3). It is stored, so a restart does not reset it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Lockout {
+    failures: u32,
+    /// Seconds since 1970.
+    until: u64,
+}
+
+impl Lockout {
+    /// Returns the seconds until the next code is checked.
+    pub(super) fn remaining(&self, now: u64) -> u64 {
+        self.until.saturating_sub(now)
+    }
+
+    pub(super) fn record_failure(&mut self, now: u64) {
+        self.failures = self.failures.saturating_add(1);
+        if let Some(doublings) = self.failures.checked_sub(FAILURES_BEFORE_LOCKOUT) {
+            let delay = LOCKOUT_SECONDS_MIN.saturating_mul(2_u64.saturating_pow(doublings));
+            self.until = now + delay.min(LOCKOUT_SECONDS_MAX);
+        }
+    }
+}
 
 /// Makes a secret, as apps take it.
 pub(super) fn new_secret() -> Option<String> {
@@ -63,6 +87,9 @@ fn from_base32(text: &str) -> Option<Vec<u8>> {
 
 const LETTERS: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 const SECONDS: u64 = 30;
+const FAILURES_BEFORE_LOCKOUT: u32 = 3;
+const LOCKOUT_SECONDS_MIN: u64 = 30;
+const LOCKOUT_SECONDS_MAX: u64 = 86_400;
 /// RFC 4226, 4 asks for 128 bits.
 const SECRET_BYTES_MIN: usize = 16;
 
@@ -89,5 +116,17 @@ mod tests {
     fn a_secret_can_be_read_again() {
         let secret = new_secret().expect("randomness");
         assert_eq!(from_base32(&secret).map(|bytes| base32(&bytes)), Some(secret));
+    }
+
+    #[test]
+    fn a_year_allows_fewer_than_400_guesses() {
+        let (mut lockout, mut now, mut delays) = (Lockout::default(), 0, Vec::new());
+        while now < 365 * 86_400 {
+            lockout.record_failure(now);
+            delays.push(lockout.remaining(now));
+            now += lockout.remaining(now);
+        }
+        assert_eq!(delays[..5], [0, 0, 30, 60, 120]);
+        assert_eq!((delays.len(), delays.last()), (378, Some(&86_400)));
     }
 }
