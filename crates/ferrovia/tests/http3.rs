@@ -1,6 +1,6 @@
 //! HTTP/3 through the program, with a client that is not ours: `http3/client.py` uses aioquic.
 //!
-//! Without it the tests say so and pass; `scripts/test --install` brings it.
+//! `scripts/test --install` installs it.
 
 #[path = "http3/bad_days.rs"]
 mod bad_days;
