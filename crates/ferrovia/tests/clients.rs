@@ -360,6 +360,9 @@ from websockets.sync.client import connect
 
 url, authority = sys.argv[1], sys.argv[2]
 context = ssl.create_default_context(cafile=authority) if authority else None
+if context:
+    # Since Python 3.13 the default asks for extensions that the test CA does not write.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
 with connect(url, ssl=context, proxy=None, max_size=None) as socket:
     socket.send("hello")
     assert socket.recv() == "hello"
