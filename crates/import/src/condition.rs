@@ -2,11 +2,13 @@
 
 mod asked;
 mod changed_path;
+mod headers;
 
 use std::fmt::Write;
 
 pub(crate) use self::asked::{Asked, Choice};
 use self::changed_path::path_seen;
+pub(crate) use self::headers::is_forwarded_header;
 use crate::steps::{Known, Step, header_behind};
 use crate::view::View;
 
@@ -27,7 +29,7 @@ pub(crate) enum Condition {
 /// What kind of question cannot be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unknown {
-    /// How much there is of something, or what attacks look like: such refusals protect no secret.
+    /// A measure of load: such refusals protect no secret.
     Load,
     Other,
 }
@@ -197,9 +199,12 @@ impl Condition {
             Self::All(inner) => Self::all(inner.iter().map(|it| it.behind(steps))),
             Self::Any(inner) => Self::any(inner.iter().map(|it| it.behind(steps))),
             Self::Not(inner) => inner.behind(steps).negated(),
-            Self::Is(matcher @ ("Header" | "HeaderRegexp" | "Host" | "HostRegexp"), arguments) => {
+            Self::Is(
+                matcher @ ("Header" | "HeaderRegexp" | "Host" | "HostRegexp" | "AuthorityRegexp"),
+                arguments,
+            ) => {
                 let host = ["Host".to_owned(), arguments[0].clone()];
-                let asked = if matcher.starts_with("Host") { &host[..] } else { &arguments[..] };
+                let asked = if matcher.starts_with("Header") { &arguments[..] } else { &host[..] };
                 let [name, wanted] = asked else { return Self::Unknown(Unknown::Other) };
                 let text = match header_behind(steps, name) {
                     Known::Untouched => return self.clone(),

@@ -72,8 +72,6 @@ pub(crate) struct Way {
     is_settled: bool,
     /// Conditions see the headers that steps before them have changed, and nobody passes one that is not known for sure.
     is_strict: bool,
-    /// Nobody passes an item of this group whose condition is not known for sure.
-    pub(crate) strict_group: Option<&'static str>,
 }
 
 /// A way that was gone, and the service at its end.
@@ -96,16 +94,7 @@ impl Way {
     pub(crate) fn new(condition: Condition, name: &str, span: &Span) -> Self {
         let (name, span) = (name.to_owned(), span.clone());
         let (steps, view) = (Vec::new(), View::Same);
-        Self {
-            condition,
-            steps,
-            name,
-            span,
-            view,
-            is_settled: false,
-            is_strict: false,
-            strict_group: None,
-        }
+        Self { condition, steps, name, span, view, is_settled: false, is_strict: false }
     }
 
     /// A way as HAProxy and Caddy go it.
@@ -324,7 +313,10 @@ fn parts<'a>(
     let with = |effect| Cow::Owned(Item { effect, ..item.clone() });
     let refusal = || with(Effect::Answer(vec![Step::respond(403, &item.span)]));
     let sure = (seen.at_least(), Cow::Borrowed(item));
-    let is_needed = item.keeps_out() || item.group.is_some() && item.group == way.strict_group;
+    // Only plain steps may be omitted: anything else decides which upstream or file answers.
+    let is_plain =
+        matches!(&item.effect, Effect::Steps(steps) if !steps.iter().any(Step::changes_host));
+    let is_needed = item.keeps_out() || !way.is_strict && !is_plain;
     match (&item.effect, is_needed, way.is_strict) {
         (_, true, false) => {
             model.shut.push(item.span.clone());

@@ -22,6 +22,7 @@ mod report;
 mod size;
 mod source;
 mod steps;
+mod support;
 mod tree;
 mod value;
 mod view;
@@ -101,6 +102,9 @@ pub fn import(settings: &Settings<'_>, files: &RefCell<Files>) -> Result<Import,
         let reason =
             "answers 403 to all who may be meant: nobody knows what the request has by then";
         report.closed(span, reason, "write a router for those who belong there");
+    }
+    for span in &model.unknown_hosts {
+        report.denied(span, "the Host header for the upstream cannot be translated");
     }
     for span in &model.left_out {
         let reason = "nothing happens here: all conditions together would make too many rules";

@@ -37,6 +37,8 @@ pub(crate) struct Model {
     pub(crate) left_out: Vec<Span>,
     /// What keeps requests out in more places than before, for the same reason.
     pub(crate) shut: Vec<Span>,
+    /// Replacements of `Host` that cannot be translated. Their requests are denied.
+    pub(crate) unknown_hosts: Vec<Span>,
     /// Where the files will lie.
     pub(crate) folder: String,
     /// Somebody will go on with the files by hand, so they have only what matters.

@@ -108,6 +108,17 @@ impl Report {
         }
     }
 
+    /// Reports a line that is not translated and may decide access. The caller denies its requests.
+    pub(crate) fn denied(&mut self, span: &Span, cause: &str) {
+        let hint = "if the line protects nothing, remove it and import again; otherwise write a router for it";
+        self.closed(span, &format!("answers 403: {cause}"), hint);
+    }
+
+    /// Reports a directive that is not translated and cannot decide access.
+    pub(crate) fn omitted(&mut self, span: &Span, name: &str) {
+        self.missing(span, &format!("nothing happens here: Ferrovia has no {name:?}"), "");
+    }
+
     /// Comments are lines, too.
     pub(crate) fn comments(&mut self, files: &Files) {
         for (file, text) in files.texts() {

@@ -4,7 +4,7 @@ use crate::condition::{Condition, Layer};
 use crate::model::{Kind, Model};
 use crate::source::Span;
 use crate::tree::Tree;
-use crate::value::{Value, Variable};
+use crate::value::{Part, Value, Variable};
 
 /// One thing that happens to a request or its response.
 #[derive(Clone, Debug, PartialEq)]
@@ -58,6 +58,19 @@ pub(crate) struct HeaderChange {
     pub(crate) span: Span,
 }
 
+impl HeaderChange {
+    /// Returns `true` if it is meant to replace `Host`, but the upstream could get the client's: the `headers`
+    /// middleware cannot remove that header, and leaves it as it is if the new value is empty.
+    fn keeps_client_host(&self) -> bool {
+        let is_never_empty =
+            |part: &Part| matches!(part, Part::Text(_) | Part::Variable(Variable::Host));
+        let is_replaced = self.action == Action::Set
+            && self.value.unknown_part().is_none()
+            && self.value.0.iter().any(is_never_empty);
+        self.side == Side::Request && self.name.eq_ignore_ascii_case("host") && !is_replaced
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Request,
@@ -74,6 +87,13 @@ pub(crate) enum Action {
 }
 
 impl Step {
+    pub(crate) fn header(&self) -> Option<&HeaderChange> {
+        match self {
+            Self::Header(change) => Some(change),
+            Self::Other(_) => None,
+        }
+    }
+
     pub(crate) fn changes_path(&self) -> bool {
         let Self::Other(middleware) = self else { return false };
         PATHS.iter().any(|kind| middleware.body.get(kind).is_some())
@@ -298,6 +318,12 @@ pub(crate) fn middlewares(model: &mut Model, site: &str, steps: &[Step]) -> Vec<
     let mut names: Vec<String> = Vec::new();
     let mut rest = steps;
     while let Some((first, others)) = rest.split_first() {
+        let lost = rest.iter().map_while(Step::header).find(|it| it.keeps_client_host());
+        if let Some(HeaderChange { span, .. }) = lost {
+            model.unknown_hosts.push(span.clone());
+            names.extend(middlewares(model, site, &[Step::respond(403, span)]));
+            break;
+        }
         let Step::Header(header) = first else {
             let Step::Other(Middleware { wish, body, span, .. }) = first else { break };
             let wishes = [wish.clone(), format!("{site}-{wish}")];
@@ -307,11 +333,7 @@ pub(crate) fn middlewares(model: &mut Model, site: &str, steps: &[Step]) -> Vec<
         };
         let is_beside = |step: &&Step| matches!(step, Step::Header(it) if it.owner == header.owner);
         let length = rest.iter().take_while(is_beside).count();
-        let changes = rest[..length].iter().filter_map(|step| match step {
-            Step::Header(change) => Some(change),
-            Step::Other(_) => None,
-        });
-        let changes: Vec<&HeaderChange> = changes.collect();
+        let changes: Vec<&HeaderChange> = rest[..length].iter().filter_map(Step::header).collect();
         rest = &rest[length..];
         // The last middleware sees responses first, so a header goes before another of its name is added.
         for (is_success, end) in [(true, "headers-on-success"), (false, "headers")] {

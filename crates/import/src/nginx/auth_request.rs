@@ -4,6 +4,7 @@ use crate::condition::Condition;
 use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
 use crate::nginx::location::steps;
+use crate::nginx::modules::is_unknown_guard;
 use crate::nginx::pages::met;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -167,7 +168,11 @@ fn decides(line: &Directive) -> bool {
     match line.name() {
         "if" => !line.lines().iter().all(lets_in),
         "return" => !lets_in(line),
-        name => name == "rewrite" || name == "proxy_set_body" && !line.word(1).is_empty(),
+        name => {
+            name == "rewrite"
+                || is_unknown_guard(name) && line.word(1) != "off"
+                || name == "proxy_set_body" && !line.word(1).is_empty()
+        }
     }
 }
 

@@ -7,6 +7,32 @@ use crate::ranges::range;
 use crate::tree::Tree;
 
 impl Reader<'_> {
+    /// Makes the `proxyProtocol` settings for a `listen` line of a server. nginx closes connections without the header.
+    pub(super) fn proxy_protocol(
+        &mut self,
+        line: &Directive,
+        server: &[Directive],
+        balancers: Vec<String>,
+    ) -> Tree {
+        // One entry point serves IPv4 and IPv6, of which only one may have the option.
+        let port = |it: &Directive| it.word(1).rsplit(':').next().map(str::to_owned);
+        let is_plain = |it: &Directive| {
+            it.name() == "listen"
+                && port(it) == port(line)
+                && !it.has("proxy_protocol")
+                && !it.has("quic")
+        };
+        let is_required = !balancers.is_empty() && !server.iter().any(is_plain);
+        let reason = match is_required {
+            true => "connections from other addresses than those of set_real_ip_from are closed",
+            false => "who sends no PROXY header is served, too",
+        };
+        self.report.close(&line.span, reason);
+        Tree::new()
+            .with_any("trustedIPs", balancers)
+            .with_some("required", is_required.then_some(true))
+    }
+
     /// Takes over who says at an address whose a request is. Tells whether that is the same for all that is served there,
     /// so that Ferrovia knows clients as nginx does.
     pub(super) fn clients(&mut self, door: usize, servers: &[Scope<'_>]) -> bool {

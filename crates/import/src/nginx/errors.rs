@@ -6,8 +6,9 @@ use crate::model::Kind;
 use crate::nginx::Reader;
 use crate::nginx::auth_request::UNFORGED;
 use crate::nginx::location::is_pass;
-use crate::nginx::pages::is_met_by_server;
+use crate::nginx::pages::{is_met_by_server, scope_of_page};
 use crate::nginx::parse::Directive;
+use crate::nginx::reach::keeps_out;
 use crate::nginx::scope::Scope;
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
@@ -162,7 +163,17 @@ impl Reader<'_> {
             {
                 // The error keeps its status unless there is a `=`.
                 let rewrite = if words.contains(&"=") { status } else { rewrite };
-                let source = Tree::of("file", file);
+                let there = Scope::default()
+                    .inside(scope.http())
+                    .inside(scope.server())
+                    .inside(location.lines());
+                let source = self.error_page_with_headers(
+                    Tree::of("file", file),
+                    line,
+                    &there,
+                    scope,
+                    scene,
+                );
                 steps.push(self.page_step(line, page, &statuses, source, rewrite));
                 if !is_exact {
                     self.report.close(&line.span, SERVERS_REASON);
@@ -199,6 +210,10 @@ impl Reader<'_> {
             if !is_exact {
                 self.report.close(&line.span, SERVERS_REASON);
             }
+            let source = match scope_of_page(page, scope) {
+                Some(there) => self.error_page_with_headers(source, line, &there, scope, scene),
+                None => source,
+            };
             steps.push(self.page_step(line, page, &statuses, source, rewrite));
         }
         steps
@@ -236,6 +251,9 @@ impl Reader<'_> {
         scene: Option<&Scene>,
     ) -> Option<(String, Option<&'a str>)> {
         let lines = location.lines();
+        if lines.iter().any(keeps_out_of_page) {
+            return None;
+        }
         let line = |name: &str| lines.iter().find(|it| it.name() == name);
         if let Some(back) = line("return") {
             let text = scene?.value(back.word(2));
@@ -267,6 +285,11 @@ impl Reader<'_> {
 fn named<'a>(name: &str, scope: &Scope<'a>) -> Option<&'a Directive> {
     let is_meant = |it: &&Directive| it.name() == "location" && it.word(1) == name;
     scope.server().iter().find(is_meant).filter(|_| name.starts_with('@'))
+}
+
+/// Returns `true` for an access rule. The `return` of such a location is the page itself.
+fn keeps_out_of_page(line: &Directive) -> bool {
+    keeps_out(line) && line.name() != "return"
 }
 
 fn steps_of(item: &Item) -> &[Step] {

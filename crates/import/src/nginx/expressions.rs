@@ -67,6 +67,41 @@ pub(super) fn for_urls(pattern: &str) -> Option<(String, Option<usize>)> {
     Some((format!(r"{host}{start}{inner}{end}(\?.*)?$"), Some(groups + 1)))
 }
 
+/// Returns a portable regex that matches all that this one does: if need be without its lookarounds, or one for any text.
+pub(super) fn superset(pattern: &str) -> String {
+    let wider = || portable(&without_lookarounds(pattern).filter(|it| !it.is_empty())?);
+    portable(pattern).or_else(wider).unwrap_or_else(|| "^".to_owned())
+}
+
+/// A lookaround only rules matches out. `None`: its end is not certain.
+fn without_lookarounds(pattern: &str) -> Option<String> {
+    if [r"\Q", "[]", "[^]", "[:", "(?#", "(?x"].iter().any(|it| pattern.contains(it)) {
+        return None;
+    }
+    let mut kept = String::new();
+    let (mut depth, mut is_in_class, mut is_escaped) = (0_usize, false, false);
+    for (at, c) in pattern.char_indices() {
+        let was_inside = depth > 0;
+        let opens =
+            || ["(?!", "(?=", "(?<!", "(?<="].iter().any(|it| pattern[at..].starts_with(it));
+        match c {
+            _ if is_escaped => {}
+            '[' => is_in_class = true,
+            ']' => is_in_class = false,
+            '(' if !is_in_class && (was_inside || opens()) => depth += 1,
+            ')' if !is_in_class && was_inside => depth -= 1,
+            _ => {}
+        }
+        is_escaped = c == '\\' && !is_escaped;
+        match (was_inside, depth) {
+            (false, 0) => kept.push(c),
+            (true, 0) if pattern[at + 1..].starts_with(['?', '*', '+', '{']) => return None,
+            _ => {}
+        }
+    }
+    (depth == 0).then_some(kept)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

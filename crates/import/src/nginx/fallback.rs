@@ -23,6 +23,11 @@ pub(super) struct Fallback {
 }
 
 impl Fallback {
+    /// A service that needs nothing before it.
+    pub(super) fn to(service: String) -> Self {
+        Self { before: Vec::new(), service, misled: Condition::Never, needs_old_path: false }
+    }
+
     /// Gives what happens before the two services. Requests whose path would be wrong for the second only get the first.
     pub(super) fn before_both(self, first: &str, span: &Span) -> Vec<Item> {
         let mut items = Vec::new();

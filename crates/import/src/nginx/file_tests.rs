@@ -78,9 +78,32 @@ impl Reader<'_> {
     }
 }
 
+/// Returns `true` if omitting a line of an `if` serves no file that nginx kept back: the line is for requests that have
+/// no file, or it only skips rewrites for those that have one.
+pub(super) fn is_left_to_files(block: &Directive, line: &Directive, scope: &Scope<'_>) -> bool {
+    let is_own = |word: &&str| OWN_FILES.contains(&word.trim_end_matches(')'));
+    if file_test(block).is_none() || !block.arguments().iter().any(is_own) {
+        return false;
+    }
+    match line.name() {
+        "rewrite" => is_for_missing_files(block),
+        "return" => is_for_missing_files(block) && !line.word(1).starts_with(['4', '5']),
+        "break" => !scope.later(line).iter().any(|it| it.name() == "return"),
+        _ => false,
+    }
+}
+
 /// Refuses folders, where nginx led them elsewhere because they are no files.
 pub(super) fn no_folders(scene: &Scene) -> Option<Item> {
     let (span, _) = scene.without_file.as_ref().filter(|(_, is_for_folders)| *is_for_folders)?;
     let refusal = Effect::Answer(vec![Step::respond(404, span)]);
     Some(Item::new(Condition::is("PathRegexp", "/$"), refusal, span))
 }
+
+/// How an `if` names the file of the request.
+const OWN_FILES: [&str; 4] = [
+    "$request_filename",
+    "$document_root$uri",
+    "$document_root$document_uri",
+    "$document_root$fastcgi_script_name",
+];

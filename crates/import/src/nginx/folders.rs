@@ -220,7 +220,7 @@ pub(super) fn asks_folders(here: &Scope<'_>) -> bool {
 }
 
 /// The paths that a location is for.
-fn paths(location: &Directive) -> Condition {
+pub(super) fn paths(location: &Directive) -> Condition {
     let (sign, path) = (location.word(1), location.word(2));
     let expression = |flags: &str| {
         portable(path)
@@ -242,7 +242,11 @@ fn has_other_content(lines: &[Directive], here: &Scope<'_>) -> bool {
     let is_tried = |line| tries(line).0.iter().any(|it| it == "{path}");
     match lines.iter().any(is_pass) {
         true => asks_folders(here),
-        false => root(&there) != root(here) || !own_tries(&there).is_none_or(is_tried),
+        false => {
+            root(&there) != root(here)
+                || lines.iter().any(|it| it.name() == "types")
+                || !own_tries(&there).is_none_or(is_tried)
+        }
     }
 }
 

@@ -1,8 +1,11 @@
 //! Headers of requests and responses, and changed bodies.
 
+use crate::condition::Condition;
+use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
 use crate::nginx::auth_request::UNFORGED;
 use crate::nginx::cache::{CACHE_STATUS, has_cache};
+use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::nginx::simple::hides_password;
@@ -10,13 +13,15 @@ use crate::nginx::upstream::{Target, duration};
 use crate::nginx::variables::{Scene, is_header};
 use crate::source::Span;
 use crate::steps::{Action, HeaderChange, Side, Step};
+use crate::support::is_security_header;
 use crate::tree::Tree;
 use crate::value::{Part, Value, Variable};
 
 /// Which `Host` servers get.
 pub(super) struct Host {
     pub(super) is_passed: bool,
-    pub(super) step: Option<Step>,
+    /// What replaces it.
+    pub(super) items: Vec<Item>,
 }
 
 impl Reader<'_> {
@@ -50,6 +55,12 @@ impl Reader<'_> {
             if value.constant() == Some("") || is_own {
                 // nginx sends no empty headers, and Ferrovia says itself that there is HTTP/3.
                 self.report.unneeded(&line.span);
+                continue;
+            }
+            if let Some(unknown) = value.unknown_part().filter(|_| is_security_header(line.word(1)))
+            {
+                self.report.denied(&line.span, &format!("Ferrovia has no variable for {unknown}"));
+                steps.push(Step::respond(403, &line.span));
                 continue;
             }
             if let Some(unknown) = value.unknown_part() {
@@ -222,37 +233,42 @@ impl Reader<'_> {
 
     /// Without a line for it, servers get the name that `proxy_pass` has.
     pub(super) fn host_of(&mut self, scope: &Scope<'_>, scene: &Scene, target: &Target) -> Host {
-        let lines = scope.all(&["proxy_set_header"]);
+        let is_grpc = target.scheme.starts_with("grpc");
+        let lines = scope.all(&[if is_grpc { "grpc_set_header" } else { "proxy_set_header" }]);
         let line = lines.iter().rfind(|line| line.word(1).eq_ignore_ascii_case("host"));
-        let is_group = self.upstreams.contains_key(&target.authority);
-        let set = |reader: &Self, name: &str, span: &Span| Host {
-            is_passed: true,
-            step: Some(reader.change(
-                (Side::Request, Action::Set, "Host"),
-                Value::text(name),
-                span,
-            )),
+        let text = line.map_or("$proxy_host", |line| line.word(2));
+        let text = text.trim_end_matches(":$server_port").trim_end_matches(":$proxy_port");
+        let Some(line) = line.filter(|_| text != "$proxy_host") else {
+            let group = self.upstreams.get(&target.authority);
+            let set = group
+                .map(|it| self.new_host(Value::text(target.authority.as_str()), scene, &it.span));
+            return Host { is_passed: group.is_some(), items: Vec::from_iter(set) };
         };
-        let Some(line) = line else {
-            return match self.upstreams.get(&target.authority).map(|group| group.span.clone()) {
-                Some(span) => set(self, &target.authority, &span),
-                None => Host { is_passed: false, step: None },
-            };
+        let choices = scene.choices(text);
+        let span = &line.span;
+        let items = match &choices[..] {
+            [(Condition::Always, value)] => vec![self.new_host(value.clone(), scene, span)],
+            _ if choices.iter().any(|(condition, _)| !condition.is_known()) => {
+                vec![self.new_host(Value::unknown(text), scene, span)]
+            }
+            _ => {
+                let item = |(condition, value)| {
+                    let effect = Effect::Enter(vec![self.new_host(value, scene, span)]);
+                    Item { group: Some("host"), ..Item::new(condition, effect, span) }
+                };
+                choices.into_iter().map(item).collect()
+            }
         };
-        let text = line.word(2);
-        if text == "$proxy_host" {
-            return if is_group {
-                set(self, &target.authority, &line.span)
-            } else {
-                Host { is_passed: false, step: None }
-            };
-        }
-        let value =
-            scene.value(text.trim_end_matches(":$server_port").trim_end_matches(":$proxy_port"));
-        match value.constant() {
-            Some(name) if Some(name) != scene.host.as_deref() => set(self, name, &line.span),
-            _ => Host { is_passed: true, step: None },
-        }
+        Host { is_passed: true, items }
+    }
+
+    /// Sets `Host`, unless the value is the client's. Requests are denied where it cannot be translated.
+    pub(super) fn new_host(&self, value: Value, scene: &Scene, span: &Span) -> Item {
+        let is_own = value.is(&Variable::Host)
+            || value.constant().is_some_and(|it| Some(it) == scene.host.as_deref());
+        let step =
+            (!is_own).then(|| self.change((Side::Request, Action::Set, "Host"), value, span));
+        steps(Vec::from_iter(step), span)
     }
 
     pub(super) fn change(&self, change: (Side, Action, &str), value: Value, span: &Span) -> Step {
@@ -359,6 +375,7 @@ fn from_login(part: Part) -> Part {
 /// Tells whether Ferrovia sends the header anyway, or takes care of it.
 fn is_sent(name: &str, value: &Value, scene: &Scene, written: &str) -> bool {
     let scheme = if scene.is_tls { "https" } else { "http" };
+    let written = if value.constant().is_some() { "" } else { written };
     let is_host = value.is(&Variable::Host)
         || value.constant().is_some_and(|it| Some(it) == scene.host.as_deref());
     match name.to_lowercase().as_str() {
@@ -369,7 +386,7 @@ fn is_sent(name: &str, value: &Value, scene: &Scene, written: &str) -> bool {
                 || value.constant() == Some(scheme)
                 || written.contains("forwarded_proto")
         }
-        "x-forwarded-host" => is_host || written.contains("forwarded_host"),
+        "x-forwarded-host" => is_host || is_header(value, name),
         "x-forwarded-port" => {
             value.constant() == Some(&scene.port) || written.contains("forwarded_port")
         }

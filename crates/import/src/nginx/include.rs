@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use crate::nginx::media_types::UNREAD;
 use crate::nginx::parse::{Directive, parse};
 use crate::report::Report;
 use crate::source::{Files, Mistake, Span, below, is_pattern};
@@ -66,7 +67,8 @@ impl Includes<'_> {
     fn known(&mut self, path: &str, directive: &Directive) -> Option<Vec<Directive>> {
         let name = path.rsplit('/').next().unwrap_or_default();
         let text = match name {
-            "mime.types" | "fastcgi_params" | "fastcgi.conf" | "uwsgi_params" | "scgi_params" => "",
+            "mime.types" => return Some(vec![Directive::new(&[UNREAD], None, &directive.span)]),
+            "fastcgi_params" | "fastcgi.conf" | "uwsgi_params" | "scgi_params" => "",
             // Of certbot; it says what Ferrovia does anyway.
             "options-ssl-nginx.conf" => "",
             "proxy_params" => PROXY_PARAMS,

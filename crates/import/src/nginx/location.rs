@@ -10,13 +10,13 @@ use crate::flow::{Effect, Item};
 use crate::model::plain;
 use crate::nginx::Reader;
 use crate::nginx::access::unlimited;
-use crate::nginx::expressions::portable;
+use crate::nginx::expressions::{portable, superset};
 use crate::nginx::modules::{is_script_handler, is_unknown_guard};
 use crate::nginx::parse::Directive;
 use crate::nginx::reach::is_reached;
 use crate::nginx::rewrite::finds_all;
 use crate::nginx::scope::Scope;
-use crate::nginx::server::{UNKNOWN, answer};
+use crate::nginx::server::answer;
 use crate::nginx::statics::{lost_alias, own_tries};
 use crate::nginx::variables::{Scene, is_for_missing_files};
 use crate::source::Span;
@@ -68,9 +68,10 @@ impl Reader<'_> {
                 "=" => (Kind::Exact, Condition::is("Path", path)),
                 "~" | "~*" => {
                     let flags = if sign == "~*" { "(?i)" } else { "" };
-                    let pattern = portable(path).map(|pattern| format!("{flags}{pattern}"));
-                    let condition = pattern.map(|it| Condition::is("PathRegexp", it));
-                    (Kind::Pattern, condition.unwrap_or(UNKNOWN))
+                    (
+                        Kind::Pattern,
+                        Condition::is("PathRegexp", format!("{flags}{}", superset(path))),
+                    )
                 }
                 // A longer beginning without `^~` leaves the choice to the expressions.
                 "^~" => {
@@ -80,10 +81,7 @@ impl Reader<'_> {
                 _ => (Kind::Beginning(Reverse(path.len())), beginning(path)),
             };
             self.report.same(&block.span, &["http.routers.*.rule"]);
-            if condition == UNKNOWN {
-                found.extend(self.unknown_location(block).map(|item| (kind, item)));
-                continue;
-            }
+
             let inner = scope.inside(block.lines());
             let mut scene = Scene { is_exact: sign == "=", ..scene.clone() };
             if let Condition::Is("PathRegexp", found) = &condition {
@@ -154,18 +152,6 @@ impl Reader<'_> {
         item
     }
 
-    /// A location whose expression Ferrovia does not know is left out. If it refused something, all is refused.
-    fn unknown_location(&mut self, block: &Directive) -> Option<Item> {
-        if refuses_within(block.lines()) {
-            let reason = "answers 403 to everybody: Ferrovia does not know the expression";
-            self.report.closed(&block.span, reason, "write it without looking around");
-            return Some(answer(Step::respond(403, &block.span), &block.span));
-        }
-        let reason = "the location is left out: Ferrovia does not know the expression";
-        self.report.missing(&block.span, reason, "write it without looking around");
-        None
-    }
-
     /// What happens in a location that was chosen.
     pub(super) fn content(
         &mut self,
@@ -186,6 +172,9 @@ impl Reader<'_> {
                 scope.own().iter().for_each(|it| self.report.unneeded(&it.span));
                 return vec![answer(Step::respond(404, span), span)];
             }
+        }
+        if let Some(refusal) = self.rejected(scope) {
+            return vec![refusal];
         }
         if !is_server {
             scene.is_in_location = true;
@@ -339,18 +328,13 @@ pub(super) fn is_about_headers(block: &Directive) -> bool {
 }
 
 /// Of several locations only one counts.
-pub(super) const LOCATIONS: &str = "location";
+const LOCATIONS: &str = "location";
 /// Of several sets of headers only one counts.
 const HEADERS: &str = "headers";
 
 /// Tells whether a directive passes requests on to servers, or to a script.
 pub(super) fn is_pass(line: &Directive) -> bool {
     line.name().ends_with("_pass") || is_script_handler(line.name())
-}
-
-/// Tells whether something in a block passes requests on to servers that speak HTTP.
-pub(super) fn has_servers(lines: &[Directive]) -> bool {
-    lines.iter().any(|it| is_pass(it) && it.name() != "fastcgi_pass" || has_servers(it.lines()))
 }
 
 /// Tells whether a request may have another path behind these lines.

@@ -4,9 +4,11 @@
 
 mod accel;
 mod access;
+mod audit;
 mod auth_request;
 mod cache;
 mod clients;
+mod directives;
 mod errors;
 mod expressions;
 mod fallback;
@@ -17,10 +19,12 @@ mod include;
 mod later;
 mod leftovers;
 mod location;
+mod media_types;
 mod modules;
 mod names;
 mod new_address;
 mod next_location;
+mod page_headers;
 mod pages;
 mod parse;
 mod pass;
@@ -39,6 +43,7 @@ mod statics;
 mod stream;
 mod test;
 mod tls;
+mod try_files;
 mod upstream;
 mod variables;
 mod wsgi;
@@ -79,6 +84,8 @@ struct Reader<'a> {
     knows_clients: bool,
     /// Only what a person would write is wanted.
     is_simple: bool,
+    /// The file has the `http` block, so all that its servers inherit is known.
+    is_whole: bool,
     /// The sites with HTTPS, for a simple translation.
     secured: BTreeMap<String, Secured>,
 }
@@ -102,6 +109,7 @@ pub(crate) fn read(
         mistakes.push(Mistake { span: None, message });
         Vec::new()
     });
+    audit::audit(&mut directives);
     if is_simple {
         directives = simple::reduced(directives, &mut report);
     }
@@ -120,10 +128,10 @@ pub(crate) fn read(
         keeps_slashes: false,
         knows_clients: false,
         is_simple,
+        is_whole: directives.iter().any(|it| ["http", "stream"].contains(&it.name())),
         secured: BTreeMap::new(),
     };
-    let is_whole = directives.iter().any(|it| ["http", "stream"].contains(&it.name()));
-    if !is_whole {
+    if !reader.is_whole {
         reader.http(&directives);
     }
     for directive in directives.iter().filter(|it| it.name() == "http") {
@@ -186,8 +194,9 @@ impl Reader<'_> {
             }
         }
         // What holds at a place is looked for here, too, and must not be among thousands of servers.
-        let (blocks, rest): (Vec<&Directive>, Vec<&Directive>) =
-            lines.iter().partition(|line| line.block.is_some());
+        let (blocks, rest): (Vec<&Directive>, Vec<&Directive>) = lines
+            .iter()
+            .partition(|line| ["server", "upstream", "map", "geo"].contains(&line.name()));
         let settings: Vec<Directive> = rest.into_iter().cloned().collect();
         let servers: Vec<&Directive> =
             blocks.into_iter().filter(|block| block.name() == "server").collect();

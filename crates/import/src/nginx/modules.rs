@@ -3,6 +3,7 @@
 use crate::condition::Condition;
 use crate::flow::Item;
 use crate::nginx::Reader;
+use crate::nginx::audit::{cause, is_marker};
 use crate::nginx::auth_request::UNFORGED;
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
@@ -12,6 +13,23 @@ use crate::steps::{Action, HeaderChange, Side, Step};
 use crate::value::Value;
 
 impl Reader<'_> {
+    /// Denies all requests of a block that has, or inherits, a rejected directive.
+    pub(super) fn rejected(&mut self, scope: &Scope<'_>) -> Option<Item> {
+        let line = switched_on(scope, is_marker)?;
+        for other in scope.of_all_levels(&scope.names(is_marker)) {
+            if scope.word(other.name()) != Some("off") && other.word(1) != "off" {
+                self.report.denied(&other.span, &cause(other));
+            }
+        }
+        Some(answer(Step::respond(403, &line.span), &line.span))
+    }
+
+    /// The same for a whole server, unless one of its locations switches the module off.
+    pub(super) fn rejected_server(&mut self, scope: &Scope<'_>) -> Option<Item> {
+        let has_exception = switched_on(scope, is_marker).is_some() && switches_off(scope.own());
+        if has_exception { None } else { self.rejected(scope) }
+    }
+
     /// Refuses everybody where a module asks who somebody is.
     pub(super) fn unknown_login(&mut self, scope: &Scope<'_>) -> Option<Item> {
         let line = switched_on(scope, is_unknown_login)?;
@@ -86,7 +104,7 @@ impl Reader<'_> {
     }
 
     fn without_module(&mut self, line: &Directive, hint: &str) -> Item {
-        let reason = format!("answers 403 to everybody: Ferrovia has no {:?}", line.name());
+        let reason = format!("answers 403 to everybody: {}", cause(line));
         self.report.closed(&line.span, &reason, hint);
         answer(Step::respond(403, &line.span), &line.span)
     }
@@ -100,6 +118,10 @@ pub(super) fn switched_on<'a>(
     let lines = scope.names(is_meant).into_iter().filter_map(|name| scope.one(name));
     let on = lines.filter(|line| line.word(1) != "off");
     on.min_by_key(|line| (line.span.line, line.span.column))
+}
+
+fn switches_off(lines: &[Directive]) -> bool {
+    lines.iter().any(|it| is_marker(it.name()) && it.word(1) == "off" || switches_off(it.lines()))
 }
 
 /// Tells whether a directive of a module may keep somebody out.
@@ -124,7 +146,7 @@ fn is_unknown_login(name: &str) -> bool {
 /// Scripts may refuse a request in any phase.
 fn is_early_guard(name: &str) -> bool {
     let is_script = EARLY_SCRIPTS.iter().any(|start| name.starts_with(start));
-    is_script && !name.ends_with("_no_postpone") || name == "testcookie"
+    is_script && !name.ends_with("_no_postpone") || name == "testcookie" || is_marker(name)
 }
 
 const BUILT_IN: [&str; 4] = ["auth_basic", "auth_request", "auth_delay", "auth_http"];

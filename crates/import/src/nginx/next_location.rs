@@ -3,6 +3,7 @@
 use crate::flow::Item;
 use crate::nginx::Reader;
 use crate::nginx::location::is_pass;
+use crate::nginx::pages::may_be_answered;
 use crate::nginx::parse::Directive;
 use crate::nginx::reach::{NewPath, Next, is_reached};
 use crate::nginx::scope::Scope;
@@ -24,13 +25,17 @@ impl Reader<'_> {
         let new = new_path(line, scope, path);
         let next = new.next(&scope.later(line));
         let anything = NewPath { pattern: ".*", to: "$", is_past_patterns: false, here: new.here };
+        let serves_files = !scope.own().iter().chain(scope.location()).any(is_pass);
+        let is_protected = |path: &NewPath<'_>| {
+            path.may_be_refused(scope.server()) || serves_files && may_be_answered(path, scope)
+        };
         let is_refused = match next {
             Next::Stay => false,
             Next::Choice if !scene.is_led => {
                 return (true, self.led_on(line, scope, scene, (path, view)));
             }
-            Next::Depends { changes_path: true } => anything.may_be_refused(scope.server()),
-            _ => new.may_be_refused(scope.server()),
+            Next::Depends { changes_path: true } => is_protected(&anything),
+            _ => is_protected(&new),
         };
         if !is_refused {
             return (false, Vec::new());
@@ -87,7 +92,9 @@ impl Reader<'_> {
         if is_nested || !matches!(&path.reached(scope.server())[..], [only] if is_here(only)) {
             // A server for some paths would get requests that nginx gives to somebody else.
             let is_for_all = scope.innermost_location().is_none_or(|it| it.word(1) == "/");
-            if !is_for_all && scope.own().iter().chain(scope.location()).any(is_pass) {
+            let is_passed = scope.own().iter().chain(scope.location()).any(is_pass);
+            // A file that is served here may be the source of a script that another location runs.
+            if is_passed && !is_for_all || !is_passed && may_be_answered(&path, scope) {
                 let reason = "answers 403: nobody knows which location the new path belongs to";
                 self.report.closed(span, reason, hint);
                 return vec![answer(Step::respond(403, span), span)];

@@ -19,8 +19,7 @@ impl Reader<'_> {
         if !is_file || is_met_by_server(page, here, scene) {
             return None;
         }
-        let server = Scope::default().inside(here.http()).inside(here.server());
-        let (there, _) = chosen(page, server)?;
+        let there = scope_of_page(page, here)?;
         let own = here.innermost_location().map_or(here.server(), Directive::lines);
         let view = View::Fixed(page.to_owned());
         // A request from that location has passed every rule that does not depend on the path.
@@ -50,6 +49,12 @@ impl Reader<'_> {
             rest => format!("{}/{rest}", folder.trim_end_matches('/')),
         })
     }
+}
+
+/// Finds the block that nginx chooses for a page.
+pub(super) fn scope_of_page<'a>(page: &str, here: &Scope<'a>) -> Option<Scope<'a>> {
+    let server = Scope::default().inside(here.http()).inside(here.server());
+    chosen(page, server).map(|(there, _)| there)
 }
 
 /// Tells whether the server answers for a page, or leads it elsewhere, before it looks for a location.

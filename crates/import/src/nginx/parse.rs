@@ -13,6 +13,13 @@ pub(super) struct Directive {
 }
 
 impl Directive {
+    /// Makes a directive that stands for the one at `span`.
+    pub(super) fn new(words: &[&str], block: Option<Vec<Directive>>, span: &Span) -> Self {
+        let word =
+            |text: &&str| Word { text: (*text).to_owned(), span: span.clone(), is_quoted: false };
+        Self { words: words.iter().map(word).collect(), block, span: span.clone() }
+    }
+
     pub(super) fn name(&self) -> &str {
         self.word(0)
     }

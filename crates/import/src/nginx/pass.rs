@@ -88,6 +88,8 @@ impl Reader<'_> {
                 continue;
             }
             let mut inner = self.towards_servers(scope, scene, &target, path, span);
+            let host = self.host_of(scope, scene, &target);
+            inner.extend(host.items);
             // `$uri$is_args$args` is the path as it is by now.
             if has_uri && line.word(1).contains("uri$is_args") {
                 self.report.close(span, "the server gets the path with its escapes, such as %20");
@@ -103,8 +105,7 @@ impl Reader<'_> {
                 let step = Step::new_path(&found.regex, &found.replacement, span);
                 inner.push(Item::new(Condition::Always, Effect::NewPath(step, view), span));
             }
-            let host = self.host_of(scope, scene, &target);
-            inner.extend(host.step.map(|step| steps(vec![step], span)));
+
             let service = self.service(&target, scope, host.is_passed, span);
             let has_own_path = inner.iter().any(|item| match item.effect {
                 Effect::OldPath => scene.has_new_path || scene.led_on.is_some(),

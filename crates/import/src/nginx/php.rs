@@ -14,6 +14,7 @@ use crate::nginx::upstream::{Target, limits, url};
 use crate::nginx::variables::Scene;
 use crate::source::Span;
 use crate::steps::{Action, Side, Step};
+use crate::support::is_listed;
 use crate::tree::Tree;
 use crate::value::Value;
 
@@ -62,6 +63,7 @@ impl Reader<'_> {
         items.push(steps(self.compression(scope, span), span));
         items.extend(self.cache(scope, scene, "fastcgi"));
         items.push(steps(self.towards_scripts(scope, span, "fastcgi"), span));
+        items.extend(self.host_of_scripts(scope, scene, "fastcgi_param"));
         let params = self.params(scope, scene);
         let service = self.script_service(line, &script, scope, pattern, params);
         let served = Item::new(Condition::Always, Effect::Serve(service), span);
@@ -129,13 +131,29 @@ impl Reader<'_> {
         all
     }
 
+    /// Replaces `Host` where `HTTP_HOST` is not the client's.
+    pub(super) fn host_of_scripts(
+        &self,
+        scope: &Scope<'_>,
+        scene: &Scene,
+        directive: &str,
+    ) -> Option<Item> {
+        let line = scope.all(&[directive]).into_iter().rfind(|it| it.word(1) == "HTTP_HOST")?;
+        let value = scene.value(line.word(2).trim_end_matches(":$server_port"));
+        Some(self.new_host(value, scene, &line.span))
+    }
+
     /// Variables that Ferrovia does not send by itself.
     fn params(&mut self, scope: &Scope<'_>, scene: &Scene) -> Tree {
         let mut params = Tree::new();
         for line in scope.all(&["fastcgi_param"]) {
             self.report.same(&line.span, &["http.services.*.loadBalancer.fastcgi.params"]);
             let (name, value) = (line.word(1), scene.value(line.word(2)));
-            if OWN.contains(&name) && (line.word(2).contains('$') || line.word(2).is_empty()) {
+            if is_own_variable(name) && (line.word(2).contains('$') || line.word(2).is_empty()) {
+                if !is_usual_variable(name, line.word(2)) {
+                    let reason = format!("scripts get Ferrovia's own value of {name}");
+                    self.report.missing(&line.span, &reason, "");
+                }
                 continue;
             }
             let replaces = replaced_header(line, scene).is_some();
@@ -164,7 +182,7 @@ impl Reader<'_> {
                     self.report.missing(&line.span, &reason, "");
                     params = params.with(name, "");
                 }
-                None if name.starts_with("HTTP_") && name != "HTTP_HOST" => {}
+                None if name.starts_with("HTTP_") => {}
                 None => {
                     let reason = format!("scripts do not get the variable {name}");
                     self.report.missing(&line.span, &reason, "");
@@ -315,27 +333,38 @@ impl Reader<'_> {
     }
 }
 
-/// Variables that every script gets.
-pub(super) const OWN: [&str; 21] = [
-    "QUERY_STRING",
-    "REQUEST_METHOD",
-    "CONTENT_TYPE",
-    "CONTENT_LENGTH",
-    "SCRIPT_NAME",
-    "SCRIPT_FILENAME",
-    "REQUEST_URI",
-    "DOCUMENT_URI",
-    "DOCUMENT_ROOT",
-    "SERVER_PROTOCOL",
-    "REQUEST_SCHEME",
-    "HTTPS",
-    "GATEWAY_INTERFACE",
-    "SERVER_SOFTWARE",
-    "REMOTE_ADDR",
-    "REMOTE_PORT",
-    "SERVER_ADDR",
-    "SERVER_PORT",
-    "SERVER_NAME",
-    "PATH_INFO",
-    "REDIRECT_STATUS",
+fn is_own_variable(name: &str) -> bool {
+    OWN.iter().any(|(own, _)| *own == name)
+}
+
+/// Returns `true` if a parameter has the value that Ferrovia sends by itself.
+pub(super) fn is_usual_variable(name: &str, value: &str) -> bool {
+    // `script` reads the name of the file.
+    name == "SCRIPT_FILENAME"
+        || OWN.iter().any(|(own, values)| *own == name && is_listed(values, value))
+}
+
+/// Variables that every script gets, and how nginx's configurations write their values.
+const OWN: [(&str, &str); 21] = [
+    ("QUERY_STRING", "$query_string $args"),
+    ("REQUEST_METHOD", "$request_method"),
+    ("CONTENT_TYPE", "$content_type"),
+    ("CONTENT_LENGTH", "$content_length"),
+    ("SCRIPT_NAME", "$fastcgi_script_name"),
+    ("SCRIPT_FILENAME", ""),
+    ("REQUEST_URI", "$request_uri"),
+    ("DOCUMENT_URI", "$document_uri $uri"),
+    ("DOCUMENT_ROOT", "$document_root $realpath_root"),
+    ("SERVER_PROTOCOL", "$server_protocol"),
+    ("REQUEST_SCHEME", "$scheme"),
+    ("HTTPS", "$https"),
+    ("GATEWAY_INTERFACE", ""),
+    ("SERVER_SOFTWARE", "nginx/$nginx_version"),
+    ("REMOTE_ADDR", "$remote_addr"),
+    ("REMOTE_PORT", "$remote_port"),
+    ("SERVER_ADDR", "$server_addr"),
+    ("SERVER_PORT", "$server_port"),
+    ("SERVER_NAME", "$server_name $host"),
+    ("PATH_INFO", "$fastcgi_path_info $path_info $document_uri"),
+    ("REDIRECT_STATUS", ""),
 ];

@@ -7,16 +7,20 @@ use config::go_regex::GoRegex;
 use crate::condition::{Condition, Layer};
 use crate::flow::{Effect, Item};
 use crate::nginx::Reader;
+use crate::nginx::audit::{cause, is_marker};
 use crate::nginx::expressions::{for_urls, portable};
+use crate::nginx::file_tests::is_left_to_files;
 use crate::nginx::later::{asks_before_rewrite, is_before_break};
-use crate::nginx::location::{is_about_headers, is_pass};
+use crate::nginx::location::{is_about_headers, is_pass, refuses_within};
 use crate::nginx::modules::is_unknown_guard;
 use crate::nginx::new_address::{redirection, rewritten, with_groups};
 use crate::nginx::next_location::new_path;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
+use crate::nginx::server::{UNKNOWN, answer};
 use crate::nginx::variables::Scene;
 use crate::steps::Step;
+use crate::support::is_security_header;
 use crate::tree::Tree;
 use crate::view::View;
 
@@ -61,7 +65,11 @@ impl Reader<'_> {
     ) {
         self.report.same(&block.span, &["http.routers.*.rule"]);
         let asks_balancer = condition.rule(Layer::Http).contains("(`X-Forwarded-");
-        if asks_balancer && scene.trusted.is_empty() {
+        let is_replaced = asks_balancer && scene.trusted.is_empty();
+        // Rules see Ferrovia's own value of such a header, not the one that nginx denied.
+        let condition =
+            if is_replaced && refuses_within(block.lines()) { &UNKNOWN } else { condition };
+        if is_replaced {
             let reason =
                 "nobody believes what a balancer in front says, which may lead clients in a circle";
             let hint = "name the balancer in entryPoints.*.forwardedHeaders.trustedIPs";
@@ -102,35 +110,52 @@ impl Reader<'_> {
         let before = scene.matched.clone();
         scene.matched = scene.comparison(block).or(before.clone());
         for line in block.lines() {
-            if ["set", "return", "rewrite", "break"].contains(&line.name()) {
-                if self.rewriting(line, condition, &inner, scene, items) {
-                    break;
-                }
-                continue;
-            }
-            // They belong to the answer, or to the servers that get the request.
-            let has_answer = block.lines().iter().any(|it| it.name() == "return" || is_pass(it));
-            if (line.name() == "add_header" || is_pass(line)) && has_answer {
-                continue;
-            }
-            let is_header = ["add_header", "expires"].contains(&line.name());
-            if is_header && is_about_headers(block) && scene.is_in_location && condition.is_known()
-            {
-                continue;
-            }
-            if ["allow", "deny", "auth_basic"].contains(&line.name())
-                || is_unknown_guard(line.name())
-            {
-                self.report.closed(&line.span, "answers 403: it stands inside of an if", "");
-                let condition = condition.at_most();
-                let effect = Effect::Answer(vec![Step::respond(403, &line.span)]);
-                items.push(Item::new(condition, effect, &line.span));
+            if !condition.is_known() && is_left_to_files(block, line, &inner) {
+                self.report.missing(
+                    &line.span,
+                    "the rule is left out: no matcher knows its condition",
+                    "",
+                );
+            } else if !["set", "return", "rewrite", "break"].contains(&line.name()) {
+                items.extend(self.setting_inside(block, line, condition, scene));
+            } else if self.rewriting(line, condition, &inner, scene, items) {
                 break;
             }
-            let reason = "nothing happens here: it stands inside of an if";
-            self.report.missing(&line.span, reason, "write a router for the condition");
         }
         scene.matched = before;
+    }
+
+    /// Handles a line of an `if` that is no part of the rewrite phase. Returns the denial that replaces it.
+    fn setting_inside(
+        &mut self,
+        block: &Directive,
+        line: &Directive,
+        condition: &Condition,
+        scene: &Scene,
+    ) -> Option<Item> {
+        let name = line.name();
+        let has = |is_meant: fn(&Directive) -> bool| block.lines().iter().any(is_meant);
+        // These belong to the answer, to the upstream or to `headers_by_condition`.
+        let is_read = is_pass(line)
+            || name == "add_header" && has(|it| it.name() == "return")
+            || ["add_header", "expires"].contains(&name)
+                && is_about_headers(block)
+                && scene.is_in_location
+                && condition.is_known();
+        if is_read {
+            return None;
+        }
+        let protects = ["allow", "deny", "auth_basic"].contains(&name)
+            || is_unknown_guard(name)
+            || name == "add_header" && is_security_header(line.word(1));
+        if !protects || *condition == Condition::Never {
+            let reason = "nothing happens here: it stands inside of an if";
+            self.report.missing(&line.span, reason, "write a router for the condition");
+            return None;
+        }
+        let inside = format!("unsupported {name:?} inside of an if");
+        self.report.denied(&line.span, &if is_marker(name) { cause(line) } else { inside });
+        Some(denial(condition, line))
     }
 
     /// Tells whether a text depends on who the client is, also by variables of `map` and `set`.
@@ -201,14 +226,6 @@ impl Reader<'_> {
                 *condition == Condition::Always
             }
             "break" => {
-                let is_answered = || scope.later(line).iter().any(|it| it.name() == "return");
-                if !condition.is_known() && is_answered() {
-                    let reason = "answers 403: nobody knows for whom the return behind it is";
-                    self.report.closed(span, reason, "write a router for them");
-                    let refused = Effect::Answer(vec![Step::respond(403, span)]);
-                    items.push(Item::new(condition.at_most(), refused, span));
-                    return false;
-                }
                 self.report.same(span, &["http.routers.*.rule"]);
                 let item = Item::new(condition.clone(), Effect::Enter(Vec::new()), span);
                 items.extend(self.certain(item));
@@ -219,19 +236,14 @@ impl Reader<'_> {
         }
     }
 
-    /// Drops a rule whose condition nobody knows, unless it refuses something.
+    /// Replaces a rule whose condition is not known by a denial of all requests that may meet it.
     fn certain(&mut self, item: Item) -> Option<Item> {
         if item.condition.is_known() {
             return (item.condition != Condition::Never).then_some(item);
         }
-        if item.protects() {
-            let condition = self.refusal(&item.span, &item.condition);
-            let effect = Effect::Answer(vec![Step::respond(403, &item.span)]);
-            return (condition != Condition::Never).then_some(Item { condition, effect, ..item });
-        }
-        let reason = "the rule is left out: no matcher knows its condition";
-        self.report.missing(&item.span, reason, "");
-        None
+        let condition = self.refusal(&item.span, &item.condition);
+        let effect = Effect::Answer(vec![Step::respond(403, &item.span)]);
+        Some(Item { condition, effect, ..item })
     }
 
     /// Reads `return 301 https://…`, `return 200 "text"` and `return 444`.
@@ -298,8 +310,8 @@ impl Reader<'_> {
         let is_address =
             ["http://", "https://", "$scheme"].iter().any(|start| to.starts_with(start));
         let (Some(known), Some((url, query))) = (portable(pattern), for_urls(pattern)) else {
-            let reason = "the rule is left out: Ferrovia does not know the expression";
-            self.report.missing(span, reason, "write it without looking around");
+            self.report.denied(span, &format!("unsupported regex {pattern}"));
+            items.push(denial(condition, line));
             return false;
         };
         let matched = match finds_all(pattern) {
@@ -322,8 +334,8 @@ impl Reader<'_> {
             let found =
                 leads_away.then(|| rewritten(&to, drops_query, known, scene, is_permanent, line));
             let Some(step) = found.flatten() else {
-                let reason = "the rule is left out: the new address depends on something unknown";
-                self.report.missing(span, reason, "");
+                self.report.denied(span, "the new address has an unsupported variable");
+                items.push(denial(&condition, line));
                 return false;
             };
             let mut steps = self.response_headers(scope, scene);
@@ -345,7 +357,7 @@ impl Reader<'_> {
         }
         let (path, new_query) =
             to.split_once('?').map_or((to.as_str(), ""), |(path, query)| (path, query));
-        if !new_query.is_empty() {
+        if !new_query.is_empty() || drops_query {
             let reason = "the path is another one, and the query stays as it was";
             self.report.missing(span, reason, "");
         }
@@ -408,6 +420,11 @@ impl Reader<'_> {
         items.extend(self.certain(Item::new(condition, effect, span)));
         is_over
     }
+}
+
+/// Denies all requests that may meet a condition.
+fn denial(condition: &Condition, line: &Directive) -> Item {
+    Item { condition: condition.at_most(), ..answer(Step::respond(403, &line.span), &line.span) }
 }
 
 /// Tells whether the expression of a rewrite finds every path.

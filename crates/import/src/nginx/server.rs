@@ -6,7 +6,7 @@ use crate::condition::{Condition, Unknown};
 use crate::flow::{Effect, Flow, Item, Way};
 use crate::model::{Model, plain};
 use crate::nginx::Reader;
-use crate::nginx::location::{LOCATIONS, has_servers, steps};
+use crate::nginx::location::steps;
 use crate::nginx::names::{Claim, Name, Rank, claims};
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -128,9 +128,8 @@ impl Reader<'_> {
             settings.idle_timeout = settings.idle_timeout.take().or(idle).filter(|it| it != "3m");
             settings.keeps_aliases |= scope.keeps_aliases();
             if line.has("proxy_protocol") && settings.proxy_protocol.is_none() {
-                let balancers = scope.balancers();
-                self.report.close(&line.span, "who sends no PROXY header is served, too");
-                settings.proxy_protocol = Some(Tree::new().with_any("trustedIPs", balancers));
+                let proxied = self.proxy_protocol(line, block.lines(), scope.balancers());
+                self.model.doors[door].proxy_protocol = Some(proxied);
             }
             let is_default = line.has("default_server") || line.has("default");
             listeners.push(Listener { server, door, port: port.to_owned(), is_default });
@@ -143,12 +142,8 @@ impl Reader<'_> {
             self.report.same(&line.span, &["http.routers.*.rule"]);
             for text in line.arguments() {
                 let found = Name::parse(text, number);
-                if found.iter().any(|name| name.condition().is_none()) {
-                    let reason = format!("nobody gets to this server by the name {text:?}");
-                    self.report.missing(&line.span, &reason, "write a HostRegexp that Go knows");
-                    continue;
-                }
-                names.extend(found);
+                // The audit has added a server that denies the others.
+                names.extend(found.into_iter().filter(|name| name.condition().is_some()));
             }
         }
         names
@@ -263,9 +258,7 @@ impl Reader<'_> {
         for (index, (hosts, items)) in ways.into_iter().enumerate() {
             let tls = tls.as_ref().filter(|_| index == 0);
             let flow = Flow { site: &site, doors: &doors, answers_have_headers: true, tls };
-            let mut way = Way::new(hosts, name, &block.span);
-            // A server must not get a path that may be for another location.
-            way.strict_group = has_servers(block.lines()).then_some(LOCATIONS);
+            let way = Way::new(hosts, name, &block.span);
             if !flow.run(&mut self.model, &items, way) {
                 let reason = "answers 403 to some: the conditions make too many combinations";
                 self.report.closed(&block.span, reason, "write routers for them");
@@ -275,7 +268,9 @@ impl Reader<'_> {
 
     /// What a server does before it looks for a location, and its locations.
     pub(super) fn server_items(&mut self, scope: &Scope<'_>, scene: &mut Scene) -> Vec<Item> {
-        if let Some(refusal) = self.unverified_clients(scope, scene) {
+        if let Some(refusal) =
+            self.unverified_clients(scope, scene).or_else(|| self.rejected_server(scope))
+        {
             return vec![refusal];
         }
         let (mut items, is_over) = self.rewrites(scope, scene);
@@ -296,17 +291,11 @@ impl Reader<'_> {
         items
     }
 
-    /// Handles a refusal whose condition is not known: it refuses more, or nothing if it was there against attacks.
+    /// Widens a refusal whose condition is not known to all requests that may meet it.
     pub(super) fn refusal(&mut self, span: &Span, condition: &Condition) -> Condition {
-        let widened = condition.at_most();
-        if widened == Condition::Never {
-            let reason = "requests that look like attacks are not refused";
-            self.report.missing(span, reason, "the application has to take them");
-        } else {
-            let reason = "answers 403 to everybody: no matcher knows this condition";
-            self.report.closed(span, reason, "write a rule for those who may pass");
-        }
-        widened
+        let reason = "answers 403 to everybody: no matcher knows this condition";
+        self.report.closed(span, reason, "write a rule for those who may pass");
+        condition.at_most()
     }
 }
 

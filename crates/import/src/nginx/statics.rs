@@ -56,12 +56,17 @@ impl Reader<'_> {
             block.iter().any(|it| std::ptr::eq(it, line))
         };
         let root = scene.value(line.word(1)).constant().map(|root| self.path(root));
-        let is_known = alias.is_none() || path.starts_with('/') && is_own();
+        let is_regex = scope.innermost_location().is_some_and(|it| it.word(1).starts_with('~'));
+        let is_known = alias.is_none() || path.starts_with('/') && is_own() && !is_regex;
         let Some(root) = root.filter(|_| is_known) else {
-            let reason = "answers 404: the folder depends on something unknown";
-            self.report.missing(&line.span, reason, "name it in services.*.files.root");
-            return vec![answer(Step::respond(404, span), span)];
+            let reason = "answers 403: the folder depends on something unknown";
+            self.report.closed(&line.span, reason, "name it in services.*.files.root");
+            return vec![answer(Step::respond(403, span), span)];
         };
+        if let Some(line) = scope.one("disable_symlinks").filter(|it| it.word(1) != "off") {
+            self.report.denied(&line.span, "Ferrovia follows symbolic links inside of the root");
+            return vec![answer(Step::respond(403, span), span)];
+        }
         if alias.is_some() && path.ends_with('/') && !line.word(1).ends_with('/') && !scene.is_exact
         {
             let reason =
@@ -85,8 +90,13 @@ impl Reader<'_> {
         let mut options = Tree::of("root", root.trim_end_matches('/'));
         let scripts = self.scripts_of(scope, scene, root.trim_end_matches('/'));
         let has_scripts = scripts.is_some();
+        if has_scripts {
+            items.push(steps(self.headers_of_scripts(scope, scene), span));
+        }
+        items.splice(0..0, self.headers_of_pages(scope, scene, span));
         if has_scripts || asks_folders(scope) {
             items.splice(0..0, self.folders(scope, scene, span));
+            items.splice(0..0, self.unknown_index(scope));
         }
         if has_scripts {
             items.extend(self.script_guards(scope, &line.span));
@@ -121,22 +131,26 @@ impl Reader<'_> {
                 *name = name.replace("{path}", &format!("{prefix}{{path}}"));
             }
             if let Some(page) = page {
-                let page = self.last_page(&page, &root, scope, scene);
-                if page.is_none() {
+                let file = self.last_page(&page, &root, scope, scene);
+                if file.is_none() {
                     let reason =
                         "answers 404 where there is no file: the page has rules of its own";
                     self.report.closed(&line.span, reason, "write a router for the page");
                 }
-                tries.extend(page);
+                let own = file
+                    .as_ref()
+                    .and_then(|file| self.page_service(&page, (&root, file), scope, scene));
+                tries.extend(file.filter(|_| own.is_none()));
+                fallback = own.map(Fallback::to);
             }
             // Without a list, the path itself would be looked for.
-            if tries.is_empty() && last.is_none() {
+            if tries.is_empty() {
                 return vec![answer(Step::respond(404, span), span)];
             }
-            if !tries.is_empty() && tries != ["{path}", "{path}/"] {
+            if tries != ["{path}", "{path}/"] {
                 options = options.with("tryFiles", tries);
             }
-            fallback = last.and_then(|last| self.fallback(line, &last, scope, scene, true));
+            fallback = fallback.or_else(|| self.fallback(line, &last?, scope, scene, true));
         }
         let listing = scope.one("autoindex").filter(|line| line.word(1) == "on");
         if let Some(line) = listing.filter(|_| !has_foreign_index(scope)) {
@@ -145,7 +159,7 @@ impl Reader<'_> {
         } else if asks_folders(scope) {
             options = options.with("endsAtFolders", true);
         }
-        options = options.with_some("contentTypes", self.other_types(scope));
+        options = options.with_any("contentTypes", self.content_types(scope));
         if scope.is_on("gzip_static") {
             options = options.with("precompressed", vec!["gzip"]);
         }
@@ -190,21 +204,29 @@ impl Reader<'_> {
                 || rules_of_page(scope.server(), scope, scene, &view) == Condition::Never;
             return is_plain.then(|| page.to_owned());
         }
-        let index = scope.word("index").unwrap_or("index.html");
-        let page = if page.ends_with('/') { format!("{page}{index}") } else { page.to_owned() };
-        let file = self.page_file(&page, scope, scene)?;
+        let file = self.page_file(&with_index(page, scope), scope, scene)?;
         file.strip_prefix(root.trim_end_matches('/'))
             .filter(|it| it.starts_with('/'))
             .map(str::to_owned)
     }
 
-    /// The type of files whose names say nothing: `default_type`, which nginx has for all of them.
-    fn other_types(&mut self, scope: &Scope<'_>) -> Option<Tree> {
-        let line = scope.one("default_type");
-        line.iter()
-            .for_each(|it| self.report.same(&it.span, &["http.services.*.files.contentTypes"]));
-        let other = line.map_or("text/plain", |it| it.word(1));
-        (other != "application/octet-stream").then(|| Tree::of("*", other))
+    /// Denies directories whose index page has a variable or a path: another page would be sent in its place.
+    fn unknown_index(&mut self, scope: &Scope<'_>) -> Option<Item> {
+        let line = scope.one("index")?;
+        let names = line.arguments();
+        // A last name that is absolute only applies where there is no other page.
+        let tried = match &names[..] {
+            [others @ .., last]
+                if last.starts_with('/') && (!others.is_empty() || !last.contains('$')) =>
+            {
+                others
+            }
+            all => all,
+        };
+        let name = tried.iter().find(|it| it.contains(['/', '$']))?;
+        self.report.denied(&line.span, &format!("unsupported index page {name:?}"));
+        let refusal = Effect::Answer(vec![Step::respond(403, &line.span)]);
+        Some(Item::new(Condition::is("PathRegexp", "/$"), refusal, &line.span))
     }
 
     /// The index of a folder has another path than the folder, for which nginx chooses a location again.
@@ -218,6 +240,9 @@ impl Reader<'_> {
         if scene.led_on.is_some() {
             self.report.close(span, "who is led on for the second time gets a 403");
             return vec![answer(Step::respond(403, span), span)];
+        }
+        if let Some(refusal) = self.unknown_index(scope) {
+            return vec![Item { condition: Condition::Always, ..refusal }];
         }
         for line in ["root", "alias", "index"].iter().filter_map(|name| scope.one(name)) {
             self.report.same(&line.span, &["http.services.*.files"]);
@@ -242,6 +267,12 @@ impl Reader<'_> {
         items.push(Item::new(Condition::Always, Effect::Path(step, view), span));
         [items, led_on].concat()
     }
+}
+
+/// Appends the index page to the path of a directory.
+pub(super) fn with_index(page: &str, scope: &Scope<'_>) -> String {
+    let index = scope.word("index").unwrap_or("index.html");
+    if page.ends_with('/') { format!("{page}{index}") } else { page.to_owned() }
 }
 
 /// Tells whether `index` names a page that is not known to lie in the folder. nginx takes one that begins with a slash for
@@ -271,7 +302,7 @@ pub(super) fn own_tries<'a>(scope: &Scope<'a>) -> Option<&'a Directive> {
     scope.own().iter().rfind(|it| it.name() == "try_files")
 }
 
-/// Reads what is looked for, and where to go if there is nothing of it.
+/// Reads what is looked for, and where to go if there is nothing of it. The audit has rejected other variables.
 pub(super) fn tries(line: &Directive) -> (Vec<String>, Option<String>) {
     let mut words = line.arguments();
     let last = words.last().copied().unwrap_or_default();
@@ -283,7 +314,7 @@ pub(super) fn tries(line: &Directive) -> (Vec<String>, Option<String>) {
     }
     let names =
         words.iter().map(|it| it.replace("$uri", "{path}").replace("$document_uri", "{path}"));
-    (names.filter(|it| !it.contains('$')).collect(), fallback)
+    (names.collect(), fallback)
 }
 
 pub(super) const HIDDEN_REASON: &str = "files whose names begin with a dot are not served";

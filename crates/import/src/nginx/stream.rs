@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::condition::{Condition, Layer};
 use crate::model::{Kind, Model, Rule, plain};
 use crate::nginx::Reader;
+use crate::nginx::audit::cause;
 use crate::nginx::expressions::portable;
 use crate::nginx::modules::{is_unknown_guard, switched_on};
 use crate::nginx::parse::Directive;
@@ -141,12 +142,15 @@ impl Reader<'_> {
             self.model.doors[door].layer = Layer::Tcp;
             self.model.doors[door].is_tls |= line.has("ssl");
             if line.has("proxy_protocol") {
-                self.report.close(&line.span, "who sends no PROXY header is served, too");
                 let lines = scope.all(&["set_real_ip_from"]);
                 let key = "entryPoints.*.proxyProtocol.trustedIPs";
                 lines.iter().for_each(|it| self.report.same(&it.span, &[key]));
                 let balancers = lines.iter().map(|it| it.word(1)).filter(|it| *it != "unix:");
-                let trusted = Tree::new().with_any("trustedIPs", balancers.collect::<Vec<_>>());
+                let trusted = self.proxy_protocol(
+                    line,
+                    block.lines(),
+                    balancers.map(str::to_owned).collect(),
+                );
                 self.model.doors[door].proxy_protocol.get_or_insert(trusted);
             }
             port.clone_into(&mut name);
@@ -224,7 +228,7 @@ impl Reader<'_> {
     fn stream_clients(&mut self, scope: &Scope<'_>) -> Vec<String> {
         let stricter = stricter_verification(scope).filter(|_| asks_certificates(scope));
         if let Some(line) = stricter.or_else(|| switched_on(scope, is_unknown_guard)) {
-            let reason = format!("refuses everybody: Ferrovia has no {:?}", line.name());
+            let reason = format!("refuses everybody: {}", cause(line));
             self.report.closed(&line.span, &reason, "see tcp.middlewares.*.ipAllowList");
             return self.stream_allow_list(vec![NOBODY], &line.span);
         }

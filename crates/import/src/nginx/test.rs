@@ -3,6 +3,7 @@
 use crate::condition::{Condition, Unknown, escaped};
 use crate::patterns::ranges_found;
 use crate::remainder::{alternatives, has_start};
+use crate::support::is_listed;
 use crate::value::{Part, Value, Variable};
 
 /// What a value is compared with.
@@ -36,8 +37,7 @@ pub(super) fn compared(value: &Value, test: &Test<'_>) -> Condition {
         Variable::Host => host(test),
         Variable::Method => method(test),
         Variable::Path => path(test),
-        // Patterns that Ferrovia does not know are there against attacks.
-        Variable::Uri => uri(test, false).or_else(|| against_attacks(test)),
+        Variable::Uri => uri(test, false),
         Variable::RequestHeader(name) => header(name, test),
         Variable::Cookie(name) => cookie(name, test),
         Variable::Parameter(name) => parameter(name, test),
@@ -51,7 +51,7 @@ pub(super) fn compared(value: &Value, test: &Test<'_>) -> Condition {
             Test::IsTrue => Some(Condition::Always),
             Test::IsHostname(_) => None,
         },
-        Variable::Query => uri(test, true).or_else(|| against_attacks(test)),
+        Variable::Query => uri(test, true),
         _ => None,
     };
     known.unwrap_or(Condition::Unknown(Unknown::Other))
@@ -143,8 +143,14 @@ fn method(test: &Test<'_>) -> Option<Condition> {
             let names: Vec<&str> = inner.split('|').collect();
             let is_plain =
                 names.iter().all(|it| it.chars().all(|c| c.is_ascii_uppercase()) && !it.is_empty());
-            is_plain
-                .then(|| Condition::any(names.into_iter().map(|it| Condition::is("Method", it))))
+            // Without anchors, `LOCK` matches `UNLOCK`, too.
+            let is_anchored = pattern.starts_with("^(") && pattern.ends_with(")$")
+                || names.len() == 1 && pattern.starts_with('^') && pattern.ends_with('$');
+            let is_known = is_anchored || names.iter().all(|name| is_listed(METHODS, name));
+            let longer: Vec<&str> =
+                METHODS.split(' ').filter(|it| on_text(it, test) == Some(true)).collect();
+            let all = names.into_iter().chain(longer).map(|it| Condition::is("Method", it));
+            (is_plain && is_known).then(|| Condition::any(all))
         }
     }
 }
@@ -189,10 +195,6 @@ fn uri(test: &Test<'_>, is_query: bool) -> Option<Condition> {
     }
 }
 
-fn against_attacks(test: &Test<'_>) -> Option<Condition> {
-    matches!(test, Test::Matches { .. }).then_some(Condition::Unknown(Unknown::Load))
-}
-
 /// Looks at the first parameter of a name, as nginx does.
 fn parameter(name: &str, test: &Test<'_>) -> Option<Condition> {
     let value = first_value(test, "&")?;
@@ -203,14 +205,11 @@ fn parameter(name: &str, test: &Test<'_>) -> Option<Condition> {
 }
 
 fn header(name: &str, test: &Test<'_>) -> Option<Condition> {
-    let field =
-        |pattern: &str| Condition::Is("HeaderRegexp", vec![name.to_owned(), pattern.to_owned()]);
+    let field = |pattern: &str| Condition::header_regexp(name, pattern);
     match test {
         Test::Is("") => Some(field(".+").negated()),
-        Test::IsTrue => Some(field(".+")),
-        Test::Is(value) => {
-            Some(Condition::Is("Header", vec![name.to_owned(), (*value).to_owned()]))
-        }
+        Test::IsTrue => Some(field("[^0]|..")),
+        Test::Is(value) => Some(Condition::header(name, value)),
         Test::IsHostname(_) => None,
         Test::Matches { .. } => {
             let pattern = expression(test)?;
@@ -293,3 +292,6 @@ impl HostPattern for String {
         out.strip_prefix("(?i)").map_or(out.clone(), str::to_owned)
     }
 }
+
+const METHODS: &str = "GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE TRACK PATCH PURGE DEBUG SEARCH REPORT COPY MOVE \
+                       MKCOL LOCK UNLOCK PROPFIND PROPPATCH";

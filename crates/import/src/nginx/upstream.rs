@@ -7,6 +7,7 @@ use crate::nginx::Reader;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
 use crate::source::{Span, name_of_socket};
+use crate::support::is_listed;
 use crate::tree::Tree;
 
 /// Where `proxy_pass` leads.
@@ -149,12 +150,19 @@ impl Reader<'_> {
                     // Neither `max_fails` nor `fail_timeout` has a counterpart that is needed: Ferrovia passes over a server
                     // that cannot be reached. `passiveHealthCheck` counts errors of the application as well.
                     self.report.same(&line.span, &["http.services.*.loadBalancer.servers"]);
+                    for word in line.arguments().into_iter().skip(1) {
+                        let option = word.split('=').next().unwrap_or_default();
+                        if !is_listed(SERVER_OPTIONS, option) {
+                            self.report.omitted(&line.span, option);
+                        }
+                    }
                     if is_tls && line.word(1).starts_with(SOCKET) {
                         let reason =
                             "the server is left out: Ferrovia speaks no TLS over Unix sockets";
                         self.report.missing(&line.span, reason, "");
                     }
                 }
+                name if !is_listed(GROUP_SETTINGS, name) => self.report.omitted(&line.span, name),
                 _ => self.report.unneeded(&line.span),
             }
             if !strategy.is_empty() && line.name() != "server" {
@@ -210,6 +218,10 @@ impl Reader<'_> {
         if is_address { self.place.clone() } else { host.to_owned() }
     }
 }
+
+const GROUP_SETTINGS: &str = "least_conn ip_hash random zone keepalive keepalive_requests keepalive_time \
+                              keepalive_timeout resolver resolver_timeout";
+const SERVER_OPTIONS: &str = "weight max_conns max_fails fail_timeout backup down resolve";
 
 /// What the address of a server begins with that listens at a Unix socket.
 const SOCKET: &str = "unix:";

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::condition::{Condition, Unknown, escaped};
+use crate::condition::{Condition, Unknown, escaped, is_forwarded_header};
 use crate::nginx::expressions::portable;
 use crate::nginx::parse::Directive;
 use crate::nginx::scope::Scope;
@@ -209,14 +209,18 @@ impl Scene {
     /// Tells whether a value is a header that Ferrovia has dropped, or filled with the client's address, before rules see it.
     fn is_replaced(&self, value: &Value) -> bool {
         let is_believed = !self.trusted.is_empty();
-        is_header(value, "X-Real-IP") && (self.knows_clients || !is_believed)
-            || is_header(value, "X-Forwarded-For") && !is_believed
+        let [Part::Variable(Variable::RequestHeader(name))] = &value.0[..] else { return false };
+        // A redirect by the scheme is kept and reported.
+        let is_dropped = is_forwarded_header(name) && !is_header(value, "X-Forwarded-Proto");
+        is_header(value, "X-Real-IP") && self.knows_clients || is_dropped && !is_believed
     }
 
     /// A value inside of a map, which must not have several itself.
     fn only(&self, text: &str, depth: usize) -> Value {
+        // Here `$1` is a group of the map's own regex.
+        let is_group = |part: &Part| matches!(part, Part::Group(_));
         match &self.choices_within(text, depth)[..] {
-            [(Condition::Always, value)] => value.clone(),
+            [(Condition::Always, value)] if !value.0.iter().any(is_group) => value.clone(),
             _ => Value::unknown(text),
         }
     }

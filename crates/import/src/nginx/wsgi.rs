@@ -6,7 +6,7 @@ use crate::nginx::Reader;
 use crate::nginx::headers::replaced_header;
 use crate::nginx::location::steps;
 use crate::nginx::parse::Directive;
-use crate::nginx::php::OWN;
+use crate::nginx::php::is_usual_variable;
 use crate::nginx::scope::Scope;
 use crate::nginx::server::answer;
 use crate::nginx::upstream::{Target, limits};
@@ -38,6 +38,7 @@ impl Reader<'_> {
         items.extend(self.cache(scope, scene, "uwsgi"));
         items.push(steps(self.towards_scripts(scope, span, "uwsgi"), span));
         items.push(steps(self.variables_of_application(scope, scene), span));
+        items.extend(self.host_of_scripts(scope, scene, "uwsgi_param"));
         let target =
             Target { scheme: "uwsgi".to_owned(), authority: address.to_owned(), path: None };
         let transport = Tree::of("forwardingTimeouts", limits(scope, "uwsgi"));
@@ -55,7 +56,7 @@ impl Reader<'_> {
                 continue;
             }
             let (name, value) = (line.word(1), line.word(2));
-            let is_sent = OWN.contains(&name) && value.starts_with('$')
+            let is_sent = is_usual_variable(name, value)
                 || name == "UWSGI_SCHEME"
                 || name.starts_with("HTTP_");
             // Such a name is that of no variable.

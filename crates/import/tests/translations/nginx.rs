@@ -430,8 +430,8 @@ fn who_is_not_known_does_not_get_past_a_login() {
     // Without TLS nobody has a certificate.
     sent_away("$ssl_client_verify != SUCCESS").lacks("service: a\n");
     sent_away("$cookie_in !~ ^a.b").is_closed_by(4);
-    sent_away("$cookie_lang ~ ^d.").line(4, Outcome::Missing).lacks("status: 403");
-    sent_away("$unheard_of").line(4, Outcome::Missing).lacks("status: 403");
+    sent_away("$cookie_lang ~ ^d.").is_closed_by(4);
+    sent_away("$unheard_of").is_closed_by(4);
 }
 
 #[test]
@@ -561,10 +561,9 @@ fn logins_are_found_behind_variables() {
              if ({test}) {{ return 302 /login; }}\nlocation / {{ proxy_pass http://a; }} }}"
         ))
     };
-    for test in ["$ok = 0", "$fine != yes", "$in = 0"] {
+    for test in ["$ok = 0", "$fine != yes", "$in = 0", "$unheard_of"] {
         site(test).is_closed_by(5);
     }
-    site("$unheard_of").lacks("status: 403");
 }
 
 #[test]

@@ -1,0 +1,53 @@
+//! Conditions on request headers. `Header` and `HeaderRegexp` do not see every header as the client sent it, so
+//! all readers build these conditions here.
+
+use crate::condition::{Condition, Unknown, escaped};
+use crate::support::is_listed;
+
+impl Condition {
+    /// A header has exactly this value.
+    pub(crate) fn header(name: &str, value: &str) -> Self {
+        outside_list(name, &format!("^{}$", escaped(value)))
+            .unwrap_or_else(|| Self::Is("Header", vec![name.to_owned(), value.to_owned()]))
+    }
+
+    /// A regex matches the value of a header.
+    pub(crate) fn header_regexp(name: &str, pattern: &str) -> Self {
+        outside_list(name, pattern)
+            .unwrap_or_else(|| Self::Is("HeaderRegexp", vec![name.to_owned(), pattern.to_owned()]))
+    }
+}
+
+/// Returns `true` if Ferrovia removes or replaces the header before routing, unless it trusts the peer.
+pub(crate) fn is_forwarded_header(name: &str) -> bool {
+    is_listed(FORWARDED, &name.to_ascii_lowercase())
+}
+
+/// Translates a condition on a header that is not in Ferrovia's header list. `None`: it is in the list.
+fn outside_list(name: &str, pattern: &str) -> Option<Condition> {
+    let unknown = Condition::Unknown(Unknown::Other);
+    // Of these, rules see one value and no other.
+    let only = |value: &str| {
+        let is_meant = pattern.to_ascii_lowercase().contains(value) && !pattern.contains('|');
+        let is_present = Condition::Is("HeaderRegexp", vec![name.to_owned(), ".".to_owned()]);
+        if is_meant { is_present } else { unknown.clone() }
+    };
+    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    Some(match name.to_ascii_lowercase().as_str() {
+        "host" => Condition::is("AuthorityRegexp", pattern),
+        "connection" => only("upgrade"),
+        "te" => only("trailers"),
+        "expect" => only("continue"),
+        name if is_listed(HOP_BY_HOP, name) => unknown,
+        name if name.is_empty() || !name.bytes().all(is_token) => unknown,
+        _ => return None,
+    })
+}
+
+/// Headers about framing and the connection, which are removed before routing.
+const HOP_BY_HOP: &str =
+    "content-length transfer-encoding trailer keep-alive proxy-connection http2-settings";
+
+const FORWARDED: &str = "
+    x-forwarded-for x-forwarded-host x-forwarded-method x-forwarded-port x-forwarded-prefix x-forwarded-proto
+    x-forwarded-server x-forwarded-tls-client-cert x-forwarded-tls-client-cert-info x-forwarded-uri x-real-ip";

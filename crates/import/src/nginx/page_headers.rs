@@ -1,0 +1,225 @@
+//! Response headers of the location to which `index`, `try_files` or `error_page` redirects internally.
+//!
+//! Where the page has a service of its own, they are added there. Elsewhere a router cannot tell which file will be
+//! sent, so the restrictive ones are added to every response that may be the page.
+
+use crate::condition::{Condition, Layer};
+use crate::flow::{Effect, Item};
+use crate::model::Kind;
+use crate::nginx::Reader;
+use crate::nginx::folders::{asks_folders, index_pages, new, paths};
+use crate::nginx::location::is_about_headers;
+use crate::nginx::pages::scope_of_page;
+use crate::nginx::parse::Directive;
+use crate::nginx::scope::Scope;
+use crate::nginx::statics::{own_tries, tries, with_index};
+use crate::nginx::variables::Scene;
+use crate::source::Span;
+use crate::steps::{Side, Step};
+use crate::tree::Tree;
+use crate::view::View;
+
+impl Reader<'_> {
+    /// Adds the headers of index pages, and of a last `try_files` page such as `$uri.html`.
+    pub(super) fn headers_of_pages(
+        &mut self,
+        here: &Scope<'_>,
+        scene: &Scene,
+        span: &Span,
+    ) -> Vec<Item> {
+        let directory = Condition::is("PathRegexp", "/$");
+        let index = index_pages(here).into_iter().filter(|_| asks_folders(here));
+        let mut pages: Vec<(Condition, &str)> = index.map(|it| (directory.clone(), it)).collect();
+        let last = own_tries(here).and_then(|line| line.words.last());
+        let end = last.and_then(|it| it.text.strip_prefix("$uri")).filter(|it| it.len() > 1);
+        pages.extend(end.map(|end| (Condition::Always, end)));
+
+        let mut items = Vec::new();
+        for (location, there) in
+            locations(&Scope::default().inside(here.http()).inside(here.server()))
+        {
+            if std::ptr::eq(there.own(), here.own()) || !has_own_headers(&there, here) {
+                continue;
+            }
+            let reached = pages.iter().map(|(condition, end)| {
+                condition
+                    .and(&new(&paths(location), &View::Lengthened((*end).to_owned())).at_most())
+            });
+            let condition = Condition::any(reached);
+            if condition != Condition::Never {
+                let steps = self.restrictive_headers(&there, here, scene);
+                items.extend(
+                    (!steps.is_empty()).then(|| Item::new(condition, Effect::Steps(steps), span)),
+                );
+            }
+        }
+        items
+    }
+
+    /// Returns the headers of the scripts that a `files` service runs as index page or front controller.
+    pub(super) fn headers_of_scripts(&mut self, here: &Scope<'_>, scene: &Scene) -> Vec<Step> {
+        let index = here.one("index").map_or(Vec::new(), Directive::arguments);
+        let index = index.into_iter().find(|it| it.ends_with(".php"));
+        let index = index.map(|it| format!("/{}", it.trim_start_matches('/')));
+        let front = own_tries(here).and_then(|line| tries(line).1);
+        let there = front.or(index).and_then(|it| scope_of_page(it.trim_end_matches('/'), here));
+        there.map_or(Vec::new(), |there| self.restrictive_headers(&there, here, scene))
+    }
+
+    /// Makes a service for the last page of `try_files`. `None`: it has no headers or types of its own.
+    pub(super) fn page_service(
+        &mut self,
+        page: &str,
+        (root, file): (&str, &str),
+        here: &Scope<'_>,
+        scene: &Scene,
+    ) -> Option<String> {
+        let span = &own_tries(here).filter(|_| !page.contains("{path}"))?.span;
+        let there = scope_of_page(&with_index(page, here), here)?;
+        let steps = self.missing_headers(&there, here, scene);
+        let has_other_types = self.content_types(&there) != self.content_types(here);
+        (has_other_types || !steps.is_empty()).then(|| {
+            let service = self.single_file((root, file), &there, span);
+            self.with_headers(&service, &steps)
+        })
+    }
+
+    /// Adds the headers of an error page to the options that name its file or service.
+    pub(super) fn error_page_with_headers(
+        &mut self,
+        source: Tree,
+        line: &Directive,
+        there: &Scope<'_>,
+        here: &Scope<'_>,
+        scene: &Scene,
+    ) -> Tree {
+        let mut steps = self.missing_headers(there, here, scene);
+        // Without `=`, the page keeps the status of the error.
+        if !line.arguments().iter().any(|it| it.starts_with('=')) {
+            steps.retain(|step| step.header().map_or(denies(step), |it| it.side != Side::Success));
+        }
+        let (service, query) =
+            match (source.get("file"), source.get("service"), source.get("query")) {
+                _ if steps.is_empty() && !there.own().iter().any(|it| it.name() == "types") => {
+                    return source;
+                }
+                (Some(Tree::Text(file)), ..) => {
+                    let (root, name) = file.split_at(file.rfind('/').unwrap_or(0));
+                    (self.single_file((root, name), there, &line.span), "/".to_owned())
+                }
+                (_, Some(Tree::Text(service)), Some(Tree::Text(query))) => {
+                    (service.clone(), query.clone())
+                }
+                _ => return source,
+            };
+        Tree::of("service", self.with_headers(&service, &steps)).with("query", query)
+    }
+
+    fn single_file(
+        &mut self,
+        (root, file): (&str, &str),
+        there: &Scope<'_>,
+        span: &Span,
+    ) -> String {
+        let options = Tree::of("root", root.trim_end_matches('/')).with("tryFiles", vec![file]);
+        let options = options.with_any("contentTypes", self.content_types(there));
+        let wishes = [format!("{}-page", self.site)];
+        self.model.add(Kind::Service(Layer::Http), &wishes, Tree::of("files", options), span)
+    }
+
+    fn with_headers(&mut self, service: &str, steps: &[Step]) -> String {
+        self.model.behind(service, &format!("{service}-with-headers"), &self.site, steps)
+    }
+
+    /// Of the missing headers, returns those that do no harm on other responses.
+    fn restrictive_headers(
+        &mut self,
+        there: &Scope<'_>,
+        here: &Scope<'_>,
+        scene: &Scene,
+    ) -> Vec<Step> {
+        let mut steps = self.missing_headers(there, here, scene);
+        steps.retain(|step| {
+            let (span, is_kept) = match step {
+                Step::Header(change) => {
+                    (&change.span, is_restrictive(&change.name, change.value.constant()))
+                }
+                Step::Other(it) => (
+                    &it.span,
+                    denies(step) || it.body == Tree::of("headers", Tree::of("expires", "-1s")),
+                ),
+            };
+            let reason = match is_kept {
+                true => "is added to all responses that may come from here by index or try_files",
+                false => "is not sent where index or try_files leads here",
+            };
+            self.report.close(span, reason);
+            is_kept
+        });
+        steps
+    }
+
+    /// Returns the headers that one block adds, also inside of an `if`, and another does not.
+    fn missing_headers(&mut self, there: &Scope<'_>, here: &Scope<'_>, scene: &Scene) -> Vec<Step> {
+        if std::ptr::eq(there.own(), here.own()) {
+            return Vec::new();
+        }
+        let mut all = self.response_headers(here, scene);
+        let known = all.len();
+        let conditional = there.own().iter().filter(|it| is_about_headers(it));
+        for scope in
+            [there.clone()].into_iter().chain(conditional.map(|it| there.inside(it.lines())))
+        {
+            for step in self.response_headers(&scope, scene) {
+                if !all.iter().any(|other| is_same(&step, other)) {
+                    all.push(step);
+                }
+            }
+        }
+        all.split_off(known)
+    }
+}
+
+/// Returns all locations of a block, also nested ones.
+fn locations<'a>(scope: &Scope<'a>) -> Vec<(&'a Directive, Scope<'a>)> {
+    let mut found = Vec::new();
+    for location in scope.own().iter().filter(|it| it.name() == "location") {
+        let inner = scope.inside(location.lines());
+        found.extend(locations(&inner));
+        found.push((location, inner));
+    }
+    found
+}
+
+/// A cheap filter before regexes are compared.
+fn has_own_headers(there: &Scope<'_>, here: &Scope<'_>) -> bool {
+    let known = here.added_headers();
+    there.added_headers().into_iter().any(|line| !known.iter().any(|it| std::ptr::eq(*it, line)))
+        || there.own().iter().any(|it| it.name() == "expires" || is_about_headers(it))
+}
+
+/// Returns `false` for headers that permit something: CORS, cookies and caching.
+fn is_restrictive(name: &str, value: Option<&str>) -> bool {
+    let value = value.unwrap_or_default().to_ascii_lowercase();
+    let has = |words: &[&str]| words.iter().any(|word| value.contains(word));
+    match name.to_ascii_lowercase().as_str() {
+        "cache-control" | "pragma" => has(&["no-store", "no-cache", "private", "max-age=0"]),
+        "set-cookie" | "expires" => false,
+        name => !name.starts_with("access-control-"),
+    }
+}
+
+fn denies(step: &Step) -> bool {
+    matches!(step, Step::Other(middleware) if middleware.protects())
+}
+
+fn is_same(one: &Step, other: &Step) -> bool {
+    match (one, other) {
+        (Step::Header(one), Step::Header(other)) => {
+            one.name.eq_ignore_ascii_case(&other.name)
+                && (one.side, one.action, &one.value) == (other.side, other.action, &other.value)
+        }
+        (Step::Other(one), Step::Other(other)) => one.body == other.body,
+        _ => false,
+    }
+}
