@@ -6,8 +6,9 @@ use crate::haproxy::Reader;
 use crate::haproxy::conditions::{Conditions, Found, TRUST_HINT};
 use crate::haproxy::door::Entry;
 use crate::haproxy::filters::FILTERS;
-use crate::haproxy::guards::{keeps_out, may_refuse};
+use crate::haproxy::guards::keeps_out;
 use crate::haproxy::headers::location_rule;
+use crate::haproxy::keywords::{action_of, is_quiet, rejected_action};
 use crate::haproxy::parse::Line;
 use crate::haproxy::paths::first_line;
 use crate::haproxy::sample::Sample;
@@ -25,15 +26,16 @@ impl Reader<'_> {
         owner: &str,
         conditions: &mut Conditions<'_>,
     ) -> Option<Item> {
-        let (keyword, at) = match line.word(0) {
-            "tcp-request" if ["connection", "content", "session"].contains(&line.word(1)) => {
-                (line.word(2), 3)
-            }
-            "http-request" | "http-response" | "http-after-response" | "tcp-request" => {
-                (line.word(1), 2)
-            }
-            keyword => (keyword, 1),
-        };
+        let (keyword, at) = action_of(line);
+        conditions.is_of_response = is_of_response(line);
+        if let Some(cause) = rejected_action(line) {
+            conditions.is_refusal = true;
+            return self.denial(line, conditions.of_line(line).at_most(), &cause);
+        }
+        if let Some(variable) = variable_of(keyword) {
+            self.set_variable(line, variable, conditions);
+            return None;
+        }
         // Whom it asks in spite of a good password nobody lets in.
         let refused = (keyword == "auth").then(|| {
             conditions.password = Condition::Always;
@@ -106,7 +108,7 @@ impl Reader<'_> {
                         ("answers 403 to all who may be meant", true)
                     }
                     _ if ALLOWANCES.contains(&keyword) => ("who may be meant is not let off", true),
-                    _ => ("the rule is left out", keyword.starts_with("set-var(")),
+                    _ => ("the rule is left out", false),
                 };
                 let reason = format!("{does}: no matcher knows {unknown}");
                 match CHANGES.contains(&keyword) && is_kept {
@@ -129,7 +131,7 @@ impl Reader<'_> {
         }
         let effect = match is_of_response(line) {
             true => self.response(line, keyword, owner, conditions.entry),
-            false => self.request(line, (keyword, at), owner, &condition, conditions, &found),
+            false => self.request(line, (keyword, at), owner, conditions, &found),
         }?;
         let mut all = vec![item(line, condition, effect)];
         if let Some(refused) = refused {
@@ -141,6 +143,30 @@ impl Reader<'_> {
             1 => all.remove(0),
             _ => Item::new(Condition::Always, Effect::Enter(all), &line.span),
         })
+    }
+
+    /// Denies the requests that may meet a rejected rule.
+    fn denial(&mut self, line: &Line, condition: Condition, cause: &str) -> Option<Item> {
+        if condition == Condition::Never {
+            self.report.omitted(&line.span, action_of(line).0);
+            return None;
+        }
+        self.report.denied(&line.span, cause);
+        Some(item(line, condition, Effect::Answer(vec![Step::respond(403, &line.span)])))
+    }
+
+    /// Records the sample that a variable holds from here on. After any other change its value is unknown.
+    fn set_variable(&mut self, line: &Line, variable: &str, conditions: &mut Conditions<'_>) {
+        self.report.unneeded(&line.span);
+        let (keyword, at) = action_of(line);
+        let condition = conditions.of_line(line);
+        if condition == Condition::Never || is_of_response(line) {
+            return;
+        }
+        let is_plain = keyword == format!("set-var({variable})") && condition == Condition::Always;
+        let text = if is_plain { line.word(at) } else { "unknown" };
+        self.variables.insert(variable.to_owned(), text.to_owned());
+        conditions.variables.clone_from(&self.variables);
     }
 
     /// Where a refusal depends on something unknown, everything that it may be about is refused.
@@ -189,7 +215,6 @@ impl Reader<'_> {
         line: &Line,
         (keyword, at): (&str, usize),
         owner: &str,
-        condition: &Condition,
         conditions: &mut Conditions<'_>,
         found: &Found,
     ) -> Option<Effect> {
@@ -236,7 +261,8 @@ impl Reader<'_> {
                     value: Value::default(),
                     span: span.clone(),
                 };
-                return Step::Header(change).removed().map(|step| Effect::Steps(vec![step]));
+                let step = Step::Header(change);
+                return Some(Effect::Steps(vec![step.removed().unwrap_or(step)]));
             }
             "set-header" | "add-header" | "del-header" | "reqadd" => {
                 let name = line.word(2).to_lowercase();
@@ -257,9 +283,8 @@ impl Reader<'_> {
                 let is_host = ["^host:", "^host: .*", "^host:.*"]
                     .contains(&line.word(1).to_lowercase().as_str());
                 let Some((name, value)) = host.filter(|_| is_host) else {
-                    let reason = "nothing is replaced here";
-                    self.report.missing(span, reason, "see replacePathRegex and headers");
-                    return None;
+                    self.report.denied(span, "the replacement cannot be translated");
+                    return Some(Effect::Answer(vec![Step::respond(403, span)]));
                 };
                 Effect::Steps(vec![Step::Header(HeaderChange {
                     owner: owner.to_owned(),
@@ -298,32 +323,11 @@ impl Reader<'_> {
                 self.forget(conditions, |it| it.name == "hdr");
                 Effect::Steps(self.deleted_headers(line, owner, entry)?)
             }
-            name if may_refuse(name) => {
-                let reason = "answers 403 to everybody: scripts do not run";
-                self.report.closed(span, reason, "see the middlewares forwardAuth and basicAuth");
-                Effect::Answer(vec![Step::respond(403, span)])
-            }
-            "set-var" | "set-var-fmt" => return None,
-            keyword if keyword.starts_with("set-var(") => {
-                let name = keyword.trim_start_matches("set-var(").trim_end_matches(')');
-                // Where it is set for some requests only, nobody knows what it has.
-                let text = match condition {
-                    Condition::Always => line.word(at),
-                    _ => "unknown",
-                };
-                self.variables.insert(name.to_owned(), text.to_owned());
-                conditions.variables.clone_from(&self.variables);
-                self.report.unneeded(span);
-                return None;
-            }
+
             keyword => {
-                let is_quiet = keyword.starts_with("track-sc") || QUIET.contains(&keyword);
-                match is_quiet {
+                match is_quiet(keyword) {
                     true => self.report.unneeded(span),
-                    false => {
-                        let reason = format!("nothing happens here: Ferrovia has no {keyword:?}");
-                        self.report.missing(span, &reason, "");
-                    }
+                    false => self.report.omitted(span, keyword),
                 }
                 return None;
             }
@@ -362,7 +366,7 @@ impl Reader<'_> {
                 let step = Step::middleware(&wish, "rewriteLocation", options, &line.span);
                 Some(Effect::Steps(vec![step]))
             }
-            _ if keyword.starts_with("track-sc") || QUIET.contains(&keyword) => {
+            _ if is_quiet(keyword) => {
                 self.report.unneeded(&line.span);
                 None
             }
@@ -381,6 +385,13 @@ impl Reader<'_> {
 
 /// Actions that end the rules of their kind.
 const ALLOWANCES: [&str; 6] = ["allow", "accept", "reqallow", "reqiallow", "reqpass", "reqipass"];
+
+/// Returns the variable that an action such as `set-var(txn.a)` changes.
+fn variable_of(action: &str) -> Option<&str> {
+    let (name, arguments) = action.split_once('(')?;
+    let is_change = ["set-var", "set-var-fmt", "unset-var"].contains(&name);
+    arguments.split([',', ')']).next().filter(|_| is_change)
+}
 
 fn is_of_response(line: &Line) -> bool {
     line.word(0).contains("response") || line.word(0) == "rspadd"
@@ -453,32 +464,9 @@ const CHANGES: &[&str] = &[
     "replace-path",
     "replace-pathq",
     "replace-uri",
+    "reqrep",
+    "reqirep",
 ];
 /// Samples of the path, or of more.
 const OF_PATHS: &[&str] = &["path", "pathq", "url", "base", "capture.req.uri"];
 const UNKNOWN_HINT: &str = "write a rule of your own for those who belong there";
-
-/// What changes nothing that clients or servers notice.
-const QUIET: &[&str] = &[
-    "capture",
-    "set-log-level",
-    "set-nice",
-    "set-priority-class",
-    "set-priority-offset",
-    "set-tos",
-    "set-mark",
-    "set-fc-mark",
-    "set-fc-tos",
-    "set-timeout",
-    "unset-var",
-    "wait-for-body",
-    "wait-for-handshake",
-    "inspect-delay",
-    "sc-inc-gpc0",
-    "sc-inc-gpc1",
-    "sc-inc-gpc",
-    "sc-add-gpc",
-    "sc-set-gpt0",
-    "disable-l7-retry",
-    "set-bandwidth-limit",
-];

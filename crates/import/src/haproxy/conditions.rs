@@ -7,6 +7,7 @@ use crate::condition::{Condition, Unknown, escaped};
 use crate::haproxy::door::Entry;
 use crate::haproxy::filters::filtered;
 use crate::haproxy::parse::{Line, Section};
+use crate::haproxy::patterns::{authority, decoded_path, host, listed, path};
 use crate::haproxy::sample::{Sample, is_load};
 use crate::haproxy::source::Source;
 use crate::haproxy::test::Test;
@@ -26,6 +27,8 @@ pub(super) struct Conditions<'a> {
     pub(super) password: Condition,
     /// Who meets the condition is refused.
     pub(super) is_refusal: bool,
+    /// The rule is about a response, so `hdr` means a header of that.
+    pub(super) is_of_response: bool,
     /// HAProxy asks when a connection begins, and knows no request yet.
     pub(super) is_before_requests: bool,
     /// Whom `src` means, and whom after the next `set-src`.
@@ -66,6 +69,7 @@ impl<'a> Conditions<'a> {
             variables: BTreeMap::new(),
             password: Condition::Unknown(Unknown::Other),
             is_refusal: false,
+            is_of_response: false,
             is_before_requests: false,
             source: entry.source,
             next_source: Source::Unknown,
@@ -155,12 +159,12 @@ impl<'a> Conditions<'a> {
             {
                 Condition::Never
             }
-            // Connections are not looked into.
-            "HTTP" | "HTTP_1.1" if self.entry.is_tcp => {
+            // Connections are not looked into, and no matcher knows the version.
+            "HTTP" | "HTTP_1.0" | "HTTP_1.1" if self.entry.is_tcp || name != "HTTP" => {
                 self.found.unknown.get_or_insert_with(|| name.to_owned());
                 Condition::Unknown(Unknown::Other)
             }
-            "TRUE" | "HTTP" | "HTTP_1.1" | "WAIT_END" | "REQ_CONTENT" => Condition::Always,
+            "TRUE" | "HTTP" | "WAIT_END" | "REQ_CONTENT" => Condition::Always,
             "FALSE" => Condition::Never,
             "METH_GET" => method(&["GET", "HEAD"]),
             "LOCALHOST" => self.criterion(&["src", "127.0.0.0/8"]),
@@ -181,7 +185,9 @@ impl<'a> Conditions<'a> {
         if sample.name == "var"
             && let Some(known) = self.variables.get(&sample.argument)
         {
+            let converters = sample.converters;
             sample = Sample::parse(known);
+            sample.converters.extend(converters);
         }
         let mut test = Test::new(rest, self.files);
         test.ignores_case |= sample.ignores_case();
@@ -199,12 +205,15 @@ impl<'a> Conditions<'a> {
         if self.is_before_requests && is_of_request() {
             return Condition::Never;
         }
-        let condition = match test.is_readable && sample.is_plain() {
+        let is_of_response = self.is_of_response && first.starts_with("hdr");
+        let condition = match test.is_readable && sample.is_plain() && !is_of_response {
             true => self.compared(&sample, &test),
             false => None,
         };
-        condition.unwrap_or_else(|| {
+        if !condition.as_ref().is_some_and(Condition::is_known) {
             self.found.unknown.get_or_insert_with(|| (*first).to_owned());
+        }
+        condition.unwrap_or_else(|| {
             let is_load = is_load(&sample, &test);
             Condition::Unknown(if is_load { Unknown::Load } else { Unknown::Other })
         })
@@ -236,7 +245,10 @@ impl<'a> Conditions<'a> {
             }
             "hdr" if sample.is_host() => {
                 self.found.compares_port |= !sample.drops_port();
-                each(&|value| host(value, test, "Host", "HostRegexp"))
+                match sample.drops_port() {
+                    true => each(&|value| host(value, test, "Host", "HostRegexp")),
+                    false => each(&|value| authority(value, test)),
+                }
             }
             "ssl_fc_sni" if !self.entry.is_tcp => {
                 each(&|value| host(value, test, "Host", "HostRegexp"))
@@ -255,14 +267,14 @@ impl<'a> Conditions<'a> {
                 match occurrence.is_empty() {
                     // Ferrovia writes a single one of these.
                     true if sample.is_whole || is_replaced => {
-                        field(name, test, "Header", "HeaderRegexp", &each)
+                        field(name, test, (Condition::header, Condition::header_regexp), &each)
                     }
                     true if test.is_about_presence() => {
-                        field(name, test, "Header", "HeaderRegexp", &each)
+                        field(name, test, (Condition::header, Condition::header_regexp), &each)
                     }
                     true => each(&|value| {
                         let pattern = listed(&test.pattern(value)?)?;
-                        Some(Condition::Is("HeaderRegexp", vec![name.to_owned(), pattern]))
+                        Some(Condition::header_regexp(name, &pattern))
                     }),
                     false => None,
                 }
@@ -289,7 +301,7 @@ impl<'a> Conditions<'a> {
                 // Only whether there is one can be asked.
                 let name =
                     Some(&sample.argument).filter(|it| !it.is_empty() && !sample.is_host())?;
-                let some = Condition::Is("HeaderRegexp", vec![name.clone(), ".*".to_owned()]);
+                let some = Condition::header_regexp(name, ".*");
                 match [0, 1, 2, 3, 100].map(|count| test.has_number(count)) {
                     [Some(false), Some(true), Some(true), Some(true), Some(true)] => Some(some),
                     [Some(true), Some(false), Some(false), Some(false), Some(false)] => {
@@ -309,7 +321,7 @@ impl<'a> Conditions<'a> {
                     _ => None,
                 }
             }
-            "url_param" => field(&sample.argument, test, "Query", "QueryRegexp", &each),
+            "url_param" => field(&sample.argument, test, (query, query_regexp), &each),
             "path" if sample.is_decoded() => each(&|value| decoded_path(value, test)),
             "path" => each(&|value| path(value, test)),
             // The query is part of it, which a beginning without one does not mind.
@@ -360,100 +372,6 @@ impl<'a> Conditions<'a> {
     }
 }
 
-/// Names are written in lower case, as Ferrovia compares them.
-fn host(value: &str, test: &Test, exact: &'static str, regexp: &'static str) -> Option<Condition> {
-    let value = if test.method == "reg" { value.to_owned() } else { value.to_lowercase() };
-    let name = value.split_once(':').map_or(value.as_str(), |(name, _)| name);
-    match test.method.as_str() {
-        "" | "str" => Some(Condition::is(exact, name)),
-        "found" => None,
-        _ => {
-            let is_word = test.method != "reg";
-            let test = Test { ignores_case: test.ignores_case && !is_word, ..test.copy() };
-            test.pattern(&value).map(|pattern| Condition::is(regexp, pattern))
-        }
-    }
-}
-
-fn path(value: &str, test: &Test) -> Option<Condition> {
-    if value.starts_with('/') && !test.ignores_case {
-        match test.method.as_str() {
-            "" | "str" => return Some(Condition::is("Path", value)),
-            "beg" => return Some(Condition::is("PathPrefix", value)),
-            _ => {}
-        }
-    }
-    test.pattern(value).map(|pattern| Condition::is("PathRegexp", pattern))
-}
-
-/// Paths that are compared after all escapes are undone. Those of characters that mean something in a URL are still there
-/// for rules.
-fn decoded_path(value: &str, test: &Test) -> Option<Condition> {
-    let is_reserved = |c: char| ":/?#[]@!$&'()*+,;=%".contains(c);
-    let is_plain = !value.chars().skip(1).any(is_reserved);
-    if is_plain && ["", "str", "beg"].contains(&test.method.as_str()) {
-        return path(value, test);
-    }
-    let mut text = String::new();
-    for (index, c) in value.chars().enumerate() {
-        match is_reserved(c) && index > 0 {
-            true => text += &format!("({}|%{:02X})", escaped(&c.to_string()), u32::from(c)),
-            false => text += &escaped(&c.to_string()),
-        }
-    }
-    let pattern = match test.method.as_str() {
-        "" | "str" => format!("^{text}$"),
-        "beg" => format!("^{text}"),
-        "end" => format!("{text}$"),
-        "sub" => text,
-        _ => return None,
-    };
-    let pattern = if test.ignores_case { format!("(?i){pattern}") } else { pattern };
-    Some(Condition::is("PathRegexp", pattern))
-}
-
-/// Makes an expression for one part of a list between commas of one for the whole text. `None`: its anchors are not plain to
-/// see.
-fn listed(pattern: &str) -> Option<String> {
-    let (flags, inner) = match pattern.strip_prefix("(?i)") {
-        Some(inner) => ("(?i)", inner),
-        None => ("", pattern),
-    };
-    let mut alternatives = vec![String::new()];
-    let (mut depth, mut is_in_class, mut is_escaped) = (0_usize, false, false);
-    for c in inner.chars() {
-        match c {
-            _ if is_escaped => {}
-            '[' => is_in_class = true,
-            ']' => is_in_class = false,
-            '(' if !is_in_class => depth += 1,
-            ')' if !is_in_class => depth = depth.saturating_sub(1),
-            '|' if !is_in_class && depth == 0 => {
-                alternatives.push(String::new());
-                continue;
-            }
-            '^' | '$' if !is_in_class && depth > 0 => return None,
-            _ => {}
-        }
-        is_escaped = c == '\\' && !is_escaped;
-        if let Some(last) = alternatives.last_mut() {
-            last.push(c);
-        }
-    }
-    let one = |text: String| {
-        let (start, text) = match text.strip_prefix('^') {
-            Some(rest) => (r"(^|,)\s*", rest.to_owned()),
-            None => ("", text),
-        };
-        match text.strip_suffix('$').filter(|rest| !rest.ends_with('\\')) {
-            Some(rest) => format!(r"{start}{rest}\s*(,|$)"),
-            None => format!("{start}{text}"),
-        }
-    };
-    let alternatives: Vec<String> = alternatives.into_iter().map(one).collect();
-    Some(format!("{flags}{}", alternatives.join("|")))
-}
-
 type Each<'a> = dyn Fn(&dyn Fn(&str) -> Option<Condition>) -> Option<Condition> + 'a;
 
 /// A cookie whose value begins so. Commas stand between cookies, too.
@@ -466,20 +384,27 @@ fn cookie(name: &str, value: &str) -> Condition {
 fn field(
     name: &str,
     test: &Test,
-    exact: &'static str,
-    regexp: &'static str,
+    (exact, regexp): (Matcher, Matcher),
     each: &Each<'_>,
 ) -> Option<Condition> {
     if test.is_about_presence() {
-        return Some(Condition::Is(regexp, vec![name.to_owned(), ".*".to_owned()]));
+        return Some(regexp(name, ".*"));
     }
     each(&|value| match test.is_exact() {
-        true => Some(Condition::Is(exact, vec![name.to_owned(), value.to_owned()])),
-        false => {
-            let pattern = test.pattern(value)?;
-            Some(Condition::Is(regexp, vec![name.to_owned(), pattern]))
-        }
+        true => Some(exact(name, value)),
+        false => Some(regexp(name, &test.pattern(value)?)),
     })
+}
+
+/// Makes a condition of a name and a value or regex.
+type Matcher = fn(&str, &str) -> Condition;
+
+fn query(name: &str, value: &str) -> Condition {
+    Condition::Is("Query", vec![name.to_owned(), value.to_owned()])
+}
+
+fn query_regexp(name: &str, pattern: &str) -> Condition {
+    Condition::Is("QueryRegexp", vec![name.to_owned(), pattern.to_owned()])
 }
 
 pub(super) const TRUST_HINT: &str =

@@ -2,6 +2,8 @@
 
 use crate::condition::{Condition, Layer};
 use crate::haproxy::Reader;
+use crate::haproxy::binds::Bind;
+use crate::haproxy::keywords::audited_bind;
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy::Proxy;
 use crate::haproxy::source::{Senders, Source};
@@ -51,14 +53,16 @@ impl Reader<'_> {
     pub(super) fn entries(&mut self, proxy: &Proxy<'_>) -> Vec<Entry> {
         let mut entries = Vec::new();
         let binds = proxy.section.lines.iter().filter(|line| line.is(&["bind"]));
-        for line in binds {
+        for (line, rejection) in binds.map(audited_bind) {
+            let line = &line;
             let is_tls = line.texts(2).contains(&"ssl");
             self.report.same(&line.span, &["entryPoints.*.address"]);
             let clients = if is_tls { self.client_certificates(line) } else { None };
             let accepts_proxy = line.texts(2).contains(&"accept-proxy");
             let too_open = self.too_open(line, clients.is_some());
             let options = if is_tls { self.own_options(proxy, line, clients) } else { None };
-            let is_closed = too_open.is_some();
+            let is_closed = too_open.is_some() || rejection.is_some();
+            rejection.iter().for_each(|cause| self.report.denied(&line.span, cause));
             if let Some((reason, hint)) = too_open {
                 self.report.closed(&line.span, &format!("nobody gets in: {reason}"), hint);
             }
@@ -68,15 +72,18 @@ impl Reader<'_> {
                     let entry = self.entry(proxy, line, &host, &port, is_tls);
                     let entry =
                         Entry { options: options.clone(), is_closed, accepts_proxy, ..entry };
+                    let (frontend, span) = (proxy.name().to_owned(), line.span.clone());
+                    self.binds.push(Bind { frontend, entry: entry.clone(), span });
                     if !entries.contains(&entry) {
                         entries.push(entry);
                     }
                 }
             }
-            self.bind_options(proxy, line, &entries);
+            self.bind_options(proxy, line);
         }
         for entry in &mut entries {
             entry.senders = self.senders(proxy, entry);
+            entry.is_closed |= entry.senders == Senders::Unknown;
             (entry.first_source, entry.source) = self.set_src(proxy, entry);
         }
         entries
@@ -234,9 +241,13 @@ impl Reader<'_> {
 
     /// What stands between brackets, for each line of a `crt-list`.
     fn options_of_list(&mut self, line: &Line) -> Vec<String> {
-        let read = line.after("crt-list").and_then(|path| self.files.borrow_mut().read(path).ok());
-        let Some((_, text)) = read else { return Vec::new() };
-        let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let paths = line.words.windows(2).filter(|pair| pair[0].text == "crt-list");
+        let read = paths.filter_map(|pair| self.files.borrow_mut().read(&pair[1].text).ok());
+        let texts: Vec<String> = read.map(|(_, text)| text).collect();
+        let lines = texts
+            .iter()
+            .flat_map(|text| text.lines())
+            .filter(|line| !line.trim_start().starts_with('#'));
         let options = lines.filter_map(|line| line.split_once('[')?.1.split_once(']'));
         options.map(|(inside, _)| inside.to_owned()).collect()
     }
@@ -285,12 +296,9 @@ impl Reader<'_> {
         }
     }
 
-    fn bind_options(&mut self, proxy: &Proxy<'_>, line: &Line, entries: &[Entry]) {
+    fn bind_options(&mut self, proxy: &Proxy<'_>, line: &Line) {
         if line.texts(2).contains(&"accept-proxy") {
-            let settings = Tree::of("insecure", true).with("required", true);
-            for entry in entries.iter().filter(|entry| line.word(1).contains(&entry.port)) {
-                self.model.doors[entry.door].proxy_protocol = Some(settings.clone());
-            }
+            // `senders` gives the settings to the entry points of this line.
             self.report.same_but_look(
                 &line.span,
                 &["entryPoints.*.proxyProtocol"],

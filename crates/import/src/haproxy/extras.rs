@@ -1,6 +1,6 @@
 //! Statistics, passwords, pages for errors and compression.
 
-use crate::condition::{Condition, Layer};
+use crate::condition::{Condition, Layer, escaped};
 use crate::flow::{Effect, Item};
 use crate::haproxy::Reader;
 use crate::haproxy::door::Entry;
@@ -65,6 +65,17 @@ impl Reader<'_> {
         let inner = vec![all(Effect::Steps(steps)), all(Effect::Serve("api@internal".to_owned()))];
         let item = Item::new(condition, Effect::Enter(inner), &first.span);
         Some(Item { name: Some("dashboard".to_owned()), ..item })
+    }
+
+    /// Denies the requests for statistics that have no dashboard: HAProxy did not pass them to a server.
+    pub(super) fn without_statistics(&mut self, proxy: &Proxy<'_>) -> Option<Item> {
+        let mut lines = proxy.lines().filter(|line| line.is(&["stats"]));
+        let line = lines.rfind(|line| ["enable", "uri", "auth"].contains(&line.word(1)))?;
+        let uri = proxy.line(&["stats", "uri"]).map_or("/haproxy?stats", |line| line.word(2));
+        let reason = "answers 403 in place of the statistics: there is no dashboard here";
+        self.report.closed(&line.span, reason, "docs/guide.md says how to serve it with basicAuth");
+        let condition = Condition::is("URIRegexp", format!("^{}", escaped(uri)));
+        Some(Item::new(condition, Effect::Answer(vec![Step::respond(403, &line.span)]), &line.span))
     }
 
     /// Makes a user for the dashboard, or gives the one that was made before. The password is in a file of its own.

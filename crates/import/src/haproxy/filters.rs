@@ -55,9 +55,9 @@ pub(super) fn filtered(text: &str, flags: &str) -> Option<Condition> {
     if !is_expression(&pattern) {
         return None;
     }
-    Some(match name.eq_ignore_ascii_case("host") {
+    Some(match name.eq_ignore_ascii_case("host") && !value.contains(':') {
         true => Condition::is("HostRegexp", value.to_lowercase()),
-        false => Condition::Is("HeaderRegexp", vec![name.to_owned(), pattern]),
+        false => Condition::header_regexp(name, &pattern),
     })
 }
 

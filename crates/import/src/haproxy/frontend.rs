@@ -24,7 +24,7 @@ impl Reader<'_> {
             self.variables.clear();
             let mut items =
                 self.rules(proxy, &entry, RULES_OF_FRONTENDS, (entry.first_source, entry.source));
-            items.extend(self.statistics(proxy, &entry));
+            items.extend(self.statistics(proxy, &entry).or_else(|| self.without_statistics(proxy)));
             items.extend(self.choices(proxy, proxies, &entry));
             let default = proxy.line(&["default_backend"]);
             let (effect, span) = match default {
@@ -69,7 +69,10 @@ impl Reader<'_> {
     ) -> Vec<Item> {
         let mut conditions = self.conditions(entry);
         conditions.define(proxy.section);
-        let mut items = Vec::new();
+        let refusal = |line: &Line| {
+            item(line, Condition::Always, Effect::Answer(vec![Step::respond(403, &line.span)]))
+        };
+        let mut items = Vec::from_iter(self.rejected(proxy).map(refusal));
         (conditions.source, conditions.next_source) = (source, next_source);
         for kind in kinds {
             let start = items.len();
@@ -79,14 +82,15 @@ impl Reader<'_> {
                 match entry.senders {
                     Senders::Clients => {}
                     Senders::Known => continue,
-                    Senders::Hidden => conditions.source = Source::Unknown,
+                    Senders::Hidden | Senders::Unknown => conditions.source = Source::Unknown,
                 }
             }
             let is_of_kind = |line: &&Line| match kind {
                 ["req"] => [DELETIONS, FILTERS, REPLACEMENTS].concat().contains(&line.word(0)),
                 kind => line.is(kind),
             };
-            let is_expectation = |line: &&Line| line.word(2) == "expect-proxy";
+            let is_expectation =
+                |line: &&Line| line.is(&["tcp-request", "connection", "expect-proxy"]);
             for line in proxy.lines().filter(is_of_kind).filter(|line| !is_expectation(line)) {
                 items.extend(self.action(line, proxy.name(), &mut conditions));
             }
@@ -233,6 +237,9 @@ impl Reader<'_> {
         };
         let mut items =
             self.rules(backend, entry, RULES_OF_BACKENDS, (entry.source, Source::Unknown));
+        if backend.section.lines.iter().any(|line| line.is(&["stats"])) {
+            items.extend(self.without_statistics(backend));
+        }
         items.extend(self.servers_of(backend, entry, span));
         Effect::Enter(items)
     }

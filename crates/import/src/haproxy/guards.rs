@@ -8,7 +8,7 @@ pub(super) fn keeps_out(line: &Line, keyword: &str, at: usize) -> bool {
     match keyword {
         "return" => line.after("status").is_some_and(|status| status.starts_with('4')),
         "redirect" => is_guard(line.word(place_of_target(line, at) + 1)),
-        keyword => may_refuse(keyword),
+        _ => false,
     }
 }
 

@@ -2,7 +2,9 @@
 
 use crate::haproxy::Reader;
 use crate::haproxy::door::wants_tls13;
+use crate::haproxy::keywords::{is_harmless_global, support};
 use crate::haproxy::parse::{Line, Section};
+use crate::support::Support;
 
 impl Reader<'_> {
     pub(super) fn global(&mut self, section: &Section) {
@@ -23,6 +25,7 @@ impl Reader<'_> {
                     let reason = "the variable is not set for this import";
                     self.report.close(&line.span, reason);
                 }
+                name if !is_harmless_global(name) => self.report.omitted(&line.span, name),
                 _ => {}
             }
             self.report.unneeded(&line.span);
@@ -72,91 +75,26 @@ impl Reader<'_> {
             ("option", "forwardfor") => {
                 self.report.same(span, &["entryPoints.*.forwardedHeaders"]);
             }
-            (
-                "option",
-                "originalto"
-                | "accept-invalid-http-request"
-                | "accept-unsafe-violations-in-http-request",
-            ) => {
-                self.report.missing(span, "Ferrovia does nothing like it", "");
-            }
+
             ("errorloc" | "errorloc302" | "errorloc303", _) => {
                 let reason = "errors are answered, and not redirected";
                 self.report.missing(span, reason, "see the middleware errors");
             }
-            ("tcp-response", _) if line.texts(1).contains(&"reject") => {
-                let reason = "responses arrive as the server sent them, and none is refused";
-                self.report.missing(span, reason, "");
-            }
-            ("filter", "compression" | "trace") => self.report.unneeded(span),
-            ("reqrep" | "reqirep" | "rsprep" | "rspirep" | "rspidel" | "rspdel", _) => {
+            ("rsprep" | "rspirep" | "rspidel" | "rspdel", _) => {
                 let reason = "nothing is replaced here";
                 let hint = "HAProxy has no such line since 2.1; see replacePathRegex and headers";
                 self.report.missing(span, reason, hint);
             }
-            (
-                "redirect" | "use_backend" | "http-request" | "acl" | "server" | "server-template"
-                | "reqdel" | "reqidel",
-                _,
-            ) => {
-                // Nothing leads to this backend.
-                self.report.unneeded(span);
-            }
-            (keyword, _) if UNNEEDED.contains(&keyword) => self.report.unneeded(span),
-            (keyword, _) => {
-                let reason = format!("nothing happens here: Ferrovia has no {keyword:?}");
-                self.report.missing(span, &reason, "");
-            }
+            (keyword, option) => match support(line) {
+                // No frontend leads to the section, or another line overrides this one.
+                Support::Read | Support::Harmless => self.report.unneeded(span),
+                Support::Omitted | Support::Rejected(_) => {
+                    self.report.omitted(span, if keyword == "option" { option } else { keyword });
+                }
+            },
         }
     }
 }
 
 const RESOLVERS_HINT: &str =
     "names are looked up by the system's DNS servers; the option resolvers names others";
-
-const UNNEEDED: &[&str] = &[
-    "mode",
-    "log",
-    "log-format",
-    "log-format-sd",
-    "log-tag",
-    "log-steps",
-    "option",
-    "no",
-    "retries",
-    "retry-on",
-    "maxconn",
-    "backlog",
-    "fullconn",
-    "description",
-    "hash-type",
-    "hash-balance-factor",
-    "timeout",
-    "unique-id-format",
-    "unique-id-header",
-    "bind-process",
-    "http-reuse",
-    "id",
-    "enabled",
-    "disabled",
-    "default-server",
-    "balance",
-    "cookie",
-    "http-check",
-    "tcp-check",
-    "tcp-request",
-    "tcp-response",
-    "http-response",
-    "http-after-response",
-    "stick-table",
-    "stick",
-    "stats",
-    "compression",
-    "errorfile",
-    "declare",
-    "capture",
-    "load-server-state-from-file",
-    "max-keep-alive-queue",
-    "default_backend",
-    "dynamic-cookie-key",
-];

@@ -4,6 +4,7 @@
 
 mod actions;
 mod answers;
+mod binds;
 mod branches;
 mod conditions;
 mod door;
@@ -13,9 +14,11 @@ mod frontend;
 mod guards;
 mod headers;
 mod health;
+mod keywords;
 mod leftovers;
 mod parse;
 mod paths;
+mod patterns;
 mod proxy;
 mod sample;
 mod servers;
@@ -62,6 +65,7 @@ struct Reader<'a> {
     backends: HashMap<String, usize>,
     /// Some rule writes the header of the host.
     writes_host: bool,
+    binds: Vec<binds::Bind>,
 }
 
 /// Reads the main file.
@@ -97,6 +101,7 @@ pub(crate) fn read(
         variables: BTreeMap::new(),
         backends: HashMap::new(),
         writes_host: false,
+        binds: Vec::new(),
     };
     left_out.iter().for_each(|span| reader.report.unneeded(span));
     reader.all(&sections);
@@ -123,7 +128,10 @@ impl Reader<'_> {
         };
         self.writes_host = sections.iter().flat_map(|it| &it.lines).any(is_about_host);
         let mut proxies = Proxy::all(sections);
-        proxies.retain(|proxy| !proxy.section.lines.iter().any(|line| line.is(&["disabled"])));
+        proxies.retain(|proxy| {
+            let state = proxy.lines().rfind(|line| ["disabled", "enabled"].contains(&line.word(0)));
+            state.is_none_or(|line| line.word(0) == "enabled")
+        });
         for (index, proxy) in proxies.iter().enumerate() {
             if proxy.section.kind() != "frontend" {
                 self.backends.entry(proxy.name().to_owned()).or_insert(index);
@@ -138,6 +146,7 @@ impl Reader<'_> {
                 false => self.http_frontend(proxy, &proxies),
             }
         }
+        self.deny_conflicting_binds();
         for span in std::mem::take(&mut self.model.lost) {
             let mut lines = sections.iter().flat_map(|section| &section.lines);
             let line = lines.find(|line| line.span == span);
@@ -169,6 +178,18 @@ impl Reader<'_> {
             self.definitions(proxy);
         }
         self.leftovers(sections);
+    }
+
+    /// Reports the rejected lines of a section and its defaults. Returns the first one: the section denies all requests.
+    fn rejected<'p>(&mut self, proxy: &Proxy<'p>) -> Option<&'p parse::Line> {
+        let mut first = None;
+        for line in proxy.lines() {
+            if let Some(cause) = keywords::support(line).cause() {
+                self.report.denied(&line.span, &cause);
+                first.get_or_insert(line);
+            }
+        }
+        first
     }
 
     /// Finds where `use_backend` leads by this name.

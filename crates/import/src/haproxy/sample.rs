@@ -189,7 +189,7 @@ pub(super) fn is_load(sample: &Sample, test: &Test) -> bool {
     ["_rate", "_cur", "_cnt", "_conn", "_free", "_queue", "_size"]
         .iter()
         .any(|end| name.ends_with(end))
-        || ["nbsrv", "queue", "avg_queue", "srv_is_up", "connslots", "date", "rand"].contains(&name)
+        || ["nbsrv", "queue", "avg_queue", "srv_is_up", "connslots", "rand"].contains(&name)
 }
 
 #[cfg(test)]

@@ -194,6 +194,8 @@ impl Reader<'_> {
         for (word, reason) in [
             ("track", "the server is checked by itself, not with the one that it tracks"),
             ("agent-check", "the agent on the server is not asked, so it cannot change its weight"),
+            ("verifyhost", "the certificate is verified for the name in the address or in sni"),
+            ("crl-file", "the certificate of the server is not looked up in a revocation list"),
             ("observe", "failures of real requests do not take the server out"),
             ("source", "connections to the server have the address that the system chooses"),
         ] {

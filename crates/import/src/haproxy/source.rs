@@ -92,23 +92,27 @@ impl Reader<'_> {
         let lines = || proxy.lines().filter(|line| line.is(&["tcp-request", "connection"]));
         let mut conditions = self.conditions(entry);
         conditions.define(proxy.section);
-        let expecting: Vec<&Line> = lines().filter(|line| line.word(2) == "expect-proxy").collect();
+        let expects = |line: &&Line| {
+            line.word(2) == "expect-proxy" && conditions.of_line(line) != Condition::Never
+        };
+        let expecting: Vec<&Line> = lines().filter(expects).collect();
         let all: Vec<&Line> = lines().filter(|line| DECIDING.contains(&line.word(2))).collect();
         if !entry.accepts_proxy && expecting.is_empty() {
             return Senders::Clients;
         }
         let mut wanted = Vec::new();
         for line in &expecting {
-            match addresses(&conditions.of_line(line)) {
+            // A client that is accepted before the line is not asked for the header, so its own must not be believed.
+            let mut before = lines().take_while(|it| !std::ptr::eq(*it, *line));
+            let is_reached = !before.any(|it| it.word(2) == "accept");
+            match addresses(&conditions.of_line(line)).filter(|_| is_reached) {
                 Some(ranges) => wanted.extend(ranges),
+                None if entry.accepts_proxy => {}
                 None => {
                     let reason =
-                        "nobody's PROXY header counts: Ferrovia does not know who has to send one";
-                    self.report.missing(
-                        &line.span,
-                        reason,
-                        "name them in proxyProtocol.trustedIPs",
-                    );
+                        "answers 403: Ferrovia does not know who has to send a PROXY header";
+                    self.report.closed(&line.span, reason, "name them in proxyProtocol.trustedIPs");
+                    return Senders::Unknown;
                 }
             }
         }
@@ -119,7 +123,8 @@ impl Reader<'_> {
                 let settings = Tree::of("trustedIPs", wanted);
                 self.model.doors[entry.door].proxy_protocol = Some(settings);
                 expecting.iter().for_each(|line| {
-                    self.report.same(&line.span, &["entryPoints.*.proxyProtocol.trustedIPs"]);
+                    self.report
+                        .close(&line.span, "these senders are also served without a PROXY header");
                 });
             }
             return Senders::Hidden;
@@ -160,6 +165,8 @@ pub(super) enum Senders {
     Known,
     /// Proxies that no rule sees.
     Hidden,
+    /// The senders of PROXY headers cannot be told from clients, so all requests are denied.
+    Unknown,
 }
 
 pub(super) fn is_set_src(line: &Line) -> bool {

@@ -5,7 +5,7 @@ use crate::haproxy::Reader;
 use crate::haproxy::conditions::TLS;
 use crate::haproxy::door::Entry;
 use crate::haproxy::frontend::REFUSED;
-use crate::haproxy::guards::may_refuse;
+use crate::haproxy::keywords::rejected_action;
 use crate::haproxy::proxy::Proxy;
 use crate::haproxy::source::{Senders, Source};
 use crate::model::Rule;
@@ -118,7 +118,13 @@ impl Reader<'_> {
     fn refusals(&mut self, proxy: &Proxy<'_>, entry: &Entry, kinds: &[&str]) -> Vec<Choice> {
         let mut conditions = self.conditions(entry);
         conditions.define(proxy.section);
-        let mut refusals = Vec::new();
+        let all = |span: &Span| Choice {
+            condition: Condition::Always,
+            span: span.clone(),
+            backend: String::new(),
+            is_refused: true,
+        };
+        let mut refusals = Vec::from_iter(self.rejected(proxy).map(|line| all(&line.span)));
         for kind in kinds {
             conditions.source = match (*kind, entry.senders) {
                 ("connection", Senders::Known) => continue,
@@ -129,14 +135,16 @@ impl Reader<'_> {
             let mut unknown = None;
             for line in proxy.lines().filter(|line| line.is(&["tcp-request", kind])) {
                 let span = &line.span;
-                let is_unknown = ["use-service", "switch-mode"].contains(&line.word(2))
-                    || may_refuse(line.word(2));
-                if is_unknown {
-                    let reason =
-                        format!("refuses who is meant: Ferrovia has no {:?}", line.word(2));
-                    self.report.closed(span, &reason, "write a rule for those who may pass");
+                let rejection = rejected_action(line);
+                if let Some(cause) = &rejection {
+                    self.report.closed(
+                        span,
+                        &format!("refuses who is meant: {cause}"),
+                        "write a rule for those who may pass",
+                    );
                 }
-                let is_refusal = is_unknown || ["reject", "silent-drop"].contains(&line.word(2));
+                let is_refusal =
+                    rejection.is_some() || ["reject", "silent-drop"].contains(&line.word(2));
                 if !is_refusal && line.word(2) != "accept" {
                     self.report.unneeded(span);
                     continue;

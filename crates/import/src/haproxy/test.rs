@@ -28,11 +28,16 @@ impl Test {
             has_files: false,
             is_readable: true,
         };
-        let mut words = words.iter();
+        let (mut words, mut has_patterns) = (words.iter(), false);
         while let Some(word) = words.next() {
             match *word {
+                // Flags end at the first pattern.
+                value if has_patterns && value.starts_with('-') => {
+                    test.values.push(value.to_owned())
+                }
                 "-i" => test.ignores_case = true,
-                "-n" | "-u" => {}
+                "-n" => {}
+                "-u" => _ = words.next(),
                 "-m" => test.method = words.next().copied().unwrap_or_default().to_owned(),
                 "-f" => match words.next().map(|path| files.borrow_mut().read(path)) {
                     Some(Ok((_, text))) => {
@@ -46,7 +51,10 @@ impl Test {
                 "--" => test.values.extend(words.by_ref().map(|word| (*word).to_owned())),
                 flag if flag.starts_with('-') && flag.len() == 2 => test.is_readable = false,
                 sign if SIGNS.contains(&sign) => test.sign = Some(sign.to_owned()),
-                value => test.values.push(value.to_owned()),
+                value => {
+                    has_patterns = true;
+                    test.values.push(value.to_owned());
+                }
             }
         }
         test
@@ -57,6 +65,9 @@ impl Test {
         let text = escaped(value);
         let pattern = match self.method.as_str() {
             "ip" if value.contains('/') => return None,
+            "int" if self.sign.as_deref().is_some_and(|it| it != "eq") || value.contains(':') => {
+                return None;
+            }
             "" | "str" | "int" | "ip" => format!("^{text}$"),
             "beg" => format!("^{text}"),
             "end" => format!("{text}$"),
@@ -71,7 +82,10 @@ impl Test {
     }
 
     pub(super) fn is_exact(&self) -> bool {
-        matches!(self.method.as_str(), "" | "str" | "int") && !self.ignores_case
+        let is_number = self.method == "int"
+            && self.sign.is_none()
+            && !self.values.iter().any(|it| it.contains(':'));
+        (is_number || matches!(self.method.as_str(), "" | "str")) && !self.ignores_case
     }
 
     pub(super) fn has_number(&self, number: i64) -> Option<bool> {

@@ -120,7 +120,7 @@ fn nobody_knows_the_port_of_a_host_that_is_written() {
             " {rule}\n http-request deny if !{{ hdr(host) shop.org:81 }}\n default_backend shop\n"
         ))
     };
-    site("http-request set-header X-A b").has(&["!Host(`shop.org`)"]);
+    site("http-request set-header X-A b").has(&[r"!AuthorityRegexp(`^shop\.org:81$`)"]);
     site("http-request set-header Host shop.org").lacks("service: shop");
 }
 
