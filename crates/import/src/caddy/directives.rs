@@ -5,10 +5,12 @@ use crate::caddy::matchers::{Matched, Matchers};
 use crate::caddy::order::sort;
 use crate::caddy::parse::Directive;
 use crate::caddy::routes::Routes;
+use crate::caddy::subdirectives::{is_harmless, rejection};
 use crate::condition::Condition;
 use crate::flow::{Effect, Item};
 use crate::source::Span;
-use crate::steps::{Side, Step};
+use crate::steps::{Action, Side, Step};
+use crate::support::is_security_header;
 use crate::tree::Tree;
 use crate::view::View;
 
@@ -20,6 +22,8 @@ pub(super) struct Context {
     /// The folders of files, the first one that a request meets.
     pub(super) roots: Vec<(Condition, String)>,
     pub(super) try_files: Vec<String>,
+    /// `try_files` rewrites or denies every path that has no file.
+    pub(super) needs_file: bool,
     /// Everybody gets the files that nothing else is for.
     pub(super) has_files: bool,
 }
@@ -49,14 +53,11 @@ impl Reader<'_> {
         let mut context = context.clone();
         let mut roots = Vec::new();
         for (line, matched, _) in &found {
-            let arguments = line.arguments();
             match line.name() {
                 "root" => {
-                    let root = arguments.last().map(ToString::to_string).unwrap_or_default();
+                    let root = line.arguments().last().copied().unwrap_or_default();
+                    let root = self.value(root).constant().unwrap_or(root).to_owned();
                     roots.push((matched.condition.clone(), root));
-                }
-                "try_files" if !arguments.first().is_some_and(|first| first.starts_with('@')) => {
-                    context.try_files = tries(&arguments);
                 }
                 "file_server" => context.has_files |= matched.condition == Condition::Always,
                 _ => {}
@@ -65,6 +66,12 @@ impl Reader<'_> {
         context.roots.splice(..0, roots);
         let mut routes = Routes::new(lines);
         for (line, matched, unknown) in found {
+            if line.name() == "try_files" {
+                context.try_files = tries(&line.arguments());
+                let last = line.words.last().map_or("", |word| &word.text);
+                context.needs_file =
+                    !["{path}", "{uri}", "uri.path}"].iter().any(|it| last.contains(it));
+            }
             let items = self.directive(line, &matched, &context, matchers).into_iter();
             let items = items.filter_map(|item| self.settled(line, item, &unknown, &context));
             routes.add(line.name(), &matched.condition, items.collect());
@@ -99,9 +106,29 @@ impl Reader<'_> {
             let effect = Effect::Answer(vec![Step::respond(403, &line.span)]);
             return Some(Item { condition, effect, ..item });
         }
+        if let Effect::Steps(steps) = &item.effect
+            && steps
+                .iter()
+                .filter_map(Step::header)
+                .any(|it| it.side != Side::Request && is_security_header(&it.name))
+        {
+            let reason = format!(
+                "its security headers are sent more often: Ferrovia does not know {unknown}"
+            );
+            self.report.missing(&line.span, &reason, "");
+            let is_kept = |step: &&Step| {
+                step.header()
+                    .is_some_and(|it| it.action != Action::Remove && is_security_header(&it.name))
+            };
+            let effect = Effect::Steps(steps.iter().filter(is_kept).cloned().collect());
+            return Some(Item { condition: item.condition.at_most(), effect, ..item.clone() });
+        }
         let (does, is_kept) = match &item.effect {
-            // Which files there are is no secret.
-            _ if unknown == "file" => ("the rule is left out", false),
+            // Fewer files are served without it.
+            _ if unknown == "file" && only_serves_files(line) => ("the rule is left out", false),
+            Effect::Steps(steps) if steps.iter().any(Step::changes_host) => {
+                ("answers 403 to all who may be meant", true)
+            }
             Effect::Steps(steps) if steps.iter().any(|step| step.removed().is_some()) => {
                 ("the header is removed", true)
             }
@@ -144,6 +171,23 @@ impl Reader<'_> {
         let arguments: Vec<&str> = line.arguments().into_iter().skip(skipped).collect();
         let item = |effect| vec![Item::new(condition.clone(), effect, span)];
         let name_of_path = matched.path.as_deref().map(|path| format!("{}{path}", context.site));
+        if OLD.contains(&line.name()) {
+            let message =
+                format!("Caddy 2 does not know {:?}; this file is for version 1", line.name());
+            self.mistakes.push(crate::source::Mistake::at(span, message));
+            return Vec::new();
+        }
+        if let Some((rejected, cause)) = rejection(line, &arguments) {
+            self.report.denied(rejected, &cause);
+            if rejected != span {
+                self.report.missing(span, "answers 403 because of a line in its block", "");
+            }
+            let effect = Effect::Answer(vec![Step::respond(403, span)]);
+            return vec![Item::new(condition.at_most(), effect, span)];
+        }
+        if is_harmless(line.name()) {
+            return Vec::new();
+        }
         self.report.same(span, &["http.routers", "http.middlewares", "http.services"]);
         match line.name() {
             "handle" | "handle_path" | "route" => {
@@ -197,8 +241,11 @@ impl Reader<'_> {
                 let refusal = self.other_methods(&arguments, span);
                 vec![Item { condition: condition.and(&refusal.condition), ..refusal }]
             }
-            "root" | "try_files" | "import" => Vec::new(),
-            name => self.other(line, name, &condition),
+            "root" | "try_files" | "import" | "tls" | "bind" => Vec::new(),
+            name => {
+                self.report.omitted(span, name);
+                Vec::new()
+            }
         }
     }
 
@@ -208,36 +255,6 @@ impl Reader<'_> {
         let method = arguments.first().copied().unwrap_or_default().to_uppercase();
         let others = Condition::is("Method", method).negated();
         Item::new(others, Effect::Answer(vec![Step::respond(405, span)]), span)
-    }
-
-    /// Directives that change nothing, and those of plug-ins.
-    fn other(&mut self, line: &Directive, name: &str, condition: &Condition) -> Vec<Item> {
-        let span = &line.span;
-        for line in line.lines() {
-            self.report.unneeded(&line.span);
-        }
-        if QUIET.contains(&name) || name == "tls" || name == "bind" {
-            return Vec::new();
-        }
-        if OLD.contains(&name) {
-            let message = format!("Caddy 2 does not know {name:?}; this file is for version 1");
-            self.mistakes.push(crate::source::Mistake::at(span, message));
-            return Vec::new();
-        }
-        // A name does not say whether a plug-in keeps somebody out.
-        if !HARMLESS.contains(&name) {
-            let reason = format!("answers 403 to everybody: Ferrovia has no {name:?}");
-            self.report.closed(
-                span,
-                &reason,
-                "see the middlewares forwardAuth, basicAuth and ipAllowList",
-            );
-            let effect = Effect::Answer(vec![Step::respond(403, span)]);
-            return vec![Item::new(condition.at_most(), effect, span)];
-        }
-        let reason = format!("nothing happens here: Ferrovia has no {name:?}");
-        self.report.missing(span, &reason, "");
-        Vec::new()
     }
 
     fn compression(&mut self, line: &Directive, arguments: &[&str]) -> Step {
@@ -322,6 +339,16 @@ fn has_refusal(item: &Item) -> bool {
     }
 }
 
+fn only_serves_files(line: &Directive) -> bool {
+    match line.name() {
+        "handle" | "route" => {
+            let is_setting = |it: &Directive| ["root", "header", "encode"].contains(&it.name());
+            line.lines().iter().all(|it| is_setting(it) || only_serves_files(it))
+        }
+        name => name == "file_server",
+    }
+}
+
 /// What `try_files` looks for, as Ferrovia writes it. If nothing is found, the path stays as it is, unless there is a status.
 fn tries(arguments: &[&str]) -> Vec<String> {
     let mut tries = Vec::new();
@@ -357,30 +384,11 @@ fn takes_matcher(line: &Directive) -> bool {
             };
             line.words.len() > 2 && !is_code(line.word(2)) || line.word(1).starts_with('@')
         }
-        "import" | "tls" | "bind" | "log" | "handle_errors" => false,
+        "root" => line.words.len() > 2,
+        "import" | "tls" | "bind" | "log" | "handle_errors" | "try_files" => false,
         _ => true,
     }
 }
-
-const QUIET: &[&str] =
-    &["log", "log_skip", "skip_log", "log_append", "log_name", "tracing", "push", "fs", "metrics"];
-
-/// Directives of Caddy and of widespread plug-ins that ask nobody who they are.
-const HARMLESS: &[&str] = &[
-    "map",
-    "vars",
-    "templates",
-    "intercept",
-    "copy_response",
-    "copy_response_headers",
-    "handle_errors",
-    "acme_server",
-    "cache",
-    "cors",
-    "rate_limit",
-    "replace",
-    "request_id",
-];
 
 /// Directives of Caddy 1 that Caddy 2 refuses.
 const OLD: &[&str] = &[

@@ -133,10 +133,10 @@ impl Reader<'_> {
                 Some(Condition::is("URIRegexp", r"\?.").negated())
             }
             // An empty text stands for no header, too.
-            name if !value.is_empty() => {
-                let (matcher, field) = field(name)?;
-                Some(Condition::Is(matcher, vec![field.to_owned(), value.clone()]))
-            }
+            name if !value.is_empty() => Some(match field(name)? {
+                ("Header", field) => Condition::header(field, value),
+                (matcher, field) => Condition::Is(matcher, vec![field.to_owned(), value.clone()]),
+            }),
             _ => None,
         });
         let condition = Condition::any(conditions.collect::<Option<Vec<_>>>()?);
@@ -193,11 +193,10 @@ fn found(name: &str, method: &str, text: &str) -> Option<Condition> {
         _ if is_path => Some(Condition::is("PathRegexp", pattern)),
         // It is compared in lower case, and an expression may mean capitals by other words.
         "host" if method != "matches" => Some(Condition::is("HostRegexp", pattern.to_lowercase())),
-        _ => {
-            let (matcher, field) = field(name)?;
-            let matcher = if matcher == "Header" { "HeaderRegexp" } else { "QueryRegexp" };
-            Some(Condition::Is(matcher, vec![field.to_owned(), pattern]))
-        }
+        _ => Some(match field(name)? {
+            ("Header", field) => Condition::header_regexp(field, &pattern),
+            (_, field) => Condition::Is("QueryRegexp", vec![field.to_owned(), pattern]),
+        }),
     }
 }
 

@@ -49,7 +49,11 @@ impl Reader<'_> {
         self.report.close(span, "files whose names begin with a dot are not served");
         let mut items = Vec::new();
         for (condition, root) in own.iter().chain(&context.roots) {
-            let effect = match self.hidden_below(root, &hidden) {
+            let is_known = !root.contains('{');
+            if !is_known {
+                self.report.denied(span, &format!("the root {root} has a placeholder"));
+            }
+            let effect = match self.hidden_below(root, &hidden).filter(|_| is_known) {
                 Some(hidden) => {
                     let wishes = [format!("{}-files", context.site)];
                     let options = options.clone().with_any("hide", hidden);

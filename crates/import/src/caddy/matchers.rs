@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use crate::caddy::expression;
 use crate::caddy::parse::Directive;
-use crate::condition::{Condition, Unknown, escaped};
+use crate::condition::{Condition, Unknown, escaped, is_forwarded_header};
 use crate::source::{Mistake, Span, Word};
 
 /// The named matchers of a site, and what was met in them.
@@ -135,22 +135,20 @@ impl Matchers {
                 && arguments.iter().any(|argument| argument.contains('{'));
         let known = match line.name() {
             _ if has_placeholder => None,
+            name if name != "not" && (line.block.is_some() || arguments.is_empty()) => None,
+            "query" if arguments == [""] => Some(Condition::is("URIRegexp", r"\?.").negated()),
             "path" => any(&path),
             "host" => any(&|name| Some(host(name))),
             "method" => any(&|name| Some(Condition::is("Method", name.to_uppercase()))),
             "protocol" => match arguments[..] {
                 ["https"] => Some(certain(self.is_tls)),
                 ["http"] => Some(certain(!self.is_tls)),
-                ["grpc"] => matching("HeaderRegexp", Some("Content-Type"), "^application/grpc"),
+                ["grpc"] => matching(Some("Content-Type"), "^application/grpc"),
                 _ => None,
             },
-            "path_regexp" => {
-                arguments.last().and_then(|pattern| matching("PathRegexp", None, pattern))
-            }
+            "path_regexp" => arguments.last().and_then(|pattern| matching(None, pattern)),
             "header_regexp" => match &arguments[..] {
-                [field, pattern] | [_, field, pattern] => {
-                    matching("HeaderRegexp", Some(field), pattern)
-                }
+                [field, pattern] | [_, field, pattern] => matching(Some(field), pattern),
                 _ => None,
             },
             "header" => header(&arguments),
@@ -172,10 +170,26 @@ impl Matchers {
             }
             _ => None,
         };
-        known.unwrap_or_else(|| {
+        known.filter(|it| it.is_known() && !self.asks_replaced(it)).unwrap_or_else(|| {
             self.unknown.get_or_insert_with(|| line.name().to_owned());
             Condition::Unknown(Unknown::Other)
         })
+    }
+
+    /// Returns `true` if a condition is about a header that Ferrovia has replaced before rules see it.
+    fn asks_replaced(&self, condition: &Condition) -> bool {
+        match condition {
+            Condition::All(inner) | Condition::Any(inner) => {
+                inner.iter().any(|it| self.asks_replaced(it))
+            }
+            Condition::Not(inner) => self.asks_replaced(inner),
+            Condition::Is("Header" | "HeaderRegexp", arguments) => {
+                let is_trusted = self.client == Client::Named
+                    && arguments[0].eq_ignore_ascii_case("x-forwarded-proto");
+                is_forwarded_header(&arguments[0]) && !is_trusted
+            }
+            _ => false,
+        }
     }
 
     fn address(&self, name: &str, arguments: &[&str]) -> Option<Condition> {
@@ -248,10 +262,13 @@ fn host(name: &str) -> Condition {
     }
 }
 
-fn matching(matcher: &'static str, field: Option<&str>, pattern: &str) -> Option<Condition> {
+/// A regex for a header, or for the path.
+fn matching(field: Option<&str>, pattern: &str) -> Option<Condition> {
     config::go_regex::GoRegex::new(pattern).ok()?;
-    let arguments = field.into_iter().chain([pattern]).map(str::to_owned).collect();
-    Some(Condition::Is(matcher, arguments))
+    Some(match field {
+        Some(field) => Condition::header_regexp(field, pattern),
+        None => Condition::is("PathRegexp", pattern),
+    })
 }
 
 /// `header Field value`, several times. All fields are there, each with one of its values.
@@ -260,13 +277,13 @@ fn header(arguments: &[&str]) -> Option<Condition> {
     let mut rest = arguments;
     while let Some((field, others)) = rest.split_first() {
         if let Some(field) = field.strip_prefix('!') {
-            fields.push((field, vec![with_value(field, "*")?.negated()]));
+            fields.push((field, vec![with_value(field, "*").negated()]));
             rest = others;
             continue;
         }
         let (value, others) = others.split_first()?;
         rest = others;
-        let condition = with_value(field, value)?;
+        let condition = with_value(field, value);
         match fields.iter_mut().find(|(known, _)| known.eq_ignore_ascii_case(field)) {
             Some((_, values)) => values.push(condition),
             None => fields.push((field, vec![condition])),
@@ -276,13 +293,10 @@ fn header(arguments: &[&str]) -> Option<Condition> {
 }
 
 /// A star at an end of the value stands for anything.
-fn with_value(field: &str, value: &str) -> Option<Condition> {
-    if field.eq_ignore_ascii_case("host") {
-        return None;
-    }
+fn with_value(field: &str, value: &str) -> Condition {
     // Caddy drops such fields before it looks.
     if !field.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
-        return Some(Condition::Never);
+        return Condition::Never;
     }
     let inner = value.trim_start_matches('*').trim_end_matches('*');
     let is_inside = value.starts_with('*') && value.ends_with('*');
@@ -291,9 +305,9 @@ fn with_value(field: &str, value: &str) -> Option<Condition> {
         _ if is_inside => escaped(&value[1..value.len() - 1]),
         _ if value.starts_with('*') => format!("{}$", escaped(&value[1..])),
         _ if value.ends_with('*') => format!("^{}", escaped(&value[..value.len() - 1])),
-        _ => return Some(Condition::Is("Header", vec![field.to_owned(), value.to_owned()])),
+        _ => return Condition::header(field, value),
     };
-    Some(Condition::Is("HeaderRegexp", vec![field.to_owned(), pattern]))
+    Condition::header_regexp(field, &pattern)
 }
 
 /// `query a=1 a=2 b=*`: all parameters are there, each with one of its values.

@@ -15,6 +15,7 @@ mod proxy;
 mod routes;
 mod servers;
 mod sites;
+mod subdirectives;
 mod tls;
 
 use std::cell::RefCell;

@@ -67,6 +67,8 @@ fn same_as(name: &str) -> &str {
 }
 
 const ORDER: &[&str] = &[
+    // A rejected `tls` denies the whole site.
+    "tls",
     "tracing",
     "map",
     "vars",
@@ -102,7 +104,6 @@ const ORDER: &[&str] = &[
     "php_fastcgi",
     "file_server",
     "acme_server",
-    "tls",
     "log",
     "handle_errors",
 ];

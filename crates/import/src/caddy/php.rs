@@ -61,7 +61,8 @@ impl Reader<'_> {
             .filter_map(|address| self.upstream(line, address))
             .map(|server| Tree::of("url", scripted(&server.url)))
             .collect();
-        if !is_clear || servers.is_empty() || roots.is_empty() {
+        let has_placeholder = roots.iter().any(|(_, root)| root.contains('{'));
+        if !is_clear || has_placeholder || servers.is_empty() || roots.is_empty() {
             let reason = "answers 403: nobody knows which scripts are run, and where";
             self.report.closed(span, reason, "write files.root and files.scripts");
             return vec![item(Effect::Answer(vec![Step::respond(403, span)]))];

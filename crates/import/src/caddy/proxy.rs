@@ -8,9 +8,8 @@ use crate::flow::{Effect, Item};
 use crate::haproxy::written_duration;
 use crate::model::Kind;
 use crate::source::name_of_socket;
-use crate::steps::{Action, HeaderChange, Side, Step};
+use crate::steps::{Side, Step};
 use crate::tree::Tree;
-use crate::value::Value;
 
 /// A server as `reverse_proxy` names it.
 pub(super) struct Upstream {
@@ -28,6 +27,15 @@ impl Reader<'_> {
         context: &Context,
     ) -> Vec<Item> {
         let span = &line.span;
+        if context.needs_file {
+            self.report
+                .denied(span, "the upstream would get paths that try_files rewrites or denies");
+            return vec![Item::new(
+                Condition::Always,
+                Effect::Answer(vec![Step::respond(403, span)]),
+                span,
+            )];
+        }
         let mut addresses: Vec<&str> = arguments.to_vec();
         let (mut steps, mut changes) = (Vec::new(), Vec::new());
         let mut balancer = Balancer::default();
@@ -37,16 +45,11 @@ impl Reader<'_> {
             match inner.name() {
                 "to" => addresses.extend(words),
                 "header_up" if inner.word(1).eq_ignore_ascii_case("host") => {
-                    let host = self.value(inner.word(2));
-                    let is_upstream = inner.word(2).contains("upstream_hostport")
-                        || inner.word(2).contains("upstream.host");
-                    match (is_upstream, host.constant()) {
-                        (true, _) => balancer.passes_host = Some(false),
-                        (false, Some(name)) => {
-                            balancer.passes_host = Some(true);
-                            steps.push(set_host(name, inner, context));
-                        }
-                        (false, None) => balancer.passes_host = Some(true),
+                    let is_upstream =
+                        inner.words.len() == 3 && UPSTREAM_HOSTS.contains(&inner.word(2));
+                    balancer.passes_host = Some(!is_upstream);
+                    if !is_upstream {
+                        steps.extend(self.header(inner, &words, Side::Request, &context.site));
                     }
                 }
                 "header_up" => {
@@ -351,7 +354,7 @@ impl Balancer {
     }
 }
 
-/// Tells whether a `handle_response` keeps back what servers answer. Errors are no secrets.
+/// Returns `true` if a `handle_response` may keep back what upstreams answer. Errors are no secrets.
 fn refuses(proxy: &Directive, line: &Directive) -> bool {
     let name = line.word(1);
     let matcher = proxy.lines().iter().find(|it| !name.is_empty() && it.name() == name);
@@ -366,23 +369,12 @@ fn refuses(proxy: &Directive, line: &Directive) -> bool {
     };
     let is_of_errors = words.first() == Some(&"status")
         && words.iter().skip(1).all(|word| word.starts_with(['4', '5']));
-    let is_refusal = |it: &Directive| {
-        ["abort", "error"].contains(&it.name())
-            || it.name() == "respond"
-                && it.arguments().iter().any(|word| word.len() == 3 && word.starts_with('4'))
-    };
-    // So `forward_auth` is written in full: the server is only asked, and the request goes on to others.
-    let only_asks = proxy.line("method").is_some() && proxy.line("rewrite").is_some();
-    !is_of_errors && (only_asks || line.lines().iter().any(is_refusal))
+    !is_of_errors
 }
 
-fn set_host(name: &str, line: &Directive, context: &Context) -> Step {
-    Step::Header(HeaderChange {
-        owner: context.site.clone(),
-        side: Side::Request,
-        action: Action::Set,
-        name: "Host".to_owned(),
-        value: Value::text(name),
-        span: line.span.clone(),
-    })
-}
+/// Placeholders for the address of the upstream.
+const UPSTREAM_HOSTS: [&str; 3] = [
+    "{upstream_hostport}",
+    "{http.reverse_proxy.upstream.hostport}",
+    "{http.reverse_proxy.upstream.host}",
+];

@@ -2,6 +2,7 @@
 
 use crate::caddy::matchers::{Client, ranges_of};
 use crate::caddy::parse::Directive;
+use crate::caddy::subdirectives::is_harmless_server_option;
 use crate::caddy::{Reader, placeholders, unneeded};
 use crate::tree::Tree;
 use crate::value::{Value, Variable};
@@ -19,6 +20,8 @@ pub(super) struct Server {
     headers: Vec<String>,
     /// The name that a client asks for with TLS has to be the host of its requests.
     pub(super) compares_names: bool,
+    /// An option is rejected, so all requests are denied.
+    pub(super) is_denied: bool,
 }
 
 impl Server {
@@ -92,6 +95,10 @@ impl Reader<'_> {
                 ("strict_sni_host", how) => {
                     server.compares_names = how != "insecure_off";
                     self.report.same(span, &["http.routers.*.tls.options"]);
+                }
+                (name, _) if !is_harmless_server_option(line) => {
+                    server.is_denied = true;
+                    self.report.denied(span, &format!("Ferrovia has no such {name:?}"));
                 }
                 ("listener_wrappers", _) if line.line("proxy_protocol").is_some() => {
                     let reason = "connections that begin with a PROXY header get a 400";

@@ -203,7 +203,7 @@ impl Reader<'_> {
         let is_tls = self.model.doors[job.door].is_tls;
         let mut matchers = Matchers::new(is_tls, server.client());
         let mut items = self.items(site.lines(), &context, &mut matchers, true);
-        if std::mem::take(&mut self.refuses) {
+        if std::mem::take(&mut self.refuses) || server.is_denied {
             let refusal = Effect::Answer(vec![Step::respond(403, &site.span)]);
             items = vec![Item::new(Condition::Always, refusal, &site.span)];
         }

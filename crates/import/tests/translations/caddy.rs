@@ -77,6 +77,8 @@ fn refusals_that_nobody_knows_refuse_more() {
     )
     .is_closed_by(3);
     translated("http://a.org {\n @x file\n reverse_proxy @x c:80\n reverse_proxy b:80\n}\n")
+        .is_closed_by(3);
+    translated("http://a.org {\n @x file\n file_server @x\n reverse_proxy b:80\n}\n")
         .line(3, Outcome::Missing)
         .lacks("status: 403");
 }

@@ -1,0 +1,143 @@
+//! The table of the arguments and subdirectives that Caddy's directives may have. What it does not list is rejected.
+
+use crate::caddy::parse::Directive;
+use crate::source::Span;
+use crate::support::{MANY, Support, is_listed};
+
+/// Finds the line of a directive that is rejected, and the cause. `arguments` are those after the matcher.
+pub(super) fn rejection<'a>(line: &'a Directive, arguments: &[&str]) -> Option<(&'a Span, String)> {
+    let name = line.name();
+    let own = |support: Support| support.cause().map(|cause| (&line.span, cause));
+    let Some((_, max, inner)) = DIRECTIVES.iter().find(|it| is_listed(it.0, name)) else {
+        return own(match name {
+            // File servers read this variable.
+            "vars" if arguments.contains(&"root") || line.line("root").is_some() => {
+                Support::argument(name, "root")
+            }
+            _ if is_listed(HARMLESS, name) || is_listed(OMITTED, name) => Support::Omitted,
+            _ => Support::unknown(name),
+        });
+    };
+    let unread = arguments.iter().find(|it| !is_read(name, it));
+    let support = unread.map_or_else(
+        || Support::counted(name, arguments, 0, *max),
+        |it| Support::argument(name, it),
+    );
+    own(support).or_else(|| {
+        let mut lines =
+            line.lines().iter().filter(|it| it.name() != "import" && !it.name().starts_with('@'));
+        let is_known =
+            |it: &Directive| is_listed(inner.unwrap_or_default(), it.name()) && is_whole(it);
+        let unknown = lines.find(|it| inner.is_some() && !is_known(it))?;
+        let words: Vec<&str> = unknown.words.iter().map(|word| word.text.as_str()).collect();
+        Some((&unknown.span, Support::argument(name, &words.join(" ")).cause()?))
+    })
+}
+
+/// Returns `true` if a directive only concerns logs and traces.
+pub(super) fn is_harmless(name: &str) -> bool {
+    is_listed(HARMLESS, name)
+}
+
+/// Returns `true` if the global option `servers` may have this line without a reader for it.
+pub(super) fn is_harmless_server_option(line: &Directive) -> bool {
+    let is_plain = |wrapper: &Directive| match wrapper.name() {
+        "proxy_protocol" => wrapper.lines().iter().all(|it| is_listed("timeout allow", it.name())),
+        name => is_listed("tls http_redirect", name),
+    };
+    match line.name() {
+        "listener_wrappers" => line.lines().iter().all(is_plain),
+        name => is_listed(HARMLESS_OF_SERVERS, name),
+    }
+}
+
+/// Returns `false` for an argument that the reader would take literally or ignore.
+fn is_read(name: &str, argument: &str) -> bool {
+    match name {
+        "file_server" => argument == "browse",
+        "uri" => argument != "query" && !has_placeholder(argument),
+        "try_files" => {
+            let path = argument.split('?').next().unwrap_or_default();
+            let path = ["{path}", "{uri}", "{http.request.uri.path}"]
+                .iter()
+                .find(|it| path.contains(**it))
+                .map_or(path.to_owned(), |it| path.replacen(*it, "", 1));
+            !path.contains(['{', '*', '['])
+        }
+        _ => true,
+    }
+}
+
+/// The same for the arguments of a subdirective.
+fn is_whole(line: &Directive) -> bool {
+    match line.name() {
+        "max_size" => crate::size::bytes(line.word(1)).is_some(),
+        "transport" => line.arguments() == ["http"],
+        "index" => !line.arguments().iter().any(|it| has_placeholder(it)),
+        "policy" => is_listed("first_exist first_exist_fallback", line.word(1)),
+        _ => true,
+    }
+}
+
+/// `{2}` in a regex is none.
+fn has_placeholder(text: &str) -> bool {
+    text.split('{').skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_alphabetic()))
+}
+
+/// Names, the most arguments, and the subdirectives. `None`: the reader consumes every line of the block.
+const DIRECTIVES: &[(&str, usize, Option<&str>)] = &[
+    ("handle handle_path route", 0, None),
+    ("header request_header", 3, None),
+    ("basic_auth basicauth", 2, None),
+    ("encode import bind", MANY, None),
+    ("abort", 0, Some("")),
+    ("root rewrite method", 1, Some("")),
+    ("redir", 2, Some("")),
+    ("uri", 4, Some("")),
+    ("try_files", MANY, Some("policy")),
+    ("request_body", 0, Some("max_size read_timeout write_timeout")),
+    ("respond", 2, Some("body close")),
+    ("error", 2, Some("message")),
+    (
+        "file_server",
+        1,
+        Some(
+            "root index browse precompressed hide pass_thru disable_canonical_uris etag_file_extensions",
+        ),
+    ),
+    ("forward_auth", MANY, Some(FORWARD_AUTH)),
+    ("reverse_proxy", MANY, Some(REVERSE_PROXY)),
+    ("php_fastcgi", MANY, Some(PHP_FASTCGI)),
+    ("tls", 2, Some(TLS)),
+];
+
+const HARMLESS: &str = "log log_skip skip_log log_append log_name tracing push";
+
+/// Directives of Caddy and of widespread plugins whose loss the report names, but which deny no request.
+const OMITTED: &str = "map vars handle_errors cache cors rate_limit replace request_id";
+
+const FORWARD_AUTH: &str = "
+    uri copy_headers header_up header_down transport trusted_proxies to lb_policy lb_retries lb_try_duration
+    lb_try_interval health_uri health_interval health_timeout fail_duration max_fails flush_interval";
+
+const REVERSE_PROXY: &str = "
+    to dynamic header_up header_down transport trusted_proxies handle_response replace_status method rewrite
+    lb_policy lb_retries lb_retry_match lb_try_duration lb_try_interval health_uri health_path health_upstream
+    health_port health_method health_interval health_timeout health_passes health_fails health_status health_body
+    health_request_body health_headers health_follow_redirects fail_duration max_fails unhealthy_status
+    unhealthy_latency unhealthy_request_count flush_interval request_buffers response_buffers buffer_requests
+    buffer_responses max_buffer_size stream_timeout stream_close_delay stream_buffer_size verbose_logs";
+
+const PHP_FASTCGI: &str = "
+    to root env index try_files split resolve_root_symlink capture_stderr dial_timeout read_timeout write_timeout
+    trusted_proxies header_down lb_policy lb_retries lb_try_duration lb_try_interval health_uri health_interval
+    health_timeout fail_duration max_fails flush_interval request_buffers response_buffers";
+
+const TLS: &str = "
+    protocols ciphers curves alpn client_auth load ca ca_root key_type dns resolvers propagation_timeout
+    propagation_delay dns_ttl dns_challenge_override_domain eab on_demand reuse_private_keys issuer
+    get_certificate insecure_secrets_log force_automate renewal_window_ratio";
+
+const HARMLESS_OF_SERVERS: &str = "
+    import name timeouts keepalive_interval keepalive_idle keepalive_count max_header_size enable_full_duplex
+    log_credentials protocol protocols metrics trace 0rtt trusted_proxies_unix";
