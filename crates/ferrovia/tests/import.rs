@@ -1,5 +1,8 @@
 //! `ferrovia import` as users meet it: files, reports, exit codes and the proof.
 
+#[path = "import/protections.rs"]
+mod protections;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,7 @@
 
 mod cache;
 mod caddy;
+mod fail_closed;
 mod haproxy;
 mod left_out;
 mod new_addresses;
