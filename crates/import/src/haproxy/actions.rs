@@ -28,6 +28,8 @@ impl Reader<'_> {
     ) -> Option<Item> {
         let (keyword, at) = action_of(line);
         conditions.is_of_response = is_of_response(line);
+        conditions.decides_route =
+            ALLOWANCES.contains(&keyword) || CHANGES.contains(&keyword) && keyword != "redirect";
         if let Some(cause) = rejected_action(line) {
             conditions.is_refusal = true;
             return self.denial(line, conditions.of_line(line).at_most(), &cause);

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use crate::condition::{Condition, Unknown, escaped};
+use crate::condition::{Condition, Unknown, escaped, is_forwarded_header};
 use crate::haproxy::door::Entry;
 use crate::haproxy::filters::filtered;
 use crate::haproxy::parse::{Line, Section};
@@ -27,6 +27,8 @@ pub(super) struct Conditions<'a> {
     pub(super) password: Condition,
     /// Who meets the condition is refused.
     pub(super) is_refusal: bool,
+    /// The rule decides who passes or which backend answers, so Ferrovia's own forwarded headers must not stand in.
+    pub(super) decides_route: bool,
     /// The rule is about a response, so `hdr` means a header of that.
     pub(super) is_of_response: bool,
     /// HAProxy asks when a connection begins, and knows no request yet.
@@ -69,6 +71,7 @@ impl<'a> Conditions<'a> {
             variables: BTreeMap::new(),
             password: Condition::Unknown(Unknown::Other),
             is_refusal: false,
+            decides_route: false,
             is_of_response: false,
             is_before_requests: false,
             source: entry.source,
@@ -225,11 +228,11 @@ impl<'a> Conditions<'a> {
             all.filter(|_| !test.is_about_presence()).map(Condition::any)
         };
         let header = sample.argument.split(',').next().unwrap_or_default().to_lowercase();
-        let is_replaced = header.starts_with("x-forwarded-") || header == "x-real-ip";
+        let is_replaced = is_forwarded_header(&header);
         if is_replaced && sample.name.starts_with("hdr") {
             self.found.forwarded = Some(header);
             // The refused ones would get in.
-            if self.is_refusal {
+            if self.is_refusal || self.decides_route {
                 return None;
             }
         }

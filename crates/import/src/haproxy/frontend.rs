@@ -176,6 +176,7 @@ impl Reader<'_> {
         proxies: &[Proxy<'_>],
         conditions: &mut Conditions<'_>,
     ) -> Vec<(Condition, String)> {
+        conditions.decides_route = true;
         if line.word(1).contains("%[") {
             return self.mapped(line, proxies, conditions);
         }

@@ -229,6 +229,9 @@ fn headers_outside_the_header_list_are_compared_or_deny() {
             .lacks("service: b");
     }
     haproxy("http-response deny if { hdr(x-secret) -m found }").is_closed_by(4);
+    haproxy("use_backend b if { hdr(x-real-ip) -m found }").is_closed_by(4);
+    haproxy("http-request allow unless { hdr(x-forwarded-for) -m found }\n http-request deny")
+        .lacks("service: b");
 }
 
 #[test]
