@@ -22,6 +22,7 @@ pub(crate) fn compiled(configuration: &Configuration, previous: Option<&Compiled
         strict_tls_options: false,
         default_rule_syntax: Syntax::V3,
         experimental: None,
+        fails_closed: &|_, _| false,
     };
     compile(&input, previous, 1)
 }

@@ -109,6 +109,7 @@ impl<'a> StaticSide<'a> {
                 .map(|core| Syntax::from_name(&core.default_rule_syntax))
                 .unwrap_or_default(),
             experimental: self.static_configuration.experimental.as_ref(),
+            fails_closed: &|_, _| false,
         }
     }
 

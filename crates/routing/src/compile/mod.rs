@@ -26,6 +26,7 @@ mod transports;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use config::decode_dynamic::Kind;
 use config::dynamic::{Configuration, ServersTransport, TcpServersTransport};
 use config::static_config::Experimental;
 use exchange::{Factory, InternalService, Kept, LiveSource};
@@ -64,6 +65,8 @@ pub struct Input<'a> {
     pub default_rule_syntax: crate::rule::Syntax,
     /// Says which plug-ins there are.
     pub experimental: Option<&'a Experimental>,
+    /// Returns `true` for a router that is closed if it cannot be built, even without a protection.
+    pub fails_closed: &'a dyn Fn(Kind, &str) -> bool,
 }
 
 /// What `compile` must know of an entry point.

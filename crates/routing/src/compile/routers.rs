@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::decode_dynamic::Kind;
 use config::dynamic::{Router, TraceVerbosity};
 use exchange::Limited;
 use foldhash::HashMap;
@@ -77,11 +78,11 @@ fn check_entry_points(input: &Input<'_>, runtime: &mut Runtime) {
         input.entry_points.iter().map(|entry| (&*entry.name, &entry.name)).collect();
     for info in runtime.routers.values_mut() {
         let router = Arc::clone(&info.router);
-        if !router.parent_refs.is_empty() {
-            continue;
-        }
         if router.is_unreadable {
             info.disable(unreadable());
+        }
+        if !router.parent_refs.is_empty() {
+            continue;
         }
         info.using.reserve_exact(router.entry_points.len());
         for entry_point in &router.entry_points {
@@ -337,7 +338,8 @@ impl<'a> Builder<'_, 'a> {
 
     /// Gives what refuses the requests of a router that cannot be built, if it was to let in only some.
     fn closed_if_protected(&self, root: &Root, runtime: &mut Runtime) -> Option<Entry> {
-        let is_protected = Protection::new(self.input).stands_before(&root.name, &root.router);
+        let is_protected = (self.input.fails_closed)(Kind::Router, &root.name)
+            || Protection::new(self.input).stands_before(&root.name, &root.router);
         if is_protected { self.closed(root, runtime) } else { None }
     }
 

@@ -139,6 +139,7 @@ impl Setup {
             strict_tls_options: false,
             default_rule_syntax: Syntax::V3,
             experimental: None,
+            fails_closed: &|_, _| false,
         };
         let compiled = routing::compile::compile(&input, None, 1).snapshot;
         if self.stages.is_empty() {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use config::decode_dynamic::Kind;
 use config::dynamic::{TcpRouter, TlsOptions};
 
 use super::gates::TcpMiddlewares;
@@ -122,7 +123,9 @@ impl Builder<'_, '_, '_, '_> {
             Ok(route) => Some(route),
             // Its connections are refused: those whom it was to keep out shall not come to another router.
             Err(error)
-                if rule.is_ok() && self.gates.keep_somebody_out(&info.settings.middlewares) =>
+                if rule.is_ok()
+                    && (self.gates.keep_somebody_out(&info.settings.middlewares)
+                        || (self.input.fails_closed)(Kind::TcpRouter, name)) =>
             {
                 info.disable(error);
                 None

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::decode_dynamic::Kind;
 use foldhash::HashMap;
 
 use super::services::Services;
@@ -35,7 +36,12 @@ pub(super) fn build(
                     routes.insert(Arc::clone(entry_point), Arc::clone(&route));
                 }
             }
-            Err(error) => info.disable(error),
+            Err(error) => {
+                if (input.fails_closed)(Kind::UdpRouter, name) {
+                    routes.retain(|entry_point, _| !info.using.contains(entry_point));
+                }
+                info.disable(error);
+            }
         }
     }
     routes
