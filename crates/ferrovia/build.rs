@@ -1,6 +1,7 @@
-//! Tells the program when and with what it was built.
+//! Tells the program when, of which commit and with what it was built.
 
 use std::env;
+use std::path::Path;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -14,6 +15,32 @@ fn main() {
     });
     println!("cargo::rustc-env=FERROVIA_BUILT={seconds}");
     println!("cargo::rustc-env=FERROVIA_RUST_VERSION={}", rust_version());
+    println!("cargo::rerun-if-env-changed=FERROVIA_VERSION");
+    let version = env::var("FERROVIA_VERSION").ok().or_else(version_of_commit);
+    let version = version.unwrap_or_else(|| env!("CARGO_PKG_VERSION").to_owned());
+    println!("cargo::rustc-env=FERROVIA_BUILD_VERSION={version}");
+}
+
+/// The version that a package of this commit would have. `None`: there is no repository, or no bash.
+fn version_of_commit() -> Option<String> {
+    // Otherwise git would report a repository that the sources were unpacked into.
+    if !Path::new("../../.git").exists() {
+        return None;
+    }
+    // The reflog changes with every commit and checkout. Cargo always reruns for a missing file.
+    for name in ["HEAD", "logs/HEAD"] {
+        let file = output("git", &["rev-parse", "--git-path", name])?;
+        if Path::new(&file).exists() {
+            println!("cargo::rerun-if-changed={file}");
+        }
+    }
+    output("bash", &["../../scripts/version"])
+}
+
+fn output(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(program).args(arguments).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
+    Some(text.trim().to_owned()).filter(|text| !text.is_empty())
 }
 
 fn rust_version() -> String {

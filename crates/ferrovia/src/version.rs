@@ -4,11 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::clock;
 
-/// Packages say more than the release: which commit they are made of.
-pub(crate) const VERSION: &str = match option_env!("FERROVIA_VERSION") {
-    Some(version) => version,
-    None => env!("CARGO_PKG_VERSION"),
-};
+/// The release, and the commit unless it is that of the release: see `scripts/version`.
+pub(crate) const VERSION: &str = env!("FERROVIA_BUILD_VERSION");
 /// Each minor version is named after a railway pass or tunnel.
 pub(crate) const CODENAME: &str = "gotthard";
 
@@ -26,6 +23,11 @@ pub(crate) fn text() -> String {
         go_name(std::env::consts::OS),
         go_name(std::env::consts::ARCH),
     )
+}
+
+/// The version as SemVer writes it. There `-` marks a pre-release, as `~` does for package managers.
+pub(crate) fn semantic() -> String {
+    VERSION.replace('~', "-")
 }
 
 /// What the API shows.

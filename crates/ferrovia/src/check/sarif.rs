@@ -23,7 +23,7 @@ pub(super) fn render(diagnostics: &[Diagnostic], source: &Source) -> String {
         "runs": [{
             "tool": {"driver": {
                 "name": "Ferrovia",
-                "semanticVersion": crate::version::VERSION,
+                "semanticVersion": crate::version::semantic(),
                 "rules": rules,
             }},
             "columnKind": "unicodeCodePoints",
