@@ -1,33 +1,21 @@
 //! Data nodes, as control nodes see them: what they get, and how they are.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use provider::store::Condition;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use tokio::sync::watch;
 use twox_hash::XxHash64;
 
 use crate::counts::Count;
 use crate::nodes::{Hello, Node, Status};
+use crate::offers::{Document, Offers, PublishedConfiguration, TICK};
 use crate::record::Record;
+use crate::revision::{Revision, RevisionFile, RevisionMessage};
 use crate::{Cluster, drain_key};
-
-/// What control nodes have for data nodes. Empty as long as they do not know everything themselves.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct PublishedConfiguration {
-    /// Differs when the configuration does.
-    pub version: String,
-    pub configuration: Bytes,
-    /// Contents of files that it names, each by its version.
-    pub files: HashMap<String, Bytes>,
-    /// Which challenges of authorities a node answers that serves it.
-    pub ready: Value,
-}
 
 /// What a data node says.
 #[derive(Debug, Serialize, Deserialize)]
@@ -41,13 +29,20 @@ pub(crate) struct Report {
     /// Whether an operator wants requests there.
     #[serde(default)]
     pub(crate) drain: Option<Record>,
+    /// The latest format that it reads. `None`: it ignores fields that it does not know.
+    #[serde(default)]
+    pub(crate) format: Option<u32>,
 }
 
 /// What it hears.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Reply {
+    /// The version to serve. Empty while the control node has none that is up to date.
     pub(crate) configuration: String,
+    /// Earlier releases send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<RevisionMessage>,
     #[serde(default)]
     pub(crate) counts: Vec<Count>,
     #[serde(default)]
@@ -68,9 +63,9 @@ pub(crate) struct LastReport {
     milliseconds_ago: u64,
 }
 
-#[derive(Default)]
 pub(crate) struct DataNodes {
-    offer: watch::Sender<PublishedConfiguration>,
+    offers: Mutex<Offers>,
+    file: RevisionFile,
     known: Mutex<BTreeMap<String, Known>>,
 }
 
@@ -83,15 +78,74 @@ struct Known {
     configuration: String,
     /// When it served what there is last.
     current: Instant,
+    /// When it last had nothing to download, or took a version.
+    progress: Instant,
+    /// It reports no format.
+    is_legacy: bool,
 }
 
 impl DataNodes {
-    pub(crate) fn offer(&self, offer: PublishedConfiguration) {
-        self.offer.send_if_modified(|known| {
-            let is_new = *known != offer;
-            *known = offer;
-            is_new
-        });
+    pub(crate) async fn open(file: RevisionFile) -> Self {
+        let mut offers = Offers::default();
+        offers.revision = file.load().await;
+        Self { offers: Mutex::new(offers), file, known: Mutex::default() }
+    }
+
+    pub(crate) async fn offer(&self, node: &str, offer: PublishedConfiguration) {
+        let revision = {
+            let mut offers = self.offers();
+            let new = Revision::new(node, &offer.routes, offer.changed);
+            offers.latest = Some(Arc::new(offer));
+            let revision = match &offers.revision {
+                Some(before) if before.routes == new.routes && before.node == node => return,
+                Some(before) => new.after(before),
+                None => new,
+            };
+            offers.revision.insert(revision).clone()
+        };
+        self.file.store(Some(&revision)).await;
+    }
+
+    pub(crate) fn offers(&self) -> MutexGuard<'_, Offers> {
+        self.offers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notices when the process was frozen.
+    pub(crate) async fn tick(self: Arc<Self>) {
+        loop {
+            self.offers().tick(Instant::now(), SystemTime::now());
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
+    /// The version that a node is to serve, and its revision.
+    fn announce(&self, name: &str, served: &str) -> Option<(String, RevisionMessage)> {
+        let (now, wall) = (Instant::now(), SystemTime::now());
+        let (is_legacy, progress) = self.known().get(name).map(|it| (it.is_legacy, it.progress))?;
+        let mut offers = self.offers();
+        let offer = offers.fresh(now)?;
+        let version = match is_legacy {
+            false => &offer.current.version,
+            true if offer.legacy.iter().any(|document| document.version == served) => served,
+            true => &offers.announce(&offer, now.saturating_duration_since(progress), now)?.version,
+        };
+        let revision = offers.revision.as_mut()?;
+        revision.clamp_to(wall);
+        Some((version.to_owned(), revision.to_message(wall)))
+    }
+
+    fn download(&self, path: &str) -> Option<Bytes> {
+        let mut offers = self.offers();
+        if let Some(version) = path.strip_prefix(FILES) {
+            return offers.latest.as_ref()?.files.get(version).cloned();
+        }
+        let offer = offers.fresh(Instant::now())?;
+        let document: &Document = match path {
+            CONFIGURATION => &offer.current,
+            LEGACY_CONFIGURATION => offers.legacy(&offer)?,
+            _ => return None,
+        };
+        Some(document.content.clone())
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<String, Known>> {
@@ -99,11 +153,15 @@ impl DataNodes {
     }
 
     /// Takes note of a node; tells whether it serves another version than before.
-    fn hear(&self, hello: &Hello, configuration: &str) -> bool {
-        let (now, current) = (Instant::now(), self.offer.borrow().version.clone());
+    fn hear(&self, hello: &Hello, configuration: &str, format: Option<u32>) -> bool {
+        let now = Instant::now();
+        let offer = self.offers().fresh(now);
         let mut known = self.known();
         let before = known.get(&hello.name);
-        let is_current = configuration == current || before.is_none();
+        let is_served = offer.as_ref().is_some_and(|offer| offer.has_version(configuration));
+        let is_current = is_served || before.is_none();
+        let is_other = before.is_none_or(|before| before.configuration != configuration);
+        let is_waiting = !is_served && !is_other && offer.is_some_and(|it| !it.legacy.is_empty());
         let node = Node {
             name: hello.name.clone(),
             status: hello.status,
@@ -119,8 +177,9 @@ impl DataNodes {
             is_ours: true,
             configuration: configuration.to_owned(),
             current: before.filter(|_| !is_current).map_or(now, |before| before.current),
+            progress: before.filter(|_| is_waiting).map_or(now, |before| before.progress),
+            is_legacy: format.is_none(),
         };
-        let is_other = before.is_none_or(|before| before.configuration != configuration);
         known.insert(hello.name.clone(), entry);
         is_other
     }
@@ -145,9 +204,16 @@ impl DataNodes {
             if known.get(&node.name).is_none_or(|before| before.heard < heard) {
                 let age = Duration::from_secs(node.configuration_age.unwrap_or_default());
                 let current = Instant::now().checked_sub(age).unwrap_or(heard);
-                let (is_ours, configuration) = (false, String::new());
-                let name = node.name.clone();
-                known.insert(name, Known { node, heard, is_ours, configuration, current });
+                let entry = Known {
+                    node,
+                    heard,
+                    is_ours: false,
+                    configuration: String::new(),
+                    current,
+                    progress: heard,
+                    is_legacy: false,
+                };
+                known.insert(entry.node.name.clone(), entry);
             }
         }
         known.retain(|_, known| known.heard.elapsed() < FORGET_TIME);
@@ -160,7 +226,11 @@ impl DataNodes {
     }
 
     pub(crate) fn has_any(&self) -> bool {
-        self.known().values().any(|known| known.is_ours)
+        !self.known().is_empty()
+    }
+
+    pub(crate) fn has_legacy(&self) -> bool {
+        self.known().values().any(|known| known.is_legacy && known.heard.elapsed() < LEGACY_TIME)
     }
 
     pub(crate) fn list(&self) -> Vec<Node> {
@@ -186,6 +256,10 @@ pub(crate) async fn answer(
     path: &str,
     body: Bytes,
 ) -> (StatusCode, Bytes) {
+    // The data node connects again, and reaches the process that has taken over.
+    if cluster.data.offers().is_retired {
+        return (StatusCode::SERVICE_UNAVAILABLE, Bytes::new());
+    }
     match (method, path) {
         (&Method::POST, REPORTS) => match serde_json::from_slice::<Report>(&body) {
             Ok(report) => {
@@ -194,24 +268,19 @@ pub(crate) async fn answer(
             }
             Err(_) => (StatusCode::BAD_REQUEST, Bytes::new()),
         },
-        (&Method::GET, CONFIGURATION) => {
-            (StatusCode::OK, cluster.data.offer.borrow().configuration.clone())
-        }
         (&Method::GET, path) if path.starts_with(CERTIFICATES) => {
             cluster.questions.certificate(&path[CERTIFICATES.len()..]).await
         }
-        (&Method::GET, path) if path.starts_with(FILES) => {
-            match cluster.data.offer.borrow().files.get(&path[FILES.len()..]) {
-                Some(content) => (StatusCode::OK, content.clone()),
-                None => (StatusCode::NOT_FOUND, Bytes::new()),
-            }
-        }
+        (&Method::GET, path) => match cluster.data.download(path) {
+            Some(content) => (StatusCode::OK, content),
+            None => (StatusCode::NOT_FOUND, Bytes::new()),
+        },
         _ => (StatusCode::NOT_FOUND, Bytes::new()),
     }
 }
 
 async fn take(cluster: &Cluster, report: Report) -> Reply {
-    let Report { hello, configuration, counts, drain } = report;
+    let Report { hello, configuration, counts, drain, format } = report;
     let name = &hello.name;
     let key = drain_key(name);
     // It gives itself its name, and must not speak for a control node.
@@ -228,15 +297,17 @@ async fn take(cluster: &Cluster, report: Report) -> Reply {
             );
         }
     }
-    if cluster.data.hear(&hello, &configuration) && has_own_name {
-        let offer = cluster.data.offer.borrow().clone();
-        if offer.version == configuration {
+    if cluster.data.hear(&hello, &configuration, format) && has_own_name {
+        let offer = cluster.data.offers().latest.clone();
+        if let Some(offer) = offer.filter(|offer| offer.has_version(&configuration)) {
             let key = format!("ready/{}", name.replace('/', "-"));
-            let _ = cluster.store().put(&key, offer.ready, Condition::Any).await;
+            let _ = cluster.store().put(&key, offer.ready.clone(), Condition::Any).await;
         }
     }
+    let (version, revision) = cluster.data.announce(name, &configuration).unzip();
     Reply {
-        configuration: cluster.data.offer.borrow().version.clone(),
+        configuration: version.unwrap_or_default(),
+        revision,
         counts: cluster.told.queued(name),
         drain: cluster.shared.record(&key).filter(|_| has_own_name),
         nodes: cluster.nodes(),
@@ -244,7 +315,11 @@ async fn take(cluster: &Cluster, report: Report) -> Reply {
 }
 
 pub(crate) const REPORTS: &str = "/v1/data";
-pub(crate) const CONFIGURATION: &str = "/v1/configuration";
+/// The latest format of configurations that this release reads.
+pub const FORMAT: u32 = 3;
+pub(crate) const CONFIGURATION: &str = "/v2/configuration";
+/// For data nodes that report no format, and at control nodes that report no revision.
+pub(crate) const LEGACY_CONFIGURATION: &str = "/v1/configuration";
 /// The version of a file follows.
 pub(crate) const FILES: &str = "/v1/files/";
 /// What a certificate is for follows.
@@ -252,4 +327,6 @@ pub(crate) const CERTIFICATES: &str = "/v1/certificates/";
 pub(crate) const DATA: &str = "data";
 /// A data node that says nothing for so long is down.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(2500);
+/// Earlier formats are written for so long after a data node has last needed them.
+const LEGACY_TIME: Duration = Duration::from_secs(60);
 const FORGET_TIME: Duration = Duration::from_secs(24 * 60 * 60);

@@ -1,7 +1,8 @@
-//! A data node's side: it stays with one control node for as long as that one lives.
+//! A data node's side: it stays with one control node for as long as that one lives and has a
+//! configuration that is not older than its own.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use client::{Client, Response, Url};
@@ -11,10 +12,12 @@ use tokio_rustls::rustls::ClientConfig;
 
 use crate::counts::{Count, PART_MAX};
 use crate::data::{
-    CERTIFICATES, CONFIGURATION, FILES, REPORTS, Reply, Report, SILENCE_MAX, version_of,
+    CERTIFICATES, CONFIGURATION, FILES, FORMAT, LEGACY_CONFIGURATION, REPORTS, Reply, Report,
+    SILENCE_MAX, version_of,
 };
 use crate::nodes::{Node, Status};
 use crate::peers::{TIMEOUT, TRANSFER_TIMEOUT, client};
+use crate::revision::{Revision, RevisionFile};
 use crate::{Cluster, drain_key};
 
 /// A configuration as control nodes have it.
@@ -25,16 +28,18 @@ pub struct Received {
 }
 
 /// What a data node knows of control nodes.
-#[derive(Default)]
 pub(crate) struct Following {
     pub(crate) received: watch::Sender<Received>,
     state: Mutex<Known>,
+    file: RevisionFile,
 }
 
 #[derive(Default)]
 struct Known {
     /// The version in service here.
     served: String,
+    /// Of the latest configuration here. `None`: unknown, so that any may follow.
+    revision: Option<Revision>,
     /// When a control node said last that this is the one.
     confirmed: Option<Instant>,
     /// When one has answered.
@@ -45,6 +50,42 @@ struct Known {
 }
 
 impl Following {
+    pub(crate) async fn open(file: RevisionFile) -> Self {
+        let known = Known { revision: file.load().await, ..Known::default() };
+        Self { received: watch::Sender::default(), state: Mutex::new(known), file }
+    }
+
+    pub(crate) fn forget_revision(&self) {
+        // A download may have been faster than the caller.
+        if self.received.borrow().version.is_empty() {
+            self.known().revision = None;
+        }
+    }
+
+    fn accepts(&self, offered: &Revision) -> bool {
+        self.known().revision.as_mut().is_none_or(|current| {
+            current.clamp_to(SystemTime::now());
+            offered.may_replace(current)
+        })
+    }
+
+    /// Notes the revision of the configuration that this node has now.
+    async fn adopt(&self, revision: Option<Revision>) {
+        let changed = {
+            let known = &mut self.known().revision;
+            let before = known.take();
+            *known = match (revision, &before) {
+                (Some(revision), Some(before)) => Some(revision.after(before)),
+                (revision, _) => revision,
+            };
+            let identity = |it: &Revision| (it.node.clone(), it.routes.clone());
+            (known.as_ref().map(identity) != before.as_ref().map(identity)).then(|| known.clone())
+        };
+        if let Some(revision) = changed {
+            self.file.store(revision.as_ref()).await;
+        }
+    }
+
     fn known(&self) -> MutexGuard<'_, Known> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -94,105 +135,162 @@ impl Following {
 /// Speaks to control nodes for as long as the program runs.
 pub(crate) async fn follow(cluster: Cluster, addresses: Vec<String>, tls: Arc<ClientConfig>) {
     let mut counts = cluster.told.subscribe();
-    let (mut is_alone, mut has_failed) = (false, false);
-    let mut turn = fastrand::usize(..addresses.len().max(1));
-    loop {
-        for _ in 0..addresses.len() {
-            let address = &addresses[turn % addresses.len()];
-            let Ok(url) = format!("https://{address}").parse::<Url>() else { return };
-            let [quick, patient] =
-                [TIMEOUT, TRANSFER_TIMEOUT].map(|timeout| Arc::new(client(&url, &tls, timeout)));
-            cluster.following.known().client = Some(Arc::clone(&patient));
-            let offered = watch::Sender::default();
-            let reports = async {
-                let mut passed = Vec::new();
-                loop {
-                    let told = std::mem::take(&mut passed);
-                    let has_more = match exchange(&cluster, &quick, told, &offered).await {
-                        Ok(has_more) => has_more,
-                        Err(error) => break error,
-                    };
-                    if std::mem::take(&mut is_alone) {
-                        tracing::info!("control node {address} answers");
-                    }
-                    if std::mem::take(&mut has_failed) {
-                        // Nobody has heard what was on its way.
-                        cluster.told.greet();
-                    }
-                    tokio::select! {
-                        told = counts.next() => passed = told,
-                        () = tokio::time::sleep(if has_more { Duration::ZERO } else { PAUSE }) => {}
-                    }
+    let (mut is_alone, mut has_moved, mut is_refusing) = (false, false, false);
+    // Control nodes that have failed since one last responded.
+    let mut failures = 0;
+    let first = fastrand::usize(..addresses.len().max(1));
+    for address in addresses.iter().cycle().skip(first) {
+        let Ok(url) = format!("https://{address}").parse::<Url>() else { return };
+        let [quick, patient] =
+            [TIMEOUT, TRANSFER_TIMEOUT].map(|timeout| Arc::new(client(&url, &tls, timeout)));
+        cluster.following.known().client = Some(Arc::clone(&patient));
+        let offered = watch::Sender::default();
+        let reports = async {
+            let (mut passed, mut connected, mut useful) = (Vec::new(), None, Instant::now());
+            loop {
+                let reply = report(&cluster, &quick, std::mem::take(&mut passed)).await?;
+                failures = 0;
+                if std::mem::take(&mut is_alone) {
+                    tracing::info!("control node {address} answers");
                 }
-            };
-            let error = tokio::select! {
-                error = reports => error,
-                error = fetch(&cluster, &patient, offered.subscribe()) => error,
-            };
-            has_failed = true;
-            counts.clear();
-            tracing::debug!(%error, "control node {address} does not answer");
-            turn = turn.wrapping_add(1);
+                if std::mem::take(&mut has_moved) {
+                    // Nobody has heard what was on its way.
+                    cluster.told.greet();
+                }
+                let pause = if reply.has_more { Duration::ZERO } else { PAUSE };
+                let connected = connected.get_or_insert_with(Instant::now).elapsed();
+                match consider(&cluster.following, reply.offer, connected, &offered).await {
+                    Verdict::Accepted => (useful, is_refusing) = (Instant::now(), false),
+                    Verdict::Older if !std::mem::replace(&mut is_refusing, true) => tracing::warn!(
+                        "control node {address} has an older configuration; this node keeps its own"
+                    ),
+                    Verdict::Older | Verdict::NotReady => {}
+                }
+                if addresses.len() > 1 && useful.elapsed() > USELESS_MAX {
+                    return Ok(());
+                }
+                tokio::select! {
+                    told = counts.next() => passed = told,
+                    () = tokio::time::sleep(pause) => {}
+                }
+            }
+        };
+        let ended: Result<(), client::Error> = tokio::select! {
+            ended = reports => ended,
+            error = fetch(&cluster.following, &patient, offered.subscribe()) => Err(error),
+        };
+        has_moved = true;
+        let Err(error) = ended else { continue };
+        counts.clear();
+        tracing::debug!(%error, "control node {address} does not answer");
+        failures += 1;
+        if failures % addresses.len() == 0 {
+            if !std::mem::replace(&mut is_alone, true) {
+                let list = addresses.join(", ");
+                tracing::warn!("no control node answers ({list}); this node serves what it has");
+            }
+            tokio::time::sleep(PAUSE).await;
         }
-        if !std::mem::replace(&mut is_alone, true) {
-            let list = addresses.join(", ");
-            tracing::warn!("no control node answers ({list}); this node serves what it has");
-        }
-        tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// The configuration that a control node announces.
+#[derive(Clone, Default)]
+struct Announcement {
+    /// Empty: it has none.
+    version: String,
+    /// `None`: it is of an earlier release.
+    revision: Option<Revision>,
+}
+
+enum Verdict {
+    Accepted,
+    NotReady,
+    Older,
+}
+
+/// Decides on an announcement, and starts its download if necessary.
+async fn consider(
+    following: &Following,
+    offer: Announcement,
+    connected: Duration,
+    downloads: &watch::Sender<Announcement>,
+) -> Verdict {
+    let is_served = offer.version == following.known().served;
+    // A control node that does not know everything yet takes nothing away.
+    if is_served || offer.version.is_empty() {
+        following.known().confirmed = Some(Instant::now());
+    }
+    match &offer.revision {
+        _ if offer.version.is_empty() => return Verdict::NotReady,
+        None if connected < LEGACY_REFRESH_TIME => return Verdict::NotReady,
+        Some(revision) if !following.accepts(revision) => return Verdict::Older,
+        _ => {}
+    }
+    if is_served || offer.version == following.received.borrow().version {
+        following.adopt(offer.revision).await;
+    } else {
+        downloads.send_replace(offer);
+    }
+    Verdict::Accepted
 }
 
 /// Gets each configuration that a control node offers. On a slow line that takes long, and reports go on.
 async fn fetch(
-    cluster: &Cluster,
+    following: &Following,
     client: &Client,
-    mut offered: watch::Receiver<String>,
+    mut offered: watch::Receiver<Announcement>,
 ) -> client::Error {
-    let received = &cluster.following.received;
-    loop {
-        let is_new =
-            |version: &String| !version.is_empty() && *version != received.borrow().version;
-        let version = offered.wait_for(is_new).await.map(|version| version.clone());
-        let Ok(version) = version else { return std::future::pending().await };
-        match client.get(CONFIGURATION).await.and_then(Response::success) {
+    while offered.changed().await.is_ok() {
+        let Announcement { version, revision } = offered.borrow_and_update().clone();
+        if version == following.received.borrow().version {
+            continue;
+        }
+        let path = if revision.is_some() { CONFIGURATION } else { LEGACY_CONFIGURATION };
+        match client.get(path).await.and_then(Response::success) {
             Ok(Response { body: configuration, .. }) => {
-                received.send_replace(Received { version, configuration });
+                // It may be a later one than was announced.
+                let version = version_of(&configuration);
+                following.received.send_replace(Received { version, configuration });
+                following.adopt(revision).await;
             }
             Err(error) => return error,
         }
     }
+    std::future::pending().await
 }
 
-/// Reports to a control node, and takes note of the configuration that it offers. Tells whether it has more counts.
-async fn exchange(
+/// What a report has brought.
+struct Outcome {
+    offer: Announcement,
+    /// The control node has more counts.
+    has_more: bool,
+}
+
+async fn report(
     cluster: &Cluster,
     client: &Client,
     counts: Vec<Count>,
-    offered: &watch::Sender<String>,
-) -> Result<bool, client::Error> {
+) -> Result<Outcome, client::Error> {
     let (hello, following) = (cluster.nodes.own(), &cluster.following);
     let key = drain_key(&hello.name);
-    let served = following.known().served.clone();
+    let configuration = following.known().served.clone();
     let drain = cluster.shared.record(&key);
-    let report = Report { hello, configuration: served.clone(), counts, drain };
+    let report = Report { hello, configuration, counts, drain, format: Some(FORMAT) };
     let body = serde_json::to_vec(&report).unwrap_or_default();
     let reply = client.send(Request::post(REPORTS).body(body)?).await?.success()?;
-    let Reply { configuration, counts, drain, nodes } = reply.json()?;
+    let Reply { configuration: version, revision, counts, drain, nodes } = reply.json()?;
+    let revision = revision.map(|it| Revision::from_message(it, SystemTime::now()));
     cluster.told.add(&counts, "");
-    let has_more = counts.len() >= PART_MAX;
     cluster.shared.merge(drain.filter(|record| record.key == key).into_iter().collect()).await;
-    {
-        let mut known = following.known();
-        known.heard = Some(Instant::now());
-        known.nodes = nodes;
-        // A control node that does not know everything yet takes nothing away.
-        if configuration == served || configuration.is_empty() {
-            known.confirmed = known.heard;
-            return Ok(has_more);
-        }
-    }
-    offered.send_replace(configuration);
-    Ok(has_more)
+    let mut known = following.known();
+    (known.heard, known.nodes) = (Some(Instant::now()), nodes);
+    Ok(Outcome { offer: Announcement { version, revision }, has_more: counts.len() >= PART_MAX })
 }
 
+/// Control nodes of earlier releases refresh their offer once a second, and only while a data node
+/// follows them.
+const LEGACY_REFRESH_TIME: Duration = Duration::from_secs(2);
+/// A control node without an acceptable configuration is left after this time.
+const USELESS_MAX: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(500);

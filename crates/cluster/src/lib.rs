@@ -11,9 +11,11 @@ mod discovery;
 mod engine;
 mod following;
 mod nodes;
+mod offers;
 mod peers;
 mod questions;
 mod record;
+mod revision;
 mod server;
 mod shared;
 #[cfg(test)]
@@ -34,9 +36,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 pub use self::counts::{Count, Counts};
-pub use self::data::{PublishedConfiguration, version_of};
+pub use self::data::{FORMAT, version_of};
 pub use self::following::Received;
 pub use self::nodes::{Node, Status};
+pub use self::offers::{Document, PublishedConfiguration};
 pub use self::questions::{Answers, HandOut};
 
 use self::counts::CountExchange;
@@ -47,6 +50,7 @@ use self::following::Following;
 use self::nodes::{Hello, Nodes};
 use self::peers::Peers;
 use self::questions::Questions;
+use self::revision::RevisionFile;
 use self::shared::Shared;
 
 /// The settings of a node.
@@ -119,6 +123,9 @@ impl Cluster {
         let is_data = settings.is_data;
         let pushes = (settings.peers.is_some() && !is_data).then_some(pushes);
         let folder = Folder::new(&settings.data_dir);
+        let file = |key| RevisionFile { folder: folder.clone(), key };
+        let data = Arc::new(DataNodes::open(file("revisions/offered")).await);
+        let following = Arc::new(Following::open(file("revisions/served")).await);
         let shared = Shared::open(folder, &settings.name, pushes).await?;
         let peers = settings.peers.as_ref().filter(|_| !is_data);
         let addresses = peers.map(|peers| peers.addresses.clone());
@@ -137,8 +144,8 @@ impl Cluster {
             told: CountExchange::default(),
             questions: Arc::default(),
             is_data,
-            data: Arc::default(),
-            following: Arc::default(),
+            data,
+            following,
             reloads: Arc::default(),
         };
         cluster.look_at_drain();
@@ -148,6 +155,7 @@ impl Cluster {
             cluster.spawn(following::follow(cluster.clone(), peers.addresses.clone(), tls));
         } else if let Some(peers) = settings.peers {
             let tls = tls::peer_tls(&peers.secrets)?;
+            cluster.spawn(Arc::clone(&cluster.data).tick());
             let listener = listen(&peers.listen).map_err(StartError::Listen)?;
             let talks = Peers::start(&cluster, &tls.client, pushed);
             peers.addresses.iter().for_each(|address| talks.add(address));
@@ -212,6 +220,7 @@ impl Cluster {
 
     /// Leaves the cluster to another process, which takes part in the name of this node.
     pub fn leave(&self) {
+        self.data.offers().is_retired = true;
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
     }
 
@@ -260,14 +269,29 @@ impl Cluster {
         self.is_data
     }
 
-    /// Tells whether data nodes get their configuration from this one.
+    /// Returns `true` if the cluster has data nodes. Any of them may fail over to this node.
     pub fn has_data_nodes(&self) -> bool {
         self.data.has_any()
     }
 
-    /// Gives data nodes another configuration.
-    pub fn offer(&self, offer: PublishedConfiguration) {
-        self.data.offer(offer);
+    /// Returns `true` if a data node that reports no format follows this node.
+    pub fn has_legacy_data_nodes(&self) -> bool {
+        self.data.has_legacy()
+    }
+
+    /// Gives data nodes another configuration. The caller must keep it up to date, or withdraw it.
+    pub async fn offer(&self, offer: PublishedConfiguration) {
+        self.data.offer(&self.name(), offer).await;
+    }
+
+    /// Offers nothing until the next [`Self::offer`]. Data nodes keep what they have.
+    pub fn withdraw_offer(&self) {
+        self.data.offers().latest = None;
+    }
+
+    /// Lets a data node without a stored configuration accept one of any age.
+    pub fn accept_any_revision(&self) {
+        self.following.forget_revision();
     }
 
     /// The configuration that control nodes have for this data node.

@@ -24,6 +24,8 @@ pub enum Status {
     Draining,
     /// An operator wants no requests there.
     Drained,
+    /// Also every status of a later release: it must not make a whole message unreadable.
+    #[serde(other)]
     Down,
 }
 

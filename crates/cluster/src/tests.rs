@@ -187,6 +187,22 @@ async fn a_data_node_speaks_for_no_control_node() {
     }
 }
 
+#[test]
+fn a_status_of_a_later_release_counts_as_down() {
+    let hello = json!({"id": 7, "name": "a", "status": "future", "version": "9", "future": 1});
+    assert_eq!(serde_json::from_value::<Hello>(hello).expect("a hello").status, Status::Down);
+}
+
+#[tokio::test]
+async fn a_process_that_was_replaced_serves_no_data_nodes() {
+    let folder = Directory::create("cluster").expect("a folder");
+    let settings = Settings { data_dir: folder.0.clone(), ..Settings::default() };
+    let cluster = Cluster::start(settings, Arc::default()).await.expect("a node");
+    cluster.leave();
+    let (status, _) = data::answer(&cluster, &Method::POST, data::REPORTS, Bytes::new()).await;
+    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_node_can_be_drained_from_another_one() {
     let (_ports, [one, two]) = ports();

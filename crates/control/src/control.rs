@@ -18,7 +18,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::advice::Advice;
 use crate::asked::{asked, with_entry_points};
-use crate::evaluate::{Evaluated, evaluate_next};
+use crate::evaluate::{Evaluated, FailClosed, evaluate_closing};
 use crate::health::Checks;
 use crate::kept::Keepers;
 use crate::live::LiveSources;
@@ -188,6 +188,7 @@ struct Running {
     given: Option<watch::Receiver<Arc<Vec<RemoteConfiguration>>>>,
     /// The providers that it has.
     given_providers: Vec<Arc<str>>,
+    fail_closed: Arc<FailClosed>,
     notices: Option<watch::Receiver<Arc<[Diagnostic]>>>,
 }
 
@@ -224,6 +225,7 @@ impl Running {
             keepers: Some(Keepers::default()),
             given: None,
             given_providers: Vec::new(),
+            fail_closed: Arc::default(),
             notices: None,
         }
     }
@@ -287,7 +289,14 @@ impl Running {
             self.replaced.extend(self.updates.remove(name));
             self.is_outdated = true;
         }
-        given.iter().for_each(|given| self.take(given.update()));
+        let fail_closed = FailClosed::new(&given);
+        self.is_outdated |= *self.fail_closed != fail_closed;
+        self.fail_closed = Arc::new(fail_closed);
+        for remote in given.iter() {
+            // The control node has throttled already, and its providers must apply together.
+            self.throttle.forget(&remote.provider);
+            self.take(remote.update());
+        }
     }
 
     /// Takes in what providers said.
@@ -425,13 +434,13 @@ impl Running {
         generation: u64,
     ) -> Result<Arc<Evaluated>, String> {
         let built_in = Arc::clone(&self.built_in);
-        let previous = self.evaluated.clone();
+        let (previous, closing) = (self.evaluated.clone(), Arc::clone(&self.fail_closed));
         let updates: Vec<Arc<Update>> = self.updates.values().cloned().collect();
         let settings = Arc::clone(settings);
         let evaluation = tokio::task::spawn_blocking(move || {
             let updates: Vec<&Update> = updates.iter().map(Arc::as_ref).collect();
-            let previous = previous.as_deref();
-            evaluate_next(&settings, &updates, &built_in, previous, Some(&addresses), generation)
+            let (previous, known) = (previous.as_deref(), Some(&addresses));
+            evaluate_closing(&settings, &updates, &built_in, previous, known, generation, &closing)
         });
         evaluation.await.map(Arc::new).map_err(|error| match error.try_into_panic() {
             Ok(panic) => words(&*panic),

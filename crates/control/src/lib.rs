@@ -37,5 +37,8 @@ pub use self::evaluate::{Evaluated, evaluate};
 pub use self::grouped_findings::condensed;
 pub use self::kept::in_words;
 pub use self::origins::Origins;
-pub use self::remote_configuration::{Given, InForce, RemoteConfiguration, Sources, modified};
+pub use self::remote_configuration::{
+    Downgraded, Format, Given, InForce, RemoteConfiguration, Sources, downgrade, modified,
+    read_providers, unknown_section, write_providers,
+};
 pub use self::state::State;

@@ -1,6 +1,14 @@
 //! Configurations that travel: what the providers of one Ferrovia said, to be served by another one under the same
 //! names.
 
+mod downgrade;
+mod format;
+mod legacy_fields;
+mod read;
+mod rules;
+mod strict;
+mod upgrade;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,25 +18,101 @@ use std::{fs, io};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use config::Diagnostic;
 use config::decode_dynamic::{Kind, Rejected};
 use config::dynamic::{Configuration, Embeddable, Middleware, Named, RouterTls, TlsCertificate};
 use config::references::{Account, FilePath, Outside, Reference, Role, USUAL_DATABASE};
 use exchange::{Factory, Location};
 use provider::Update;
+use routing::split_name;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
+pub use self::downgrade::{Downgraded, downgrade};
+pub use self::format::Format;
+pub use self::read::{read_providers, unknown_section};
 use crate::State;
 use crate::aggregate::{DEFAULT, INTERNAL};
 use crate::evaluate::Evaluated;
 
-/// The configuration of a provider that runs elsewhere.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+/// The configuration of a provider that runs elsewhere. Only [`read_providers`] decodes it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct RemoteConfiguration {
     pub provider: String,
     pub configuration: Configuration,
     /// As [`Update::reuses_addresses`].
     pub reuses_addresses: bool,
+    /// The routers that the control node could not build.
+    #[serde(skip_serializing_if = "RouterNames::is_empty")]
+    pub(crate) disabled: RouterNames,
+    /// The objects that this node could not decode.
+    #[serde(skip)]
+    pub(crate) unsupported: Vec<Rejected>,
+    /// What this node could not decode.
+    #[serde(skip)]
+    pub diagnostics: Vec<Diagnostic>,
+}
+
+/// Names of routers, without their provider.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RouterNames {
+    http: BTreeSet<String>,
+    tcp: BTreeSet<String>,
+    udp: BTreeSet<String>,
+}
+
+impl RouterNames {
+    /// `None`: `kind` is not a kind of router.
+    pub(crate) fn of(&self, kind: Kind) -> Option<&BTreeSet<String>> {
+        match kind {
+            Kind::Router => Some(&self.http),
+            Kind::TcpRouter => Some(&self.tcp),
+            Kind::UdpRouter => Some(&self.udp),
+            _ => None,
+        }
+    }
+
+    fn insert(&mut self, kind: Kind, name: &str) {
+        let names = match kind {
+            Kind::Router => &mut self.http,
+            Kind::TcpRouter => &mut self.tcp,
+            Kind::UdpRouter => &mut self.udp,
+            _ => return,
+        };
+        names.insert(name.to_owned());
+    }
+
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Encodes providers in the current format.
+pub fn write_providers(providers: &[RemoteConfiguration]) -> Vec<Value> {
+    let write = |remote: &RemoteConfiguration| {
+        let mut written = serde_json::to_value(remote).unwrap_or_default();
+        // For the API these limits are written as -1 if they are not set, which means no limit.
+        for (name, service) in &remote.configuration.http.services {
+            let errors = service.failover.as_ref().and_then(|it| it.errors.as_ref());
+            let limits = [
+                ("/mirroring/maxBodySize", service.mirroring.as_ref().map(|it| it.max_body_size)),
+                (
+                    "/failover/errors/maxRequestBodyBytes",
+                    errors.map(|it| it.max_request_body_bytes),
+                ),
+            ];
+            for (pointer, _) in limits.into_iter().filter(|(_, limit)| *limit == Some(None)) {
+                let service = &mut written["configuration"]["http"]["services"][name];
+                if let Some(limit) = service.pointer_mut(pointer) {
+                    *limit = Value::Null;
+                }
+            }
+        }
+        written
+    };
+    providers.iter().map(write).collect()
 }
 
 /// What is in force, for another Ferrovia.
@@ -44,10 +128,11 @@ pub struct Given {
 pub type Sources = Vec<(PathBuf, Option<SystemTime>)>;
 
 impl RemoteConfiguration {
-    /// Lets middlewares read the files that came with the configuration. `files`: where they are, by what the settings
-    /// call them.
-    pub fn use_files(&mut self, files: &BTreeMap<String, PathBuf>) {
+    /// Lets middlewares read the files that came with the configuration. `files` returns those for a middleware, by what
+    /// the settings call them.
+    pub fn use_files<'a>(&mut self, files: impl Fn(&Middleware) -> &'a BTreeMap<String, PathBuf>) {
         for middleware in self.configuration.http.middlewares.values_mut() {
+            let files = files(middleware);
             let changed = middleware.references(&mut |mut reference| {
                 if let Some(file) = name_of(&reference).and_then(|name| files.get(&name)) {
                     reference.set_file(&file.to_string_lossy());
@@ -67,7 +152,13 @@ impl RemoteConfiguration {
         let options = Rejected::new(Kind::TlsOptions, DEFAULT);
         Update {
             configuration: self.configuration.clone(),
-            rejected: lacks_options.then_some(options).into_iter().collect(),
+            rejected: self
+                .unsupported
+                .iter()
+                .cloned()
+                .chain(lacks_options.then_some(options))
+                .collect(),
+            diagnostics: self.diagnostics.clone(),
             reuses_addresses: self.reuses_addresses,
             ..Update::new(self.provider.as_str().into())
         }
@@ -137,6 +228,12 @@ fn by_provider(evaluated: &Evaluated) -> BTreeMap<String, RemoteConfiguration> {
     shared.configuration.tls.options.extend(defaults.map(|(it, to)| (it.clone(), to.clone())));
     let defaults = tls.stores.get_key_value(DEFAULT);
     shared.configuration.tls.stores.extend(defaults.map(|(it, to)| (it.clone(), to.clone())));
+    for id in evaluated.broken() {
+        let (name, provider) = split_name(&id.name);
+        if let Some(given) = all.get_mut(provider) {
+            given.disabled.insert(id.kind, name);
+        }
+    }
     for (provider, given) in &mut all {
         given.reuses_addresses = merged.reuses_addresses(provider);
         given.provider.clone_from(provider);
@@ -372,8 +469,9 @@ mod tests {
             configuration,
             ..RemoteConfiguration::default()
         };
-        let text = serde_json::to_string(&given).expect("JSON");
-        assert_eq!(serde_json::from_str::<RemoteConfiguration>(&text).expect("the same"), given);
+        let given = vec![given];
+        let read = read_providers(write_providers(&given).into(), Format::CURRENT, None);
+        assert_eq!(read, Ok(given));
     }
 
     #[test]
@@ -386,8 +484,8 @@ mod tests {
         // What a data node has of a control node with this file.
         let follow = |text: &str, before: Option<&Evaluated>| {
             let given = by_provider(&evaluate(&[update("file", text)], None)).into_values();
-            let text = serde_json::to_string(&given.collect::<Vec<_>>()).expect("JSON");
-            let given: Vec<RemoteConfiguration> = serde_json::from_str(&text).expect("the same");
+            let written = write_providers(&given.collect::<Vec<_>>());
+            let given = read_providers(written.into(), Format::CURRENT, None).expect("the same");
             let updates: Vec<Update> = given.iter().map(RemoteConfiguration::update).collect();
             evaluate(&updates, before)
         };

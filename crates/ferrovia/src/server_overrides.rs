@@ -11,11 +11,12 @@ use provider::store::{Change, Condition};
 use routing::compile::Runtime;
 use routing::{Endpoint, LoadBalancer};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 
 /// What an operator overrides of a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Override {
     service: String,
     /// Its URL.
@@ -25,6 +26,16 @@ pub(crate) struct Override {
 }
 
 impl Override {
+    /// Reads the override of another node. A state or field of a later release takes the server out
+    /// of service, since it may be meant to.
+    pub(crate) fn read(value: &Value) -> Option<Self> {
+        let text = |name: &str| value[name].as_str().map(str::to_owned);
+        let (service, server) = (text("service")?, text("server")?);
+        let known = Self::deserialize(value).ok().filter(|it| Duty::from_name(&it.state).is_some());
+        let state = Duty::Maint.as_str().to_owned();
+        Some(known.unwrap_or(Self { service, server, state, weight: None }))
+    }
+
     /// The override that a server has, if any.
     fn of(service: &str, server: &str, endpoint: &Endpoint) -> Option<Self> {
         let (duty, weight) = (endpoint.overrides.duty(), endpoint.overrides.weight());
@@ -78,7 +89,7 @@ pub(crate) fn obey(runtime: &Runtime, orders: &[Override]) {
 /// All overrides, for data nodes.
 pub(crate) async fn all(cluster: &Cluster) -> Vec<Override> {
     let objects = cluster.store().list(PREFIX).await.unwrap_or_default().into_iter();
-    objects.filter_map(|object| serde_json::from_value(object.value).ok()).collect()
+    objects.filter_map(|object| Override::read(&object.value)).collect()
 }
 
 /// Shares overrides with the other nodes, for as long as the program runs.
@@ -107,7 +118,7 @@ pub(crate) async fn share(cluster: Cluster, state: watch::Receiver<Arc<State>>) 
             () = tokio::time::sleep(PAUSE) => Vec::new(),
         };
         for object in changed {
-            if let Ok(order) = serde_json::from_value(object.value) {
+            if let Some(order) = Override::read(&object.value) {
                 // It counts here as for a new server.
                 seen.remove(&object.key);
                 agreed.insert(object.key, order);
@@ -145,3 +156,19 @@ pub(crate) async fn share(cluster: Cluster, state: watch::Receiver<Arc<State>>) 
 
 const PREFIX: &str = "servers/";
 const PAUSE: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_override_of_a_later_release_takes_the_server_out() {
+        let state = |value: Value| Override::read(&value).expect("an override").state;
+        assert_eq!(state(json!({"service": "a", "server": "b", "state": "drain"})), "drain");
+        assert_eq!(state(json!({"service": "a", "server": "b", "state": "future"})), "maint");
+        assert_eq!(
+            state(json!({"service": "a", "server": "b", "state": "ready", "x": 1})),
+            "maint"
+        );
+    }
+}

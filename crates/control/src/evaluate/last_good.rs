@@ -72,7 +72,7 @@ pub(super) fn is_mute(id: &Id) -> bool {
 }
 
 /// Everything below an object.
-fn reachable(id: &Id, merged: &Merged) -> BTreeSet<Id> {
+pub(super) fn reachable(id: &Id, merged: &Merged) -> BTreeSet<Id> {
     let mut found = BTreeSet::new();
     let mut next = vec![id.clone()];
     while let Some(id) = next.pop() {

@@ -7,6 +7,7 @@
 //! the start is `disabled`, as in Traefik.
 
 mod advice;
+mod fail_closed;
 mod findings;
 mod kept;
 mod last_good;
@@ -23,8 +24,9 @@ use config::Diagnostic;
 use config::static_config::StaticConfiguration;
 use exchange::Factory;
 use provider::Update;
-use routing::compile::{Compiled, Runtime, compile};
+use routing::compile::{Compiled, Input, Runtime, compile};
 
+pub(crate) use self::fail_closed::FailClosed;
 use self::findings::Findings;
 use self::kept::LastGood;
 use crate::aggregate::{Id, Merged, Previous, StaticSide, merge, set_addresses};
@@ -71,23 +73,55 @@ pub(crate) fn evaluate_next(
     addresses: Option<&Addresses>,
     generation: u64,
 ) -> Evaluated {
+    let none = FailClosed::default();
+    evaluate_closing(
+        static_configuration,
+        updates,
+        built_in,
+        previous,
+        addresses,
+        generation,
+        &none,
+    )
+}
+
+/// As [`evaluate_next`], with updates that may come from a control node.
+pub(crate) fn evaluate_closing(
+    static_configuration: &StaticConfiguration,
+    updates: &[&Update],
+    built_in: &BuiltIn,
+    previous: Option<&Evaluated>,
+    addresses: Option<&Addresses>,
+    generation: u64,
+    fail_closed: &FailClosed,
+) -> Evaluated {
     let frame = StaticSide::new(static_configuration, built_in);
-    let good =
-        previous.map(|previous| Previous { merged: &previous.merged, broken: &previous.broken });
+    let not_good = previous.map(|previous| fail_closed.with_unsupported(&previous.broken));
+    let good = previous.zip(not_good.as_deref());
+    let good = good.map(|(previous, broken)| Previous { merged: &previous.merged, broken });
     let before = previous.map(|previous| &previous.compiled);
+    let compile = |merged: &Merged| {
+        let fails_closed = |kind, name: &str| {
+            fail_closed.applies(&Id::new(kind, merged.written_name(name)), merged)
+        };
+        let input = Input { fails_closed: &fails_closed, ..frame.input(&merged.configuration) };
+        compile(&input, before, generation)
+    };
     let mut merged = merge(&frame, updates, good.as_ref());
     let set_addresses = |merged: &mut Merged| {
         let found = addresses.map(|known| set_addresses(&mut merged.configuration, known));
         found.unwrap_or_default()
     };
     let mut names = set_addresses(&mut merged);
-    let mut compiled = compile(&frame.input(&merged.configuration), before, generation);
+    let mut compiled = compile(&merged);
     let mut broken = last_good::broken(&compiled.runtime, &merged);
     let mut as_written = None;
     let mut replaced = BTreeMap::new();
     if let Some(good) = &good {
         for _ in 0..ROUNDS_MAX {
-            let plan = last_good::plan(&broken, &merged, good, &replaced);
+            let not_good = good.broken | &fail_closed.pinned(&broken, &merged);
+            let usable = Previous { merged: good.merged, broken: &not_good };
+            let plan = last_good::plan(&broken, &merged, &usable, &replaced);
             if plan.is_empty() {
                 break;
             }
@@ -98,7 +132,7 @@ pub(crate) fn evaluate_next(
             }
             merged.apply_models(&frame, Some(good.merged));
             names = set_addresses(&mut merged);
-            let next = compile(&frame.input(&merged.configuration), before, generation);
+            let next = compile(&merged);
             as_written.get_or_insert(std::mem::replace(&mut compiled, next).runtime);
             broken = last_good::broken(&compiled.runtime, &merged);
         }
@@ -126,6 +160,11 @@ pub(crate) fn evaluate_next(
 impl Evaluated {
     pub(crate) fn merged(&self) -> &Merged {
         &self.merged
+    }
+
+    /// The objects that could not be built.
+    pub(crate) fn broken(&self) -> &BTreeSet<Id> {
+        &self.broken
     }
 
     /// The settings in force, with qualified names.

@@ -1,0 +1,161 @@
+//! The configuration that a control node has for data nodes, and when it may hand it out.
+//!
+//! Data nodes that report no format all download from one path, without their name. If their formats
+//! need different documents, each document is readable in only one format, and they are announced in
+//! turns until every node serves one.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use crate::data::version_of;
+use crate::revision::Revision;
+
+/// What a control node has for data nodes.
+#[derive(Clone, Debug)]
+pub struct PublishedConfiguration {
+    pub current: Document,
+    /// For data nodes that report no format, the most likely first. Empty if there are none.
+    pub legacy: Vec<Document>,
+    /// The hash of the routes and their files. It is equal on control nodes with equal routes.
+    pub routes: String,
+    /// When this node got the routes, unless it had them before its start.
+    pub changed: SystemTime,
+    /// Contents of files that it names, each by its version.
+    pub files: HashMap<String, Bytes>,
+    /// Which challenges of authorities a node answers that serves it.
+    pub ready: Value,
+}
+
+/// An encoded configuration.
+#[derive(Clone, Debug)]
+pub struct Document {
+    pub(crate) version: String,
+    pub(crate) content: Bytes,
+}
+
+impl Document {
+    pub fn new(content: Vec<u8>) -> Self {
+        Self { version: version_of(&content), content: content.into() }
+    }
+}
+
+impl PublishedConfiguration {
+    pub(crate) fn has_version(&self, version: &str) -> bool {
+        self.legacy.iter().chain([&self.current]).any(|document| document.version == version)
+    }
+}
+
+/// The offer of a control node.
+#[derive(Default)]
+pub(crate) struct Offers {
+    /// `None`: there is none that is kept up to date.
+    pub(crate) latest: Option<Arc<PublishedConfiguration>>,
+    pub(crate) revision: Option<Revision>,
+    /// Another process has taken over.
+    pub(crate) is_retired: bool,
+    /// When the process last ran. The monotonic clock stops while a machine is suspended.
+    last_tick: Option<(Instant, SystemTime)>,
+    held_until: Option<Instant>,
+    turn: usize,
+    turn_began: Option<Instant>,
+    next_turn: Option<Instant>,
+}
+
+impl Offers {
+    /// Notes that the process runs. After a pause, its providers need time to catch up.
+    pub(crate) fn tick(&mut self, now: Instant, wall: SystemTime) {
+        if let Some((tick, wall_tick)) = self.last_tick.replace((now, wall)) {
+            let wall_gap = wall.duration_since(wall_tick).unwrap_or_default();
+            if now.saturating_duration_since(tick).max(wall_gap) > PAUSE_MIN {
+                self.held_until = Some(now + CATCH_UP_TIME);
+            }
+        }
+    }
+
+    /// The offer, unless it may be outdated.
+    pub(crate) fn fresh(&mut self, now: Instant) -> Option<Arc<PublishedConfiguration>> {
+        self.tick(now, SystemTime::now());
+        self.latest.clone().filter(|_| self.held_until.is_none_or(|until| until <= now))
+    }
+
+    /// The document that a data node without a format downloads now.
+    pub(crate) fn legacy<'a>(&self, offer: &'a PublishedConfiguration) -> Option<&'a Document> {
+        offer.legacy.get(self.turn.checked_rem(offer.legacy.len())?)
+    }
+
+    /// The document to announce to such a node, which has accepted none for the time `waiting`.
+    pub(crate) fn announce<'a>(
+        &mut self,
+        offer: &'a PublishedConfiguration,
+        waiting: Duration,
+        now: Instant,
+    ) -> Option<&'a Document> {
+        if self.next_turn.take_if(|next| *next <= now).is_some() {
+            (self.turn, self.turn_began) = (self.turn.wrapping_add(1), Some(now));
+        }
+        let is_over = self.turn_began.is_none_or(|began| now - began >= TURN_TIME);
+        if offer.legacy.len() > 1 && waiting >= TURN_TIME && is_over {
+            self.next_turn.get_or_insert(now + TURN_GAP);
+        }
+        self.legacy(offer).filter(|_| self.next_turn.is_none())
+    }
+}
+
+pub(crate) const TICK: Duration = Duration::from_millis(250);
+/// Data nodes leave a control node that does not respond for this long.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+/// Providers read their changes, and the offer is built again.
+const CATCH_UP_TIME: Duration = Duration::from_secs(3);
+/// A data node takes up to three seconds to confirm a configuration.
+const TURN_TIME: Duration = Duration::from_secs(4);
+/// Downloads of the announced document begin before another one takes its path.
+const TURN_GAP: Duration = Duration::from_millis(750);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn offer(legacy: &[&str]) -> PublishedConfiguration {
+        PublishedConfiguration {
+            current: Document::new(b"current".to_vec()),
+            legacy: legacy.iter().map(|it| Document::new(it.as_bytes().to_vec())).collect(),
+            routes: String::new(),
+            changed: SystemTime::UNIX_EPOCH,
+            files: HashMap::new(),
+            ready: Value::Null,
+        }
+    }
+
+    #[test]
+    fn nothing_is_handed_out_right_after_a_pause() {
+        let mut offers = Offers { latest: Some(Arc::new(offer(&[]))), ..Offers::default() };
+        let start = Instant::now();
+        let fresh = [0, 1, 6, 7, 8, 9].map(|it| offers.fresh(start + Duration::from_secs(it)));
+        assert_eq!(fresh.map(|it| it.is_some()), [true, true, false, false, false, true]);
+    }
+
+    #[test]
+    fn documents_take_turns_while_a_node_accepts_none() {
+        let (mut offers, offer, start) = (Offers::default(), offer(&["2", "1"]), Instant::now());
+        let mut check = |second: u64, waiting: u64, expected: Option<&str>| {
+            let [now, waiting] = [second, waiting].map(Duration::from_secs);
+            let announced = offers.announce(&offer, waiting, start + now);
+            assert_eq!(
+                announced.map(|it| &it.content[..]),
+                expected.map(str::as_bytes),
+                "{second}"
+            );
+        };
+        check(0, 0, Some("2"));
+        check(3, 3, Some("2"));
+        check(4, 4, None);
+        check(5, 5, Some("1"));
+        check(60, 0, Some("1"));
+        check(64, 4, None);
+        check(65, 5, Some("2"));
+    }
+}

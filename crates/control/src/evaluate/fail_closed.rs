@@ -1,0 +1,68 @@
+//! The routers that a data node closes when it cannot build them.
+//!
+//! On a single node, a broken object keeps its last good version, and a broken router without
+//! protection vanishes. If a control node serves the router, either would serve requests without the
+//! protection that the control node applies.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use config::decode_dynamic::Kind;
+use routing::provider_of;
+
+use super::last_good::reachable;
+use crate::RemoteConfiguration;
+use crate::aggregate::{Id, Merged};
+
+/// Decides which routers fail closed. The default is none.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct FailClosed {
+    /// Providers that run on a control node.
+    providers: BTreeSet<String>,
+    /// Routers that the control node does not serve either.
+    disabled: BTreeSet<Id>,
+    /// Objects with something that this release does not know.
+    unsupported: BTreeSet<Id>,
+}
+
+impl FailClosed {
+    pub(crate) fn new(all: &[RemoteConfiguration]) -> Self {
+        let mut new = Self::default();
+        for remote in all {
+            let id = |kind, name: &str| Id::of_provider(kind, name, &remote.provider);
+            new.providers.insert(remote.provider.clone());
+            new.unsupported.extend(remote.unsupported.iter().map(|it| id(it.kind, &it.name)));
+            for kind in ROUTERS {
+                let names = remote.disabled.of(kind).into_iter().flatten();
+                new.disabled.extend(names.map(|name| id(kind, name)));
+            }
+        }
+        new
+    }
+
+    /// Returns `true` if `id` is a router that must be closed if it cannot be built.
+    pub(super) fn applies(&self, id: &Id, merged: &Merged) -> bool {
+        let needs_unsupported = || {
+            !self.unsupported.is_empty() && !self.unsupported.is_disjoint(&reachable(id, merged))
+        };
+        ROUTERS.contains(&id.kind)
+            && self.providers.contains(provider_of(&id.name))
+            && (!self.disabled.contains(id) || needs_unsupported())
+    }
+
+    /// Adds the unsupported objects to those that have no last good version.
+    pub(super) fn with_unsupported<'a>(&self, without: &'a BTreeSet<Id>) -> Cow<'a, BTreeSet<Id>> {
+        match self.unsupported.is_empty() {
+            true => Cow::Borrowed(without),
+            false => Cow::Owned(without | &self.unsupported),
+        }
+    }
+
+    /// The closed routers among `broken` and all that they use: no last good version may open them.
+    pub(super) fn pinned(&self, broken: &BTreeSet<Id>, merged: &Merged) -> BTreeSet<Id> {
+        let closed = broken.iter().filter(|id| self.applies(id, merged));
+        closed.flat_map(|id| reachable(id, merged).into_iter().chain([id.clone()])).collect()
+    }
+}
+
+const ROUTERS: [Kind; 3] = [Kind::Router, Kind::TcpRouter, Kind::UdpRouter];

@@ -1,0 +1,65 @@
+//! The formats in which nodes exchange configurations, and where objects are in their JSON.
+
+use config::decode_dynamic::Kind;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The version of the JSON in which a data node receives and stores its configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Format(pub u32);
+
+impl Format {
+    /// Data nodes read the files of middlewares from their own disk.
+    pub const FIRST: Self = Self(1);
+    /// Files travel with the configuration, and access checks of ingress-nginx are separate steps.
+    pub const SECOND: Self = Self(2);
+    /// Data nodes report their format and reject what they do not know. Earlier ones ignore it.
+    pub const CURRENT: Self = Self(3);
+}
+
+/// The keys that lead from a configuration to the objects of a kind.
+pub(super) fn section(kind: Kind) -> [&'static str; 2] {
+    match kind {
+        Kind::Router => ["http", "routers"],
+        Kind::Service => ["http", "services"],
+        Kind::Middleware => ["http", "middlewares"],
+        Kind::ServersTransport => ["http", "serversTransports"],
+        Kind::TcpRouter => ["tcp", "routers"],
+        Kind::TcpService => ["tcp", "services"],
+        Kind::TcpMiddleware => ["tcp", "middlewares"],
+        Kind::TcpServersTransport => ["tcp", "serversTransports"],
+        Kind::UdpRouter => ["udp", "routers"],
+        Kind::UdpService => ["udp", "services"],
+        Kind::TlsOptions => ["tls", "options"],
+        Kind::TlsStore => ["tls", "stores"],
+        Kind::Certificate => ["tls", "certificates"],
+    }
+}
+
+/// The JSON pointer from a provider to its objects of a kind.
+pub(super) fn pointer(kind: Kind) -> String {
+    let [protocol, objects] = section(kind);
+    format!("/configuration/{protocol}/{objects}")
+}
+
+/// The named objects of a kind that a provider has.
+pub(super) fn objects_mut(provider: &mut Value, kind: Kind) -> Option<&mut Map<String, Value>> {
+    provider.pointer_mut(&pointer(kind))?.as_object_mut()
+}
+
+/// The fields of a router that decide which requests or connections it matches.
+pub(super) fn router_skeleton(router: &Value) -> Value {
+    let pick = |from: &Value, names: &[&str]| -> Map<String, Value> {
+        let field = |name: &&str| Some(((*name).to_owned(), from.get(name)?.clone()));
+        names.iter().filter_map(field).collect()
+    };
+    let mut skeleton =
+        pick(router, &["entryPoints", "parentRefs", "priority", "rule", "ruleSyntax"]);
+    if let Some(tls) = router.get("tls").filter(|tls| !tls.is_null()) {
+        skeleton.insert("tls".to_owned(), pick(tls, &["options", "passthrough"]).into());
+    }
+    skeleton.into()
+}
+
+/// Where the step is in a middleware of ingress-nginx.
+pub(super) const NGINX_STEP: &str = "/ingressNGINX/step";

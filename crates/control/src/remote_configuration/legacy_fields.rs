@@ -1,0 +1,85 @@
+//! The fields that data nodes of the first two formats know. They ignore all others.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use config::decode_dynamic::Kind;
+use serde_json::Value;
+
+use super::format::{Format, section};
+
+/// Removes the fields of an object that a format does not know, and returns their paths.
+pub(super) fn remove_unknown(object: &mut Value, kind: Kind, format: Format) -> Vec<String> {
+    let [protocol, objects] = section(kind);
+    let holder = TYPES["Configuration"][protocol].holds;
+    let name = TYPES[holder][objects].holds.trim_matches(['{', '}', '[', ']']);
+    let mut removed = Vec::new();
+    walk(object, name, format, "", &mut removed);
+    removed
+}
+
+fn walk(value: &mut Value, holds: &str, format: Format, path: &str, removed: &mut Vec<String>) {
+    let name = holds.trim_matches(['{', '}', '[', ']']);
+    let Some(known) = TYPES.get(name) else { return };
+    match value {
+        Value::Array(items) => {
+            items.iter_mut().for_each(|it| walk(it, name, format, path, removed))
+        }
+        Value::Object(fields) if holds.starts_with('{') => {
+            fields.values_mut().for_each(|it| walk(it, name, format, path, removed));
+        }
+        Value::Object(fields) => fields.retain(|key, value| {
+            let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+            let field = known.get(key.as_str()).filter(|it| it.only.is_none_or(|it| it == format));
+            match field {
+                Some(field) => walk(value, field.holds, format, &path, removed),
+                None if HARMLESS.contains(&(name, key.as_str())) => return true,
+                None => removed.push(path),
+            }
+            field.is_some()
+        }),
+        _ => {}
+    }
+}
+
+/// A field of a type.
+pub(super) struct Field {
+    /// The only format that has it.
+    pub(super) only: Option<Format>,
+    /// The type of the objects in it, as the list writes it; empty for plain values.
+    pub(super) holds: &'static str,
+}
+
+/// The fields of every type, by their names.
+pub(super) static TYPES: LazyLock<HashMap<&str, HashMap<&str, Field>>> = LazyLock::new(|| {
+    let mut types: HashMap<_, HashMap<_, _>> = HashMap::new();
+    for line in include_str!("legacy_fields.txt").lines().filter(|line| !line.starts_with('#')) {
+        let mut words = line.split_whitespace();
+        let Some(name) = words.next() else { continue };
+        types.entry(name).or_default().extend(words.map(|word| {
+            let only = match word.chars().next() {
+                Some('-') => Some(Format::FIRST),
+                Some('+') => Some(Format::SECOND),
+                _ => None,
+            };
+            let word = word.trim_start_matches(['+', '-']);
+            let (field, holds) = word.split_once(':').unwrap_or((word, ""));
+            (field, Field { only, holds })
+        }));
+    }
+    types
+});
+
+/// Fields that an older data node may ignore. Providers set them for objects that it served before,
+/// and without them it serves these objects as it always did.
+const HARMLESS: [(&str, &str); 8] = [
+    ("Headers", "accessControlOnlyForAllowed"),
+    ("NginxAuth", "server"),
+    ("NginxClientCertificate", "passes"),
+    ("NginxGuard", "keepsUnderscores"),
+    ("NginxLocation", "ipStrategy"),
+    ("NginxSnippet", "others"),
+    ("NginxSnippet", "plainPath"),
+    // Unless it selects TLS options, which `downgrade` checks.
+    ("RouterTls", "listener"),
+];

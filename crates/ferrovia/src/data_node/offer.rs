@@ -1,0 +1,116 @@
+//! A control node's side: it keeps its offer to data nodes up to date, or withdraws it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use cluster::{Cluster, PublishedConfiguration, version_of};
+use control::{Given, Sources, State, modified, write_providers};
+use exchange::HttpChallenges;
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::LOOK_PAUSE;
+use super::message::Envelope;
+use crate::server_overrides::{self, Override};
+
+/// Offers data nodes what is in force here, for as long as the program runs.
+pub(crate) async fn offer(
+    cluster: Cluster,
+    mut state: watch::Receiver<Arc<State>>,
+    challenges: Arc<HttpChallenges>,
+) {
+    let mut offered: Option<(Inputs, Sources)> = None;
+    let mut reported = Vec::new();
+    loop {
+        let current = Arc::clone(&state.borrow_and_update());
+        // Without one of its providers, a node would take routes away that others still have.
+        let is_complete = current.generation > 0
+            && current.providers.iter().all(|provider| provider.updated.is_some());
+        let inputs = Inputs {
+            generation: current.generation,
+            thumbprints: challenges.all().iter().map(|(k, v)| (k.clone(), Arc::clone(v))).collect(),
+            orders: server_overrides::all(&cluster).await,
+            has_legacy_nodes: cluster.has_legacy_data_nodes(),
+        };
+        let is_current = offered.as_ref().is_some_and(|(before, files)| {
+            *before == inputs && files.iter().all(|(file, time)| modified(file) == *time)
+        });
+        if !is_complete || !cluster.has_data_nodes() {
+            offered = None;
+        } else if !is_current {
+            // Without an offer, the change was not observed when it happened.
+            let was_offering = offered.take().is_some();
+            let changed = current.published.filter(|_| !was_offering);
+            let changed = changed.unwrap_or_else(SystemTime::now);
+            let copy = inputs.clone();
+            if let Ok(built) =
+                tokio::task::spawn_blocking(move || copy.build(&current, changed)).await
+            {
+                for reason in built.closed.iter().filter(|it| !reported.contains(*it)) {
+                    tracing::warn!("closed on data nodes of earlier releases with {reason}");
+                }
+                cluster.offer(built.offer).await;
+                (offered, reported) = (Some((inputs, built.sources)), built.closed);
+            }
+        }
+        if offered.is_none() {
+            cluster.withdraw_offer();
+        }
+        tokio::select! {
+            changed = state.changed() => if changed.is_err() { return cluster.withdraw_offer() },
+            () = tokio::time::sleep(LOOK_PAUSE) => {}
+        }
+    }
+}
+
+/// What an offer depends on, apart from files.
+#[derive(Clone, PartialEq)]
+struct Inputs {
+    generation: u64,
+    thumbprints: BTreeMap<String, Arc<str>>,
+    orders: Vec<Override>,
+    has_legacy_nodes: bool,
+}
+
+struct BuiltOffer {
+    offer: PublishedConfiguration,
+    sources: Sources,
+    /// The objects that data nodes of earlier releases do not get.
+    closed: Vec<String>,
+}
+
+impl Inputs {
+    /// Blocks on file reads.
+    fn build(self, state: &State, changed: SystemTime) -> BuiltOffer {
+        let Given { providers, files: contents, sources } = state.given();
+        let providers = write_providers(&providers);
+        let resolvers = state.static_configuration.certificates_resolvers.iter();
+        let on_demand = resolvers.filter(|(_, it)| it.is_on_demand());
+        let envelope = Envelope {
+            thumbprints: self.thumbprints,
+            orders: self.orders.iter().map(|order| json!(order)).collect(),
+            tickets: tls::shared_ticket_seed(),
+            files: contents.iter().map(|(name, it)| (name.clone(), version_of(it))).collect(),
+            on_demand: on_demand.map(|(name, _)| name.clone()).collect(),
+            ..Envelope::default()
+        };
+        let (legacy, closed) = match self.has_legacy_nodes {
+            true => envelope.write_legacy(&providers),
+            false => Default::default(),
+        };
+        let accounts: Vec<_> = envelope.thumbprints.values().collect();
+        let certificates = state.runtime.certificates.as_ref();
+        let names = certificates.map(|all| all.challenge_names()).unwrap_or_default();
+        let routes = serde_json::to_vec(&(&providers, &envelope.files)).unwrap_or_default();
+        let offer = PublishedConfiguration {
+            current: envelope.write(&providers),
+            legacy,
+            routes: version_of(&routes),
+            changed,
+            files: envelope.files.values().cloned().zip(contents.into_values()).collect(),
+            ready: json!({"accounts": accounts, "names": names}),
+        };
+        BuiltOffer { offer, sources, closed }
+    }
+}
