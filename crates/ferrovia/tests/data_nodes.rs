@@ -1,5 +1,6 @@
 //! Nodes that have their configuration from others, and commands that run when a node starts and ends.
 
+mod nodes;
 mod site;
 
 use std::fs;
