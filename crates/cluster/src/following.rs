@@ -137,7 +137,7 @@ pub(crate) async fn follow(cluster: Cluster, addresses: Vec<String>, tls: Arc<Cl
     let mut counts = cluster.told.subscribe();
     let (mut is_alone, mut has_moved, mut is_refusing) = (false, false, false);
     // Control nodes that have failed since one last responded.
-    let mut failures = 0;
+    let mut failures = 0_usize;
     let first = fastrand::usize(..addresses.len().max(1));
     for address in addresses.iter().cycle().skip(first) {
         let Ok(url) = format!("https://{address}").parse::<Url>() else { return };
@@ -184,7 +184,7 @@ pub(crate) async fn follow(cluster: Cluster, addresses: Vec<String>, tls: Arc<Cl
         counts.clear();
         tracing::debug!(%error, "control node {address} does not answer");
         failures += 1;
-        if failures % addresses.len() == 0 {
+        if failures.is_multiple_of(addresses.len()) {
             if !std::mem::replace(&mut is_alone, true) {
                 let list = addresses.join(", ");
                 tracing::warn!("no control node answers ({list}); this node serves what it has");
