@@ -45,23 +45,10 @@ impl Lookup {
         let mut addresses = Vec::new();
         for kind in [Kind::A, Kind::Aaaa] {
             let found = self.ask(name, kind).await?;
-            let mut owner = name.to_ascii_lowercase();
-            // The addresses stand behind the aliases that lead to them; others are those of servers.
-            for _ in 0..CNAMES_MAX {
-                let own = || found.records.iter().filter(|(of, _)| *of == owner);
-                let direct = own().filter_map(|(_, data)| match data {
-                    Data::Address(ip) => Some(*ip),
-                    _ => None,
-                });
-                let before = addresses.len();
-                addresses.extend(direct);
-                let alias = own().find_map(|(_, data)| match data {
-                    Data::Name(alias) if addresses.len() == before => Some(alias.clone()),
-                    _ => None,
-                });
-                let Some(alias) = alias else { break };
-                owner = alias;
-            }
+            addresses.extend(found.records.into_iter().filter_map(|(_, data)| match data {
+                Data::Address(ip) => Some(ip),
+                _ => None,
+            }));
         }
         Ok(addresses)
     }

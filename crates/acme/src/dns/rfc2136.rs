@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::hmac;
-use client::dns::{over_tcp, put_name, with_port};
+use client::dns::{is_response_to, over_tcp, put_name, with_port};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -108,6 +108,7 @@ impl Updates {
         let answer = answer.map_err(|_| failed(std::io::ErrorKind::TimedOut.into()))?;
         let answer = answer.map_err(failed)?;
         let reason = match answer.get(3).map(|byte| byte & 15) {
+            _ if !is_response_to(&answer, &message) => "its response does not match the update",
             Some(0) => return Ok(()),
             Some(5) => "it refuses the update",
             Some(9) => "the key is wrong, or it has no such zone",

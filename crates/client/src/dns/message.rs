@@ -32,7 +32,7 @@ pub struct Answer {
     pub code: u8,
     /// Did not fit into the packet.
     pub is_truncated: bool,
-    /// Answers, then authorities and additional records.
+    /// The records of the queried type and name, or of the name that its `CNAME` chain ends at.
     pub records: Vec<(String, Data)>,
 }
 
@@ -41,8 +41,9 @@ pub(super) fn question(id: u16, name: &str, kind: Kind, is_recursive: bool) -> O
     let mut message = id.to_be_bytes().to_vec();
     message.extend([u8::from(is_recursive), 0, 0, 1, 0, 0, 0, 0, 0, 0]);
     put_name(&mut message, name)?;
+    let is_short = message.len() <= HEADER_BYTES + NAME_BYTES_MAX;
     message.extend([0, kind as u8, 0, 1]);
-    Some(message)
+    is_short.then_some(message)
 }
 
 /// Writes a name; `None`: it cannot be one.
@@ -58,24 +59,58 @@ pub fn put_name(message: &mut Vec<u8>, name: &str) -> Option<()> {
     Some(())
 }
 
-/// Reads the answer to the question with this id.
-pub(super) fn answer(message: &[u8], id: u16) -> Option<Answer> {
-    let number = |at: usize| Some(u16::from_be_bytes([*message.get(at)?, *message.get(at + 1)?]));
-    if number(0)? != id || message.get(2)? & 0x80 == 0 {
+/// Returns `true` if `message` has the ID and the opcode of `request` and is marked as a response.
+pub fn is_response_to(message: &[u8], request: &[u8]) -> bool {
+    match (message, request) {
+        ([a, b, flags, ..], [c, d, sent, ..]) => {
+            (a, b) == (c, d) && flags & RESPONSE != 0 && (flags ^ sent) & OPCODE == 0
+        }
+        _ => false,
+    }
+}
+
+/// Parses the response to `query`. `None`: it is malformed, or its question is another one (RFC 5452, 9.1).
+pub(super) fn answer(message: &[u8], query: &[u8]) -> Option<Answer> {
+    let (queried, query_end) = name(query, HEADER_BYTES)?;
+    let (echoed, end) = name(message, HEADER_BYTES)?;
+    let is_same_question = number(message, 4)? == 1
+        && echoed == queried
+        && message.get(end..end + 4)? == query.get(query_end..query_end + 4)?;
+    if !is_response_to(message, query) || !is_same_question {
         return None;
     }
-    let counts = [number(4)?, number(6)?, number(8)?, number(10)?].map(usize::from);
-    let mut at = 12;
-    for _ in 0..counts[0] {
-        at = name(message, at)?.1 + 4;
+    let (code, is_truncated) = (message[3] & 15, message[2] & 2 != 0);
+    // A truncated response may end within a record (RFC 2181, 9).
+    if is_truncated {
+        return Some(Answer { code, is_truncated, records: Vec::new() });
     }
+    let kind = number(query, query_end)?;
+    let mut count = usize::from(number(message, 6)?);
+    // A zone's own records may come as its authority.
+    if kind == Kind::Soa as u16 || kind == Kind::Ns as u16 {
+        count += usize::from(number(message, 8)?);
+    }
+    let records = records(message, end + 4, count)?;
+    Some(Answer { code, is_truncated, records: follow_aliases(&records, &queried, kind) })
+}
+
+struct Record {
+    owner: String,
+    kind: u16,
+    data: Data,
+}
+
+/// Parses `count` records, and returns those of the class `IN`.
+fn records(message: &[u8], mut at: usize, count: usize) -> Option<Vec<Record>> {
     let mut records = Vec::new();
-    for _ in 0..counts[1] + counts[2] + counts[3] {
+    for _ in 0..count {
         let (owner, after) = name(message, at)?;
-        let (kind, length) = (number(after)?, usize::from(number(after + 8)?));
+        let (kind, class) = (number(message, after)?, number(message, after + 2)?);
         let start = after + 10;
-        let content = message.get(start..start + length)?;
+        at = start + usize::from(number(message, after + 8)?);
+        let content = message.get(start..at)?;
         let data = match kind {
+            _ if class != 1 => continue,
             1 => Data::Address(Ipv4Addr::from(<[u8; 4]>::try_from(content).ok()?).into()),
             28 => Data::Address(Ipv6Addr::from(<[u8; 16]>::try_from(content).ok()?).into()),
             2 | 5 | 12 => Data::Name(name(message, start)?.0),
@@ -83,16 +118,33 @@ pub(super) fn answer(message: &[u8], id: u16) -> Option<Answer> {
             16 => Data::Text(texts(content)?),
             _ => Data::Other,
         };
-        records.push((owner, data));
-        at = start + length;
+        records.push(Record { owner, kind, data });
     }
-    Some(Answer { code: message[3] & 15, is_truncated: message[2] & 2 != 0, records })
+    Some(records)
+}
+
+/// Returns the records of this type at `owner`, or at the end of its `CNAME` chain.
+fn follow_aliases<'a>(records: &'a [Record], mut owner: &'a str, kind: u16) -> Vec<(String, Data)> {
+    for _ in 0..=ALIASES_MAX {
+        let own = |kind| records.iter().filter(move |it| it.kind == kind && it.owner == owner);
+        let found: Vec<_> = own(kind).map(|it| (it.owner.clone(), it.data.clone())).collect();
+        let alias = own(Kind::Cname as u16).next();
+        match alias {
+            Some(Record { data: Data::Name(target), .. }) if found.is_empty() => owner = target,
+            _ => return found,
+        }
+    }
+    Vec::new()
+}
+
+fn number(message: &[u8], at: usize) -> Option<u16> {
+    Some(u16::from_be_bytes([*message.get(at)?, *message.get(at + 1)?]))
 }
 
 /// Reads a name, and tells where it ends.
 fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
     let mut labels: Vec<String> = Vec::new();
-    let mut end = None;
+    let (mut end, mut bytes) = (None, 1);
     for _ in 0..LABELS_MAX {
         let length = usize::from(*message.get(at)?);
         if length == 0 {
@@ -105,7 +157,12 @@ fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
             continue;
         }
         let label = message.get(at + 1..at + 1 + length)?;
-        labels.push(String::from_utf8_lossy(label).to_ascii_lowercase());
+        bytes += 1 + length;
+        if length > 63 || bytes > NAME_BYTES_MAX {
+            return None;
+        }
+        // A dot within a label must not compare equal to one between labels.
+        labels.push(String::from_utf8_lossy(label).to_ascii_lowercase().replace('.', "\\046"));
         at += 1 + length;
     }
     None
@@ -124,6 +181,12 @@ fn texts(mut content: &[u8]) -> Option<String> {
 
 /// More than a name can have, with jumps: they could go in circles.
 const LABELS_MAX: usize = 256;
+const NAME_BYTES_MAX: usize = 255;
+const ALIASES_MAX: usize = 16;
+const HEADER_BYTES: usize = 12;
+/// Bits in the third byte of the header.
+const RESPONSE: u8 = 0x80;
+const OPCODE: u8 = 0x78;
 
 #[cfg(test)]
 mod tests {
@@ -133,19 +196,18 @@ mod tests {
 
     #[test]
     fn answers_are_read() {
-        let mut message = question(7, "_a.b.org", Kind::Txt, true).expect("a name");
+        let query = question(7, "_a.b.org", Kind::Txt, true).expect("a name");
+        let mut message = query.clone();
         message[2] |= 0x80;
         message[7] = 2;
-        let names = [0xc0, 12, 0, 16, 0, 1, 0, 0, 0, 9, 0, 6, 2, b'h', b'i', 2, b'h', b'o'];
-        message.extend(names);
-        message.extend([0xc0, 15, 0, 5, 0, 1, 0, 0, 0, 9, 0, 4, 1, b'X', 0xc0, 15]);
-        let found = answer(&message, 7).expect("an answer");
-        let expected = [
-            ("_a.b.org".to_owned(), Data::Text("hiho".to_owned())),
-            ("b.org".to_owned(), Data::Name("x.b.org".to_owned())),
-        ];
-        assert_eq!(found.records, expected);
-        assert_eq!(answer(&message, 8), None);
+        message.extend([0xc0, 12, 0, 5, 0, 1, 0, 0, 0, 9, 0, 4, 1, b'X', 0xc0, 15]);
+        message.extend([0xc0, 38, 0, 16, 0, 1, 0, 0, 0, 9, 0, 6, 2, b'h', b'i', 2, b'h', b'o']);
+        let found = answer(&message, &query).expect("an answer");
+        assert_eq!(found.records, [("x.b.org".to_owned(), Data::Text("hiho".to_owned()))]);
+        let other = question(8, "_a.b.org", Kind::Txt, true).expect("a name");
+        assert_eq!(answer(&message, &other), None);
+        message[2] |= 2;
+        assert!(answer(&message[..40], &query).expect("a truncated answer").is_truncated);
         assert_eq!(question(1, &"a".repeat(64), Kind::A, true), None);
     }
 
@@ -156,11 +218,19 @@ mod tests {
         assert_eq!(name(&[0xc0, 0], 0), None);
     }
 
+    #[test]
+    fn a_dot_in_a_label_separates_nothing() {
+        assert_eq!(name(b"\x03a.b\x00", 0), Some(("a\\046b".to_owned(), 5)));
+    }
+
     proptest! {
         #[test]
-        fn nothing_a_server_sends_does_harm(mut message in prop::collection::vec(any::<u8>(), 12..200)) {
-            (message[0], message[1], message[2]) = (0, 7, 0x80);
-            let _ = answer(&message, 7);
+        fn nothing_a_server_sends_does_harm(rest in prop::collection::vec(any::<u8>(), 0..200)) {
+            let query = question(7, "a.test", Kind::A, true).expect("a name");
+            let mut message = [query.as_slice(), &rest].concat();
+            (message[2], message[7]) = (0x80, 1);
+            let _ = answer(&message, &query);
+            let _ = answer(&rest, &query);
         }
     }
 }

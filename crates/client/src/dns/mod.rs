@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::timeout;
 
-pub use self::message::{Answer, Data, Kind, put_name};
+pub use self::message::{Answer, Data, Kind, is_response_to, put_name};
 pub use self::names::{proven_name, system_servers};
 
 use self::message::{answer, question};
@@ -38,14 +38,13 @@ pub async fn ask(
     is_recursive: bool,
     (patience, tries): (Duration, u16),
 ) -> Result<Answer, String> {
-    let id = id();
-    let question = question(id, name, kind, is_recursive);
+    let question = question(id(), name, kind, is_recursive);
     let question = question.ok_or_else(|| format!("{name:?} is no name"))?;
     let failed = |error: io::Error| format!("DNS server {server}: {error}");
     let address = lookup_host(server).await.map_err(failed)?.next();
     let address = address.ok_or_else(|| format!("DNS server {server} has no address"))?;
     for _ in 0..tries.max(1) {
-        let Ok(found) = timeout(patience, over_udp(address, &question, id)).await else { continue };
+        let Ok(found) = timeout(patience, over_udp(address, &question)).await else { continue };
         let found = found.map_err(failed)?;
         if !found.is_truncated {
             return Ok(found);
@@ -53,12 +52,14 @@ pub async fn ask(
         let whole = timeout(patience, over_tcp(address, &question)).await;
         let whole = whole.map_err(|_| format!("DNS server {server}: no answer over TCP"))?;
         let whole = whole.map_err(failed)?;
-        return answer(&whole, id).ok_or_else(|| format!("DNS server {server}: no valid answer"));
+        return answer(&whole, &question)
+            .filter(|found| !found.is_truncated)
+            .ok_or_else(|| format!("DNS server {server}: no valid answer"));
     }
     Err(format!("DNS server {server} does not answer"))
 }
 
-async fn over_udp(address: SocketAddr, question: &[u8], id: u16) -> io::Result<Answer> {
+async fn over_udp(address: SocketAddr, question: &[u8]) -> io::Result<Answer> {
     let any = if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let socket = UdpSocket::bind(any).await?;
     socket.connect(address).await?;
@@ -66,7 +67,7 @@ async fn over_udp(address: SocketAddr, question: &[u8], id: u16) -> io::Result<A
     let mut packet = [0; 4096];
     loop {
         let length = socket.recv(&mut packet).await?;
-        if let Some(answer) = answer(&packet[..length], id) {
+        if let Some(answer) = answer(&packet[..length], question) {
             return Ok(answer);
         }
     }
@@ -109,5 +110,99 @@ mod tests {
         ] {
             assert_eq!(with_port(server), expected);
         }
+    }
+
+    /// A response to `query` with these records in the answer section, and those in the additional section.
+    fn response(query: &[u8], answers: &[Vec<u8>], additional: &[Vec<u8>]) -> Vec<u8> {
+        let mut message = [query, &answers.concat(), &additional.concat()].concat();
+        message[2] |= 0x80;
+        (message[7], message[11]) = (answers.len() as u8, additional.len() as u8);
+        message
+    }
+
+    fn record(owner: &str, kind: Kind, class: u8, data: &[u8]) -> Vec<u8> {
+        let mut record = Vec::new();
+        put_name(&mut record, owner).expect("a name");
+        record.extend([0, kind as u8, 0, class, 0, 0, 0, 9, 0, data.len() as u8]);
+        record.extend(data);
+        record
+    }
+
+    fn address(owner: &str, last: u8) -> Vec<u8> {
+        record(owner, Kind::A, 1, &[192, 0, 2, last])
+    }
+
+    fn alias(owner: &str, target: &str) -> Vec<u8> {
+        let mut name = Vec::new();
+        put_name(&mut name, target).expect("a name");
+        record(owner, Kind::Cname, 1, &name)
+    }
+
+    /// Queries `a.test` at a server that sends these datagrams. Returns the last byte of each address.
+    async fn resolve(datagrams: impl FnOnce(&[u8]) -> Vec<Vec<u8>>) -> Vec<u8> {
+        let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
+        let server = socket.local_addr().expect("a bound socket").to_string();
+        let serve = async {
+            let mut query = [0; 512];
+            let (length, client) = socket.recv_from(&mut query).await.expect("a query");
+            for datagram in datagrams(&query[..length]) {
+                socket.send_to(&datagram, client).await.expect("a client");
+            }
+        };
+        let query = ask(&server, "a.Test.", Kind::A, true, (Duration::from_secs(30), 1));
+        let (answer, ()) = tokio::join!(query, serve);
+        let last_byte = |(_, data)| match data {
+            Data::Address(IpAddr::V4(address)) => Some(address.octets()[3]),
+            _ => None,
+        };
+        answer.expect("a response").records.into_iter().filter_map(last_byte).collect()
+    }
+
+    #[tokio::test]
+    async fn responses_to_other_queries_do_not_end_the_wait() {
+        let found = resolve(|query| {
+            let changed = |at: usize, bits: u8, last: u8| {
+                let mut message = response(query, &[address("a.test", last)], &[]);
+                message[at] ^= bits;
+                message
+            };
+            let mut without_question = response(&query[..12], &[address("a.test", 6)], &[]);
+            without_question[5] = 0;
+            let (id, opcode, name, kind, class) = (1, 2, 13, query.len() - 3, query.len() - 1);
+            vec![
+                changed(id, 1, 1),
+                changed(opcode, 5 << 3, 2),
+                changed(name, 2, 3),
+                changed(kind, 2, 4),
+                changed(class, 2, 5),
+                without_question,
+                vec![0; 3],
+                // Names are case-insensitive.
+                changed(name, 0x20, 7),
+            ]
+        });
+        assert_eq!(found.await, [7]);
+    }
+
+    #[tokio::test]
+    async fn only_records_of_the_name_or_its_aliases_are_returned() {
+        let found = resolve(|query| {
+            let answers = [
+                address("other.test", 1),
+                address("c.test", 2),
+                alias("b.test", "C.test"),
+                alias("a.test", "b.test"),
+                alias("unrelated.test", "other.test"),
+                record("c.test", Kind::A, 3, &[192, 0, 2, 3]),
+            ];
+            vec![response(query, &answers, &[address("c.test", 4), address("a.test", 5)])]
+        });
+        assert_eq!(found.await, [2]);
+    }
+
+    #[tokio::test]
+    async fn an_alias_loop_has_no_addresses() {
+        let answers = [alias("a.test", "b.test"), alias("b.test", "a.test"), address("c.test", 1)];
+        assert!(resolve(|query| vec![response(query, &answers, &[])]).await.is_empty());
     }
 }

@@ -28,7 +28,6 @@ pub async fn proven_name(
 ) -> Result<Option<String>, String> {
     let pointer = pointer(address);
     let found = ask_any(servers, &pointer, Kind::Ptr).await?;
-    // It may stand elsewhere (RFC 2317).
     let names = found.into_iter().filter_map(|(_, data)| match data {
         Data::Name(name) if is_accepted(&name) => Some(name),
         _ => None,
