@@ -1,7 +1,8 @@
 //! OCSP: an authority says whether a certificate is still good (RFC 6960), and clients get that with the certificate.
 
-use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use aws_lc_rs::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rustls::pki_types::CertificateDer;
+use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
 use yasna::{ASN1Error, ASN1Result, BERReader, DERWriterSeq, Tag};
 
@@ -82,13 +83,19 @@ impl Certificate {
         let basic = yasna::parse_der(answer, basic).map_err(unreadable)??;
         let signed = yasna::parse_der(&basic, Signed::read).map_err(unreadable)?;
         let issuer = self.chain().get(1).ok_or("the issuer's certificate is missing")?;
-        if !signed.is_by(issuer) && !signed.is_by_delegate_of(issuer) {
-            return Err("it is not signed by the certificate's issuer".to_owned());
-        }
-        let leaf = parse(&self.chain()[0])?;
+        let signer_expiry = match signed.is_by(issuer) {
+            true => i64::MAX,
+            false => signed.delegate_expiry(issuer).ok_or(
+                "it is not signed by the certificate's issuer or by a valid responder of it",
+            )?,
+        };
+        let (leaf, issuer) = (parse(&self.chain()[0])?, parse(issuer)?);
         let all = yasna::parse_der(&signed.content, answers).map_err(unreadable)?;
-        let own = all.into_iter().find(|(serial, _)| serial == leaf.raw_serial());
-        own.map(|(_, answer)| answer).ok_or_else(|| "it is about another certificate".to_owned())
+        let own = all.into_iter().find(|(id, _)| id.identifies(&leaf, &issuer));
+        let (_, answer) = own.ok_or("it is about another certificate")?;
+        // Clients reject a stapled response once the certificate of its signer has expired.
+        let next_update = answer.next_update.map(|end| end.min(signer_expiry));
+        Ok(OcspAnswer { next_update, ..answer })
     }
 }
 
@@ -127,17 +134,51 @@ impl Signed {
         fitting.any(|it| signer.verify_signature(*it, &self.content, &self.signature).is_ok())
     }
 
-    /// RFC 6960, 4.2.2.2: the issuer may let another key answer.
-    fn is_by_delegate_of(&self, issuer: &CertificateDer<'_>) -> bool {
-        self.certificates.iter().any(|der| {
+    /// Returns when the certificate of the delegated responder expires, in Unix seconds. `None`: the signer is no valid
+    /// responder of `issuer` (RFC 6960, 4.2.2.2).
+    fn delegate_expiry(&self, issuer: &CertificateDer<'_>) -> Option<i64> {
+        let parsed_issuer = parse(issuer).ok()?;
+        self.certificates.iter().find_map(|der| {
             let certificate = CertificateDer::from(der.as_slice());
-            let may_answer = parse(&certificate).is_ok_and(|parsed| {
-                let usage = parsed.extended_key_usage().ok().flatten();
-                usage.is_some_and(|usage| usage.value.ocsp_signing)
-            });
-            may_answer
+            let parsed = parse(&certificate).ok()?;
+            let is_delegate = parsed.extended_key_usage().ok()??.value.ocsp_signing
+                && parsed.validity().is_valid()
+                && parsed.issuer().as_raw() == parsed_issuer.subject().as_raw()
                 && self.is_by(&certificate)
-                && yasna::parse_der(der, Self::read).is_ok_and(|signed| signed.is_by(issuer))
+                && yasna::parse_der(der, Self::read).is_ok_and(|signed| signed.is_by(issuer));
+            is_delegate.then(|| parsed.validity().not_after.timestamp())
+        })
+    }
+}
+
+/// Identifies the certificate that a status is about (RFC 6960, 4.1.1).
+struct CertId {
+    /// The hash algorithm's identifier and its parameters, in DER.
+    algorithm: Vec<u8>,
+    issuer_name_hash: Vec<u8>,
+    issuer_key_hash: Vec<u8>,
+    serial: Vec<u8>,
+}
+
+impl CertId {
+    fn read(reader: &mut yasna::BERReaderSeq<'_, '_>) -> ASN1Result<Self> {
+        Ok(Self {
+            algorithm: reader.next().read_tagged_der()?.value().to_vec(),
+            issuer_name_hash: reader.next().read_bytes()?,
+            issuer_key_hash: reader.next().read_bytes()?,
+            serial: reader.next().read_tagged_der()?.value().to_vec(),
+        })
+    }
+
+    /// Serial numbers are unique only for one issuer, and a responder may serve several.
+    fn identifies(&self, leaf: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+        let known = [(SHA1, &SHA1_FOR_LEGACY_USE_ONLY), (SHA256, &digest::SHA256)];
+        known.into_iter().any(|(id, algorithm)| {
+            let key = &issuer.public_key().subject_public_key.data;
+            self.algorithm.starts_with(id)
+                && self.serial == leaf.raw_serial()
+                && self.issuer_name_hash == digest(algorithm, leaf.issuer().as_raw()).as_ref()
+                && self.issuer_key_hash == digest(algorithm, key).as_ref()
         })
     }
 }
@@ -164,8 +205,8 @@ fn basic(reader: BERReader<'_, '_>) -> ASN1Result<Result<Vec<u8>, String>> {
     })
 }
 
-/// The answers by serial number, which is in DER.
-fn answers(reader: BERReader<'_, '_>) -> ASN1Result<Vec<(Vec<u8>, OcspAnswer)>> {
+/// The statuses in a response, each with its certificate.
+fn answers(reader: BERReader<'_, '_>) -> ASN1Result<Vec<(CertId, OcspAnswer)>> {
     reader.read_sequence(|reader| {
         reader.read_optional(|it| it.read_tagged(Tag::context(0), |version| version.read_i64()))?;
         let _responder = reader.next().read_der()?;
@@ -176,12 +217,8 @@ fn answers(reader: BERReader<'_, '_>) -> ASN1Result<Vec<(Vec<u8>, OcspAnswer)>> 
     })
 }
 
-fn answer(reader: &mut yasna::BERReaderSeq<'_, '_>) -> ASN1Result<(Vec<u8>, OcspAnswer)> {
-    let serial = reader.next().read_sequence(|id| {
-        let _algorithm = id.next().read_der()?;
-        let _issuer = (id.next().read_bytes()?, id.next().read_bytes()?);
-        Ok(id.next().read_tagged_der()?.value().to_vec())
-    })?;
+fn answer(reader: &mut yasna::BERReaderSeq<'_, '_>) -> ASN1Result<(CertId, OcspAnswer)> {
+    let id = reader.next().read_sequence(CertId::read)?;
     let status = match reader.next().read_tagged_der()?.tag().tag_number {
         0 => OcspStatus::Good,
         1 => OcspStatus::Revoked,
@@ -193,12 +230,13 @@ fn answer(reader: &mut yasna::BERReaderSeq<'_, '_>) -> ASN1Result<(Vec<u8>, Ocsp
     let next_update =
         reader.read_optional(|reader| reader.read_tagged(Tag::context(0), seconds))?;
     let _extensions = reader.read_optional(|it| it.read_der())?;
-    Ok((serial, OcspAnswer { status, this_update, next_update }))
+    Ok((id, OcspAnswer { status, this_update, next_update }))
 }
 
 const OCSP: &str = "1.3.6.1.5.5.7.48.1";
 /// The identifier of SHA-1 in DER: the one hash that all responders know (RFC 5019, 2.1.1).
 const SHA1: &[u8] = &[6, 5, 0x2b, 0x0e, 3, 2, 0x1a];
+const SHA256: &[u8] = &[6, 9, 0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1];
 
 #[cfg(test)]
 mod tests {
@@ -206,7 +244,7 @@ mod tests {
     use std::process::Command;
 
     use proptest::prelude::*;
-    use rcgen::CustomExtension;
+    use rcgen::{CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, date_time_ymd};
 
     use super::*;
     use crate::certificates::Certificates;
@@ -214,7 +252,10 @@ mod tests {
 
     /// A certificate of an authority with a responder, and the files that OpenSSL answers from.
     fn example(directory: &Directory) -> std::sync::Arc<Certificate> {
-        let authority = Authority::new("Example");
+        issued_by(&Authority::new("Example"), directory)
+    }
+
+    fn issued_by(authority: &Authority, directory: &Directory) -> std::sync::Arc<Certificate> {
         let mut params = params(&["www.example"]);
         params.serial_number = Some(vec![0x90, 1, 2, 3].into());
         let access = der_sequence(|list| {
@@ -244,12 +285,18 @@ mod tests {
 
     /// Lets OpenSSL answer a request. A line of its index is a state, two days, the serial number, a file and a name.
     fn answered(directory: &Directory, request: &[u8], line: &str) -> Vec<u8> {
+        signed_by("ca", directory, request, line)
+    }
+
+    /// `signer` is the name of the files with the responder's certificate and key.
+    fn signed_by(signer: &str, directory: &Directory, request: &[u8], line: &str) -> Vec<u8> {
         fs::write(directory.path("request"), request).unwrap();
         directory.write("index", line);
         let file = |name: &str| directory.path(name);
         let mut command = Command::new("openssl");
         command.args(["ocsp", "-index", &file("index"), "-CA", &file("ca.pem"), "-ndays", "7"]);
-        command.args(["-rsigner", &file("ca.pem"), "-rkey", &file("ca.key")]);
+        command.args(["-rsigner", &file(&format!("{signer}.pem"))]);
+        command.args(["-rkey", &file(&format!("{signer}.key"))]);
         command.args(["-reqin", &file("request"), "-respout", &file("answer")]);
         let output = command.output().expect("OpenSSL, which scripts/test installs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -286,6 +333,49 @@ mod tests {
         assert!(refused.contains("not signed by"), "{refused}");
         let later = certificate.read_ocsp(&[0x30, 3, 0x0a, 1, 3]).unwrap_err();
         assert_eq!(later, "it wants to be asked later");
+    }
+
+    const VALID: &str = "V\t400101000000Z\t\t90010203\tunknown\t/CN=x\n";
+
+    #[test]
+    fn the_same_serial_number_of_another_issuer_is_rejected() {
+        let directory = Directory::new();
+        let certificate = example(&directory);
+        let request = certificate.ocsp_request().unwrap();
+        // The request ends with the two hashes of 22 bytes each and a serial number of 7.
+        let (name_hash, key_hash) = (request.len() - 30, request.len() - 8);
+        for position in [name_hash, key_hash] {
+            let mut other = request.clone();
+            other[position] ^= 1;
+            let read = certificate.read_ocsp(&answered(&directory, &other, VALID));
+            assert_eq!(read, Err("it is about another certificate".to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_delegated_responder_needs_a_valid_certificate_of_the_issuer() {
+        let (directory, authority) = (Directory::new(), Authority::new("Example"));
+        let certificate = issued_by(&authority, &directory);
+        let request = certificate.ocsp_request().unwrap();
+        let is_accepted = |issuer: &Authority, change: fn(&mut CertificateParams)| {
+            let mut params = params(&["ocsp.example"]);
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::OcspSigning];
+            change(&mut params);
+            let responder = issuer.sign(&params);
+            directory.write("responder.pem", &responder.certificate);
+            directory.write("responder.key", &responder.key);
+            certificate.read_ocsp(&signed_by("responder", &directory, &request, VALID)).is_ok()
+        };
+        assert!(is_accepted(&authority, |_| {}));
+        assert!(!is_accepted(&authority, |it| it.not_after = date_time_ymd(2020, 1, 1)));
+        assert!(!is_accepted(&authority, |it| it.not_before = date_time_ymd(3000, 1, 1)));
+        assert!(!is_accepted(&authority, |it| it.extended_key_usages.clear()));
+        assert!(!is_accepted(&authority, |it| {
+            it.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
+        }));
+        assert!(!is_accepted(&Authority::new("Example"), |_| {}));
+        assert!(!is_accepted(&authority.delegate("Below"), |_| {}));
+        assert!(!is_accepted(&authority.renamed("Other"), |_| {}));
     }
 
     #[test]

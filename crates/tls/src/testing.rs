@@ -38,6 +38,12 @@ impl Authority {
         Self(CertifiedIssuer::signed_by(authority_params(name), key(), &self.0).unwrap())
     }
 
+    /// An authority with the same key and another name.
+    pub(crate) fn renamed(&self, name: &str) -> Self {
+        let key = KeyPair::from_pem(&self.key_pem()).unwrap();
+        Self(CertifiedIssuer::self_signed(authority_params(name), key).unwrap())
+    }
+
     pub(crate) fn pem(&self) -> String {
         self.0.pem()
     }
