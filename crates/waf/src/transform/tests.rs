@@ -29,6 +29,9 @@ fn escapes_of_languages_are_decoded() {
 fn commands_and_paths_are_read_as_a_shell_reads_them() {
     check("cmdLine", b"C^aT  \"/etc\" ;,(x", b"cat/etc(x");
     check("normalizePath", b"/a/./b//../c/", b"/a/c/");
+    check("normalizePath", b"../../a/../b", b"../../b");
+    check("normalizePath", b"a/b/../..", b"");
+    check("normalizePath", b"/..", b"/");
     check("normalizePathWin", b"\\a\\..\\..\\b", b"/b");
 }
 
@@ -42,6 +45,23 @@ fn sums_are_those_of_others() {
     check("sha1 hexEncode", b"abc", b"a9993e364706816aba3e25717850c26c9cd0d89d");
     check("sha1 hexEncode", &[b'a'; 56], b"c2db330f6083854c99d4b5bfb6e8f29f201be699");
     check("sha1 hexEncode", &[b'a'; 120], b"f34c1488385346a55709ba056ddd08280dd4c6d6");
+}
+
+#[test]
+fn sha1_is_right_around_block_boundaries() {
+    for (length, digest) in [
+        (0, b"da39a3ee5e6b4b0d3255bfef95601890afd80709"),
+        (55, b"c1c8bbdc22796e28c0e15163d20899b65621d65a"),
+        (63, b"03f09f5b158a7a8cdad920bddc29b81c18a551f5"),
+        (64, b"0098ba824b5c16427bd7a1122a5a442a25ec644d"),
+        (65, b"11655326c708d70319be2610e8a57d9a5b959d3b"),
+        (119, b"ee971065aaa017e0632a8ca6c77bb3bf8b1dfc56"),
+        (127, b"89d95fa32ed44a7c610b7ee38517ddf57e0bb975"),
+        (128, b"ad5b3fdbcb526778c2839d2f151ea753995e26a0"),
+        (191, b"f0d0429532d8c279879349ef6d15ec39a1f337c7"),
+    ] {
+        check("sha1 hexEncode", &vec![b'a'; length], digest);
+    }
 }
 
 /// A step may only change what has one of the bytes that it names.
