@@ -1,4 +1,4 @@
-//! Any request through a firewall's rules: never a panic, and never more work than its limits allow.
+//! Any request through a firewall's rules: never a panic, and never more memory than its size allows.
 #![no_main]
 
 use std::sync::{Arc, LazyLock};
@@ -36,6 +36,9 @@ static RULES: LazyLock<Arc<Rules>> = LazyLock::new(|| {
     {
         text += &format!("SecRule {values} \"{operator}\" \"id:{id},capture,t:urlDecodeUni\"\n");
     }
+    text += &format!(
+        "SecRule {values} \"@rx ^(.*)$\" \"id:200,capture,setvar:'tx.a_%{{MATCHED_VAR_NAME}}=%{{tx.1}}'\"\n"
+    );
     let source = Source { name: "rules".to_owned(), text };
     Arc::new(Rules::read(&[source], &Words, &Settings::default()).expect("good rules"))
 });
@@ -53,7 +56,18 @@ const KINDS: [&str; 7] = [
 fuzz_target!(|input: (u8, &[u8], &[u8], &[u8])| {
     let (kind, target, field, body) = input;
     let kind = KINDS[usize::from(kind) % KINDS.len()];
-    let limits = Limits { text_bytes: 1 << 20, pattern_bytes: 1 << 20 };
+    // The body and the field are each used twice. With a small base, memory that is not charged for stands out.
+    let input_bytes = target.len() + 2 * (field.len() + body.len());
+    let memory_bytes = (1 << 20) + 64 * input_bytes;
+    let limits = Limits { memory_bytes, pattern_bytes: 1 << 20 };
+    // The first run compiles the rules and fills the regex caches, which belong to no request.
+    inspect(limits, kind, target, field, body);
+    let peak = allocation_counter::measure(|| inspect(limits, kind, target, field, body)).bytes_max;
+    // A buffer that grows exists twice for a moment.
+    assert!(peak <= 2 * memory_bytes as u64, "{peak} bytes allocated for {input_bytes} of input");
+});
+
+fn inspect(limits: Limits, kind: &str, target: &[u8], field: &[u8], body: &[u8]) {
     let client = [192, 0, 2, 1].into();
     let mut transaction = Transaction::new(Arc::clone(&RULES), limits, false, client, "1");
     transaction.request_line("POST", target, "HTTP/1.1");
@@ -65,4 +79,4 @@ fuzz_target!(|input: (u8, &[u8], &[u8], &[u8])| {
     transaction.on_response_head(200);
     transaction.on_response_body(body);
     transaction.finish();
-});
+}

@@ -1,5 +1,7 @@
 //! The web application firewall, as clients and administrators see it.
 
+#[path = "firewall/bodies.rs"]
+mod bodies;
 #[path = "firewall/guard.rs"]
 mod guard;
 #[path = "firewall/rule_set.rs"]

@@ -4,6 +4,7 @@
 //! rules found. There are no sockets, no files and no clock here, and nothing of Ferrovia.
 
 mod body;
+mod budget;
 mod error;
 mod operator;
 mod rules;
@@ -15,4 +16,4 @@ mod variable;
 
 pub use error::Problem;
 pub use rules::{Allowance, Engine, Library, Rules, Settings, Source};
-pub use transaction::{Finding, Limits, Refusal, Report, Transaction};
+pub use transaction::{Finding, Limits, Refusal, Report, TOO_MUCH, Transaction};

@@ -257,7 +257,7 @@ fn literals_never_hide_a_match() {
 fn a_request_costs_no_more_than_its_limits() {
     let text = "SecRule ARGS \"@rx (a|b)*c\" \"id:1,t:urlDecodeUni,t:removeWhitespace\"";
     let rules = Arc::new(rules(text).expect("good rules"));
-    let limits = Limits { text_bytes: 1 << 20, pattern_bytes: 1 << 20 };
+    let limits = Limits { memory_bytes: 1 << 20, pattern_bytes: 1 << 20 };
     let check = |body: Vec<u8>, expected| {
         let mut transaction =
             Transaction::new(Arc::clone(&rules), limits, true, [192, 0, 2, 1].into(), "1");

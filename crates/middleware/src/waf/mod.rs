@@ -22,7 +22,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{Method, StatusCode, Version};
 use telemetry::firewall::{Sighting, Sightings};
 use tokio::sync::Semaphore;
-use waf::{Limits, Refusal, Report, Rules, Transaction};
+use waf::{Limits, Refusal, Report, Rules, TOO_MUCH, Transaction};
 
 use self::rule_set::RuleSet;
 pub use self::sources::bundled_rules;
@@ -47,9 +47,10 @@ const REQUEST_BODY_BYTES_MAX: usize = 13_107_200;
 const RESPONSE_BODY_BYTES_MAX: u64 = 512 << 10;
 /// Larger heads and bodies are looked at outside of the worker: the worst ones of this size take it ten milliseconds.
 const INLINE_BYTES_MAX: usize = 4 << 10;
-/// So many at a time. The others wait, and what does not fit into memory is in temporary files.
 /// How much larger than its compressed form a text may be.
 const COMPRESSION: usize = 8;
+const SIGHTING_PATH_BYTES_MAX: usize = 1024;
+/// So many at a time. The others wait, and what does not fit into memory is in temporary files.
 static LARGE_BODIES: Semaphore = Semaphore::const_new(4);
 
 impl Waf {
@@ -91,15 +92,17 @@ impl Waf {
         self.sightings.look(is_blocking);
         let length = transaction.text_bytes();
         let looked = look(transaction, length, Transaction::on_request_head).await;
-        let Some((mut transaction, refusal)) = looked else { return unseen(is_blocking) };
+        let Some((mut transaction, refusal)) = looked else { return unseen(exchange, is_blocking) };
         if let Some(refusal) = refusal {
             return self.refuse(exchange, transaction, &refusal);
         }
         let request = &mut exchange.request;
+        let max = rules.request_body_bytes_max.unwrap_or(REQUEST_BODY_BYTES_MAX);
         let refusal = if !transaction.wants_request_body() || is_stream(request) {
             transaction.on_request_body(b"")
+        } else if request.body.length().is_some_and(|length| length > max as u64) {
+            transaction.on_large_request_body()
         } else {
-            let max = rules.request_body_bytes_max.unwrap_or(REQUEST_BODY_BYTES_MAX);
             let (part, whole) = match body_prefix(request.body.take(), max as u64 + 1).await {
                 Ok(read) => read,
                 Err(fault) => return Flow::respond(crate::buffering::refusal(&fault)),
@@ -120,7 +123,9 @@ impl Waf {
                 }
                 let judge = move |transaction: &mut Transaction| transaction.on_request_body(&body);
                 let looked = look(transaction, usize::try_from(part.length()).unwrap_or(0), judge);
-                let Some((looked, refusal)) = looked.await else { return unseen(is_blocking) };
+                let Some((looked, refusal)) = looked.await else {
+                    return unseen(exchange, is_blocking);
+                };
                 transaction = looked;
                 refusal
             }
@@ -160,7 +165,10 @@ impl Waf {
                     }
                 };
             response.body = whole;
-            body = contents(&part).await.map(|(body, _)| body).unwrap_or_default();
+            let Ok((read, _)) = contents(&part).await else {
+                return unseen(exchange, transaction.is_blocking());
+            };
+            body = read;
         }
         let is_blocking = transaction.is_blocking();
         let encoding = response.headers.get(CONTENT_ENCODING).cloned();
@@ -170,7 +178,7 @@ impl Waf {
             transaction.on_response_body(&compressed::plain(encoding, body))
         };
         let looked = look(transaction, length, judge).await;
-        let Some((transaction, refusal)) = looked else { return unseen(is_blocking) };
+        let Some((transaction, refusal)) = looked else { return unseen(exchange, is_blocking) };
         match refusal {
             Some(refusal) => self.refuse(exchange, transaction, &refusal),
             None => {
@@ -207,6 +215,8 @@ impl Waf {
 fn against(exchange: &Exchange, rules: &Rules, report: &Report) -> Vec<Sighting> {
     let (now, router) = (SystemTime::now(), exchange.record.route.router.as_ref());
     let path = exchange.request.asked().path();
+    // Every sighting has a copy.
+    let path = &path[..path.floor_char_boundary(SIGHTING_PATH_BYTES_MAX)];
     let is_sum = |finding: &&waf::Finding| finding.place.starts_with("TX:");
     let mut found: Vec<&waf::Finding> = report.findings.iter().filter(|it| !is_sum(it)).collect();
     found.retain(|finding| !finding.place.is_empty());
@@ -239,8 +249,9 @@ async fn look(
     looking.await
 }
 
-/// What becomes of an exchange that nobody had time to look at.
-fn unseen(is_blocking: bool) -> Flow {
+/// Handles an exchange that could not be inspected. It gets a finding in both modes.
+fn unseen(exchange: &mut Exchange, is_blocking: bool) -> Flow {
+    exchange.record.firewall.get_or_insert_default().findings.push((TOO_MUCH, String::new()));
     match is_blocking {
         true => Flow::respond(Response::status_only(StatusCode::SERVICE_UNAVAILABLE)),
         false => Flow::Continue,
@@ -270,7 +281,12 @@ async fn contents(spooled: &Spooled) -> Result<(Bytes, HeaderList), SpoolFault> 
     while let Some(frame) = body.frame().await {
         match frame.map_err(SpoolFault::Body)? {
             Frame::Data(data) if data.len() as u64 == spooled.length() => first = data,
-            Frame::Data(data) => all.extend_from_slice(&data),
+            Frame::Data(data) => {
+                all.reserve(
+                    usize::try_from(spooled.length()).unwrap_or(0).saturating_sub(all.len()),
+                );
+                all.extend_from_slice(&data);
+            }
             Frame::Trailers(fields) => trailers = fields,
         }
     }

@@ -1,10 +1,10 @@
 use crate::{
-    body::{Contents, Error, Pair},
+    body::{Collector, Error, Pair},
     transform::Step,
 };
 
-pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
-    pairs(body).try_for_each(|(name, value)| contents.argument(name, value))
+pub(super) fn read(body: &[u8], collector: &mut Collector) -> Result<(), Error> {
+    pairs(body).try_for_each(|(name, value)| collector.argument(&name, value))
 }
 
 /// The arguments of a form or of a query. A name without `=` is one too.

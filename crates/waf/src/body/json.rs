@@ -1,8 +1,8 @@
-use crate::body::{Contents, DEPTH_MAX, Error};
+use crate::body::{BOM, Collector, DEPTH_MAX, Error};
 
 /// Makes an argument of each value, such as `json.user.0`. It keeps its own stack, so depth costs no more than a limit.
-pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
-    let mut reader = Reader { text: body, at: 0 };
+pub(super) fn read(body: &[u8], collector: &mut Collector) -> Result<(), Error> {
+    let mut reader = Reader { text: body.strip_prefix(BOM).unwrap_or(body), at: 0, error: None };
     let mut name = b"json".to_vec();
     // For each open list or object: where its name ends, and how many values a list had.
     let mut open: Vec<(usize, Option<usize>)> = Vec::new();
@@ -14,14 +14,14 @@ pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
         match reader.next()? {
             b'{' if reader.peek() == Some(b'}') => {
                 reader.at += 1;
-                contents.argument(name.clone(), Vec::new())?;
+                collector.argument(&name, Vec::new())?;
             }
             b'[' if reader.peek() == Some(b']') => {
                 reader.at += 1;
-                contents.argument(name.clone(), Vec::new())?;
+                collector.argument(&name, Vec::new())?;
             }
             b'{' | b'[' if open.len() == DEPTH_MAX => {
-                return Err(Error::Broken("JSON is too deep"));
+                return Err(Error::Limit("JSON is too deep"));
             }
             b'{' => {
                 open.push((name.len(), None));
@@ -31,7 +31,7 @@ pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
             b'[' => {
                 // The list has the name of its member too, which rules for names look at.
                 if open.last().is_none_or(|(_, count)| count.is_none()) {
-                    contents.argument(name.clone(), Vec::new())?;
+                    collector.argument(&name, Vec::new())?;
                 }
                 open.push((name.len(), Some(0)));
                 name.extend_from_slice(b".0");
@@ -39,18 +39,18 @@ pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
             }
             b'"' => {
                 let value = reader.string()?;
-                contents.argument(name.clone(), value)?;
+                collector.argument(&name, value)?;
             }
             first => {
                 let value = reader.word(first)?;
-                contents.argument(name.clone(), value)?;
+                collector.argument(&name, value)?;
             }
         }
         // A value ended here, and maybe lists and objects with it.
         loop {
             let Some((length, count)) = open.last_mut() else {
                 return if reader.peek().is_none() {
-                    Ok(())
+                    reader.error.map_or(Ok(()), Err)
                 } else {
                     Err(Error::Broken("something follows the JSON"))
                 };
@@ -79,6 +79,8 @@ pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
 struct Reader<'a> {
     text: &'a [u8],
     at: usize,
+    /// An error that lenient parsers accept. What follows it is still collected.
+    error: Option<Error>,
 }
 
 impl Reader<'_> {
@@ -107,7 +109,7 @@ impl Reader<'_> {
         }
         let key = self.string()?;
         if name.len() + key.len() > NAME_MAX {
-            return Err(Error::Broken("the names of JSON are too long"));
+            return Err(Error::Limit("the names of JSON are too long"));
         }
         name.push(b'.');
         name.extend(key);
@@ -134,7 +136,10 @@ impl Reader<'_> {
                     }
                     _ => return Err(Error::Broken("JSON has an unknown escape")),
                 },
-                0..0x20 => return Err(Error::Broken("JSON has a control character in a text")),
+                0..0x20 => {
+                    self.error = Some(Error::Broken("JSON has a control character in a text"));
+                    value.push(byte);
+                }
                 _ => value.push(byte),
             }
         }
@@ -180,6 +185,11 @@ impl Reader<'_> {
         match &self.text[start..self.at] {
             b"null" => Ok(Vec::new()),
             word @ (b"true" | b"false") => Ok(word.to_vec()),
+            // Python accepts these.
+            word @ (b"NaN" | b"Infinity" | b"-Infinity") => {
+                self.error = Some(Error::Broken("JSON has an unknown word"));
+                Ok(word.to_vec())
+            }
             word if first.is_ascii_digit() || first == b'-' && word.len() > 1 => {
                 let is_number = word.iter().all(|byte| {
                     byte.is_ascii_digit() || matches!(byte, b'.' | b'+' | b'-' | b'e' | b'E')

@@ -1,10 +1,15 @@
 //! Reads bodies of requests, strictly: what two programs could read differently is an error.
 
+mod collector;
+mod content_type;
 mod form;
 mod json;
 mod multipart;
+mod part;
 mod xml;
 
+pub(crate) use collector::Collector;
+pub(crate) use content_type::check as check_content_type;
 pub(crate) use form::pairs;
 
 /// What a body contains.
@@ -14,8 +19,9 @@ pub(crate) struct Contents {
     /// The field and the file name of each file.
     pub(crate) files: Vec<Pair>,
     pub(crate) files_bytes: usize,
-    /// The field, and a line of the head of its part.
-    pub(crate) part_headers: Vec<Pair>,
+    pub(crate) part_names: Vec<Vec<u8>>,
+    /// An index into `part_names`, and a header line of that part.
+    pub(crate) part_headers: Vec<(usize, Vec<u8>)>,
     /// Texts of XML.
     pub(crate) texts: Vec<Vec<u8>>,
     pub(crate) attributes: Vec<Vec<u8>>,
@@ -29,6 +35,10 @@ pub(crate) enum Error {
     Broken(&'static str),
     /// Two parsers could read it differently.
     Ambiguous(&'static str),
+    /// It has too many values, or is nested too deeply.
+    Limit(&'static str),
+    /// Its contents do not fit into the memory budget.
+    OverBudget,
 }
 
 /// Who reads a type of body. The names are those of SecLang.
@@ -49,7 +59,7 @@ impl Processor {
             .unwrap_or_default()
             .to_ascii_lowercase();
         match kind.as_slice() {
-            b"application/x-www-form-urlencoded" => Some(Self::Form),
+            kind if kind.starts_with(b"application/x-www-form-urlencoded") => Some(Self::Form),
             kind if kind.starts_with(b"multipart/") => Some(Self::Multipart),
             kind if kind.ends_with(b"/json") || kind.ends_with(b"+json") => Some(Self::Json),
             kind if kind.ends_with(b"/xml") || kind.ends_with(b"+xml") => Some(Self::Xml),
@@ -57,12 +67,22 @@ impl Processor {
         }
     }
 
-    /// What a body looks like whose type says nothing. Many programs read JSON whatever its type is.
-    pub(crate) fn guess(body: &[u8]) -> Option<Processor> {
-        match body.trim_ascii_start().first()? {
-            b'{' | b'[' => Some(Self::Json),
-            b'<' => Some(Self::Xml),
-            _ => None,
+    /// Reads a body that looks like JSON or XML, whatever its type: many programs do.
+    ///
+    /// It need not be what it looks like, so a syntax error is ignored. A well-formed body that cannot be inspected is an error.
+    pub(crate) fn read_guessed(body: &[u8], collector: &mut Collector) -> Result<(), Error> {
+        let text = body.strip_prefix(BOM).unwrap_or(body).trim_ascii_start();
+        let result = match text.first() {
+            Some(b'{' | b'[') => json::read(body, collector),
+            Some(b'<') => xml::read(body, collector),
+            _ => Ok(()),
+        };
+        // HTML has entities too, but declares none.
+        let is_xml = || text.starts_with(b"<?xml") || content_type::contains(body, b"<!ENTITY");
+        match result {
+            Err(Error::Broken(_)) => Ok(()),
+            Err(Error::Ambiguous(_)) if !is_xml() => Ok(()),
+            _ => result,
         }
     }
 
@@ -81,29 +101,32 @@ impl Processor {
         }
     }
 
-    /// Reads a body. What was read before an error stays in `contents`.
+    /// Reads a body. What was read before an error stays in `collector`.
     pub(crate) fn read(
         self,
         body: &[u8],
         content_type: &[u8],
-        contents: &mut Contents,
+        collector: &mut Collector,
+    ) -> Result<(), Error> {
+        self.parse(body, content_type, collector)?;
+        collector.check_ambiguity()
+    }
+
+    fn parse(
+        self,
+        body: &[u8],
+        content_type: &[u8],
+        collector: &mut Collector,
     ) -> Result<(), Error> {
         match self {
-            Self::Form => form::read(body, contents),
-            Self::Multipart => multipart::read(body, content_type, contents),
-            Self::Json => json::read(body, contents),
-            Self::Xml => xml::read(body, contents),
+            // `curl -d` sends JSON with the type of a form.
+            Self::Form => {
+                form::read(body, collector).and_then(|()| Self::read_guessed(body, collector))
+            }
+            Self::Multipart => multipart::read(body, content_type, collector),
+            Self::Json => json::read(body, collector),
+            Self::Xml => xml::read(body, collector),
         }
-    }
-}
-
-impl Contents {
-    fn argument(&mut self, name: Vec<u8>, value: Vec<u8>) -> Result<(), Error> {
-        if self.arguments.len() == ARGUMENTS_MAX {
-            return Err(Error::Broken("too many arguments"));
-        }
-        self.arguments.push((name, value));
-        Ok(())
     }
 }
 
@@ -111,6 +134,7 @@ impl Contents {
 pub(crate) const ARGUMENTS_MAX: usize = 2000;
 /// Of JSON and XML; more is an attack on parsers.
 const DEPTH_MAX: usize = 1024;
+const BOM: &[u8] = b"\xef\xbb\xbf";
 
 #[cfg(test)]
 mod tests;

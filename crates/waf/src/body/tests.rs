@@ -1,13 +1,15 @@
-use super::{Contents, DEPTH_MAX, Error, Processor};
+mod multipart;
+
+use super::{Collector, Contents, DEPTH_MAX, Error, Processor};
 
 fn read(kind: &str, body: &str) -> (Contents, Result<(), Error>) {
-    let mut contents = Contents::default();
+    let mut collector = Collector::new(body.as_bytes(), usize::MAX);
     let result = Processor::of(kind.as_bytes()).expect("a known type").read(
         body.as_bytes(),
         kind.as_bytes(),
-        &mut contents,
+        &mut collector,
     );
-    (contents, result)
+    (collector.finish().0, result)
 }
 
 #[track_caller]

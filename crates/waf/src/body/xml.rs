@@ -1,10 +1,10 @@
-use crate::body::{ARGUMENTS_MAX, Contents, DEPTH_MAX, Error};
+use crate::body::{BOM, Collector, DEPTH_MAX, Error};
 
 /// Collects the texts of all elements and the values of all attributes. Entities of the document's own are not read.
-pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
-    let mut rest = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
+pub(super) fn read(body: &[u8], collector: &mut Collector) -> Result<(), Error> {
+    let mut rest = body.strip_prefix(BOM).unwrap_or(body);
     check_encoding(rest)?;
-    let mut reader = Reader { contents, open: Vec::new(), whole: Vec::new(), declares: false };
+    let mut reader = Reader { collector, open: Vec::new(), whole: Vec::new(), declares: false };
     let mut was_element = false;
     while let Some(start) = memchr::memchr(b'<', rest) {
         reader.text(&rest[..start])?;
@@ -13,7 +13,7 @@ pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
             rest = after(inside, b"-->")?.1;
         } else if let Some(inside) = rest.strip_prefix(b"<![CDATA[") {
             let (data, next) = after(inside, b"]]>")?;
-            reader.add(data);
+            reader.add(data)?;
             rest = next;
         } else if let Some(inside) = rest.strip_prefix(b"<?") {
             rest = after(inside, b"?>")?.1;
@@ -37,7 +37,7 @@ pub(super) fn read(body: &[u8], contents: &mut Contents) -> Result<(), Error> {
 }
 
 struct Reader<'a, 'c> {
-    contents: &'c mut Contents,
+    collector: &'c mut Collector,
     open: Vec<Element<'a>>,
     /// The texts of all elements in their order, as some programs read them.
     whole: Vec<u8>,
@@ -54,15 +54,16 @@ struct Element<'a> {
 impl<'a> Reader<'a, '_> {
     fn text(&mut self, text: &[u8]) -> Result<(), Error> {
         let text = unescaped(text, self.declares)?;
-        self.add(&text);
-        Ok(())
+        self.add(&text)
     }
 
-    fn add(&mut self, text: &[u8]) {
+    fn add(&mut self, text: &[u8]) -> Result<(), Error> {
+        self.collector.charge(2 * text.len())?;
         self.whole.extend_from_slice(text);
         if let Some(element) = self.open.last_mut() {
             element.text.extend_from_slice(text);
         }
+        Ok(())
     }
 
     /// Ends the innermost element.
@@ -74,21 +75,13 @@ impl<'a> Reader<'a, '_> {
     }
 
     fn keep(&mut self, text: Vec<u8>) -> Result<(), Error> {
-        let texts = &mut self.contents.texts;
-        if text.trim_ascii().is_empty() {
-            return Ok(());
-        }
-        if texts.len() == ARGUMENTS_MAX {
-            return Err(Error::Broken("XML has too many texts"));
-        }
-        texts.push(text);
-        Ok(())
+        if text.trim_ascii().is_empty() { Ok(()) } else { self.collector.xml_text(text) }
     }
 
     /// Some programs join the texts of all elements.
     fn finish(mut self) -> Result<(), Error> {
         let whole = std::mem::take(&mut self.whole);
-        if self.contents.texts.len() > 1 { self.keep(whole) } else { Ok(()) }
+        if self.collector.xml_text_count() > 1 { self.keep(whole) } else { Ok(()) }
     }
 
     /// A tag after its `<`. Gives what follows.
@@ -104,7 +97,7 @@ impl<'a> Reader<'a, '_> {
             rest = rest.trim_ascii_start();
             if let Some(next) = rest.strip_prefix(b">") {
                 if self.open.len() == DEPTH_MAX {
-                    return Err(Error::Broken("XML is too deep"));
+                    return Err(Error::Limit("XML is too deep"));
                 }
                 self.open.push(Element { name, text: Vec::new() });
                 return Ok(next);
@@ -124,10 +117,7 @@ impl<'a> Reader<'a, '_> {
                 .filter(|byte| matches!(byte, b'"' | b'\''))
                 .ok_or(Error::Broken("an attribute of XML has no quotes"))?;
             let (value, next) = after(&rest[1..], &[quote])?;
-            if self.contents.attributes.len() == ARGUMENTS_MAX {
-                return Err(Error::Broken("XML has too many attributes"));
-            }
-            self.contents.attributes.push(unescaped(value, self.declares)?);
+            self.collector.xml_attribute(unescaped(value, self.declares)?)?;
             rest = next;
         }
     }

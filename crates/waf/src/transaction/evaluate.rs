@@ -63,7 +63,7 @@ impl Transaction {
         for place in places {
             // An action looks at nothing.
             let is_action = matches!(rule.links[0].operator, Operator::Always);
-            let place = if is_action { String::new() } else { self.place_name(&place) };
+            let place = if is_action { String::new() } else { self.logged_name(&place) };
             self.findings.push(Finding { id: rule.id, place });
         }
         true
@@ -74,7 +74,7 @@ impl Transaction {
     fn keep_meant(&self, places: &mut Vec<Place>) {
         let is_meant = |place: &Place| {
             let name = self.name_of(place);
-            self.matched.iter().any(|(last, _)| {
+            self.matched.iter().take(PLACES_MAX).any(|(last, _)| {
                 let kept = self.name_of(last);
                 let end = kept.len().checked_sub(name.len()).map(|start| &kept[start..]);
                 last.variable == Variable::Tx
@@ -117,7 +117,7 @@ impl Transaction {
         let mut matches = false;
         for at in seen.start..seen.end {
             let (place, text) = self.sight.value(at);
-            if self.work_left == 0 {
+            if self.is_exhausted() {
                 return false;
             }
             if self.holds(rules, link, text) == link.is_negated
@@ -125,11 +125,15 @@ impl Transaction {
             {
                 continue;
             }
+            // The value or a macro may have been dropped, so the match proves nothing.
+            if self.is_exhausted() {
+                return false;
+            }
             if !matches {
                 matches = true;
                 self.matched.clear();
             }
-            self.matched.push((place, text));
+            self.texts.budget.push(&mut self.matched, (place, text));
             if link.captures {
                 self.capture(rules, link, text);
             }
@@ -200,6 +204,7 @@ impl Transaction {
             .values
             .single(Variable::RequestFilename)
             .map_or(&b""[..], |text| self.texts.get(text));
+        self.charge_work(own.len());
         let path = path.strip_suffix('/').unwrap_or(path).as_bytes();
         // Where a path with these leads is up to the server.
         let is_clear =
@@ -224,17 +229,17 @@ impl Transaction {
     }
 
     fn capture_groups(&mut self, pattern: &Regex, text: TextId) {
-        let groups: Vec<Option<Vec<u8>>> = match pattern.captures(self.texts.get(text)) {
+        let groups: Vec<_> = match pattern.captures(self.texts.get(text)) {
             Some(captures) => captures
                 .iter()
                 .take(CAPTURES)
-                .map(|group| group.map(|group| group.as_bytes().to_vec()))
+                .map(|group| group.map(|group| group.range()))
                 .collect(),
             None => return,
         };
         for number in 0..CAPTURES {
             self.tx[number] = match groups.get(number) {
-                Some(Some(group)) => Value::Text(self.texts.add(group)),
+                Some(Some(group)) => Value::Text(self.texts.slice(text, group.clone())),
                 Some(None) => Value::Text(crate::transaction::Texts::EMPTY),
                 None => Value::Unset,
             };

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::{
     operator::number,
     rules::{Part, Text},
-    transaction::{Transaction, values::Value},
+    transaction::{Transaction, texts::TextId, values::Value},
     variable::Variable,
 };
 
@@ -18,13 +18,18 @@ impl Transaction {
             Text::Parts(parts) => {
                 let mut output = Vec::new();
                 for part in parts {
-                    match part {
-                        Part::Text(text) => output.extend_from_slice(text),
-                        Part::Tx(slot) => output.extend_from_slice(&self.tx_text(*slot)),
+                    let piece = match part {
+                        Part::Text(text) => Cow::Borrowed(&**text),
+                        Part::Tx(slot) => self.tx_text(*slot),
                         Part::Variable(variable, name) => {
-                            self.write_variable(*variable, name.as_deref(), &mut output)
+                            self.variable_text(*variable, name.as_deref())
                         }
+                    };
+                    // The buffer may double, and the caller may copy it.
+                    if !self.texts.budget.fits(3 * (output.len() + piece.len())) {
+                        break;
                     }
+                    output.extend_from_slice(&piece);
                 }
                 Cow::Owned(output)
             }
@@ -43,7 +48,7 @@ impl Transaction {
         match value {
             Value::Unset => 0,
             Value::Number(number) => *number,
-            Value::Text(text) => number(self.texts.get(*text)),
+            Value::Text(text) => number(self.charged_text(*text)),
             Value::Initial(place) => {
                 let (_, text, as_number) = &self.rules.initial[*place as usize];
                 as_number.unwrap_or_else(|| number(text))
@@ -55,25 +60,33 @@ impl Transaction {
         match &self.tx[slot as usize] {
             Value::Unset => Cow::Borrowed(b""),
             Value::Number(number) => Cow::Owned(number.to_string().into()),
-            Value::Text(text) => Cow::Borrowed(self.texts.get(*text)),
+            Value::Text(text) => Cow::Borrowed(self.charged_text(*text)),
             Value::Initial(place) => Cow::Borrowed(&self.rules.initial[*place as usize].1),
         }
     }
 
-    fn write_variable(&self, variable: Variable, name: Option<&str>, output: &mut Vec<u8>) {
-        match (variable, self.matched.last()) {
-            (Variable::MatchedVar, Some((_, text))) => {
-                output.extend_from_slice(self.texts.get(*text))
-            }
+    fn variable_text(&self, variable: Variable, name: Option<&str>) -> Cow<'_, [u8]> {
+        let text = match (variable, self.matched.last()) {
+            (Variable::MatchedVar, Some((_, text))) => Some(*text),
             (Variable::MatchedVarName, Some((place, _))) => {
-                output.extend_from_slice(self.place_name(place).as_bytes())
+                return Cow::Owned(self.place_name(place).into());
             }
-            _ => output.extend(
-                self.values
-                    .first(variable, name, &self.texts)
-                    .into_iter()
-                    .flat_map(|text| self.texts.get(text)),
-            ),
-        }
+            _ => {
+                self.charge_work(self.values.count(variable));
+                self.values.first(variable, name, &self.texts)
+            }
+        };
+        Cow::Borrowed(text.map_or(&b""[..], |text| self.charged_text(text)))
+    }
+
+    /// A macro is expanded again for every value that its rule inspects, so its length counts as work.
+    fn charged_text(&self, text: TextId) -> &[u8] {
+        let text = self.texts.get(text);
+        self.charge_work(text.len());
+        text
+    }
+
+    pub(super) fn charge_work(&self, bytes: usize) {
+        self.indirect_work.set(self.indirect_work.get().saturating_add(bytes as u64));
     }
 }

@@ -1,5 +1,6 @@
 //! One request and its response, as rules see them.
 
+mod built;
 mod evaluate;
 mod expand;
 mod request;
@@ -8,13 +9,15 @@ mod seen;
 mod texts;
 mod values;
 
-use std::{net::IpAddr, sync::Arc};
+use std::{cell::Cell, net::IpAddr, sync::Arc};
 
 use crate::{
     body::Processor,
+    budget::Budget,
     rules::{Engine, Name, Rules},
     seclang::Target,
     transaction::{
+        built::BuiltVariables,
         seen::Sight,
         texts::{TextId, Texts},
         values::{Place, Value, Values},
@@ -27,7 +30,6 @@ use crate::{
 /// The phases come in their order, and each may be left out if the exchange ends before.
 pub struct Transaction {
     rules: Arc<Rules>,
-    limits: Limits,
     /// Whether a refusal ends the phase. Otherwise all rules look, and it is only noted.
     is_blocking: bool,
     is_off: bool,
@@ -35,7 +37,7 @@ pub struct Transaction {
     values: Values,
     tx: Vec<Value>,
     /// Names of `TX` that no rule has, but that one built.
-    built: Vec<(Vec<u8>, Value)>,
+    built: BuiltVariables,
     matched: Vec<(Place, TextId)>,
     sight: Sight,
     removed: Vec<u64>,
@@ -54,6 +56,8 @@ pub struct Transaction {
     refusal: Option<Refusal>,
     /// Bytes that patterns may still look at.
     work_left: u64,
+    /// Bytes that macros and exclusions have read. They count against `work_left` too.
+    indirect_work: Cell<u64>,
 }
 
 /// Rules, and what they leave out from now on.
@@ -86,15 +90,15 @@ pub struct Report {
 /// How much a request may cost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// All values together, with what transformations make of them.
-    pub text_bytes: usize,
+    /// The memory for all values and everything derived from them. Small requests get less.
+    pub memory_bytes: usize,
     /// The bytes that patterns look at, counted for each pattern again. It stands for time, which is not known here.
     pub pattern_bytes: u64,
 }
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { text_bytes: 64 << 20, pattern_bytes: 64 << 20 }
+        Limits { memory_bytes: 96 << 20, pattern_bytes: 64 << 20 }
     }
 }
 
@@ -102,7 +106,7 @@ impl Default for Limits {
 const BROKEN_BODY: u32 = 200_002;
 const AMBIGUOUS_BODY: u32 = 200_003;
 /// Looking at the request took more than its limits.
-const TOO_MUCH: u32 = 200_005;
+pub const TOO_MUCH: u32 = 200_005;
 /// The log names a rule that matches many values only so often.
 const PLACES_MAX: usize = 4;
 
@@ -116,13 +120,12 @@ impl Transaction {
         id: &str,
     ) -> Transaction {
         let mut transaction = Transaction {
-            limits,
             is_blocking,
             is_off: false,
-            texts: Texts::new(rules.scanner.words),
+            texts: Texts::new(rules.scanner.words, Budget::new(limits.memory_bytes)),
             values: Values::default(),
             tx: initial(&rules),
-            built: Vec::new(),
+            built: BuiltVariables::default(),
             matched: Vec::new(),
             sight: Sight::new(&rules),
             removed: vec![0; rules.count.div_ceil(64)],
@@ -139,6 +142,7 @@ impl Transaction {
             findings: Vec::new(),
             refusal: None,
             work_left: limits.pattern_bytes,
+            indirect_work: Cell::new(0),
             rules,
         };
         transaction.single(Variable::UniqueId, id.as_bytes());
@@ -197,7 +201,7 @@ impl Transaction {
     }
 
     fn is_exhausted(&self) -> bool {
-        self.work_left == 0 || self.texts.len() > self.limits.text_bytes
+        self.work_left <= self.indirect_work.get() || self.texts.budget.is_exceeded()
     }
 
     fn single(&mut self, variable: Variable, value: &[u8]) {
@@ -222,12 +226,8 @@ impl Transaction {
                     std::str::from_utf8(&name).ok().and_then(|name| self.rules.names.find(name))
                 {
                     self.tx[slot as usize] = value;
-                } else if let Some((_, known)) =
-                    self.built.iter_mut().find(|(known, _)| *known == name)
-                {
-                    *known = value;
                 } else {
-                    self.built.push((name, value));
+                    self.built.set(name, value, &mut self.texts);
                 }
             }
         }
@@ -242,11 +242,7 @@ impl Transaction {
                     std::str::from_utf8(&name).ok().and_then(|name| self.rules.names.find(name));
                 match slot {
                     Some(slot) => &self.tx[slot as usize],
-                    None => self
-                        .built
-                        .iter()
-                        .find(|(known, _)| *known == name)
-                        .map_or(&Value::Unset, |(_, value)| value),
+                    None => self.built.get(&name),
                 }
             }
         }

@@ -1,10 +1,10 @@
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use crate::{
-    body::{ARGUMENTS_MAX, Contents, Error, Pair, Processor, pairs},
+    body::{ARGUMENTS_MAX, Collector, Error, Pair, Processor, check_content_type, pairs},
     transaction::{
-        AMBIGUOUS_BODY, BROKEN_BODY, Refusal, TOO_MUCH, Transaction, seen::Sight, texts::Texts,
-        values::Item,
+        AMBIGUOUS_BODY, BROKEN_BODY, Refusal, TOO_MUCH, Transaction, texts::Texts, values::Item,
     },
     transform::Step,
     variable::Variable,
@@ -13,6 +13,7 @@ use crate::{
 impl Transaction {
     /// The first line of the request, as the client sent it.
     pub fn request_line(&mut self, method: &str, target: &[u8], protocol: &str) {
+        self.texts.budget.add_input(target.len());
         self.single(
             Variable::RequestLine,
             &[method.as_bytes(), b" ", target, b" ", protocol.as_bytes()].concat(),
@@ -44,38 +45,45 @@ impl Transaction {
     }
 
     fn add_query(&mut self, query: &[u8]) {
-        let known = self.values.query.len();
-        for (name, value) in pairs(query) {
-            let is_known = self.values.query[..known].iter().any(|item| {
-                self.texts.get(item.name) == name && self.texts.get(item.value) == value
-            });
-            if is_known {
-                continue;
-            }
-            if self.values.query.len() == ARGUMENTS_MAX {
+        let copy =
+            |item: &Item| (self.texts.get(item.name).into(), self.texts.get(item.value).into());
+        let known: BTreeSet<Pair> = self.values.query.iter().map(copy).collect();
+        for (count, pair) in pairs(query).enumerate() {
+            let is_new = !known.contains(&pair);
+            if count == ARGUMENTS_MAX || is_new && self.values.query.len() == ARGUMENTS_MAX {
                 self.has_too_many = true;
                 break;
             }
-            self.values.query.push(item(&mut self.texts, (name, value)));
+            if is_new {
+                let item = item(&mut self.texts, pair);
+                self.texts.budget.push(&mut self.values.query, item);
+            }
         }
+    }
+
+    pub(super) fn header_item(&mut self, name: &str, value: &[u8]) -> Item {
+        self.texts.budget.add_input(name.len() + value.len());
+        Item { name: self.texts.add(name.as_bytes()), value: self.texts.add(value) }
     }
 
     /// A header field of the request. Two equal ones are two.
     pub fn request_header(&mut self, name: &str, value: &[u8]) {
-        let item = Item { name: self.texts.add(name.as_bytes()), value: self.texts.add(value) };
-        self.values.headers.push(item);
+        let item = self.header_item(name, value);
+        self.texts.budget.push(&mut self.values.headers, item);
         if name.eq_ignore_ascii_case("cookie") {
             for cookie in value
                 .split(|byte| *byte == b';')
                 .map(<[u8]>::trim_ascii)
                 .filter(|cookie| !cookie.is_empty())
+                // One more than the limit, to tell that it is exceeded.
+                .take(ARGUMENTS_MAX + 1 - self.values.cookies.len())
             {
                 let end = cookie.iter().position(|byte| *byte == b'=').unwrap_or(cookie.len());
                 let item = Item {
                     name: self.texts.add(&cookie[..end]),
                     value: self.texts.add(cookie.get(end + 1..).unwrap_or_default()),
                 };
-                self.values.cookies.push(item);
+                self.texts.budget.push(&mut self.values.cookies, item);
             }
         } else if name.eq_ignore_ascii_case("content-type") {
             self.has_two_types |= !self.content_type.is_empty() && self.content_type != value;
@@ -103,8 +111,11 @@ impl Transaction {
     /// A field that came after the body.
     pub fn request_trailer(&mut self, name: &str, value: &[u8]) {
         self.request_header(name, value);
+        if name.eq_ignore_ascii_case("cookie") && self.values.cookies.len() > ARGUMENTS_MAX {
+            self.texts.budget.exceed();
+        }
         // What was seen of the fields before is not all of them any more.
-        self.sight = Sight::new(&self.rules);
+        self.sight.clear();
     }
 
     /// Whether the rules look at the body. If not, it may be empty for them.
@@ -114,22 +125,10 @@ impl Transaction {
 
     /// The whole body, or nothing if there is none.
     pub fn on_request_body(&mut self, body: &[u8]) -> Option<Refusal> {
-        let mut contents = Contents::default();
-        let result = match self.processor {
-            _ if body.is_empty() => Ok(()),
-            Some(_) if self.has_two_types => Err(Error::Ambiguous("the body has two types")),
-            Some(_) if self.is_encoded => Err(Error::Broken("the body is compressed")),
-            Some(processor) => processor.read(body, &self.content_type, &mut contents),
-            None => {
-                // What PUT sends is stored, and may well be a program. Others send calls.
-                let method = self.values.single(Variable::RequestMethod);
-                let is_file = method.is_some_and(|method| self.texts.get(method) == b"PUT");
-                let guess = Processor::guess(body).filter(|_| !is_file);
-                let _ = guess.map(|processor| processor.read(body, b"", &mut contents));
-                Ok(())
-            }
-        };
-        self.take_in(contents);
+        self.texts.budget.add_input(body.len());
+        let mut collector = Collector::new(body, self.texts.budget.left());
+        let result = self.parse_body(body, &mut collector);
+        self.take_in(collector);
         self.single(Variable::RequestBodyLength, body.len().to_string().as_bytes());
         if self.processor == Some(Processor::Form)
             || self.processor.is_none() && self.forces_body_variable
@@ -137,13 +136,14 @@ impl Transaction {
             self.single(Variable::RequestBody, body);
         }
         if let Err(error) = result {
-            let (id, message) = match error {
-                Error::Broken(message) => (BROKEN_BODY, message),
-                Error::Ambiguous(message) => (AMBIGUOUS_BODY, message),
+            let (id, status, message) = match error {
+                Error::Broken(message) | Error::Limit(message) => (BROKEN_BODY, 400, message),
+                Error::Ambiguous(message) => (AMBIGUOUS_BODY, 400, message),
+                Error::OverBudget => (TOO_MUCH, 413, "the body exceeds the memory budget"),
             };
             self.single(Variable::BodyError, b"1");
             self.single(Variable::BodyErrorMessage, message.as_bytes());
-            self.refuse(id, "REQBODY_ERROR", 400);
+            self.refuse(id, "REQBODY_ERROR", status);
             if self.is_blocking {
                 return self.refusal.clone();
             }
@@ -157,16 +157,42 @@ impl Transaction {
         if self.is_blocking { self.refusal.clone() } else { self.run(2) }
     }
 
-    fn take_in(&mut self, contents: Contents) {
-        let texts = &mut self.texts;
-        let mut items =
-            |pairs: Vec<Pair>| pairs.into_iter().map(|pair| item(texts, pair)).collect();
-        self.values.body = items(contents.arguments);
-        self.values.files = items(contents.files);
-        self.values.part_headers = items(contents.part_headers);
-        self.values.xml_texts = contents.texts.iter().map(|text| self.texts.add(text)).collect();
-        self.values.xml_attributes =
-            contents.attributes.iter().map(|text| self.texts.add(text)).collect();
+    fn parse_body(&self, body: &[u8], collector: &mut Collector) -> Result<(), Error> {
+        if body.is_empty() {
+            return Ok(());
+        }
+        // What PUT sends is stored, and may well be a program. Others send calls.
+        let method = self.values.single(Variable::RequestMethod);
+        let is_file = method.is_some_and(|method| self.texts.get(method) == b"PUT");
+        let parsed = match self.processor {
+            Some(_) if self.is_encoded => Err(Error::Broken("the body is compressed")),
+            Some(processor) => processor.read(body, &self.content_type, collector),
+            None if is_file => Ok(()),
+            None => Processor::read_guessed(body, collector),
+        };
+        if self.has_two_types {
+            return Err(Error::Ambiguous("the body has two types"));
+        }
+        check_content_type(&self.content_type).and(parsed)
+    }
+
+    fn take_in(&mut self, collector: Collector) {
+        let (contents, bytes) = collector.finish();
+        let (texts, values) = (&mut self.texts, &mut self.values);
+        // The parsed contents exist beside their copies until the end of this function.
+        let is_charged = texts.budget.charge(bytes);
+        values.body = store(texts, contents.arguments, item);
+        values.files = store(texts, contents.files, item);
+        let names = store(texts, contents.part_names, |texts, name| texts.add(&name));
+        values.part_headers = store(texts, contents.part_headers, |texts, (part, line)| Item {
+            name: names.get(part).copied().unwrap_or(Texts::EMPTY),
+            value: texts.add(&line),
+        });
+        values.xml_texts = store(texts, contents.texts, |texts, text| texts.add(&text));
+        values.xml_attributes = store(texts, contents.attributes, |texts, text| texts.add(&text));
+        if is_charged {
+            texts.budget.release(bytes);
+        }
         self.single(Variable::FilesCombinedSize, contents.files_bytes.to_string().as_bytes());
         self.combine();
     }
@@ -178,6 +204,15 @@ impl Transaction {
             .sum();
         self.single(Variable::ArgsCombinedSize, bytes.to_string().as_bytes());
     }
+}
+
+/// Moves a list of parsed values into `texts`.
+fn store<P, S>(texts: &mut Texts, parsed: Vec<P>, add: impl Fn(&mut Texts, P) -> S) -> Vec<S> {
+    let mut stored = Vec::new();
+    if texts.budget.reserve(&mut stored, parsed.len()) {
+        stored.extend(parsed.into_iter().map(|value| add(texts, value)));
+    }
+    stored
 }
 
 fn item(texts: &mut Texts, (name, value): Pair) -> Item {

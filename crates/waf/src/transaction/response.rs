@@ -1,12 +1,12 @@
 use crate::{
-    transaction::{Refusal, Transaction, values::Item},
+    transaction::{Refusal, Transaction},
     variable::Variable,
 };
 
 impl Transaction {
     pub fn response_header(&mut self, name: &str, value: &[u8]) {
-        let item = Item { name: self.texts.add(name.as_bytes()), value: self.texts.add(value) };
-        self.values.response_headers.push(item);
+        let item = self.header_item(name, value);
+        self.texts.budget.push(&mut self.values.response_headers, item);
     }
 
     /// After all header fields of the response.
@@ -25,6 +25,7 @@ impl Transaction {
 
     /// The body, or its beginning, or nothing if the rules do not look at it.
     pub fn on_response_body(&mut self, body: &[u8]) -> Option<Refusal> {
+        self.texts.budget.add_input(body.len());
         self.single(Variable::ResponseBody, body);
         self.run(4)
     }

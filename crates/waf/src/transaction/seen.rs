@@ -41,6 +41,14 @@ impl Sight {
         }
     }
 
+    /// Forgets everything, and keeps the memory that the budget was charged for.
+    pub(super) fn clear(&mut self) {
+        self.values.clear();
+        self.collections.fill(None);
+        self.looks.fill(None);
+        self.bits.clear();
+    }
+
     /// Forgets what is different in a new phase.
     pub(super) fn forget(&mut self, rules: &Rules, phase: u8) {
         let is_old = |collection: u32| rules.collections[collection as usize].settled_in >= phase;
@@ -126,17 +134,17 @@ impl Transaction {
             let is_changed =
                 look.changed == Bytes::ALL || look.changed.meets(self.texts.present(text));
             if look.wants_each_step {
-                self.sight.values.push((place, text));
+                self.texts.budget.push(&mut self.sight.values, (place, text));
             }
             for step in look.steps.iter().filter(|_| is_changed) {
                 text = self.texts.step(text, *step);
                 let is_new = || self.sight.values[first..].iter().all(|(_, known)| *known != text);
                 if look.wants_each_step && is_new() {
-                    self.sight.values.push((place, text));
+                    self.texts.budget.push(&mut self.sight.values, (place, text));
                 }
             }
             if !look.wants_each_step {
-                self.sight.values.push((place, text));
+                self.texts.budget.push(&mut self.sight.values, (place, text));
             }
         }
         self.seen_from(start)

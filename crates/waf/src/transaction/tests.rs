@@ -108,6 +108,17 @@ fn a_body_is_looked_at_whatever_its_type_says() {
     check("POST", &[], "<a>attack</a>", &[1]);
     check("PUT", &[], json, &[]);
     check("POST", &[FORM, JSON], "q=attack", &[200_003]);
+    check("POST", &[FORM, ("Content-Type", "text/plain")], "q=attack", &[200_003]);
+    let escaped = "{\"a\": \"\\u0061ttack\"}";
+    check("POST", &[FORM], escaped, &[1]);
+    check("PUT", &[FORM], escaped, &[1]);
+    check("POST", &[FORM], "<a>&#97;ttack</a>", &[1]);
+    check("POST", &[FORM], "[a]=1", &[]);
+    check("POST", &[], &format!("\u{feff}{json}"), &[1]);
+    check("POST", &[], "[NaN, \"\t\", \"attack\"]", &[1]);
+    check("POST", &[], &format!("[{}\"attack\"]", "1,".repeat(2000)), &[200_002]);
+    check("POST", &[], "<!DOCTYPE a [<!ENTITY b 'att'>]><a>&b;ack</a>", &[200_003]);
+    check("POST", &[], "<!DOCTYPE html><p>a&nbsp;b", &[]);
     check("POST", &[FORM, ("Content-Encoding", "gzip")], "q=attack", &[200_002]);
     check("POST", &[FORM, ("Content-Encoding", "identity")], "q=attack", &[1]);
 }

@@ -1,12 +1,18 @@
 //! hot path
 
+use std::ops::Range;
+
 use crate::{
+    budget::Budget,
     scan::{Bytes, Scanner},
     transform::Step,
 };
 
 /// All values of a transaction, and what transformations make of them. Each is made, and looked through, only once.
+///
+/// A value that does not fit into the budget becomes [`Texts::EMPTY`], and the transaction is exhausted.
 pub(super) struct Texts {
+    pub(super) budget: Budget,
     bytes: Vec<u8>,
     texts: Vec<Text>,
     /// What steps made of texts, with the place of the next one that is of the same text.
@@ -41,8 +47,9 @@ const NONE: u32 = u32::MAX;
 impl Texts {
     pub(super) const EMPTY: TextId = TextId(1);
 
-    pub(super) fn new(words: usize) -> Texts {
+    pub(super) fn new(words: usize, budget: Budget) -> Texts {
         let mut texts = Texts {
+            budget,
             bytes: Vec::with_capacity(8 << 10),
             texts: Vec::with_capacity(128),
             derived: Vec::with_capacity(256),
@@ -52,6 +59,8 @@ impl Texts {
         };
         texts.add(b"");
         texts.add(b"");
+        // The result for texts whose scan does not fit into the budget.
+        texts.scans.resize(words, 0);
         texts
     }
 
@@ -61,12 +70,28 @@ impl Texts {
     }
 
     pub(super) fn add(&mut self, value: &[u8]) -> TextId {
-        let start = self.bytes.len() as u32;
+        let start = self.bytes.len();
+        if !self.budget.reserve(&mut self.bytes, value.len()) {
+            return Self::EMPTY;
+        }
         self.bytes.extend_from_slice(value);
+        self.register(start..self.bytes.len())
+    }
+
+    /// A part of a text, which shares its bytes.
+    pub(super) fn slice(&mut self, text: TextId, range: Range<usize>) -> TextId {
+        let start = self.texts[text.0 as usize].start as usize;
+        self.register(start + range.start..start + range.end)
+    }
+
+    fn register(&mut self, range: Range<usize>) -> TextId {
+        if !self.budget.reserve(&mut self.texts, 1) {
+            return Self::EMPTY;
+        }
         self.texts.push(Text {
-            start,
-            end: self.bytes.len() as u32,
-            present: Bytes::of(value),
+            start: range.start as u32,
+            end: range.end as u32,
+            present: Bytes::of(&self.bytes[range]),
             scan: NONE,
             scanned_as: self.texts.len() as u32,
             derived: NONE,
@@ -102,9 +127,16 @@ impl Texts {
             }
             known = *next;
         }
+        let length = step.output_bytes_max(self.get(from));
+        self.scratch.clear();
+        if !self.budget.reserve(&mut self.scratch, length)
+            || !self.budget.reserve(&mut self.derived, 1)
+        {
+            return Self::EMPTY;
+        }
         let mut output = std::mem::take(&mut self.scratch);
-        output.clear();
         step.apply(self.get(from), &mut output);
+        debug_assert!(output.len() <= length, "{step:?} exceeds its bound");
         let result = if output == self.get(from) { from } else { self.add(&output) };
         if result != from && matches!(step, Step::Lowercase | Step::Uppercase) {
             self.texts[result.0 as usize].scanned_as = self.texts[from.0 as usize].scanned_as;
@@ -134,9 +166,17 @@ impl Texts {
     #[cold]
     fn scan_first(&mut self, text: usize, scanner: &Scanner) {
         let start = self.scans.len();
-        self.scans.resize(start + self.words, 0);
         let Text { start: from, end: to, present, .. } = self.texts[text];
         let value = &self.bytes[from as usize..to as usize];
+        self.scratch.clear();
+        // The scanner pads its copy to whole words.
+        if !self.budget.reserve(&mut self.scratch, value.len() + size_of::<u64>())
+            || !self.budget.reserve(&mut self.scans, self.words)
+        {
+            self.texts[text].scan = 0;
+            return;
+        }
+        self.scans.resize(start + self.words, 0);
         scanner.scan(value, &present, &mut self.scratch, &mut self.scans[start..]);
         self.texts[text].scan = start as u32;
     }

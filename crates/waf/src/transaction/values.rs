@@ -94,6 +94,11 @@ impl Values {
         })
     }
 
+    /// The number of values that [`Self::first`] may have to search.
+    pub(super) fn count(&self, variable: Variable) -> usize {
+        self.items(variable).map_or(0, |([a, b], _)| a.len() + b.len())
+    }
+
     /// The first value of that name, for texts such as `%{request_headers.host}`.
     pub(super) fn first(
         &self,
@@ -126,6 +131,9 @@ impl Transaction {
         let start = output.len();
         let variable = target.variable;
         let place = |name| Place { variable, name, is_count: target.is_count };
+        if !self.texts.budget.reserve(output, self.count_max(variable, collection)) {
+            return;
+        }
         match variable {
             Variable::Tx => self.collect_tx(target, collection, output),
             Variable::MatchedVars => output.extend_from_slice(&self.matched),
@@ -182,6 +190,18 @@ impl Transaction {
         }
     }
 
+    /// An upper bound for the number of values that [`Self::collect`] adds.
+    fn count_max(&self, variable: Variable, collection: &Collection) -> usize {
+        let count = match variable {
+            Variable::Tx => collection.tx_names.len() + self.built.entries().len(),
+            Variable::MatchedVars | Variable::MatchedVarsNames => self.matched.len(),
+            Variable::Xml => self.values.xml_texts.len(),
+            Variable::XmlAttributes => self.values.xml_attributes.len(),
+            _ => self.values.count(variable),
+        };
+        count + 1
+    }
+
     fn collect_tx(
         &mut self,
         target: &Target,
@@ -201,10 +221,9 @@ impl Transaction {
                 output.push((place, self.text_of(value)));
             }
         }
-        for at in 0..self.built.len() {
-            let (name, value) = &self.built[at];
-            if *value != Value::Unset && target.selector.admits(name) {
-                let (name, value) = (self.texts.add(name), *value);
+        for at in 0..self.built.entries().len() {
+            let (name, value) = self.built.entries()[at];
+            if value != Value::Unset && target.selector.admits(self.texts.get(name)) {
                 let name = PlaceName::Text(name);
                 let place = Place { variable: Variable::Tx, name, is_count: false };
                 output.push((place, self.text_of(value)));
@@ -232,6 +251,24 @@ impl Transaction {
 
     /// The variable as rules write it.
     pub(super) fn place_name(&self, place: &Place) -> String {
+        let name = self.name_of(place);
+        self.charge_work(name.len());
+        match self.texts.budget.fits(name.len().saturating_mul(NAME_COPIES)) {
+            true => Self::format_place(place, name),
+            false => String::new(),
+        }
+    }
+
+    /// The same for a finding, with a long name cut short.
+    pub(super) fn logged_name(&self, place: &Place) -> String {
+        let name = self.name_of(place);
+        let name = Self::format_place(place, &name[..name.len().min(LOGGED_NAME_BYTES_MAX)]);
+        // A rule has few findings, so this one is kept even if it exceeds the budget.
+        let _ = self.texts.budget.charge(name.capacity());
+        name
+    }
+
+    fn format_place(place: &Place, name: &[u8]) -> String {
         let count = if place.is_count { "&" } else { "" };
         if place.name == PlaceName::None {
             let name = match place.variable {
@@ -240,7 +277,7 @@ impl Transaction {
             };
             return format!("{count}{name}");
         }
-        let name = String::from_utf8_lossy(self.name_of(place));
+        let name = String::from_utf8_lossy(name);
         let name = match place.variable {
             Variable::RequestHeaders | Variable::ResponseHeaders => with_capitals(&name),
             Variable::Tx => name.to_ascii_uppercase(),
@@ -249,6 +286,10 @@ impl Transaction {
         format!("{count}{}:{name}", place.variable.name())
     }
 }
+
+/// Invalid UTF-8 triples a name, and formatting copies it.
+const NAME_COPIES: usize = 9;
+const LOGGED_NAME_BYTES_MAX: usize = 256;
 
 /// `User-Agent`, however the client wrote it: in HTTP/2 there are no capitals.
 fn with_capitals(name: &str) -> String {

@@ -64,6 +64,20 @@ steps! {
     NormalizePathWin "normalizepathwin" "normalisepathwin", Bytes::of(b"/\\"), path::normalize_windows;
 }
 
+impl Step {
+    /// An upper bound for the length of the output.
+    pub(crate) fn output_bytes_max(self, input: &[u8]) -> usize {
+        let growth = match self {
+            Self::HexEncode => input.len(),
+            // Two bytes become `%uXXXX`.
+            Self::Utf8ToUnicode => 2 * input.iter().filter(|byte| !byte.is_ascii()).count(),
+            // A digest, a number, or the slash after a path.
+            _ => 20,
+        };
+        input.len() + growth
+    }
+}
+
 const UPPER: Bytes = Bytes::between(b'A', b'Z');
 const LOWER: Bytes = Bytes::between(b'a', b'z');
 const HIGH: Bytes = Bytes::between(0x80, 0xff);

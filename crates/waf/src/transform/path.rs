@@ -1,40 +1,41 @@
 /// Removes doubled slashes, `.`, and `..` with what is before it.
 pub(super) fn normalize(input: &[u8], output: &mut Vec<u8>) {
-    clean(input, output);
+    clean(input, output, |byte| *byte == b'/');
 }
 
 /// The same for paths that may have backslashes.
 pub(super) fn normalize_windows(input: &[u8], output: &mut Vec<u8>) {
-    let slashes: Vec<u8> =
-        input.iter().map(|byte| if *byte == b'\\' { b'/' } else { *byte }).collect();
-    clean(&slashes, output);
+    clean(input, output, |byte| matches!(byte, b'/' | b'\\'));
 }
 
-fn clean(input: &[u8], output: &mut Vec<u8>) {
-    let is_absolute = input.first() == Some(&b'/');
-    let mut parts: Vec<&[u8]> = Vec::new();
-    let mut ends_open = false;
-    for part in input.split(|byte| *byte == b'/') {
-        ends_open = matches!(part, b"" | b"." | b"..");
-        match part {
-            b"" | b"." => {}
-            b".." if parts.last().is_some_and(|last| *last != b"..") => {
-                parts.pop();
-            }
-            b".." if is_absolute => {}
-            _ => parts.push(part),
-        }
-    }
+/// Works in `output` alone: a list of segments would take eight times the size of the input.
+fn clean(input: &[u8], output: &mut Vec<u8>, is_separator: impl Fn(&u8) -> bool) {
+    let is_absolute = input.first().is_some_and(&is_separator);
     if is_absolute {
         output.push(b'/');
     }
-    for (index, part) in parts.iter().enumerate() {
-        if index > 0 {
-            output.push(b'/');
+    let start = output.len();
+    // Segments in the output that `..` can remove. Each is followed by a slash.
+    let mut depth = 0_usize;
+    let mut ends_open = false;
+    for segment in input.split(is_separator) {
+        ends_open = matches!(segment, b"" | b"." | b"..");
+        match segment {
+            b"" | b"." => {}
+            b".." if depth > 0 => {
+                depth -= 1;
+                let slash = memchr::memrchr(b'/', &output[start..output.len() - 1]);
+                output.truncate(slash.map_or(start, |at| start + at + 1));
+            }
+            b".." if is_absolute => {}
+            _ => {
+                depth += usize::from(segment != b"..");
+                output.extend_from_slice(segment);
+                output.push(b'/');
+            }
         }
-        output.extend_from_slice(part);
     }
-    if ends_open && !parts.is_empty() {
-        output.push(b'/');
+    if !ends_open {
+        output.pop();
     }
 }

@@ -1,0 +1,104 @@
+use crate::body::{ARGUMENTS_MAX, Contents, Error};
+
+/// Stores what the parsers find. They have no other access to [`Contents`], so every byte is counted before it is copied.
+pub(crate) struct Collector {
+    contents: Contents,
+    bytes: usize,
+    bytes_max: usize,
+    ambiguity: Option<&'static str>,
+}
+
+impl Collector {
+    /// `budget` is the memory that the transaction has left.
+    pub(crate) fn new(body: &[u8], budget: usize) -> Collector {
+        let bytes_max = body.len().saturating_mul(BYTES_PER_BODY_BYTE).saturating_add(BASE_BYTES);
+        let bytes_max = bytes_max.min(budget);
+        Collector { contents: Contents::default(), bytes: 0, bytes_max, ambiguity: None }
+    }
+
+    /// Returns the contents and their size in bytes.
+    pub(crate) fn finish(self) -> (Contents, usize) {
+        (self.contents, self.bytes)
+    }
+
+    /// Records an ambiguity. Parsing continues, so that detect mode still inspects the rest.
+    pub(super) fn flag(&mut self, reason: &'static str) {
+        self.ambiguity.get_or_insert(reason);
+    }
+
+    pub(super) fn check_ambiguity(&self) -> Result<(), Error> {
+        self.ambiguity.map_or(Ok(()), |reason| Err(Error::Ambiguous(reason)))
+    }
+
+    pub(super) fn charge(&mut self, bytes: usize) -> Result<(), Error> {
+        if bytes > self.bytes_max - self.bytes {
+            return Err(Error::OverBudget);
+        }
+        self.bytes += bytes;
+        Ok(())
+    }
+
+    pub(super) fn argument(
+        &mut self,
+        name: &[u8],
+        value: impl AsRef<[u8]> + Into<Vec<u8>>,
+    ) -> Result<(), Error> {
+        below(&self.contents.arguments, ARGUMENTS_MAX, "too many arguments")?;
+        self.charge(name.len() + value.as_ref().len())?;
+        self.contents.arguments.push((name.to_vec(), value.into()));
+        Ok(())
+    }
+
+    pub(super) fn file_name(&mut self, field: &[u8], name: &[u8]) -> Result<(), Error> {
+        below(&self.contents.files, PART_LINES_MAX, "too many parts")?;
+        self.charge(field.len() + name.len())?;
+        self.contents.files.push((field.to_vec(), name.to_vec()));
+        Ok(())
+    }
+
+    pub(super) fn file_data(&mut self, data: &[u8]) {
+        self.contents.files_bytes += data.len();
+    }
+
+    /// Stores the header lines of a part, and its name once for all of them.
+    pub(super) fn part_headers(&mut self, name: &[u8], lines: &[&[u8]]) -> Result<(), Error> {
+        below(&self.contents.part_names, PART_LINES_MAX, "too many parts")?;
+        self.charge(name.len())?;
+        let part = self.contents.part_names.len();
+        self.contents.part_names.push(name.to_vec());
+        for line in lines {
+            below(&self.contents.part_headers, PART_LINES_MAX, "too many parts")?;
+            self.charge(line.len())?;
+            self.contents.part_headers.push((part, line.to_vec()));
+        }
+        Ok(())
+    }
+
+    /// Stores a text that the XML parser has charged for while it assembled it.
+    pub(super) fn xml_text(&mut self, text: Vec<u8>) -> Result<(), Error> {
+        below(&self.contents.texts, ARGUMENTS_MAX, "XML has too many texts")?;
+        self.contents.texts.push(text);
+        Ok(())
+    }
+
+    pub(super) fn xml_text_count(&self) -> usize {
+        self.contents.texts.len()
+    }
+
+    pub(super) fn xml_attribute(&mut self, value: Vec<u8>) -> Result<(), Error> {
+        below(&self.contents.attributes, ARGUMENTS_MAX, "XML has too many attributes")?;
+        self.charge(value.len())?;
+        self.contents.attributes.push(value);
+        Ok(())
+    }
+}
+
+fn below<T>(list: &[T], max: usize, reason: &'static str) -> Result<(), Error> {
+    if list.len() < max { Ok(()) } else { Err(Error::Limit(reason)) }
+}
+
+/// Each part of a browser's form has two or three.
+const PART_LINES_MAX: usize = 8000;
+/// JSON repeats the path of a value in its name. Rules scan every name, so this bounds time as well as memory.
+const BYTES_PER_BODY_BYTE: usize = 32;
+const BASE_BYTES: usize = 256 << 10;

@@ -1,0 +1,197 @@
+//! One part of a multipart body: a field, a file or an embedded document.
+//!
+//! The content of a file is not inspected, so a part counts as a file only if every upstream would agree.
+
+use crate::{
+    body::{
+        Collector, Error, Processor,
+        content_type::{self, Parameter, contains, is_token, is_token_byte},
+    },
+    transform::Step,
+};
+
+#[derive(Default)]
+pub(super) struct Part<'a> {
+    lines: Vec<&'a [u8]>,
+    data: &'a [u8],
+    disposition: Option<&'a [u8]>,
+    content_type: Option<&'a [u8]>,
+    /// An upstream may decode the data first, from Base64 for example.
+    is_encoded: bool,
+}
+
+impl<'a> Part<'a> {
+    pub(super) fn parse(
+        head: &'a [u8],
+        data: &'a [u8],
+        collector: &mut Collector,
+    ) -> Result<Part<'a>, Error> {
+        let mut part = Part { data, ..Part::default() };
+        let mut rest = head;
+        while !rest.is_empty() {
+            let end = memchr::memmem::find(rest, b"\r\n").unwrap_or(rest.len());
+            if end > LINE_BYTES_MAX || part.lines.len() == LINES_MAX {
+                return Err(Error::Limit("the headers of a part are too large"));
+            }
+            part.lines.push(&rest[..end]);
+            if let Err(reason) = part.add_header(&rest[..end]) {
+                collector.flag(reason);
+            }
+            rest = rest.get(end + 2..).unwrap_or_default();
+        }
+        Ok(part)
+    }
+
+    fn add_header(&mut self, line: &'a [u8]) -> Result<(), &'static str> {
+        let colon = memchr::memchr(b':', line).ok_or("a header of a part has no colon")?;
+        let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
+        let is_clear = match name.to_ascii_lowercase().as_slice() {
+            b"content-disposition" => self.disposition.replace(value).is_none(),
+            b"content-type" => self.content_type.replace(value).is_none(),
+            b"content-transfer-encoding" | b"content-encoding" => {
+                self.is_encoded |= !UNENCODED.iter().any(|it| value.eq_ignore_ascii_case(it));
+                true
+            }
+            // Some parsers trust it more than the boundary.
+            b"content-length" => value == self.data.len().to_string().as_bytes(),
+            // This also rejects folded lines.
+            _ => is_token(name),
+        };
+        let has_control = line.iter().any(|byte| byte.is_ascii_control() && *byte != b'\t');
+        if is_clear && !has_control { Ok(()) } else { Err("a header of a part is ambiguous") }
+    }
+
+    /// Collects a part of a form.
+    pub(super) fn collect_field(&self, collector: &mut Collector) -> Result<(), Error> {
+        let names = self.disposition.and_then(Names::parse).unwrap_or_else(|| {
+            collector.flag("the name of a part is missing or ambiguous");
+            Names::default()
+        });
+        collector.part_headers(&names.field, &self.lines)?;
+        // Go and others take a part whose file has no name for a field.
+        let is_unnamed = names.files.iter().any(|file| file.trim_ascii().is_empty());
+        if names.files.is_empty() || is_unnamed && !self.data.is_empty() {
+            self.check_readable(collector);
+            if names.field == b"_charset_" && !content_type::is_readable_charset(self.data) {
+                collector.flag("unsupported charset");
+            }
+            collector.argument(&names.field, self.data)?;
+        }
+        if !names.files.is_empty() {
+            collector.file_data(self.data);
+        }
+        names.files.iter().try_for_each(|file| collector.file_name(&names.field, file))
+    }
+
+    /// Collects a part of a message that is no form. It is read as what it says it is.
+    pub(super) fn collect_document(&self, collector: &mut Collector) -> Result<(), Error> {
+        let disposition = self.disposition.unwrap_or_default().to_ascii_lowercase();
+        let processor = self.content_type.and_then(Processor::of);
+        // Go, Rack and formidable read fields from other multipart types too.
+        let is_field = disposition.starts_with(FORM_DATA);
+        if is_field {
+            self.collect_field(collector)?;
+        } else {
+            collector.part_headers(b"", &self.lines)?;
+            collector.file_data(self.data);
+            if self.content_type.is_none() && contains(&disposition, b"name") {
+                self.check_readable(collector);
+                collector.argument(b"", self.data)?;
+            }
+        }
+        if processor.is_some() {
+            self.check_readable(collector);
+        }
+        match processor {
+            Some(Processor::Multipart) => Ok(()),
+            Some(processor) => processor.parse(self.data, b"", collector),
+            None => Processor::read_guessed(self.data, collector),
+        }
+    }
+
+    /// Flags data that an upstream would decode into something else than the rules see.
+    fn check_readable(&self, collector: &mut Collector) {
+        let kind = self.content_type.unwrap_or_default();
+        if self.is_encoded || !content_type::has_readable_charset(kind) {
+            collector.flag("a part has an unsupported encoding");
+        }
+        if Processor::of(kind) == Some(Processor::Multipart) {
+            collector.flag("a part has parts of its own");
+        }
+    }
+}
+
+/// The names in `form-data; name="a"; filename="b"`.
+#[derive(Default)]
+struct Names {
+    field: Vec<u8>,
+    /// `filename*` if present, then `filename`.
+    files: Vec<Vec<u8>>,
+}
+
+impl Names {
+    fn parse(disposition: &[u8]) -> Option<Names> {
+        let (kind, rest) = disposition.split_at_checked(FORM_DATA.len())?;
+        let (mut field, mut file, mut extended) = (None, None, None);
+        for parameter in content_type::parameters(rest)? {
+            let previous = match parameter.key {
+                b"name" => field.replace(value(parameter, b"[]")?),
+                b"filename" => file.replace(value(parameter, b"")?),
+                b"filename*" => extended.replace(extended_value(parameter)?),
+                _ => return None,
+            };
+            if previous.is_some() {
+                return None;
+            }
+        }
+        // Programs that do not know `filename*` would take the file for a field.
+        if !kind.eq_ignore_ascii_case(FORM_DATA) || extended.is_some() && file.is_none() {
+            return None;
+        }
+        Some(Names { field: field?, files: extended.into_iter().chain(file).collect() })
+    }
+}
+
+/// Decodes a value. Without quotes it is a token, or has bytes of `extra`.
+fn value(Parameter { raw, is_quoted, .. }: Parameter<'_>, extra: &[u8]) -> Option<Vec<u8>> {
+    if !is_quoted {
+        // PHP reads single quotes as quotes.
+        let is_plain = |byte: &u8| is_token_byte(*byte) && *byte != b'\'' || extra.contains(byte);
+        return raw.iter().all(is_plain).then(|| raw.to_vec());
+    }
+    // Parsers that ignore quotes or escapes would find another parameter in the value.
+    let lower = raw.to_ascii_lowercase();
+    let is_parameter = |piece: &[u8]| {
+        let key = piece.split(|byte| matches!(byte, b'=' | b'*')).next().unwrap_or_default();
+        key.len() < piece.len() && matches!(key.trim_ascii(), b"name" | b"filename")
+    };
+    if lower.split(|byte| matches!(byte, b';' | b'"')).skip(1).any(is_parameter) {
+        return None;
+    }
+    let mut decoded = Vec::with_capacity(raw.len());
+    let mut bytes = raw.iter().copied().peekable();
+    while let Some(byte) = bytes.next() {
+        let escaped = bytes.next_if(|next| byte == b'\\' && matches!(next, b'"' | b'\\'));
+        decoded.push(escaped.unwrap_or(byte));
+    }
+    Some(decoded)
+}
+
+/// Decodes a value such as `utf-8''a%20b` (RFC 8187).
+fn extended_value(Parameter { raw, is_quoted, .. }: Parameter<'_>) -> Option<Vec<u8>> {
+    let (charset, encoded) = raw.split_at_checked(UTF8.len())?;
+    // For PHP, a third single quote hides the parameters that follow.
+    if is_quoted || !charset.eq_ignore_ascii_case(UTF8) || encoded.contains(&b'\'') {
+        return None;
+    }
+    let mut decoded = Vec::new();
+    Step::UrlDecode.apply(encoded, &mut decoded);
+    Some(decoded)
+}
+
+const FORM_DATA: &[u8] = b"form-data";
+const UTF8: &[u8] = b"utf-8''";
+const UNENCODED: [&[u8]; 4] = [b"7bit", b"8bit", b"binary", b"identity"];
+/// PHP splits a longer line than 5,120 bytes into two headers.
+const LINE_BYTES_MAX: usize = 4096;
+const LINES_MAX: usize = 16;

@@ -1,0 +1,121 @@
+//! hot path
+//!
+//! The memory that one transaction may allocate, for the request and for everything derived from it.
+
+use std::cell::Cell;
+
+/// A memory budget that grows with the input, up to a fixed limit.
+///
+/// Once a charge has failed, the budget stays exceeded and the transaction ends with rule 200005. Callers may therefore drop
+/// what does not fit.
+pub(crate) struct Budget {
+    left: Cell<usize>,
+    /// The part of the limit that further input can unlock.
+    locked: usize,
+    is_exceeded: Cell<bool>,
+}
+
+impl Budget {
+    pub(crate) fn new(limit: usize) -> Budget {
+        let left = limit.min(BASE_BYTES);
+        Budget { left: Cell::new(left), locked: limit - left, is_exceeded: Cell::new(false) }
+    }
+
+    /// Raises the budget for `bytes` that a client or an upstream has sent.
+    pub(crate) fn add_input(&mut self, bytes: usize) {
+        let more = bytes.saturating_mul(BYTES_PER_INPUT_BYTE).min(self.locked);
+        self.locked -= more;
+        self.release(more);
+    }
+
+    pub(crate) fn left(&self) -> usize {
+        self.left.get()
+    }
+
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.is_exceeded.get()
+    }
+
+    pub(crate) fn exceed(&self) {
+        self.left.set(0);
+        self.is_exceeded.set(true);
+    }
+
+    /// Checks that there is room for a temporary buffer, without charging for it.
+    #[must_use]
+    pub(crate) fn fits(&self, bytes: usize) -> bool {
+        let fits = bytes <= self.left();
+        if !fits {
+            self.exceed();
+        }
+        fits
+    }
+
+    #[must_use]
+    pub(crate) fn charge(&self, bytes: usize) -> bool {
+        let fits = self.fits(bytes);
+        if fits {
+            self.left.set(self.left() - bytes);
+        }
+        fits
+    }
+
+    pub(crate) fn release(&self, bytes: usize) {
+        self.left.set(self.left() + bytes);
+    }
+
+    /// Makes room for `additional` elements, and charges for the capacity that this adds.
+    #[inline]
+    #[must_use]
+    pub(crate) fn reserve<T>(&self, list: &mut Vec<T>, additional: usize) -> bool {
+        additional <= list.capacity() - list.len() || self.grow(list, additional)
+    }
+
+    /// Appends an element, or drops it if it does not fit.
+    #[inline]
+    pub(crate) fn push<T>(&self, list: &mut Vec<T>, element: T) {
+        if self.reserve(list, 1) {
+            list.push(element);
+        }
+    }
+
+    #[cold]
+    fn grow<T>(&self, list: &mut Vec<T>, additional: usize) -> bool {
+        let size = size_of::<T>().max(1);
+        let needed = additional - (list.capacity() - list.len());
+        // Doubling keeps appends cheap, but spare capacity must leave room for the other lists.
+        let growth = list.capacity().max(CAPACITY_MIN).min(self.left() / size / 4).max(needed);
+        let fits = self.charge(growth.saturating_mul(size));
+        if fits {
+            list.reserve_exact(list.capacity() - list.len() + growth);
+        }
+        fits
+    }
+}
+
+/// Covers the bookkeeping for 2,000 short non-ASCII arguments under the Core Rule Set at paranoia level 4.
+const BASE_BYTES: usize = 16 << 20;
+/// The Core Rule Set keeps a few dozen transformed copies of a value that has all kinds of characters.
+const BYTES_PER_INPUT_BYTE: usize = 64;
+const CAPACITY_MIN: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_stop_growing_at_the_limit() {
+        let (budget, mut list) = (Budget::new(8000), Vec::new());
+        (0..2000_u64).for_each(|number| budget.push(&mut list, number));
+        assert_eq!((list.len(), list.capacity(), budget.is_exceeded()), (1000, 1000, true));
+    }
+
+    #[test]
+    fn input_raises_the_budget_up_to_the_limit() {
+        let mut budget = Budget::new(2 * BASE_BYTES);
+        budget.add_input(1);
+        assert_eq!(budget.left(), BASE_BYTES + BYTES_PER_INPUT_BYTE);
+        budget.add_input(usize::MAX);
+        assert_eq!(budget.left(), 2 * BASE_BYTES);
+    }
+}

@@ -1,0 +1,152 @@
+//! Peak allocation follows the size of a request, whatever the rules derive from it.
+
+use std::sync::Arc;
+
+use waf::{Library, Limits, Report, Rules, Settings, Source, TOO_MUCH, Transaction};
+
+struct NoFiles;
+
+impl Library for NoFiles {
+    fn include(&self, pattern: &str, _from: &str) -> Result<Vec<Source>, String> {
+        Err(format!("there is no {pattern}"))
+    }
+
+    fn phrases(&self, name: &str, _from: &str) -> Result<String, String> {
+        Err(format!("there is no {name}"))
+    }
+}
+
+const VALUES: &str = "ARGS|ARGS_NAMES|REQUEST_COOKIES|FILES|MULTIPART_PART_HEADERS|XML:/*|XML://@*";
+const FORM: &str = "application/x-www-form-urlencoded";
+const MULTIPART: &str = "multipart/form-data; boundary=x";
+const JSON: &str = "application/json";
+
+/// Builds `count` rules. In `template`, `VALUES` stands for all collections and `ID` for the number of the rule.
+fn rules(template: &str, count: usize) -> Arc<Rules> {
+    let rule = |id: usize| template.replace("VALUES", VALUES).replace("ID", &id.to_string()) + "\n";
+    let source = Source { name: "test.conf".into(), text: (1..=count).map(rule).collect() };
+    Arc::new(Rules::read(&[source], &NoFiles, &Settings::default()).expect("valid rules"))
+}
+
+/// Returns the report and the peak allocation.
+fn measure(
+    rules: &Arc<Rules>,
+    limits: Limits,
+    kind: &str,
+    cookies: &str,
+    body: &str,
+) -> (Report, usize) {
+    let mut report = Report::default();
+    let measured = allocation_counter::measure(|| {
+        let client = [192, 0, 2, 1].into();
+        let mut transaction = Transaction::new(rules.clone(), limits, false, client, "1");
+        transaction.request_line("POST", b"/", "HTTP/1.1");
+        transaction.request_header("Content-Type", kind.as_bytes());
+        transaction.request_header("Cookie", cookies.as_bytes());
+        transaction.on_request_head();
+        transaction.on_request_body(body.as_bytes());
+        report = transaction.finish();
+    });
+    (report, measured.bytes_max as usize)
+}
+
+/// Asserts the budget of docs/limits.md. A buffer that grows exists twice for a moment.
+#[track_caller]
+fn check(rules: &Arc<Rules>, kind: &str, cookies: &str, body: &str) -> (Report, usize) {
+    let (report, peak) = measure(rules, Limits::default(), kind, cookies, body);
+    let input = cookies.len() + body.len();
+    assert!(peak <= 2 * ((16 << 20) + 64 * input), "{peak} bytes for {input}: {body:.100}");
+    (report, peak)
+}
+
+fn refusal(report: &Report) -> Option<u32> {
+    report.refusal.as_ref().map(|refusal| refusal.id)
+}
+
+#[test]
+fn parsers_do_not_multiply_their_input() {
+    let rules = rules("SecRule VALUES \"@contains attack\" \"id:ID,t:normalizePath\"", 1);
+    let field = |name: usize, lines: usize| {
+        let (name, lines) = ("n".repeat(name), "A: b\r\n".repeat(lines));
+        format!("--x\r\nContent-Disposition: form-data; name={name}\r\n{lines}\r\n1\r\n")
+    };
+    let paths = format!("{{\"{}\": [{}1]}}", "k".repeat(4000), "1,".repeat(1990));
+    for (kind, cookies, body, expected) in [
+        (MULTIPART, String::new(), field(30_000, 2100) + "--x--", Some(200_002)),
+        (MULTIPART, String::new(), field(4000, 15).repeat(200) + "--x--", None),
+        (JSON, String::new(), paths.clone(), Some(TOO_MUCH)),
+        ("text/plain", String::new(), paths, Some(TOO_MUCH)),
+        (FORM, "a;".repeat(400_000), String::new(), Some(200_002)),
+        (FORM, String::new(), format!("a={}", "a/".repeat(400_000)), None),
+    ] {
+        let (report, peak) = check(&rules, kind, &cookies, &body);
+        assert_eq!(refusal(&report), expected, "{body:.100}");
+        assert!(peak < (1 << 20) + 12 * (cookies.len() + body.len()), "{peak}: {body:.100}");
+    }
+}
+
+#[test]
+fn rules_that_multiply_values_exhaust_the_budget() {
+    let body = format!("big={}&{}", "a".repeat(20_000), "a=1&".repeat(1990));
+    for (template, count) in [
+        (&*format!("SecRule ARGS \"@rx x\" \"id:ID{}\"", ",t:hexEncode".repeat(20)), 1),
+        ("SecRule ARGS \"@rx .\" \"id:ID,setvar:'tx.a=%{tx.a}%{tx.a}x'\"", 1),
+        ("SecRule ARGS \"@rx .\" \"id:ID,setvar:'tx.a=%{ARGS.big}'\"", 1),
+        ("SecRule ARGS \"@rx .\" \"id:ID,setvar:tx.n=+1,setvar:'tx.%{tx.n}%{ARGS.big}=1'\"", 1),
+        ("SecRule ARGS \"@contains %{ARGS.big}\" id:ID", 2),
+        ("SecRule ARGS|MATCHED_VARS|MATCHED_VARS \"@rx .\" id:ID", 30),
+        ("SecRule ARGS|MATCHED_VARS_NAMES \"@rx .\" id:ID", 30),
+        ("SecRule ARGS \"@rx ((((((((.*))))))))\" \"id:ID,capture\"", 30),
+    ] {
+        let (report, _) = check(&rules(template, count), FORM, "", &body);
+        assert_eq!(refusal(&report), Some(TOO_MUCH), "{template}");
+    }
+}
+
+#[test]
+fn findings_do_not_repeat_long_names() {
+    let rules = rules("SecRule ARGS \"@streq attack\" id:ID", 300);
+    let (report, peak) = check(&rules, FORM, "", &format!("{}=attack", "%ff".repeat(50_000)));
+    assert_eq!((report.findings.len(), refusal(&report)), (300, None));
+    assert!(peak < 2 << 20, "{peak}");
+}
+
+/// An exhausted transaction sees empty values, which must not satisfy a negated condition.
+#[test]
+fn a_dropped_value_switches_nothing_off() {
+    let steps = ",t:hexEncode".repeat(30);
+    let rule =
+        format!("SecRule ARGS \"!@rx .\" \"id:1,phase:1,ctl:ruleEngine=DetectionOnly{steps}\"");
+    let client = [192, 0, 2, 1].into();
+    let mut transaction = Transaction::new(rules(&rule, 1), Limits::default(), true, client, "1");
+    transaction.request_line("GET", b"/?a=1", "HTTP/1.1");
+    assert_eq!(transaction.on_request_head().map(|refusal| refusal.status), Some(413));
+}
+
+#[test]
+fn generated_bodies_stay_within_the_budget() {
+    let template = "SecRule VALUES \"@rx ^(.)(.*)\" \"id:ID,capture,multiMatch,t:utf8toUnicode,\
+                    t:hexEncode,t:uppercase,setvar:'tx.ID%{MATCHED_VAR_NAME}=%{tx.0}%{tx.2}'\"";
+    let rules = rules(template, 4);
+    let head = "--x\r\nContent-Disposition: form-data; name=\"";
+    // A start, a piece that makes a name longer, a middle, a piece that adds a value, and an end.
+    let shapes = [
+        (FORM, ["", "é", "=1", "&a=é", ""]),
+        (JSON, ["{\"", "é", "\":[", "1,", "1]}"]),
+        (JSON, ["", "{\"é\":", "[", "[],", "1]"]),
+        (FORM, ["", "[", "[", "\"é\",", "1]"]),
+        ("text/xml", ["<a>", "<b>é", "<c ", "d='é' ", "/>"]),
+        (MULTIPART, [head, "é", "\"\r\n", "A: é\r\n", "\r\n1\r\n--x--"]),
+    ];
+    let mut random = fastrand::Rng::with_seed(1);
+    for (kind, [start, name, middle, value, end]) in shapes.into_iter().cycle().take(120) {
+        let [names, values, cookies] = [0; 3].map(|_| 1 << random.usize(..13)).map(|it| it - 1);
+        let body = [start, &name.repeat(names), middle, &value.repeat(values), end].concat();
+        let cookies = "é=é;".repeat(cookies);
+        // With a small base, memory that is not charged for stands out.
+        let memory_bytes = (256 << 10) + 64 * (cookies.len() + body.len());
+        let limits = Limits { memory_bytes, ..Limits::default() };
+        let (_, peak) = measure(&rules, limits, kind, &cookies, &body);
+        assert!(peak <= 2 * memory_bytes, "{peak} bytes of {memory_bytes}: {body:.100}");
+    }
+}
