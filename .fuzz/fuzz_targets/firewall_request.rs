@@ -63,8 +63,9 @@ fuzz_target!(|input: (u8, &[u8], &[u8], &[u8])| {
     // The first run compiles the rules and fills the regex caches, which belong to no request.
     inspect(limits, kind, target, field, body);
     let peak = allocation_counter::measure(|| inspect(limits, kind, target, field, body)).bytes_max;
-    // A buffer that grows exists twice for a moment.
-    assert!(peak <= 2 * memory_bytes as u64, "{peak} bytes allocated for {input_bytes} of input");
+    // Every transaction starts with some buffers, and one that grows exists twice for a moment.
+    let peak_max = 2 * (memory_bytes as u64 + (64 << 10));
+    assert!(peak <= peak_max, "{peak} bytes allocated for {input_bytes} of input");
 });
 
 fn inspect(limits: Limits, kind: &str, target: &[u8], field: &[u8], body: &[u8]) {

@@ -69,7 +69,8 @@ impl<'a> Part<'a> {
         });
         collector.part_headers(&names.field, &self.lines)?;
         // Go and others take a part whose file has no name for a field.
-        let is_unnamed = names.files.iter().any(|file| file.trim_ascii().is_empty());
+        let is_unnamed =
+            names.files.iter().any(|file| String::from_utf8_lossy(file).trim().is_empty());
         if names.files.is_empty() || is_unnamed && !self.data.is_empty() {
             self.check_readable(collector);
             if names.field == b"_charset_" && !content_type::is_readable_charset(self.data) {
@@ -180,8 +181,9 @@ fn value(Parameter { raw, is_quoted, .. }: Parameter<'_>, extra: &[u8]) -> Optio
 /// Decodes a value such as `utf-8''a%20b` (RFC 8187).
 fn extended_value(Parameter { raw, is_quoted, .. }: Parameter<'_>) -> Option<Vec<u8>> {
     let (charset, encoded) = raw.split_at_checked(UTF8.len())?;
-    // For PHP, a third single quote hides the parameters that follow.
-    if is_quoted || !charset.eq_ignore_ascii_case(UTF8) || encoded.contains(&b'\'') {
+    // For PHP, a third single quote hides the parameters that follow. Go trims non-ASCII spaces.
+    let is_plain = encoded.is_ascii() && !encoded.contains(&b'\'');
+    if is_quoted || !charset.eq_ignore_ascii_case(UTF8) || !is_plain {
         return None;
     }
     let mut decoded = Vec::new();

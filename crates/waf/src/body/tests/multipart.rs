@@ -71,6 +71,7 @@ fn ambiguous_names_are_rejected() {
         "name=q; filename=[a]",
         "name=q; filename=a; filename=\"\"",
         "name=q; filename*0=a",
+        "name=q; filename=a; filename*=utf-8''\u{a0}",
         "name=q; filename*=utf-8''a'; filename=a",
         "name=\"q\\\\\"; filename=\"a\"",
         "name=\"q; filename=a.php\"",
