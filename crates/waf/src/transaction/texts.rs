@@ -75,23 +75,25 @@ impl Texts {
             return Self::EMPTY;
         }
         self.bytes.extend_from_slice(value);
-        self.register(start..self.bytes.len())
+        self.register(start..self.bytes.len(), Bytes::of(value))
     }
 
     /// A part of a text, which shares its bytes.
     pub(super) fn slice(&mut self, text: TextId, range: Range<usize>) -> TextId {
         let start = self.texts[text.0 as usize].start as usize;
-        self.register(start + range.start..start + range.end)
+        let range = start + range.start..start + range.end;
+        self.register(range.clone(), Bytes::of(&self.bytes[range]))
     }
 
-    fn register(&mut self, range: Range<usize>) -> TextId {
+    #[inline]
+    fn register(&mut self, range: Range<usize>, present: Bytes) -> TextId {
         if !self.budget.reserve(&mut self.texts, 1) {
             return Self::EMPTY;
         }
         self.texts.push(Text {
             start: range.start as u32,
             end: range.end as u32,
-            present: Bytes::of(&self.bytes[range]),
+            present,
             scan: NONE,
             scanned_as: self.texts.len() as u32,
             derived: NONE,

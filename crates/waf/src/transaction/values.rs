@@ -95,6 +95,7 @@ impl Values {
     }
 
     /// The number of values that [`Self::first`] may have to search.
+    #[inline]
     pub(super) fn count(&self, variable: Variable) -> usize {
         self.items(variable).map_or(0, |([a, b], _)| a.len() + b.len())
     }
