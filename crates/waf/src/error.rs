@@ -1,6 +1,6 @@
 use std::fmt;
 
-/// Something in the rules that cannot be read.
+/// An error or warning about a directive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The name of the source.

@@ -64,7 +64,14 @@ impl Network {
         let address: IpAddr = address.parse().map_err(|_| wrong())?;
         let length = if address.is_ipv4() { 32 } else { 128 };
         let bits = bits.map_or(Ok(length), |bits| bits.parse().map_err(|_| wrong()))?;
-        (bits <= length).then_some(Network { address, bits }).ok_or_else(wrong)
+        match address.to_canonical() {
+            _ if bits > length => Err(wrong()),
+            // Values are compared in their canonical form, in which `::ffff:10.0.0.1` is IPv4.
+            mapped @ IpAddr::V4(_) if bits >= 96 => {
+                Ok(Network { address: mapped, bits: bits - 96 })
+            }
+            _ => Ok(Network { address, bits }),
+        }
     }
 
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
@@ -78,6 +85,11 @@ impl Network {
             _ => false,
         }
     }
+}
+
+/// Parses a value that is exactly one IP address.
+pub(crate) fn address(text: &[u8]) -> Option<IpAddr> {
+    std::str::from_utf8(text.trim_ascii()).ok()?.parse().ok()
 }
 
 /// As C reads a number: digits at the start, else 0.

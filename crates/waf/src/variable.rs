@@ -2,7 +2,11 @@ macro_rules! variables {
     ($($variant:ident $name:literal)*) => {
         /// A variable of SecLang.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        pub(crate) enum Variable { $($variant),* }
+        pub(crate) enum Variable {
+            $($variant,)*
+            /// `REQUEST_BODY` in rules outside the Core Rule Set: the body, whatever its type.
+            RawBody,
+        }
 
         impl Variable {
             pub(crate) fn named(name: &str) -> Result<Variable, String> {
@@ -13,7 +17,10 @@ macro_rules! variables {
             }
 
             pub(crate) fn name(self) -> &'static str {
-                match self { $(Variable::$variant => $name),* }
+                match self {
+                    $(Variable::$variant => $name,)*
+                    Variable::RawBody => "REQUEST_BODY",
+                }
             }
         }
     };
@@ -62,10 +69,78 @@ variables! {
     ResponseStatus "RESPONSE_STATUS"
     RemoteAddr "REMOTE_ADDR"
     UniqueId "UNIQUE_ID"
+    ServerName "SERVER_NAME"
     Tx "TX"
+    Ip "IP"
+    Global "GLOBAL"
+    Session "SESSION"
+}
+
+/// The kind of values that a variable has, which decides what a selector or macro can do with it.
+pub(crate) enum Shape {
+    Single,
+    /// A collection whose values are selected by name.
+    Keyed,
+    /// A collection that is only available as a whole.
+    Unkeyed,
+    Xml,
+    /// The variable loads but is never set, for this reason.
+    Unset(&'static str),
 }
 
 impl Variable {
+    pub(crate) fn shape(self) -> Shape {
+        match self {
+            Self::Args
+            | Self::ArgsNames
+            | Self::ArgsGet
+            | Self::ArgsGetNames
+            | Self::ArgsPost
+            | Self::ArgsPostNames
+            | Self::RequestCookies
+            | Self::RequestCookiesNames
+            | Self::RequestHeaders
+            | Self::RequestHeadersNames
+            | Self::ResponseHeaders
+            | Self::ResponseHeadersNames
+            | Self::Files
+            | Self::FilesNames
+            | Self::PartHeaders
+            | Self::Tx => Shape::Keyed,
+            Self::ArgsCombinedSize
+            | Self::RequestFilename
+            | Self::RequestBasename
+            | Self::RequestUri
+            | Self::RequestUriRaw
+            | Self::RequestLine
+            | Self::RequestMethod
+            | Self::RequestProtocol
+            | Self::RequestBody
+            | Self::RawBody
+            | Self::RequestBodyLength
+            | Self::BodyProcessor
+            | Self::BodyError
+            | Self::BodyErrorMessage
+            | Self::QueryString
+            | Self::FilesCombinedSize
+            | Self::MatchedVar
+            | Self::MatchedVarName
+            | Self::ResponseBody
+            | Self::ResponseStatus
+            | Self::RemoteAddr
+            | Self::UniqueId
+            | Self::ServerName => Shape::Single,
+            Self::MatchedVars | Self::MatchedVarsNames => Shape::Unkeyed,
+            Self::Xml | Self::XmlAttributes => Shape::Xml,
+            Self::StrictError | Self::UnmatchedBoundary => {
+                Shape::Unset("the built-in checks 200002 and 200003 reject malformed bodies")
+            }
+            Self::Ip | Self::Global | Self::Session => {
+                Shape::Unset("persistent collections are not implemented")
+            }
+        }
+    }
+
     /// The phase from which on it stays the same.
     pub(crate) fn settled_in(self) -> u8 {
         match self {
@@ -84,6 +159,7 @@ impl Variable {
             | Self::RequestProtocol
             | Self::QueryString
             | Self::RemoteAddr
+            | Self::ServerName
             | Self::UniqueId => 1,
             Self::ResponseHeaders | Self::ResponseHeadersNames | Self::ResponseStatus => 3,
             Self::ResponseBody => 4,

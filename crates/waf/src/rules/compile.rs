@@ -9,7 +9,7 @@ use crate::{
         draft::{Draft, DraftLink},
         gates::Plan,
         pattern::{needs, pattern},
-        reader::is_among,
+        update::is_among,
     },
     scan::{Bytes, Needs, Scanner},
     seclang::{Control, Disruption, Piece, Selector, SetVariable, Target, Template},
@@ -21,7 +21,7 @@ pub(super) struct Program {
     pub(super) drafts: Vec<Draft>,
     /// Names, and how many rules came before them.
     pub(super) markers: Vec<(String, usize)>,
-    pub(super) defaults: [Defaults; 5],
+    pub(super) warnings: Vec<Problem>,
     /// Values that a rule does not look at, by its place.
     pub(super) allowed: Vec<(usize, Vec<Target>, Option<String>)>,
     pub(super) engine: Option<Engine>,
@@ -31,20 +31,12 @@ pub(super) struct Program {
     pub(super) request_body_bytes_max: Option<usize>,
 }
 
-/// What `SecDefaultAction` says for a phase.
-#[derive(Clone, Copy)]
-pub(super) struct Defaults {
-    pub(super) is_logged: bool,
-    pub(super) refuses: bool,
-    pub(super) status: Option<u16>,
-}
-
 impl Default for Program {
     fn default() -> Program {
         Program {
             drafts: Vec::new(),
             markers: Vec::new(),
-            defaults: [Defaults { is_logged: true, refuses: false, status: None }; 5],
+            warnings: Vec::new(),
             allowed: Vec::new(),
             engine: None,
             looks_at_request_bodies: true,
@@ -110,7 +102,11 @@ pub(super) fn compile(program: Program, library: &dyn Library) -> Result<Rules, 
     if !problems.is_empty() {
         return Err(problems);
     }
+    let mut targets = collections.iter().flat_map(|collection| &collection.targets);
     Ok(Rules {
+        can_enable_blocking: phases.iter().flatten().any(Rule::enables_blocking),
+        needs_raw_body: targets.any(|target| target.variable == Variable::RawBody),
+        warnings: program.warnings,
         phases,
         collections,
         looks,
@@ -165,8 +161,6 @@ struct Compiler<'a> {
 
 impl Compiler<'_> {
     fn rule(&mut self, index: usize, draft: &Draft) -> Result<Rule, String> {
-        let default = &self.program.defaults[usize::from(draft.phase) - 1];
-        let refusal = Refusing::With(draft.status.or(default.status).unwrap_or(403));
         let mut links =
             draft.links.iter().map(|link| self.link(draft, link)).collect::<Result<Vec<_>, _>>()?;
         let allowed = self.program.allowed.iter().filter(|(rule, ..)| *rule == index);
@@ -187,16 +181,19 @@ impl Compiler<'_> {
                 }
             }))
             .collect();
+        // ModSecurity 3 completes the last link first.
+        let controls = draft.links.iter().rev().flat_map(|link| &link.controls);
         Ok(Rule {
             id: draft.id,
             index: index as u32,
             links: links.into(),
-            is_logged: draft.is_logged.unwrap_or(default.is_logged),
+            controls: controls.map(|control| self.control(control)).collect(),
+            is_exemption: draft.is_exemption(),
+            is_logged: draft.is_logged.unwrap_or(true),
             refusing: match draft.disruption {
-                Some(Disruption::Deny) => refusal,
+                Some(Disruption::Deny) => Refusing::With(draft.status.unwrap_or(403)),
                 Some(Disruption::Allow) => Refusing::Allow,
-                Some(Disruption::Block) | None if default.refuses => refusal,
-                _ => Refusing::No,
+                Some(Disruption::Pass | Disruption::Block) | None => Refusing::No,
             },
             next: None,
         })
@@ -210,8 +207,6 @@ impl Compiler<'_> {
             self.literals.push(needs.literals);
             self.literals.len() as u32 - 1
         });
-        let mut effects: Vec<Effect> = link.sets.iter().map(|set| self.set(set)).collect();
-        effects.extend(link.controls.iter().filter_map(|control| self.control(control)));
         Ok(Link {
             look: self.look(wanted, link),
             operator,
@@ -223,7 +218,7 @@ impl Compiler<'_> {
                 .into_iter()
                 .map(|target| Exclusion { target, path: None })
                 .collect(),
-            effects: effects.into(),
+            effects: link.sets.iter().map(|set| self.set(set)).collect(),
         })
     }
 
@@ -281,16 +276,7 @@ impl Compiler<'_> {
             "rx" => (Operator::Pattern(pattern(argument)?), needs(argument)),
             "pm" => phrases(argument.split_whitespace())?,
             "pmfromfile" | "pmf" => {
-                let mut all = Vec::new();
-                for name in argument.split_whitespace() {
-                    all.push(self.library.phrases(name, &draft.source)?);
-                }
-                phrases(
-                    all.iter()
-                        .flat_map(|list| list.lines())
-                        .map(str::trim)
-                        .filter(|line| !line.is_empty() && !line.starts_with('#')),
-                )?
+                phrases(self.lists(argument, draft)?.iter().map(String::as_str))?
             }
             "eq" => (Operator::Compare(Comparison::Equal, text(self)?), nothing()),
             "ge" => (Operator::Compare(Comparison::AtLeast, text(self)?), nothing()),
@@ -313,15 +299,10 @@ impl Compiler<'_> {
                 Operator::BrokenUtf8,
                 Needs { bytes: vec![Bytes::between(0x80, 0xff)], ..nothing() },
             ),
-            "ipmatch" => (
-                Operator::Addresses(
-                    argument
-                        .split(',')
-                        .map(|part| Network::read(part.trim()))
-                        .collect::<Result<_, _>>()?,
-                ),
-                nothing(),
-            ),
+            "ipmatch" => (networks(argument.split(','))?, nothing()),
+            "ipmatchfromfile" | "ipmatchf" => {
+                (networks(self.lists(argument, draft)?.iter().map(String::as_str))?, nothing())
+            }
             // A single word is no SQL.
             "detectsqli" => (Operator::Sql, Needs { bytes: vec![WORD.not()], ..nothing() }),
             // An attack has a tag, or an attribute with a value.
@@ -332,6 +313,19 @@ impl Compiler<'_> {
             "nomatch" => (Operator::Never, nothing()),
             other => return Err(format!("unknown operator @{other}")),
         })
+    }
+
+    /// Returns the entries of the list files that an operator names.
+    fn lists(&self, names: &str, draft: &Draft) -> Result<Vec<String>, String> {
+        let mut entries = Vec::new();
+        for name in names.split_whitespace() {
+            let text = self.library.phrases(name, &draft.source)?;
+            let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim);
+            entries.extend(
+                lines.filter(|it| !it.is_empty() && !it.starts_with('#')).map(String::from),
+            );
+        }
+        Ok(entries)
     }
 
     fn set(&mut self, set: &SetVariable) -> Effect {
@@ -366,10 +360,10 @@ impl Compiler<'_> {
         }
     }
 
-    fn control(&self, control: &Control) -> Option<Effect> {
+    fn control(&self, control: &Control) -> Effect {
         let by_id = |ranges: &[(u32, u32)]| self.rules(|draft| is_among(draft.id, ranges));
         let by_tag = |tag: &str| self.rules(|draft| draft.tags.iter().any(|own| own == tag));
-        Some(match control {
+        match control {
             Control::RemoveById(ranges) => Effect::Remove(by_id(ranges)),
             Control::RemoveByTag(tag) => Effect::Remove(by_tag(tag)),
             Control::RemoveTargetById(ranges, targets) => {
@@ -378,17 +372,12 @@ impl Compiler<'_> {
             Control::RemoveTargetByTag(tag, targets) => {
                 Effect::Exclude(by_tag(tag), targets.as_slice().into())
             }
-            Control::Engine(value) => Effect::Engine(match value.as_str() {
-                "on" => Engine::On,
-                "off" => Engine::Off,
-                _ => Engine::DetectionOnly,
-            }),
+            Control::Engine(engine) => Effect::Engine(*engine),
             Control::BodyProcessor(name) => Effect::BodyProcessor(name.clone()),
             Control::ForceBodyVariable(is_on) => Effect::ForceBodyVariable(*is_on),
             Control::RequestBodyAccess(is_on) => Effect::RequestBodyAccess(*is_on),
             Control::ResponseBodyAccess(is_on) => Effect::ResponseBodyAccess(*is_on),
-            Control::Other => return None,
-        })
+        }
     }
 
     fn rules(&self, admits: impl Fn(&Draft) -> bool) -> Arc<[u32]> {
@@ -410,6 +399,10 @@ const WORD: Bytes = Bytes::between(b'0', b'9')
 /// A target without its selector.
 fn everything(target: &Target) -> Target {
     Target { selector: Selector::All, is_excluded: false, ..target.clone() }
+}
+
+fn networks<'a>(entries: impl Iterator<Item = &'a str>) -> Result<Operator, String> {
+    entries.map(|it| Network::read(it.trim())).collect::<Result<_, _>>().map(Operator::Addresses)
 }
 
 fn phrases<'a>(phrases: impl Iterator<Item = &'a str>) -> Result<(Operator, Needs), String> {

@@ -1,7 +1,12 @@
+use std::ops::Range;
+
 use crate::{
     error::Problem,
-    seclang::{Action, Control, Disruption, SetVariable, Target, actions, operator, targets},
+    seclang::{
+        Action, Control, Disruption, Selector, SetVariable, Target, actions, operator, targets,
+    },
     transform::Step,
+    variable::Variable,
 };
 
 /// A rule as it was written, which later directives may still change.
@@ -11,6 +16,7 @@ pub(crate) struct Draft {
     pub(crate) line: usize,
     pub(crate) id: u32,
     pub(crate) phase: u8,
+    pub(crate) has_phase: bool,
     pub(crate) links: Vec<DraftLink>,
     pub(crate) tags: Vec<String>,
     pub(crate) message: String,
@@ -19,6 +25,7 @@ pub(crate) struct Draft {
     pub(crate) status: Option<u16>,
     pub(crate) skip_after: Option<String>,
     pub(crate) skip: usize,
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -28,6 +35,8 @@ pub(crate) struct DraftLink {
     pub(crate) argument: String,
     pub(crate) is_negated: bool,
     pub(crate) steps: Vec<Step>,
+    /// Without `t:none`, the transformations of `SecDefaultAction` come first.
+    pub(crate) inherits_steps: bool,
     pub(crate) wants_each_step: bool,
     pub(crate) captures: bool,
     pub(crate) sets: Vec<SetVariable>,
@@ -41,6 +50,7 @@ impl Draft {
             line,
             id: 0,
             phase: 2,
+            has_phase: false,
             links: Vec::new(),
             tags: Vec::new(),
             message: String::new(),
@@ -49,6 +59,7 @@ impl Draft {
             status: None,
             skip_after: None,
             skip: 0,
+            warnings: Vec::new(),
         }
     }
 
@@ -64,39 +75,67 @@ impl Draft {
             }
             None => (targets("UNIQUE_ID")?, operator("@unconditionalMatch")),
         };
-        let mut link = DraftLink {
+        self.links.push(DraftLink {
             targets,
             operator: operator.name.to_ascii_lowercase(),
             argument: operator.argument.into(),
             is_negated: operator.is_negated,
             steps: Vec::new(),
+            inherits_steps: true,
             wants_each_step: false,
             captures: false,
             sets: Vec::new(),
             controls: Vec::new(),
-        };
-        let mut is_chained = false;
-        for action in actions(actions_text)? {
-            match action {
-                Action::Transform(step) => link.steps.push(step),
-                Action::NoTransforms => link.steps.clear(),
-                Action::Set(set) => link.sets.push(set),
-                Action::Control(control) => link.controls.push(control),
-                Action::Capture => link.captures = true,
-                Action::MultiMatch => link.wants_each_step = true,
-                Action::Chain => is_chained = true,
-                other => self.apply(other),
+        });
+        let link = self.links.len() - 1;
+        let actions = actions(actions_text, &mut self.warnings)?;
+        let is_chained = actions.iter().any(|action| matches!(action, Action::Chain));
+        for action in actions {
+            if link == 0 || self.accepts_in_chain(&action) {
+                self.apply(action, link);
             }
         }
-        self.links.push(link);
         Ok(is_chained)
     }
 
-    /// Takes in an action of the whole rule.
-    pub(crate) fn apply(&mut self, action: Action) {
+    /// Applies the actions of `SecRuleUpdateActionById`.
+    pub(crate) fn update(&mut self, actions: &[Action], warnings: &mut Vec<String>) {
+        let Some(last) = self.links.len().checked_sub(1) else { return };
+        let own_steps = self.links[0].steps.len();
+        for action in actions.iter().cloned() {
+            match action {
+                // ModSecurity 3 keeps the transformations that the rule has itself.
+                Action::NoTransforms => self.links[0].steps.truncate(own_steps),
+                Action::Chain if last == 0 => warnings.push("an update cannot add chain".into()),
+                // These run only if the whole chain matches.
+                Action::Set(_) | Action::Control(_) => self.apply(action, last),
+                _ => self.apply(action, 0),
+            }
+        }
+    }
+
+    /// Checks an action of a chained rule. It must not silently weaken the first rule of the chain.
+    fn accepts_in_chain(&mut self, action: &Action) -> bool {
+        let (name, is_accepted) = match *action {
+            Action::Id(id) if self.id != 0 && id != self.id => ("id", true),
+            Action::Phase(phase) if self.has_phase && phase != self.phase => {
+                ("phase", phase > self.phase)
+            }
+            Action::Disruption(new) if self.disruption.is_some_and(|first| first != new) => {
+                ("disruptive action", new == Disruption::Deny)
+            }
+            _ => return true,
+        };
+        let outcome = if is_accepted { "replaces that of the first rule" } else { "is ignored" };
+        self.warnings.push(format!("the {name} of a chained rule {outcome}"));
+        is_accepted
+    }
+
+    fn apply(&mut self, action: Action, link: usize) {
+        let link = &mut self.links[link];
         match action {
             Action::Id(id) => self.id = id,
-            Action::Phase(phase) => self.phase = phase,
+            Action::Phase(phase) => (self.phase, self.has_phase) = (phase, true),
             Action::Disruption(disruption) => self.disruption = Some(disruption),
             Action::Status(status) => self.status = Some(status),
             Action::SkipAfter(marker) => self.skip_after = Some(marker),
@@ -104,7 +143,60 @@ impl Draft {
             Action::Log(is_logged) => self.is_logged = Some(is_logged),
             Action::Tag(tag) => self.tags.push(tag),
             Action::Message(message) => self.message = message,
-            _ => {}
+            Action::Transform(step) => link.steps.push(step),
+            Action::NoTransforms => (link.steps, link.inherits_steps) = (Vec::new(), false),
+            Action::Set(set) => link.sets.push(set),
+            Action::Control(control) => link.controls.push(control),
+            Action::Capture => link.captures = true,
+            Action::MultiMatch => link.wants_each_step = true,
+            // The caller adds the next link.
+            Action::Chain => {}
+        }
+    }
+
+    /// Returns `true` if less of the transaction is inspected or blocked after a match.
+    pub(crate) fn is_exemption(&self) -> bool {
+        let mut controls = self.links.iter().flat_map(|link| &link.controls);
+        match self.disruption {
+            Some(Disruption::Deny) => false,
+            Some(Disruption::Allow) => true,
+            Some(Disruption::Pass | Disruption::Block) | None => {
+                self.skip > 0 || self.skip_after.is_some() || controls.any(Control::is_exemption)
+            }
+        }
+    }
+
+    /// Adjusts the variables that rules outside the Core Rule Set use differently.
+    pub(crate) fn adapt_custom_targets(&mut self) {
+        if CORE_IDS.iter().any(|ids| ids.contains(&self.id)) {
+            return;
+        }
+        let is_exemption = self.is_exemption();
+        for link in &mut self.links {
+            // The Core Rule Set expects only unparsed bodies there; ModSecurity 3 supplies all.
+            for target in link.targets.iter_mut().filter(|it| it.variable == Variable::RequestBody)
+            {
+                target.variable = Variable::RawBody;
+            }
+            let is_uri = |it: &Target| it.variable == Variable::RequestUri && !it.is_count;
+            let has_escape = link.argument.split('%').skip(1).any(|rest| !rest.starts_with('{'));
+            if !has_escape || !link.targets.iter().any(is_uri) {
+                continue;
+            }
+            if is_exemption || link.is_negated {
+                self.warnings.push(
+                    "REQUEST_URI is URL-decoded; use REQUEST_URI_RAW to match % escapes".into(),
+                );
+            } else {
+                // A rule against `%2e%2e` was written for the encoded form.
+                let (variable, selector) = (Variable::RequestUriRaw, Selector::All);
+                link.targets.push(Target {
+                    variable,
+                    selector,
+                    is_count: false,
+                    is_excluded: false,
+                });
+            }
         }
     }
 
@@ -113,3 +205,6 @@ impl Draft {
         Problem { source: self.source.clone(), line: self.line, message: of + &message.into() }
     }
 }
+
+/// The IDs that are reserved for the Core Rule Set and its plugins.
+const CORE_IDS: [Range<u32>; 2] = [900_000..1_000_000, 9_000_000..10_000_000];

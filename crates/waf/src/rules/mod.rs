@@ -1,12 +1,19 @@
 //! Rules, compiled once for all requests.
 
 mod compile;
+mod defaults;
 mod draft;
+mod engine_state;
 mod gates;
+mod lint;
 mod names;
 mod pattern;
 mod program;
 mod reader;
+mod update;
+
+#[cfg(test)]
+mod tests;
 
 pub(crate) use names::{CAPTURES, Names};
 pub(crate) use pattern::pattern;

@@ -4,7 +4,10 @@ use crate::scan::Needs;
 
 /// Compiles a pattern. It reads bytes, and `$` is the very end, as the rule set expects.
 pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
-    RegexBuilder::new(&of_bytes(text))
+    if text.split("%{").skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_alphabetic())) {
+        return Err("macros in a pattern are not implemented".into());
+    }
+    RegexBuilder::new(&from_pcre(text))
         .unicode(false)
         .dot_matches_new_line(true)
         .size_limit(PATTERN_BYTES_MAX)
@@ -20,29 +23,79 @@ pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
 pub(super) fn needs(text: &str) -> Needs {
     let mut parser = regex_syntax::ParserBuilder::new();
     let parser = parser.utf8(false).unicode(false).dot_matches_new_line(true);
-    let parsed = parser.build().parse(&of_bytes(text));
+    let parsed = parser.build().parse(&from_pcre(text));
     parsed.map(|parsed| Needs::of(&parsed)).unwrap_or_default()
 }
 
-/// Writes `\x{e2}` as `\xe2`: with braces it would be a character, which takes two bytes.
-fn of_bytes(text: &str) -> String {
+/// Rewrites the syntax to which the `regex` crate gives another meaning than PCRE.
+fn from_pcre(text: &str) -> String {
     let mut output = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(at) = rest.find('\\') {
-        let (before, escape) = rest.split_at(at);
-        output += before;
-        let digits = escape.strip_prefix("\\x{").and_then(|inside| inside.split_once('}'));
-        if let Some((digits, after)) = digits.filter(|(digits, _)| digits.len() == 2) {
-            output += "\\x";
-            output += digits;
-            rest = after;
-            continue;
+    // Inside a character class: the position of its first member in the output.
+    let mut class = None;
+    let mut follows_dash = false;
+    while let Some(letter) = rest.chars().next() {
+        let is_first = class == Some(output.len());
+        let mut length = letter.len_utf8();
+        let mut needs_escape = false;
+        match (letter, class.is_some()) {
+            ('\\', _) => {
+                rest = push_escape(rest, &mut output);
+                follows_dash = false;
+                continue;
+            }
+            ('[', false) => {
+                length += usize::from(rest.starts_with("[^"));
+                class = Some(output.len() + length);
+            }
+            ('{', false) => needs_escape = !is_quantifier(&rest[1..]),
+            ('[', true) => match posix_class_length(rest) {
+                Some(whole) => length = whole,
+                None => needs_escape = true,
+            },
+            (']', true) if !is_first => class = None,
+            // Doubled, these are set operations.
+            ('&' | '~' | ']', true) => needs_escape = true,
+            ('-', true) => needs_escape = is_first || follows_dash,
+            _ => {}
         }
-        let length = escape.chars().take(2).map(char::len_utf8).sum();
-        output += &escape[..length];
-        rest = &escape[length..];
+        follows_dash = letter == '-' && !needs_escape;
+        output.extend(needs_escape.then_some('\\'));
+        output += &rest[..length];
+        rest = &rest[length..];
     }
-    output + rest
+    output
+}
+
+/// Writes the escape sequence at the start of `text`, and returns the rest.
+fn push_escape<'a>(text: &'a str, output: &mut String) -> &'a str {
+    let braced = text.strip_prefix("\\x{").and_then(|inside| inside.split_once('}'));
+    if let Some((digits, after)) = braced {
+        // With braces `\x{e2}` would be a character, which takes two bytes.
+        match digits.len() {
+            2 => *output += &format!("\\x{digits}"),
+            _ => *output += &text[..text.len() - after.len()],
+        }
+        return after;
+    }
+    let (escape, after) = text.split_at(text.chars().take(2).map(char::len_utf8).sum());
+    // These two would be word boundaries.
+    *output += if matches!(escape, "\\<" | "\\>") { &escape[1..] } else { escape };
+    after
+}
+
+/// Returns `true` if the text after a `{` completes a repetition. Otherwise the brace is literal.
+fn is_quantifier(text: &str) -> bool {
+    let after = text.trim_start_matches(|it: char| it.is_ascii_digit() || matches!(it, ',' | ' '));
+    after.starts_with('}')
+        && text[..text.len() - after.len()].contains(|it: char| it.is_ascii_digit())
+}
+
+/// Returns the length of a class such as `[:alpha:]` at the start of the text.
+fn posix_class_length(text: &str) -> Option<usize> {
+    let name = text.strip_prefix("[:")?;
+    let after = name.trim_start_matches(|it: char| it.is_ascii_lowercase() || it == '^');
+    Some(text.len() - after.strip_prefix(":]")?.len())
 }
 
 /// The largest of the rule set takes 4 MiB.
@@ -61,6 +114,11 @@ mod tests {
         };
         check(r"^\x{e2}[\x80-\x{bf}]$", b"\xe2\xa0");
         check(r"^\\x\{e2$", b"\\x{e2");
+        check(r"^\<a\>$", b"<a>");
+        check(r"^\${jndi:{{a{2}}}$", b"${jndi:{{aa}}");
+        check("^[a&&b][a~~b][+--][--9]$", b"&~,.");
+        check("^[[a]b][]a][[:digit:]]$", b"[b]]1");
+        assert!(pattern("%{tx.a}").is_err());
         check("^a.$", b"a\n");
         assert!(!pattern("a$").expect("a pattern").is_match(b"a\n"));
     }

@@ -1,6 +1,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use crate::{
+    error::Problem,
     operator::Operator,
     rules::Names,
     scan::{Bytes, Scanner},
@@ -24,6 +25,12 @@ pub struct Rules {
     pub(crate) messages: HashMap<u32, Arc<str>>,
     /// How many rules were read.
     pub(crate) count: usize,
+    /// A rule has `ctl:ruleEngine=On`.
+    pub(crate) can_enable_blocking: bool,
+    /// A rule inspects [`Variable::RawBody`].
+    pub(crate) needs_raw_body: bool,
+    /// Directives that loaded, but do not have the effect they have in ModSecurity 3.
+    pub warnings: Vec<Problem>,
     /// What `SecRuleEngine` says, if anything.
     pub engine: Option<Engine>,
     pub looks_at_request_bodies: bool,
@@ -47,16 +54,37 @@ pub enum Engine {
     Off,
 }
 
+impl Engine {
+    pub(crate) fn named(name: &str) -> Option<Engine> {
+        match name.to_ascii_lowercase().as_str() {
+            "on" => Some(Self::On),
+            "detectiononly" => Some(Self::DetectionOnly),
+            "off" => Some(Self::Off),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Rule {
     pub(crate) id: u32,
     /// Its place among all rules that were read.
     pub(crate) index: u32,
     pub(crate) links: Box<[Link]>,
+    /// The `ctl` actions of all links, which apply only if the whole chain matches.
+    pub(crate) controls: Box<[Effect]>,
+    /// Less of the transaction is inspected or blocked after a match.
+    pub(crate) is_exemption: bool,
     pub(crate) is_logged: bool,
     pub(crate) refusing: Refusing,
     /// The rule of this phase that follows if it matches.
     pub(crate) next: Option<u32>,
+}
+
+impl Rule {
+    pub(crate) fn enables_blocking(&self) -> bool {
+        self.controls.iter().any(|control| matches!(control, Effect::Engine(Engine::On)))
+    }
 }
 
 /// What becomes of a request that a rule matches.

@@ -5,9 +5,16 @@ use crate::{
     rules::{
         Engine, Rules,
         compile::{Program, compile},
+        defaults::DefaultActions,
         draft::Draft,
+        engine_state::EngineState,
+        lint,
+        update::{Edit, RuleFilter, Update},
     },
-    seclang::{Disruption, Line, Target, actions, id_ranges, lines, targets},
+    seclang::{
+        Line, actions, check_other, exclusions, id_ranges, is_directive, lines, switch, targets,
+    },
+    transform::percent_decoded,
 };
 
 /// A text of rules, and the name under which people know it.
@@ -22,7 +29,7 @@ pub trait Library {
     /// What `Include` names, which may be several files.
     fn include(&self, pattern: &str, from: &str) -> Result<Vec<Source>, String>;
 
-    /// The list that `@pmFromFile` names.
+    /// The list that `@pmFromFile` or `@ipMatchFromFile` names.
     fn phrases(&self, name: &str, from: &str) -> Result<String, String>;
 }
 
@@ -49,17 +56,18 @@ impl Rules {
         settings: &Settings,
     ) -> Result<Rules, Vec<Problem>> {
         let mut reader = Reader::new(library);
-        for source in sources {
-            reader.read(source, 0);
-        }
-        if let Some(open) = reader.open.take() {
-            reader.problems.push(open.problem("its chain lacks the last rule"));
-        }
-        for allowance in &settings.allow {
-            reader.allow(allowance);
-        }
-        let Reader { problems, program, .. } = reader;
-        if problems.is_empty() { compile(program, library) } else { Err(problems) }
+        sources.iter().for_each(|source| reader.read(source));
+        settings.allow.iter().for_each(|allowance| reader.allow(allowance));
+        compile(reader.finish()?, library)
+    }
+
+    /// Returns `true` if the sources explicitly disable blocking, even if they fail to load.
+    ///
+    /// That takes `SecRuleEngine DetectionOnly` or `Off`, and nothing that could override it.
+    pub fn is_detection_only(sources: &[Source], library: &dyn Library) -> bool {
+        let mut reader = Reader::new(library);
+        sources.iter().for_each(|source| reader.read(source));
+        reader.engine.is_detection_only()
     }
 }
 
@@ -70,6 +78,13 @@ struct Reader<'a> {
     /// A rule whose chain goes on.
     open: Option<Draft>,
     ids: HashMap<u32, usize>,
+    defaults: DefaultActions,
+    /// With the source and line of each.
+    updates: Vec<(Update, String, usize)>,
+    engine: EngineState,
+    has_response_types: bool,
+    /// The names of the sources that are being read, outermost first.
+    includes: Vec<String>,
 }
 
 impl<'a> Reader<'a> {
@@ -80,26 +95,56 @@ impl<'a> Reader<'a> {
             program: Program::default(),
             open: None,
             ids: HashMap::new(),
+            defaults: DefaultActions::default(),
+            updates: Vec::new(),
+            engine: EngineState::default(),
+            has_response_types: false,
+            includes: Vec::new(),
         }
     }
 
-    fn read(&mut self, source: &Source, depth: usize) {
+    fn read(&mut self, source: &Source) {
+        let at = |line, message| Problem { source: source.name.clone(), line, message };
+        self.includes.push(source.name.clone());
         for line in lines(&source.text) {
-            let (number, result) = match line {
-                Ok(line) => (line.number, self.directive(source, &line, depth)),
-                Err((number, message)) => (number, Err(message)),
-            };
-            if let Err(message) = result {
-                self.problems.push(Problem { source: source.name.clone(), line: number, message });
+            match line {
+                Ok(line) => {
+                    let mut warnings = Vec::new();
+                    self.engine.on_line(&line);
+                    if let Err(message) = self.directive(source, &line, &mut warnings) {
+                        self.engine.on_invalid(&line);
+                        self.problems.push(at(line.number, message));
+                    }
+                    self.program
+                        .warnings
+                        .extend(warnings.into_iter().map(|it| at(line.number, it)));
+                }
+                Err((number, message)) => {
+                    self.engine.on_unreadable();
+                    self.problems.push(at(number, message));
+                }
             }
         }
+        self.includes.pop();
+        // In a truncated file, the chain would swallow the first rule of the next file.
+        if let Some(open) = self.open.take() {
+            self.problems.push(open.problem("its chain lacks the last rule"));
+        }
     }
 
-    fn directive(&mut self, source: &Source, line: &Line, depth: usize) -> Result<(), String> {
-        let arguments: Vec<&str> = line.arguments.iter().map(String::as_str).collect();
-        let first = arguments.first().copied().unwrap_or_default();
-        let is_on = first.eq_ignore_ascii_case("on");
-        match (line.directive.to_ascii_lowercase().as_str(), arguments.as_slice()) {
+    fn directive(
+        &mut self,
+        source: &Source,
+        line: &Line,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), String> {
+        let name = line.directive.to_ascii_lowercase();
+        let arguments = arguments(line, warnings)?;
+        if let Some(update) = update(&name, &arguments, warnings)? {
+            self.updates.push((update, source.name.clone(), line.number));
+            return Ok(());
+        }
+        match (name.as_str(), arguments.as_slice()) {
             ("secrule", [targets, operator]) => {
                 self.rule(source, line, Some((targets, operator)), "")?
             }
@@ -110,75 +155,60 @@ impl<'a> Reader<'a> {
             ("secmarker", [name]) => {
                 self.program.markers.push((name.to_string(), self.program.drafts.len()))
             }
-            ("secdefaultaction", [text]) => self.default_action(text)?,
-            ("secruleupdatetargetbyid", [ids, text, ..]) => {
-                let (ids, targets) = (id_ranges(ids)?, targets(text)?);
-                self.update(|draft| is_among(draft.id, &ids), |draft| add_targets(draft, &targets));
+            ("secdefaultaction", [text]) => self.defaults.set(actions(text, warnings)?, warnings),
+            ("include", [pattern]) => self.include(pattern, source)?,
+            ("secruleengine", [value]) => {
+                let engine = Engine::named(value).ok_or_else(|| {
+                    format!("SecRuleEngine is On, DetectionOnly or Off, not {value:?}")
+                })?;
+                self.engine.on_engine(engine);
+                self.program.engine = Some(engine);
             }
-            ("secruleupdatetargetbytag", [tag, text, ..]) => {
-                let targets = targets(text)?;
-                self.update(
-                    |draft| draft.tags.iter().any(|own| own == tag),
-                    |draft| add_targets(draft, &targets),
-                );
+            ("secrequestbodyaccess", [value]) => {
+                self.program.looks_at_request_bodies = switch(&line.directive, value, warnings)
             }
-            ("secruleupdateactionbyid", [ids, text]) => {
-                let (ids, actions) = (id_ranges(ids)?, actions(text)?);
-                self.update(
-                    |draft| is_among(draft.id, &ids),
-                    |draft| actions.iter().cloned().for_each(|action| draft.apply(action)),
-                );
+            ("secresponsebodyaccess", [value]) => {
+                self.program.looks_at_response_bodies = switch(&line.directive, value, warnings)
             }
-            ("secruleremovebyid", ids) => {
-                let ids = id_ranges(&ids.join(" "))?;
-                self.update(|draft| is_among(draft.id, &ids), |draft| draft.links.clear());
-            }
-            ("secruleremovebytag", [tag]) => self.update(
-                |draft| draft.tags.iter().any(|own| own == tag),
-                |draft| draft.links.clear(),
-            ),
-            ("secruleremovebymsg", [message]) => {
-                self.update(|draft| draft.message == *message, |draft| draft.links.clear())
-            }
-            ("include", [pattern]) if depth < INCLUDES_MAX => {
-                for included in self.library.include(pattern, &source.name)? {
-                    self.read(&included, depth + 1);
-                }
-            }
-            ("include", _) => return Err("Include goes in circles".into()),
-            ("secruleengine", [_]) => {
-                self.program.engine = Some(match first.to_ascii_lowercase().as_str() {
-                    "on" => Engine::On,
-                    "detectiononly" => Engine::DetectionOnly,
-                    "off" => Engine::Off,
-                    _ => {
-                        return Err(format!(
-                            "SecRuleEngine is On, DetectionOnly or Off, not {first:?}"
-                        ));
-                    }
-                });
-            }
-            ("secrequestbodyaccess", [_]) => self.program.looks_at_request_bodies = is_on,
-            ("secresponsebodyaccess", [_]) => self.program.looks_at_response_bodies = is_on,
-            ("secresponsebodymimetype", types) => {
-                self.program.response_types =
-                    types.iter().map(|name| name.to_ascii_lowercase()).collect()
-            }
+            ("secresponsebodymimetype", types) => self.add_response_types(types, warnings),
+            ("secresponsebodymimetypesclear", []) => self.program.response_types.clear(),
             ("secrequestbodylimit", [limit]) => {
-                self.program.request_body_bytes_max =
-                    Some(limit.parse().map_err(|_| format!("{limit:?} is no number of bytes"))?);
+                let bytes: usize =
+                    limit.parse().map_err(|_| format!("{limit:?} is no number of bytes"))?;
+                if bytes > BODY_BYTES_MAX {
+                    warnings.push(format!("SecRequestBodyLimit is capped at {BODY_BYTES_MAX}"));
+                }
+                self.program.request_body_bytes_max = Some(bytes.min(BODY_BYTES_MAX));
             }
-            (name, _) if WITHOUT_EFFECT.iter().any(|known| known.eq_ignore_ascii_case(name)) => {}
-            (name, _) if KNOWN.iter().any(|known| known.eq_ignore_ascii_case(name)) => {
-                return Err(format!(
-                    "{} has {} arguments, which is not how it is written",
-                    line.directive,
-                    arguments.len()
-                ));
-            }
-            _ => return Err(unknown(&line.directive)),
+            (_, arguments) => warnings.extend(check_other(&line.directive, arguments)?),
         }
         Ok(())
+    }
+
+    fn include(&mut self, pattern: &str, from: &Source) -> Result<(), String> {
+        for included in self.library.include(pattern, &from.name)? {
+            if self.includes.len() > INCLUDES_MAX || self.includes.contains(&included.name) {
+                return Err("Include goes in circles".into());
+            }
+            self.read(&included);
+        }
+        Ok(())
+    }
+
+    /// The first directive replaces the default types, and later ones add to it.
+    fn add_response_types(&mut self, types: &[&str], warnings: &mut Vec<String>) {
+        if types.is_empty() {
+            return warnings.push("SecResponseBodyMimeType without a type has no effect".into());
+        }
+        if !std::mem::replace(&mut self.has_response_types, true) {
+            self.program.response_types.clear();
+        }
+        for name in types.iter().flat_map(|it| it.split_whitespace()) {
+            if !name.contains('/') || name.contains([',', ';', '*']) {
+                warnings.push(format!("{name:?} is no media type and matches no response"));
+            }
+            self.program.response_types.push(name.to_ascii_lowercase());
+        }
     }
 
     fn rule(
@@ -200,147 +230,110 @@ impl<'a> Reader<'a> {
         if draft.id == 0 {
             return Err("a rule needs an id".into());
         }
-        if let Some(before) = self.ids.insert(draft.id, self.program.drafts.len()) {
-            let before = &self.program.drafts[before];
+        if let Some(before) = self.ids.get(&draft.id) {
+            let before = &self.program.drafts[*before];
             return Err(format!(
                 "rule {} is already in {}:{}",
                 draft.id, before.source, before.line
             ));
         }
+        self.ids.insert(draft.id, self.program.drafts.len());
         self.program.drafts.push(draft);
         Ok(())
     }
 
-    fn default_action(&mut self, text: &str) -> Result<(), String> {
-        let mut draft = Draft::new("", 0);
-        actions(text)?.into_iter().for_each(|action| draft.apply(action));
-        let default = &mut self.program.defaults[usize::from(draft.phase) - 1];
-        default.is_logged = draft.is_logged.unwrap_or(true);
-        default.refuses = draft.disruption == Some(Disruption::Deny);
-        default.status = draft.status;
-        Ok(())
-    }
-
-    fn update(&mut self, admits: impl Fn(&Draft) -> bool, change: impl Fn(&mut Draft)) {
-        self.program.drafts.iter_mut().filter(|draft| admits(draft)).for_each(change);
-    }
-
     fn allow(&mut self, allowance: &Allowance) {
+        let at = |message| Problem { source: "allow".into(), line: 0, message };
         let result = match self.ids.get(&allowance.id) {
             None => Err(format!("there is no rule {}", allowance.id)),
             Some(_) if allowance.place.is_empty() => Ok(Vec::new()),
-            Some(_) => targets(&allowance.place),
+            Some(_) => exclusions(&allowance.place),
         };
         match result {
-            Ok(targets) => self.program.allowed.push((
-                self.ids[&allowance.id],
-                targets,
-                allowance.path.clone(),
-            )),
-            Err(message) => {
-                self.problems.push(Problem { source: "allow".into(), line: 0, message })
+            Ok(targets) => {
+                self.program.warnings.extend(targets.iter().filter_map(lint::target).map(at));
+                // It is compared with the decoded path.
+                let path = allowance.path.as_ref();
+                let path =
+                    path.map(|it| String::from_utf8_lossy(&percent_decoded(it.as_bytes())).into());
+                self.program.allowed.push((self.ids[&allowance.id], targets, path));
             }
+            Err(message) => self.problems.push(at(message)),
         }
     }
-}
 
-fn add_targets(draft: &mut Draft, targets: &[Target]) {
-    if let Some(link) = draft.links.first_mut() {
-        link.targets.extend(targets.iter().cloned());
-    }
-}
-
-pub(super) fn is_among(id: u32, ranges: &[(u32, u32)]) -> bool {
-    ranges.iter().any(|(first, last)| (*first..=*last).contains(&id))
-}
-
-fn unknown(directive: &str) -> String {
-    let nearest = KNOWN
-        .iter()
-        .chain(WITHOUT_EFFECT)
-        .min_by_key(|known| distance(&known.to_ascii_lowercase(), &directive.to_ascii_lowercase()));
-    match nearest.filter(|known| {
-        distance(&known.to_ascii_lowercase(), &directive.to_ascii_lowercase())
-            <= 1 + known.len() / 4
-    }) {
-        Some(nearest) => format!("unknown directive {directive:?}, is it {nearest}?"),
-        None => format!("unknown directive {directive:?}"),
-    }
-}
-
-/// How many letters to change, add or leave out to get from one word to the other.
-fn distance(from: &str, to: &str) -> usize {
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (at, letter) in from.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = at + 1;
-        for (index, other) in to.bytes().enumerate() {
-            let changed = diagonal + usize::from(letter != other);
-            diagonal = row[index + 1];
-            row[index + 1] = changed.min(row[index] + 1).min(diagonal + 1);
+    /// Applies the directives that change other rules, and checks the result.
+    fn finish(self) -> Result<Program, Vec<Problem>> {
+        let Reader { problems, mut program, defaults, updates, .. } = self;
+        if !problems.is_empty() {
+            return Err(problems);
         }
+        for (update, source, line) in updates {
+            let at = |message| Problem { source: source.clone(), line, message };
+            program.warnings.extend(update.apply(&mut program.drafts).into_iter().map(at));
+        }
+        for draft in program.drafts.iter_mut().filter(|draft| !draft.links.is_empty()) {
+            defaults.apply(draft);
+            draft.adapt_custom_targets();
+            program.warnings.extend(lint::rule(draft).into_iter().map(|it| draft.problem(it)));
+        }
+        program.warnings.dedup();
+        Ok(program)
     }
-    row[to.len()]
+}
+
+/// Returns the arguments of a directive, without a trailing comment.
+fn arguments<'a>(line: &'a Line, warnings: &mut Vec<String>) -> Result<Vec<&'a str>, String> {
+    let mut arguments: Vec<&str> = line.arguments.iter().map(String::as_str).collect();
+    let count = if line.directive.eq_ignore_ascii_case("SecRule") { 3 } else { 1 };
+    // YAML's folded scalars join lines, which would turn directives into ignored arguments.
+    if let Some(name) = arguments.iter().skip(count).find(|word| is_directive(word)) {
+        return Err(format!("{name} must begin a line of its own"));
+    }
+    if let Some(comment) = arguments.iter().skip(count).position(|word| word.starts_with('#')) {
+        arguments.truncate(count + comment);
+    }
+    if arguments.iter().any(|word| word.contains(char::REPLACEMENT_CHARACTER)) {
+        warnings.push("bytes that are not UTF-8 were replaced with U+FFFD".into());
+    }
+    Ok(arguments)
+}
+
+/// Parses a directive that changes other rules. Returns `None` for any other.
+fn update(
+    name: &str,
+    arguments: &[&str],
+    warnings: &mut Vec<String>,
+) -> Result<Option<Update>, String> {
+    let mut added = |text: &str, replaced: &[&str]| {
+        if !replaced.is_empty() {
+            warnings.push("replacing a target is not implemented; the rule keeps it".into());
+        }
+        targets(text).map(Edit::Targets)
+    };
+    let (filter, edit) = match (name, arguments) {
+        ("secruleupdatetargetbyid", [ids, text, rest @ ..]) => {
+            (RuleFilter::Ids(id_ranges(ids)?), added(text, rest)?)
+        }
+        ("secruleupdatetargetbytag", [tag, text, rest @ ..]) => {
+            (RuleFilter::Tag(tag.to_string()), added(text, rest)?)
+        }
+        ("secruleupdatetargetbymsg", [message, text, rest @ ..]) => {
+            (RuleFilter::Message(message.to_string()), added(text, rest)?)
+        }
+        ("secruleupdateactionbyid", [ids, text]) => {
+            (RuleFilter::Ids(id_ranges(ids)?), Edit::Actions(actions(text, warnings)?))
+        }
+        ("secruleremovebyid", ids) => (RuleFilter::Ids(id_ranges(&ids.join(" "))?), Edit::Remove),
+        ("secruleremovebytag", [tag]) => (RuleFilter::Tag(tag.to_string()), Edit::Remove),
+        ("secruleremovebymsg", [message]) => {
+            (RuleFilter::Message(message.to_string()), Edit::Remove)
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(Update { filter, edit }))
 }
 
 const INCLUDES_MAX: usize = 16;
-
-const KNOWN: &[&str] = &[
-    "SecRule",
-    "SecAction",
-    "SecMarker",
-    "SecDefaultAction",
-    "SecRuleUpdateTargetById",
-    "SecRuleUpdateTargetByTag",
-    "SecRuleUpdateActionById",
-    "SecRuleRemoveById",
-    "SecRuleRemoveByTag",
-    "SecRuleRemoveByMsg",
-    "Include",
-    "SecRuleEngine",
-    "SecRequestBodyAccess",
-    "SecRequestBodyLimit",
-    "SecResponseBodyAccess",
-    "SecResponseBodyMimeType",
-];
-
-/// What is logged, stored or limited elsewhere.
-const WITHOUT_EFFECT: &[&str] = &[
-    "SecArgumentSeparator",
-    "SecArgumentsLimit",
-    "SecAuditEngine",
-    "SecAuditLog",
-    "SecAuditLog2",
-    "SecAuditLogDir",
-    "SecAuditLogDirMode",
-    "SecAuditLogFileMode",
-    "SecAuditLogFormat",
-    "SecAuditLogParts",
-    "SecAuditLogRelevantStatus",
-    "SecAuditLogStorageDir",
-    "SecAuditLogType",
-    "SecCollectionTimeout",
-    "SecComponentSignature",
-    "SecCookieFormat",
-    "SecDataDir",
-    "SecDebugLog",
-    "SecDebugLogLevel",
-    "SecPcreMatchLimit",
-    "SecPcreMatchLimitRecursion",
-    "SecRequestBodyInMemoryLimit",
-    "SecRequestBodyJsonDepthLimit",
-    "SecRequestBodyLimitAction",
-    "SecRequestBodyNoFilesLimit",
-    "SecResponseBodyLimit",
-    "SecResponseBodyLimitAction",
-    "SecServerSignature",
-    "SecStatusEngine",
-    "SecTmpDir",
-    "SecTmpSaveUploadedFiles",
-    "SecUnicodeMapFile",
-    "SecUploadDir",
-    "SecUploadFileLimit",
-    "SecUploadFileMode",
-    "SecUploadKeepFiles",
-    "SecXmlExternalEntity",
-];
+/// ModSecurity's own maximum.
+const BODY_BYTES_MAX: usize = 1 << 30;

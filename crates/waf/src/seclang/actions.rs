@@ -1,5 +1,5 @@
 use crate::{
-    seclang::{Target, Template, targets},
+    seclang::{Control, Template},
     transform::Step,
 };
 
@@ -23,8 +23,6 @@ pub(crate) enum Action {
     Tag(String),
     Message(String),
     Control(Control),
-    /// Of no meaning here: texts for an audit log, and the like.
-    Other,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,30 +43,40 @@ pub(crate) enum SetVariable {
     Remove(Template),
 }
 
-#[derive(Clone, Debug)]
-pub(crate) enum Control {
-    RemoveById(Vec<(u32, u32)>),
-    RemoveByTag(String),
-    RemoveTargetById(Vec<(u32, u32)>, Vec<Target>),
-    RemoveTargetByTag(String, Vec<Target>),
-    Engine(String),
-    BodyProcessor(String),
-    ForceBodyVariable(bool),
-    RequestBodyAccess(bool),
-    ResponseBodyAccess(bool),
-    Other,
+/// Parses a list of actions. Harmless ones are omitted; unimplemented ones add to `warnings`.
+pub(crate) fn actions(text: &str, warnings: &mut Vec<String>) -> Result<Vec<Action>, String> {
+    let mut actions = Vec::new();
+    for part in split(text).into_iter().filter(|part| !part.is_empty()) {
+        let (name, value) = part.split_once(':').unwrap_or((part, ""));
+        let (name, value) = (name.trim(), value.trim());
+        check_value(name, value, warnings)?;
+        actions.extend(action(name, unquoted(value), warnings)?);
+    }
+    Ok(actions)
 }
 
-/// Reads the list of actions.
-pub(crate) fn actions(text: &str) -> Result<Vec<Action>, String> {
-    split(text).iter().filter(|part| !part.is_empty()).map(|part| action(part)).collect()
+/// Detects a missing comma or a stray quote, which turns the following actions into a value.
+fn check_value(name: &str, value: &str, warnings: &mut Vec<String>) -> Result<(), String> {
+    let quotes = value.matches('\'').count() - value.matches("\\'").count();
+    let hides_actions = match quotes {
+        0 => false,
+        2 => value.starts_with('\'') && !value.ends_with('\''),
+        _ => value.contains(','),
+    };
+    if hides_actions {
+        return Err(format!("a quote or comma is missing in the value of {name}: {value:?}"));
+    }
+    if !value.is_empty() && WITHOUT_VALUE.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+        warnings.push(format!("{name} takes no value; {value:?} is ignored"));
+    } else if quotes == 0 && value.contains(char::is_whitespace) {
+        warnings.push(format!("all of {value:?} is the value of {name}; quote it or add a comma"));
+    }
+    Ok(())
 }
 
-fn action(text: &str) -> Result<Action, String> {
-    let (name, value) = text.split_once(':').unwrap_or((text, ""));
-    let (name, value) = (name.trim(), unquoted(value.trim()));
+fn action(name: &str, value: String, warnings: &mut Vec<String>) -> Result<Option<Action>, String> {
     let number = || value.parse::<u32>().map_err(|_| format!("{name} is no number: {value:?}"));
-    Ok(match name.to_ascii_lowercase().as_str() {
+    Ok(Some(match name.to_ascii_lowercase().as_str() {
         "id" => Action::Id(number()?),
         "phase" => Action::Phase(match value.as_str() {
             "request" | "2" => 2,
@@ -80,8 +88,17 @@ fn action(text: &str) -> Result<Action, String> {
         }),
         "block" => Action::Disruption(Disruption::Block),
         "pass" => Action::Disruption(Disruption::Pass),
-        "deny" | "drop" | "redirect" => Action::Disruption(Disruption::Deny),
-        "allow" => Action::Disruption(Disruption::Allow),
+        "deny" | "drop" => Action::Disruption(Disruption::Deny),
+        "redirect" => {
+            warnings.push("redirect acts as deny and sends no Location header".into());
+            Action::Disruption(Disruption::Deny)
+        }
+        "allow" => {
+            if !value.eq_ignore_ascii_case("phase") {
+                warnings.push("allow acts as allow:phase; later phases still run".into());
+            }
+            Action::Disruption(Disruption::Allow)
+        }
         "status" => Action::Status(
             value
                 .parse()
@@ -91,7 +108,7 @@ fn action(text: &str) -> Result<Action, String> {
         ),
         "t" if value.eq_ignore_ascii_case("none") => Action::NoTransforms,
         "t" => Action::Transform(Step::named(&value)?),
-        "setvar" => set_variable(&value)?,
+        "setvar" => return Ok(set_variable(&value, warnings)?.map(Action::Set)),
         "skipafter" => Action::SkipAfter(value),
         "skip" => Action::Skip(number()? as usize),
         "chain" => Action::Chain,
@@ -101,93 +118,32 @@ fn action(text: &str) -> Result<Action, String> {
         "nolog" => Action::Log(false),
         "tag" => Action::Tag(value),
         "msg" => Action::Message(value),
-        "ctl" => Action::Control(control(&value)?),
-        "auditlog"
-        | "noauditlog"
-        | "logdata"
-        | "severity"
-        | "ver"
-        | "rev"
-        | "maturity"
-        | "accuracy"
-        | "initcol"
-        | "expirevar"
-        | "sanitisearg"
-        | "sanitisematched"
-        | "sanitiserequestheader"
-        | "sanitiseresponseheader"
-        | "xmlns"
-        | "setuid"
-        | "setsid"
-        | "setrsc" => Action::Other,
+        "ctl" => return Ok(Control::parse(&value, warnings)?.map(Action::Control)),
+        known if HARMLESS.contains(&known) => return Ok(None),
         _ => return Err(format!("unknown action {name:?}")),
-    })
+    }))
 }
 
-fn set_variable(text: &str) -> Result<Action, String> {
+fn set_variable(text: &str, warnings: &mut Vec<String>) -> Result<Option<SetVariable>, String> {
     let (is_removed, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest));
     let (name, value) = text.split_once('=').unwrap_or((text, "1"));
-    let Some(name) =
-        name.get(..3).filter(|start| start.eq_ignore_ascii_case("tx.")).map(|_| &name[3..])
-    else {
-        return Ok(Action::Other);
+    let lowercase = name.to_ascii_lowercase();
+    let Some(key) = lowercase.strip_prefix("tx.").or_else(|| lowercase.strip_prefix("tx:")) else {
+        warnings
+            .push(format!("setvar:{name} has no effect: only the collection TX is implemented"));
+        return Ok(None);
     };
-    let name = Template::read(&name.to_ascii_lowercase())?;
-    Ok(Action::Set(match value.as_bytes().first() {
+    if key.contains(char::is_whitespace) {
+        warnings.push(format!("the variable name {name:?} of setvar includes whitespace"));
+    }
+    let name = Template::read(key)?;
+    let value = value.strip_prefix('\'').and_then(|it| it.strip_suffix('\'')).unwrap_or(value);
+    Ok(Some(match value.as_bytes().first() {
         _ if is_removed => SetVariable::Remove(name),
         Some(b'+') => SetVariable::Add(name, Template::read(&value[1..])?),
         Some(b'-') => SetVariable::Subtract(name, Template::read(&value[1..])?),
         _ => SetVariable::Assign(name, Template::read(value)?),
     }))
-}
-
-fn control(text: &str) -> Result<Control, String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("ctl:{text} has no value"))?;
-    let is_on = value.eq_ignore_ascii_case("on");
-    Ok(match name.to_ascii_lowercase().as_str() {
-        "ruleremovebyid" => Control::RemoveById(id_ranges(value)?),
-        "ruleremovebytag" => Control::RemoveByTag(value.into()),
-        "ruleremovetargetbyid" => {
-            let (ids, target) = controls_target(value)?;
-            Control::RemoveTargetById(id_ranges(ids)?, target)
-        }
-        "ruleremovetargetbytag" => {
-            let (tag, target) = controls_target(value)?;
-            Control::RemoveTargetByTag(tag.into(), target)
-        }
-        "ruleengine" => Control::Engine(value.to_ascii_lowercase()),
-        "requestbodyprocessor" => Control::BodyProcessor(value.to_ascii_uppercase()),
-        "forcerequestbodyvariable" => Control::ForceBodyVariable(is_on),
-        "requestbodyaccess" => Control::RequestBodyAccess(is_on),
-        "responsebodyaccess" => Control::ResponseBodyAccess(is_on),
-        "auditengine"
-        | "auditlogparts"
-        | "debugloglevel"
-        | "responsebodyprocessor"
-        | "hashengine"
-        | "hashenforcement" => Control::Other,
-        _ => return Err(format!("unknown setting {name:?} of ctl")),
-    })
-}
-
-/// `942100;ARGS:q` and such.
-fn controls_target(text: &str) -> Result<(&str, Vec<Target>), String> {
-    let (of, target) = text.split_once(';').ok_or_else(|| format!("{text:?} names no target"))?;
-    Ok((of.trim(), targets(target)?))
-}
-
-/// Reads `942100 942110-942130`, with spaces or commas.
-pub(crate) fn id_ranges(text: &str) -> Result<Vec<(u32, u32)>, String> {
-    let number = |text: &str| {
-        text.trim().parse::<u32>().map_err(|_| format!("{text:?} is no rule's number"))
-    };
-    text.split([',', ' '])
-        .filter(|part| !part.is_empty())
-        .map(|part| match part.split_once('-') {
-            Some((first, last)) => Ok((number(first)?, number(last)?)),
-            None => number(part).map(|id| (id, id)),
-        })
-        .collect()
 }
 
 /// Splits at commas outside single quotes.
@@ -214,6 +170,44 @@ fn unquoted(text: &str) -> String {
     inside.replace("\\'", "'")
 }
 
+/// Actions that do not decide whether a request is allowed.
+const HARMLESS: [&str; 18] = [
+    // Metadata and the audit log.
+    "accuracy",
+    "auditlog",
+    "logdata",
+    "maturity",
+    "noauditlog",
+    "rev",
+    "sanitisearg",
+    "sanitisematched",
+    "sanitiserequestheader",
+    "sanitiseresponseheader",
+    "severity",
+    "ver",
+    // These only prepare persistent collections and XPath. Rules that use either get a warning.
+    "expirevar",
+    "initcol",
+    "setrsc",
+    "setsid",
+    "setuid",
+    "xmlns",
+];
+
+const WITHOUT_VALUE: [&str; 11] = [
+    "auditlog",
+    "block",
+    "capture",
+    "chain",
+    "deny",
+    "drop",
+    "log",
+    "multimatch",
+    "noauditlog",
+    "nolog",
+    "pass",
+];
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -225,6 +219,6 @@ mod tests {
 
     #[test]
     fn unknown_actions_are_errors() {
-        assert!(actions("id:1,pas").is_err());
+        assert!(actions("id:1,pas", &mut Vec::new()).is_err());
     }
 }

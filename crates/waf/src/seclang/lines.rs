@@ -12,8 +12,10 @@ pub(crate) fn lines(text: &str) -> Vec<Result<Line, (usize, String)>> {
     let mut read = Vec::new();
     let mut open = String::new();
     let mut start = 0;
-    for (index, line) in text.lines().enumerate() {
-        let line = line.trim();
+    let text = text.replace("\r\n", "\n");
+    for (index, line) in text.split(['\n', '\r']).enumerate() {
+        // Files that were concatenated have a byte order mark on later lines too.
+        let line = line.trim_start_matches('\u{feff}').trim();
         if open.is_empty() {
             start = index + 1;
         }

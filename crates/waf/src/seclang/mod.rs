@@ -1,13 +1,19 @@
 //! Reads SecLang, the language of ModSecurity's rules: lines, then directives, then the parts of a rule.
+//!
+//! Every word is implemented, is on a list named `HARMLESS`, produces a warning, or is an error.
 
 mod actions;
+mod control;
+mod directives;
 mod lines;
 mod rule;
 mod targets;
 mod template;
 
-pub(crate) use actions::{Action, Control, Disruption, SetVariable, actions, id_ranges};
+pub(crate) use actions::{Action, Disruption, SetVariable, actions};
+pub(crate) use control::{Control, id_ranges, switch};
+pub(crate) use directives::{check_other, is_directive};
 pub(crate) use lines::{Line, lines};
 pub(crate) use rule::operator;
-pub(crate) use targets::{Selector, Target, targets};
+pub(crate) use targets::{Selector, Target, exact_selector, exclusions, targets};
 pub(crate) use template::{Piece, Template};

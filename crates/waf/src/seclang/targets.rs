@@ -13,6 +13,15 @@ pub(crate) struct Target {
     pub(crate) is_excluded: bool,
 }
 
+impl Target {
+    /// Returns `true` if the text begins with the name of a variable, in upper case.
+    pub(crate) fn starts_with_variable(text: &str) -> bool {
+        let text = text.trim_start().trim_start_matches(['!', '&']);
+        let name = text.split([':', '.', '|', ',']).next().unwrap_or_default();
+        Variable::named(name).is_ok_and(|variable| variable.name() == name)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Selector {
     All,
@@ -33,43 +42,69 @@ impl Selector {
 
 /// Reads `ARGS|!ARGS:/^x/|&REQUEST_HEADERS:Host`.
 pub(crate) fn targets(text: &str) -> Result<Vec<Target>, String> {
-    split(text).into_iter().map(target).collect()
+    split(text).into_iter().map(|text| target(text.trim())).collect()
+}
+
+/// Parses targets that are exclusions even without `!`, as in `ctl` and the option `allow`.
+pub(crate) fn exclusions(text: &str) -> Result<Vec<Target>, String> {
+    let excluded = |text: &str| target(&format!("!{}", text.trim().trim_start_matches('!')));
+    split(text).into_iter().map(excluded).collect()
+}
+
+/// Returns a selector that matches exactly this name, or `None` if the name itself is one.
+///
+/// Clients choose names, and operators copy them into exclusions: `x|ARGS` must not become two targets.
+pub(crate) fn exact_selector(name: &[u8]) -> Option<String> {
+    let is_literal = std::str::from_utf8(name).is_ok_and(|name| {
+        !name.is_empty()
+            && name.trim().trim_matches('\'') == name
+            && !name.starts_with('/')
+            && !name.contains(|letter: char| letter.is_control() || matches!(letter, '|' | ','))
+    });
+    if is_literal {
+        return None;
+    }
+    let mut selector = String::from("/^");
+    for byte in name {
+        match byte.is_ascii_alphanumeric() {
+            true => selector.push(char::from(*byte)),
+            false => selector += &format!("\\x{byte:02x}"),
+        }
+    }
+    Some(selector + "$/")
 }
 
 fn target(text: &str) -> Result<Target, String> {
-    let text = text.trim();
     let (is_excluded, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest));
     let (is_count, text) = text.strip_prefix('&').map_or((false, text), |rest| (true, rest));
     let (name, selector) = match text.split_once([':', '.']) {
-        Some((name, selector)) => (name, selector.trim_matches('\'')),
-        None => (text, ""),
+        Some((name, selector)) => (name, Some(selector.trim_matches('\''))),
+        None => (text, None),
     };
-    let variable = match Variable::named(name)? {
-        Variable::Xml if selector.contains('@') => Variable::XmlAttributes,
-        Variable::Xml => {
-            return Ok(Target {
-                variable: Variable::Xml,
-                selector: Selector::All,
-                is_count,
-                is_excluded,
-            });
+    let (variable, selector) = match (Variable::named(name)?, selector) {
+        (variable, None) | (variable @ Variable::Xml, Some("/*")) => (variable, Selector::All),
+        (Variable::Xml, Some("//@*")) => (Variable::XmlAttributes, Selector::All),
+        (variable, Some("")) if !is_excluded => (variable, Selector::All),
+        // XML values have no names: as a target this inspects all of them, as an exclusion it matches none.
+        (Variable::Xml, Some(path)) if path.contains('@') => {
+            (Variable::XmlAttributes, Selector::Name(path.into()))
         }
-        variable => variable,
-    };
-    let selector = match selector {
-        _ if variable == Variable::XmlAttributes => Selector::All,
-        "" => Selector::All,
-        _ => match selector.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')) {
-            Some(inside) => {
-                Selector::Pattern(pattern(&format!("(?i){}", inside.replace("\\/", "/")))?)
-            }
-            None => Selector::Name(selector.into()),
-        },
+        (Variable::Xml, Some(path)) => (Variable::Xml, Selector::Name(path.into())),
+        (variable, Some(selector)) => (variable, name_or_pattern(selector)?),
     };
     Ok(Target { variable, selector, is_count, is_excluded })
 }
 
-/// Splits at `|`, but not in the pattern of a selector.
+fn name_or_pattern(text: &str) -> Result<Selector, String> {
+    match text.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')) {
+        Some(inside) => {
+            pattern(&format!("(?i){}", inside.replace("\\/", "/"))).map(Selector::Pattern)
+        }
+        None => Ok(Selector::Name(text.into())),
+    }
+}
+
+/// Splits at `|`, and at a comma before a variable, but not in the pattern of a selector.
 fn split(text: &str) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut start = 0;
@@ -81,7 +116,8 @@ fn split(text: &str) -> Vec<&str> {
                 is_pattern = !text[start..at].to_ascii_uppercase().contains("XML:")
             }
             b'/' if is_pattern && before[1] != b'\\' => is_pattern = false,
-            b'|' if !is_pattern => {
+            b',' if !Target::starts_with_variable(&text[at + 1..]) => {}
+            b'|' | b',' if !is_pattern => {
                 parts.push(&text[start..at]);
                 start = at + 1;
             }
@@ -100,6 +136,38 @@ mod tests {
     #[test]
     fn patterns_may_contain_what_separates_targets() {
         assert_eq!(split("ARGS:/a|b/|!XML:/*|&TX:x"), ["ARGS:/a|b/", "!XML:/*", "&TX:x"]);
+    }
+
+    #[test]
+    fn any_name_has_a_selector_for_itself_alone() {
+        let pieces: [&[u8]; 16] = [
+            b"a",
+            b"|",
+            b",",
+            b"ARGS",
+            b":",
+            b"/",
+            b"'",
+            b" ",
+            b".*",
+            b"\\",
+            b"\n",
+            b"\xff",
+            b"\xc3\xb6",
+            b"\xc2\xa0",
+            b"%{",
+            b"!",
+        ];
+        for seed in 0..16usize.pow(3) {
+            let name = [seed, seed >> 4, seed >> 8].map(|digit| pieces[digit % 16]);
+            let name = name[..seed % 7 % 4].concat();
+            let selector = exact_selector(&name);
+            let selector = selector.unwrap_or_else(|| String::from_utf8_lossy(&name).into());
+            let parsed = targets(&format!("ARGS:{selector}")).expect("a valid target");
+            assert_eq!(parsed.len(), 1, "{selector}");
+            assert!(parsed[0].selector.admits(&name), "{selector}");
+            assert!(!parsed[0].selector.admits(&[&name[..], b"x"].concat()), "{selector}");
+        }
     }
 
     #[test]

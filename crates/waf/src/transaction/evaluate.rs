@@ -5,7 +5,7 @@ use regex::bytes::Regex;
 
 use crate::{
     body::Processor,
-    operator::{Operator, has_broken_url_encoding, number},
+    operator::{Operator, address, has_broken_url_encoding, number},
     rules::{CAPTURES, Change, Effect, Link, Refusing, Rule, Rules, Text},
     transaction::{
         Finding, PLACES_MAX, Refusal, Transaction,
@@ -17,18 +17,25 @@ use crate::{
 };
 
 impl Transaction {
-    pub(super) fn evaluate(&mut self, rules: &Rules, phase: &[Rule]) {
-        let mut at = 0;
-        while let Some(rule) = phase.get(at) {
-            if self.is_off || self.is_exhausted() {
+    pub(super) fn evaluate(&mut self, rules: &Rules, phase: usize) {
+        let (mut at, mut last) = (0, 0);
+        while let Some(rule) = rules.phases[phase - 1].get(at) {
+            if self.is_exhausted() {
+                break;
+            }
+            // As in ModSecurity 3, a later rule of the same phase can undo `ctl:ruleEngine=Off`.
+            let was_off = self.is_off;
+            if was_off && !rules.can_enable_blocking {
                 return;
             }
-            at += 1;
+            (last, at) = (at, at + 1);
             if self.removed[rule.index as usize / 64] >> (rule.index % 64) & 1 == 1
+                || was_off && !rule.enables_blocking()
                 || !self.matches(rules, rule)
             {
                 continue;
             }
+            rule.controls.iter().for_each(|control| self.apply(control));
             match rule.refusing {
                 Refusing::No => {}
                 Refusing::With(status) => {
@@ -37,9 +44,14 @@ impl Transaction {
                         return;
                     }
                 }
+                // `allow` is disruptive: while detecting, it must not skip `ctl:ruleEngine=On`.
+                Refusing::Allow if !self.is_blocking && self.can_start_blocking => {}
                 Refusing::Allow => return,
             }
             at = rule.next.map_or(at, |next| next as usize);
+        }
+        if self.is_exhausted() {
+            self.on_skipped_rules(rules, phase, last);
         }
     }
 
@@ -63,7 +75,7 @@ impl Transaction {
         for place in places {
             // An action looks at nothing.
             let is_action = matches!(rule.links[0].operator, Operator::Always);
-            let place = if is_action { String::new() } else { self.logged_name(&place) };
+            let place = if is_action { String::new() } else { self.finding_place(&place) };
             self.findings.push(Finding { id: rule.id, place });
         }
         true
@@ -106,6 +118,7 @@ impl Transaction {
         let length = self.sight.len();
         let seen = self.look(rules, link.look, look);
         let may_match = link.is_negated
+            || self.normalized.is_some()
             || link.literals.is_none_or(|bit| self.sight.may_have(&seen, bit))
                 && link.bytes.iter().all(|bytes| bytes.meets(&seen.present));
         let matches = may_match && self.any_matches(rules, rule, link, &seen);
@@ -120,9 +133,8 @@ impl Transaction {
             if self.is_exhausted() {
                 return false;
             }
-            if self.holds(rules, link, text) == link.is_negated
-                || self.is_excluded(rule, link, &place)
-            {
+            let Some(text) = self.matching_text(rules, rule, link, &place, text) else { continue };
+            if self.is_excluded(rule, link, &place) {
                 continue;
             }
             // The value or a macro may have been dropped, so the match proves nothing.
@@ -142,6 +154,22 @@ impl Transaction {
             }
         }
         matches
+    }
+
+    /// Returns the form of a value that matches. An exemption needs both forms of a path to match.
+    #[inline]
+    fn matching_text(
+        &mut self,
+        rules: &Rules,
+        rule: &Rule,
+        link: &Link,
+        place: &Place,
+        text: TextId,
+    ) -> Option<TextId> {
+        let sent = (self.holds(rules, link, text) != link.is_negated).then_some(text);
+        let Some(other) = self.normalized_value(rules, link, place) else { return sent };
+        let other = (self.holds(rules, link, other) != link.is_negated).then_some(other);
+        if rule.is_exemption { other.and(sent) } else { sent.or(other) }
     }
 
     /// Whether the operator, without its negation, says yes.
@@ -174,7 +202,7 @@ impl Transaction {
             Operator::BrokenUrlEncoding => has_broken_url_encoding(value),
             Operator::BrokenUtf8 => std::str::from_utf8(value).is_err(),
             Operator::Addresses(networks) => {
-                networks.iter().any(|network| network.contains(self.client))
+                address(value).is_some_and(|it| networks.iter().any(|network| network.contains(it)))
             }
             // `detect_sqli` would do it twice, to name the fingerprint too.
             Operator::Sql => SqliState::new(value, SqliFlags::FLAG_NONE).detect(),
@@ -185,7 +213,8 @@ impl Transaction {
     fn is_excluded(&self, rule: &Rule, link: &Link, place: &Place) -> bool {
         let name = self.name_of(place);
         let is_meant = |target: &crate::seclang::Target| {
-            target.variable == place.variable
+            let variables = (target.variable, place.variable);
+            (variables.0 == variables.1 || variables == (Variable::RequestBody, Variable::RawBody))
                 && target.is_count == place.is_count
                 && target.selector.admits(name)
         };

@@ -1,8 +1,10 @@
 //! One request and its response, as rules see them.
 
 mod built;
+mod engine;
 mod evaluate;
 mod expand;
+mod normalized;
 mod request;
 mod response;
 mod seen;
@@ -14,7 +16,7 @@ use std::{cell::Cell, net::IpAddr, sync::Arc};
 use crate::{
     body::Processor,
     budget::Budget,
-    rules::{Engine, Name, Rules},
+    rules::{Name, Rules},
     seclang::Target,
     transaction::{
         built::BuiltVariables,
@@ -32,6 +34,10 @@ pub struct Transaction {
     rules: Arc<Rules>,
     /// Whether a refusal ends the phase. Otherwise all rules look, and it is only noted.
     is_blocking: bool,
+    /// A rule has `ctl:ruleEngine=On`, and is allowed to enable blocking.
+    can_start_blocking: bool,
+    /// The first refusal that was only logged before a rule enabled blocking.
+    detected: Option<Refusal>,
     is_off: bool,
     texts: Texts,
     values: Values,
@@ -42,7 +48,8 @@ pub struct Transaction {
     sight: Sight,
     removed: Vec<u64>,
     exclusions: Vec<Excluded>,
-    client: IpAddr,
+    /// The variables with the path, if normalizing changes it.
+    normalized: Option<[(Variable, TextId); 2]>,
     content_type: Vec<u8>,
     has_two_types: bool,
     is_encoded: bool,
@@ -121,6 +128,8 @@ impl Transaction {
     ) -> Transaction {
         let mut transaction = Transaction {
             is_blocking,
+            can_start_blocking: rules.can_enable_blocking,
+            detected: None,
             is_off: false,
             texts: Texts::new(rules.scanner.words, Budget::new(limits.memory_bytes)),
             values: Values::default(),
@@ -130,7 +139,7 @@ impl Transaction {
             sight: Sight::new(&rules),
             removed: vec![0; rules.count.div_ceil(64)],
             exclusions: Vec::new(),
-            client,
+            normalized: None,
             content_type: Vec::new(),
             has_two_types: false,
             is_encoded: false,
@@ -146,6 +155,7 @@ impl Transaction {
             rules,
         };
         transaction.single(Variable::UniqueId, id.as_bytes());
+        transaction.single(Variable::BodyError, b"0");
         transaction.single(Variable::RemoteAddr, client.to_canonical().to_string().as_bytes());
         transaction
     }
@@ -177,7 +187,7 @@ impl Transaction {
             .filter_map(|name| self.rules.names.find(name))
             .map(|slot| self.number_of(&self.tx[slot as usize]))
             .sum();
-        Report { findings: self.findings, score, refusal: self.refusal }
+        Report { findings: self.findings, score, refusal: self.refusal.or(self.detected) }
     }
 
     /// Runs the rules of a phase. Returns a refusal only if it counts.
@@ -187,8 +197,8 @@ impl Transaction {
         }
         let rules = self.rules.clone();
         self.sight.forget(&rules, phase as u8);
-        let before = self.refusal.clone();
-        self.evaluate(&rules, &rules.phases[phase - 1]);
+        let before = self.refusal.clone().filter(|_| self.is_blocking);
+        self.evaluate(&rules, phase);
         if self.is_exhausted() && !self.findings.iter().any(|finding| finding.id == TOO_MUCH) {
             self.refuse(TOO_MUCH, "", 413);
         }
@@ -207,14 +217,6 @@ impl Transaction {
     fn single(&mut self, variable: Variable, value: &[u8]) {
         let text = self.texts.add(value);
         self.values.set_single(variable, text);
-    }
-
-    fn set_engine(&mut self, engine: Engine) {
-        match engine {
-            Engine::On => {}
-            Engine::DetectionOnly => self.is_blocking = false,
-            Engine::Off => self.is_off = true,
-        }
     }
 
     fn set(&mut self, name: &Name, value: Value) {

@@ -1,4 +1,3 @@
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use crate::{
@@ -6,7 +5,7 @@ use crate::{
     transaction::{
         AMBIGUOUS_BODY, BROKEN_BODY, Refusal, TOO_MUCH, Transaction, texts::Texts, values::Item,
     },
-    transform::Step,
+    transform::percent_decoded,
     variable::Variable,
 };
 
@@ -22,10 +21,11 @@ impl Transaction {
         self.single(Variable::RequestProtocol, protocol.as_bytes());
         self.single(Variable::RequestUriRaw, target);
         let uri = without_host(target);
-        self.single(Variable::RequestUri, uri);
         let end = uri.iter().position(|byte| *byte == b'?').unwrap_or(uri.len());
         let query = uri.get(end + 1..).unwrap_or_default();
-        let path = decoded_path(&uri[..end]);
+        let (path, suffix) = (percent_decoded(&uri[..end]), percent_decoded(&uri[end..]));
+        self.single(Variable::RequestUri, &[&path[..], &suffix[..]].concat());
+        self.normalize_path(&path, &suffix);
         self.single(Variable::RequestFilename, &path);
         let name = path
             .iter()
@@ -34,6 +34,11 @@ impl Transaction {
         self.single(Variable::RequestBasename, name);
         self.single(Variable::QueryString, query);
         self.add_query(query);
+    }
+
+    /// Sets `SERVER_NAME`: the hostname by which the request is routed.
+    pub fn server_name(&mut self, name: &[u8]) {
+        self.single(Variable::ServerName, name);
     }
 
     /// The query as the server gets it, if that is not what the client sent. The rules look at the arguments of both.
@@ -135,6 +140,7 @@ impl Transaction {
         {
             self.single(Variable::RequestBody, body);
         }
+        self.keep_raw_body(body);
         if let Err(error) = result {
             let (id, status, message) = match error {
                 Error::Broken(message) | Error::Limit(message) => (BROKEN_BODY, 400, message),
@@ -217,21 +223,6 @@ fn store<P, S>(texts: &mut Texts, parsed: Vec<P>, add: impl Fn(&mut Texts, P) ->
 
 fn item(texts: &mut Texts, (name, value): Pair) -> Item {
     Item { name: texts.add(&name), value: texts.add(&value) }
-}
-
-/// A path as the server will read it. A plus sign in it is no space.
-fn decoded_path(path: &[u8]) -> Cow<'_, [u8]> {
-    if !path.contains(&b'%') {
-        return Cow::Borrowed(path);
-    }
-    let mut decoded = Vec::with_capacity(path.len());
-    for (part, index) in path.split(|byte| *byte == b'+').zip(0..) {
-        if index > 0 {
-            decoded.push(b'+');
-        }
-        Step::UrlDecode.apply(part, &mut decoded);
-    }
-    Cow::Owned(decoded)
 }
 
 /// `/path` of `http://host/path`, and `?query` of `http://host?query`.

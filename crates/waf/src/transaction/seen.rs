@@ -7,6 +7,7 @@ use crate::{
     rules::{Look, Rules},
     scan::Bytes,
     transaction::{Transaction, texts::TextId, values::Place},
+    variable::Variable,
 };
 
 /// The values that rules have looked at so far.
@@ -88,6 +89,18 @@ impl Sight {
 }
 
 impl Transaction {
+    /// Stores the body for custom rules. Call it after `REQUEST_BODY` is set, whose copy it shares.
+    pub(super) fn keep_raw_body(&mut self, body: &[u8]) {
+        if !self.rules.needs_raw_body {
+            return;
+        }
+        match self.values.single(Variable::RequestBody) {
+            Some(text) => self.values.set_single(Variable::RawBody, text),
+            None if body.is_empty() => {}
+            None => self.single(Variable::RawBody, body),
+        }
+    }
+
     /// What a rule looks at.
     pub(super) fn look(&mut self, rules: &Rules, number: u32, look: &Look) -> Seen {
         if let Some(seen) = self.sight.looks[number as usize] {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     rules::Collection,
-    seclang::{Selector, Target},
+    seclang::{Selector, Target, exact_selector},
     transaction::{
         Transaction,
         texts::{TextId, Texts},
@@ -250,6 +250,21 @@ impl Transaction {
         }
     }
 
+    /// The variable as a target that selects this value and no other. A long name is truncated.
+    pub(super) fn finding_place(&self, place: &Place) -> String {
+        let name = self.name_of(place);
+        let name = &name[..name.len().min(LOGGED_NAME_BYTES_MAX)];
+        let target = match exact_selector(name) {
+            Some(selector) if place.name != PlaceName::None && !place.is_count => {
+                format!("{}:{selector}", place.variable.name())
+            }
+            _ => Self::format_place(place, name),
+        };
+        // A rule has few findings, so this one is kept even if it exceeds the budget.
+        let _ = self.texts.budget.charge(target.capacity());
+        target
+    }
+
     /// The variable as rules write it.
     pub(super) fn place_name(&self, place: &Place) -> String {
         let name = self.name_of(place);
@@ -258,15 +273,6 @@ impl Transaction {
             true => Self::format_place(place, name),
             false => String::new(),
         }
-    }
-
-    /// The same for a finding, with a long name cut short.
-    pub(super) fn logged_name(&self, place: &Place) -> String {
-        let name = self.name_of(place);
-        let name = Self::format_place(place, &name[..name.len().min(LOGGED_NAME_BYTES_MAX)]);
-        // A rule has few findings, so this one is kept even if it exceeds the budget.
-        let _ = self.texts.budget.charge(name.capacity());
-        name
     }
 
     fn format_place(place: &Place, name: &[u8]) -> String {

@@ -223,6 +223,24 @@ pub(super) fn hex(input: &[u8], output: &mut Vec<u8>) {
     output.extend(input.chunks(2).map_while(hex_pair));
 }
 
+/// Decodes SQL's hexadecimal literals, such as `0x414243`.
+pub(super) fn sql_hex(input: &[u8], output: &mut Vec<u8>) {
+    let mut rest = input;
+    while let Some((first, after)) = rest.split_first() {
+        let start = output.len();
+        if let [b'0', b'x' | b'X', digits @ ..] = rest {
+            hex(digits, output);
+        }
+        rest = match output.len() - start {
+            0 => {
+                output.push(*first);
+                after
+            }
+            decoded => &rest[2 + 2 * decoded..],
+        };
+    }
+}
+
 fn octal(rest: &[u8]) -> (u8, usize) {
     let digits = rest.iter().take(3).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
     let digits = if digits == 3 && rest[0] > b'3' { 2 } else { digits };

@@ -7,6 +7,8 @@ mod path;
 mod sha1;
 mod spaces;
 
+use std::borrow::Cow;
+
 use crate::scan::Bytes;
 
 macro_rules! steps {
@@ -45,6 +47,7 @@ steps! {
     EscapeSeqDecode "escapeseqdecode", Bytes::of(b"\\"), decode::escapes;
     Base64Decode "base64decode" "base64decodeext", Bytes::ALL, decode::base64;
     HexDecode "hexdecode", Bytes::ALL, decode::hex;
+    SqlHexDecode "sqlhexdecode", Bytes::of(b"xX"), decode::sql_hex;
     Utf8ToUnicode "utf8tounicode", HIGH, encode::utf8_to_unicode;
     HexEncode "hexencode", Bytes::ALL, encode::hex;
     Length "length", Bytes::ALL, encode::length;
@@ -76,6 +79,21 @@ impl Step {
         };
         input.len() + growth
     }
+}
+
+/// Decodes `%XX` escapes. Unlike `t:urlDecode`, it keeps plus signs.
+pub(crate) fn percent_decoded(text: &[u8]) -> Cow<'_, [u8]> {
+    if !text.contains(&b'%') {
+        return Cow::Borrowed(text);
+    }
+    let mut decoded = Vec::with_capacity(text.len());
+    for (part, index) in text.split(|byte| *byte == b'+').zip(0..) {
+        if index > 0 {
+            decoded.push(b'+');
+        }
+        Step::UrlDecode.apply(part, &mut decoded);
+    }
+    Cow::Owned(decoded)
 }
 
 const UPPER: Bytes = Bytes::between(b'A', b'Z');

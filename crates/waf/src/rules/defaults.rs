@@ -1,0 +1,103 @@
+//! `SecDefaultAction`: the actions that the rules of a phase inherit.
+
+use crate::{
+    rules::draft::Draft,
+    seclang::{Action, Control, Disruption, SetVariable},
+    transform::Step,
+};
+
+/// The default actions of all five phases.
+#[derive(Default)]
+pub(super) struct DefaultActions([Option<PhaseDefaults>; 5]);
+
+#[derive(Default)]
+struct PhaseDefaults {
+    is_logged: Option<bool>,
+    disruption: Option<Disruption>,
+    status: Option<u16>,
+    steps: Vec<Step>,
+    sets: Vec<SetVariable>,
+    controls: Vec<Control>,
+}
+
+impl DefaultActions {
+    /// Records one directive.
+    pub(super) fn set(&mut self, actions: Vec<Action>, warnings: &mut Vec<String>) {
+        let mut new = PhaseDefaults::default();
+        let mut phase = None;
+        for action in actions {
+            match action {
+                Action::Phase(number) => phase = Some(number),
+                Action::Log(is_logged) => new.is_logged = Some(is_logged),
+                Action::Disruption(disruption) => new.disruption = Some(disruption),
+                Action::Status(status) => new.status = Some(status),
+                Action::Transform(step) => new.steps.push(step),
+                Action::NoTransforms => new.steps.clear(),
+                Action::Set(set) => new.sets.push(set),
+                Action::Control(control) => new.controls.push(control),
+                // Here they only label ModSecurity's log entries.
+                Action::Tag(_) | Action::Message(_) => {}
+                Action::Id(_)
+                | Action::SkipAfter(_)
+                | Action::Skip(_)
+                | Action::Chain
+                | Action::Capture
+                | Action::MultiMatch => warnings.push(
+                    "rules do not inherit id, skip, skipAfter, chain, capture or multiMatch".into(),
+                ),
+            }
+        }
+        if phase.is_none() {
+            warnings.push(
+                "SecDefaultAction without a phase applies to phase 2, in ModSecurity 3 to phase 1"
+                    .into(),
+            );
+        }
+        let phase = phase.unwrap_or(2);
+        let replaced = self.0[usize::from(phase) - 1].replace(new);
+        if replaced.is_some_and(|replaced| replaced.affects_decisions()) {
+            warnings.push(format!(
+                "SecDefaultAction replaces the previous one of phase {phase}, also for earlier rules"
+            ));
+        }
+    }
+
+    /// Completes a rule. Afterwards its disruptive action is never `block`.
+    pub(super) fn apply(&self, draft: &mut Draft) {
+        let own = self.0[usize::from(draft.phase) - 1].as_ref();
+        // A rule without a phase runs in phase 2, but in ModSecurity 3 it has the defaults of phase 1.
+        let first = self.0[0].as_ref().filter(|first| {
+            !draft.has_phase
+                && first.affects_decisions()
+                && !own.is_some_and(PhaseDefaults::affects_decisions)
+        });
+        let none = PhaseDefaults::default();
+        let defaults = first.or(own).unwrap_or(&none);
+        draft.is_logged = draft.is_logged.or(defaults.is_logged);
+        draft.status = draft.status.or(defaults.status);
+        draft.disruption = Some(match (draft.disruption, defaults.disruption) {
+            (Some(Disruption::Block), Some(Disruption::Block) | None) => Disruption::Pass,
+            (Some(Disruption::Block), Some(default)) => default,
+            (Some(written), _) => written,
+            // As in ModSecurity 2. Version 3 lets the request pass.
+            (None, Some(Disruption::Deny)) if first.is_none() => Disruption::Deny,
+            (None, _) => Disruption::Pass,
+        });
+        for link in draft.links.iter_mut().filter(|link| link.inherits_steps) {
+            link.steps = [defaults.steps.as_slice(), link.steps.as_slice()].concat();
+        }
+        if let Some(last) = draft.links.last_mut() {
+            last.sets.extend(defaults.sets.iter().cloned());
+            last.controls.splice(0..0, defaults.controls.iter().cloned());
+        }
+    }
+}
+
+impl PhaseDefaults {
+    fn affects_decisions(&self) -> bool {
+        matches!(self.disruption, Some(Disruption::Deny | Disruption::Allow))
+            || !self.steps.is_empty()
+            || !self.sets.is_empty()
+            || !self.controls.is_empty()
+    }
+}

@@ -1,0 +1,298 @@
+//! What directives do, and which of them warn or fail.
+
+use std::sync::Arc;
+
+use crate::{Allowance, Library, Limits, Problem, Rules, Settings, Source, Transaction};
+
+struct Files;
+
+impl Library for Files {
+    fn include(&self, pattern: &str, _from: &str) -> Result<Vec<Source>, String> {
+        let text = match pattern {
+            "on.conf" => "SecRuleEngine On",
+            "self.conf" => "Include self.conf",
+            "open.conf" => "SecRule ARGS a id:5,chain",
+            _ => return Err(format!("no file {pattern}")),
+        };
+        Ok(vec![Source { name: pattern.into(), text: text.into() }])
+    }
+
+    fn phrases(&self, _name: &str, _from: &str) -> Result<String, String> {
+        Ok("\u{feff}203.0.113.9\r\n# comment\r\n2001:db8::/32\r\n".into())
+    }
+}
+
+const DENY: &str = "SecRule ARGS \"@contains bad\" id:9,phase:2,deny";
+const ON_FOR_SHOP: &str =
+    "SecRule REQUEST_URI \"@beginsWith /shop\" id:1,phase:1,pass,ctl:ruleEngine=On";
+
+fn sources(lines: &[&str]) -> [Source; 1] {
+    [Source { name: "a.conf".into(), text: lines.join("\n") }]
+}
+
+fn load(lines: &[&str]) -> Result<Rules, Vec<Problem>> {
+    Rules::read(&sources(lines), &Files, &Settings::default())
+}
+
+fn start(rules: Rules, limits: Limits) -> Transaction {
+    let is_blocking = rules.engine != Some(crate::Engine::DetectionOnly);
+    Transaction::new(Arc::new(rules), limits, is_blocking, [127, 0, 0, 1].into(), "1")
+}
+
+fn status(transaction: &mut Transaction, target: &str, header: (&str, &str), body: &str) -> u16 {
+    transaction.request_line("POST", target.as_bytes(), "HTTP/1.1");
+    transaction.request_header(header.0, header.1.as_bytes());
+    let refusal = transaction.on_request_head();
+    refusal.or_else(|| transaction.on_request_body(body.as_bytes())).map_or(200, |it| it.status)
+}
+
+fn send(lines: &[&str], target: &str, header: (&str, &str), body: &str) -> u16 {
+    status(&mut start(load(lines).expect("valid rules"), Limits::default()), target, header, body)
+}
+
+#[track_caller]
+fn check(lines: &[&str], expected: &[(&str, u16)]) {
+    let get = |target| send(lines, target, ("Host", "a"), "");
+    let actual: Vec<_> = expected.iter().map(|(target, _)| (*target, get(target))).collect();
+    assert_eq!(actual, expected);
+}
+
+#[test]
+fn ip_match_tests_the_value() {
+    for operator in ["@ipMatch ::ffff:203.0.113.9,2001:db8::/32", "@ipMatchFromFile list.data"] {
+        check(
+            &[&format!("SecRule ARGS:ip \"{operator}\" id:1,deny")],
+            &[
+                ("/?ip=203.0.113.9", 403),
+                ("/?ip=::ffff:203.0.113.9", 403),
+                ("/?ip=2001:DB8::1", 403),
+                ("/?ip=203.0.113.9,1.1.1.1", 200),
+                ("/?ip=x", 200),
+            ],
+        );
+    }
+    check(
+        &["SecRule ARGS \"!@ipMatch 127.0.0.1\" id:1,deny"],
+        &[("/?a=x", 403), ("/?a=127.0.0.1", 200)],
+    );
+}
+
+#[test]
+fn ctl_waits_for_the_whole_chain() {
+    for ctl in [
+        "ruleEngine=Off",
+        "ruleEngine=DetectionOnly",
+        "ruleRemoveById=9",
+        "ruleRemoveTargetById=9;ARGS:q",
+    ] {
+        let first = format!("SecRule ARGS:a . id:1,phase:1,pass,chain,ctl:{ctl}");
+        let second = format!("SecRule ARGS:b . chain,ctl:{ctl}");
+        check(
+            &[&first, &second, "SecRule ARGS:c .", DENY],
+            &[("/?q=bad&a=1", 403), ("/?q=bad&a=1&b=1", 403), ("/?q=bad&a=1&b=1&c=1", 200)],
+        );
+    }
+}
+
+#[test]
+fn ctl_enables_blocking() {
+    let detect = "SecRuleEngine DetectionOnly";
+    let expected = [("/shop?q=bad", 403), ("/shop?q=good", 200), ("/blog?q=bad", 200)];
+    check(&[detect, ON_FOR_SHOP, DENY], &expected);
+    check(&[detect, "SecAction id:2,phase:1,deny,status:418", ON_FOR_SHOP, DENY], &expected);
+    check(&[detect, "SecAction id:2,phase:1,allow", ON_FOR_SHOP, DENY], &expected);
+    check(&["SecAction id:2,phase:1,pass,ctl:ruleEngine=Off", ON_FOR_SHOP, DENY], &expected);
+    let late = ON_FOR_SHOP.replace("phase:1", "phase:2");
+    check(&[detect, "SecAction id:2,phase:1,deny,status:418", &late, DENY], &expected);
+    let mut pinned = start(load(&[ON_FOR_SHOP, DENY]).expect("valid rules"), Limits::default());
+    pinned.detect_only();
+    assert_eq!(status(&mut pinned, "/shop?q=bad", ("Host", "a"), ""), 200);
+}
+
+#[test]
+fn limits_do_not_evade_ctl_that_enables_blocking() {
+    let lines =
+        ["SecRuleEngine DetectionOnly", "SecRule ARGS a id:2,phase:1,pass", ON_FOR_SHOP, DENY];
+    let padding = "x&".repeat(2000);
+    check(
+        &lines,
+        &[(&format!("/shop?{padding}q=bad"), 400), (&format!("/blog?{padding}q=bad"), 200)],
+    );
+    let limits = Limits { pattern_bytes: 100, ..Limits::default() };
+    let mut transaction = start(load(&lines).expect("valid rules"), limits);
+    let target = format!("/shop?q=bad&r={}", "a".repeat(200));
+    assert_eq!(status(&mut transaction, &target, ("Host", "a"), ""), 413);
+}
+
+#[test]
+fn no_spelling_of_a_path_evades_a_rule_or_gains_an_exemption() {
+    for variable in ["REQUEST_URI", "REQUEST_FILENAME"] {
+        let deny = format!("SecRule {variable} ^/admin id:1,phase:1,deny,t:lowercase");
+        for path in
+            ["/%61dmin", "//Admin", "/./admin", "/a/../admin", "/a/%2e%2e/admin", "/%2fadmin"]
+        {
+            check(&[&deny], &[(path, 403), ("/a//admin", 200)]);
+        }
+        let exempt = format!("SecRule {variable} ^/public id:1,phase:1,pass,ctl:ruleEngine=Off");
+        check(
+            &[&exempt, DENY],
+            &[
+                ("/public//a?q=bad", 200),
+                ("/public/../a?q=bad", 403),
+                ("/a/..%2fpublic?q=bad", 403),
+            ],
+        );
+    }
+    check(&["SecRule REQUEST_URI \"@streq /ü+?a=+ \" id:1,deny"], &[("/%C3%BC+?a=+%20", 403)]);
+    check(&["SecRule REQUEST_URI \"@contains %2e\" id:1,deny"], &[("/%2e", 403), ("/a.b", 200)]);
+}
+
+#[test]
+fn rules_inherit_default_actions() {
+    let rule = "SecRule ARGS \"@contains bad\" id:1,phase:2,block";
+    let default = "SecDefaultAction phase:2,deny,status:418,t:lowercase";
+    check(&[default, rule], &[("/?q=BAD", 418)]);
+    check(&[default, &format!("{rule},t:none")], &[("/?q=BAD", 200), ("/?q=bad", 418)]);
+    check(&["SecDefaultAction phase:1,deny", "SecRule ARGS bad id:1,block"], &[("/?q=bad", 403)]);
+    let score = "SecRule TX:n \"@gt 0\" id:2,phase:2,deny";
+    check(
+        &["SecDefaultAction phase:1,pass,setvar:tx.n=+1", "SecRule ARGS bad id:1,phase:1", score],
+        &[("/?q=bad", 403), ("/?q=good", 200)],
+    );
+}
+
+#[test]
+fn updates_apply_wherever_they_are_written() {
+    check(&["SecRuleUpdateActionById 9 t:lowercase", DENY], &[("/?q=BAD", 403)]);
+    check(&["SecRuleUpdateTargetById 9 ARGS_NAMES", DENY], &[("/?bad", 403)]);
+    check(&["SecRuleRemoveById 9", DENY], &[("/?q=bad", 200)]);
+    let update = "SecRuleUpdateActionById 9 pass,setvar:tx.n=1";
+    let score = "SecRule TX:n \"@eq 1\" id:2,phase:2,deny,status:418";
+    check(&[DENY, score, update], &[("/?q=bad", 418), ("/?q=good", 200)]);
+}
+
+#[test]
+fn custom_rules_see_every_request_body() {
+    let json = ("Content-Type", "application/json");
+    assert_eq!(send(&["SecRule REQUEST_BODY bad id:1,deny"], "/", json, "[\"bad\"]"), 403);
+    assert_eq!(send(&["SecRule REQUEST_BODY bad id:944100,deny"], "/", json, "[\"bad\"]"), 200);
+}
+
+#[test]
+fn doubtful_input_does_not_reduce_inspection() {
+    let form = ("Content-Type", "application/x-www-form-urlencoded");
+    for line in [
+        "SecRequestBodyAccess true",
+        "SecAction id:1,phase:1,pass,ctl:requestBodyAccess=1",
+        "SecAction id:1,phase:1,pass,ctl:ruleEngine=true",
+        "SecAction id:1,phase:1,pass,ctl:requestBodyProcessor=FORM",
+        "SecRuleUpdateTargetById 9 !ARGS:",
+    ] {
+        assert_eq!(send(&[line, DENY], "/", form, "q=bad"), 403, "{line}");
+        assert_eq!(load(&[line, DENY]).expect("valid rules").warnings.len(), 1, "{line}");
+    }
+    let xml = ("Content-Type", "text/xml");
+    assert_eq!(send(&["SecRule XML:/*|!XML:/a/b bad id:1,deny"], "/", xml, "<a>bad</a>"), 403);
+    check(&["SecRule ARGS bad id:1,deny,chain", "SecRule ARGS bad pass"], &[("/?q=bad", 403)]);
+    check(&["SecRule ARGS:a,ARGS:b bad id:1,deny # comment"], &[("/?b=bad", 403)]);
+    check(&["SecRule ARGS bad id:1,deny,t:sqlHexDecode"], &[("/?q=0x", 200), ("/?q=b0x6164", 403)]);
+    check(
+        &[&format!("\u{feff}# comment\r{DENY}\r\n").replace("Rule ", "Rule\u{a0}")],
+        &[("/?q=bad", 403)],
+    );
+    let types = load(&["SecResponseBodyMimeType a/b", "SecResponseBodyMimeType \"c/d e/f\""]);
+    assert_eq!(types.expect("valid rules").response_types, ["a/b", "c/d", "e/f"]);
+}
+
+#[test]
+fn unimplemented_input_warns_with_file_and_line() {
+    for (line, expected) in [
+        ("SecRequestBodyNoFilesLimit 131072", "SecRequestBodyNoFilesLimit"),
+        ("SecRequestBodyLimitAction ProcessPartial", "always Reject"),
+        ("SecArgumentSeparator ;", "always &"),
+        ("SecRuleRemoveById 200002", "cannot be removed"),
+        ("SecRuleUpdateActionById 77 deny", "matches no rule"),
+        ("SecRuleUpdateTargetById 9 ARGS_GET ARGS", "replacing a target"),
+        ("SecDefaultAction phase:1,pass,multiMatch", "do not inherit"),
+        ("SecDefaultAction pass", "without a phase"),
+        ("SecAction id:1,allow", "allow:phase"),
+        ("SecAction id:1,redirect:/blocked", "Location"),
+        ("SecAction id:1,deny:404", "takes no value"),
+        ("SecAction \"id:1,severity:2 deny\"", "add a comma"),
+        ("SecAction id:1,setvar:ip.n=+1", "only the collection TX"),
+        ("SecAction id:1,setvar:tx.n=%{ip.n}", "expands to nothing"),
+        ("SecAction id:1,ctl:hashEngine=On", "not implemented"),
+        ("SecAction id:1,ctl:requestBodyProcessor=JSON", "needs phase:1"),
+        ("SecRule IP:n a id:1", "persistent collections"),
+        ("SecRule MULTIPART_STRICT_ERROR a id:1", "always empty"),
+        ("SecRule XML:/order/id a id:1", "XPath"),
+        ("SecRule MATCHED_VARS:a a id:1", "selector"),
+        ("SecRule ARGS:/a|REQUEST_URI a id:1", "literal name"),
+        ("SecRule ARGS:json.a.array_0 a id:1", "array_0"),
+        ("SecRule &ARGS|!ARGS:a \"@gt 1\" id:1", "also counts"),
+        ("SecRule ARGS \"@gt 1MB\" id:1", "no integer"),
+        ("SecRule ARGS \"@pm |41|\" id:1", "hex"),
+        ("SecRule ARGS \"@detectXSS a\" id:1", "ignored"),
+        ("SecRule REQUEST_URI !%20 id:1", "REQUEST_URI_RAW"),
+    ] {
+        let warnings = load(&[DENY, line]).expect("rules that load").warnings;
+        let warnings: Vec<String> = warnings.iter().map(ToString::to_string).collect();
+        let is_expected = |it: &str| it.starts_with("a.conf:2: ") && it.contains(expected);
+        assert!(matches!(&warnings[..], [only] if is_expected(only)), "{line}: {warnings:?}");
+    }
+    let harmless =
+        ["SecAuditEngine On", "SecArgumentSeparator &", "SecAction id:1,initcol:ip=a,allow:phase"];
+    assert_eq!(load(&harmless).expect("valid rules").warnings, []);
+}
+
+#[test]
+fn input_that_hides_rules_is_rejected() {
+    for (lines, expected) in [
+        (&["SecAuditEngine Off SecRuleEngine On"][..], "a.conf:1: SecRuleEngine must begin"),
+        (&["SecAction \"id:1,msg:'it's',deny\""], "a.conf:1: a quote or comma"),
+        (&["SecAction \"id:1,msg:'a' deny\""], "a.conf:1: a quote or comma"),
+        (&["SecRule ARGS %{tx.a} id:1"], "a.conf:1: rule 1: macros"),
+        (&["Include self.conf"], "self.conf:1: Include goes in circles"),
+        (&["Include open.conf", DENY], "open.conf:1: rule 5: its chain"),
+        (&[DENY, DENY, DENY], "a.conf:2: rule 9 is already in a.conf:1"),
+    ] {
+        let error = load(lines).expect_err("invalid rules")[0].to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn broken_rules_only_detect_if_that_is_certain() {
+    let (detect, typo) = ("SecRuleEngine DetectionOnly", "SecRul ARGS a id:2");
+    for (lines, expected) in [
+        (&[detect, typo][..], true),
+        (&["Include missing.conf", detect], true),
+        (&[detect, "Include @owasp_crs/*.conf"], true),
+        (&[typo], false),
+        (&[detect, "Include on.conf", typo], false),
+        (&[detect, "Include missing.conf"], false),
+        (&[detect, "SecRulEngine On"], false),
+        (&[detect, "SecRuleEngine Onn"], false),
+        (&[detect, "SecRule \"ARGS"], false),
+        (&[ON_FOR_SHOP, detect, typo], false),
+    ] {
+        assert_eq!(Rules::is_detection_only(&sources(lines), &Files), expected, "{lines:?}");
+    }
+}
+
+#[test]
+fn a_finding_copied_into_an_allowance_exempts_one_argument() {
+    for name in ["x|ARGS", "/./", "", "a,ARGS", "'q'", "q%20", "%ff", "gr%C3%B6%C3%9Fe"] {
+        let target = format!("/b%C3%BCro?{name}=bad");
+        let mut first = start(load(&[DENY]).expect("valid rules"), Limits::default());
+        assert_eq!(status(&mut first, &target, ("Host", "a"), ""), 403, "{name}");
+        let place = first.finish().findings.remove(0).place;
+        let settings =
+            Settings { allow: vec![Allowance { id: 9, place, path: Some("/b%C3%BCro".into()) }] };
+        let get = |target: &str| {
+            let rules = Rules::read(&sources(&[DENY]), &Files, &settings).expect("valid rules");
+            status(&mut start(rules, Limits::default()), target, ("Host", "a"), "")
+        };
+        assert_eq!((get(&target), get("/b%C3%BCro?q=bad")), (200, 403), "{settings:?}");
+    }
+}

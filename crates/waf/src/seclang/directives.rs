@@ -1,0 +1,132 @@
+//! The names of all directives that load: implemented, harmless, or unimplemented with a warning.
+
+/// Checks a directive that the reader does not implement. Returns the warning for it, if any.
+///
+/// # Errors
+/// If the directive is unknown, or is an implemented one with the wrong number of arguments.
+pub(crate) fn check_other(directive: &str, arguments: &[&str]) -> Result<Option<String>, String> {
+    let is = |known: &str| known.eq_ignore_ascii_case(directive);
+    if HARMLESS.iter().any(|known| is(known)) {
+        return Ok(None);
+    }
+    if let Some((name, actual)) = FIXED.iter().find(|(known, _)| is(known)) {
+        let is_actual = matches!(arguments, [value] if value.eq_ignore_ascii_case(actual));
+        return Ok((!is_actual).then(|| format!("{name} has no effect: it is always {actual}")));
+    }
+    if let Some((name, instead)) = UNIMPLEMENTED.iter().find(|(known, _)| is(known)) {
+        return Ok(Some(format!("{name} has no effect: {instead}")));
+    }
+    if IMPLEMENTED.iter().any(|known| is(known)) {
+        let count = arguments.len();
+        return Err(format!("{directive} has {count} arguments, which is not how it is written"));
+    }
+    Err(unknown(directive))
+}
+
+/// Returns `true` if the word is the name of a directive.
+pub(crate) fn is_directive(word: &str) -> bool {
+    names().any(|known| known.eq_ignore_ascii_case(word))
+}
+
+fn names() -> impl Iterator<Item = &'static str> {
+    let warned = FIXED.iter().chain(UNIMPLEMENTED).map(|(name, _)| name);
+    IMPLEMENTED.iter().chain(HARMLESS).chain(warned).copied()
+}
+
+fn unknown(directive: &str) -> String {
+    let written = directive.to_ascii_lowercase();
+    let nearest = names()
+        .map(|known| (distance(&known.to_ascii_lowercase(), &written), known))
+        .min_by_key(|(distance, _)| *distance)
+        .filter(|(distance, known)| *distance <= 1 + known.len() / 4);
+    match nearest {
+        Some((_, nearest)) => format!("unknown directive {directive:?}, is it {nearest}?"),
+        None => format!("unknown directive {directive:?}"),
+    }
+}
+
+/// How many letters to change, add or leave out to get from one word to the other.
+fn distance(from: &str, to: &str) -> usize {
+    let mut row: Vec<usize> = (0..=to.len()).collect();
+    for (at, letter) in from.bytes().enumerate() {
+        let mut diagonal = row[0];
+        row[0] = at + 1;
+        for (index, other) in to.bytes().enumerate() {
+            let changed = diagonal + usize::from(letter != other);
+            diagonal = row[index + 1];
+            row[index + 1] = changed.min(row[index] + 1).min(diagonal + 1);
+        }
+    }
+    row[to.len()]
+}
+
+const IMPLEMENTED: &[&str] = &[
+    "SecRule",
+    "SecAction",
+    "SecMarker",
+    "SecDefaultAction",
+    "SecRuleUpdateTargetById",
+    "SecRuleUpdateTargetByTag",
+    "SecRuleUpdateTargetByMsg",
+    "SecRuleUpdateActionById",
+    "SecRuleRemoveById",
+    "SecRuleRemoveByTag",
+    "SecRuleRemoveByMsg",
+    "Include",
+    "SecRuleEngine",
+    "SecRequestBodyAccess",
+    "SecRequestBodyLimit",
+    "SecResponseBodyAccess",
+    "SecResponseBodyMimeType",
+    "SecResponseBodyMimeTypesClear",
+];
+
+/// Logging, storage and PCRE tuning. None of them decides whether a request is allowed.
+const HARMLESS: &[&str] = &[
+    "SecAuditEngine",
+    "SecAuditLog",
+    "SecAuditLog2",
+    "SecAuditLogDir",
+    "SecAuditLogDirMode",
+    "SecAuditLogFileMode",
+    "SecAuditLogFormat",
+    "SecAuditLogParts",
+    "SecAuditLogRelevantStatus",
+    "SecAuditLogStorageDir",
+    "SecAuditLogType",
+    "SecCollectionTimeout",
+    "SecComponentSignature",
+    "SecDataDir",
+    "SecDebugLog",
+    "SecDebugLogLevel",
+    "SecPcreMatchLimit",
+    "SecPcreMatchLimitRecursion",
+    "SecRequestBodyInMemoryLimit",
+    "SecServerSignature",
+    "SecStatusEngine",
+    "SecTmpDir",
+    "SecTmpSaveUploadedFiles",
+    "SecUploadDir",
+    "SecUploadFileMode",
+    "SecUploadKeepFiles",
+    "SecWebAppId",
+];
+
+/// Settings that cannot be changed, with their actual value. Any other value produces a warning.
+const FIXED: &[(&str, &str)] = &[
+    ("SecArgumentSeparator", "&"),
+    ("SecArgumentsLimit", "2000"),
+    ("SecCookieFormat", "0"),
+    ("SecRequestBodyJsonDepthLimit", "1024"),
+    ("SecRequestBodyLimitAction", "Reject"),
+    ("SecResponseBodyLimit", "524288"),
+    ("SecResponseBodyLimitAction", "ProcessPartial"),
+    ("SecXmlExternalEntity", "Off"),
+];
+
+/// Directives that always produce a warning, with what applies instead.
+const UNIMPLEMENTED: &[(&str, &str)] = &[
+    ("SecRequestBodyNoFilesLimit", "SecRequestBodyLimit applies to all bodies"),
+    ("SecUnicodeMapFile", "t:urlDecodeUni uses no code page"),
+    ("SecUploadFileLimit", "use a rule on &FILES to limit the number of files"),
+];

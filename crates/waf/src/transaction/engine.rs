@@ -1,0 +1,50 @@
+//! The engine state of a transaction, which rules change with `ctl:ruleEngine`.
+
+use crate::{
+    rules::{Engine, Rule, Rules},
+    transaction::{AMBIGUOUS_BODY, BROKEN_BODY, Refusal, TOO_MUCH, Transaction},
+};
+
+impl Transaction {
+    /// Disables blocking for good: `ctl:ruleEngine=On` does not enable it.
+    pub fn detect_only(&mut self) {
+        self.is_blocking = false;
+        self.can_start_blocking = false;
+    }
+
+    /// Returns `true` if the transaction blocks, or a rule can still make it block.
+    pub fn may_block(&self) -> bool {
+        self.is_blocking || self.can_start_blocking
+    }
+
+    pub(super) fn set_engine(&mut self, engine: Engine) {
+        self.is_off = engine == Engine::Off;
+        match engine {
+            Engine::On if self.can_start_blocking && !self.is_blocking => self.start_blocking(),
+            Engine::On | Engine::Off => {}
+            Engine::DetectionOnly => self.is_blocking = false,
+        }
+    }
+
+    /// Fails closed at the work limit: a client must not skip `ctl:ruleEngine=On` by exhausting it.
+    pub(super) fn on_skipped_rules(&mut self, rules: &Rules, phase: usize, first: usize) {
+        let later = rules.phases.iter().take(4).skip(phase).flatten();
+        let mut skipped = rules.phases[phase - 1][first..].iter().chain(later);
+        if self.can_start_blocking && !self.is_off && skipped.any(Rule::enables_blocking) {
+            self.set_engine(Engine::On);
+        }
+    }
+
+    /// Earlier matches stay detections, as in ModSecurity. Input that could not be inspected is denied.
+    fn start_blocking(&mut self) {
+        self.is_blocking = true;
+        if let Some(detected) = self.refusal.take() {
+            self.detected.get_or_insert(detected);
+        }
+        self.refusal = self.findings.iter().find_map(|finding| match finding.id {
+            id @ (BROKEN_BODY | AMBIGUOUS_BODY) => Some(Refusal { id, status: 400 }),
+            TOO_MUCH => Some(Refusal { id: TOO_MUCH, status: 413 }),
+            _ => None,
+        });
+    }
+}
