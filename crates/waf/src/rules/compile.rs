@@ -188,7 +188,7 @@ impl Compiler<'_> {
             index: index as u32,
             links: links.into(),
             controls: controls.map(|control| self.control(control)).collect(),
-            is_exemption: draft.is_exemption(),
+            path_match: draft.path_match(),
             is_logged: draft.is_logged.unwrap_or(true),
             refusing: match draft.disruption {
                 Some(Disruption::Deny) => Refusing::With(draft.status.unwrap_or(403)),

@@ -2,6 +2,7 @@ use std::ops::Range;
 
 use crate::{
     error::Problem,
+    rules::PathMatch,
     seclang::{
         Action, Control, Disruption, Selector, SetVariable, Target, actions, operator, targets,
     },
@@ -154,8 +155,22 @@ impl Draft {
         }
     }
 
+    pub(crate) fn path_match(&self) -> PathMatch {
+        let sets = || self.links.iter().flat_map(|link| &link.sets);
+        let only_assigns = sets().next().is_some()
+            && !sets().any(|set| matches!(set, SetVariable::Add(..)))
+            && self.disruption != Some(Disruption::Deny);
+        if self.is_exemption() {
+            PathMatch::Both
+        } else if only_assigns {
+            PathMatch::AsSent
+        } else {
+            PathMatch::Either
+        }
+    }
+
     /// Returns `true` if less of the transaction is inspected or blocked after a match.
-    pub(crate) fn is_exemption(&self) -> bool {
+    fn is_exemption(&self) -> bool {
         let mut controls = self.links.iter().flat_map(|link| &link.controls);
         match self.disruption {
             Some(Disruption::Deny) => false,

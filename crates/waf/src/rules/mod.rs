@@ -18,7 +18,7 @@ mod tests;
 pub(crate) use names::{CAPTURES, Names};
 pub(crate) use pattern::pattern;
 pub(crate) use program::{
-    Change, Collection, Effect, Exclusion, Link, Look, Name, Part, Refusing, Rule, Text,
+    Change, Collection, Effect, Exclusion, Link, Look, Name, Part, PathMatch, Refusing, Rule, Text,
 };
 pub use program::{Engine, Rules};
 pub use reader::{Allowance, Library, Settings, Source};

@@ -41,6 +41,11 @@ pub struct Rules {
 }
 
 impl Rules {
+    /// Returns `true` if no rule was loaded.
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
     /// What a rule is about, as it says itself.
     pub fn message(&self, id: u32) -> Option<&Arc<str>> {
         self.messages.get(&id)
@@ -73,8 +78,7 @@ pub(crate) struct Rule {
     pub(crate) links: Box<[Link]>,
     /// The `ctl` actions of all links, which apply only if the whole chain matches.
     pub(crate) controls: Box<[Effect]>,
-    /// Less of the transaction is inspected or blocked after a match.
-    pub(crate) is_exemption: bool,
+    pub(crate) path_match: PathMatch,
     pub(crate) is_logged: bool,
     pub(crate) refusing: Refusing,
     /// The rule of this phase that follows if it matches.
@@ -85,6 +89,17 @@ impl Rule {
     pub(crate) fn enables_blocking(&self) -> bool {
         self.controls.iter().any(|control| matches!(control, Effect::Engine(Engine::On)))
     }
+}
+
+/// The forms of a path, as sent and normalized, that a rule has to match.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PathMatch {
+    /// The rule denies, scores or logs.
+    Either,
+    /// Less of the transaction is inspected or blocked after a match.
+    Both,
+    /// The rule sets a variable, which later rules may use for either purpose.
+    AsSent,
 }
 
 /// What becomes of a request that a rule matches.

@@ -144,6 +144,9 @@ fn no_spelling_of_a_path_evades_a_rule_or_gains_an_exemption() {
         );
     }
     check(&["SecRule REQUEST_URI \"@streq /ü+?a=+ \" id:1,deny"], &[("/%C3%BC+?a=+%20", 403)]);
+    let flag = "SecRule REQUEST_URI ^/public id:1,phase:1,setvar:tx.public=1";
+    let exempt = "SecRule TX:public 1 id:2,phase:1,ctl:ruleEngine=Off";
+    check(&[flag, exempt, DENY], &[("/public?q=bad", 200), ("/a/..%2fpublic?q=bad", 403)]);
     check(&["SecRule REQUEST_URI \"@contains %2e\" id:1,deny"], &[("/%2e", 403), ("/a.b", 200)]);
 }
 
@@ -209,6 +212,7 @@ fn unimplemented_input_warns_with_file_and_line() {
     for (line, expected) in [
         ("SecRequestBodyNoFilesLimit 131072", "SecRequestBodyNoFilesLimit"),
         ("SecRequestBodyLimitAction ProcessPartial", "always Reject"),
+        ("SecAuditEngine Off # a SecRuleEngine On", "part of a comment"),
         ("SecArgumentSeparator ;", "always &"),
         ("SecRuleRemoveById 200002", "cannot be removed"),
         ("SecRuleUpdateActionById 77 deny", "matches no rule"),

@@ -6,7 +6,7 @@ use regex::bytes::Regex;
 use crate::{
     body::Processor,
     operator::{Operator, address, has_broken_url_encoding, number},
-    rules::{CAPTURES, Change, Effect, Link, Refusing, Rule, Rules, Text},
+    rules::{CAPTURES, Change, Effect, Link, PathMatch, Refusing, Rule, Rules, Text},
     transaction::{
         Finding, PLACES_MAX, Refusal, Transaction,
         seen::Seen,
@@ -156,7 +156,7 @@ impl Transaction {
         matches
     }
 
-    /// Returns the form of a value that matches. An exemption needs both forms of a path to match.
+    /// Returns the form of a value that matches. Only a path can have two.
     #[inline]
     fn matching_text(
         &mut self,
@@ -169,7 +169,11 @@ impl Transaction {
         let sent = (self.holds(rules, link, text) != link.is_negated).then_some(text);
         let Some(other) = self.normalized_value(rules, link, place) else { return sent };
         let other = (self.holds(rules, link, other) != link.is_negated).then_some(other);
-        if rule.is_exemption { other.and(sent) } else { sent.or(other) }
+        match rule.path_match {
+            PathMatch::Either => sent.or(other),
+            PathMatch::Both => other.and(sent),
+            PathMatch::AsSent => sent,
+        }
     }
 
     /// Whether the operator, without its negation, says yes.
