@@ -46,7 +46,7 @@ pub use self::gate::{Admission, ConnectionGate};
 pub use self::http_challenges::HttpChallenges;
 pub use self::ip_ranges::IpRanges;
 pub use self::kept::{Kept, ServiceStatus, Trouble, Work};
-pub use self::live::{Live, LiveSource, Pinned};
+pub use self::live::{Live, LiveDiagnostics, LiveSource, Pinned};
 pub use self::location::Location;
 pub use self::middleware::{
     Ahead, AsyncMiddleware, Flow, Limited, LocalFuture, Middleware, Phases, SharedLimit, Stage,

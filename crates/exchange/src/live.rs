@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
+use config::Diagnostic;
 
 use crate::Location;
 
@@ -28,6 +29,11 @@ pub struct LiveSource {
     update: Box<Update>,
     last: ArcSwap<Last>,
 }
+
+/// The diagnostics of a running middleware, which can change with its files.
+///
+/// A middleware passes this to `BuildContext::show`; the log and `ferrovia check` report them.
+pub struct LiveDiagnostics(Box<dyn Fn() -> Vec<Diagnostic> + Send + Sync>);
 
 /// Makes a value of content. Says why the last value stays, or what else is wrong.
 type Update = dyn Fn(io::Result<Bytes>) -> Vec<String> + Send + Sync;
@@ -54,6 +60,17 @@ impl<T> Live<T> {
 impl<T> Clone for Live<T> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
+    }
+}
+
+impl LiveDiagnostics {
+    pub fn new(current: impl Fn() -> Vec<Diagnostic> + Send + Sync + 'static) -> Self {
+        Self(Box::new(current))
+    }
+
+    /// Returns the diagnostics that apply now.
+    pub fn current(&self) -> Vec<Diagnostic> {
+        self.0()
     }
 }
 

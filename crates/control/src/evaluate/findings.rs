@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use config::Diagnostic;
 use config::decode_dynamic::Kind;
 use config::dynamic::Configuration;
-use exchange::{Kept, LiveSource, ServiceStatus};
+use exchange::{Kept, LiveDiagnostics, LiveSource, ServiceStatus};
 use routing::compile::{Compiled, Error, Layer4Info, Runtime, Status};
 use routing::{provider_of, qualify, split_name};
 use tls::{Problem, Subject};
@@ -52,6 +52,7 @@ impl Findings {
         compiled.problems.iter().for_each(|problem| collector.problem(problem));
         compiled.live_sources.iter().for_each(|(name, source)| collector.live(name, source));
         compiled.kept.iter().for_each(|(name, kept)| collector.kept(name, &**kept));
+        collector.running_middlewares();
         collector.objects();
         collector.layer4();
         collector.diagnostics.iter_mut().for_each(add_remedy);
@@ -138,6 +139,18 @@ impl Collector<'_> {
             let place = self.places.find(&id, source.option);
             let diagnostic = Diagnostic::error("unreadable-file", fault);
             self.diagnostics.push(diagnostic.about(id.to_string()).at(place));
+        }
+    }
+
+    /// Collects the diagnostics that running middlewares report themselves.
+    fn running_middlewares(&mut self) {
+        for (name, info) in &self.runtime.middlewares {
+            let Some(diagnostics) = info.shown.find::<LiveDiagnostics>() else { continue };
+            let id = Id::new(Kind::Middleware, name);
+            for diagnostic in diagnostics.current() {
+                self.diagnostics
+                    .push(diagnostic.about(id.to_string()).at(self.places.find(&id, "")));
+            }
         }
     }
 

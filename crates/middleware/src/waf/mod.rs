@@ -2,6 +2,7 @@
 //! meets exchanges.
 
 mod compressed;
+mod integrity;
 mod rule_set;
 mod sent;
 mod sources;
@@ -76,20 +77,26 @@ impl Waf {
         let id = format!("{:016x}", fastrand::u64(..));
         let mut transaction =
             Transaction::new(Arc::clone(rules), Limits::default(), is_blocking, client, &id);
+        if self.mode == Some(Mode::Detect) {
+            transaction.detect_only();
+        }
         sent::tell(exchange, &mut transaction);
         transaction
     }
 
     async fn judge_request(&self, exchange: &mut Exchange, state: &mut StageState) -> Flow {
-        let rules = match &self.rules.load().rules {
-            Some(rules) if rules.engine != Some(waf::Engine::Off) || self.mode.is_some() => {
+        let rules = match &**self.rules.load() {
+            RuleSet::Loaded(rules)
+                if rules.engine != Some(waf::Engine::Off) || self.mode.is_some() =>
+            {
                 Arc::clone(rules)
             }
-            _ => return Flow::Continue,
+            RuleSet::Loaded(_) | RuleSet::AllowAll => return Flow::Continue,
+            RuleSet::DenyAll => return unseen(exchange, true),
         };
         let transaction = self.transaction(&rules, exchange);
-        let is_blocking = transaction.is_blocking();
-        self.sightings.look(is_blocking);
+        self.sightings.look(transaction.is_blocking());
+        let is_blocking = transaction.may_block();
         let length = transaction.text_bytes();
         let looked = look(transaction, length, Transaction::on_request_head).await;
         let Some((mut transaction, refusal)) = looked else { return unseen(exchange, is_blocking) };
@@ -314,8 +321,15 @@ impl AsyncMiddleware for Waf {
     }
 
     fn preview(&self, scratch: &mut Exchange) -> Preview {
-        let Some(rules) = self.rules.load().rules.clone() else {
-            return Preview::passes("has no rules that can be read, and looks at nothing");
+        let rules = match &**self.rules.load() {
+            RuleSet::Loaded(rules) => Arc::clone(rules),
+            RuleSet::AllowAll => {
+                return Preview::passes("has no rules that can be read, and looks at nothing");
+            }
+            RuleSet::DenyAll => {
+                let response = Response::status_only(StatusCode::SERVICE_UNAVAILABLE);
+                return Preview::answers(response, "failed to load its rules".to_owned());
+            }
         };
         let mut transaction = self.transaction(&rules, scratch);
         let refusal = transaction.on_request_head().or_else(|| transaction.on_request_body(b""));

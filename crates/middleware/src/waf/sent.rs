@@ -13,6 +13,7 @@ pub(super) fn tell(exchange: &Exchange, transaction: &mut Transaction) {
         Version::HTTP_3 => "HTTP/3.0",
         _ => "HTTP/1.1",
     };
+    transaction.server_name(request.authority.name_bytes());
     let sent = request.notes.as_ref().and_then(|notes| notes.sent.as_deref());
     let Some(sent) = sent else {
         // `ferrovia explain` and requests of other middlewares have no client that sent them.

@@ -1,6 +1,6 @@
 //! The texts of a rule set, in the order in which they are read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,9 @@ use bytes::Bytes;
 use config::dynamic::Waf as Settings;
 use exchange::Location;
 use serde::{Deserialize, Serialize};
-use waf::{Allowance, Library, Source};
+use waf::{Allowance, Library, Problem, Source};
+
+use super::integrity;
 
 /// The files of a folder with rules. As JSON, they travel from control nodes to data nodes.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,67 +27,98 @@ impl Folder {
             let text = fs::read(&path).unwrap_or_default();
             return serde_json::from_slice(&text).unwrap_or(Folder { path, ..Folder::default() });
         }
-        let files = Location::Folder(path.clone()).files();
-        let texts = files.into_iter().filter(|file| file.is_file()).filter_map(|file| {
-            let text = fs::read(&file).ok()?;
-            let name = file.strip_prefix(&path).ok()?.to_string_lossy().replace('\\', "/");
-            Some((name, String::from_utf8_lossy(&text).into_owned()))
-        });
-        let files = texts.collect();
+        let followed = Location::Folder(path.clone()).files();
+        let name =
+            |file: &Path| Some(file.strip_prefix(&path).ok()?.to_string_lossy().replace('\\', "/"));
+        let mut files = BTreeMap::new();
+        // A dangling link or an unreadable file counts as empty, so that no glob skips it silently.
+        let entries = followed.iter().filter_map(|it| fs::read_dir(it).ok()).flatten().flatten();
+        let names = entries.filter_map(|entry| name(&entry.path()));
+        let is_rule_file = |name: &String| {
+            name.ends_with(".conf") && !name.starts_with('.') && !name.contains("/.")
+        };
+        files.extend(names.filter(is_rule_file).map(|name| (name, String::new())));
+        for file in followed.iter().filter(|file| file.is_file()) {
+            let text = String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
+            files.extend(name(file).map(|name| (name, text)));
+        }
         Folder { path, files }
     }
 
-    /// All texts in their order: those of the folder, with what the settings say at its place.
-    pub(super) fn sources(&self, settings: &Settings) -> Result<Vec<Source>, String> {
-        let lines = settings.directives.iter().map(|line| line.trim());
-        let is = |line: &str, start: &str| {
-            line.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start))
-        };
+    /// Arranges the files of the folder and the settings in the order in which they load.
+    pub(super) fn layout(&self, settings: &Settings) -> Layout<'_> {
+        let entries = || settings.directives.iter().map(|entry| entry.trim());
+        let is_include =
+            |entry: &str| entry.get(..7).is_some_and(|it| it.eq_ignore_ascii_case("include"));
         let own = |name: &str, text: String| Source { name: name.to_owned(), text };
-        if settings.rules.is_empty() || lines.clone().any(|line| is(line, "include")) {
-            let text = lines.collect::<Vec<_>>().join("\n");
-            return Ok(vec![own("settings", overrides(settings)), own("directives", text)]);
-        }
-        let setup = ["crs-setup.conf", "crs-setup.conf.example"];
-        let setup = setup.into_iter().find(|name| self.files.contains_key(*name));
-        let rules = self.matching("rules/*.conf");
-        let (Some(setup), false) = (setup, rules.is_empty()) else {
-            return Err(format!(
-                "there is no Core Rule Set in {}: unpack a release of {RELEASES} there",
-                self.path.display()
-            ));
+        let options = [
+            own("settings", overrides(settings)),
+            own("directives", entries().collect::<Vec<_>>().join("\n")),
+        ];
+        let mut layout = Layout {
+            folder: self,
+            sources: Vec::new(),
+            loaded: BTreeSet::new(),
+            errors: Vec::new(),
+            warnings: Vec::new(),
         };
-        // Without this file nothing is refused, whatever the others find.
-        let evaluation = "rules/REQUEST-949-BLOCKING-EVALUATION.conf";
-        let is_core = rules.iter().any(|name| name.starts_with("rules/REQUEST-9"));
-        if is_core && !self.files.contains_key(evaluation) {
-            return Err(format!("{} lacks {evaluation}", self.path.display()));
+        if settings.rules.is_empty() || entries().any(is_include) {
+            if !settings.applications.is_empty() {
+                layout.warn(
+                    "directives",
+                    "applications has no effect when only directives are loaded",
+                );
+            }
+            layout.sources.extend(options);
+            return layout;
+        }
+        let setup = SETUPS.into_iter().find(|name| self.files.contains_key(*name));
+        let rules = self.matching("rules/*.conf");
+        layout.errors.extend(self.check_release(setup, &rules).err());
+        layout.errors.extend(self.check_applications(settings).err());
+        // The setup file may be a placeholder, unless it can hold the engine state or the CRS needs it.
+        let needs_setup = settings.mode.is_empty() || rules.iter().any(|it| integrity::is_core(it));
+        match setup {
+            Some(name) if !needs_setup && self.source(name).is_err() => {
+                layout.warn(name, "the file is empty or unreadable")
+            }
+            _ => layout.add(setup),
+        }
+        layout.loaded.extend(SETUPS);
+        layout.add(self.plugins("-config.conf", settings));
+        layout.sources.extend(options);
+        layout.add(self.plugins("-before.conf", settings));
+        layout.add(rules);
+        layout.add(self.plugins("-after.conf", settings));
+        layout
+    }
+
+    fn check_release(&self, setup: Option<&str>, rules: &[&str]) -> Result<(), String> {
+        let path = self.path.display();
+        if setup.is_none() || rules.is_empty() {
+            return Err(format!(
+                "there is no Core Rule Set in {path}: unpack a release of {RELEASES} there"
+            ));
         }
         if self.files.values().any(|text| text.contains("SecComponentSignature \"OWASP_CRS/3")) {
             return Err(format!(
-                "{} has version 3 of the Core Rule Set, and 4 is needed: {RELEASES}",
-                self.path.display()
+                "{path} has version 3 of the Core Rule Set, and 4 is needed: {RELEASES}"
             ));
         }
-        // Some change rules, which must be there, and the others what the rules will find.
-        let changes = |line: &&str| is(line, "secruleremove") || is(line, "secruleupdate");
-        let (after, before): (Vec<&str>, Vec<&str>) = lines.partition(changes);
-        let mut sources = vec![self.source(setup)];
-        sources.extend(self.plugins("-config.conf", settings)?);
-        sources.push(own("settings", overrides(settings)));
-        sources.push(own("directives", before.join("\n")));
-        sources.extend(self.plugins("-before.conf", settings)?);
-        sources.extend(rules.into_iter().map(|name| self.source(name)));
-        sources.extend(self.plugins("-after.conf", settings)?);
-        sources.push(own("directives", after.join("\n")));
-        Ok(sources)
+        self.check_complete("rules/*.conf")
     }
 
-    /// The files of the plug-ins. Exclusions for an application count only if it is named.
-    fn plugins(&self, end: &str, settings: &Settings) -> Result<Vec<Source>, String> {
-        let named = |name: &str| {
-            settings.applications.iter().any(|it| name.starts_with(&*it.to_ascii_lowercase()))
-        };
+    /// Checks that a glob over the Core Rule Set lacks none of the files that do the blocking.
+    fn check_complete(&self, pattern: &str) -> Result<(), String> {
+        let files = self.files.iter().filter(|(name, _)| matches(pattern, name));
+        let mut required = files.flat_map(|(name, text)| integrity::required_by(name, text));
+        match required.find(|name| matches(pattern, name) && !self.files.contains_key(name)) {
+            Some(name) => Err(format!("{} lacks {name}", self.path.display())),
+            None => Ok(()),
+        }
+    }
+
+    fn check_applications(&self, settings: &Settings) -> Result<(), String> {
         for application in &settings.applications {
             let start = format!("plugins/{}-rule-exclusions", application.to_ascii_lowercase());
             if !self.files.keys().any(|name| name.starts_with(&start)) {
@@ -95,29 +128,44 @@ impl Folder {
                 ));
             }
         }
-        let names = self.matching(&format!("plugins/*{end}"));
-        let counts = |name: &&str| {
+        Ok(())
+    }
+
+    /// The files of the plug-ins. Exclusions for an application count only if it is named.
+    fn plugins(&self, end: &str, settings: &Settings) -> Vec<&str> {
+        let named = |name: &str| {
+            settings.applications.iter().any(|it| name.starts_with(&*it.to_ascii_lowercase()))
+        };
+        let mut names = self.matching(&format!("plugins/*{end}"));
+        names.retain(|name| {
             !name.contains("-rule-exclusions") || named(name.trim_start_matches("plugins/"))
-        };
-        Ok(names.into_iter().filter(counts).map(|name| self.source(name)).collect())
+        });
+        names
     }
 
-    fn source(&self, name: &str) -> Source {
-        Source { name: name.to_owned(), text: self.files.get(name).cloned().unwrap_or_default() }
+    fn source(&self, name: &str) -> Result<Source, String> {
+        let text = self.files.get(name).cloned().unwrap_or_default();
+        integrity::check_file(name, &text)?;
+        Ok(Source { name: name.to_owned(), text })
     }
 
-    /// Names of files in their order. `*` stands for anything but a slash.
+    /// Names of files in their order.
     fn matching(&self, pattern: &str) -> Vec<&str> {
-        let names = self.files.keys().map(String::as_str);
-        let Some((start, end)) = pattern.split_once('*') else {
-            return names.filter(|name| *name == pattern).collect();
-        };
-        let fits = |name: &&str| {
-            let rest = name.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
-            rest.is_some_and(|rest| !rest.contains('/'))
-        };
-        names.filter(fits).collect()
+        self.files.keys().map(String::as_str).filter(|name| matches(pattern, name)).collect()
     }
+
+    /// Turns an absolute path below the folder into a name in it.
+    fn relative<'a>(&self, path: &'a str) -> &'a str {
+        let inside = path.strip_prefix(&*self.path.to_string_lossy());
+        inside.map_or(path, |rest| rest.trim_start_matches('/'))
+    }
+}
+
+/// Matches a name against a glob, in which `*` stands for anything but a slash.
+fn matches(pattern: &str, name: &str) -> bool {
+    let Some((start, end)) = pattern.split_once('*') else { return name == pattern };
+    let rest = name.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+    rest.is_some_and(|rest| !rest.contains('/'))
 }
 
 /// All files of a folder with rules as one, which can take the folder's place. `None`: there are none.
@@ -127,31 +175,63 @@ pub fn bundled_rules(folder: &str) -> Option<Bytes> {
     (!folder.files.is_empty()).then(|| text.into())
 }
 
-impl Library for Folder {
+/// The sources of one middleware. Rules can refer only to the files of its folder.
+pub(super) struct Layout<'a> {
+    folder: &'a Folder,
+    pub(super) sources: Vec<Source>,
+    /// Files that load without an `Include`, which therefore skips them.
+    loaded: BTreeSet<&'a str>,
+    /// Files that are missing or damaged.
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<Problem>,
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn warn(&mut self, source: &str, message: &str) {
+        self.warnings.push(Problem { source: source.into(), line: 1, message: message.into() });
+    }
+
+    fn add(&mut self, names: impl IntoIterator<Item = &'a str>) {
+        for name in names {
+            self.loaded.insert(name);
+            match self.folder.source(name) {
+                Ok(source) => self.sources.push(source),
+                Err(error) => self.errors.push(error),
+            }
+        }
+    }
+}
+
+impl Library for Layout<'_> {
     fn include(&self, pattern: &str, _from: &str) -> Result<Vec<Source>, String> {
-        let own = self.path.to_string_lossy();
-        let inside = pattern.strip_prefix(&*own).map(|rest| rest.trim_start_matches('/'));
+        let folder = self.folder;
         let name = match pattern {
             "@crs-setup.conf.example" | "@crs-setup-conf" => "crs-setup.conf.example".to_owned(),
             // Its settings are the usual ones here.
             "@coraza.conf-recommended" | "@recommended-conf" => return Ok(Vec::new()),
             _ => match pattern.strip_prefix("@owasp_crs/") {
                 Some(name) => format!("rules/{name}"),
-                None => inside.unwrap_or(pattern).to_owned(),
+                None => folder.relative(pattern).to_owned(),
             },
         };
-        let found = self.matching(&name);
+        let found = folder.matching(&name);
         if found.is_empty() {
-            return Err(format!("Include {pattern}: {} has no such file", self.path.display()));
+            return Err(format!("Include {pattern}: {} has no such file", folder.path.display()));
         }
-        Ok(found.into_iter().map(|name| self.source(name)).collect())
+        folder.check_complete(&name)?;
+        found
+            .into_iter()
+            .filter(|name| !self.loaded.contains(*name))
+            .map(|name| folder.source(name))
+            .collect()
     }
 
     fn phrases(&self, name: &str, from: &str) -> Result<String, String> {
         let beside = Path::new(from).with_file_name(name).to_string_lossy().into_owned();
-        let usual = format!("rules/{name}");
-        let text = self.files.get(&beside).or_else(|| self.files.get(&usual));
-        text.cloned().ok_or_else(|| format!("there is no list {name}"))
+        let names = [beside, format!("rules/{name}"), self.folder.relative(name).to_owned()];
+        let found = names.iter().find(|name| self.folder.files.contains_key(*name));
+        let found = found.ok_or_else(|| format!("there is no list {name}"))?;
+        self.folder.source(found).map(|source| source.text)
     }
 }
 
@@ -182,6 +262,7 @@ pub(super) fn allowances(settings: &Settings) -> Result<Vec<Allowance>, String> 
     settings.allow.iter().map(allowance).collect()
 }
 
+const SETUPS: [&str; 2] = ["crs-setup.conf", "crs-setup.conf.example"];
 const RELEASES: &str = "https://github.com/coreruleset/coreruleset/releases";
 const PLUGINS: &str = "https://github.com/coreruleset";
 /// No rule set has a rule with this number.

@@ -96,12 +96,90 @@ fn rules_that_cannot_be_read_refuse_the_middleware_where_it_blocks() {
 }
 
 #[test]
+fn damaged_or_missing_files_fail_closed() {
+    let (detection, evaluation) =
+        ("rules/REQUEST-942-A.conf", "rules/REQUEST-949-BLOCKING-EVALUATION.conf");
+    let list = "SecRule ARGS \"@pmFromFile a.data b.data\" id:1";
+    let cases: [(&[(&str, &str)], &str); 7] = [
+        (&[("rules/b.conf", "")], "rules/b.conf:1: the file is empty"),
+        (&[("rules/b.conf", "\u{feff} \r\n\0\0")], "rules/b.conf:1: the file is empty"),
+        (&[("crs-setup.conf.example", "")], "example:1: the file is empty"),
+        (&[("rules/b.conf", list), ("rules/a.data", "a"), ("rules/b.data", "")], "b.data:1"),
+        (&[(detection, "SecAction id:1")], "lacks rules/REQUEST-949"),
+        (&[(evaluation, "# OWASP\n# CRS")], "EVALUATION.conf:2: the file is truncated"),
+        (&[(evaluation, "SecAction id:1,tag:OWASP_CRS")], "lacks rules/REQUEST-901"),
+    ];
+    for (files, expected) in cases {
+        let folder = Folder::new("damaged", RULE);
+        for (name, text) in files {
+            fs::write(folder.0.join(name), text).expect("a file");
+        }
+        let includes = ["Include @crs-setup.conf.example", "Include @owasp_crs/*.conf"];
+        for directives in [Vec::new(), includes.map(String::from).into()] {
+            let settings = Settings { directives, ..folder.settings("") };
+            let error = Waf::new(&settings, &mut FakeBuildContext::default()).err();
+            assert!(error.as_ref().is_some_and(|it| it.contains(expected)), "{error:?}");
+            check(&Settings { mode: "detect".into(), ..settings }, "q=peace", (None, &[]));
+        }
+    }
+}
+
+#[test]
+fn a_glob_does_not_skip_an_unreadable_file() {
+    let folder = Folder::new("unreadable", RULE);
+    fs::write(folder.0.join("rules/REQUEST-900-EXCLUSION-RULES-BEFORE-CRS.conf"), "")
+        .expect("a file");
+    check(&folder.settings("block"), "q=attack", (Some(403), &["ARGS:q"]));
+    fs::create_dir(folder.0.join("rules/b.conf")).expect("a directory");
+    let error = Waf::new(&folder.settings("block"), &mut FakeBuildContext::default()).err();
+    assert!(error.as_ref().is_some_and(|it| it.contains("rules/b.conf:1")), "{error:?}");
+}
+
+#[test]
+fn broken_rules_that_start_to_block_deny_requests() {
+    let folder = Folder::new("switched", "SecRuleEngine DetectionOnly\nSecRul typo");
+    let mut context = FakeBuildContext::default();
+    let waf = Waf::new(&folder.settings(""), &mut context).expect("a detecting WAF");
+    let status = || {
+        let mut exchange = fixture::exchange("GET", "http://a/");
+        fixture::async_request_phase(&waf, &mut exchange, &mut None).map(|it| it.status.as_u16())
+    };
+    assert_eq!(status(), None);
+    fs::write(folder.0.join("rules/a.conf"), "SecRuleEngine On\nSecRul typo").expect("a file");
+    let source = &context.sources[0];
+    source.refresh(source.location.content());
+    assert_eq!(status(), Some(503));
+}
+
+#[test]
+fn an_include_inside_an_entry_adds_to_the_folder() {
+    let folder = Folder::new("added", RULE);
+    fs::write(folder.0.join("own.conf"), "SecRule ARGS own id:1,deny,status:418").expect("a file");
+    let include = |file: &str| Settings {
+        directives: vec![format!("# In addition\nInclude {file}\nInclude rules/a.conf")],
+        ..folder.settings("block")
+    };
+    check(&include("own.conf"), "q=own", (Some(418), &["ARGS:q"]));
+    check(&include("own.conf"), "q=attack", (Some(403), &["ARGS:q"]));
+    let outside = Folder::new("outside", "SecAction id:2");
+    let absolute = outside.0.join("rules/a.conf").display().to_string();
+    let relative = format!("../{}/rules/a.conf", outside.0.file_name().expect("a name").display());
+    for file in [&absolute, &relative, "none/*.conf"] {
+        let error = Waf::new(&include(file), &mut FakeBuildContext::default()).err();
+        assert!(error.as_ref().is_some_and(|it| it.contains("has no such file")), "{error:?}");
+    }
+}
+
+#[test]
 fn rules_follow_their_folder_and_are_shared() {
     let folder = Folder::new("live", RULE);
     let mut context = FakeBuildContext::default();
     let waf = Waf::new(&folder.settings("block"), &mut context).expect("good settings");
     let other = Waf::new(&folder.settings("detect"), &mut context).expect("good settings");
-    let rules = |waf: &Waf| waf.rules.load().rules.clone().expect("rules");
+    let rules = |waf: &Waf| match &**waf.rules.load() {
+        RuleSet::Loaded(rules) => Arc::clone(rules),
+        other => panic!("no rules: {other:?}"),
+    };
     assert!(Arc::ptr_eq(&rules(&waf), &rules(&other)));
     let before = rules(&waf);
     fs::write(folder.0.join("rules/b.conf"), "SecAction \"id:8,pass\"").expect("a file");

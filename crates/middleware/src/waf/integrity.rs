@@ -1,0 +1,80 @@
+//! Detects rule files that a full disk or an interrupted copy left empty, truncated or missing.
+
+/// Checks a file that is about to be loaded.
+pub(super) fn check_file(name: &str, text: &str) -> Result<(), String> {
+    let file = file_name(name);
+    // The Core Rule Set's placeholders for local changes.
+    if file.contains("-EXCLUSION-RULES-") || name.starts_with("plugins/empty-") {
+        return Ok(());
+    }
+    if is_blank(text) {
+        return Err(format!(
+            "{name}:1: the file is empty or unreadable; if it is meant to be empty, add a comment"
+        ));
+    }
+    let is_comment = |line: &str| is_blank(line) || line.trim_start().starts_with('#');
+    let lacks_last_rule = ESSENTIAL.iter().any(|essential| {
+        file == essential.file && text.contains(SIGNATURE) && !text.contains(essential.rule)
+    });
+    if is_core(name) && (lacks_last_rule || text.lines().all(is_comment)) {
+        let line = text.lines().count();
+        return Err(format!("{name}:{line}: the file is truncated; restore or delete it"));
+    }
+    Ok(())
+}
+
+/// Returns the names of the files without which a loaded file of the Core Rule Set blocks nothing.
+pub(super) fn required_by(name: &str, text: &str) -> Vec<String> {
+    let file = file_name(name);
+    let directory = &name[..name.len() - file.len()];
+    let is_needed = |essential: &&Essential| {
+        is_core(name)
+            && file.starts_with(essential.needed_by)
+            && (essential.needed_by == "REQUEST-9" || text.contains(SIGNATURE))
+    };
+    ESSENTIAL.iter().filter(is_needed).map(|it| format!("{directory}{}", it.file)).collect()
+}
+
+/// Returns `true` for the names of the Core Rule Set's own rule files.
+pub(super) fn is_core(name: &str) -> bool {
+    let file = file_name(name);
+    (file.starts_with("REQUEST-9") || file.starts_with("RESPONSE-9"))
+        && file.ends_with(".conf")
+        && !file.contains("-EXCLUSION-RULES-")
+}
+
+fn file_name(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
+}
+
+fn is_blank(text: &str) -> bool {
+    text.chars().all(|letter| letter.is_whitespace() || matches!(letter, '\0' | '\u{feff}'))
+}
+
+struct Essential {
+    file: &'static str,
+    /// A rule near the end of the file.
+    rule: &'static str,
+    /// The prefix of the files that depend on it.
+    needed_by: &'static str,
+}
+
+const ESSENTIAL: [Essential; 3] = [
+    Essential {
+        file: "REQUEST-901-INITIALIZATION.conf",
+        rule: "id:901500",
+        needed_by: "REQUEST-949",
+    },
+    Essential {
+        file: "REQUEST-949-BLOCKING-EVALUATION.conf",
+        rule: "id:949110",
+        needed_by: "REQUEST-9",
+    },
+    Essential {
+        file: "RESPONSE-959-BLOCKING-EVALUATION.conf",
+        rule: "id:959100",
+        needed_by: "RESPONSE-95",
+    },
+];
+/// Every rule of the Core Rule Set has this tag.
+const SIGNATURE: &str = "OWASP_CRS";
