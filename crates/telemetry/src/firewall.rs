@@ -37,11 +37,6 @@ impl Sighting {
         if (200_000..200_010).contains(&self.rule) {
             return None;
         }
-        // Names may have quotes and line ends, which YAML writes as JSON does.
-        let quoted = |text: &str| {
-            let escaped: String = text.chars().flat_map(char::escape_default).collect();
-            escaped.replace("\\'", "'")
-        };
         let mut entry = format!("{{id: {}", self.rule);
         if !self.place.is_empty() {
             entry += &format!(", in: \"{}\"", quoted(&self.place));
@@ -51,6 +46,17 @@ impl Sighting {
         }
         Some(entry + "}")
     }
+}
+
+/// Escapes a client's text for a double-quoted YAML string. Braces would start a template there.
+fn quoted(text: &str) -> String {
+    let escape = |letter: char| match letter {
+        '"' | '\\' => format!("\\{letter}"),
+        ' '..='z' | '|' | '~' => letter.to_string(),
+        ..='\u{ffff}' => format!("\\u{:04x}", u32::from(letter)),
+        _ => format!("\\U{:08x}", u32::from(letter)),
+    };
+    text.chars().map(escape).collect()
 }
 
 /// The sums at one moment.
@@ -177,6 +183,8 @@ mod tests {
         };
         check(942_100, "ARGS:q", "/a", Some("{id: 942100, in: \"ARGS:q\", path: \"/a\"}"));
         check(942_100, "ARGS:it's \"", "/", Some("{id: 942100, in: \"ARGS:it's \\\"\"}"));
+        check(1, "ARGS:ö😀", "/", Some(r#"{id: 1, in: "ARGS:\u00f6\U0001f600"}"#));
+        check(1, "ARGS:{{env}}", "/", Some(r#"{id: 1, in: "ARGS:\u007b\u007benv\u007d\u007d"}"#));
         check(200_002, "REQBODY_ERROR", "/a", None);
     }
 
