@@ -10,14 +10,15 @@ const RULES: &str = "/etc/nginx/owasp-modsecurity-crs/";
 const ALL_RULES: &str = "/etc/nginx/owasp-modsecurity-crs/nginx-modsecurity.conf";
 /// ModSecurity's recommended settings, which the firewall has by itself.
 const RECOMMENDED: &str = "/etc/nginx/modsecurity/modsecurity.conf";
+const ADDITIONAL: &str = "# In addition to the Core Rule Set:\n";
 
 /// The firewall of an Ingress, if it has one. It only detects, unless `SecRuleEngine On` is among its directives.
 pub(super) fn firewall(settings: &Settings, ingress: &Object) -> Option<Waf> {
     let everywhere = settings.modsec.as_ref().filter(|modsec| modsec.enabled);
-    if !ingress.nginx_flag("enable-modsecurity").unwrap_or(everywhere.is_some()) {
+    if !protection_flag(ingress, "enable-modsecurity").unwrap_or(everywhere.is_some()) {
         return None;
     }
-    let has_rules = ingress.nginx_flag("enable-owasp-core-rules");
+    let has_rules = protection_flag(ingress, "enable-owasp-core-rules");
     // ingress-nginx leaves the rules out if there is a snippet, which nobody means who switches them on.
     let mut has_rules = has_rules.unwrap_or(everywhere.is_some_and(|it| it.owasp_core_rules));
     let common = everywhere.map_or("", |modsec| &modsec.snippet);
@@ -29,6 +30,7 @@ pub(super) fn firewall(settings: &Settings, ingress: &Object) -> Option<Waf> {
             Some(RECOMMENDED) => {}
             Some(file) => written.push(match file.strip_prefix(RULES) {
                 Some("crs-setup.conf") => "Include @crs-setup.conf.example".to_owned(),
+                Some(file) if file.starts_with("plugins/") => format!("Include {file}"),
                 Some(file) => format!("Include @owasp_crs/{}", file.trim_start_matches("rules/")),
                 None => directive,
             }),
@@ -37,20 +39,38 @@ pub(super) fn firewall(settings: &Settings, ingress: &Object) -> Option<Waf> {
     }
     if has_rules {
         // All of them come by themselves.
-        written.retain(|it| included(it).is_none_or(|file| !file.starts_with('@')));
+        written.retain(|it| included(it).is_none_or(|file| !is_core(file)));
+        // An entry that begins with `Include` would replace the Core Rule Set.
+        for directive in written.iter_mut().filter(|it| is_include(it)) {
+            directive.insert_str(0, ADDITIONAL);
+        }
     }
-    let needs_folder = has_rules || written.iter().any(|it| included(it).is_some());
+    let needs_folder = has_rules || written.iter().any(|it| is_include(it));
     let rules = if needs_folder { Waf::default().rules } else { "".into() };
     Some(Waf { rules, directives: written, ..Waf::default() })
 }
 
-/// Tells whether a firewall keeps anybody out.
+/// Reads an annotation that enables a protection. An invalid value enables it, unless it is a plain no.
+fn protection_flag(ingress: &Object, name: &str) -> Option<bool> {
+    let value = ingress.nginx(name)?.to_ascii_lowercase();
+    let is_no = matches!(value.as_str(), "no" | "off" | "disabled");
+    ingress.nginx_flag(name).or((!is_no).then_some(true))
+}
+
+/// Returns `true` if the WAF may deny requests.
 pub(super) fn refuses(firewall: &Waf) -> bool {
     let engine = firewall.directives.iter().rev().find_map(|directive| {
         let (name, value) = directive.split_once(char::is_whitespace)?;
         name.eq_ignore_ascii_case("SecRuleEngine").then(|| value.trim().trim_matches('"'))
     });
-    engine.is_some_and(|engine| engine.eq_ignore_ascii_case("On"))
+    // An included file or a rule can enable blocking too.
+    let may_enable = |directive: &String| {
+        directive.starts_with(ADDITIONAL)
+            || is_include(directive) && !included(directive).is_some_and(is_core)
+            || directive.to_ascii_lowercase().contains("ruleengine=on")
+    };
+    engine.is_some_and(|engine| engine.trim_matches('\'').eq_ignore_ascii_case("On"))
+        || firewall.directives.iter().any(may_enable)
 }
 
 /// The directives of a snippet, each with the lines on which it goes on.
@@ -70,13 +90,50 @@ fn directives(snippet: &str) -> Vec<String> {
         }
         goes_on = line.ends_with('\\');
     }
-    directives
+    directives.into_iter().map(unescaped).collect()
+}
+
+/// Removes the escapes that nginx removes, because ingress-nginx pastes a snippet between single quotes.
+///
+/// A directive that would not load there was not written for nginx, and stays as it is.
+fn unescaped(directive: String) -> String {
+    let escapes_quotes = directive.find('"').is_some_and(|at| directive[..at].ends_with('\\'));
+    let mut output = String::with_capacity(directive.len());
+    let mut letters = directive.chars().peekable();
+    while let Some(letter) = letters.next() {
+        let is_escaped =
+            |next: &char| matches!(next, '\\' | '\'') || *next == '"' && escapes_quotes;
+        match letter {
+            '\'' if !escapes_quotes => return directive.clone(),
+            '\\' => output.push(letters.next_if(is_escaped).unwrap_or('\\')),
+            _ => output.push(letter),
+        }
+    }
+    let quotes = output.replace("\\\\", "").replace("\\\"", "").matches('"').count();
+    if quotes.is_multiple_of(2) { output } else { directive }
+}
+
+fn is_include(directive: &str) -> bool {
+    directive.get(..7).is_some_and(|name| name.eq_ignore_ascii_case("Include"))
+}
+
+/// Returns `true` for the aliases of files that come with the Core Rule Set.
+fn is_core(file: &str) -> bool {
+    match file.strip_prefix("@owasp_crs/") {
+        Some(name) => {
+            (name == "*.conf" || name.starts_with("REQUEST-9") || name.starts_with("RESPONSE-9"))
+                && !name.contains('/')
+        }
+        None => {
+            file.starts_with("@crs-setup") || file.contains("recommended") && file.starts_with('@')
+        }
+    }
 }
 
 /// The file that a directive includes.
 fn included(directive: &str) -> Option<&str> {
     let (name, file) = directive.split_once(char::is_whitespace)?;
-    name.eq_ignore_ascii_case("Include").then(|| file.trim().trim_matches('"'))
+    name.eq_ignore_ascii_case("Include").then(|| file.trim().trim_matches(['"', '\'']))
 }
 
 #[cfg(test)]
@@ -131,6 +188,41 @@ mod tests {
         let directives = ["Include @owasp_crs/REQUEST-942-APPLICATION-ATTACK-SQLI.conf"];
         let annotations = json!({on: "true", "modsecurity-snippet": snippet});
         check(None, annotations, Some((true, &directives, false)));
+    }
+
+    #[test]
+    fn included_files_add_to_the_core_rule_set() {
+        for (file, name) in [
+            ("/etc/ferrovia/crs/own.conf", "/etc/ferrovia/crs/own.conf"),
+            ("/etc/nginx/owasp-modsecurity-crs/plugins/a-before.conf", "plugins/a-before.conf"),
+            ("/etc/nginx/owasp-modsecurity-crs/rules/own.conf", "@owasp_crs/own.conf"),
+        ] {
+            let snippet =
+                format!("Include {ALL_RULES}\nInclude {RULES}rules/*.conf\nInclude {file}");
+            let annotations = json!({"enable-modsecurity": "true", "modsecurity-snippet": snippet});
+            check(None, annotations, Some((true, &[&format!("{ADDITIONAL}Include {name}")], true)));
+        }
+    }
+
+    #[test]
+    fn snippets_lose_the_escapes_of_nginx() {
+        for (snippet, expected) in [
+            (r#"SecRule ARGS \"\\d\" \"id:1,msg:\'a\'\""#, r#"SecRule ARGS "\d" "id:1,msg:'a'""#),
+            (r#"SecRule ARGS "\\d\s" "id:1,msg:\'a\'""#, r#"SecRule ARGS "\d\s" "id:1,msg:'a'""#),
+            (r#"SecRule ARGS "\\d" "id:1,msg:'a'""#, r#"SecRule ARGS "\\d" "id:1,msg:'a'""#),
+            (r#"SecRule ARGS "\"a\"" id:1"#, r#"SecRule ARGS "\"a\"" id:1"#),
+            (r#"SecRule ARGS "a\\" id:1"#, r#"SecRule ARGS "a\\" id:1"#),
+        ] {
+            let annotations = json!({"enable-modsecurity": "true", "modsecurity-snippet": snippet});
+            check(None, annotations, Some((false, &[expected], false)));
+        }
+    }
+
+    #[test]
+    fn an_invalid_flag_does_not_disable_the_rules() {
+        let annotations = json!({"enable-modsecurity": "On", "enable-owasp-core-rules": "yes"});
+        check(None, annotations, Some((true, &[], false)));
+        check(None, json!({"enable-modsecurity": "off"}), None);
     }
 
     #[test]
