@@ -6,6 +6,8 @@ mod bodies;
 mod guard;
 #[path = "firewall/rule_set.rs"]
 mod rule_set;
+#[path = "firewall/seclang.rs"]
+mod seclang;
 mod site;
 
 use std::fs;

@@ -63,7 +63,7 @@ fn ordinary_requests_pass_and_attacks_do_not() {
     let server = Upstream::plain(spec, &Log::default()).expect("an upstream");
     // With the settings that the manual has for Git and WebDAV.
     let page = include_str!("../../../../docs/waf.md");
-    let example = page.split("```").find(|part| part.contains("/git")).expect("an example");
+    let example = page.split("```").find(|part| part.contains("path: /git")).expect("an example");
     let middleware = example.trim_start_matches("yaml\n").replace("/etc/ferrovia/crs", &folder);
     let file = format!(
         "http:\n  middlewares:\n{middleware}  routers:\n    r: {{rule: 'PathPrefix(`/`)', service: s, middlewares: [shield]}}\n  \
