@@ -115,6 +115,7 @@ fn rules_that_fail_to_load_deny_requests_unless_they_only_detect() {
         ("", "", 404),
         ("", "SecRuleEngine DetectionOnly\nInclude none/*.conf", 404),
         ("", "SecRuleEngine DetectionOnly\nSecRul typo", 200),
+        ("", "SecRul typo", 200),
         ("detect", "SecRuleEngine On\nSecRul typo", 200),
     ] {
         let options = format!("rules: CRS, mode: '{mode}', directives: [Include main.conf]");
@@ -123,6 +124,7 @@ fn rules_that_fail_to_load_deny_requests_unless_they_only_detect() {
         let (output, is_valid) = waf.check();
         assert!(!is_valid && output.contains("main.conf:"), "{output}");
     }
+    assert_eq!(Protected::start("rules: CRS", &[]).status("/"), 200, "detection is the default");
     let waf = Protected::with_directives("detect", &["SecRul typo"]);
     assert_eq!(waf.status("/"), 200);
     assert!(waf.check().0.contains("directives:1: unknown directive"));

@@ -3,14 +3,8 @@
 /// Checks a file that is about to be loaded.
 pub(super) fn check_file(name: &str, text: &str) -> Result<(), String> {
     let file = file_name(name);
-    // The Core Rule Set's placeholders for local changes.
-    if file.contains("-EXCLUSION-RULES-") || name.starts_with("plugins/empty-") {
-        return Ok(());
-    }
-    if is_blank(text) {
-        return Err(format!(
-            "{name}:1: the file is empty or unreadable; if it is meant to be empty, add a comment"
-        ));
+    if is_blank(text) && !is_placeholder(name) && !is_local(name) {
+        return Err(format!("{name}:1: the file is empty; restore it, or add a comment"));
     }
     let is_comment = |line: &str| is_blank(line) || line.trim_start().starts_with('#');
     let lacks_last_rule = ESSENTIAL.iter().any(|essential| {
@@ -21,6 +15,21 @@ pub(super) fn check_file(name: &str, text: &str) -> Result<(), String> {
         return Err(format!("{name}:{line}: the file is truncated; restore or delete it"));
     }
     Ok(())
+}
+
+/// Returns `true` for an empty file of the operator's own rules. It is either a placeholder or damaged.
+pub(super) fn is_suspect(name: &str, text: &str) -> bool {
+    is_blank(text) && !is_placeholder(name)
+}
+
+/// The Core Rule Set's placeholders for local changes.
+fn is_placeholder(name: &str) -> bool {
+    file_name(name).contains("-EXCLUSION-RULES-") || name.starts_with("plugins/empty-")
+}
+
+/// Rule files and lists that are not part of the Core Rule Set. Its own lists end in `.data`.
+fn is_local(name: &str) -> bool {
+    !is_core(name) && !name.ends_with(".data") && !file_name(name).starts_with("crs-setup.conf")
 }
 
 /// Returns the names of the files without which a loaded file of the Core Rule Set blocks nothing.

@@ -5,16 +5,16 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use config::Diagnostic;
 use config::dynamic::Waf as Settings;
 use exchange::{BuildContext, Kept, Live, LiveDiagnostics, Location};
-use waf::Rules;
+use waf::{Problem, Rules, Source};
 
 use super::Mode;
-use super::sources::{Folder, allowances};
+use super::sources::{Folder, Layout, allowances};
 
 /// The rules of a middleware, or its behavior without them.
 #[derive(Clone, Debug)]
 pub(crate) enum RuleSet {
     Loaded(Arc<Rules>),
-    /// They failed to load, and the configuration explicitly disables blocking.
+    /// They failed to load, and the configuration does not enable blocking.
     AllowAll,
     /// They failed to load, and may be meant to block.
     DenyAll,
@@ -22,7 +22,7 @@ pub(crate) enum RuleSet {
 
 struct LoadError {
     messages: Vec<String>,
-    /// The directives explicitly disable blocking.
+    /// Nothing enables blocking, and the errors cannot hide a directive that does.
     is_detection_only: bool,
 }
 
@@ -35,7 +35,7 @@ impl Kept for RuleSets {}
 /// Loads the rules and follows their folder.
 ///
 /// # Errors
-/// If they fail to load, unless blocking is explicitly disabled.
+/// If they fail to load, unless it is certain that they only detect.
 pub(super) fn follow(
     settings: &Settings,
     mode: Option<Mode>,
@@ -62,11 +62,17 @@ pub(super) fn follow(
                 Ok(listing) => known.rules(&String::from_utf8_lossy(&listing), &settings),
                 Err(error) => {
                     let message = format!("the folder {}: {error}", settings.rules);
-                    Err(LoadError::new(vec![message], &Folder::read(&settings.rules), &settings))
+                    let folder = Folder::read(&settings.rules);
+                    Err(LoadError::new(vec![message], &folder.layout(&settings)))
                 }
             };
             let error = match found {
-                Ok(rules) => return Ok(RuleSet::Loaded(rules)),
+                Ok(rules) => match before.and_then(|before| before.emptied_in(&rules)) {
+                    Some(file) => {
+                        LoadError { messages: vec![file.to_string()], is_detection_only: false }
+                    }
+                    None => return Ok(RuleSet::Loaded(rules)),
+                },
                 Err(error) => error,
             };
             let fallback = match before {
@@ -87,6 +93,12 @@ pub(super) fn follow(
 }
 
 impl RuleSet {
+    /// Returns a file that is empty in `new` and was not in the active rules.
+    fn emptied_in<'a>(&self, new: &'a Rules) -> Option<&'a Problem> {
+        let Self::Loaded(active) = self else { return None };
+        new.warnings.iter().find(|it| it.message == EMPTY && !active.warnings.contains(it))
+    }
+
     fn warnings(&self) -> Vec<Diagnostic> {
         let Self::Loaded(rules) = self else { return Vec::new() };
         let more = rules.warnings.len().saturating_sub(WARNINGS_MAX);
@@ -97,9 +109,13 @@ impl RuleSet {
 }
 
 impl LoadError {
-    fn new(messages: Vec<String>, folder: &Folder, settings: &Settings) -> Self {
-        let layout = folder.layout(settings);
-        Self { messages, is_detection_only: Rules::is_detection_only(&layout.sources, &layout) }
+    fn new(messages: Vec<String>, layout: &Layout<'_>) -> Self {
+        // Detection is the default, but only an explicit directive outweighs a file whose content is lost.
+        let is_complete = !layout.may_hide_engine && layout.empty.borrow().is_empty();
+        let default = Source { name: "default".into(), text: "SecRuleEngine DetectionOnly".into() };
+        let sources: Vec<Source> =
+            is_complete.then_some(default).into_iter().chain(layout.sources.clone()).collect();
+        Self { messages, is_detection_only: Rules::is_detection_only(&sources, layout) }
     }
 }
 
@@ -126,21 +142,29 @@ impl RuleSets {
             return Ok(rules);
         }
         let folder = Folder::read(&settings.rules);
-        let rules = load(&folder, settings).map_err(|it| LoadError::new(it, &folder, settings))?;
+        let mut layout = folder.layout(settings);
+        let rules = load(&mut layout, settings).map_err(|it| LoadError::new(it, &layout))?;
         let rules = Arc::new(rules);
         known.push((key, Arc::downgrade(&rules)));
         Ok(rules)
     }
 }
 
-fn load(folder: &Folder, settings: &Settings) -> Result<Rules, Vec<String>> {
-    let mut layout = folder.layout(settings);
+fn load(layout: &mut Layout<'_>, settings: &Settings) -> Result<Rules, Vec<String>> {
     if !layout.errors.is_empty() {
-        return Err(layout.errors);
+        return Err(layout.errors.clone());
     }
     let allow = allowances(settings).map_err(|error| vec![error])?;
-    let mut rules = Rules::read(&layout.sources, &layout, &waf::Settings { allow })
+    let mut rules = Rules::read(&layout.sources, layout, &waf::Settings { allow })
         .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+    let empty = layout.empty.borrow().clone();
+    // An empty file is taken for a placeholder, unless the rules or their engine state seem to be lost with it.
+    let lacks_engine =
+        layout.has_only_directives && settings.mode.is_empty() && rules.engine.is_none();
+    if !empty.is_empty() && (rules.is_empty() || lacks_engine) {
+        return Err(empty.iter().map(|name| format!("{name}:1: {EMPTY}")).collect());
+    }
+    empty.iter().for_each(|name| layout.warn(name, EMPTY));
     if rules.is_empty() && !settings.rules.is_empty() {
         layout.warn("directives", "the loaded files contain no rule");
     }
@@ -148,5 +172,6 @@ fn load(folder: &Folder, settings: &Settings) -> Result<Rules, Vec<String>> {
     Ok(rules)
 }
 
+const EMPTY: &str = "the file is empty; restore it, or add a comment";
 const TOLD_MAX: usize = 3;
 const WARNINGS_MAX: usize = 100;

@@ -1,5 +1,6 @@
 //! The texts of a rule set, in the order in which they are read.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,9 @@ pub(super) struct Folder {
     path: PathBuf,
     /// By their names in the folder.
     files: BTreeMap<String, String>,
+    /// Files that exist but cannot be read. They are empty in `files`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unreadable: BTreeSet<String>,
 }
 
 impl Folder {
@@ -31,18 +35,24 @@ impl Folder {
         let name =
             |file: &Path| Some(file.strip_prefix(&path).ok()?.to_string_lossy().replace('\\', "/"));
         let mut files = BTreeMap::new();
-        // A dangling link or an unreadable file counts as empty, so that no glob skips it silently.
+        // A dangling link or an unreadable file is listed too, so that no glob skips it silently.
         let entries = followed.iter().filter_map(|it| fs::read_dir(it).ok()).flatten().flatten();
         let names = entries.filter_map(|entry| name(&entry.path()));
         let is_rule_file = |name: &String| {
             name.ends_with(".conf") && !name.starts_with('.') && !name.contains("/.")
         };
         files.extend(names.filter(is_rule_file).map(|name| (name, String::new())));
+        let mut unreadable: BTreeSet<String> = files.keys().cloned().collect();
         for file in followed.iter().filter(|file| file.is_file()) {
-            let text = String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
-            files.extend(name(file).map(|name| (name, text)));
+            let Some(name) = name(file) else { continue };
+            let content = fs::read(file);
+            match content {
+                Ok(_) => unreadable.remove(&name),
+                Err(_) => unreadable.insert(name.clone()),
+            };
+            files.insert(name, String::from_utf8_lossy(&content.unwrap_or_default()).into_owned());
         }
-        Folder { path, files }
+        Folder { path, files, unreadable }
     }
 
     /// Arranges the files of the folder and the settings in the order in which they load.
@@ -61,8 +71,12 @@ impl Folder {
             loaded: BTreeSet::new(),
             errors: Vec::new(),
             warnings: Vec::new(),
+            empty: RefCell::default(),
+            may_hide_engine: false,
+            has_only_directives: false,
         };
         if settings.rules.is_empty() || entries().any(is_include) {
+            layout.has_only_directives = true;
             if !settings.applications.is_empty() {
                 layout.warn(
                     "directives",
@@ -144,6 +158,9 @@ impl Folder {
     }
 
     fn source(&self, name: &str) -> Result<Source, String> {
+        if self.unreadable.contains(name) {
+            return Err(format!("{name}:1: the file is unreadable"));
+        }
         let text = self.files.get(name).cloned().unwrap_or_default();
         integrity::check_file(name, &text)?;
         Ok(Source { name: name.to_owned(), text })
@@ -184,6 +201,11 @@ pub(super) struct Layout<'a> {
     /// Files that are missing or damaged.
     pub(super) errors: Vec<String>,
     pub(super) warnings: Vec<Problem>,
+    /// Empty files of the operator that were loaded so far.
+    pub(super) empty: RefCell<BTreeSet<String>>,
+    /// A damaged file may have held `SecRuleEngine On`.
+    pub(super) may_hide_engine: bool,
+    pub(super) has_only_directives: bool,
 }
 
 impl<'a> Layout<'a> {
@@ -194,11 +216,22 @@ impl<'a> Layout<'a> {
     fn add(&mut self, names: impl IntoIterator<Item = &'a str>) {
         for name in names {
             self.loaded.insert(name);
-            match self.folder.source(name) {
+            match self.source(name) {
                 Ok(source) => self.sources.push(source),
-                Err(error) => self.errors.push(error),
+                Err(error) => {
+                    self.may_hide_engine |= !integrity::is_core(name);
+                    self.errors.push(error);
+                }
             }
         }
+    }
+
+    fn source(&self, name: &str) -> Result<Source, String> {
+        let source = self.folder.source(name)?;
+        if integrity::is_suspect(name, &source.text) {
+            self.empty.borrow_mut().insert(name.to_owned());
+        }
+        Ok(source)
     }
 }
 
@@ -222,7 +255,7 @@ impl Library for Layout<'_> {
         found
             .into_iter()
             .filter(|name| !self.loaded.contains(*name))
-            .map(|name| folder.source(name))
+            .map(|name| self.source(name))
             .collect()
     }
 
@@ -231,7 +264,7 @@ impl Library for Layout<'_> {
         let names = [beside, format!("rules/{name}"), self.folder.relative(name).to_owned()];
         let found = names.iter().find(|name| self.folder.files.contains_key(*name));
         let found = found.ok_or_else(|| format!("there is no list {name}"))?;
-        self.folder.source(found).map(|source| source.text)
+        self.source(found).map(|source| source.text)
     }
 }
 

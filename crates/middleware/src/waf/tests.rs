@@ -100,10 +100,14 @@ fn damaged_or_missing_files_fail_closed() {
     let (detection, evaluation) =
         ("rules/REQUEST-942-A.conf", "rules/REQUEST-949-BLOCKING-EVALUATION.conf");
     let list = "SecRule ARGS \"@pmFromFile a.data b.data\" id:1";
-    let cases: [(&[(&str, &str)], &str); 7] = [
-        (&[("rules/b.conf", "")], "rules/b.conf:1: the file is empty"),
-        (&[("rules/b.conf", "\u{feff} \r\n\0\0")], "rules/b.conf:1: the file is empty"),
-        (&[("crs-setup.conf.example", "")], "example:1: the file is empty"),
+    let cases: [(&[(&str, &str)], &str); 8] = [
+        (&[("rules/a.conf", "")], "rules/a.conf:1: the file is empty"),
+        (&[("rules/a.conf", "\u{feff} \r\n")], "rules/a.conf:1: the file is empty"),
+        (&[("rules/a.conf", "\0\0")], "rules/a.conf:1: unknown directive"),
+        (
+            &[("crs-setup.conf.example", ""), (detection, "SecAction id:1")],
+            "example:1: the file is empty",
+        ),
         (&[("rules/b.conf", list), ("rules/a.data", "a"), ("rules/b.data", "")], "b.data:1"),
         (&[(detection, "SecAction id:1")], "lacks rules/REQUEST-949"),
         (&[(evaluation, "# OWASP\n# CRS")], "EVALUATION.conf:2: the file is truncated"),
@@ -116,7 +120,7 @@ fn damaged_or_missing_files_fail_closed() {
         }
         let includes = ["Include @crs-setup.conf.example", "Include @owasp_crs/*.conf"];
         for directives in [Vec::new(), includes.map(String::from).into()] {
-            let settings = Settings { directives, ..folder.settings("") };
+            let settings = Settings { directives, ..folder.settings("block") };
             let error = Waf::new(&settings, &mut FakeBuildContext::default()).err();
             assert!(error.as_ref().is_some_and(|it| it.contains(expected)), "{error:?}");
             check(&Settings { mode: "detect".into(), ..settings }, "q=peace", (None, &[]));
@@ -133,6 +137,22 @@ fn a_glob_does_not_skip_an_unreadable_file() {
     fs::create_dir(folder.0.join("rules/b.conf")).expect("a directory");
     let error = Waf::new(&folder.settings("block"), &mut FakeBuildContext::default()).err();
     assert!(error.as_ref().is_some_and(|it| it.contains("rules/b.conf:1")), "{error:?}");
+}
+
+#[test]
+fn an_empty_placeholder_loads_but_a_file_emptied_later_does_not() {
+    let folder = Folder::new("placeholder", RULE);
+    fs::write(folder.0.join("rules/placeholder.conf"), "").expect("a file");
+    fs::write(folder.0.join("rules/b.conf"), "SecAction id:1").expect("a file");
+    let mut context = FakeBuildContext::default();
+    let waf = Waf::new(&folder.settings("block"), &mut context).expect("rules that load");
+    fs::write(folder.0.join("rules/a.conf"), "").expect("a file");
+    let source = &context.sources[0];
+    source.refresh(source.location.content());
+    assert!(source.faults()[0].contains("rules/a.conf:1: the file is empty"));
+    let mut exchange = fixture::exchange("GET", "http://a/?q=attack");
+    let response = fixture::async_request_phase(&waf, &mut exchange, &mut None);
+    assert_eq!(response.map(|it| it.status.as_u16()), Some(403));
 }
 
 #[test]

@@ -285,13 +285,9 @@ impl<'a> Reader<'a> {
 /// Returns the arguments of a directive, without a trailing comment.
 fn arguments<'a>(line: &'a Line, warnings: &mut Vec<String>) -> Result<Vec<&'a str>, String> {
     let mut arguments: Vec<&str> = line.arguments.iter().map(String::as_str).collect();
-    let count = if line.directive.eq_ignore_ascii_case("SecRule") { 3 } else { 1 };
+    let count = line.fixed_arguments();
     let comment = arguments.iter().skip(count).position(|word| word.starts_with('#'));
     let comment = arguments.split_off(comment.map_or(arguments.len(), |at| count + at));
-    // YAML's folded scalars join lines, which would turn directives into ignored arguments.
-    if let Some(name) = arguments.iter().skip(count).find(|word| is_directive(word)) {
-        return Err(format!("{name} must begin a line of its own"));
-    }
     if let Some(name) = comment.iter().find(|word| is_directive(word)) {
         warnings.push(format!("{name} is part of a comment and has no effect"));
     }

@@ -223,6 +223,9 @@ fn unimplemented_input_warns_with_file_and_line() {
         ("SecAction id:1,redirect:/blocked", "Location"),
         ("SecAction id:1,deny:404", "takes no value"),
         ("SecAction \"id:1,severity:2 deny\"", "add a comma"),
+        ("SecAction \"id:1,msg:'it's',deny\"", "a quote or comma"),
+        ("SecAction \"id:1,msg:'a' deny\"", "a quote or comma"),
+        ("SecAuditEngine Off # SecRuleEngine On", "part of a comment"),
         ("SecAction id:1,setvar:ip.n=+1", "only the collection TX"),
         ("SecAction id:1,setvar:tx.n=%{ip.n}", "expands to nothing"),
         ("SecAction id:1,ctl:hashEngine=On", "not implemented"),
@@ -250,12 +253,19 @@ fn unimplemented_input_warns_with_file_and_line() {
 }
 
 #[test]
+fn one_line_can_hold_several_directives() {
+    let rules = load(&[&format!("SecAuditEngine Off {DENY} SecRuleEngine On SecMarker Include")]);
+    let rules = rules.expect("valid rules");
+    assert_eq!(
+        (rules.engine, rules.count, rules.warnings),
+        (Some(crate::Engine::On), 1, Vec::new())
+    );
+}
+
+#[test]
 fn input_that_hides_rules_is_rejected() {
     for (lines, expected) in [
-        (&["SecAuditEngine Off SecRuleEngine On"][..], "a.conf:1: SecRuleEngine must begin"),
-        (&["SecAction \"id:1,msg:'it's',deny\""], "a.conf:1: a quote or comma"),
-        (&["SecAction \"id:1,msg:'a' deny\""], "a.conf:1: a quote or comma"),
-        (&["SecRule ARGS %{tx.a} id:1"], "a.conf:1: rule 1: macros"),
+        (&["SecRule ARGS %{tx.a} id:1"][..], "a.conf:1: rule 1: macros"),
         (&["Include self.conf"], "self.conf:1: Include goes in circles"),
         (&["Include open.conf", DENY], "open.conf:1: rule 5: its chain"),
         (&[DENY, DENY, DENY], "a.conf:2: rule 9 is already in a.conf:1"),

@@ -49,14 +49,14 @@ pub(crate) fn actions(text: &str, warnings: &mut Vec<String>) -> Result<Vec<Acti
     for part in split(text).into_iter().filter(|part| !part.is_empty()) {
         let (name, value) = part.split_once(':').unwrap_or((part, ""));
         let (name, value) = (name.trim(), value.trim());
-        check_value(name, value, warnings)?;
+        check_value(name, value, warnings);
         actions.extend(action(name, unquoted(value), warnings)?);
     }
     Ok(actions)
 }
 
 /// Detects a missing comma or a stray quote, which turns the following actions into a value.
-fn check_value(name: &str, value: &str, warnings: &mut Vec<String>) -> Result<(), String> {
+fn check_value(name: &str, value: &str, warnings: &mut Vec<String>) {
     let quotes = value.matches('\'').count() - value.matches("\\'").count();
     let hides_actions = match quotes {
         0 => false,
@@ -64,14 +64,12 @@ fn check_value(name: &str, value: &str, warnings: &mut Vec<String>) -> Result<()
         _ => value.contains(','),
     };
     if hides_actions {
-        return Err(format!("a quote or comma is missing in the value of {name}: {value:?}"));
-    }
-    if !value.is_empty() && WITHOUT_VALUE.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+        warnings.push(format!("a quote or comma is missing in the value of {name}: {value:?}"));
+    } else if !value.is_empty() && WITHOUT_VALUE.iter().any(|it| it.eq_ignore_ascii_case(name)) {
         warnings.push(format!("{name} takes no value; {value:?} is ignored"));
     } else if quotes == 0 && value.contains(char::is_whitespace) {
         warnings.push(format!("all of {value:?} is the value of {name}; quote it or add a comma"));
     }
-    Ok(())
 }
 
 fn action(name: &str, value: String, warnings: &mut Vec<String>) -> Result<Option<Action>, String> {

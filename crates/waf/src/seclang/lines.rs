@@ -1,3 +1,5 @@
+use crate::seclang::is_directive;
+
 /// One directive with its arguments, which may have gone over several lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Line {
@@ -5,6 +7,13 @@ pub(crate) struct Line {
     pub(crate) number: usize,
     pub(crate) directive: String,
     pub(crate) arguments: Vec<String>,
+}
+
+impl Line {
+    /// Returns the number of leading arguments that can be neither a comment nor another directive.
+    pub(crate) fn fixed_arguments(&self) -> usize {
+        if self.directive.eq_ignore_ascii_case("SecRule") { 3 } else { 1 }
+    }
 }
 
 /// Splits a text into directives. An error has the number of its line.
@@ -27,22 +36,39 @@ pub(crate) fn lines(text: &str) -> Vec<Result<Line, (usize, String)>> {
             None => {
                 open.push_str(line);
                 if !open.is_empty() {
-                    read.push(directive(&open, start).map_err(|error| (start, error)));
+                    read.extend(directives(&open, start));
                     open.clear();
                 }
             }
         }
     }
     if !open.is_empty() {
-        read.push(directive(&open, start).map_err(|error| (start, error)));
+        read.extend(directives(&open, start));
     }
     read
 }
 
-fn directive(text: &str, number: usize) -> Result<Line, String> {
-    let mut words = words(text)?.into_iter();
-    let directive = words.next().ok_or("an empty directive")?;
-    Ok(Line { number, directive, arguments: words.collect() })
+/// Splits one logical line. It can hold several directives, as in ModSecurity 3: YAML's folded scalars join lines.
+fn directives(text: &str, number: usize) -> Vec<Result<Line, (usize, String)>> {
+    let words = match words(text) {
+        Ok(words) if words.is_empty() => return vec![Err((number, "an empty directive".into()))],
+        Ok(words) => words,
+        Err(error) => return vec![Err((number, error))],
+    };
+    let (mut lines, mut is_comment) = (Vec::<Line>::new(), false);
+    for word in words {
+        match lines.last_mut() {
+            Some(line) if line.arguments.len() < line.fixed_arguments() => {
+                line.arguments.push(word)
+            }
+            Some(line) if is_comment || !is_directive(&word) => {
+                is_comment |= word.starts_with('#');
+                line.arguments.push(word);
+            }
+            _ => lines.push(Line { number, directive: word, arguments: Vec::new() }),
+        }
+    }
+    lines.into_iter().map(Ok).collect()
 }
 
 /// Words between spaces. In quotes, only `\"` loses its backslash: the others belong to patterns.
