@@ -55,6 +55,8 @@ struct Slot<K> {
 }
 
 const PAGE_SETS: usize = 64;
+/// Bounds the memory of an empty table to 256 KiB.
+const PAGES_MAX: usize = 1 << 15;
 /// Entries of a set. With half as many keys as fit into the table, one set in 250 has more.
 const SET_LENGTH: usize = 16;
 /// The number of an entry that was forgotten.
@@ -63,9 +65,9 @@ const GONE: u64 = u64::MAX;
 pub const NUMBER_MAX: u64 = GONE - 1;
 
 impl<K: Clone + Eq + Hash, R: Retention<K>> Table<K, R> {
-    /// Makes an empty table for so many keys, rounded up to 1,024.
+    /// Makes an empty table for so many keys, rounded up to 1,024 and at most 2^25.
     pub fn new(length_max: usize, retention: R) -> Self {
-        let pages = length_max.div_ceil(PAGE_SETS * SET_LENGTH).max(1);
+        let pages = length_max.div_ceil(PAGE_SETS * SET_LENGTH).clamp(1, PAGES_MAX);
         Self {
             hasher: RandomState::default(),
             pages: (0..pages).map(|_| ArcSwapOption::empty()).collect(),

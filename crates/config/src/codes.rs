@@ -43,6 +43,7 @@ pub const CODES: &[&str] = &[
     "unknown-tls-options",
     "broken-reference",
     "circular-reference",
+    "nesting-limit",
     "deleted-but-referred-to",
     "invalid-rule",
     "invalid-priority",

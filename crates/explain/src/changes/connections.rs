@@ -1,8 +1,10 @@
 //! Routers of TCP and UDP that are not the same. Nobody looks into what they pass on, so that their
 //! settings tell all there is to tell of them.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::rc::Rc;
 
 use proxy::{EntryPointSettings, Transport};
 use routing::compile::Status;
@@ -11,14 +13,19 @@ use routing::rule::{ConnectionRule, Syntax};
 use serde_json::{Value, json};
 
 use super::entry_points::Doors;
+use super::interner::{Interned, Interner};
 use super::settings::changed;
 use super::treatment::written;
 use super::{Change, Kind, Side, wording};
 use crate::{Explanation, Question, Site, layer4};
 
 /// Gives a change for each router of an entry point that is not the same.
-pub(super) fn compare((old, new): (&Side<'_>, &Side<'_>), doors: Doors<'_>) -> Vec<Change> {
-    let (before, now) = (routers(old, doors.0), routers(new, doors.1));
+pub(super) fn compare(
+    (old, new): (&Side<'_>, &Side<'_>),
+    doors: Doors<'_>,
+    interner: &Interner,
+) -> Vec<Change> {
+    let (before, now) = (routers(old, doors.0, interner), routers(new, doors.1, interner));
     let (was, is) = (without(&before, &now), without(&now, &before));
     let (old_names, new_names) = (by_name(was.iter().copied()), by_name(is.iter().copied()));
     let sites = (old.site, new.site);
@@ -165,9 +172,14 @@ fn change(
 }
 
 /// The routers in force on an entry point, each with all settings behind it in the place of names.
-fn routers(side: &Side<'_>, door: &EntryPointSettings) -> Vec<Routed> {
+fn routers(side: &Side<'_>, door: &EntryPointSettings, interner: &Interner) -> Vec<Routed> {
     let runtime = &side.site.runtime;
-    let settings = Settings { side, transport: door.listener().transport };
+    let settings = Settings {
+        side,
+        transport: door.listener().transport,
+        interner,
+        services: RefCell::default(),
+    };
     let is_here = |status, using: &[_]| status != Status::Disabled && using.contains(&door.name);
     match settings.transport {
         Transport::Tcp => {
@@ -188,6 +200,8 @@ fn routers(side: &Side<'_>, door: &EntryPointSettings) -> Vec<Routed> {
 struct Settings<'a> {
     side: &'a Side<'a>,
     transport: Transport,
+    interner: &'a Interner,
+    services: RefCell<HashMap<String, Rc<Interned>>>,
 }
 
 impl Settings<'_> {
@@ -209,29 +223,34 @@ impl Settings<'_> {
             let found = named.and_then(|it| configuration.tls.options.get(&*it));
             *options = found.map(written).unwrap_or_default();
         }
-        value["service"] = self.below(&value["service"], name, DEPTH_MAX);
+        value["service"] = self.below(&value["service"], name, DEPTH_MAX).value.clone();
         value
     }
 
     /// The settings of the service that a value names.
-    fn below(&self, child: &Value, owner: &str, depth: usize) -> Value {
+    fn below(&self, child: &Value, owner: &str, depth: usize) -> Rc<Interned> {
         let name = qualify(child.as_str().unwrap_or_default(), owner);
+        if let Some(known) = self.services.borrow().get(&*name) {
+            return Rc::clone(known);
+        }
         let runtime = &self.side.site.runtime;
         let found = match self.transport {
             Transport::Tcp => runtime.tcp_services.get(&*name).map(|info| written(&info.settings)),
             Transport::Udp => runtime.udp_services.get(&*name).map(|info| written(&info.settings)),
         };
-        let Some(mut value) = found.filter(|_| depth > 0) else { return json!(name) };
+        let Some(mut value) = found.filter(|_| depth > 0) else {
+            return self.interner.intern(json!(name)).into();
+        };
         if let Some(service) = value.as_object_mut() {
             service.remove("description");
         }
         let weighted = value.pointer_mut("/weighted/services").and_then(Value::as_array_mut);
         for child in weighted.into_iter().flatten() {
-            child["name"] = self.below(&child["name"], &name, depth - 1);
+            child["name"] = self.below(&child["name"], &name, depth - 1).number.into();
         }
         for place in ["/failover/service", "/failover/fallback"] {
             if let Some(child) = value.pointer_mut(place) {
-                *child = self.below(child, &name, depth - 1);
+                *child = self.below(child, &name, depth - 1).inlined();
             }
         }
         if let Some(transport) = value.pointer_mut("/loadBalancer/serversTransport") {
@@ -240,9 +259,11 @@ impl Settings<'_> {
             let found = named.and_then(|it| transports.get(&*it));
             *transport = found.map(written).unwrap_or_default();
         }
-        value
+        let interned = Rc::new(self.interner.intern(value));
+        self.services.borrow_mut().insert(name.into_owned(), Rc::clone(&interned));
+        interned
     }
 }
 
 /// Services inside each other; a circle is an error.
-const DEPTH_MAX: usize = 64;
+const DEPTH_MAX: usize = 66;

@@ -12,6 +12,7 @@ mod changed;
 mod connections;
 mod entry_points;
 mod handshakes;
+mod interner;
 mod neighbours;
 mod search;
 mod settings;
@@ -25,6 +26,7 @@ use config::static_config::StaticServersTransport;
 
 pub use self::change::{Change, Kind};
 use self::handshakes::Handshakes;
+use self::interner::Interner;
 use self::search::Search;
 use self::treatment::Treatments;
 use crate::Site;
@@ -50,11 +52,12 @@ pub struct Comparison {
 /// Compares two configurations.
 pub fn compare(old: &Side<'_>, new: &Side<'_>) -> Comparison {
     let mut comparison = Comparison::default();
-    let treatments = (Treatments::new(old), Treatments::new(new));
+    let interner = Interner::default();
+    let treatments = (Treatments::new(old, &interner), Treatments::new(new, &interner));
     comparison.changes.extend(entry_points::compare(old.site, new.site));
     let mut affected = BTreeSet::new();
     for doors in entry_points::pairs(old.site, new.site) {
-        comparison.changes.extend(connections::compare((old, new), doors));
+        comparison.changes.extend(connections::compare((old, new), doors, &interner));
         let find = |site: &'_ Site, name| site.snapshot.entry_points.get(name).cloned();
         let routes = (find(old.site, &doors.0.name), find(new.site, &doors.1.name));
         let (Some(before), Some(now)) = routes else { continue };

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use routing::{Next, Route, RouterIndex, qualify};
@@ -9,17 +10,26 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::Side;
+use super::interner::{Interned, Interner};
 
 /// Treatments of one configuration, each worked out once.
 pub(super) struct Treatments<'a> {
     side: &'a Side<'a>,
     of_routes: RefCell<HashMap<*const Route, Arc<str>>>,
-    of_services: RefCell<HashMap<String, Value>>,
+    of_services: RefCell<HashMap<String, Rc<Interned>>>,
+    of_middlewares: RefCell<HashMap<String, Rc<Interned>>>,
+    interner: &'a Interner,
 }
 
 impl<'a> Treatments<'a> {
-    pub(super) fn new(side: &'a Side<'a>) -> Self {
-        Self { side, of_routes: RefCell::default(), of_services: RefCell::default() }
+    pub(super) fn new(side: &'a Side<'a>, interner: &'a Interner) -> Self {
+        Self {
+            side,
+            of_routes: RefCell::default(),
+            of_services: RefCell::default(),
+            of_middlewares: RefCell::default(),
+            interner,
+        }
     }
 
     /// Everything that decides what becomes of a request once the route has it. Two routes with the
@@ -29,11 +39,14 @@ impl<'a> Treatments<'a> {
         if let Some(known) = self.of_routes.borrow().get(&key) {
             return Arc::clone(known);
         }
-        let middlewares: Vec<Value> =
-            route.stages.iter().map(|stage| self.middleware(stage.name())).collect();
+        let middlewares: Vec<usize> = route
+            .stages
+            .iter()
+            .map(|stage| self.middleware_within(stage.name(), DEPTH_MAX).number)
+            .collect();
         let next = match &route.next {
-            Next::Service(service) => self.service(&service.name),
-            Next::Children(index) => self.children(index),
+            Next::Service(service) => self.service_within(&service.name, DEPTH_MAX).number,
+            Next::Children(index) => self.interner.intern(self.children(index)).number,
         };
         let treatment = json!([middlewares, next, route.denied_characters.0]);
         let treatment: Arc<str> = treatment.to_string().into();
@@ -52,60 +65,65 @@ impl<'a> Treatments<'a> {
 
     /// The settings of a middleware, with those of what it names.
     pub(super) fn middleware(&self, name: &str) -> Value {
-        self.middleware_within(name, DEPTH_MAX)
+        self.middleware_within(name, DEPTH_MAX).value.clone()
     }
 
-    fn middleware_within(&self, name: &str, depth: usize) -> Value {
+    fn middleware_within(&self, name: &str, depth: usize) -> Rc<Interned> {
+        if let Some(known) = self.of_middlewares.borrow().get(name) {
+            return Rc::clone(known);
+        }
         let info = self.side.site.runtime.middlewares.get(name);
-        let Some(info) = info.filter(|_| depth > 0) else { return json!(name) };
+        let Some(info) = info.filter(|_| depth > 0) else {
+            return self.interner.intern(json!(name)).into();
+        };
         let mut value = written(&*info.middleware);
         if let Some(errors) = &info.middleware.errors
             && !errors.service.is_empty()
         {
             let service = qualify(&errors.service, name);
-            value["errors"]["service"] = self.service_within(&service, depth - 1);
+            value["errors"]["service"] = self.service_within(&service, depth - 1).inlined();
         }
         if let Some(chain) = value.get_mut("chain") {
             self.expand(&mut chain["middlewares"], name, depth - 1);
         }
-        value
+        let interned = Rc::new(self.interner.intern(value));
+        self.of_middlewares.borrow_mut().insert(name.to_owned(), Rc::clone(&interned));
+        interned
     }
 
-    /// Puts the settings of middlewares in the place of their names.
+    /// Puts the numbers of middlewares' settings in the place of their names.
     fn expand(&self, names: &mut Value, owner: &str, depth: usize) {
         for middleware in names.as_array_mut().into_iter().flatten() {
             let name = middleware.as_str().map(|name| qualify(name, owner).into_owned());
-            *middleware = name.map(|name| self.middleware_within(&name, depth)).unwrap_or_default();
+            *middleware = name.map(|name| self.middleware_within(&name, depth).number).into();
         }
     }
 
     /// The settings of a service, with everything below it in the place of names.
     pub(super) fn service(&self, name: &str) -> Value {
-        self.service_within(name, DEPTH_MAX)
+        self.service_within(name, DEPTH_MAX).value.clone()
     }
 
-    fn service_within(&self, name: &str, depth: usize) -> Value {
+    fn service_within(&self, name: &str, depth: usize) -> Rc<Interned> {
         if let Some(known) = self.of_services.borrow().get(name) {
-            return known.clone();
+            return Rc::clone(known);
         }
         let info = self.side.site.runtime.services.get(name);
         // The program's own have no settings.
         let Some(info) = info.filter(|_| depth > 0 && !name.ends_with("@internal")) else {
-            return json!(name);
+            return self.interner.intern(json!(name)).into();
         };
         let mut value = written(&*info.as_built(name));
-        let below = |child: &Value| match child.as_str() {
-            Some(child) if !child.is_empty() => {
-                self.service_within(&qualify(child, name), depth - 1)
-            }
-            _ => Value::Null,
+        let below = |child: &Value| {
+            let child = child.as_str().filter(|child| !child.is_empty())?;
+            Some(self.service_within(&qualify(child, name), depth - 1))
         };
         for (kind, list) in LISTS {
             // Hashes and cookies are made from names.
             let are_names_used = kind == "highestRandomWeight" || value[kind]["sticky"].is_object();
             let children = value.get_mut(kind).and_then(|kind| kind.get_mut(list));
             for child in children.and_then(Value::as_array_mut).into_iter().flatten() {
-                child["service"] = below(&child["name"]);
+                child["service"] = below(&child["name"]).map(|it| it.number).into();
                 if !are_names_used {
                     child["name"] = Value::Null;
                 }
@@ -113,7 +131,7 @@ impl<'a> Treatments<'a> {
         }
         for (kind, key) in SINGLE {
             if let Some(settings) = value.get_mut(kind) {
-                settings[key] = below(&settings[key]);
+                settings[key] = below(&settings[key]).map(|it| it.inlined()).into();
             }
         }
         if let Some(balancer) = value.get_mut("loadBalancer") {
@@ -123,8 +141,9 @@ impl<'a> Treatments<'a> {
         if let Some(middlewares) = value.get_mut("middlewares") {
             self.expand(middlewares, name, depth - 1);
         }
-        self.of_services.borrow_mut().insert(name.to_owned(), value.clone());
-        value
+        let interned = Rc::new(self.interner.intern(value));
+        self.of_services.borrow_mut().insert(name.to_owned(), Rc::clone(&interned));
+        interned
     }
 
     fn transport(&self, name: &str, owner: &str) -> Value {
@@ -146,4 +165,4 @@ const LISTS: [(&str, &str); 3] =
 const SINGLE: [(&str, &str); 3] =
     [("mirroring", "service"), ("failover", "service"), ("failover", "fallback")];
 /// Objects inside each other; a circle is an error.
-const DEPTH_MAX: usize = 64;
+const DEPTH_MAX: usize = 66;

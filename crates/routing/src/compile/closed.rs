@@ -13,7 +13,7 @@ use exchange::{Exchange, Factory, InternalService, LocalFuture, Preview, Respons
 use http::StatusCode;
 use telemetry::Reason;
 
-use super::{Input, Named};
+use super::{Input, Named, nesting};
 use crate::{Service, ServiceKind, qualify};
 
 /// Looks for what keeps somebody out.
@@ -22,12 +22,13 @@ pub(super) struct Protection<'a> {
     experimental: Option<&'a Experimental>,
     factory: &'a dyn Factory,
     seen: HashSet<String>,
+    depth: usize,
 }
 
 impl<'a> Protection<'a> {
     pub(super) fn new(input: &Input<'a>) -> Self {
         let Input { configuration, experimental, factory, .. } = *input;
-        Self { configuration, experimental, factory, seen: HashSet::new() }
+        Self { configuration, experimental, factory, seen: HashSet::new(), depth: 0 }
     }
 
     /// Tells whether a router lets in only some, or was perhaps meant to.
@@ -42,7 +43,7 @@ impl<'a> Protection<'a> {
         names.iter().any(|name| {
             let name = qualify(name, owner);
             let is_new = self.seen.insert(format!("middleware {name}"));
-            is_new && self.is_kept_by(&name)
+            is_new && self.below(|this| this.is_kept_by(&name))
         })
     }
 
@@ -69,7 +70,15 @@ impl<'a> Protection<'a> {
             return false;
         }
         self.is_among(&service.middlewares, &name)
-            || service.children().any(|child| self.is_at_service(child, &name))
+            || service.children().any(|child| self.below(|this| this.is_at_service(child, &name)))
+    }
+
+    /// Looks one level deeper. What is nested too deeply to be checked may restrict access.
+    fn below(&mut self, look: impl FnOnce(&mut Self) -> bool) -> bool {
+        self.depth += 1;
+        let found = self.depth > nesting::DEPTH_MAX + 1 || look(self);
+        self.depth -= 1;
+        found
     }
 }
 

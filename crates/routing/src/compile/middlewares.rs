@@ -4,6 +4,7 @@ use std::any::Any;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
+use config::decode_dynamic::Kind;
 use config::dynamic::Middleware;
 use config::static_config::Experimental;
 use exchange::{
@@ -14,7 +15,7 @@ use exchange::{
 use super::error::Error;
 use super::runtime::{Runtime, Shown};
 use super::services::Services;
-use super::{Input, is_same};
+use super::{Input, is_same, nesting};
 use crate::{RedisConnections, RedisSettings, SharedCounts, provider_of, qualify};
 
 /// A middleware and what it was built from.
@@ -177,7 +178,7 @@ impl<'a> Middlewares<'a> {
             return Ok(Vec::new());
         }
         // Last to first, as Traefik builds: of several faults the last is told.
-        let mut groups = Vec::new();
+        let (mut groups, mut count) = (Vec::new(), 0);
         for (index, name) in names.iter().enumerate().rev() {
             let mut group = Vec::new();
             let name = qualify(name, owner.name());
@@ -185,6 +186,10 @@ impl<'a> Middlewares<'a> {
                 Owner::Router(_) => error.through("middlewares", &name),
                 Owner::Service(_) => error.through(format!("middlewares[{index}]"), &name),
             })?;
+            count += group.len();
+            if count > nesting::STAGES_MAX {
+                return Err(nesting::too_many_middlewares());
+            }
             groups.push(group);
         }
         let mut seen: HashMap<String, usize> = HashMap::new();
@@ -228,8 +233,14 @@ impl<'a> Middlewares<'a> {
             );
             return Err(Error::new("circular-reference", message));
         }
+        let is_oversized =
+            services.is_oversized(Kind::Middleware, name) || self.path.len() > nesting::DEPTH_MAX;
         self.path.push(name.to_owned());
-        let collected = match self.build(name, services) {
+        let built = match is_oversized {
+            true => Err(nesting::too_large("middleware", name)),
+            false => self.build(name, services),
+        };
+        let collected = match built {
             Err(error) => Err(error),
             Ok(Parts::Stage(stage)) => {
                 stages.push((name.to_owned(), Made::Stage(stage)));

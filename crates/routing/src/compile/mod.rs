@@ -13,6 +13,7 @@ mod layer4;
 mod left_out;
 mod load_balancers;
 mod middlewares;
+mod nesting;
 mod router_tree;
 mod routers;
 mod runtime;

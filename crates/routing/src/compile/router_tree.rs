@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::error::Error;
+use super::nesting;
 use super::runtime::Runtime;
 use crate::qualify;
 
@@ -29,7 +30,7 @@ impl Tree {
                 let parent = qualify(parent, name);
                 if runtime.routers.contains_key(&*parent) {
                     let children = tree.children.entry(parent.into_owned()).or_default();
-                    if !children.contains(name) {
+                    if children.last() != Some(name) {
                         children.push(name.clone());
                     }
                 } else {
@@ -54,6 +55,7 @@ impl Tree {
                 }
             }
         }
+        tree.cut_oversized(runtime);
         tree.cut_circles_and_report_unreachable(runtime, &names);
         tree.check_services(runtime, &names)
     }
@@ -61,6 +63,16 @@ impl Tree {
     /// The children of a router.
     pub(crate) fn children(&self, name: &str) -> &[String] {
         self.children.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// Disables the routers below which the tree exceeds the limits on nesting, and detaches their children.
+    fn cut_oversized(&mut self, runtime: &mut Runtime) {
+        for name in nesting::oversized(&self.children.clone().into_iter().collect()) {
+            self.children.remove(&name);
+            if let Some(info) = runtime.routers.get_mut(&name) {
+                info.disable(nesting::too_large("router", &name));
+            }
+        }
     }
 
     fn cut_circles_and_report_unreachable(&mut self, runtime: &mut Runtime, names: &[String]) {
@@ -99,7 +111,7 @@ impl Tree {
                 if let Some(children) = self.children.get_mut(name) {
                     children.retain(|other| *other != child);
                 }
-            } else {
+            } else if path.len() <= nesting::DEPTH_MAX && !reached.contains(&child) {
                 self.walk(&child, path, reached, runtime);
             }
         }

@@ -22,7 +22,9 @@ pub(crate) struct ServerUrl {
 impl ServerUrl {
     /// Takes a URL apart.
     pub(crate) fn parse(url: &str) -> Result<Self, String> {
-        let shown = telemetry::shown_url(url);
+        // In an invalid URL the password may not be where a parser expects it.
+        let redacted = config::redacted_url(url);
+        let shown = telemetry::shown_url(&redacted);
         let failed = |why: &str| format!("error parsing server URL {shown}: {why}");
         if let Some((spoken, path)) = unix_socket(url) {
             return Self::of_socket(spoken, path).map_err(|why| failed(&why));

@@ -1,7 +1,9 @@
 //! The tree of services, built from the routers down: what no router needs is not built.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
+use config::decode_dynamic::Kind;
 use config::dynamic::Service as ServiceSettings;
 use foldhash::{HashMap, HashMapExt};
 use smallvec::SmallVec;
@@ -11,7 +13,7 @@ use super::error::Error;
 use super::middlewares::{Middlewares, Owner};
 use super::runtime::{Built, Runtime};
 use super::transports::Transports;
-use super::{Input, composite_services, is_same, load_balancers};
+use super::{Input, composite_services, is_same, load_balancers, nesting};
 use crate::{Endpoint, Scheme, Scripted, Service, ServiceKind};
 
 /// Services by their names.
@@ -61,6 +63,8 @@ pub(crate) struct Services<'a> {
     path: Vec<&'a str>,
     /// Services found in a circle.
     circular: Vec<(String, Error)>,
+    /// Services and middlewares that exceed the limits on nesting.
+    oversized: HashSet<(Kind, String)>,
     pub(crate) transports: Transports<'a>,
 }
 
@@ -79,6 +83,7 @@ impl<'a> Services<'a> {
             failed: HashMap::new(),
             path: Vec::new(),
             circular: Vec::new(),
+            oversized: nesting::oversized_http(input.configuration),
             transports,
         }
     }
@@ -112,6 +117,12 @@ impl<'a> Services<'a> {
                 let service = Service { name: name.into(), stages: Box::default(), kind };
                 Ok(Cached::new(Arc::default(), Parts::new(), service))
             }
+            (None, Some(_))
+                if self.is_oversized(Kind::Service, name)
+                    || self.path.len() > nesting::DEPTH_MAX =>
+            {
+                Err(nesting::too_large("service", name))
+            }
             (None, Some((&name, &settings))) => {
                 self.path.push(name);
                 let built = self.build(name, settings, middlewares);
@@ -123,6 +134,11 @@ impl<'a> Services<'a> {
         let built =
             built.inspect_err(|error| drop(self.failed.insert(name.to_owned(), error.clone())));
         built.map(|cached| self.keep(cached))
+    }
+
+    /// Returns `true` if a service or middleware exceeds the limits on nesting.
+    pub(super) fn is_oversized(&self, kind: Kind, name: &str) -> bool {
+        !self.oversized.is_empty() && self.oversized.contains(&(kind, name.to_owned()))
     }
 
     /// Has a service found by whoever names it next, also in the next run.

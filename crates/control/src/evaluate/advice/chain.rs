@@ -63,27 +63,28 @@ impl<'a> Advisor<'a> {
 
     /// The middlewares of a router, chains opened.
     pub(super) fn stages(&self, name: &str, router: &Router) -> Vec<Stage<'a>> {
-        let mut stages = Vec::new();
-        let names = router.middlewares.iter().map(|middleware| qualify(middleware, name));
-        names.for_each(|name| self.open(&name, &mut stages));
-        stages
-    }
-
-    fn open(&self, name: &str, stages: &mut Vec<Stage<'a>>) {
         let middlewares = &self.merged.configuration.http.middlewares;
-        let Some(settings) = middlewares.get(name) else { return };
-        // A circle of chains is an error, and its router is disabled.
-        if let Some(members) = settings.members().filter(|_| stages.len() < STAGES_MAX) {
-            let names = members.iter().map(|inner| qualify(inner, name));
-            names.for_each(|inner| self.open(&inner, stages));
-        } else {
-            stages.push(Stage { name: name.to_owned(), settings });
+        let qualified = |names: &[String], owner: &str| -> Vec<String> {
+            names.iter().rev().map(|it| qualify(it, owner).into_owned()).collect()
+        };
+        let (mut stages, mut pending) = (Vec::new(), qualified(&router.middlewares, name));
+        // A router below a disabled one is never built, so its chains may be circular.
+        for _ in 0..STAGES_MAX {
+            let Some(name) = pending.pop() else { break };
+            let Some(settings) = middlewares.get(&name) else { continue };
+            match settings.members() {
+                Some(members) => {
+                    pending.extend(qualified(&members[..members.len().min(STAGES_MAX)], &name))
+                }
+                None => stages.push(Stage { name, settings }),
+            }
         }
+        stages
     }
 
     /// Finds two middlewares that no request can pass one after the other.
     fn contradictions(&mut self, name: &str, stages: &[Stage<'_>]) {
-        for (at, second) in stages.iter().enumerate() {
+        for (at, second) in stages.iter().enumerate().take(COMPARED_MAX) {
             let Some((first, why)) = stages[..at].iter().find_map(|first| {
                 let before = stages[..at].iter().map(|stage| stage.settings);
                 Some((first, first.settings.excludes(second.settings, before)?))
@@ -196,3 +197,5 @@ impl<'a> Advisor<'a> {
 
 /// No chain is longer, unless it is a circle.
 const STAGES_MAX: usize = 1000;
+/// Middlewares of a router that are compared in pairs, which takes cubic time.
+const COMPARED_MAX: usize = 32;

@@ -1,6 +1,6 @@
 //! Services of TCP and UDP routers, built from the routers down.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use config::words::BalancerStrategy;
 
 use super::transports::Transports;
 use crate::balancing::Settings;
-use crate::compile::Named;
 use crate::compile::error::Error;
 use crate::compile::load_balancers::first_pick;
 use crate::compile::runtime::Layer4Info;
 use crate::compile::services::{invalid, no_kind, several_kinds};
+use crate::compile::{Named, nesting};
 use crate::layer4::{LoadBalancer, Server, Service, ServiceKind, Weighted};
 use crate::{Balancing, Endpoint, qualify};
 
@@ -40,6 +40,8 @@ pub(super) struct Services<'a, 'i> {
     path: Vec<String>,
     /// What is wrong with services, whether they work or not.
     faults: Vec<Fault>,
+    /// Services that exceed the limits on nesting.
+    oversized: HashSet<String>,
 }
 
 struct Fault {
@@ -74,7 +76,15 @@ impl<'a, 'i> Services<'a, 'i> {
         transports: &'a mut Transports<'i>,
     ) -> Self {
         let (built, path, faults) = (HashMap::new(), Vec::new(), Vec::new());
-        Self { settings, word, previous, transports, built, path, faults }
+        let children = settings.iter().filter_map(|(name, service)| {
+            let weighted = service.weighted.iter().flat_map(|it| &it.services).map(|it| &it.name);
+            let failover = service.failover.iter().flat_map(|it| [&it.service, &it.fallback]);
+            let children: Vec<_> =
+                weighted.chain(failover).map(|it| qualify(it, name).into_owned()).collect();
+            (!children.is_empty()).then(|| (name.clone(), children))
+        });
+        let oversized = nesting::oversized(&children.collect());
+        Self { settings, word, previous, transports, built, path, faults, oversized }
     }
 
     /// Gives the service of that qualified name.
@@ -100,6 +110,9 @@ impl<'a, 'i> Services<'a, 'i> {
             let message = format!("{} {name:?} does not exist", self.word);
             return Err(Error::new("unknown-service", message).naming(name));
         };
+        if self.oversized.contains(name) || self.path.len() > nesting::DEPTH_MAX + 1 {
+            return Err(self.fault(name, nesting::too_large("service", name)));
+        }
         if let Some(failover) = &settings.failover {
             if settings.load_balancer.is_some() || settings.weighted.is_some() {
                 return Err(self.fault(name, several_kinds()));

@@ -1,0 +1,117 @@
+//! Limits on objects that contain each other: chains, composite services and router trees.
+//!
+//! Building, health checks and requests walk these recursively, and walk a shared object once for each reference to it. So
+//! both the depth and the expanded size are measured first, in linear time and without recursion.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::Hash;
+
+use config::decode_dynamic::Kind;
+use config::dynamic::Configuration;
+
+use super::error::Error;
+use crate::qualify;
+
+/// Finds the HTTP services and middlewares that exceed a limit, by qualified name.
+pub(super) fn oversized_http(configuration: &Configuration) -> HashSet<(Kind, String)> {
+    let id = |kind: Kind, name: &str, owner: &str| (kind, qualify(name, owner).into_owned());
+    let mut graph = BTreeMap::new();
+    for (name, service) in &configuration.http.services {
+        let middlewares = service.middlewares.iter().map(|it| id(Kind::Middleware, it, name));
+        let children = service.children().map(|it| id(Kind::Service, it, name));
+        let references: Vec<_> = middlewares.chain(children).collect();
+        if !references.is_empty() {
+            graph.insert((Kind::Service, name.clone()), references);
+        }
+    }
+    for (name, middleware) in &configuration.http.middlewares {
+        let members = middleware.members().unwrap_or_default().iter();
+        let members = members.map(|it| id(Kind::Middleware, it, name));
+        let service = middleware.service().map(|it| id(Kind::Service, it, name));
+        let references: Vec<_> = members.chain(service).collect();
+        if !references.is_empty() {
+            graph.insert((Kind::Middleware, name.clone()), references);
+        }
+    }
+    oversized(&graph)
+}
+
+/// Finds the keys of `graph` that exceed a limit. A reference that closes a cycle counts as a leaf; cycles are reported by
+/// the caller, which must also bound its own depth.
+pub(super) fn oversized<K: Clone + Eq + Hash + Ord>(graph: &BTreeMap<K, Vec<K>>) -> HashSet<K> {
+    let mut sizes: HashMap<&K, Size> = HashMap::with_capacity(graph.len());
+    let mut found = HashSet::new();
+    let mut stack: Vec<(&K, bool)> = graph.keys().rev().map(|key| (key, false)).collect();
+    while let Some((key, is_entered)) = stack.pop() {
+        let Some(references) = graph.get(key) else { continue };
+        if is_entered {
+            let below = references.iter().map(|it| sizes.get(it).copied().unwrap_or_default());
+            let size = below.fold(Size::default(), |size, below| Size {
+                depth: size.depth.max(below.depth + 1),
+                references: size.references.saturating_add(below.references).saturating_add(1),
+            });
+            if size.depth > DEPTH_MAX || size.references - references.len() > REFERENCES_MAX {
+                found.insert(key.clone());
+            }
+            sizes.insert(key, size);
+        } else if !sizes.contains_key(key) {
+            sizes.insert(key, Size::default());
+            stack.push((key, true));
+            stack.extend(references.iter().rev().map(|it| (it, false)));
+        }
+    }
+    found
+}
+
+/// The error of an object that exceeds a limit. `kind` is what users call it.
+pub(super) fn too_large(kind: &str, name: &str) -> Error {
+    let message = format!(
+        "the {kind} {name:?} nests more than {DEPTH_MAX} levels deep, or expands to more than \
+         {REFERENCES_MAX} nested references"
+    );
+    Error::new(CODE, message)
+}
+
+/// The error of a router or service whose middlewares are too many once chains are expanded.
+pub(super) fn too_many_middlewares() -> Error {
+    let message = format!("more than {STAGES_MAX} middlewares, with chains expanded");
+    Error::new(CODE, message).at("middlewares")
+}
+
+#[derive(Clone, Copy, Default)]
+struct Size {
+    depth: usize,
+    references: usize,
+}
+
+const CODE: &str = "nesting-limit";
+/// Levels of references below one object.
+pub(super) const DEPTH_MAX: usize = 64;
+/// References below an object's own, a shared object counting each time that it is reached.
+const REFERENCES_MAX: usize = 10_000;
+/// Middlewares of one router or service.
+pub(super) const STAGES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each level names the one before `fan_out` times. Returns the lowest level that exceeds a limit.
+    fn first_oversized(levels: usize, fan_out: usize) -> Option<usize> {
+        let graph = (1..=levels).map(|level| (level, vec![level - 1; fan_out])).collect();
+        oversized(&graph).into_iter().min()
+    }
+
+    #[test]
+    fn depth_and_expansion_are_limited() {
+        assert_eq!(first_oversized(DEPTH_MAX, 1), None);
+        assert_eq!(first_oversized(50_000, 1), Some(DEPTH_MAX + 1));
+        assert_eq!(first_oversized(200, 2), Some(13));
+        assert_eq!(first_oversized(1, 50_000), None);
+    }
+
+    #[test]
+    fn cycles_are_left_to_the_caller() {
+        assert!(oversized(&BTreeMap::from([(1, vec![2]), (2, vec![1, 2])])).is_empty());
+    }
+}
