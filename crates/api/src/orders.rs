@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use balance::Duty;
+use config::redacted_url;
 use http::StatusCode;
 use routing::LoadBalancer;
 use routing::compile::Runtime;
@@ -48,7 +49,7 @@ pub(crate) fn show(runtime: &Runtime, service: &str, url: Option<&str>) -> Answe
         Err((status, message)) => return Answer::error(status, &message),
     };
     let Some(url) = url else { return Answer::json(&servers::list(balancer)) };
-    let index = balancer.servers.iter().position(|server| *server.url == *url);
+    let index = balancer.servers.iter().position(|server| is_named(&server.url, url));
     match index.and_then(|index| servers::list(balancer).into_iter().nth(index)) {
         Some(server) => Answer::json(&server),
         None => Answer::error(StatusCode::NOT_FOUND, &format!("server not found: {url}")),
@@ -86,7 +87,7 @@ fn carry_out<'a>(
         return Err(bad(format!("the strategy {strategy:?} of {service} knows no weights")));
     }
     let _one = ONE_AT_A_TIME.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let mut found = balancer.servers.iter().filter(|server| *server.url == *url).peekable();
+    let mut found = balancer.servers.iter().filter(|server| is_named(&server.url, url)).peekable();
     if found.peek().is_none() {
         return Err((StatusCode::NOT_FOUND, format!("server not found: {url}")));
     }
@@ -100,8 +101,14 @@ fn carry_out<'a>(
     }
     balancing.refresh();
     let state = duty.map(Duty::as_str);
-    tracing::info!(service, server = url, state, weight = ?order.weight, "ordered through the API");
+    let server = &*redacted_url(url);
+    tracing::info!(service, server, state, weight = ?order.weight, "ordered through the API");
     Ok(balancer)
+}
+
+/// A server is named by its URL as it is written, or as the API shows it.
+fn is_named(server: &str, name: &str) -> bool {
+    server == name || redacted_url(server) == name
 }
 
 fn find<'a>(runtime: &'a Runtime, service: &str) -> Result<&'a LoadBalancer, Refused> {

@@ -1,74 +1,68 @@
 //! Keeps secrets out of what is shown of files and settings.
+//!
+//! [`typed`] decides for parsed trees. The heuristics here are for text without types: comments, and the line that a syntax
+//! error is reported in.
 
-use serde_json::{Map, Value};
+mod typed;
 
+use std::borrow::Cow;
+
+pub(crate) use self::typed::{Position, names_secret_header, redacted};
+use crate::outline::Outline;
 use crate::suggest;
 
-/// Takes texts out of settings whose keys say that they are secret.
-pub fn conceal_settings(settings: &mut Value) {
-    match settings {
-        Value::Object(options) => {
-            conceal_named_value(options);
-            for (key, value) in options {
-                if is_secret(key) {
-                    conceal_texts(value);
-                }
-                // Each value is as good as a password, whatever the name of its header.
-                if let Value::Object(headers) = value
-                    && key.eq_ignore_ascii_case("bypassHeaders")
-                {
-                    headers.values_mut().for_each(conceal_texts);
-                }
-                conceal_settings(value);
-            }
-        }
-        Value::Array(items) => items.iter_mut().for_each(conceal_settings),
-        _ => {}
-    }
-}
-
-/// Takes the value out of settings such as `{name: Authorization, value: …}`.
-pub(crate) fn conceal_named_value(options: &mut Map<String, Value>) {
-    let is_name = |key: &str| NAME_KEYS.iter().any(|name| key.eq_ignore_ascii_case(name));
-    let mut names = options.iter().filter(|(key, _)| is_name(key));
-    if names.any(|(_, name)| name.as_str().is_some_and(is_secret_header)) {
-        let values = options.iter_mut().filter(|(key, _)| key.to_lowercase().starts_with("value"));
-        values.for_each(|(_, value)| conceal_texts(value));
-    }
-}
-
-/// A section has keys of its own, which say what is secret in it.
-fn conceal_texts(value: &mut Value) {
-    match value {
-        Value::String(text) if !text.is_empty() => HIDDEN.clone_into(text),
-        Value::Array(items) => items.iter_mut().for_each(conceal_texts),
-        _ => {}
-    }
+/// Applies [`conceal`] to each line of a text.
+pub(crate) fn conceal_lines(text: &str) -> String {
+    let outline = Outline::new(text.to_owned());
+    let line = |(number, line): (usize, &str)| {
+        let content = line.trim_end_matches(['\n', '\r']);
+        conceal(outline.parents(number), content) + &line[content.len()..]
+    };
+    text.split_inclusive('\n').enumerate().map(line).collect()
 }
 
 /// Gives a line of a file, which stands below the keys in the lines `parents`, without what may be
 /// secret in it: values of keys such as `password`, what stands below them, hashes, and the user of
 /// a URL. Too much is taken rather than too little.
-pub(crate) fn conceal<'a>(mut parents: impl Iterator<Item = &'a str>, line: &str) -> String {
+pub(crate) fn conceal<'a>(parents: impl Iterator<Item = &'a str>, line: &str) -> String {
     let content = line.trim_start();
     let (margin, _) = line.split_at(line.len() - content.len());
-    if HASHES.iter().any(|hash| content.contains(hash)) || parents.any(has_secret_key) {
+    let has_marker = HASHES.iter().chain(&["-----BEGIN"]).any(|it| content.contains(it));
+    if has_marker || has_base64(content) || parents.take(PARENTS_MAX).any(has_secret_key) {
         return format!("{margin}{HIDDEN}");
     }
     // The first key that keeps a secret takes the rest of the line with it.
     let ends_of_keys = line.match_indices([':', '=']).map(|(at, _)| at);
     for at in ends_of_keys {
         let (key, value) = line.split_at(at + 1);
-        if is_secret(last_word(&key[..at])) && !value.trim().is_empty() {
+        if is_secret_key(last_word(&key[..at])) && !value.trim().is_empty() {
             return format!("{key} {HIDDEN}");
         }
     }
-    without_user(line)
+    without_credentials(line).unwrap_or_else(|| line.to_owned())
+}
+
+/// Returns `true` if a line has what may be a line of PEM.
+fn has_base64(line: &str) -> bool {
+    let is_mixed = |word: &str| {
+        let kinds = [char::is_ascii_uppercase, char::is_ascii_lowercase, char::is_ascii_digit];
+        kinds.iter().all(|is_kind| word.chars().any(|it| is_kind(&it)))
+    };
+    let mut words = line.split(|it: char| !it.is_ascii_alphanumeric() && !"+/=".contains(it));
+    words.any(|word| word.len() >= 60 && is_mixed(word))
+}
+
+fn is_secret_key(key: &str) -> bool {
+    is_secret_header(key) || key.eq_ignore_ascii_case("params")
 }
 
 /// Tells whether what stands below a line is secret.
 fn has_secret_key(line: &str) -> bool {
-    is_secret(last_word(line.split([':', '=']).next().unwrap_or_default()))
+    // The same long line may be the parent of many others.
+    let line = line.trim_start();
+    let line = &line[..line.floor_char_boundary(256)];
+    let key = last_word(line.split([':', '=']).next().unwrap_or_default());
+    is_secret_key(key) || key.eq_ignore_ascii_case("keyFile")
 }
 
 /// The last word of a text, without quotes: the key that the text ends with.
@@ -84,7 +78,7 @@ pub fn is_secret(key: &str) -> bool {
     let key = key.to_lowercase();
     SECRET_PARTS.iter().any(|part| key.contains(part))
         || key.ends_with("key")
-        || suggest::nearest(&key, SECRET_KEYS).is_some()
+        || key.len() <= 16 && suggest::nearest(&key, SECRET_KEYS).is_some()
 }
 
 /// Tells whether what a header has is secret, by its name.
@@ -92,39 +86,69 @@ pub(crate) fn is_secret_header(name: &str) -> bool {
     name.eq_ignore_ascii_case("cookie") || is_secret(name)
 }
 
-/// Takes the user information out of URLs.
-pub(crate) fn without_user(line: &str) -> String {
-    let mut text = String::with_capacity(line.len());
-    let mut rest = line;
-    while let Some(at) = rest.find("://") {
-        let (scheme, after) = rest.split_at(at + 3);
-        text.push_str(scheme);
-        let ends = |character: char| character.is_whitespace() || "/\"'`,".contains(character);
-        let authority = &after[..after.find(ends).unwrap_or(after.len())];
-        rest = match authority.rfind('@') {
-            Some(user) => {
-                text.push_str(HIDDEN);
-                &after[user..]
-            }
-            None => after,
-        };
+/// Returns a server URL as the API shows it: with `***` for its user information and secret query parameters.
+pub fn redacted_url(url: &str) -> Cow<'_, str> {
+    without_credentials(url).map_or(Cow::Borrowed(url), Cow::Owned)
+}
+
+/// Masks user information and secret query parameters in all URLs of a text. `None`: it has neither.
+pub(crate) fn without_credentials(text: &str) -> Option<String> {
+    if !text.contains(['@', '?']) {
+        return None;
     }
-    text.push_str(rest);
+    let shown = without_secret_parameters(&without_user(text));
+    (shown != text).then_some(shown)
+}
+
+fn without_user(line: &str) -> String {
+    let mut parts = line.split("://");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let url = &part[..part.find(char::is_whitespace).unwrap_or(part.len())];
+        let authority = &url[..url.find('/').unwrap_or(url.len())];
+        // A password with a slash makes the URL invalid, and is still a password.
+        let port = authority.rsplit(']').next().and_then(|it| it.split_once(':'));
+        let has_bad_port =
+            port.is_some_and(|(_, port)| !port.bytes().all(|it| it.is_ascii_digit()));
+        let user_end = authority.rfind('@').or_else(|| url.rfind('@').filter(|_| has_bad_port));
+        text.push_str("://");
+        text.extend(user_end.map_or(["", part], |end| [HIDDEN, &part[end..]]));
+    }
+    text
+}
+
+fn without_secret_parameters(line: &str) -> String {
+    let Some(start) = line.find('?') else { return line.to_owned() };
+    let mut text = line[..start].to_owned();
+    for part in line[start..].split_inclusive(['?', '&', ' ', '"', '\'', '`', '\n']) {
+        let pair = part.trim_end_matches(['?', '&', ' ', '"', '\'', '`', '\n']);
+        match pair.split_once('=') {
+            // `$1` and `{query}` are placeholders of rewrites.
+            Some((name, value))
+                if text.ends_with(['?', '&'])
+                    && !value.is_empty()
+                    && !value.starts_with(['$', '{', '('])
+                    && is_secret(name) =>
+            {
+                text.extend([name, "=", HIDDEN, &part[pair.len()..]]);
+            }
+            _ => text.push_str(part),
+        }
+    }
     text
 }
 
 pub(crate) const HIDDEN: &str = "***";
-/// How hashes of `htpasswd` and PEM begin.
-const HASHES: [&str; 6] = ["$2a$", "$2b$", "$2y$", "$apr1$", "{SHA}", "-----BEGIN"];
-/// Options that name the header whose value stands beside them.
-const NAME_KEYS: [&str; 2] = ["name", "header"];
+/// How hashes of `htpasswd` begin.
+const HASHES: [&str; 5] = ["$2a$", "$2b$", "$2y$", "$apr1$", "{SHA}"];
+/// As deep as a file may be nested.
+const PARENTS_MAX: usize = 100;
 const SECRET_PARTS: [&str; 5] = ["password", "secret", "token", "credential", "authorization"];
 const SECRET_KEYS: [&str; 4] = ["password", "secret", "token", "users"];
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outline::Outline;
 
     /// Expects the last line of a text to be shown like this.
     fn check(text: &str, expected: &str) {
@@ -156,22 +180,6 @@ mod tests {
     fn hashes_and_users_of_urls_are_hidden() {
         check("  usrs: [\"a:$2y$05$abc\"]", "  ***");
         check("- url: http://me:pass@10.0.0.1/x", "- url: http://***@10.0.0.1/x");
-    }
-
-    #[test]
-    fn settings_are_shown_without_their_secrets() {
-        let mut settings = serde_json::json!({
-            "clientId": "shop", "clientSecret": "a", "session": {"secret": "b", "name": "c"},
-            "keys": [{"id": "d", "key": "e"}], "secretValues": ["f"], "tokenSource": {"header": "g"},
-            "bypassHeaders": {"X-Internal": "h"},
-        });
-        conceal_settings(&mut settings);
-        let expected = serde_json::json!({
-            "clientId": "shop", "clientSecret": "***", "session": {"secret": "***", "name": "c"},
-            "keys": [{"id": "d", "key": "***"}], "secretValues": ["***"], "tokenSource": {"header": "g"},
-            "bypassHeaders": {"X-Internal": "***"},
-        });
-        assert_eq!(settings, expected);
     }
 
     #[test]

@@ -10,7 +10,9 @@ use serde::Serialize;
 use crate::codes;
 use crate::conceal::conceal;
 use crate::diagnostic::{Diagnostic, Place};
+use crate::edit::{OPTIONS, concealed_in_place, skeleton};
 use crate::outline::Outline;
+use crate::parse::Format;
 
 /// Shows what stands at places, as it stands there now. Reads each file once.
 #[derive(Default)]
@@ -18,9 +20,16 @@ pub struct Excerpts {
     files: HashMap<Arc<str>, Option<Outline>>,
     /// The last line that was shown, without secrets. A long one may have many places.
     last: Option<(Arc<str>, usize, Vec<char>)>,
+    /// Of a file that does not parse, only the skeleton is shown.
+    is_strict: bool,
 }
 
 impl Excerpts {
+    /// Makes excerpts for readers who have no access to the files.
+    pub fn strict() -> Self {
+        Self { is_strict: true, ..Self::default() }
+    }
+
     /// The line of a place with a caret below the column, without secrets; `None` if there is no
     /// such line, or no such file that could be read.
     pub fn at(&mut self, place: &Place) -> Option<String> {
@@ -28,8 +37,9 @@ impl Excerpts {
         let is_it =
             |(file, line, _): &(Arc<str>, usize, Vec<char>)| *line == number && *file == place.file;
         if !self.last.as_ref().is_some_and(is_it) {
-            let file =
-                self.files.entry(Arc::clone(&place.file)).or_insert_with(|| read(&place.file));
+            let unparsed = if self.is_strict { skeleton } else { str::to_owned };
+            let file = self.files.entry(Arc::clone(&place.file));
+            let file = file.or_insert_with(|| read(&place.file, unparsed));
             let file = file.as_ref()?;
             let line = conceal(file.parents(number), file.line(number)?);
             let line = line.chars().map(visible).collect();
@@ -39,12 +49,17 @@ impl Excerpts {
     }
 }
 
-fn read(file: &str) -> Option<Outline> {
+/// `unparsed` makes what is shown of a file that does not parse.
+fn read(file: &str, unparsed: fn(&str) -> String) -> Option<Outline> {
     let path = Path::new(file);
     // A pipe would wait for ever.
     let metadata = path.metadata().ok()?;
     let is_readable = metadata.is_file() && metadata.len() <= FILE_BYTES_MAX;
-    is_readable.then(|| fs::read_to_string(path).ok()).flatten().map(Outline::new)
+    let text = is_readable.then(|| fs::read_to_string(path).ok()).flatten()?;
+    let format = Format::of_file(file).unwrap_or(Format::Yaml);
+    Some(Outline::new(
+        concealed_in_place(&text, format, &OPTIONS).unwrap_or_else(|| unparsed(&text)),
+    ))
 }
 
 /// A diagnostic with everything that is shown of it.

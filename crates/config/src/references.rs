@@ -10,14 +10,15 @@ use std::hash::BuildHasher;
 use std::ops::Deref;
 use std::sync::LazyLock;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use crate::conceal::{
-    HIDDEN, conceal_named_value, conceal_settings, is_secret_header, without_user,
+use crate::conceal::redacted;
+use crate::decode::schema::{self, KeyTree};
+use crate::dynamic::{
+    ApiKey, BrowserCheck, Hmac, Jwt, Ldap, Middleware, Named, OAuthIntrospection, Oidc, Service,
+    TcpService,
 };
-use crate::decode::schema::{self, KeyTree, OptionKind};
-use crate::dynamic::{ApiKey, BrowserCheck, Hmac, Jwt, Ldap, Middleware, OAuthIntrospection, Oidc};
 
 /// What the text of an option is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -228,18 +229,6 @@ impl Reference<'_> {
         let start = if is_elsewhere { FILE } else { "" };
         *self.text = format!("{start}{file}");
     }
-
-    /// Takes out what nobody may see.
-    fn conceal(&mut self) {
-        let shown = match self.role {
-            Role::Secret if !self.text.is_empty() => 0,
-            // Without a colon, it may be the password.
-            Role::Account => self.text.find(':').map_or(0, |colon| colon + 1),
-            Role::FileOrContent if is_content(self.text) && self.text.contains("PRIVATE") => 0,
-            _ => return,
-        };
-        self.text.replace_range(shown.., HIDDEN);
-    }
 }
 
 /// The file with countries that is looked for in a folder, if an option names that.
@@ -279,12 +268,41 @@ impl Middleware {
 
     /// The settings for people, if something must be left out of them.
     pub fn concealed(&self) -> Option<Value> {
-        let written = serde_json::to_value(self).unwrap_or_default();
-        let mut shown = written.clone();
-        walk(&mut shown, options(), &mut String::new(), &mut |mut it| it.conceal());
-        conceal_free(&mut shown, options());
-        (shown != written).then_some(shown)
+        redacted(self, options())
     }
+}
+
+impl Service {
+    /// The settings with `***` for secrets, or `None` if they have none.
+    pub fn concealed(&self) -> Option<Value> {
+        static OPTIONS: LazyLock<KeyTree> =
+            LazyLock::new(|| KeyTree::new(&schema::options::<Service>()));
+        redacted(self, &OPTIONS)
+    }
+}
+
+impl TcpService {
+    /// The settings with `***` for secrets, or `None` if they have none.
+    pub fn concealed(&self) -> Option<Value> {
+        static OPTIONS: LazyLock<KeyTree> =
+            LazyLock::new(|| KeyTree::new(&schema::options::<TcpService>()));
+        redacted(self, &OPTIONS)
+    }
+}
+
+/// Decodes a `String` option through the type `T`, which gives it that role in the schema.
+pub(crate) fn with_role<'de, T, D>(from: D) -> Result<String, D::Error>
+where
+    T: Deserialize<'de> + Into<String>,
+    D: Deserializer<'de>,
+{
+    T::deserialize(from).map(Into::into)
+}
+
+/// Decodes a map of `String`s whose values have the role [`Role::Secret`].
+pub(crate) fn secret_values<'de, D: Deserializer<'de>>(from: D) -> Result<Named<String>, D::Error> {
+    let values = Named::<Secret>::deserialize(from)?;
+    Ok(values.into_iter().map(|(name, value)| (name, value.into())).collect())
 }
 
 /// The options of middlewares.
@@ -357,33 +375,6 @@ fn walk(
                 path.push_str(key);
                 walk(field, tree, path, visit);
                 path.truncate(length);
-            }
-        }
-        _ => {}
-    }
-}
-
-/// Where users choose the keys, these say what is secret: names of header fields, and options of plug-ins.
-fn conceal_free(value: &mut Value, tree: &KeyTree) {
-    match value {
-        _ if tree.role == Role::Free => conceal_settings(value),
-        Value::String(text) => *text = without_user(text),
-        Value::Array(items) => items.iter_mut().for_each(|item| conceal_free(item, tree.item())),
-        Value::Object(fields) => {
-            conceal_named_value(fields);
-            for (key, field) in fields {
-                match field {
-                    Value::String(text)
-                        if tree.kind == Some(OptionKind::Map) && is_secret_header(key) =>
-                    {
-                        HIDDEN.clone_into(text);
-                    }
-                    _ => {
-                        if let Some(tree) = tree.child(key) {
-                            conceal_free(field, tree);
-                        }
-                    }
-                }
             }
         }
         _ => {}

@@ -211,7 +211,7 @@ impl<'s, 'e> Walk<'s, 'e> {
         self.explanation.servers = servers
             .clone()
             .map(|(index, server)| Server {
-                url: server.url.to_string(),
+                url: config::redacted_url(&server.url).into_owned(),
                 status: server.endpoint.status(self.now).to_owned(),
                 weight: balancer.balancing.weight(index),
                 trouble: trouble(&server.endpoint, self.now),

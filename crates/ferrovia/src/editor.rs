@@ -44,16 +44,17 @@ impl Eyes {
 }
 
 impl Judge for Eyes {
-    fn judge(&self, texts: &BTreeMap<PathBuf, Arc<str>>, way: &Way) -> Judgement {
+    fn decode(&self, texts: &BTreeMap<PathBuf, Arc<str>>) -> Vec<Update> {
         let state = Arc::clone(&self.state.borrow());
-        let configuration = &*state.static_configuration;
-        let others = || state.updates.iter().filter(|update| *update.provider != *"file");
-        let with = |texts: &BTreeMap<PathBuf, Arc<str>>| -> Vec<Update> {
-            let files = self.provider().map(|provider| provider.with_texts(texts));
-            others().map(|update| Update::clone(update)).chain(files).collect()
-        };
-        let (old, new) = (with(&BTreeMap::new()), with(texts));
-        let [(old, was), (new, is)] = [old, new].map(|updates| evaluate(configuration, &updates));
+        let others = state.updates.iter().filter(|update| *update.provider != *"file");
+        let files = self.provider().map(|provider| provider.with_texts(texts));
+        others.map(|update| Update::clone(update)).chain(files).collect()
+    }
+
+    fn judge(&self, old: &[Update], new: &[Update], way: &Way) -> Judgement {
+        let configuration = Arc::clone(&self.state.borrow().static_configuration);
+        let configuration = &*configuration;
+        let [(old, was), (new, is)] = [old, new].map(|updates| evaluate(configuration, updates));
         let [before, now] = [&old, &new].map(|evaluated| at_rest::site(configuration, evaluated));
         let comparison =
             compare(&side(configuration, &before, &old), &side(configuration, &now, &new));
@@ -67,8 +68,6 @@ impl Judge for Eyes {
             routes: diff::as_value(&comparison),
             summary: summary(&comparison),
             closes_way,
-            old,
-            new,
         }
     }
 

@@ -2,6 +2,12 @@
 
 #[path = "editor/accounts.rs"]
 mod accounts;
+#[path = "editor/cost.rs"]
+mod cost;
+#[path = "editor/scope.rs"]
+mod scope;
+#[path = "editor/secrets.rs"]
+mod secrets;
 mod site;
 
 use std::fs;

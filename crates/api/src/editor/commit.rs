@@ -1,6 +1,6 @@
 //! Writing changes: all files or none, with their place in the history, and the way back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +11,26 @@ use control::State;
 use provider::store::{Condition, Store};
 use serde_json::Value;
 
-use super::edit::{Drafts, changed, changed_paths, touched};
+use super::catalog::Catalog;
+use super::edit::{Drafts, changed, changed_paths, shown_lines};
 use super::folder::{Folder, Prepared, Replacement, hash};
 use super::history::{ChangedFile, Entry, written};
 use super::judge::{Judgement, Way};
+use super::limits::{Origin, Scope};
 use super::refusal::Refused;
-use super::{Author, Editor, PENDING, editor_of, findings, limits, lines, now, outcome, outside};
+use super::{
+    Author, Editor, PENDING, cost, editor_of, findings, limits, lines, now, outcome, outside,
+};
 use crate::answer::Answer;
 
 impl Editor {
     /// Finds out what new texts would come to, and refuses what may not be. `None`: nothing is different.
+    /// Also returns the fingerprints for [`Entry::authored`].
     pub(super) fn judge(
         &self,
         replacements: &[Replacement],
         author: &Author<'_>,
-    ) -> Result<Option<Judgement>, Refused> {
+    ) -> Result<Option<(Judgement, BTreeSet<String>)>, Refused> {
         if replacements.is_empty() {
             return Ok(None);
         }
@@ -39,15 +44,50 @@ impl Editor {
             .iter()
             .map(|it| (it.place.path.clone(), it.text.as_str().into()))
             .collect();
-        let judgement = self.judge.judge(&texts, author.way);
-        if let Some(hosts) = author.hosts {
-            let touched: Vec<_> = replacements.iter().flat_map(touched).collect();
-            limits::check(&judgement, hosts, &touched)?;
+        let touched = author.hosts.map(|_| limits::check_written(replacements)).transpose()?;
+        cost::check_regexes(replacements)?;
+        let updates = [self.judge.decode(&BTreeMap::new()), self.judge.decode(&texts)];
+        let [mut old, mut new] = updates.each_ref().map(Catalog::new);
+        let mut authored = BTreeSet::new();
+        if let Some(touched) = &touched {
+            updates.iter().try_for_each(|updates| limits::check_unique(updates, touched))?;
+            // The objects of a file that no longer parses stay in service.
+            let state = Arc::clone(&self.state.borrow());
+            for (id, object) in Catalog::new(state.updates.iter().map(|it| &**it)).0 {
+                if !old.0.contains_key(&id) {
+                    new.0.entry(id.clone()).or_insert_with(|| object.clone());
+                    old.0.insert(id, object);
+                }
+            }
+            let origin = if author.undoes.is_some() { Origin::History } else { Origin::Request };
+            authored = self.scope(author, &state, &old)?.check(&new, touched, origin)?;
+        } else {
+            cost::check_files(replacements)?;
         }
+        cost::check_expansion(&old, &new)?;
+        let judgement = self.judge.judge(&updates[0], &updates[1], author.way);
         match judgement.findings.iter().any(Diagnostic::is_error) {
             true => Err(Refused::findings(findings(&judgement.findings))),
-            false => Ok(Some(judgement)),
+            false => Ok(Some((judgement, authored))),
         }
+    }
+
+    /// The scope of an author who is limited by `hosts`.
+    pub(super) fn scope<'a>(
+        &self,
+        author: &Author<'a>,
+        state: &'a State,
+        catalog: &'a Catalog,
+    ) -> Result<Scope<'a>, Refused> {
+        let entries = self.history.list()?.into_iter();
+        let own = entries.filter(|entry| entry.who.as_deref() == author.name);
+        let authored = own.flat_map(|entry| entry.authored).collect();
+        Ok(Scope::new(
+            author.hosts.unwrap_or_default(),
+            &state.static_configuration,
+            authored,
+            catalog,
+        ))
     }
 
     /// Writes new texts, notes it, and waits until they are in force.
@@ -58,7 +98,9 @@ impl Editor {
         settings: &Settings,
     ) -> Result<Value, Refused> {
         let judgement = self.judge(&replacements, author)?;
-        let Some(judgement) = judgement else { return Ok(outcome(std::iter::empty(), None)) };
+        let Some((judgement, authored)) = judgement else {
+            return Ok(outcome(std::iter::empty(), None));
+        };
         self.write(&replacements)?;
         let keep_before = judgement.closes_way.then(|| now() + settings.confirm.as_std().as_secs());
         let entry = Entry {
@@ -71,6 +113,8 @@ impl Editor {
             lines: replacements.iter().map(difference).collect(),
             undoes: author.undoes,
             keep_before,
+            is_redacted: true,
+            authored,
         };
         let number = self.note(&entry, &replacements, settings)?;
         if keep_before.is_some() {
@@ -172,6 +216,9 @@ impl Editor {
         author: &Author<'_>,
         settings: &Settings,
     ) -> Result<Value, Refused> {
+        if author.hosts.is_some() && entry.who.as_deref() != author.name {
+            return Err(limits::deny("undo the changes of others"));
+        }
         let folder = Folder::new(&settings.folder)?;
         let mut drafts = Drafts::default();
         let mut created = Vec::new();
@@ -254,7 +301,7 @@ pub(super) fn changed_file(Replacement { place, before, text }: &Replacement) ->
 
 pub(super) fn difference(Replacement { place, before, text }: &Replacement) -> String {
     let before = String::from_utf8_lossy(before);
-    let shown = [&before, text.as_str()].map(config::edit::concealed_lines);
+    let shown = [&before, text.as_str()].map(|text| shown_lines(&place.name, text));
     lines::unified(&place.name, (&before, text), (&shown[0], &shown[1]))
 }
 

@@ -1,12 +1,9 @@
 //! From a list of changes to new texts of files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock};
 
-use config::decode::schema::{self, KeyTree};
 use config::decode_dynamic::Kind;
-use config::dynamic::Configuration;
-use config::edit::{self, Key, check_text, revealed};
+use config::edit::{self, Budget, Key, OPTIONS, check_text};
 use config::node::Node;
 use config::parse::{Format, parse};
 use control::State;
@@ -100,6 +97,7 @@ impl Drafts {
         folder: &Folder,
         state: &State,
         new_file: &str,
+        budget: &mut Budget,
     ) -> Result<(), Refused> {
         if changes.len() > CHANGES_MAX {
             return Err(Refused::request(format!("more than {CHANGES_MAX} changes")));
@@ -109,12 +107,14 @@ impl Drafts {
             let file = match (&change.file, &change.path) {
                 (Some(file), _) => file.clone(),
                 (None, Some(path)) => {
+                    let length = self.0.values().map(|draft| draft.text.len()).sum();
+                    budget.charge(length, 1).map_err(|it| Refused::too_large(it.message))?;
                     self.file_of(path, folder, state)?.unwrap_or_else(|| new_file.to_owned())
                 }
                 (None, None) => new_file.to_owned(),
             };
             let draft = self.open(&file, folder)?;
-            draft.change(change)?;
+            draft.change(change, budget)?;
         }
         self.0.values_mut().try_for_each(Draft::finish)
     }
@@ -203,26 +203,34 @@ impl Drafts {
 }
 
 impl Draft {
-    fn change(&mut self, change: &Change) -> Result<(), Refused> {
+    fn change(&mut self, change: &Change, budget: &mut Budget) -> Result<(), Refused> {
         let name = &self.place.name;
         let format = Format::of_file(name).unwrap_or(Format::Yaml);
         let decline = |declined| Refused::declined(declined, name);
-        let changed = match (&change.text, &change.path) {
+        let old = String::from_utf8_lossy(&self.before);
+        self.text = match (&change.text, &change.path) {
             (Some(text), _) => {
                 check_text(text, name).map_err(decline)?;
-                text.clone()
+                budget.charge(text.len() + old.len(), RESTORE_PARSES).map_err(decline)?;
+                edit::check_shape(text, name, format).map_err(decline)?;
+                edit::revealed(text, &old, name, format, &OPTIONS).map_err(decline)?
             }
             (None, path) => {
-                let path = path.clone().unwrap_or_default();
-                let change = edit::Change { path, value: change.value.clone() };
-                edit::edit(&self.text, name, format, &OPTIONS, &[change]).map_err(decline)?
+                let has_mask =
+                    change.value.as_ref().is_some_and(|it| it.to_string().contains("***"));
+                let changes = [edit::Change {
+                    path: path.clone().unwrap_or_default(),
+                    value: change.value.clone(),
+                }];
+                let text = edit::edit_within(&self.text, name, format, &OPTIONS, &changes, budget)
+                    .map_err(decline)?;
+                if has_mask {
+                    budget.charge(text.len() + old.len(), RESTORE_PARSES).map_err(decline)?;
+                    edit::revealed_values(&text, &old, name, format, &OPTIONS).map_err(decline)?
+                } else {
+                    text
+                }
             }
-        };
-        let stars = |text: &str| text.matches("***").count();
-        let old = String::from_utf8_lossy(&self.before);
-        self.text = match change.text.is_some() || stars(&changed) > stars(&self.text) {
-            true => revealed(&changed, &old, name, format, &OPTIONS).map_err(decline)?,
-            false => changed,
         };
         Ok(())
     }
@@ -258,9 +266,8 @@ impl Draft {
             return Ok(());
         }
         let old = read(&old);
-        let is_known =
-            |name: &&str| old.as_ref().is_some_and(|old| names(old).any(|it| it == *name));
-        match wrong.find(|name| !is_known(name)) {
+        let known: BTreeSet<&str> = old.iter().flat_map(names).collect();
+        match wrong.find(|name| !known.contains(name)) {
             Some(name) => Err(Refused::name(name)),
             None => Ok(()),
         }
@@ -274,6 +281,12 @@ impl Draft {
             let is_toml = Format::of_file(&self.place.name) == Some(Format::Toml);
             self.text = if is_toml { "# empty\n" } else { "{}\n" }.to_owned();
         }
+        let name = &self.place.name;
+        let (old, format) =
+            (String::from_utf8_lossy(&self.before), Format::of_file(name).unwrap_or(Format::Yaml));
+        check_text(&self.text, name)
+            .and_then(|()| edit::check_still_concealed(&self.text, &old, name, format, &OPTIONS))
+            .map_err(|declined| Refused::declined(declined, name))?;
         self.check_new_names()
     }
 }
@@ -318,78 +331,22 @@ impl Hashes {
 
 /// The options that two texts do not have alike, without the indices of lists. What cannot be read has none.
 pub(super) fn changed_paths(file: &str, old: &str, new: &str) -> BTreeSet<String> {
-    fn compare(old: Option<&Node>, new: Option<&Node>, path: &str, found: &mut BTreeSet<String>) {
-        let entries = |node: Option<&Node>| -> BTreeMap<String, Node> {
-            let entries = node.map(Node::entries).unwrap_or_default().iter();
-            entries.map(|(key, node)| (key.text.clone(), node.clone())).collect()
-        };
-        let (one, other) = (entries(old), entries(new));
-        if one.is_empty() && other.is_empty() {
-            if old.map(words) != new.map(words) {
-                found.insert(path.to_owned());
-            }
+    fn compare(old: Option<&Value>, new: Option<&Value>, path: &str, found: &mut BTreeSet<String>) {
+        if old == new {
             return;
         }
-        for key in one.keys().chain(other.keys()).collect::<BTreeSet<_>>() {
-            compare(one.get(key), other.get(key), &format!("{path}.{key}"), found);
+        let entries = [old, new].into_iter().filter_map(|value| value?.as_object());
+        let keys: BTreeSet<&String> = entries.flat_map(|entries| entries.keys()).collect();
+        if keys.is_empty() {
+            found.insert(path.to_owned());
+        }
+        for key in keys {
+            let [old, new] = [old, new].map(|value| value?.get(key));
+            compare(old, new, &format!("{path}.{key}"), found);
         }
     }
-    let format = Format::of_file(file).unwrap_or(Format::Yaml);
-    let [old, new] = [old, new].map(|text| parse(text, "", format).ok());
     let mut found = BTreeSet::new();
-    compare(old.as_ref(), new.as_ref(), "", &mut found);
-    found
-}
-
-/// A value without its place.
-fn words(node: &Node) -> String {
-    match &node.value {
-        config::node::Value::Scalar(scalar) => format!("{scalar:?}"),
-        config::node::Value::Sequence(items) => {
-            format!("{:?}", items.iter().map(words).collect::<Vec<_>>())
-        }
-        config::node::Value::Mapping(entries) => {
-            format!(
-                "{:?}",
-                entries
-                    .iter()
-                    .map(|(key, node)| (&key.text, words(node)))
-                    .collect::<BTreeMap<_, _>>()
-            )
-        }
-        config::node::Value::Null => String::new(),
-    }
-}
-
-/// An object that a change of a text touches.
-pub(super) struct Touched {
-    pub(super) kind: Kind,
-    pub(super) name: String,
-    /// Whether the text had it, and has it now.
-    pub(super) was: bool,
-    pub(super) is: bool,
-}
-
-/// The objects that two texts do not have alike, in force or not.
-pub(super) fn touched(Replacement { place, before, text }: &Replacement) -> Vec<Touched> {
-    let format = Format::of_file(&place.name).unwrap_or(Format::Yaml);
-    let [old, new] =
-        [&String::from_utf8_lossy(before), text.as_str()].map(|text| parse(text, "", format).ok());
-    let mut found = Vec::new();
-    for (protocol, section, kind) in KINDS {
-        let objects = |root: &Option<Node>| -> BTreeMap<String, String> {
-            let objects = root.as_ref().and_then(|root| root.child(protocol)?.child(section));
-            let entries = objects.map(Node::entries).unwrap_or_default().iter();
-            entries.map(|(key, node)| (key.text.clone(), words(node))).collect()
-        };
-        let (old, new) = (objects(&old), objects(&new));
-        for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
-            if old.get(name) != new.get(name) {
-                let (was, is) = (old.contains_key(name), new.contains_key(name));
-                found.push(Touched { kind, name: name.clone(), was, is });
-            }
-        }
-    }
+    compare(parsed(file, old).as_ref(), parsed(file, new).as_ref(), "", &mut found);
     found
 }
 
@@ -398,8 +355,23 @@ pub(super) fn shown(file: &str, text: &str) -> String {
     edit::concealed(text, Format::of_file(file).unwrap_or(Format::Yaml), &OPTIONS)
 }
 
+/// As [`shown`], but a text that does not parse stays readable. Only for users who may change every file.
+pub(super) fn shown_for_repair(file: &str, text: &str) -> String {
+    edit::concealed_for_repair(text, Format::of_file(file).unwrap_or(Format::Yaml), &OPTIONS)
+}
+
+/// The lines of a text, redacted for a diff.
+pub(super) fn shown_lines(file: &str, text: &str) -> Vec<String> {
+    edit::concealed_lines(text, Format::of_file(file).unwrap_or(Format::Yaml), &OPTIONS)
+}
+
 /// What a text says, for forms. Numbers and booleans are texts; `null` if it cannot be read.
 pub(super) fn value_of(file: &str, text: &str) -> Value {
+    parsed(file, text).unwrap_or_default()
+}
+
+/// As [`value_of`]; `None` if the text does not parse.
+pub(super) fn parsed(file: &str, text: &str) -> Option<Value> {
     fn of(node: &Node) -> Value {
         match &node.value {
             config::node::Value::Null => Value::Null,
@@ -410,8 +382,7 @@ pub(super) fn value_of(file: &str, text: &str) -> Value {
             }
         }
     }
-    parse(text, file, Format::of_file(file).unwrap_or(Format::Yaml))
-        .map_or(Value::Null, |root| of(&root))
+    parse(text, file, Format::of_file(file).unwrap_or(Format::Yaml)).ok().map(|root| of(&root))
 }
 
 /// The names of all objects of a text.
@@ -441,9 +412,6 @@ fn elsewhere(kind: Kind, name: &str, state: &State) -> Option<Refused> {
     Some(Refused::text("other_provider", &place, message))
 }
 
-static OPTIONS: LazyLock<Arc<KeyTree>> =
-    LazyLock::new(|| Arc::new(KeyTree::new(&schema::options::<Configuration>())));
-
 const KINDS: [(&str, &str, Kind); 13] = [
     ("http", "routers", Kind::Router),
     ("http", "services", Kind::Service),
@@ -461,3 +429,5 @@ const KINDS: [(&str, &str, Kind); 13] = [
 ];
 /// More than any page makes at once.
 const CHANGES_MAX: usize = 1000;
+/// How often restoring `***` parses the old and the new text.
+const RESTORE_PARSES: usize = 4;

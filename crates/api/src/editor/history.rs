@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use config::edit::skeleton;
 use provider::store::{Condition, Folder, Object, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -35,6 +36,12 @@ pub(super) struct Entry {
     /// When it is taken back if nobody confirms it. Seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) keep_before: Option<u64>,
+    /// `lines` was redacted by option type. Entries of earlier releases may have secrets there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_redacted: bool,
+    /// If `who` is limited by `hosts`: fingerprints of the services and middlewares that are this editor's afterwards.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) authored: BTreeSet<String>,
 }
 
 /// A file before and after a change.
@@ -134,13 +141,28 @@ impl Entry {
             "from": self.from.as_ref().filter(|_| shows_addresses),
             "summary": self.summary,
             "files": self.files.iter().map(file).collect::<Value>(),
-            "lines": self.lines,
+            "lines": if self.is_redacted { self.lines.clone() } else { self.skeleton() },
             "undoes": self.undoes,
         });
         if let Some(until) = self.keep_before {
             view["keepBefore"] = written(until).into();
         }
         view
+    }
+
+    /// Redacts a diff whose files are no longer at hand.
+    fn skeleton(&self) -> String {
+        let line = |line: &str| {
+            let name = line.strip_prefix("--- ").or_else(|| line.strip_prefix("+++ "));
+            let is_file = self.files.iter().any(|it| name.map(str::trim_end) == Some(&it.file));
+            match line.split_at_checked(1) {
+                Some((mark @ ("+" | "-" | " "), rest)) if !is_file => {
+                    mark.to_owned() + &skeleton(rest)
+                }
+                _ => line.to_owned(),
+            }
+        };
+        self.lines.split_inclusive('\n').map(line).collect()
     }
 }
 
@@ -192,5 +214,16 @@ mod tests {
         assert_eq!(serde_json::to_value(&read).expect("JSON"), stored);
         let view = read.view(false);
         assert_eq!((&view["time"], &view["from"]), (&json!("2023-11-14T22:13:20Z"), &Value::Null));
+    }
+
+    #[test]
+    fn diffs_of_earlier_releases_are_redacted_when_shown() {
+        let lines =
+            "--- a.yml\n+++ a.yml\n@@ -1,1 +1,3 @@\n   priority: 1\n+  keyFile: |\n+    c2VjcmV0\n";
+        let file = json!({"file": "a.yml", "before": "00", "after": "01", "hunks": []});
+        let value = json!({"time": 1, "summary": "", "lines": lines, "files": [file]});
+        let read = entry(Object { key: "editor/history/1".to_owned(), version: 1, value });
+        let expected = "--- a.yml\n+++ a.yml\n@@ -1,1 +1,3 @@\n   priority: 1\n+  ***\n+    ***\n";
+        assert_eq!(read.expect("an entry").view(false)["lines"], expected);
     }
 }

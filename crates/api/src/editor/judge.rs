@@ -5,15 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use config::Diagnostic;
-use control::Evaluated;
+use provider::Update;
 use serde_json::Value;
 
 pub use super::asked::Way;
 
 /// Evaluates texts that are not written yet.
 pub trait Judge: Send + Sync {
-    /// Compares what is in force with what these files would make of it, by their names without links.
-    fn judge(&self, texts: &BTreeMap<PathBuf, Arc<str>>, way: &Way) -> Judgement;
+    /// Decodes what all providers would deliver if files had these texts, by their names without links. Opens no file
+    /// that an object names.
+    fn decode(&self, texts: &BTreeMap<PathBuf, Arc<str>>) -> Vec<Update>;
+
+    /// Builds and compares two configurations. This opens the files that they name.
+    fn judge(&self, old: &[Update], new: &[Update], way: &Way) -> Judgement;
 
     /// Tells whether the file provider reads a file, or would if it were there.
     fn reads(&self, file: &Path) -> bool;
@@ -21,9 +25,6 @@ pub trait Judge: Send + Sync {
 
 /// What a change would come to.
 pub struct Judgement {
-    /// What there is now and what there would be, both as at a start.
-    pub old: Evaluated,
-    pub new: Evaluated,
     /// What would be wrong that is not now.
     pub findings: Vec<Diagnostic>,
     /// As `ferrovia diff --json` has it.

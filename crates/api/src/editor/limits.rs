@@ -1,290 +1,305 @@
-//! What an editor may change who is limited to some hosts.
+//! What an editor limited by `hosts` may change.
 //!
-//! Not the edit is judged, but what it makes of the configuration: each object that is different must be the editor's own,
-//! before and after. So it does not matter in which file something is written, or how.
+//! All checks run on parsed and decoded settings, before anything is built, so a denied change opens no file and resolves no
+//! variable. [`written`] checks the keys against the [`allowlist`]. [`Scope`] then checks whose the changed objects are, and
+//! what the editor's routers reach afterwards.
 
+mod allowlist;
+mod written;
+
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use config::decode_dynamic::Kind;
-use config::dynamic::{Configuration, Middleware, Named, Service};
-use control::Evaluated;
-use routing::compile::Runtime;
-use routing::qualify;
+use config::dynamic::Router;
+use config::edit::Key;
+use config::static_config::StaticConfiguration;
+use provider::Update;
 use routing::rule::{Rule, Syntax};
+use routing::{provider_of, split_name};
 
-use super::edit::Touched;
-use super::judge::Judgement;
+pub(super) use self::written::check_written;
+use super::catalog::{Catalog, Id, Object, http_kind};
+use super::folder::hash;
 use super::refusal::Refused;
 
-/// Asks whether all differences are of routers for these hosts, and of what only these use.
-pub(super) fn check(
-    judgement: &Judgement,
-    hosts: &[String],
-    touched: &[Touched],
-) -> Result<(), Refused> {
-    let sides = [&judgement.old, &judgement.new].map(|side| Side::new(side, hosts));
-    let [old, new] = [&judgement.old, &judgement.new].map(Evaluated::configuration);
-    if (&old.tcp, &old.udp, &old.tls) != (&new.tcp, &new.udp, &new.tls)
-        || old.http.servers_transports != new.http.servers_transports
-    {
-        return Err(refuse("only HTTP routers, services and middlewares"));
-    }
-    // What is broken, or stands in another file too, could be in force one day.
-    for Touched { kind, name, was, is } in touched {
-        let qualified = format!("{name}@file");
-        let is_own =
-            |side: &Side<'_>, is_there: bool| side.is_own_object(*kind, &qualified, is_there);
-        if !is_own(&sides[0], *was) || !is_own(&sides[1], *is) {
-            return Err(refuse(&format!("not the {kind} {name:?}")));
-        }
-    }
-    for name in changed(&old.http.routers, &new.http.routers) {
-        if !sides.iter().all(|side| side.is_own_router(name)) {
-            return Err(refuse(&format!(
-                "not the router {name:?}: its rule may take requests for other hosts"
-            )));
-        }
-    }
-    for name in sides[1].affected(&sides[0]) {
-        sides[1].check_router(name, &sides[0])?;
-    }
-    for name in changed(&old.http.services, &new.http.services) {
-        if !sides.iter().all(|side| side.is_own(&side.services, name)) {
-            return Err(refuse(&format!("not the service {name:?}, which others use")));
-        }
-        if new.http.services.get(name).is_some_and(|service| !is_harmless_service(service)) {
-            return Err(refuse(&format!(
-                "the service {name:?} only with http:// and https:// servers, or an answer"
-            )));
-        }
-    }
-    for name in changed(&old.http.middlewares, &new.http.middlewares) {
-        if !sides.iter().all(|side| side.is_own(&side.middlewares, name)) {
-            return Err(refuse(&format!("not the middleware {name:?}, which others use")));
-        }
-        if new.http.middlewares.get(name).is_some_and(|middleware| !is_harmless(middleware)) {
-            return Err(refuse(&format!(
-                "no middleware {name:?} that reads files or is a plug-in"
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Asks whether the first names of a path may lead to something of such an editor.
-pub(super) fn check_path(path: &[config::edit::Key]) -> Result<(), Refused> {
-    let names = path.iter().map(|key| match key {
-        config::edit::Key::Name(name) => name.to_lowercase(),
-        config::edit::Key::Index(_) => String::new(),
-    });
-    let names: Vec<String> = names.take(3).collect();
-    let is_object = matches!(&names[..], [http, kind, _]
-        if http == "http" && ["routers", "services", "middlewares"].contains(&kind.as_str()));
-    if is_object {
-        Ok(())
-    } else {
-        Err(refuse("only HTTP routers, services and middlewares, one by one"))
-    }
-}
-
-fn refuse(what: &str) -> Refused {
-    Refused::role(format!("this editor may change {what}"))
-}
-
-/// Names of objects that are there on one side only, or not the same.
-fn changed<'a, T: PartialEq>(old: &'a Named<T>, new: &'a Named<T>) -> BTreeSet<&'a str> {
-    let names = old.keys().chain(new.keys()).map(String::as_str);
-    names.filter(|name| old.get(*name) != new.get(*name)).collect()
-}
-
-/// Who uses what in a configuration.
-struct Side<'a> {
+/// A limited editor's view of the configuration before a change.
+pub(super) struct Scope<'a> {
     hosts: &'a [String],
-    runtime: &'a Runtime,
-    configuration: &'a Configuration,
-    /// Services and middlewares, each with a router that uses it.
-    services: BTreeSet<(String, &'a str)>,
-    middlewares: BTreeSet<(String, &'a str)>,
+    configuration: &'a StaticConfiguration,
+    /// Fingerprints of the objects that this editor wrote.
+    authored: BTreeSet<String>,
+    old: &'a Catalog,
+    /// What the editor's routers reach.
+    used: BTreeSet<Id>,
+    /// Names that belong to others, or that anything of theirs refers to. They need not exist.
+    foreign: BTreeSet<Id>,
+    /// The routers of others, with the hosts that they name.
+    foreign_routers: OnceCell<Vec<(&'a Id, Vec<String>)>>,
 }
 
-impl<'a> Side<'a> {
-    fn new(evaluated: &'a Evaluated, hosts: &'a [String]) -> Self {
-        let configuration = evaluated.configuration();
-        let mut side = Self {
+/// Where the values of a change come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Request,
+    /// An undo brings back secrets that the editor never saw.
+    History,
+}
+
+impl<'a> Scope<'a> {
+    pub(super) fn new(
+        hosts: &'a [String],
+        configuration: &'a StaticConfiguration,
+        authored: BTreeSet<String>,
+        old: &'a Catalog,
+    ) -> Self {
+        let (used, foreign) = (BTreeSet::new(), BTreeSet::new());
+        let mut scope = Self {
             hosts,
-            runtime: &evaluated.runtime,
             configuration,
-            services: BTreeSet::new(),
-            middlewares: BTreeSet::new(),
+            authored,
+            old,
+            used,
+            foreign,
+            foreign_routers: OnceCell::new(),
         };
-        for (name, router) in &configuration.http.routers {
-            side.use_service(&qualify(&router.service, name), name);
-            for middleware in &router.middlewares {
-                side.use_middleware(&qualify(middleware, name), name);
+        let routers = old.0.keys().filter(|id| scope.is_own_router(old, id));
+        scope.used = old.reach(routers.cloned());
+        let others = old.0.iter().filter(|(id, object)| {
+            let is_own = scope.used.contains(id) || scope.is_authored(id, object);
+            !is_own || provider_of(&id.1) != "file" || matches!(object, Object::Invalid { .. })
+        });
+        let defaults = configuration.entry_points.values().flat_map(|it| &it.http.middlewares);
+        let defaults =
+            defaults.map(|name| (Kind::Middleware, routing::qualify(name, "@file").into_owned()));
+        scope.foreign = old.reach(others.map(|(id, _)| id.clone()).chain(defaults));
+        scope
+    }
+
+    /// Checks the path of a change. Otherwise the response would tell whether a guess equals another site's secret.
+    pub(super) fn check_path(&self, path: &[Key]) -> Result<(), Refused> {
+        let [Key::Name(protocol), Key::Name(section), Key::Name(name), ..] = path else {
+            return Err(deny(ONLY_HTTP));
+        };
+        let kind = http_kind(protocol, section).ok_or_else(|| deny(ONLY_HTTP))?;
+        self.check_owner(&(kind, format!("{name}@file")))
+    }
+
+    /// Checks a change whose files [`check_written`] has accepted. Returns the fingerprints of the editor's objects after it.
+    pub(super) fn check(
+        &self,
+        new: &Catalog,
+        touched: &BTreeSet<Id>,
+        origin: Origin,
+    ) -> Result<BTreeSet<String>, Refused> {
+        let mut ids = self.old.0.keys().chain(new.0.keys());
+        if let Some(id) =
+            ids.find(|id| !touched.contains(id) && self.old.0.get(id) != new.0.get(id))
+        {
+            return Err(deny(&format!("change {}", named(id))));
+        }
+        for id in touched {
+            self.check_owner(id)?;
+            if let Some(object) = new.0.get(id) {
+                self.check_object(new, id, object)?;
             }
         }
-        side
-    }
-
-    fn use_service(&mut self, name: &str, router: &'a str) {
-        if !self.services.insert((name.to_owned(), router)) {
-            return;
-        }
-        let Some(service) = self.configuration.http.services.get(name) else { return };
-        service.children().for_each(|child| self.use_service(&qualify(child, name), router));
-        for middleware in &service.middlewares {
-            self.use_middleware(&qualify(middleware, name), router);
-        }
-    }
-
-    fn use_middleware(&mut self, name: &str, router: &'a str) {
-        if !self.middlewares.insert((name.to_owned(), router)) {
-            return;
-        }
-        let Some(middleware) = self.configuration.http.middlewares.get(name) else { return };
-        if let Some(service) = middleware.service() {
-            self.use_service(&qualify(service, name), router);
-        }
-        for member in middleware.members().unwrap_or_default() {
-            self.use_middleware(&qualify(member, name), router);
-        }
-    }
-
-    /// Tells whether an object is the editor's. `is_there`: a file has it, so that it must be in force.
-    fn is_own_object(&self, kind: Kind, name: &str, is_there: bool) -> bool {
-        let is_in_force = match kind {
-            Kind::Router => {
-                self.configuration.http.routers.get(name).is_some_and(|it| !it.is_unreadable)
-            }
-            Kind::Service => self.configuration.http.services.contains_key(name),
-            Kind::Middleware => self.configuration.http.middlewares.contains_key(name),
-            _ => return false,
-        };
-        let is_own = match kind {
-            Kind::Router => self.is_own_router(name),
-            Kind::Service => self.is_own(&self.services, name),
-            _ => self.is_own(&self.middlewares, name),
-        };
-        is_own && (is_in_force || !is_there)
-    }
-
-    /// Tells whether a router takes requests for the editor's hosts only. One that is not there takes none.
-    fn is_own_router(&self, name: &str) -> bool {
-        let Some(router) = self.configuration.http.routers.get(name) else { return true };
-        let taken = self.hosts_of(name);
-        let domains = router.tls.iter().flat_map(|tls| &tls.domains);
-        let ordered: Vec<&String> =
-            domains.flat_map(|it| std::iter::once(&it.main).chain(&it.sans)).collect();
-        let taken = taken.filter(|taken| !taken.is_empty());
-        taken.is_some_and(|taken| taken.iter().all(|host| self.is_own_host(host)))
-            && ordered.iter().all(|host| self.is_own_host(host))
-            && router.parent_refs.is_empty()
-            && self.is_leaf(name)
-    }
-
-    /// The hosts that a router takes. `None`: any, or it cannot be told.
-    fn hosts_of(&self, name: &str) -> Option<Vec<String>> {
-        if let Some(rule) = self.runtime.routers.get(name).and_then(|info| info.rule.as_ref()) {
-            return rule.host_names();
-        }
-        // A router that lacks something else is mended by whoever it belongs to.
-        let router = self.configuration.http.routers.get(name)?;
-        let syntax = Syntax::from_name(&router.rule_syntax);
-        Rule::parse(&router.rule, syntax).ok()?.host_names()
-    }
-
-    /// Tells whether no router comes behind this one.
-    fn is_leaf(&self, name: &str) -> bool {
-        let mut routers = self.configuration.http.routers.iter();
-        !routers.any(|(child, router)| {
-            router.parent_refs.iter().any(|parent| qualify(parent, child) == name)
-        })
-    }
-
-    /// Tells whether all requests for a host, or for all below a name, are for the editor's hosts.
-    fn is_own_host(&self, host: &str) -> bool {
-        let host = host.to_lowercase();
-        self.hosts.iter().any(|own| {
-            let own = own.to_lowercase();
-            own == host
-                || own.strip_prefix("*.").is_some_and(|parent| {
-                    let label = host.strip_suffix(parent).and_then(|host| host.strip_suffix('.'));
-                    label.is_some_and(|label| !label.is_empty() && !label.contains(['.', '*']))
-                })
-        })
-    }
-
-    /// Tells whether only routers of the editor use an object.
-    fn is_own(&self, users: &BTreeSet<(String, &str)>, object: &str) -> bool {
-        let mut users = users.iter().filter(|(used, _)| used == object);
-        users.all(|(_, router)| self.is_own_router(router))
-    }
-
-    /// The routers whose requests may go elsewhere than before.
-    fn affected(&self, before: &Self) -> BTreeSet<&'a str> {
-        let (old, new) = (&before.configuration.http, &self.configuration.http);
-        let services = changed(&old.services, &new.services);
-        let middlewares = changed(&old.middlewares, &new.middlewares);
-        let users =
-            |used: &BTreeSet<(String, &'a str)>, changed: &BTreeSet<&str>| -> Vec<&'a str> {
-                used.iter()
-                    .filter(|(name, _)| changed.contains(&**name))
-                    .map(|(_, router)| *router)
-                    .collect()
-            };
-        let users =
-            [users(&self.services, &services), users(&self.middlewares, &middlewares)].concat();
-        let routers =
-            new.routers.iter().filter(|(name, router)| old.routers.get(*name) != Some(router));
-        routers.map(|(name, _)| name.as_str()).chain(users).collect()
-    }
-
-    /// Asks whether a router leads to nothing that is another's, and takes nothing away.
-    fn check_router(&self, name: &str, before: &Self) -> Result<(), Refused> {
-        let Some(router) = self.configuration.http.routers.get(name) else { return Ok(()) };
-        // What protects a service stands before it in its own routers.
-        for (service, _) in self.services.iter().filter(|(_, router)| *router == name) {
-            let is_foreign =
-                !self.is_own(&self.services, service) || !before.is_own(&before.services, service);
-            if service.ends_with("@internal") || is_foreign {
-                return Err(refuse(&format!(
-                    "not where requests go to the service {service:?}, which others use"
-                )));
+        let authored = self.authored_after(new, touched, origin);
+        let own = |id: &&Id| id.0 == Kind::Router && !self.foreign.contains(id);
+        for router in new.0.keys().filter(own) {
+            let reached = new.reach([router.clone()]);
+            if !reached.is_disjoint(touched) {
+                let before = self.old.reach([router.clone()]);
+                reached.iter().try_for_each(|id| self.check_use(id, &before))?;
+                self.check_secrets(new, (&before, &reached), &authored)?;
             }
         }
-        let own = self.hosts_of(name).unwrap_or_default();
-        let has_same = |other: &str| {
-            // A router for any host takes what nobody else has.
-            let others = self.hosts_of(other).unwrap_or_default();
-            others.iter().any(|host| own.contains(host)) && !self.is_own_router(other)
-        };
-        let foreign =
-            self.configuration.http.routers.keys().find(|other| *other != name && has_same(other));
-        match foreign {
-            Some(other) => {
-                Err(refuse(&format!("not what takes requests from the router {other:?}")))
+        Ok(authored)
+    }
+
+    fn check_owner(&self, id: &Id) -> Result<(), Refused> {
+        match self.foreign.contains(id) {
+            true => Err(deny(&format!("change {}, which belongs to others", named(id)))),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks the new version of an object by itself.
+    fn check_object(&self, new: &Catalog, id: &Id, object: &Object) -> Result<(), Refused> {
+        let problem = match object {
+            Object::Invalid { .. } => Some("it has an invalid value".to_owned()),
+            Object::Router(router) if self.is_own_router(new, id) => self.conflict(id, router),
+            Object::Router(_) => {
+                Some("it may match other hosts, or reaches an internal service".to_owned())
             }
-            None if router.is_unreadable => Err(refuse("no router that cannot be read")),
+            Object::Service(_) => None,
+            Object::Middleware(it) => {
+                it.forbidden_option(it).map(|option| format!("{option} names a file or a variable"))
+            }
+        };
+        match problem.or_else(|| allowlist::invalid_value(&object.settings())) {
+            Some(problem) => Err(deny(&format!("write {}: {problem}", named(id)))),
             None => Ok(()),
         }
     }
+
+    /// Finds another site's router whose requests or name this one would take.
+    fn conflict(&self, id: &Id, router: &Router) -> Option<String> {
+        let own = self.hosts_of(router).unwrap_or_default();
+        // A router that is on several entry points is compiled once for each, as `<entry point>-<name>`.
+        let is_renamed = |one: &str, other: &str| {
+            let prefix = one.strip_suffix(other).and_then(|it| it.strip_suffix('-'));
+            prefix.is_some_and(|it| self.configuration.entry_points.contains_key(it))
+        };
+        let others = self.foreign_routers.get_or_init(|| {
+            let others = self.old.routers().filter(|(other, _)| self.foreign.contains(other));
+            // A router for any host only gets what no other router takes.
+            others.map(|(other, it)| (other, self.hosts_of(it).unwrap_or_default())).collect()
+        });
+        let (other, _) = others.iter().find(|(other, hosts)| {
+            hosts.iter().any(|host| own.iter().any(|own| covers(own, host)))
+                || is_renamed(&id.1, &other.1)
+                || is_renamed(&other.1, &id.1)
+        })?;
+        Some(format!("it would take requests from {}", named(other)))
+    }
+
+    /// Checks an object that a changed route reaches. `before` is what its router reached before.
+    fn check_use(&self, id: &Id, before: &BTreeSet<Id>) -> Result<(), Refused> {
+        if provider_of(&id.1) == "file" && !self.foreign.contains(id) {
+            return Ok(());
+        }
+        // Another site's service is protected by that site's routers, so it is never reached from here.
+        let is_allowed = id.0 == Kind::Middleware
+            && (before.contains(id)
+                || self.old.0.get(id).is_some_and(|it| {
+                    self.used.contains(id)
+                        || !it.has_secret() && allowlist::is_shareable(&it.settings())
+                }));
+        match is_allowed {
+            true => Ok(()),
+            false => Err(deny(&format!("use {}, which belongs to others", named(id)))),
+        }
+    }
+
+    /// A secret that the editor did not write stays on its router, and goes only where it went before.
+    fn check_secrets(
+        &self,
+        new: &Catalog,
+        (before, reached): (&BTreeSet<Id>, &BTreeSet<Id>),
+        authored: &BTreeSet<String>,
+    ) -> Result<(), Refused> {
+        let outlets = |catalog: &Catalog, ids: &BTreeSet<Id>| -> BTreeSet<_> {
+            let objects = ids.iter().filter_map(|id| catalog.0.get(id));
+            objects.flat_map(|object| allowlist::outlets(&object.settings())).collect()
+        };
+        let has_secret = |id: &&Id| {
+            let object = new.0.get(id);
+            object
+                .is_some_and(|it| it.may_send_secret() && !authored.contains(&fingerprint(id, it)))
+        };
+        let secrets: Vec<&Id> = reached.iter().filter(has_secret).collect();
+        let had_secret =
+            |id: &Id| before.contains(id) && self.old.0.get(id).is_some_and(Object::has_secret);
+        let moved = secrets.iter().find(|id| !had_secret(id)).or_else(|| {
+            secrets.first().filter(|_| !outlets(new, reached).is_subset(&outlets(self.old, before)))
+        });
+        moved.map_or(Ok(()), |id| {
+            Err(deny(&format!("change where the secret in {} is sent: remove it first", named(id))))
+        })
+    }
+
+    /// Files record no owners, so the history does: an object that no router uses is the editor's only in the very version
+    /// that the editor wrote or stopped using.
+    fn authored_after(
+        &self,
+        new: &Catalog,
+        touched: &BTreeSet<Id>,
+        origin: Origin,
+    ) -> BTreeSet<String> {
+        let routers = new.0.keys().filter(|id| id.0 == Kind::Router && !self.foreign.contains(id));
+        let used = new.reach(routers.cloned());
+        let is_authored = |(id, object): &(&Id, &Object)| {
+            if touched.contains(id) && origin == Origin::Request {
+                // The secrets of the old version may still be in the new one.
+                let old = self.old.0.get(id);
+                return !object.has_secret()
+                    || old.is_none_or(|it| !it.has_secret() || self.is_authored(id, it));
+            }
+            self.is_authored(id, object)
+                || !used.contains(id)
+                    && !object.has_secret()
+                    && allowlist::is_allowlisted(id.0, &object.settings())
+        };
+        let own = new.0.iter().filter(|(id, _)| id.0 != Kind::Router && !self.foreign.contains(id));
+        own.filter(is_authored)
+            .map(|(id, object)| fingerprint(id, object))
+            .take(AUTHORED_MAX)
+            .collect()
+    }
+
+    fn is_authored(&self, id: &Id, object: &Object) -> bool {
+        !self.authored.is_empty()
+            && id.0 != Kind::Router
+            && self.authored.contains(&fingerprint(id, object))
+    }
+
+    /// Returns `true` for a top-level router of a file that takes only the editor's hosts and reaches no internal service.
+    fn is_own_router(&self, catalog: &Catalog, id: &Id) -> bool {
+        let Some(Object::Router(router)) = catalog.0.get(id) else { return false };
+        let is_own = |host: &String| self.hosts.iter().any(|own| covers(own, host));
+        let mut domains = router.tls.iter().flat_map(|tls| &tls.domains);
+        provider_of(&id.1) == "file"
+            && router.parent_refs.is_empty()
+            && self
+                .hosts_of(router)
+                .is_some_and(|hosts| !hosts.is_empty() && hosts.iter().all(is_own))
+            && domains.all(|it| is_own(&it.main) && it.sans.iter().all(is_own))
+            && catalog.reach([id.clone()]).iter().all(|(_, name)| provider_of(name) != "internal")
+    }
+
+    /// The hosts that a router takes. `None`: any, or unknown.
+    fn hosts_of(&self, router: &Router) -> Option<Vec<String>> {
+        let default = self.configuration.core.as_ref().map_or("", |core| &core.default_rule_syntax);
+        let syntax = if router.rule_syntax.is_empty() { default } else { &router.rule_syntax };
+        Rule::parse(&router.rule, Syntax::from_name(syntax)).ok()?.host_names()
+    }
 }
 
-/// Services of such editors reach other machines over HTTP, and nothing on this one but by that.
-fn is_harmless_service(service: &Service) -> bool {
-    let is_plain =
-        |url: &str| ["http://", "https://", "h2c://"].iter().any(|scheme| url.starts_with(scheme));
-    let balancer = service.load_balancer.as_ref();
-    service.files.is_none()
-        && balancer.is_none_or(|balancer| {
-            balancer.fastcgi.is_none()
-                && balancer.servers_transport.is_empty()
-                && balancer.servers.iter().all(|server| is_plain(&server.url))
+/// Denies a change of an object that several files define: which one applies depends on the others.
+pub(super) fn check_unique(updates: &[Update], touched: &BTreeSet<Id>) -> Result<(), Refused> {
+    let files = updates.iter().filter(|update| *update.provider == *"file");
+    let is_repeated = |(kind, name): &&Id| {
+        let sources = files.clone().flat_map(|update| &update.places.sources);
+        sources.filter(|source| source.mentions(*kind, split_name(name).0)).count() > 1
+    };
+    touched
+        .iter()
+        .find(is_repeated)
+        .map_or(Ok(()), |id| Err(deny(&format!("change {}, which is defined twice", named(id)))))
+}
+
+/// Returns `true` if every request for `host` is one for `pattern`. A star stands for one label.
+fn covers(pattern: &str, host: &str) -> bool {
+    let (label, parent) = host.split_once('.').unwrap_or_default();
+    pattern.eq_ignore_ascii_case(host)
+        || pattern.strip_prefix("*.").is_some_and(|it| {
+            it.eq_ignore_ascii_case(parent) && !label.is_empty() && !label.contains('*')
         })
 }
 
-fn is_harmless(middleware: &Middleware) -> bool {
-    middleware.plugin_name().is_none()
-        && !middleware.is_guest()
-        && middleware.forbidden_option(middleware).is_none()
+fn fingerprint(id: &Id, object: &Object) -> String {
+    hash(format!("{} {}", named(id), object.settings()).as_bytes())
 }
+
+fn named((kind, name): &Id) -> String {
+    format!("the {kind} {name:?}")
+}
+
+pub(super) fn deny(what: &str) -> Refused {
+    Refused::role(format!("an editor limited to some hosts may not {what}"))
+}
+
+const ONLY_HTTP: &str = "change anything but single HTTP routers, services and middlewares";
+/// Keeps an entry of the history small.
+const AUTHORED_MAX: usize = 1000;

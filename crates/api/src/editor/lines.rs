@@ -65,9 +65,10 @@ pub(super) fn unified(file: &str, texts: (&str, &str), shown: (&[String], &[Stri
 /// cannot be told where. Whether the right place was found shows in what the text says then.
 pub(super) fn taken_back(text: &str, hunks: &[Hunk]) -> Option<String> {
     let mut lines: Vec<String> = split(text).into_iter().map(str::to_owned).collect();
+    let mut comparisons_left = COMPARISONS_MAX;
     // From the last to the first, so that those before stay where they are.
     for hunk in hunks.iter().rev() {
-        let at = hunk.find(&lines)?;
+        let at = hunk.find(&lines, &mut comparisons_left)?;
         lines.splice(at..at + hunk.new.len(), hunk.old.iter().cloned());
     }
     Some(lines.concat())
@@ -75,11 +76,17 @@ pub(super) fn taken_back(text: &str, hunks: &[Hunk]) -> Option<String> {
 
 impl Hunk {
     /// Finds the new lines, where most of what was around them is still there.
-    fn find(&self, lines: &[String]) -> Option<usize> {
+    fn find(&self, lines: &[String], comparisons_left: &mut usize) -> Option<usize> {
         let last = lines.len().checked_sub(self.new.len())?;
         let mut best: Option<(usize, usize)> = None;
         let mut is_unclear = false;
-        for at in (0..=last).filter(|at| lines[*at..].starts_with(&self.new)) {
+        for at in 0..=last {
+            let equal =
+                lines[at..].iter().zip(&self.new).take_while(|(one, other)| one == other).count();
+            *comparisons_left = comparisons_left.checked_sub(equal + 1)?;
+            if equal < self.new.len() {
+                continue;
+            }
             let alike = |known: &mut dyn Iterator<Item = (&String, &String)>| {
                 known.take_while(|(one, other)| one == other).count()
             };
@@ -161,6 +168,8 @@ fn differences(old: &[&str], new: &[&str]) -> Vec<Difference> {
 const CONTEXT: usize = 3;
 /// A comparison of two thousand lines with as many; larger ones are one difference.
 const CELLS_MAX: usize = 4_000_000;
+/// Lines that one undo compares. Many equal lines would take quadratic time.
+const COMPARISONS_MAX: usize = 100_000_000;
 
 #[cfg(test)]
 mod tests {

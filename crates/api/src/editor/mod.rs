@@ -1,12 +1,14 @@
 //! Changes of the configuration through the API: who may, what a change would do, writing it, and the way back.
 //!
-//! The files stay the truth. A change becomes new texts ([`edit`]), which are judged before they are written ([`judge`]):
-//! what would be wrong, which requests would go another way, and whether whoever asks may do that ([`limits`]). docs/editor.md
+//! The files stay the truth. A change becomes new texts ([`edit`]). They are checked against the caller's scope ([`limits`])
+//! and for their [`cost`], and only then built, to find errors and the requests that change ([`judge`]). docs/editor.md
 //! has the calls. Everything here runs on threads that may wait.
 
 mod accounts;
 mod asked;
+mod catalog;
 mod commit;
+mod cost;
 mod edit;
 mod folder;
 mod history;
@@ -22,6 +24,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use config::Diagnostic;
+use config::edit::Budget;
 use config::excerpt::Excerpts;
 use config::static_config::{Api, Editor as Settings, StaticConfiguration};
 use control::State;
@@ -35,7 +38,8 @@ use tokio::sync::watch;
 
 use self::accounts::{Accounts, Welcome};
 use self::asked::Asked;
-use self::edit::{Drafts, Edit, Hashes, shown};
+use self::catalog::Catalog;
+use self::edit::{Drafts, Edit, Hashes, shown, shown_for_repair};
 use self::folder::{Folder, Replacement, hash};
 use self::history::History;
 use self::judge::{Judge, Judgement, Way};
@@ -58,6 +62,8 @@ pub struct Editor {
     /// Those who look do not wait for those who change.
     looking: AnswerPool,
     writing: AnswerPool,
+    /// Logins do not wait for previews.
+    editing: AnswerPool,
 }
 
 /// Who makes a change, and on which way.
@@ -85,6 +91,7 @@ impl Editor {
             changing: Mutex::default(),
             looking: AnswerPool::new(runtime.clone()),
             writing: AnswerPool::new(runtime.clone()),
+            editing: AnswerPool::new(runtime.clone()),
             state,
             judge,
             store,
@@ -115,7 +122,12 @@ impl Editor {
             }
         }
         let editor = Arc::clone(self);
-        let pool = if is_change { &self.writing } else { &self.looking };
+        let is_edit = matches!(path, "preview" | "apply") || path.ends_with("/undo");
+        let pool = match (is_change, is_edit) {
+            (false, _) => &self.looking,
+            (true, false) => &self.writing,
+            (true, true) => &self.editing,
+        };
         let answer = pool.answer(move || editor.answer(&asked)).await;
         answer.with(CACHE_CONTROL, "no-store").into()
     }
@@ -176,10 +188,7 @@ impl Editor {
                 person()?;
                 return Ok(Answer::typed(SCHEMA.as_bytes(), "application/json"));
             }
-            ("GET", ["files"]) => {
-                person()?;
-                self.files(asked, settings)?
-            }
+            ("GET", ["files"]) => self.files(asked, &person()?, settings)?,
             ("GET", ["history"]) => {
                 let shows_addresses = person()?.role > Role::Viewer;
                 self.history.list()?.iter().map(|entry| entry.view(shows_addresses)).collect()
@@ -241,7 +250,7 @@ impl Editor {
     }
 
     /// Lists the files, or shows one.
-    fn files(&self, asked: &Asked, settings: &Settings) -> Result<Value, Refused> {
+    fn files(&self, asked: &Asked, person: &Person, settings: &Settings) -> Result<Value, Refused> {
         let folder = Folder::new(&settings.folder)?;
         let view = |name: &str, has_text: bool| {
             let place = folder.place(name)?;
@@ -250,7 +259,10 @@ impl Editor {
             let reason = place.check(&text).err().map(|refused| refused.reason);
             let mut view = json!({"file": name, "hash": hash(&bytes), "reason": reason});
             if has_text {
-                let text = shown(name, &text);
+                let text = match person.role >= Role::Editor && person.hosts.is_none() {
+                    true => shown_for_repair(name, &text),
+                    false => shown(name, &text),
+                };
                 view["value"] = edit::value_of(name, &text);
                 view["text"] = text.into();
             }
@@ -278,7 +290,7 @@ impl Editor {
         let (drafts, made) = self.draft(asked, person, settings)?;
         made?;
         let replacements = drafts.replacements();
-        let judgement = self.judge(&replacements, &Author::of(person, asked, None))?;
+        let judgement = self.judge(&replacements, &Author::of(person, asked, None))?.map(|it| it.0);
         let files = replacements.iter().map(|it| (it, hash(&it.before)));
         let mut outcome = outcome(files, judgement.as_ref());
         outcome["lines"] = replacements.iter().map(commit::difference).collect::<String>().into();
@@ -314,17 +326,27 @@ impl Editor {
         person: &Person,
         settings: &Settings,
     ) -> Result<(Drafts, Result<(), Refused>), Refused> {
-        let edit: Edit = accounts::read(asked)?;
-        if person.hosts.is_some() {
-            for change in &edit.changes {
-                // What is no object shows in nothing that could be judged: comments, broken routers, other sections.
-                limits::check_path(change.path.as_deref().unwrap_or_default())?;
-            }
+        if person.hosts.is_some() && asked.body.len() > LIMITED_BYTES_MAX {
+            return Err(Refused::too_large(format!(
+                "the edit has more than {LIMITED_BYTES_MAX} bytes"
+            )));
         }
+        let edit: Edit = accounts::read(asked)?;
         let state = Arc::clone(&self.state.borrow());
+        let mut budget = Budget::default();
+        if person.hosts.is_some() {
+            if edit.changes.len() > LIMITED_CHANGES_MAX {
+                return Err(Refused::too_large(format!("more than {LIMITED_CHANGES_MAX} changes")));
+            }
+            let catalog = Catalog::new(state.updates.iter().map(|it| &**it));
+            let scope = self.scope(&Author::of(person, asked, None), &state, &catalog)?;
+            let mut paths = edit.changes.iter().map(|it| it.path.as_deref().unwrap_or_default());
+            paths.try_for_each(|path| scope.check_path(path))?;
+            budget = Budget::new(LIMITED_PARSED_BYTES_MAX);
+        }
         let folder = Folder::new(&settings.folder)?;
         let mut drafts = Drafts::default();
-        let made = drafts.make(&edit.changes, &folder, &state, &settings.file);
+        let made = drafts.make(&edit.changes, &folder, &state, &settings.file, &mut budget);
         Ok((drafts, made))
     }
 }
@@ -408,5 +430,9 @@ const SCHEMA: &str = include_str!("schema.json");
 const PENDING: &str = "editor/pending";
 /// A whole file may come, with each of its characters escaped.
 const TEXT_BYTES_MAX: u64 = 24 << 20;
+/// The limits of one request of an editor who is limited by `hosts`: its body, its changes, and the text that they parse.
+const LIMITED_BYTES_MAX: usize = 256 << 10;
+const LIMITED_CHANGES_MAX: usize = 100;
+const LIMITED_PARSED_BYTES_MAX: usize = 64 << 20;
 /// Names and passwords.
 const BODY_BYTES_MAX: u64 = 64 << 10;

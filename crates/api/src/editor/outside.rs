@@ -1,5 +1,6 @@
 //! What happens beside the API: the start of the program, and changes that people make by hand.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -148,6 +149,8 @@ impl Editor {
             lines: difference(&change),
             undoes: None,
             keep_before: None,
+            is_redacted: true,
+            authored: BTreeSet::new(),
         };
         self.history.add(&entry, settings.history).map(drop)
     }

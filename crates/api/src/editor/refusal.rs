@@ -94,6 +94,11 @@ impl Refused {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, reason, message).with("file", file)
     }
 
+    /// The edit as a whole exceeds a limit.
+    pub(super) fn too_large(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, "too_large", message)
+    }
+
     pub(super) fn too_many() -> Self {
         let message = "too many wrong passwords: wait a minute";
         Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message)

@@ -207,7 +207,8 @@ impl Watched {
             }
             let service: Arc<str> = name.as_str().into();
             for server in info.servers() {
-                watch("http", &service, &server.url, &server.endpoint);
+                let url = Arc::from(&*config::redacted_url(&server.url));
+                watch("http", &service, &url, &server.endpoint);
             }
         }
         // Nobody checks servers of UDP.

@@ -17,7 +17,7 @@ pub(crate) fn list<'a>(
         wish.wants_status(severity(diagnostic)) && wish.finds(&[&diagnostic.to_string()])
     });
     let Page { items, next, total } = wish.page(found.collect())?;
-    let mut excerpts = Excerpts::default();
+    let mut excerpts = Excerpts::strict();
     let items = items.into_iter().map(|diagnostic| excerpts.shown(diagnostic)).collect();
     Ok(Page { items, next, total })
 }

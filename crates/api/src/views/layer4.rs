@@ -13,8 +13,8 @@ use routing::layer4::Server;
 use routing::provider_of;
 use serde::Serialize;
 
-use super::messages;
 use super::servers::TroublesView;
+use super::{Redacted, messages};
 use crate::index::Index;
 use crate::list::{Item, ListQuery, Page};
 use crate::routes::Section;
@@ -35,7 +35,7 @@ pub(crate) struct RouterFacts<'a, T> {
 #[derive(Serialize)]
 pub(crate) struct UsedFacts<'a, T> {
     #[serde(flatten)]
-    object: &'a T,
+    object: Redacted<&'a T>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     error: Vec<&'a str>,
     status: &'static str,
@@ -154,6 +154,7 @@ impl<'a, T> UsedFacts<'a, T> {
     pub(crate) fn new(info: &'a Layer4Info<T>, used_by: Vec<&'a str>) -> Self {
         let Layer4Info { settings: object, errors, status, .. } = info;
         let server_status = BTreeMap::new();
+        let object = Redacted::Plain(object);
         Self { object, error: messages(errors), status: status.as_str(), used_by, server_status }
     }
 }
@@ -164,7 +165,8 @@ impl<'a> UsedFacts<'a, TcpService> {
         let now = Moment::of(Instant::now());
         let servers = info.servers().iter();
         let server_status = servers.map(|server| (&*server.address, server.endpoint.status(now)));
-        Self { server_status: server_status.collect(), ..Self::new(info, used_by) }
+        let object = Redacted::new(info.settings.concealed(), &info.settings);
+        Self { object, server_status: server_status.collect(), ..Self::new(info, used_by) }
     }
 }
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::checks::ChecksView;
 use super::firewall::FirewallView;
-use super::messages;
+use super::{Redacted, messages};
 use crate::index::Index;
 use crate::list::{Item, ListQuery, Page};
 
@@ -20,21 +20,12 @@ use crate::list::{Item, ListQuery, Page};
 #[derive(Serialize)]
 pub(crate) struct MiddlewareFacts<'a> {
     #[serde(flatten)]
-    middleware: Settings<'a>,
+    middleware: Redacted<Cow<'a, Middleware>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     error: Vec<&'a str>,
     status: &'static str,
     #[serde(rename = "usedBy", skip_serializing_if = "Vec::is_empty")]
     used_by: Vec<&'a str>,
-}
-
-/// The settings of a middleware: as they are, or without their secrets.
-#[derive(Serialize)]
-#[serde(untagged)]
-enum Settings<'a> {
-    AsWritten(&'a Middleware),
-    AsBuilt(Box<Middleware>),
-    Concealed(serde_json::Value),
 }
 
 /// A middleware as `/api/http/middlewares` shows it.
@@ -120,12 +111,8 @@ fn compare(column: &str, a: Item<'_, MiddlewareInfo>, b: Item<'_, MiddlewareInfo
     }
 }
 
-fn settings(middleware: Cow<'_, Middleware>) -> Settings<'_> {
-    match (middleware.concealed(), middleware) {
-        (Some(shown), _) => Settings::Concealed(shown),
-        (None, Cow::Borrowed(written)) => Settings::AsWritten(written),
-        (None, Cow::Owned(built)) => Settings::AsBuilt(Box::new(built)),
-    }
+fn settings(middleware: Cow<'_, Middleware>) -> Redacted<Cow<'_, Middleware>> {
+    Redacted::new(middleware.concealed(), middleware)
 }
 
 /// The kind of a middleware as Traefik's API has it.

@@ -84,6 +84,21 @@ impl<'a, T, V: Serialize, F: Fn(&'a str, &'a T) -> V> Serialize for Lazy<'a, T, 
     }
 }
 
+/// Settings with `***` for their secrets. Those without any keep Traefik's key order.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(crate) enum Redacted<T> {
+    Plain(T),
+    Concealed(serde_json::Value),
+}
+
+impl<T> Redacted<T> {
+    /// `concealed` is what the settings' method of that name returns.
+    fn new(concealed: Option<serde_json::Value>, settings: T) -> Self {
+        concealed.map_or(Self::Plain(settings), Self::Concealed)
+    }
+}
+
 /// What is wrong with an object.
 fn messages(errors: &[Error]) -> Vec<&str> {
     errors.iter().map(|error| error.message.as_str()).collect()

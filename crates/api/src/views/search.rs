@@ -103,8 +103,9 @@ fn server<'a>(
     service: &'a str,
     address: &'a str,
 ) -> Option<Found<'a>> {
-    let found = || Found { kind: "server", protocol, name: address.into(), text: service };
-    wish.finds(&[address]).then(found)
+    // Searching the real URL would reveal its password one character at a time.
+    let name = config::redacted_url(address);
+    wish.finds(&[&name]).then_some(Found { kind: "server", protocol, name, text: service })
 }
 
 /// More than that is no longer read, but searched for better.

@@ -1,8 +1,10 @@
 //! The servers of a service, with what an operator ordered of them.
 
+use std::borrow::Cow;
 use std::time::Instant;
 
 use balance::Moment;
+use config::redacted_url;
 use routing::compile::Runtime;
 use routing::{Endpoint, LastFailure, LoadBalancer};
 use serde::Serialize;
@@ -14,7 +16,7 @@ use crate::list::{ListQuery, Page};
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ServerView<'a> {
-    url: &'a str,
+    url: Cow<'a, str>,
     /// `UP`, `DOWN`, `DRAIN` or `MAINT`, as in `serverStatus`.
     status: &'static str,
     /// What was ordered.
@@ -86,7 +88,8 @@ pub(crate) fn all<'a>(
                 .map(move |(index, server)| (service, balancer, index, server.endpoint.status(now)))
         })
         .filter(|(service, balancer, index, status)| {
-            wish.wants_status(status) && wish.finds(&[service, &balancer.servers[*index].url])
+            wish.wants_status(status)
+                && wish.finds(&[service, &redacted_url(&balancer.servers[*index].url)])
         })
         .collect();
     let Page { items, next, total } = wish.page(found)?;
@@ -108,7 +111,7 @@ impl<'a> ServerView<'a> {
         let LoadBalancer { servers, balancing, .. } = balancer;
         let server = &servers[index];
         Self {
-            url: &server.url,
+            url: redacted_url(&server.url),
             status: server.endpoint.status(now),
             state: server.endpoint.overrides.duty().as_str(),
             weight: balancing.weight(index),

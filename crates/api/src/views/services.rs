@@ -7,12 +7,13 @@ use std::time::Instant;
 
 use balance::Moment;
 use config::dynamic::Service;
+use config::redacted_url;
 use routing::compile::{Runtime, ServiceInfo};
 use routing::provider_of;
 use serde::Serialize;
 
-use super::messages;
 use super::traffic::Busiest;
+use super::{Redacted, messages};
 use crate::index::Index;
 use crate::list::{Item, ListQuery, Page};
 
@@ -20,7 +21,7 @@ use crate::list::{Item, ListQuery, Page};
 #[derive(Serialize)]
 struct ServiceFacts<'a> {
     #[serde(flatten)]
-    service: Cow<'a, Service>,
+    service: Redacted<Cow<'a, Service>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     error: Vec<&'a str>,
     status: &'static str,
@@ -34,7 +35,7 @@ pub(crate) struct RawService<'a> {
     #[serde(flatten)]
     facts: ServiceFacts<'a>,
     #[serde(rename = "serverStatus", skip_serializing_if = "BTreeMap::is_empty")]
-    server_status: BTreeMap<&'a str, &'static str>,
+    server_status: BTreeMap<Cow<'a, str>, &'static str>,
 }
 
 /// A service as `/api/http/services` shows it.
@@ -47,13 +48,14 @@ pub(crate) struct ServiceView<'a> {
     #[serde(rename = "type", skip_serializing_if = "str::is_empty")]
     kind: &'static str,
     #[serde(rename = "serverStatus", skip_serializing_if = "BTreeMap::is_empty")]
-    server_status: BTreeMap<&'a str, &'static str>,
+    server_status: BTreeMap<Cow<'a, str>, &'static str>,
 }
 
 impl<'a> ServiceFacts<'a> {
     fn new(name: &'a str, info: &'a ServiceInfo, index: &'a Index) -> Self {
+        let service = info.as_built(name);
         Self {
-            service: info.as_built(name),
+            service: Redacted::new(service.concealed(), service),
             error: messages(&info.errors),
             status: info.status.as_str(),
             used_by: index.services.of(name),
@@ -121,8 +123,8 @@ pub(crate) fn kind(service: &Service) -> &'static str {
     kinds.iter().find(|(is_set, _)| *is_set).map_or("", |(_, kind)| kind)
 }
 
-fn server_status(info: &ServiceInfo) -> BTreeMap<&str, &'static str> {
+fn server_status(info: &ServiceInfo) -> BTreeMap<Cow<'_, str>, &'static str> {
     let now = Moment::of(Instant::now());
     let servers = info.servers().iter();
-    servers.map(|server| (&*server.url, server.endpoint.status(now))).collect()
+    servers.map(|server| (redacted_url(&server.url), server.endpoint.status(now))).collect()
 }

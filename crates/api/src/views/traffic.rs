@@ -1,11 +1,13 @@
 //! What came through in the last minutes.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use config::redacted_url;
 use config::static_config::StaticConfiguration;
 use routing::compile::ServiceInfo;
 use serde::Serialize;
@@ -67,7 +69,7 @@ pub(crate) struct RatesView {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ServerView<'a> {
-    url: &'a str,
+    url: Cow<'a, str>,
     #[serde(flatten)]
     last_minute: MinuteView,
     /// Those that are open now.
@@ -127,7 +129,7 @@ impl<'a> ThingView<'a> {
         let servers = info.servers().iter().map(|server| {
             let rates = rates.get(&server.url).copied().unwrap_or_default();
             ServerView {
-                url: &server.url,
+                url: redacted_url(&server.url),
                 last_minute: MinuteView::new(&rates),
                 connections: server.endpoint.connections.value(),
                 failed_connections: server.endpoint.passed.failures.load(Relaxed),

@@ -98,6 +98,16 @@ impl KeyTree {
         }
     }
 
+    /// Finds the option that an unknown key is probably a misspelling of.
+    pub(crate) fn nearest_child(&self, key: &str) -> Option<&Self> {
+        if key.len() > 64 {
+            return None;
+        }
+        let mut keys: Vec<&str> = self.keys.keys().map(String::as_str).collect();
+        keys.sort_unstable();
+        self.keys.get(crate::suggest::nearest(key, keys)?)
+    }
+
     /// Tells whether a text here may be a secret.
     pub fn takes_secret(&self) -> bool {
         self.may_stand_elsewhere

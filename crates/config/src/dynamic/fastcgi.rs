@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Named;
+use crate::references::secret_values;
 
 /// Says which scripts the servers run, if they are `fastcgi://`. Not in Traefik.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -23,5 +24,6 @@ pub struct FastCgi {
     /// Variables for the scripts, beside the usual ones or in their place. Not in Traefik. Example:
     /// `{APP_ENV: prod}`.
     #[serde(skip_serializing_if = "Named::is_empty")]
+    #[serde(deserialize_with = "secret_values")]
     pub params: Named<String>,
 }

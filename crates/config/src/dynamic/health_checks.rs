@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Named, is_zero};
 use crate::Duration;
+use crate::references::secret_values;
 
 /// Asks servers whether they are well.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,6 +43,7 @@ pub struct ServerHealthCheck {
     pub follow_redirects: Option<bool>,
     /// Headers of the request. Example: `{X-Check: health}`.
     #[serde(skip_serializing_if = "Named::is_empty")]
+    #[serde(deserialize_with = "secret_values")]
     pub headers: Named<String>,
     /// Body of the request. Not in Traefik. Example: `ping`.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{is_false, is_zero};
 use crate::Duration;
+use crate::references::{Secret, with_role};
 
 /// Keeps a client with its server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -68,6 +69,7 @@ pub struct StickyCookie {
     /// Names servers by this key and their addresses, as HAProxy's `dynamic-cookie-key` does. Not in Traefik.
     /// Example: `shop`.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "with_role::<Secret, _>")]
     pub dynamic_key: String,
 }
 

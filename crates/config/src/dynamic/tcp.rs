@@ -8,6 +8,7 @@ use super::{
     Admits, Named, Resolve, Spiffe, StickySource, TlsCertificate, TlsDomain, is_false, is_zero,
 };
 use crate::Duration;
+use crate::references::{Secret, with_role};
 
 /// Holds the `tcp` section.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -170,6 +171,7 @@ pub struct TcpServerHealthCheck {
     pub port: u16,
     /// What is sent. Default: nothing. Example: `PING`.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "with_role::<Secret, _>")]
     pub send: String,
     /// What must come back. Default: nothing. Example: `PONG`.
     #[serde(skip_serializing_if = "String::is_empty")]

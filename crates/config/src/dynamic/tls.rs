@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Named, TlsDomain, is_false};
+use crate::references::{FileOrContent, with_role};
 
 /// Holds the `tls` section.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -31,6 +32,7 @@ pub struct CertificateAndStores {
     /// Its key: path of a PEM file, or PEM. Default: it stands behind the certificate. Example:
     /// `/etc/ferrovia/shop.key`.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "with_role::<FileOrContent, _>")]
     pub key_file: String,
     /// Stores it goes to. Default: `default`. Example: `[default]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -46,6 +48,7 @@ pub struct TlsCertificate {
     pub cert_file: String,
     /// Its key: path of a PEM file, or PEM. Example: `/etc/ferrovia/shop.key`.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "with_role::<FileOrContent, _>")]
     pub key_file: String,
 }
 

@@ -6,26 +6,38 @@
 //! in here costs a refusal, and never a file. Nothing here opens a file or knows what an option does.
 
 mod expected;
+mod limits;
 mod lines;
 mod path;
+mod restore;
 mod secrets;
+mod skeleton;
 mod steps;
 mod toml;
 mod yaml;
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde_json::Value as Json;
 
-use crate::decode::schema::KeyTree;
+use crate::decode::schema::{self, KeyTree};
 use crate::diagnostic::Place;
+use crate::dynamic::Configuration;
 use crate::node::Value;
 use crate::parse::{Format, ParseError, Parsed, parse_whole, without_mark};
 
+pub use self::limits::{Budget, check_shape};
 pub use self::path::{Key, dotted};
-pub use self::secrets::{concealed, concealed_lines, revealed};
+pub use self::restore::{check_still_concealed, revealed, revealed_values};
+pub(crate) use self::secrets::concealed_in_place;
+pub use self::secrets::{concealed, concealed_for_repair, concealed_lines};
+pub use self::skeleton::skeleton;
+
+/// The options of dynamic configuration files.
+pub static OPTIONS: LazyLock<KeyTree> =
+    LazyLock::new(|| KeyTree::new(&schema::options::<Configuration>()));
 
 /// One value that becomes another.
 #[derive(Clone, Debug, PartialEq)]
@@ -99,11 +111,27 @@ pub fn edit(
     options: &KeyTree,
     changes: &[Change],
 ) -> Result<String, Declined> {
+    edit_within(text, file, format, options, changes, &mut Budget::default())
+}
+
+/// As [`edit`], with a budget that several calls share.
+///
+/// # Errors
+/// When a change is not possible, or exceeds a limit.
+pub fn edit_within(
+    text: &str,
+    file: &str,
+    format: Format,
+    options: &KeyTree,
+    changes: &[Change],
+    budget: &mut Budget,
+) -> Result<String, Declined> {
     check_text(text, file)?;
+    changes.iter().try_for_each(|it| budget.admit(&it.path, it.value.as_ref()))?;
     let unmarked = without_mark(text);
     let mark = &text[..text.len() - unmarked.len()];
     let file: Arc<str> = file.into();
-    let mut text = Editor { text: unmarked.to_owned(), file, format, options, bytes_read: 0 };
+    let mut text = Editor { text: unmarked.to_owned(), file, format, options, budget };
     for change in changes {
         text.make(change)?;
     }
@@ -158,8 +186,7 @@ struct Editor<'a> {
     file: Arc<str>,
     format: Format,
     options: &'a KeyTree,
-    /// Each step reads the text again.
-    bytes_read: usize,
+    budget: &'a mut Budget,
 }
 
 impl Editor<'_> {
@@ -173,12 +200,9 @@ impl Editor<'_> {
             .map_err(|why| self.decline(why, &before))?;
         let steps = steps::plan(&before.root, &path.keys, value.as_ref());
         let mut text = self.text.clone();
+        let growth = value.as_ref().map_or(0, |value| value.to_string().len());
+        self.budget.charge(text.len() + growth, steps.len())?;
         for step in &steps {
-            self.bytes_read += text.len();
-            if self.bytes_read > BYTES_READ_MAX {
-                let message = "these are too many changes for a file of this size".to_owned();
-                return Err(Declined { reason: Reason::TooLarge, message, place: None });
-            }
             let changed = match self.format {
                 Format::Yaml => yaml::apply(&text, step),
                 Format::Toml => toml::apply(&text, step),
@@ -193,7 +217,7 @@ impl Editor<'_> {
     }
 
     fn read(&mut self) -> Result<Parsed, Declined> {
-        self.bytes_read += self.text.len();
+        self.budget.charge(self.text.len(), 1)?;
         let parsed = parse_whole(&self.text, Arc::clone(&self.file), self.format)?;
         match parsed.root.value {
             Value::Mapping(_) | Value::Null => Ok(parsed),
@@ -263,14 +287,8 @@ impl Obstacle {
     }
 }
 
-/// A value without others in it, with its quotes.
-struct Leaf {
-    path: Vec<Key>,
-    range: Range<usize>,
-}
-
 /// Bytes of a text that others take the place of.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Splice {
     range: Range<usize>,
     with: String,
@@ -309,8 +327,6 @@ fn spliced(text: &str, mut splices: Vec<Splice>) -> String {
 const BYTES_MAX: usize = 10 << 20;
 /// What file systems take for a name.
 const NAME_BYTES_MAX: usize = 250;
-/// What the steps of an edit may read together: seconds of work.
-const BYTES_READ_MAX: usize = 1 << 30;
 
 #[cfg(test)]
 mod tests;

@@ -1,282 +1,308 @@
-//! Texts for people who may change a file, and need not know its passwords.
+//! Replaces the secrets in a file's text with `***`.
 //!
-//! `***` stands for each secret. In a text that comes back it means the secret that was there.
+//! Secrets are found on the parsed tree, by option type, and mapped back to byte ranges, so their spelling does not matter.
+//! The result is parsed again and must have no secret left. A text for which any of this fails is shown as a skeleton.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
-use super::path::{Key, descend};
-use super::{Declined, Leaf, Reason, Splice, lines, spliced, toml, yaml};
-use crate::conceal::{HIDDEN, conceal, is_secret, is_secret_header, without_user};
-use crate::decode::schema::{KeyTree, OptionKind};
-use crate::node::{Node, Value};
-use crate::outline::Outline;
+use super::path::Key;
+use super::skeleton::skeleton;
+use super::{Splice, spliced, toml, yaml};
+use crate::conceal::{HIDDEN, Position, conceal_lines, names_secret_header};
+use crate::decode::schema::KeyTree;
+use crate::node::{Node, ScalarKind, Value};
 use crate::parse::{Format, parse_whole, without_mark};
-use crate::references::Role;
 
-/// Gives a text with `***` for its secrets. What cannot be read is shown line by line, with less in it.
+/// Returns the text with `***` for its secrets. Of a text that does not parse, only the skeleton is left.
 pub fn concealed(text: &str, format: Format, options: &KeyTree) -> String {
-    match Sheet::read(text, format, options) {
-        Some(sheet) => {
-            let hide = |secret: &Secret| Splice::new(secret.range.clone(), quoted(&secret.shown));
-            let mut splices: Vec<Splice> = sheet.secrets.iter().map(hide).collect();
-            splices.extend(
-                sheet.comments.iter().map(|range| Splice::new(range.clone(), HIDDEN_COMMENT)),
-            );
-            spliced(text, splices)
+    let shown =
+        Secrets::find(text, format, options).and_then(|it| it.conceal(text, format, options));
+    shown.unwrap_or_else(|| skeleton(text))
+}
+
+/// As [`concealed`], but a text that does not parse keeps the lines that do not look secret, so that it can be repaired.
+/// Only for users who may read the file anyway.
+pub fn concealed_for_repair(text: &str, format: Format, options: &KeyTree) -> String {
+    let shown =
+        Secrets::find(text, format, options).and_then(|it| it.conceal(text, format, options));
+    shown.unwrap_or_else(|| conceal_lines(text))
+}
+
+/// As [`concealed`], with exactly one line for each line of `text`, for diffs.
+pub fn concealed_lines(text: &str, format: Format, options: &KeyTree) -> Vec<String> {
+    let shown = concealed_in_place(text, format, options).unwrap_or_else(|| skeleton(text));
+    let mut lines: Vec<String> = shown.split_inclusive('\n').map(str::to_owned).collect();
+    lines.resize(text.split_inclusive('\n').count(), String::new());
+    lines
+}
+
+/// Replaces secrets and keeps all line breaks; the result need not parse. `None`: `text` does not parse.
+pub(crate) fn concealed_in_place(text: &str, format: Format, options: &KeyTree) -> Option<String> {
+    let secrets = Secrets::find(text, format, options)?;
+    secrets.conceal(text, format, options)?;
+    Some(secrets.replace(text, |raw, mask| {
+        let mut lines = raw.split('\n');
+        let is_quoted = lines.next().is_some_and(|first| first.starts_with(['"', '\'']));
+        let mut shown =
+            if is_quoted || mask.contains('\n') { quoted(mask) } else { mask.to_owned() };
+        for line in lines {
+            let margin = &line[..line.len() - line.trim_start().len()];
+            shown.extend(["\n", margin, HIDDEN]);
         }
-        None => concealed_lines(text).concat(),
-    }
+        shown
+    }))
 }
 
-/// Gives the lines of a text, with `***` for what may be secret in each.
-pub fn concealed_lines(text: &str) -> Vec<String> {
-    let outline = Outline::new(text.to_owned());
-    let line = |(number, line): (usize, &str)| {
-        let content = line.trim_end_matches(['\n', '\r']);
-        let shown = conceal(outline.parents(number), content);
-        shown + &line[content.len()..]
-    };
-    text.split_inclusive('\n').enumerate().map(line).collect()
+/// The secrets of a text that parses.
+pub(super) struct Secrets {
+    pub(super) root: Node,
+    /// By source position. An alias has the position of its anchor.
+    pub(super) scalars: HashMap<Source, Secret>,
+    /// Comments that may hold secrets, such as old settings.
+    pub(super) comments: Vec<Range<usize>>,
+    /// Where the first YAML document ends. Later ones are never parsed.
+    pub(super) end: usize,
 }
 
-/// Puts the secrets of `old` back where `text` has `***`.
-///
-/// # Errors
-/// When it cannot be told which one is meant.
-pub fn revealed(
-    text: &str,
-    old: &str,
-    file: &str,
-    format: Format,
-    options: &KeyTree,
-) -> Result<String, Declined> {
-    if !text.contains(HIDDEN) {
-        return Ok(text.to_owned());
+pub(super) struct Secret {
+    pub(super) range: Range<usize>,
+    pub(super) mask: String,
+}
+
+/// Line and column of a scalar.
+pub(super) type Source = (u32, u32);
+
+impl Secrets {
+    pub(super) fn find(text: &str, format: Format, options: &KeyTree) -> Option<Self> {
+        let root = parse_whole(without_mark(text), Arc::from(""), format).ok()?.root;
+        let layout = Layout::read(text, format)?;
+        let mut masks = masks(&root, options);
+        let ranges = layout.ranges(text, masks.keys().copied())?;
+        let secret =
+            |(source, range)| Some((source, Secret { range, mask: masks.remove(&source)? }));
+        let scalars = ranges.into_iter().map(secret).collect::<Option<_>>()?;
+        let comments = secret_comments(text, layout.comments(text, format));
+        Some(Self { root, scalars, comments, end: layout.end })
     }
-    let text = match format {
-        Format::Yaml => with_quotes(text),
-        Format::Toml => text.to_owned(),
-    };
-    let unclear = |at: usize| Declined {
-        reason: Reason::Syntax,
-        message: "which secret *** stands for cannot be told: write it again".to_owned(),
-        place: Some(lines::place(&text, at, file)),
-    };
-    let new = parse_whole(without_mark(&text), Arc::from(file), format)?;
-    let known = Sheet::read(old, format, options);
-    let known = known.as_ref().map(|sheet| sheet.secrets.as_slice()).unwrap_or_default();
-    let mut splices = Vec::new();
-    for Leaf { path, range } in leaves(&text, format).ok_or_else(|| unclear(0))? {
-        let Some(value) = text_at(&new.root, &path).filter(|value| value.contains(HIDDEN)) else {
-            continue;
-        };
-        let secret = find(known, &path, value, &new.root).ok_or_else(|| unclear(range.start))?;
-        let raw = &old[secret.range.clone()];
-        let written = if raw.contains('\n') { quoted(&secret.value) } else { raw.to_owned() };
-        splices.push(Splice::new(range, written));
-    }
-    let hidden_comments: Vec<usize> =
-        text.match_indices(HIDDEN_COMMENT).map(|(at, _)| at).collect();
-    if let Some(first) = hidden_comments.first() {
-        let comments = Sheet::read(old, format, options).map(|sheet| sheet.comments);
-        let comments = comments.unwrap_or_default();
-        if comments.len() != hidden_comments.len() {
-            return Err(unclear(*first));
+
+    /// `None`: the result still has a secret, or does not parse.
+    fn conceal(&self, text: &str, format: Format, options: &KeyTree) -> Option<String> {
+        let shown = self.replace(text, |_, mask| quoted(mask));
+        if self.scalars.is_empty() {
+            return Some(shown);
         }
-        for (at, comment) in hidden_comments.into_iter().zip(comments) {
-            splices.push(Splice::new(at..at + HIDDEN_COMMENT.len(), &old[comment]));
-        }
-    }
-    Ok(spliced(&text, splices))
-}
-
-/// Finds the secret that a value with `***` means: the one at the same place, or the only one that looks like it.
-fn find<'s>(known: &'s [Secret], path: &[Key], value: &str, new: &Node) -> Option<&'s Secret> {
-    let alike: Vec<&Secret> = known.iter().filter(|secret| secret.shown == value).collect();
-    let here = alike.iter().find(|secret| secret.path == path);
-    let is_named = value != HIDDEN;
-    let same_list = |secret: &Secret| are_siblings(&secret.path, path);
-    let siblings = alike.iter().filter(|secret| same_list(secret)).count();
-    let Some((Key::Index(_), list)) = path.split_last() else {
-        return here.copied().or_else(|| (is_named && alike.len() == 1).then(|| alike[0]));
-    };
-    // `kim:***` is always Kim's. Of several that look the same none may be gone.
-    if is_named && siblings == 1 {
-        return alike.iter().find(|secret| same_list(secret)).copied();
-    }
-    let count = list.iter().try_fold(new, |node, key| descend(node, key)).and_then(Node::items);
-    let hidden = count.map_or(0, |items| {
-        let is_hidden =
-            |item: &&&Node| matches!(&item.value, Value::Scalar(it) if it.text == value);
-        items.iter().filter(is_hidden).count()
-    });
-    here.copied().filter(|_| hidden == siblings)
-}
-
-fn are_siblings(one: &[Key], other: &[Key]) -> bool {
-    one.split_last().map(|(_, list)| list) == other.split_last().map(|(_, list)| list)
-}
-
-/// What is secret in a text.
-struct Sheet {
-    secrets: Vec<Secret>,
-    /// Comments that may have some: old settings, often.
-    comments: Vec<std::ops::Range<usize>>,
-}
-
-struct Secret {
-    path: Vec<Key>,
-    range: std::ops::Range<usize>,
-    value: String,
-    shown: String,
-}
-
-impl Sheet {
-    fn read(text: &str, format: Format, options: &KeyTree) -> Option<Self> {
-        let unmarked = without_mark(text);
-        let skipped = text.len() - unmarked.len();
-        let root = parse_whole(unmarked, Arc::from(""), format).ok()?.root;
-        let mut hidden = BTreeMap::new();
-        look(&root, Some(options), "", false, &mut hidden);
-        let mut secrets = Vec::new();
-        for Leaf { path, range } in leaves(unmarked, format)? {
-            let Some(value) = text_at(&root, &path) else { continue };
-            if let Some(shown) = hidden.get(value) {
-                let range = range.start + skipped..range.end + skipped;
-                let (value, shown) = (value.to_owned(), shown.clone());
-                secrets.push(Secret { path, range, value, shown });
-            }
-        }
-        let comments = comments(text).filter(|range| {
-            let comment = text[range.clone()].trim_start_matches(['#', ' ']);
-            let is_inside = secrets
-                .iter()
-                .any(|secret| secret.range.start < range.end && range.start < secret.range.end);
-            !is_inside && conceal(std::iter::empty(), comment) != comment
+        let root = parse_whole(without_mark(&shown), Arc::from(""), format).ok()?.root;
+        let mut is_clean = true;
+        visit(&root, options, &mut |scalar| {
+            is_clean &= scalar.mask().is_none() || scalar.text.contains(HIDDEN);
         });
-        let comments = comments.collect();
-        Some(Self { secrets, comments })
+        is_clean.then_some(shown)
+    }
+
+    /// `write` gets the source text of a scalar and its mask.
+    fn replace(&self, text: &str, write: impl Fn(&str, &str) -> String) -> String {
+        let scalars = self.scalars.values().map(|Secret { range, mask }| {
+            Splice::new(range.clone(), write(&text[range.clone()], mask))
+        });
+        let comments = self.comments.iter().map(|range| Splice::new(range.clone(), HIDDEN_COMMENT));
+        let rest = Splice::new(self.end..text.len(), skeleton(&text[self.end..]));
+        spliced(text, scalars.chain(comments).chain([rest]).collect())
     }
 }
 
-/// Lines that are comments, without their indentation.
-fn comments(text: &str) -> impl Iterator<Item = std::ops::Range<usize>> {
-    let mut start = 0;
-    text.split_inclusive('\n').filter_map(move |line| {
-        let at = start + line.len() - line.trim_start().len();
-        start += line.len();
-        let content = line.trim();
-        content.starts_with('#').then(|| at..at + content.len())
-    })
+/// The masks of all secret scalars. If aliases give a scalar several types, the shortest mask applies.
+pub(super) fn masks(root: &Node, options: &KeyTree) -> HashMap<Source, String> {
+    let mut masks: HashMap<Source, String> = HashMap::new();
+    visit(root, options, &mut |scalar| {
+        if let Some(mask) = scalar.mask()
+            && masks.get(&scalar.source).is_none_or(|known| mask.len() < known.len())
+        {
+            masks.insert(scalar.source, mask);
+        }
+    });
+    masks
 }
 
-/// Collects the texts that are secret, with what is shown of them. An alias stands elsewhere, but has the same text.
-fn look<'n>(
-    node: &'n Node,
-    options: Option<&KeyTree>,
-    key: &str,
-    is_below_secret: bool,
-    hidden: &mut BTreeMap<&'n str, String>,
+/// A scalar at one of the paths that lead to it.
+pub(super) struct Visited<'a, 'n> {
+    pub(super) path: &'a [Key],
+    /// The lengths of the lists on the path.
+    pub(super) lengths: &'a [usize],
+    pub(super) text: &'n str,
+    pub(super) source: Source,
+    position: Position<'a>,
+}
+
+impl Visited<'_, '_> {
+    fn mask(&self) -> Option<String> {
+        self.position.mask(self.text)
+    }
+}
+
+/// Visits all scalars but booleans, with aliases expanded.
+pub(super) fn visit<'n>(
+    root: &'n Node,
+    options: &KeyTree,
+    visitor: &mut dyn FnMut(Visited<'_, 'n>),
 ) {
-    match &node.value {
-        Value::Null => {}
-        Value::Scalar(scalar) => {
-            let text = scalar.text.as_str();
-            let shown = match options.map(|options| options.role) {
-                _ if text.is_empty() => return,
-                Some(Role::Secret) => HIDDEN.to_owned(),
-                Some(Role::Account) => {
-                    let name = text.find(':').map_or(0, |colon| colon + 1);
-                    format!("{}{HIDDEN}", &text[..name])
+    Walk { path: Vec::new(), lengths: Vec::new(), visitor }.node(root, Position::root(options));
+}
+
+struct Walk<'v, 'n> {
+    path: Vec<Key>,
+    lengths: Vec<usize>,
+    visitor: &'v mut dyn FnMut(Visited<'_, 'n>),
+}
+
+impl<'n> Walk<'_, 'n> {
+    fn node(&mut self, node: &'n Node, position: Position<'_>) {
+        match &node.value {
+            Value::Null => {}
+            Value::Scalar(scalar) if scalar.kind == ScalarKind::Boolean => {}
+            Value::Scalar(scalar) => (self.visitor)(Visited {
+                path: &self.path,
+                lengths: &self.lengths,
+                text: &scalar.text,
+                source: (node.place.line, node.place.column),
+                position,
+            }),
+            Value::Sequence(items) => {
+                self.lengths.push(items.len());
+                for (index, item) in items.iter().enumerate() {
+                    self.path.push(Key::Index(index));
+                    self.node(item, position.item());
+                    self.path.pop();
                 }
-                _ if text.contains("PRIVATE KEY") => HIDDEN.to_owned(),
-                None | Some(Role::Free) if is_below_secret || is_secret(key) || is_hash(text) => {
-                    HIDDEN.to_owned()
-                }
-                _ if is_below_secret => HIDDEN.to_owned(),
-                _ => without_user(text),
-            };
-            if shown != text {
-                hidden.insert(text, shown);
+                self.lengths.pop();
             }
-        }
-        Value::Sequence(items) => {
-            let options = options.map(KeyTree::item);
-            items.iter().for_each(|item| look(item, options, key, is_below_secret, hidden));
-        }
-        Value::Mapping(entries) => {
-            let is_free = options.is_some_and(|options| options.kind == Some(OptionKind::Map));
-            let names: BTreeSet<&str> = ["name", "header"].into();
-            let names_secret = entries.iter().any(|(key, node)| {
-                let is_name = names.contains(key.text.to_lowercase().as_str());
-                is_name && matches!(&node.value, Value::Scalar(it) if is_secret_header(&it.text))
-            });
-            for (key, node) in entries {
-                let known = options.and_then(|options| options.child(&key.text));
-                let is_named = names_secret && key.text.to_lowercase().starts_with("value");
-                let is_header = is_free && is_text(node) && is_secret_header(&key.text);
-                let is_bypass = key.text.eq_ignore_ascii_case("bypassHeaders");
-                let is_unknown = known.is_none_or(|known| known.role == Role::Free);
-                let is_secret = is_named
-                    || is_header
-                    || is_bypass
-                    || is_unknown
-                        && (is_below_secret || is_secret(&key.text) && !is_named_object(options));
-                look(node, known, &key.text, is_secret, hidden);
+            Value::Mapping(entries) => {
+                let is_header = entries.iter().any(|(key, node)| {
+                    matches!(&node.value, Value::Scalar(it) if names_secret_header(&key.text, &it.text))
+                });
+                let position = if is_header { position.with_secret_header() } else { position };
+                for (key, node) in entries {
+                    self.path.push(Key::Name(key.text.clone()));
+                    self.node(node, position.entry(&key.text));
+                    self.path.pop();
+                }
             }
         }
     }
 }
 
-/// Names of objects are not secret, and say nothing of what is below them.
-fn is_named_object(options: Option<&KeyTree>) -> bool {
-    options.is_some_and(|options| options.kind == Some(OptionKind::Map))
+/// The byte ranges of a text's scalars.
+pub(super) struct Layout {
+    /// In ascending order.
+    scalars: Vec<Range<usize>>,
+    /// Where the first document ends.
+    pub(super) end: usize,
 }
 
-fn is_text(node: &Node) -> bool {
-    matches!(node.value, Value::Scalar(_))
-}
-
-fn is_hash(text: &str) -> bool {
-    ["$2a$", "$2b$", "$2y$", "$apr1$", "{SHA}"].iter().any(|hash| text.contains(hash))
-}
-
-fn leaves(text: &str, format: Format) -> Option<Vec<Leaf>> {
-    match format {
-        Format::Yaml => yaml::leaves(text),
-        Format::Toml => toml::leaves(text),
-    }
-    .ok()
-}
-
-fn text_at<'n>(root: &'n Node, path: &[Key]) -> Option<&'n str> {
-    match &path.iter().try_fold(root, |node, key| descend(node, key))?.value {
-        Value::Scalar(scalar) => Some(&scalar.text),
-        _ => None,
-    }
-}
-
-/// YAML reads stars without quotes as an alias.
-fn with_quotes(text: &str) -> String {
-    let is_end = |character: Option<char>| {
-        character.is_none_or(|it| it.is_whitespace() || ",]}".contains(it))
-    };
-    let is_start = |character: Option<char>| character.is_some_and(|it| it == ' ' || it == '[');
-    let mut splices = Vec::new();
-    for (at, _) in text.match_indices(HIDDEN) {
-        let (before, after) = (&text[..at], &text[at + HIDDEN.len()..]);
-        let is_comment = text[lines::start(text, at)..at].contains('#');
-        if is_start(before.chars().next_back()) && is_end(after.chars().next()) && !is_comment {
-            splices.push(Splice::new(at..at + HIDDEN.len(), quoted(HIDDEN)));
+impl Layout {
+    pub(super) fn read(text: &str, format: Format) -> Option<Self> {
+        // YAML counts a lone carriage return as a line break, and nothing else here does.
+        if text.split('\r').skip(1).any(|rest| !rest.starts_with('\n')) {
+            return None;
         }
+        let unmarked = without_mark(text);
+        let mark = text.len() - unmarked.len();
+        let (scalars, end) = match format {
+            Format::Yaml => (yaml::leaves(unmarked).ok()?, first_document_end(unmarked)),
+            Format::Toml => (toml::leaves(unmarked).ok()?, unmarked.len()),
+        };
+        let mut scalars: Vec<_> = scalars.iter().map(|it| it.start + mark..it.end + mark).collect();
+        scalars.sort_by_key(|range| range.start);
+        let is_inside = scalars.last().is_none_or(|last| last.end <= end + mark);
+        is_inside.then_some(Self { scalars, end: end + mark })
     }
-    spliced(text, splices)
+
+    /// Finds the scalar at each source position. `None`: a position has none, as with an anchor on a key.
+    pub(super) fn ranges(
+        &self,
+        text: &str,
+        sources: impl Iterator<Item = Source>,
+    ) -> Option<Vec<(Source, Range<usize>)>> {
+        let mut wanted: HashSet<Source> = sources.collect();
+        let mut found = Vec::with_capacity(wanted.len());
+        let mark = text.len() - without_mark(text).len();
+        let mut source = (1, 1);
+        for (offset, character) in text.char_indices().filter(|(offset, _)| *offset >= mark) {
+            if wanted.is_empty() {
+                break;
+            }
+            if wanted.remove(&source) {
+                let index = self.scalars.partition_point(|range| range.end <= offset);
+                let range = self.scalars.get(index).filter(|range| range.contains(&offset))?;
+                found.push((source, range.clone()));
+            }
+            source = if character == '\n' { (source.0 + 1, 1) } else { (source.0, source.1 + 1) };
+        }
+        wanted.is_empty().then_some(found)
+    }
+
+    /// The comments of the first document, each from its `#` to the end of its line.
+    pub(super) fn comments(&self, text: &str, format: Format) -> Vec<Range<usize>> {
+        let mut comments = Vec::new();
+        let starts = std::iter::once(0).chain(self.scalars.iter().map(|range| range.end));
+        let ends = self.scalars.iter().map(|range| range.start).chain([self.end]);
+        for (mut start, end) in starts.zip(ends) {
+            for line in text.get(start..end).unwrap_or_default().split_inclusive('\n') {
+                let is_comment = |at: &usize| {
+                    let before = without_mark(&line[..*at]);
+                    format == Format::Toml || before.is_empty() || before.ends_with([' ', '\t'])
+                };
+                if let Some(at) = line.match_indices('#').map(|(at, _)| at).find(is_comment) {
+                    comments.push(start + at..start + line.trim_end().len());
+                }
+                start += line.len();
+            }
+        }
+        comments
+    }
 }
 
-/// The same in YAML and TOML.
-fn quoted(text: &str) -> String {
+/// Comments have no types. They are read as lines of settings that were commented out.
+fn secret_comments(text: &str, comments: Vec<Range<usize>>) -> Vec<Range<usize>> {
+    let is_adjacent =
+        |one: &Range<usize>, next: &Range<usize>| text[one.end..next.start].trim().is_empty();
+    let mut secret = Vec::new();
+    for block in comments.chunk_by(is_adjacent) {
+        let content = |range: &Range<usize>| text[range.clone()].trim_start_matches('#');
+        let lines: String = block.iter().flat_map(|range| [content(range), "\n"]).collect();
+        let shown = conceal_lines(&lines);
+        let is_secret = |(range, shown): &(&Range<usize>, &str)| {
+            let line = content(range);
+            // A genuine `# ***` is restored like a hidden comment.
+            text[(*range).clone()] == *HIDDEN_COMMENT || !line.trim().is_empty() && *shown != line
+        };
+        secret.extend(block.iter().zip(shown.lines()).filter(is_secret).map(|it| it.0.clone()));
+    }
+    secret
+}
+
+/// Finds the marker line that ends the first YAML document, or the end of the text.
+fn first_document_end(text: &str) -> usize {
+    let (mut offset, mut has_begun) = (0, false);
+    for line in text.split_inclusive('\n') {
+        let rest = line.strip_prefix("---").or_else(|| line.strip_prefix("..."));
+        if has_begun && rest.is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace))
+        {
+            return offset;
+        }
+        has_begun |= !line.trim().is_empty() && !line.trim_start().starts_with(['#', '%']);
+        offset += line.len();
+    }
+    offset
+}
+
+/// Writes a string that is the same in YAML and TOML.
+pub(super) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-const HIDDEN_COMMENT: &str = "# ***";
+pub(super) const HIDDEN_COMMENT: &str = "# ***";
+
+#[cfg(test)]
+mod tests;

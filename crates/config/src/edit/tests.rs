@@ -1,13 +1,6 @@
-use std::sync::LazyLock;
-
 use serde_json::json;
 
 use super::*;
-use crate::decode::schema;
-use crate::dynamic::Configuration;
-
-static OPTIONS: LazyLock<KeyTree> =
-    LazyLock::new(|| KeyTree::new(&schema::options::<Configuration>()));
 
 /// Makes one change of a JSON path; `null` removes.
 fn change(file: &str, text: &str, path: Json, value: Json) -> Result<String, Declined> {
@@ -423,7 +416,7 @@ fn nobody_sees_secrets_and_they_stay() {
     for wrong in ["a: ***\n", "http: {middlewares: {login: {basicAuth: {users: [***]}}}}\n"] {
         assert!(back(wrong).is_err(), "{wrong}");
     }
-    for line in concealed_lines(SECRETS) {
+    for line in concealed_lines(SECRETS, Format::Yaml, &OPTIONS) {
         assert!(
             !["abc", "def", "ghi", "eDp5", "sesame", "k1", "me:pass"]
                 .iter()

@@ -38,6 +38,13 @@ pub struct ParseError {
     pub message: String,
 }
 
+impl ParseError {
+    /// Returns `true` if the text is well-formed but its aliases exceed the limit.
+    pub(crate) fn is_expansion(&self) -> bool {
+        self.message == EXPANSION_PROBLEM
+    }
+}
+
 impl From<ParseError> for Diagnostic {
     fn from(error: ParseError) -> Self {
         Self::error("syntax", error.message).at(Some(error.place))
@@ -118,6 +125,19 @@ pub(crate) fn parse_whole(
     }
 }
 
+/// As [`parse_whole`], with a lower limit on the memory that copies for anchors and aliases take.
+pub(crate) fn parse_bounded(
+    text: &str,
+    file: Arc<str>,
+    format: Format,
+    copied_bytes_max: usize,
+) -> Result<Node, ParseError> {
+    match format {
+        Format::Yaml => yaml::parse_bounded(text, file, 1, copied_bytes_max).map(|it| it.root),
+        Format::Toml => toml::parse(text, file),
+    }
+}
+
 /// Reads whole lines from the middle of a YAML file.
 pub(crate) fn parse_yaml_lines(
     lines: &str,
@@ -139,6 +159,7 @@ pub(crate) fn without_mark(text: &str) -> &str {
 
 /// Deepest nesting of a file: Traefik's own keys need about twelve levels.
 const DEPTH_MAX: usize = 100;
+const EXPANSION_PROBLEM: &str = "aliases expand to too many values";
 
 fn too_deep(place: Place) -> ParseError {
     ParseError { place, message: format!("nested more than {DEPTH_MAX} levels deep") }

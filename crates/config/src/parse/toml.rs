@@ -71,20 +71,24 @@ struct Lines<'a> {
     file: Arc<str>,
     /// Byte offset of each line's start.
     starts: Vec<usize>,
+    /// Offsets of UTF-8 continuation bytes, so that a column is found without scanning its line.
+    continuations: Vec<usize>,
 }
 
 impl<'a> Lines<'a> {
     fn new(text: &'a str, file: Arc<str>) -> Self {
         let ends = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n');
         let starts = std::iter::once(0).chain(ends.map(|(offset, _)| offset + 1)).collect();
-        Self { text, file, starts }
+        let inner = text.bytes().enumerate().filter(|(_, byte)| byte & 0xc0 == 0x80);
+        Self { text, file, starts, continuations: inner.map(|(offset, _)| offset).collect() }
     }
 
     fn place(&self, span: Range<usize>) -> Place {
         let offset = span.start.min(self.text.len());
         let line = self.starts.partition_point(|start| *start <= offset).max(1);
         let start = self.starts[line - 1];
-        let column = self.text.get(start..offset).map_or(0, |before| before.chars().count()) + 1;
+        let characters = |end: usize| end - self.continuations.partition_point(|at| *at < end);
+        let column = characters(offset) - characters(start) + 1;
         Place::new(Arc::clone(&self.file), saturate(line), saturate(column))
     }
 }

@@ -5,12 +5,22 @@ use std::sync::Arc;
 
 use granit_parser::{Event, Marker, Parser, ScalarStyle, Span, options};
 
-use super::{DEPTH_MAX, ParseError, Parsed, too_deep};
+use super::{DEPTH_MAX, EXPANSION_PROBLEM, ParseError, Parsed, too_deep};
 use crate::diagnostic::Place;
 use crate::node::{Key, Node, Scalar, ScalarKind, Value};
 
 /// `first_line` is the number of the text's first line in its file.
 pub(super) fn parse(text: &str, file: Arc<str>, first_line: u32) -> Result<Parsed, ParseError> {
+    parse_bounded(text, file, first_line, COPIED_BYTES_MAX)
+}
+
+/// As [`parse`], with a lower limit on the memory that copies for anchors and aliases take.
+pub(super) fn parse_bounded(
+    text: &str,
+    file: Arc<str>,
+    first_line: u32,
+    copied_bytes_max: usize,
+) -> Result<Parsed, ParseError> {
     let options = options! {
         emit_comments: false,
         flow_nesting_limit: DEPTH_MAX,
@@ -24,6 +34,7 @@ pub(super) fn parse(text: &str, file: Arc<str>, first_line: u32) -> Result<Parse
         open: Vec::new(),
         anchors: HashMap::new(),
         aliased_nodes: 0,
+        copied_bytes_left: copied_bytes_max.min(COPIED_BYTES_MAX),
         root: None,
     };
     for event in Parser::new_from_str_with_options(text, options) {
@@ -52,6 +63,8 @@ struct Builder {
     anchors: HashMap<usize, Anchored>,
     /// Nodes copied for aliases so far.
     aliased_nodes: usize,
+    /// The memory that further copies for anchors and aliases may take.
+    copied_bytes_left: usize,
     root: Option<Node>,
 }
 
@@ -83,8 +96,15 @@ enum PendingKey {
 
 struct Anchored {
     node: Node,
+    size: Size,
+}
+
+#[derive(Clone, Copy)]
+struct Size {
     nodes: usize,
     depth: usize,
+    /// Approximate memory.
+    bytes: usize,
 }
 
 impl Builder {
@@ -122,13 +142,15 @@ impl Builder {
                 let Some(anchored) = self.anchors.get(&anchor) else {
                     return Err(error(place, "an anchor cannot contain an alias to itself"));
                 };
-                if anchored.depth + self.open.len() > DEPTH_MAX {
+                if anchored.size.depth + self.open.len() > DEPTH_MAX {
                     return Err(too_deep(place));
                 }
-                self.aliased_nodes += anchored.nodes;
+                self.aliased_nodes += anchored.size.nodes;
                 if self.aliased_nodes > ALIASED_NODES_MAX {
-                    return Err(error(place, "aliases expand to too many values"));
+                    return Err(error(place, EXPANSION_PROBLEM));
                 }
+                let left = self.copied_bytes_left.checked_sub(anchored.size.bytes);
+                self.copied_bytes_left = left.ok_or_else(|| error(place, EXPANSION_PROBLEM))?;
                 let node = anchored.node.clone();
                 self.finish(node, 0, false)
             }
@@ -147,8 +169,11 @@ impl Builder {
     /// Puts a complete node where it belongs.
     fn finish(&mut self, node: Node, anchor: usize, is_merge_key: bool) -> Result<(), ParseError> {
         if anchor != 0 {
-            let (nodes, depth) = measure(&node);
-            self.anchors.insert(anchor, Anchored { node: node.clone(), nodes, depth });
+            let size = measure(&node);
+            let left = self.copied_bytes_left.checked_sub(size.bytes);
+            self.copied_bytes_left =
+                left.ok_or_else(|| error(node.place.clone(), EXPANSION_PROBLEM))?;
+            self.anchors.insert(anchor, Anchored { node: node.clone(), size });
         }
         let Some(open) = self.open.last_mut() else {
             self.root.get_or_insert(node);
@@ -233,16 +258,24 @@ fn key(node: Node) -> Result<Key, ParseError> {
     }
 }
 
-/// Counts a tree's nodes and levels.
-fn measure(node: &Node) -> (usize, usize) {
-    let add = |(nodes, depth): (usize, usize), child: &Node| {
-        let (child_nodes, child_depth) = measure(child);
-        (nodes + child_nodes, depth.max(child_depth + 1))
+fn measure(node: &Node) -> Size {
+    let own = Size { nodes: 1, depth: 1, bytes: size_of::<Node>() };
+    let add = |size: Size, (key_bytes, child): (usize, &Node)| {
+        let child = measure(child);
+        Size {
+            nodes: size.nodes + child.nodes,
+            depth: size.depth.max(child.depth + 1),
+            bytes: size.bytes + key_bytes + child.bytes,
+        }
     };
     match &node.value {
-        Value::Null | Value::Scalar(_) => (1, 1),
-        Value::Sequence(nodes) => nodes.iter().fold((1, 1), add),
-        Value::Mapping(entries) => entries.iter().map(|(_, node)| node).fold((1, 1), add),
+        Value::Null => own,
+        Value::Scalar(scalar) => Size { bytes: own.bytes + scalar.text.len(), ..own },
+        Value::Sequence(nodes) => nodes.iter().map(|node| (0, node)).fold(own, add),
+        Value::Mapping(entries) => entries
+            .iter()
+            .map(|(key, node)| (size_of::<Key>() + key.text.len(), node))
+            .fold(own, add),
     }
 }
 
@@ -315,3 +348,5 @@ const MERGE_PROBLEM: &str = "<< takes a mapping or a list of mappings";
 /// Bounds what "billion laughs" files can ask for; a configuration of this size is real, but is
 /// not written with aliases.
 const ALIASED_NODES_MAX: usize = 500_000;
+/// Bounds the same for few but long values, and for anchors inside anchors.
+const COPIED_BYTES_MAX: usize = 256 << 20;

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use self::layout::{Content, Entry, Kind, Statement, Value};
 use super::path::Key;
 use super::steps::Step;
-use super::{Leaf, Obstacle, Splice, lines, spliced};
+use super::{Obstacle, Splice, lines, spliced};
 
 /// Makes a step in a text that can be read.
 pub(super) fn apply(text: &str, step: &Step) -> Result<String, Obstacle> {
@@ -24,30 +24,19 @@ pub(super) fn apply(text: &str, step: &Step) -> Result<String, Obstacle> {
     Ok(spliced(text, splices))
 }
 
-/// Lists the values that are texts or numbers, and where they stand.
-pub(super) fn leaves(text: &str) -> Result<Vec<Leaf>, Obstacle> {
-    fn list(value: &Value, path: &[Key], found: &mut Vec<Leaf>) {
+/// Lists the byte ranges of all scalar values, with their quotes.
+pub(super) fn leaves(text: &str) -> Result<Vec<std::ops::Range<usize>>, Obstacle> {
+    fn list(value: &Value, found: &mut Vec<std::ops::Range<usize>>) {
         match &value.content {
-            Content::Scalar(_) => {
-                found.push(Leaf { path: path.to_vec(), range: value.range.clone() });
-            }
-            Content::Array(items) => {
-                for (at, item) in items.iter().enumerate() {
-                    list(item, &[path, &[Key::Index(at)]].concat(), found);
-                }
-            }
-            Content::Table(entries) => {
-                for entry in entries {
-                    let keys: Vec<Key> = entry.keys.iter().map(|key| key.as_str().into()).collect();
-                    list(&entry.value, &[path, &keys].concat(), found);
-                }
-            }
+            Content::Scalar(_) => found.push(value.range.clone()),
+            Content::Array(items) => items.iter().for_each(|item| list(item, found)),
+            Content::Table(entries) => entries.iter().for_each(|entry| list(&entry.value, found)),
         }
     }
     let mut found = Vec::new();
     for statement in layout::read(text)? {
         if let Kind::Pair { value, .. } = &statement.kind {
-            list(value, &statement.path, &mut found);
+            list(value, &mut found);
         }
     }
     Ok(found)

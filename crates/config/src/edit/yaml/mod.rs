@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use self::layout::{Document, Entry, Item, Kind, Value};
 use super::path::Key;
 use super::steps::Step;
-use super::{Leaf, Obstacle, Splice, lines, spliced};
+use super::{Obstacle, Splice, lines, spliced};
 
 /// Makes a step in a text that can be read.
 pub(super) fn apply(text: &str, step: &Step) -> Result<String, Obstacle> {
@@ -38,32 +38,19 @@ fn indentation(text: &str, document: &Document) -> usize {
     entries.iter().find_map(below).and_then(|below| below.checked_sub(margin)).unwrap_or(2).max(1)
 }
 
-/// Lists the values that are texts or numbers, and where they stand.
-pub(super) fn leaves(text: &str) -> Result<Vec<Leaf>, Obstacle> {
-    fn list(value: &Value, path: &mut Vec<Key>, found: &mut Vec<Leaf>) {
-        let mut below = |key: Key, value: &Value| {
-            path.push(key);
-            list(value, path, found);
-            path.pop();
-        };
+/// Lists the byte ranges of all scalar values, with their quotes.
+pub(super) fn leaves(text: &str) -> Result<Vec<std::ops::Range<usize>>, Obstacle> {
+    fn list(value: &Value, found: &mut Vec<std::ops::Range<usize>>) {
         match &value.kind {
-            Kind::Scalar(_) => {
-                found.push(Leaf { path: path.clone(), range: value.start..value.end })
-            }
-            Kind::Sequence { items, .. } => {
-                items.iter().enumerate().for_each(|(at, item)| below(Key::Index(at), &item.value));
-            }
-            Kind::Mapping { entries, .. } => {
-                for entry in entries {
-                    below(Key::Name(entry.key.clone().unwrap_or_default()), &entry.value);
-                }
-            }
+            Kind::Scalar(_) => found.push(value.start..value.end),
+            Kind::Sequence { items, .. } => items.iter().for_each(|it| list(&it.value, found)),
+            Kind::Mapping { entries, .. } => entries.iter().for_each(|it| list(&it.value, found)),
             Kind::Null | Kind::Alias => {}
         }
     }
     let mut found = Vec::new();
     if let Some(root) = &layout::read(text)?.root {
-        list(root, &mut Vec::new(), &mut found);
+        list(root, &mut found);
     }
     Ok(found)
 }

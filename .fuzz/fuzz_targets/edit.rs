@@ -1,0 +1,32 @@
+//! Any text as a file, and any change of it: never a panic, and peak memory in proportion to the input.
+//!
+//! The first line is the JSON `[path, value]`, and the rest is the file. crates/config/src/edit/limits/tests.rs checks the same
+//! bound on every test run.
+#![no_main]
+
+use std::sync::LazyLock;
+
+use config::edit::{Change, Key, OPTIONS, check_shape, concealed, concealed_lines, edit, revealed};
+use config::parse::Format;
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|input: &str| {
+    let (change, text) = input.split_once('\n').unwrap_or((input, ""));
+    let options = LazyLock::force(&OPTIONS);
+    let measured = allocation_counter::measure(|| {
+        let change = serde_json::from_str::<(Vec<Key>, Option<serde_json::Value>)>(change);
+        let changes: Vec<Change> =
+            change.into_iter().map(|(path, value)| Change { path, value }).collect();
+        for format in [Format::Yaml, Format::Toml] {
+            if check_shape(text, "fuzz", format).is_err() {
+                continue;
+            }
+            let _ = revealed(&concealed(text, format, options), text, "fuzz", format, options);
+            if let Ok(changed) = edit(text, "fuzz", format, options, &changes) {
+                let _ = concealed_lines(&changed, format, options);
+            }
+        }
+    });
+    let bytes_max = (16 << 20) + 4096 * input.len() as u64;
+    assert!(measured.bytes_max <= bytes_max, "{} bytes at the peak", measured.bytes_max);
+});

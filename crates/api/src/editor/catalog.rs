@@ -1,0 +1,215 @@
+//! The HTTP objects of all providers as they are decoded, and the references between them. Nothing here is built, so no
+//! file that an object names is opened.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use config::decode_dynamic::{DynamicDecoded, Kind};
+use config::dynamic::{Middleware, Router, Service};
+use provider::Update;
+use routing::qualify;
+use serde_json::Value;
+
+use super::edit::value_of;
+
+/// The kind and the qualified name of an object.
+pub(super) type Id = (Kind, String);
+
+/// Routers, services and middlewares.
+#[derive(Clone)]
+pub(super) struct Catalog(pub(super) BTreeMap<Id, Object>);
+
+#[derive(Clone, PartialEq)]
+pub(super) enum Object {
+    Router(Arc<Router>),
+    Service(Arc<Service>),
+    Middleware(Arc<Middleware>),
+    /// It has errors. Any string in it may be a reference once it is fixed.
+    Invalid {
+        router: Option<Arc<Router>>,
+        strings: Vec<String>,
+    },
+}
+
+impl Catalog {
+    pub(super) fn new<'u>(updates: impl IntoIterator<Item = &'u Update>) -> Self {
+        let mut objects = BTreeMap::new();
+        for Update { provider, configuration, rejected, places, .. } in updates {
+            let id = |kind: Kind, name: &str| (kind, format!("{name}@{provider}"));
+            let http = &configuration.http;
+            for (name, it) in &http.routers {
+                objects.insert(id(Kind::Router, name), Object::Router(Arc::clone(it)));
+            }
+            for (name, it) in &http.services {
+                objects.insert(id(Kind::Service, name), Object::Service(Arc::clone(it)));
+            }
+            for (name, it) in &http.middlewares {
+                objects.insert(id(Kind::Middleware, name), Object::Middleware(Arc::clone(it)));
+            }
+            let mut strings: BTreeMap<_, _> =
+                places.sources.iter().flat_map(|it| invalid_strings(it)).collect();
+            for it in rejected.iter().filter(|it| section(it.kind).is_some()) {
+                let router =
+                    it.legible.as_ref().and_then(|legible| legible.http.routers.get(&it.name));
+                let strings = strings.remove(&(it.kind, it.name.clone())).unwrap_or_default();
+                objects.insert(
+                    id(it.kind, &it.name),
+                    Object::Invalid { router: router.cloned(), strings },
+                );
+            }
+        }
+        Self(objects)
+    }
+
+    /// All routers of which the rule is known.
+    pub(super) fn routers(&self) -> impl Iterator<Item = (&Id, &Router)> {
+        self.0.iter().filter_map(|(id, object)| match object {
+            Object::Router(router) | Object::Invalid { router: Some(router), .. } => {
+                Some((id, &**router))
+            }
+            _ => None,
+        })
+    }
+
+    /// `roots`, and everything that they refer to directly or not, whether it exists or not.
+    pub(super) fn reach(&self, roots: impl IntoIterator<Item = Id>) -> BTreeSet<Id> {
+        let mut pending: Vec<Id> = roots.into_iter().collect();
+        let mut reached = BTreeSet::new();
+        while let Some(id) = pending.pop() {
+            if !reached.contains(&id) {
+                pending.extend(self.references(&id));
+                reached.insert(id);
+            }
+        }
+        reached
+    }
+
+    /// What an object names itself, once for each mention.
+    pub(super) fn references(&self, id: &Id) -> Vec<Id> {
+        let mut found = Vec::new();
+        let mut add = |kind: Kind, names: &mut dyn Iterator<Item = &str>| {
+            found.extend(
+                names.filter(|it| !it.is_empty()).map(|it| (kind, qualify(it, &id.1).into_owned())),
+            );
+        };
+        let router = match self.0.get(id) {
+            None => None,
+            Some(Object::Router(router)) => Some(router),
+            Some(Object::Service(service)) => {
+                add(Kind::Service, &mut service.children());
+                add(Kind::Middleware, &mut service.middlewares.iter().map(String::as_str));
+                None
+            }
+            Some(Object::Middleware(middleware)) => {
+                add(Kind::Service, &mut middleware.service().into_iter());
+                add(
+                    Kind::Middleware,
+                    &mut middleware.members().unwrap_or_default().iter().map(String::as_str),
+                );
+                None
+            }
+            Some(Object::Invalid { router, strings }) => {
+                add(Kind::Service, &mut strings.iter().map(String::as_str));
+                add(Kind::Middleware, &mut strings.iter().map(String::as_str));
+                router.as_ref()
+            }
+        };
+        if let Some(router) = router {
+            add(Kind::Service, &mut std::iter::once(router.service.as_str()));
+            add(Kind::Middleware, &mut router.middlewares.iter().map(String::as_str));
+            add(Kind::Router, &mut router.parent_refs.iter().map(String::as_str));
+        }
+        found
+    }
+}
+
+impl Object {
+    /// The decoded settings; `null` for an invalid object.
+    pub(super) fn settings(&self) -> Value {
+        match self {
+            Self::Router(it) => serde_json::to_value(&**it),
+            Self::Service(it) => serde_json::to_value(&**it),
+            Self::Middleware(it) => serde_json::to_value(&**it),
+            Self::Invalid { .. } => Ok(Value::Null),
+        }
+        .unwrap_or_default()
+    }
+
+    /// Returns `true` if the API hides a part of it.
+    pub(super) fn has_secret(&self) -> bool {
+        match self {
+            Self::Router(_) => false,
+            Self::Service(it) => it.concealed().is_some(),
+            Self::Middleware(it) => it.concealed().is_some(),
+            Self::Invalid { .. } => true,
+        }
+    }
+
+    /// Returns `true` if it may pass one of its secrets to an upstream.
+    pub(super) fn may_send_secret(&self) -> bool {
+        let keeps_secrets = match self {
+            Self::Middleware(it) => {
+                it.kinds().all(|kind| KEEP_SECRETS.contains(&kind.name))
+                    && it.oidc.as_ref().is_none_or(|oidc| oidc.headers.is_empty())
+            }
+            _ => false,
+        };
+        !keeps_secrets && self.has_secret()
+    }
+}
+
+/// The key below `http` of the kinds that a catalog has.
+pub(super) fn section(kind: Kind) -> Option<&'static str> {
+    SECTIONS.iter().find(|(_, it)| *it == kind).map(|(name, _)| *name)
+}
+
+/// The kind of the objects below these two keys of a file.
+pub(super) fn http_kind(protocol: &str, section: &str) -> Option<Kind> {
+    let found = SECTIONS.iter().find(|(name, _)| name.eq_ignore_ascii_case(section));
+    found.filter(|_| protocol.eq_ignore_ascii_case("http")).map(|(_, kind)| *kind)
+}
+
+/// The strings in each invalid object of a file.
+fn invalid_strings(source: &DynamicDecoded) -> Vec<(Id, Vec<String>)> {
+    fn collect(value: &Value, found: &mut Vec<String>) {
+        match value {
+            Value::String(text) => found.extend(text.split(',').map(|it| it.trim().to_owned())),
+            Value::Array(items) => items.iter().for_each(|it| collect(it, found)),
+            Value::Object(entries) => entries.values().for_each(|it| collect(it, found)),
+            _ => {}
+        }
+    }
+    fn child<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
+        value.as_object()?.iter().find(|(it, _)| it.eq_ignore_ascii_case(key)).map(|it| it.1)
+    }
+    let Some(text) = source.text().filter(|_| !source.rejected.is_empty()) else {
+        return Vec::new();
+    };
+    let root = value_of(source.file().trim_end_matches(" (rendered)"), text);
+    let strings = source.rejected.iter().filter_map(|it| {
+        let mut found = Vec::new();
+        collect(child(child(&root, "http")?, section(it.kind)?)?.get(&it.name)?, &mut found);
+        Some(((it.kind, it.name.clone()), found))
+    });
+    strings.collect()
+}
+
+const SECTIONS: [(&str, Kind); 3] =
+    [("routers", Kind::Router), ("services", Kind::Service), ("middlewares", Kind::Middleware)];
+
+/// Middlewares that use their secrets only to verify clients, or only with a server that they name themselves.
+const KEEP_SECRETS: [&str; 13] = [
+    "apiKey",
+    "basicAuth",
+    "browserCheck",
+    "crowdsec",
+    "digestAuth",
+    "forwardAuth",
+    "geoblockFile",
+    "hmac",
+    "jwt",
+    "ldap",
+    "oAuthIntrospection",
+    "oidc",
+    "rateLimit",
+];

@@ -1,0 +1,127 @@
+//! Rejects changes that are cheap to write and expensive to build, for every role. It runs before anything is built.
+
+use std::collections::{HashMap, HashSet};
+
+use config::decode_dynamic::Kind;
+use config::node::{Node, Value};
+use config::parse::{Format, parse};
+
+use super::catalog::{Catalog, Id};
+use super::folder::Replacement;
+use super::refusal::Refused;
+
+/// Checks the size of the regexes that the new texts add.
+pub(super) fn check_regexes(replacements: &[Replacement]) -> Result<(), Refused> {
+    let size = |root: &Option<Node>| -> usize {
+        strings(root.as_ref()).iter().map(|(key, text)| regex_size(key, text)).sum()
+    };
+    let sizes = replacements.iter().map(|it| trees(it).each_ref().map(size));
+    let [old, new] = sizes.fold([0, 0], |sum, it| [sum[0] + it[0], sum[1] + it[1]]);
+    match new.saturating_sub(old) > REGEX_SIZE_MAX {
+        true => Err(Refused::too_large("the change adds too many large regexes")),
+        false => Ok(()),
+    }
+}
+
+/// Checks that the new texts add no name of a file that cannot be read to an end. Opens nothing.
+pub(super) fn check_files(replacements: &[Replacement]) -> Result<(), Refused> {
+    for replacement in replacements {
+        let [old, new] = trees(replacement);
+        let known: HashSet<_> = strings(old.as_ref()).into_iter().collect();
+        let mut added = strings(new.as_ref()).into_iter().filter(|it| !known.contains(it));
+        if let Some((key, _)) = added.find(|(key, text)| names_stream(key, text)) {
+            let message = format!("{key} names a pipe or a device, and reading it may never end");
+            return Err(Refused::text("special_file", &replacement.place.name, message));
+        }
+    }
+    Ok(())
+}
+
+/// Checks how many middleware instances the change adds. Each router and service gets its own, with chains expanded.
+pub(super) fn check_expansion(old: &Catalog, new: &Catalog) -> Result<(), Refused> {
+    match instances(new).saturating_sub(instances(old)) > INSTANCES_MAX {
+        true => Err(Refused::too_large(format!(
+            "the change adds more than {INSTANCES_MAX} uses of middlewares"
+        ))),
+        false => Ok(()),
+    }
+}
+
+fn instances(catalog: &Catalog) -> usize {
+    fn below(catalog: &Catalog, id: &Id, depth: usize, known: &mut HashMap<Id, usize>) -> usize {
+        if let Some(count) = known.get(id).copied().or((depth == 0).then_some(0)) {
+            return count;
+        }
+        // This ends cycles.
+        known.insert(id.clone(), 0);
+        let members = catalog.references(id).into_iter().filter(|it| it.0 == Kind::Middleware);
+        let count = members.map(|it| 1 + below(catalog, &it, depth - 1, known)).sum::<usize>();
+        // The compiler builds no larger chain.
+        let count = count.min(10_000);
+        known.insert(id.clone(), count);
+        count
+    }
+    let mut known = HashMap::new();
+    let owners = catalog.0.keys().filter(|id| id.0 != Kind::Middleware);
+    owners.map(|id| below(catalog, id, 66, &mut known)).sum()
+}
+
+/// The file before and after the change.
+fn trees(Replacement { place, before, text }: &Replacement) -> [Option<Node>; 2] {
+    let format = Format::of_file(&place.name).unwrap_or(Format::Yaml);
+    [&*String::from_utf8_lossy(before), text.as_str()].map(|it| parse(it, "", format).ok())
+}
+
+/// Lists all scalars, each with the nearest key above it that is no list index.
+fn strings(root: Option<&Node>) -> Vec<(&str, &str)> {
+    let mut found = Vec::new();
+    let mut pending: Vec<(&str, &Node)> = root.map(|root| ("", root)).into_iter().collect();
+    while let Some((key, node)) = pending.pop() {
+        match (&node.value, node.items()) {
+            (Value::Scalar(scalar), _) => found.push((key, scalar.text.as_str())),
+            (_, Some(items)) => pending.extend(items.into_iter().map(|item| (key, item))),
+            _ => pending.extend(node.entries().iter().map(|(key, it)| (key.text.as_str(), it))),
+        }
+    }
+    found
+}
+
+/// Estimates the size of the compiled regexes in a value from above, without compiling them.
+fn regex_size(key: &str, text: &str) -> usize {
+    let key = key.to_ascii_lowercase();
+    if key != "rule" && !key.contains("regex") {
+        return 0;
+    }
+    let counts = text.split('{').skip(1).filter_map(|rest| {
+        rest.split('}').next()?.split(',').filter_map(|it| it.parse::<usize>().ok()).max()
+    });
+    // In a rule's double quotes, an escape can spell any character.
+    let has_escapes = key == "rule" && text.contains('"') && text.contains('\\');
+    let repeats = match (has_escapes, text.contains("){")) {
+        (true, _) => REPEATS_MAX,
+        (false, true) => counts.fold(1, |product, it| it.max(1).saturating_mul(product)),
+        (false, false) => counts.max().unwrap_or(1),
+    };
+    let unicode_classes = text.matches("\\p").count() + text.matches("\\P").count();
+    repeats.clamp(1, REPEATS_MAX) * (text.len() + unicode_classes * UNICODE_CLASS_SIZE)
+}
+
+/// Returns `true` if a value is the name of something that exists and is neither a regular file nor a directory.
+fn names_stream(key: &str, text: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    let is_stream = |name: &str| {
+        let name = name.strip_prefix("file:").unwrap_or(name);
+        name != "/dev/null" && std::fs::metadata(name).is_ok_and(|it| !it.is_file() && !it.is_dir())
+    };
+    // Logs are written, often to `/dev/stdout`, and an address may be that of a socket.
+    let is_read =
+        !key.starts_with("log") && !["address", "url", "endpoints"].contains(&key.as_str());
+    is_read && std::iter::once(text).chain(text.split(',').map(str::trim)).any(is_stream)
+}
+
+/// In the unit of [`regex_size`], about one character of a pattern.
+const REGEX_SIZE_MAX: usize = 2_000_000;
+/// Go's limit on nested counted repetitions.
+const REPEATS_MAX: usize = 1000;
+const UNICODE_CLASS_SIZE: usize = 800;
+const INSTANCES_MAX: usize = 50_000;

@@ -1,0 +1,402 @@
+//! The options and address forms that an editor limited by `hosts` may write. Everything else is denied, so a new option
+//! stays denied until it is added here.
+//!
+//! An option belongs here only if it names no file, directory, variable, socket or transport, sizes no memory, and shares no
+//! state or key with other sites.
+
+use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
+use std::sync::LazyLock;
+
+use config::Duration;
+use config::decode_dynamic::Kind;
+use serde_json::Value;
+
+/// Finds the first key of an object, as it is written, that is not allowlisted.
+pub(super) fn unlisted_option(kind: Kind, written: &Value) -> Option<String> {
+    options(written).into_iter().map(|(option, _)| option).find(|it| !is_listed(kind, it))
+}
+
+/// As [`unlisted_option`] for decoded settings, which also have the options that were left unset.
+pub(super) fn is_allowlisted(kind: Kind, settings: &Value) -> bool {
+    set_options(settings).all(|(option, _)| is_listed(kind, &option))
+        && invalid_value(settings).is_none()
+}
+
+/// Finds a value of decoded settings that has no allowed form, and says what is allowed.
+pub(super) fn invalid_value(settings: &Value) -> Option<String> {
+    options(settings).into_iter().find_map(|(option, value)| {
+        let (name, form) = FORMS.iter().find(|(name, _)| name.eq_ignore_ascii_case(&option))?;
+        let (is_valid, expected) = match form {
+            _ if value.is_null() => return None,
+            Form::Address => (
+                value.as_str().is_some_and(is_tcp_url),
+                "http://, https:// or h2c:// with a host".to_owned(),
+            ),
+            Form::Interval => {
+                let interval = value.as_str().and_then(|text| Duration::parse(text).ok());
+                (interval.is_some_and(|it| it.as_std().as_secs() >= 1), "1s or more".to_owned())
+            }
+            Form::AtMost(max) => {
+                (value.as_u64().is_some_and(|it| it <= *max), format!("at most {max}"))
+            }
+        };
+        (!is_valid).then(|| format!("{name} must be {expected}"))
+    })
+}
+
+/// Returns `true` if any site may use the middleware: it is stateless or counts per router, and passes nothing upstream.
+pub(super) fn is_shareable(settings: &Value) -> bool {
+    let is_shareable = |option: &str| {
+        let kind = option.split('.').next().unwrap_or_default();
+        SHAREABLE.iter().any(|it| it.eq_ignore_ascii_case(kind))
+            && !option.contains("requestheaders")
+    };
+    is_allowlisted(Kind::Middleware, settings)
+        && set_options(settings).all(|(it, _)| is_shareable(&it))
+}
+
+/// The values through which a request header can leave its route: addresses, and templates that may repeat it.
+pub(super) fn outlets(settings: &Value) -> BTreeSet<(String, String)> {
+    let is_outlet = |(option, value): &(String, &Value)| {
+        let is_template = value.as_str().is_some_and(|text| text.contains('{')) && option != "rule";
+        is_template || OUTLETS.iter().any(|it| it.eq_ignore_ascii_case(option))
+    };
+    set_options(settings)
+        .filter(is_outlet)
+        .map(|(option, value)| (option, value.to_string()))
+        .collect()
+}
+
+fn is_tcp_url(url: &str) -> bool {
+    let rest = ["http://", "https://", "h2c://"].iter().find_map(|it| url.strip_prefix(it));
+    let Some(authority) = rest.and_then(|rest| rest.split(['/', '?', '#']).next()) else {
+        return false;
+    };
+    let address = authority.rsplit('@').next().unwrap_or_default();
+    let is_port =
+        |port: &str| port.bytes().all(|it| it.is_ascii_digit()) && port.parse::<u16>().is_ok();
+    let host =
+        address.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(address, |it| it.0);
+    let is_host = match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
+        None => {
+            !host.is_empty()
+                && host.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it))
+        }
+    };
+    // In nginx's notation this word is followed by the path of a socket.
+    let is_socket = authority.split(':').next().is_some_and(|it| it.eq_ignore_ascii_case("unix"));
+    is_host && !is_socket && url.chars().all(|it| it.is_ascii_graphic())
+}
+
+/// Lists the leaves of a value by their dotted paths, in lowercase and without list indices.
+fn options(value: &Value) -> Vec<(String, &Value)> {
+    fn collect<'v>(value: &'v Value, path: &str, found: &mut Vec<(String, &'v Value)>) {
+        match value {
+            Value::Array(items) if !items.is_empty() => {
+                items.iter().for_each(|it| collect(it, path, found))
+            }
+            Value::Object(entries) if !entries.is_empty() => {
+                let dot = if path.is_empty() { "" } else { "." };
+                for (key, value) in entries {
+                    collect(value, &format!("{path}{dot}{}", key.to_ascii_lowercase()), found);
+                }
+            }
+            _ => found.push((path.to_owned(), value)),
+        }
+    }
+    let mut found = Vec::new();
+    collect(value, "", &mut found);
+    found
+}
+
+fn set_options(settings: &Value) -> impl Iterator<Item = (String, &Value)> {
+    let is_unset =
+        |value: &Value| value.is_null() || *value == false || *value == 0 || *value == "";
+    options(settings).into_iter().filter(move |(_, value)| !is_unset(value))
+}
+
+fn is_listed(kind: Kind, option: &str) -> bool {
+    static LISTED: LazyLock<BTreeSet<(Kind, String)>> = LazyLock::new(listed);
+    let has = |option: String| LISTED.contains(&(kind, option));
+    has(option.to_owned())
+        || option.match_indices('.').any(|(dot, _)| has(format!("{}.*", &option[..dot])))
+}
+
+/// All options of the tables, and the sections above them, which may be empty.
+fn listed() -> BTreeSet<(Kind, String)> {
+    let mut listed = BTreeSet::new();
+    for (kind, table) in
+        [(Kind::Router, ROUTER), (Kind::Service, SERVICE), (Kind::Middleware, MIDDLEWARE)]
+    {
+        let rows = table
+            .iter()
+            .flat_map(|(sections, names)| sections.split(' ').map(move |it| (it, names)));
+        for (section, names) in rows {
+            for name in names.split_whitespace() {
+                let option =
+                    format!("{section}.{name}").trim_start_matches('.').to_ascii_lowercase();
+                let sections = option.match_indices('.').map(|(dot, _)| option[..dot].to_owned());
+                listed.extend(sections.chain([option.clone()]).map(|it| (kind, it)));
+            }
+        }
+    }
+    listed
+}
+
+enum Form {
+    /// A URL that is reached over TCP.
+    Address,
+    Interval,
+    AtMost(u64),
+}
+
+const FORMS: [(&str, Form); 6] = [
+    ("loadBalancer.servers.url", Form::Address),
+    ("forwardAuth.address", Form::Address),
+    ("loadBalancer.healthCheck.interval", Form::Interval),
+    ("loadBalancer.healthCheck.unhealthyInterval", Form::Interval),
+    ("loadBalancer.servers.resolve.max", Form::AtMost(256)),
+    ("retry.attempts", Form::AtMost(100)),
+];
+
+const OUTLETS: [&str; 7] = [
+    "loadBalancer.servers.url",
+    "loadBalancer.healthCheck.port",
+    "loadBalancer.healthCheck.path",
+    "forwardAuth.address",
+    "mirroring.service",
+    "failover.service",
+    "errors.service",
+];
+
+const SHAREABLE: [&str; 21] = [
+    "addPrefix",
+    "buffering",
+    "chain",
+    "compress",
+    "contentType",
+    "encodedCharacters",
+    "grpcWeb",
+    "headers",
+    "inFlightReq",
+    "ipAllowList",
+    "ipWhiteList",
+    "rateLimit",
+    "redirectRegex",
+    "redirectScheme",
+    "replacePath",
+    "replacePathRegex",
+    "requestRedirect",
+    "responseHeaderModifier",
+    "retry",
+    "stripPrefix",
+    "stripPrefixRegex",
+];
+
+/// Sections, and the options in each of them. `*` stands for the free keys of a map of strings.
+type Table = &'static [(&'static str, &'static str)];
+
+const ROUTER: Table = &[
+    ("", "description entryPoints middlewares service rule ruleSyntax priority"),
+    ("tls", "options certResolver domains.main domains.sans"),
+    ("observability", "accessLogs metrics tracing traceVerbosity"),
+];
+
+const SERVICE: Table = &[
+    ("", "description middlewares"),
+    ("answer", "status body headers.*"),
+    (
+        "loadBalancer",
+        "strategy passHostHeader slowStart queueTimeout responseForwarding.flushInterval",
+    ),
+    ("loadBalancer.servers", "url weight preservePath maxConnections resolve.max"),
+    (
+        "loadBalancer.healthCheck",
+        "scheme mode path method status port interval unhealthyInterval timeout hostname followRedirects headers.* \
+         body rise fall expect.status expect.body expect.bodyRegex",
+    ),
+    ("loadBalancer.passiveHealthCheck", "failureWindow maxFailedAttempts"),
+    (
+        "loadBalancer.sticky weighted.sticky",
+        "cookie.name cookie.secure cookie.httpOnly cookie.sameSite cookie.maxAge cookie.path cookie.domain \
+         cookie.mode cookie.dynamicKey source.expire",
+    ),
+    ("weighted highestRandomWeight", "services.name services.weight healthCheck"),
+    ("mirroring", "service mirrorBody mirrors.name mirrors.percent healthCheck"),
+    ("failover", "service fallback healthCheck errors.status"),
+];
+
+const MIDDLEWARE: Table = &[
+    ("addPrefix", "prefix"),
+    ("apiKey", "secretNonBase64Encoded secretValues"),
+    ("apiKey.keySource jwt.tokenSource", "header headerAuthScheme query cookie"),
+    ("basicAuth digestAuth", "users realm removeHeader headerField"),
+    ("blockpath stripPrefixRegex", "regex"),
+    ("buffering", "maxRequestBodyBytes maxResponseBodyBytes retryExpression"),
+    ("chain", "middlewares"),
+    ("circuitBreaker", "expression checkPeriod fallbackDuration recoveryDuration responseCode"),
+    (
+        "compress",
+        "excludedContentTypes includedContentTypes minResponseBodyBytes encodings defaultEncoding",
+    ),
+    ("contentType", "autoDetect"),
+    ("denyip", "ipDenyList"),
+    (
+        "encodedCharacters",
+        "allowEncodedSlash allowEncodedBackSlash allowEncodedNullCharacter allowEncodedSemicolon \
+         allowEncodedPercent allowEncodedQuestionMark allowEncodedHash",
+    ),
+    ("errors", "status statusRewrites.* service query errorRequestHeaders"),
+    ("filterRequest", "dropAliases dropHeaders keptHeaders dropBody maxBodyBytes"),
+    (
+        "forwardAuth",
+        "address tls.insecureSkipVerify trustForwardHeader authResponseHeaders authResponseHeadersRegex \
+         authRequestHeaders addAuthCookiesToResponse headerField preserveLocationHeader preserveRequestMethod \
+         authSigninURL",
+    ),
+    ("grpcWeb", "allowOrigins"),
+    (
+        "headers",
+        "customRequestHeaders.* customResponseHeaders.* setRequestHeaders.* addRequestHeaders.* \
+         setResponseHeaders.* addResponseHeaders.* onSuccessOnly expires accessControlAllowCredentials \
+         accessControlAllowHeaders accessControlAllowMethods accessControlAllowOriginList \
+         accessControlAllowOriginListRegex accessControlExposeHeaders accessControlMaxAge addVaryHeader \
+         accessControlOnlyForAllowed allowedHosts hostsProxyHeaders sslProxyHeaders.* stsSeconds \
+         stsIncludeSubdomains stsPreload forceSTSHeader frameDeny customFrameOptionsValue contentTypeNosniff \
+         browserXssFilter customBrowserXSSValue contentSecurityPolicy contentSecurityPolicyReportOnly publicKey \
+         referrerPolicy permissionsPolicy isDevelopment featurePolicy sslRedirect sslTemporaryRedirect sslHost \
+         sslForceHost",
+    ),
+    ("hmac", "keys.id keys.key validateDigest enforcedHeaders"),
+    (
+        "httpCache",
+        "maxTtl maxStale excludedResponseCodes disableCacheStatusHeader standardStatusHeader defaultTtl \
+         defaultTtlByCode.* staleWhileRevalidate staleIfError ignoreRequestDirectives purgeFrom",
+    ),
+    ("inFlightReq", "amount reportOnly"),
+    ("inFlightReq.sourceCriterion rateLimit.sourceCriterion", "requestHeaderName requestHost"),
+    (
+        "inFlightReq.sourceCriterion rateLimit.sourceCriterion ipAllowList ipWhiteList",
+        "ipStrategy.depth ipStrategy.excludedIPs ipStrategy.ipv6Subnet",
+    ),
+    ("ipAllowList", "sourceRange rejectStatusCode"),
+    ("ipWhiteList", "sourceRange"),
+    (
+        "jwt",
+        "signingSecret signingSecretBase64Encoded publicKey forwardAuthorization tokenKey claims usernameClaim \
+         forwardHeaders.* optional",
+    ),
+    (
+        "passTLSClientCert",
+        "pem info.notAfter info.notBefore info.sans info.serialNumber info.subject.organizationalUnit",
+    ),
+    (
+        "passTLSClientCert.info.subject passTLSClientCert.info.issuer",
+        "country province locality organization commonName serialNumber domainComponent",
+    ),
+    ("rateLimit", "average period burst reportOnly"),
+    ("redirectRegex", "regex replacement permanent"),
+    ("redirectScheme", "scheme port permanent"),
+    ("replacePath", "path"),
+    ("replacePathRegex", "regex replacement"),
+    ("requestHeaderModifier responseHeaderModifier", "set.* add.* remove"),
+    ("requestRedirect", "scheme hostname port path pathPrefix statusCode"),
+    ("respond", "status body contentType headers.* close"),
+    (
+        "retry",
+        "attempts timeout initialInterval status disableRetryOnNetworkError retryNonIdempotentMethod",
+    ),
+    ("rewriteLocation", "rules.prefix rules.regex rules.replacement"),
+    ("stripPrefix", "prefixes forceSlash"),
+    ("URLRewrite", "hostname path pathPrefix"),
+    ("waf", "mode paranoia threshold applications allow.id allow.in allow.path"),
+];
+
+#[cfg(test)]
+mod tests {
+    use config::decode::schema::{self, KnownOption};
+    use config::dynamic::{Middleware, Router, Service};
+    use config::references::Role;
+    use serde_json::json;
+
+    use super::*;
+
+    fn known_options() -> Vec<(Kind, KnownOption)> {
+        let of = |kind, options: Vec<KnownOption>| options.into_iter().map(move |it| (kind, it));
+        let routers = of(Kind::Router, schema::options::<Router>());
+        let services = of(Kind::Service, schema::options::<Service>());
+        routers
+            .chain(services)
+            .chain(of(Kind::Middleware, schema::options::<Middleware>()))
+            .collect()
+    }
+
+    fn dotted(option: &KnownOption) -> String {
+        option.path.to_ascii_lowercase().replace("[n]", "").replace("<name>", "*")
+    }
+
+    #[test]
+    fn listed_options_exist() {
+        let known: BTreeSet<_> =
+            known_options().iter().map(|(kind, it)| (*kind, dotted(it))).collect();
+        assert_eq!(listed().difference(&known).collect::<Vec<_>>(), Vec::<&(Kind, String)>::new());
+    }
+
+    #[test]
+    fn no_listed_option_names_anything_on_the_machine() {
+        let is_plain =
+            |role| matches!(role, Role::None | Role::Text | Role::Secret | Role::Account);
+        let mut wrong = known_options();
+        wrong.retain(|(kind, it)| is_listed(*kind, &dotted(it)) && !is_plain(it.role));
+        assert_eq!(wrong, []);
+    }
+
+    #[test]
+    fn unlisted_options_are_found_in_any_spelling() {
+        let unlisted = |written: Value| unlisted_option(Kind::Service, &written);
+        assert_eq!(
+            unlisted(json!({"LOADBALANCER": {"servers": [{"URL": "a"}], "sticky": {}}})),
+            None
+        );
+        assert_eq!(unlisted(json!({"Files": {}})).as_deref(), Some("files"));
+        assert_eq!(unlisted(json!({"answer": {"new": null}})).as_deref(), Some("answer.new"));
+        let transport = json!({"loadBalancer": {"ServersTransport": ["a"]}});
+        assert_eq!(unlisted(transport).as_deref(), Some("loadbalancer.serverstransport"));
+    }
+
+    #[test]
+    fn only_tcp_addresses_are_allowed() {
+        for url in [
+            "http://a",
+            "https://u:p@a.org:8443/x?y",
+            "h2c://[::1]:80",
+            "http://[::1]",
+            "http://a/unix:/b",
+        ] {
+            assert!(is_tcp_url(url), "{url}");
+        }
+        for url in [
+            "unix:/a",
+            "unix+h2c:///a",
+            "http+unix:/a",
+            "http://unix:/a:/",
+            "h2c://UNIX:/a",
+            "http://unix:a@b",
+            "http://unix",
+            " http://a",
+            "HTTP://unix:/a",
+            "http://",
+            "http:///a",
+            "http://a:/b",
+            "fastcgi://a",
+            "uwsgi://a",
+            "a:80",
+            "http://%2Fa",
+            "http://a\t",
+        ] {
+            assert!(!is_tcp_url(url), "{url}");
+        }
+    }
+}

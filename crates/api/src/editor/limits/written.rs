@@ -1,0 +1,74 @@
+//! The first check of a limited editor's change: on the parsed files, before they are decoded.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{ONLY_HTTP, allowlist, deny, named};
+use crate::editor::catalog::{Id, http_kind};
+use crate::editor::edit::parsed;
+use crate::editor::folder::Replacement;
+use crate::editor::refusal::Refused;
+
+/// Checks that the files differ only in HTTP objects, and that these have only allowlisted keys. Returns the objects.
+pub(in crate::editor) fn check_written(
+    replacements: &[Replacement],
+) -> Result<BTreeSet<Id>, Refused> {
+    let mut touched = BTreeSet::new();
+    for Replacement { place, before, text } in replacements {
+        let stem = place.path.file_stem().unwrap_or_default().to_ascii_lowercase();
+        if before.is_empty() && (stem == "ferrovia" || stem == "traefik") {
+            return Err(deny("create a file that may be read as the static configuration"));
+        }
+        let roots =
+            [&*String::from_utf8_lossy(before), text.as_str()].map(|it| parsed(&place.name, it));
+        let [Some(old), Some(new)] = &roots else {
+            return Err(deny("change a file that does not parse"));
+        };
+        let (old, new) = (entries(old), entries(new));
+        let mut spellings: BTreeMap<Id, usize> = BTreeMap::new();
+        let mut changed = Vec::new();
+        for keys in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+            let id = match keys[..] {
+                [protocol, section, name] => {
+                    http_kind(protocol, section).map(|it| (it, format!("{name}@file")))
+                }
+                _ => None,
+            };
+            if let Some(id) = &id {
+                *spellings.entry(id.clone()).or_default() += 1;
+            }
+            if old.get(keys) != new.get(keys) {
+                changed.push((id.ok_or_else(|| deny(ONLY_HTTP))?, new.get(keys)));
+            }
+        }
+        for (id, written) in changed {
+            if spellings[&id] > 1 {
+                return Err(deny(&format!("change {}, which is defined twice", named(&id))));
+            }
+            if let Some(option) = written.and_then(|it| allowlist::unlisted_option(id.0, it)) {
+                return Err(deny(&format!("write {option:?} in {}", named(&id))));
+            }
+            touched.insert(id);
+        }
+    }
+    Ok(touched)
+}
+
+/// Everything in a file by its first three keys as they are spelt, or by fewer if it has no more.
+fn entries(root: &Value) -> BTreeMap<Vec<&str>, &Value> {
+    let mut found = BTreeMap::new();
+    let mut pending = vec![(Vec::new(), root)];
+    while let Some((keys, value)) = pending.pop() {
+        match value {
+            Value::Null if keys.len() < 3 => {}
+            Value::Object(entries) if keys.len() < 3 => {
+                pending.extend(
+                    entries.iter().map(|(key, it)| ([&keys[..], &[key.as_str()]].concat(), it)),
+                );
+            }
+            _ => drop(found.insert(keys, value)),
+        }
+    }
+    found
+}

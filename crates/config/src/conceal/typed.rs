@@ -1,0 +1,208 @@
+//! Decides by option type which values of a parsed tree are secret, and what is shown in their place.
+//!
+//! Files, diffs and the API's object views all use [`Position`], so they hide the same values. Where the schema has no type
+//! (plugin settings, misspelt keys, sections that only hold anchors), key names and the value's form decide.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{HASHES, HIDDEN, is_secret_header, without_credentials};
+use crate::decode::schema::{KeyTree, OptionKind};
+use crate::references::Role;
+
+/// Returns `settings` as JSON with `***` for secrets, or `None` if it has none.
+pub(crate) fn redacted(settings: &impl Serialize, options: &KeyTree) -> Option<Value> {
+    let mut value = serde_json::to_value(settings).unwrap_or_default();
+    redact(&mut value, Position::root(options)).then_some(value)
+}
+
+/// Returns `true` if a value was replaced.
+fn redact(value: &mut Value, position: Position<'_>) -> bool {
+    let mask = match value {
+        Value::Null | Value::Bool(_) => None,
+        Value::Number(number) => position.mask(&number.to_string()),
+        Value::String(text) => position.mask(text),
+        Value::Array(items) => {
+            return items.iter_mut().map(|it| redact(it, position.item())).filter(|it| *it).count()
+                > 0;
+        }
+        Value::Object(entries) => {
+            let mut texts = entries.iter().filter_map(|(key, it)| Some((key, it.as_str()?)));
+            let position = match texts.any(|(key, text)| names_secret_header(key, text)) {
+                true => position.with_secret_header(),
+                false => position,
+            };
+            let redacted = entries.iter_mut().map(|(key, it)| redact(it, position.entry(key)));
+            return redacted.filter(|it| *it).count() > 0;
+        }
+    };
+    mask.map(|mask| *value = Value::String(mask)).is_some()
+}
+
+/// A position in a tree of options.
+#[derive(Clone, Copy)]
+pub(crate) struct Position<'a> {
+    /// `None`: the schema does not know it.
+    options: Option<&'a KeyTree>,
+    /// The type that applies to everything at and below this position, whatever its shape.
+    inherited: Option<Role>,
+    /// The key is the name of a header with credentials, or of an object.
+    has_secret_name: bool,
+    /// The mapping is a pair such as `{name: Authorization, value: …}`.
+    is_secret_header: bool,
+}
+
+impl<'a> Position<'a> {
+    pub(crate) fn root(options: &'a KeyTree) -> Self {
+        Self {
+            options: Some(options),
+            inherited: None,
+            has_secret_name: false,
+            is_secret_header: false,
+        }
+    }
+
+    pub(crate) fn with_secret_header(self) -> Self {
+        Self { is_secret_header: true, ..self }
+    }
+
+    /// The position of a list's items.
+    pub(crate) fn item(self) -> Self {
+        Self { options: self.options.map(KeyTree::item), inherited: self.secret_role(), ..self }
+    }
+
+    /// The position of a mapping's value.
+    pub(crate) fn entry(self, key: &str) -> Self {
+        let is_map = self.options.is_some_and(|it| it.kind == Some(OptionKind::Map));
+        let is_list = self.options.is_some_and(|it| it.kind == Some(OptionKind::List));
+        if is_list && crate::node::is_index(key) {
+            return self.item();
+        }
+        let options = self.options.and_then(|it| it.child(key));
+        let is_header_value = self.is_secret_header && key.to_lowercase().starts_with("value");
+        let is_secret = is_header_value || options.is_none() && is_secret_untyped(key);
+        Self {
+            // The value of a misspelt option is as secret as that of the right one.
+            options: options.or_else(|| self.options?.nearest_child(key)),
+            inherited: if is_secret { Some(Role::Secret) } else { self.secret_role() },
+            has_secret_name: is_map && is_secret_header(key),
+            is_secret_header: false,
+        }
+    }
+
+    /// Returns what is shown in place of a scalar, or `None` if it is not secret.
+    pub(crate) fn mask(self, text: &str) -> Option<String> {
+        let role = self.secret_role().or(self.options.map(|it| it.role)).unwrap_or(Role::Free);
+        let is_secret = match role {
+            _ if text.is_empty() => return None,
+            Role::Account => {
+                // Without a colon, the whole text may be the password.
+                let name = text.find(':').map_or(0, |colon| colon + 1);
+                return Some(format!("{}{HIDDEN}", &text[..name]));
+            }
+            Role::Secret => true,
+            Role::FileOrContent => is_private_content(text),
+            Role::Free => {
+                HASHES.iter().any(|hash| text.contains(hash))
+                    || text.contains("-----BEGIN") && is_private_content(text)
+            }
+            _ => false,
+        };
+        if is_secret || self.has_secret_name || text.contains("PRIVATE KEY") {
+            return Some(HIDDEN.to_owned());
+        }
+        without_credentials(text)
+    }
+
+    fn secret_role(self) -> Option<Role> {
+        let own = self.options.map(|it| it.role);
+        self.inherited.or(own.filter(|role| matches!(role, Role::Secret | Role::Account)))
+    }
+}
+
+/// Returns `true` for the first entry of `{name: Authorization, value: …}`.
+pub(crate) fn names_secret_header(key: &str, text: &str) -> bool {
+    ["name", "header"].iter().any(|it| key.eq_ignore_ascii_case(it)) && is_secret_header(text)
+}
+
+fn is_secret_untyped(key: &str) -> bool {
+    let key = key.to_lowercase();
+    is_secret_header(&key)
+        || ["pass", "passwd", "passphrase", "pwd"].iter().any(|it| key.ends_with(it))
+        || ["bypassheaders", "hmacencoded"].contains(&key.as_str())
+}
+
+/// Returns `false` only for file names, certificates and public keys.
+fn is_private_content(text: &str) -> bool {
+    if text.trim_start().starts_with('{') {
+        let keys = serde_json::from_str::<Value>(text).unwrap_or_default();
+        // RFC 7518, section 6: `k` is a symmetric key and `d` a private one.
+        let is_public = |key: &Value| key.get("k").is_none() && key.get("d").is_none();
+        return !keys["keys"].as_array().is_some_and(|keys| keys.iter().all(is_public));
+    }
+    let mut labels = text.split("-----BEGIN ").skip(1).peekable();
+    if labels.peek().is_some() {
+        let is_public = |label: &str| PUBLIC_LABELS.iter().any(|it| label.starts_with(it));
+        return !labels.all(is_public);
+    }
+    // A key without its armor, or a whole PEM file in base64.
+    text.contains('\n') || text.len() >= 64 && !text.contains(['.', '-', '_'])
+}
+
+const PUBLIC_LABELS: [&str; 4] = ["CERTIFICATE", "PUBLIC KEY", "RSA PUBLIC KEY", "X509 CRL"];
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::dynamic::{Middleware, Service};
+
+    fn check_service(settings: Value, path: &str, expected: &str) {
+        let service: Service =
+            serde_json::from_value(json!({"loadBalancer": settings})).expect("a service");
+        let shown = service.concealed().expect("a secret");
+        assert_eq!(shown["loadBalancer"].pointer(path), Some(&json!(expected)), "{shown}");
+    }
+
+    #[test]
+    fn plugin_settings_are_redacted_by_key_name() {
+        let settings = json!({"plugin": {"demo": {
+            "clientId": "shop", "clientSecret": "a", "session": {"secret": "b", "name": "c"},
+            "keys": [{"id": "d", "key": "e"}], "secretValues": ["f"], "secrets": {"x": "g"},
+            "bypassHeaders": {"X-Internal": "h"}, "password": 1234, "useToken": true,
+        }}});
+        let expected = json!({"plugin": {"demo": {
+            "clientId": "shop", "clientSecret": "***", "session": {"secret": "***", "name": "c"},
+            "keys": [{"id": "d", "key": "***"}], "secretValues": ["***"], "secrets": {"x": "***"},
+            "bypassHeaders": {"X-Internal": "***"}, "password": "***", "useToken": true,
+        }}});
+        let middleware: Middleware = serde_json::from_value(settings).expect("a middleware");
+        assert_eq!(middleware.concealed(), Some(expected));
+    }
+
+    #[test]
+    fn services_are_redacted_by_option_type() {
+        let server = |url: &str| json!({"servers": [{"url": url}]});
+        check_service(server("http://a:b,'c@h/"), "/servers/0/url", "http://***@h/");
+        check_service(server("http://a:b/c@h/"), "/servers/0/url", "http://***@h/");
+        check_service(server("http://h/?a=1&token=x"), "/servers/0/url", "http://h/?a=1&token=***");
+        let check = json!({"healthCheck": {"headers": {"X-Any": "a"}}});
+        check_service(check, "/healthCheck/headers/X-Any", "***");
+        check_service(json!({"fastcgi": {"params": {"DB": "a"}}}), "/fastcgi/params/DB", "***");
+        let sticky = json!({"sticky": {"cookie": {"dynamicKey": "a"}}});
+        check_service(sticky, "/sticky/cookie/dynamicKey", "***");
+    }
+
+    #[test]
+    fn only_file_names_and_public_keys_are_shown() {
+        for text in ["/etc/a.key", "-----BEGIN CERTIFICATE-----\nAA\n", r#"{"keys": [{"n": "a"}]}"#]
+        {
+            assert!(!is_private_content(text), "{text}");
+        }
+        let both = "-----BEGIN CERTIFICATE-----\nAA\n-----BEGIN EC KEY-----\nBB\n";
+        for text in [both, "AA\nBB", r#"{"keys": [{"k": "a"}]}"#, "{broken", &"A".repeat(64)] {
+            assert!(is_private_content(text), "{text}");
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! Restores secrets in a text that comes back with `***`, each only at the option that it came from.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::path::Key;
+use super::secrets::{HIDDEN_COMMENT, Layout, Secrets, Source, masks, quoted, visit};
+use super::skeleton::skeleton;
+use super::{Declined, Reason, Splice, lines, spliced};
+use crate::conceal::HIDDEN;
+use crate::decode::schema::KeyTree;
+use crate::diagnostic::Place;
+use crate::node::Node;
+use crate::parse::{Format, parse_whole, without_mark};
+
+/// Restores the secrets of `old` in a whole text that a user sent: in values, comments and later YAML documents.
+///
+/// # Errors
+/// When a `***` is not at the position of a secret of `old`.
+pub fn revealed(
+    text: &str,
+    old: &str,
+    file: &str,
+    format: Format,
+    options: &KeyTree,
+) -> Result<String, Declined> {
+    if !text.contains(HIDDEN) {
+        return Ok(text.to_owned());
+    }
+    let needs_quotes = format == Format::Yaml && read(text, file, format).is_err();
+    let text = if needs_quotes { with_quotes(text) } else { text.to_owned() };
+    let restorer = Restorer::new(&text, old, file, format, options)?;
+    let mut splices = restorer.values()?;
+    splices.extend(restorer.comments()?);
+    splices.extend(restorer.later_documents()?);
+    Ok(spliced(&text, splices))
+}
+
+/// Restores the secrets of `old` in the values of a text that [`edit`](super::edit) made.
+///
+/// # Errors
+/// When a `***` is not at the position of a secret of `old`.
+pub fn revealed_values(
+    text: &str,
+    old: &str,
+    file: &str,
+    format: Format,
+    options: &KeyTree,
+) -> Result<String, Declined> {
+    Ok(spliced(text, Restorer::new(text, old, file, format, options)?.values()?))
+}
+
+/// Checks that no secret of `old` stays in `text` but loses its type, such as the value of a header that was renamed.
+///
+/// # Errors
+/// When one does.
+pub fn check_still_concealed(
+    text: &str,
+    old: &str,
+    file: &str,
+    format: Format,
+    options: &KeyTree,
+) -> Result<(), Declined> {
+    let (Ok(old), Ok(new)) = (read(old, file, format), read(text, file, format)) else {
+        return Ok(());
+    };
+    let (old_masks, new_masks) = (masks(&old, options), masks(&new, options));
+    let mut secrets: HashMap<&str, HashSet<Vec<String>>> = HashMap::new();
+    visit(&old, options, &mut |scalar| {
+        if old_masks.contains_key(&scalar.source) {
+            secrets.entry(scalar.text).or_default().insert(option(scalar.path));
+        }
+    });
+    // A value that was visible at the same option before is not exposed by this change.
+    visit(&old, options, &mut |scalar| {
+        if !old_masks.contains_key(&scalar.source)
+            && let Some(found) = secrets.get_mut(scalar.text)
+        {
+            found.remove(&option(scalar.path));
+        }
+    });
+    let mut exposed = None;
+    visit(&new, options, &mut |scalar| {
+        if !new_masks.contains_key(&scalar.source)
+            && secrets.get(scalar.text).is_some_and(|it| it.contains(&option(scalar.path)))
+        {
+            exposed.get_or_insert(scalar.source);
+        }
+    });
+    let message = "the change would make this secret visible: remove or replace it too";
+    exposed.map_or(Ok(()), |(line, column)| Err(declined(message, Place::new(file, line, column))))
+}
+
+struct Restorer<'a> {
+    text: &'a str,
+    root: Node,
+    layout: Layout,
+    old: &'a str,
+    /// `None`: the old text does not parse, so nothing of it is restored.
+    secrets: Option<Secrets>,
+    file: &'a str,
+    format: Format,
+    options: &'a KeyTree,
+}
+
+/// A scalar that is shown with `***`.
+struct Masked<'n> {
+    path: Vec<Key>,
+    lengths: Vec<usize>,
+    text: &'n str,
+    source: Source,
+}
+
+/// Scalars by option and mask, each group in the order of its paths. Within a group they differ only in list indices.
+type Groups<'n> = BTreeMap<(Vec<String>, String), Vec<Masked<'n>>>;
+
+impl<'a> Restorer<'a> {
+    fn new(
+        text: &'a str,
+        old: &'a str,
+        file: &'a str,
+        format: Format,
+        options: &'a KeyTree,
+    ) -> Result<Self, Declined> {
+        let root = read(text, file, format)?;
+        let layout = Layout::read(text, format).ok_or_else(|| unclear(Place::new(file, 1, 1)))?;
+        let secrets = Secrets::find(old, format, options);
+        Ok(Self { text, root, layout, old, secrets, file, format, options })
+    }
+
+    fn values(&self) -> Result<Vec<Splice>, Declined> {
+        let unclear = |(line, column): Source| unclear(Place::new(self.file, line, column));
+        let old = self.secrets.as_ref().map(|it| groups(&it.root, self.options, Some(it)));
+        let old = old.unwrap_or_default();
+        let mut origins: HashMap<Source, &Masked<'_>> = HashMap::new();
+        for (key, group) in &groups(&self.root, self.options, None) {
+            let known = old.get(key).map(Vec::as_slice).unwrap_or_default();
+            for masked in group {
+                let origin =
+                    origin(masked, group.len(), known).ok_or_else(|| unclear(masked.source))?;
+                // Every alias of an anchor must have had this very secret.
+                if origins.insert(masked.source, origin).is_some_and(|it| it.text != origin.text) {
+                    return Err(unclear(masked.source));
+                }
+            }
+        }
+        let ranges = self.layout.ranges(self.text, origins.keys().copied());
+        let splice = |(source, range): (Source, Range<usize>)| {
+            let origin = origins.get(&source)?;
+            // A literal `***` of the old text is no secret, and stays as it is.
+            let secret = self.secrets.as_ref()?.scalars.get(&origin.source)?;
+            let raw = &self.old[secret.range.clone()];
+            let written = if raw.contains('\n') { quoted(origin.text) } else { raw.to_owned() };
+            Some((Splice::new(range.clone(), written), Splice::new(range, quoted(origin.text))))
+        };
+        let ranges = ranges.ok_or_else(|| unclear((1, 1)))?;
+        let (as_written, in_quotes): (Vec<_>, Vec<_>) =
+            ranges.into_iter().filter_map(splice).unzip();
+        // A plain scalar reads differently in braces, where a comma would split the secret into further keys.
+        let [one, other] = [&as_written, &in_quotes]
+            .map(|splices| read(&spliced(self.text, splices.clone()), self.file, self.format));
+        let is_same = one
+            .is_ok_and(|one| other.is_ok_and(|other| self.scalars(&one) == self.scalars(&other)));
+        Ok(if is_same { as_written } else { in_quotes })
+    }
+
+    fn scalars<'n>(&self, root: &'n Node) -> Vec<&'n str> {
+        let mut texts = Vec::new();
+        visit(root, self.options, &mut |scalar| texts.push(scalar.text));
+        texts
+    }
+
+    /// Comments have no path. They are restored in order, if all are still there.
+    fn comments(&self) -> Result<Vec<Splice>, Declined> {
+        let mut hidden = self.layout.comments(self.text, self.format);
+        hidden.retain(|range| self.text[range.clone()] == *HIDDEN_COMMENT);
+        let known = self.secrets.as_ref().map(|it| it.comments.as_slice()).unwrap_or_default();
+        match hidden.first() {
+            Some(first) if hidden.len() != known.len() => {
+                Err(unclear(lines::place(self.text, first.start, self.file)))
+            }
+            _ => {
+                let pairs = hidden.into_iter().zip(known);
+                Ok(pairs.map(|(range, old)| Splice::new(range, &self.old[old.clone()])).collect())
+            }
+        }
+    }
+
+    /// Later documents are restored as a whole, if they are unchanged.
+    fn later_documents(&self) -> Result<Option<Splice>, Declined> {
+        let (start, text) = (self.layout.end, self.text);
+        if !text[start..].contains(HIDDEN) {
+            return Ok(None);
+        }
+        let old = self.secrets.as_ref().map(|it| &self.old[it.end..]);
+        match old.filter(|old| skeleton(old) == text[start..]) {
+            Some(old) => Ok(Some(Splice::new(start..text.len(), old))),
+            None => Err(unclear(lines::place(text, start, self.file))),
+        }
+    }
+}
+
+/// Groups the scalars that are shown with `***`: `secrets`, and those that have it literally.
+fn groups<'n>(root: &'n Node, options: &KeyTree, secrets: Option<&Secrets>) -> Groups<'n> {
+    let mut groups = Groups::new();
+    visit(root, options, &mut |scalar| {
+        let secret = secrets.and_then(|it| it.scalars.get(&scalar.source));
+        let shown = secret.map_or(scalar.text, |secret| secret.mask.as_str());
+        if shown.contains(HIDDEN) {
+            groups.entry((option(scalar.path), shown.to_owned())).or_default().push(Masked {
+                path: scalar.path.to_vec(),
+                lengths: scalar.lengths.to_vec(),
+                text: scalar.text,
+                source: scalar.source,
+            });
+        }
+    });
+    groups
+}
+
+/// Finds the secret that `masked` stands for. It is one of `count` new scalars that look like those in `known`.
+fn origin<'k, 'n>(
+    masked: &Masked<'_>,
+    count: usize,
+    known: &'k [Masked<'n>],
+) -> Option<&'k Masked<'n>> {
+    // `kim:***` is Kim's entry wherever it is in its list.
+    if let ([only], 1) = (known, count) {
+        return Some(only);
+    }
+    let same_path = &known[known.binary_search_by(|it| it.path.cmp(&masked.path)).ok()?];
+    // Once items are removed, an index may belong to another item.
+    let has_same_items =
+        same_path.lengths == masked.lengths && matches!(masked.path.last(), Some(Key::Name(_)));
+    (count == known.len() || has_same_items).then_some(same_path)
+}
+
+/// A path without its list indices.
+fn option(path: &[Key]) -> Vec<String> {
+    let name = |key: &Key| match key {
+        Key::Name(name) => Some(name.clone()),
+        Key::Index(_) => None,
+    };
+    path.iter().filter_map(name).collect()
+}
+
+/// Quotes each bare `***`, which YAML would read as an alias.
+pub(super) fn with_quotes(text: &str) -> String {
+    let mut splices = Vec::new();
+    let mut start = 0;
+    for line in text.split_inclusive('\n') {
+        let content = line.split('#').next().unwrap_or_default();
+        for (at, _) in content.match_indices(HIDDEN) {
+            let next = content[at + HIDDEN.len()..].chars().next();
+            let is_end = next.is_none_or(|it| it.is_whitespace() || ",]}".contains(it));
+            if content[..at].ends_with([' ', '[']) && is_end {
+                splices.push(Splice::new(start + at..start + at + HIDDEN.len(), quoted(HIDDEN)));
+            }
+        }
+        start += line.len();
+    }
+    spliced(text, splices)
+}
+
+fn read(text: &str, file: &str, format: Format) -> Result<Node, Declined> {
+    Ok(parse_whole(without_mark(text), Arc::from(file), format)?.root)
+}
+
+fn unclear(place: Place) -> Declined {
+    declined("*** keeps a secret only where that secret was: enter the value again", place)
+}
+
+fn declined(message: &str, place: Place) -> Declined {
+    Declined { reason: Reason::Syntax, message: message.to_owned(), place: Some(place) }
+}

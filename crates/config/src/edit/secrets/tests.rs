@@ -1,0 +1,120 @@
+use super::*;
+use crate::edit::{OPTIONS, check_still_concealed, revealed, revealed_values};
+
+/// Expects that no view of a text has `s3cret`, and that the shown text comes back with the same meaning.
+#[track_caller]
+fn check(text: &str, format: Format) {
+    let shown = concealed(text, format, &OPTIONS);
+    let lines = concealed_lines(text, format, &OPTIONS);
+    assert!(!shown.contains("s3cret") && !lines.concat().contains("s3cret"), "{shown}\n{lines:?}");
+    assert!(shown.contains("visible") && lines.concat().contains("visible"), "{shown}");
+    assert_eq!(lines.len(), text.lines().count());
+    let back = revealed(&shown, text, "a", format, &OPTIONS).expect("the secrets");
+    let [one, other] =
+        [text, &back].map(|it| crate::parse::parse(it, "a", format).expect("a tree"));
+    assert!(crate::edit::expected::is_same(&one, &other), "{back}");
+    assert_eq!(back.matches("s3cret").count(), text.matches("s3cret").count(), "{back}");
+}
+
+fn middleware(settings: &str) -> String {
+    format!("http:\n  middlewares:\n    visible:\n      {settings}\n")
+}
+
+#[test]
+fn secrets_are_found_in_any_yaml_spelling() {
+    for settings in [
+        "oidc:\n        clientSecret: |\n          s3cret\n\n          s3cret\n        clientId: a",
+        "oidc:\n        clientSecret: >- # a\n\n          s3cret\n        clientId: a",
+        "oidc:\n        clientSecret:\n          s3cret\n          s3cret",
+        "OIDC: {clientId: \"é€\", CLIENTSECRET: 's3cret\n        s3cret'}",
+        "oidc: {\"client\\u0053ecret\": !!str &a s3cret}",
+        "oidc: {<<: {clientSecret: s3cret}}",
+        "oidc: {clientId: &a s3cret, clientSecret: *a}",
+        "oidc: {clientSecret: [s3cret, {a: s3cret}]}",
+        "oidc: {clientSecrt: s3cret}",
+        "basicAuth: {users: {0: 'a:s3cret'}}",
+        "basicAuth:\n        users:\n        - ann: s3cret",
+        "headers: {customRequestHeaders: {cookie: s3cret}}",
+        "jwt: {jwksFile: '{\"keys\": [{\"k\": \"s3cret\"}]}'}",
+        "forwardAuth: {address: 'http://a:s3cret,s3cret@b'}",
+        "compress: {} # password: s3cret",
+        "compress: {}\n# keyFile: |\n#   s3cret",
+        "compress: {}\n---\na: s3cret",
+    ] {
+        let text = middleware(settings);
+        check(&text, Format::Yaml);
+        check(&format!("\u{feff}{}", text.replace('\n', "\r\n")), Format::Yaml);
+    }
+    check("tls: {certificates: [{certFile: visible, keyFile: \"s3cret\\ns3cret\"}]}", Format::Yaml);
+}
+
+#[test]
+fn secrets_are_found_in_any_toml_spelling() {
+    for text in [
+        "[http.middlewares.visible.oidc]\nclientSecret = '''\ns3cret\ns3cret'''\n",
+        "http.middlewares.visible = {oidc = {clientId = \"é\", \"clientSecret\" = \"s3cret\"}}#token=s3cret\n",
+        "[[tls.certificates]]\ncertFile = 'visible'\nkeyFile = \"\"\"\n-----BEGIN X-----\ns3cret\n\"\"\"\n",
+        "[http.services.visible.loadBalancer.fastcgi.params]\nA = 's3cret'\n",
+    ] {
+        check(text, Format::Toml);
+    }
+}
+
+#[test]
+fn texts_without_a_usable_tree_are_skeletons() {
+    for text in [
+        middleware("oidc: {clientSecret:\ns3cret\n  - s3cret: ["),
+        middleware("oidc: {&a s3cret: 1, clientSecret: *a}"),
+        middleware("oidc:\r        clientSecret: s3cret"),
+        middleware("{{ if x }}\n  rule: a # s3cret\n  service: [a, {x: s3cret}]\n s3cret="),
+    ] {
+        let shown = concealed(&text, Format::Yaml, &OPTIONS);
+        assert!(!shown.contains("s3cret") && shown.contains("    visible:\n"), "{shown}");
+    }
+}
+
+#[test]
+fn secrets_are_restored_only_where_they_were() {
+    let old =
+        "a: {users: ['ann:s3cret'], url: 'http://a:s3cret@h', token: s3cret}\n# password: s3cret\n";
+    let old = &old.replace(
+        "a: {users: ['ann:s3cret'],",
+        "http: {middlewares: {m: {basicAuth: {users: ['ann:s3cret']}}}}\na: {",
+    );
+    for moved in [
+        "b: 'ann:***'",
+        "http: {middlewares: {n: {basicAuth: {users: ['ann:***']}}}}",
+        "b: 'http://***@h'",
+        "a: {url: 'http://***@other'}",
+        "a: {token: &x '***', shown: *x}",
+        "b: '# ***'",
+        "b: |\n  # ***\n",
+        "a: {}\n---\n***",
+    ] {
+        assert!(revealed(moved, old, "a", Format::Yaml, &OPTIONS).is_err(), "{moved}");
+        let values = revealed_values(moved, old, "a", Format::Yaml, &OPTIONS);
+        assert!(!values.unwrap_or_default().contains("s3cret"), "{moved}");
+    }
+}
+
+#[test]
+fn a_restored_secret_is_never_split() {
+    let back =
+        revealed("a: {token: '***'}", "a:\n  token: x,s3cret\n", "a", Format::Yaml, &OPTIONS);
+    assert_eq!(back.as_deref(), Ok("a: {token: \"x,s3cret\"}"));
+}
+
+#[test]
+fn a_removed_item_does_not_pass_its_secret_on() {
+    let old = middleware("hmac: {keys: [{id: a, key: one}, {id: b, key: two}]}");
+    let new = middleware("hmac: {keys: [{id: b, key: '***'}]}");
+    assert!(revealed(&new, &old, "a", Format::Yaml, &OPTIONS).is_err());
+}
+
+#[test]
+fn a_secret_cannot_lose_its_type() {
+    let old = middleware("oidc: {headers: [{name: Authorization, value: s3cret}]}");
+    let check = |new: &str| check_still_concealed(new, &old, "a", Format::Yaml, &OPTIONS);
+    assert!(check(&old.replace("Authorization", "X-Shown")).is_err());
+    assert_eq!(check(&old.replace("Authorization", "Cookie")), Ok(()));
+}
