@@ -7,6 +7,7 @@ mod typed;
 
 use std::borrow::Cow;
 
+pub use self::typed::is_private_content;
 pub(crate) use self::typed::{Position, names_secret_header, redacted};
 use crate::outline::Outline;
 use crate::suggest;
@@ -78,6 +79,7 @@ pub fn is_secret(key: &str) -> bool {
     let key = key.to_lowercase();
     SECRET_PARTS.iter().any(|part| key.contains(part))
         || key.ends_with("key")
+        || key.starts_with("x-") && key.ends_with("-auth")
         || key.len() <= 16 && suggest::nearest(&key, SECRET_KEYS).is_some()
 }
 
@@ -86,7 +88,7 @@ pub(crate) fn is_secret_header(name: &str) -> bool {
     name.eq_ignore_ascii_case("cookie") || is_secret(name)
 }
 
-/// Returns a server URL as the API shows it: with `***` for its user information and secret query parameters.
+/// Returns a URL, or a text that has URLs, with `***` for user information and secret query parameters.
 pub fn redacted_url(url: &str) -> Cow<'_, str> {
     without_credentials(url).map_or(Cow::Borrowed(url), Cow::Owned)
 }

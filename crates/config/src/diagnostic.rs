@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::codes::CODES;
+use crate::conceal::without_credentials;
 
 /// Says where in the user's configuration something stands. Lines and columns count from one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
@@ -78,6 +79,8 @@ impl Diagnostic {
 
     fn new(severity: Severity, code: &'static str, message: String) -> Self {
         debug_assert!(CODES.contains(&code), "{code} is on the list and has its section");
+        // Messages quote values, and the log and the API show them.
+        let message = without_credentials(&message).unwrap_or(message);
         Self { severity, code, object: None, place: None, message, hint: None }
     }
 

@@ -32,6 +32,6 @@ pub mod suggest;
 mod tree;
 pub mod words;
 
-pub use conceal::{is_secret, redacted_url};
+pub use conceal::{is_private_content, is_secret, redacted_url};
 pub use diagnostic::{Diagnostic, Place, Severity};
 pub use duration::Duration;

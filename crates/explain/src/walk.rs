@@ -255,7 +255,7 @@ impl<'s, 'e> Walk<'s, 'e> {
             let preview = stage.preview(&mut self.exchange);
             let mut clauses = difference::between(&before, &self.exchange.request);
             clauses.extend(Some(preview.words).filter(|words| !words.is_empty()));
-            let words = clauses.join(", ");
+            let words = config::redacted_url(&clauses.join(", ")).into_owned();
             let name = stage.name().to_string();
             let info = self.site.runtime.middlewares.get(&name);
             let kind = info.map(|info| info.middleware.kind()).unwrap_or_default().to_owned();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use api::{Editor, Judge, Judgement, Way};
 use config::Diagnostic;
@@ -11,7 +11,7 @@ use config::dynamic::{Admits, Middleware};
 use config::references::Role;
 use config::static_config::StaticConfiguration;
 use control::{Evaluated, State};
-use explain::changes::{Change, Comparison, Kind, Side, compare};
+use explain::changes::{Change, Comparison, Kind, Side, compare_until};
 use explain::{Question, Site};
 use provider::Update;
 use providers::FileProvider;
@@ -56,8 +56,8 @@ impl Judge for Eyes {
         let configuration = &*configuration;
         let [(old, was), (new, is)] = [old, new].map(|updates| evaluate(configuration, updates));
         let [before, now] = [&old, &new].map(|evaluated| at_rest::site(configuration, evaluated));
-        let comparison =
-            compare(&side(configuration, &before, &old), &side(configuration, &now, &new));
+        let sides = (side(configuration, &before, &old), side(configuration, &now, &new));
+        let comparison = compare_until(&sides.0, &sides.1, Some(Instant::now() + COMPARISON_TIME));
         let logins = middlewares_to_api(&before, way);
         let closes_way = logins.is_some_and(|logins| {
             let is_lost = |name: &String| loses_user(name, &old, &new, &way.names);
@@ -185,6 +185,10 @@ fn summary(comparison: &Comparison) -> String {
     let told: BTreeSet<String> = comparison.changes.iter().map(sentence).collect();
     let mut text = told.iter().take(TOLD_MAX).cloned().collect::<Vec<_>>().join(", ");
     match told.len().saturating_sub(TOLD_MAX) {
+        _ if comparison.is_partial => {
+            let separator = if text.is_empty() { "" } else { "; " };
+            format!("{text}{separator}the comparison timed out, and more requests may change")
+        }
         0 if told.is_empty() => "no request changes its way".to_owned(),
         0 => text + "; no other request changes its way",
         more => {
@@ -195,3 +199,5 @@ fn summary(comparison: &Comparison) -> String {
 }
 
 const TOLD_MAX: usize = 4;
+/// The search for requests that change grows with the product of all rules.
+const COMPARISON_TIME: Duration = Duration::from_secs(5);

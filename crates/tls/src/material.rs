@@ -34,6 +34,9 @@ impl<'a> Material<'a> {
     /// Names it for messages.
     pub(crate) fn label(self) -> String {
         match self {
+            Self::File(path) if config::is_private_content(&path.to_string_lossy()) => {
+                "inline text without PEM markers".to_owned()
+            }
             Self::File(path) => path.display().to_string(),
             Self::Inline(_) => "inline PEM".to_owned(),
         }

@@ -150,7 +150,7 @@ impl Object {
         let keeps_secrets = match self {
             Self::Middleware(it) => {
                 it.kinds().all(|kind| KEEP_SECRETS.contains(&kind.name))
-                    && it.oidc.as_ref().is_none_or(|oidc| oidc.headers.is_empty())
+                    && self.settings()["oidc"]["headers"][0].is_null()
             }
             _ => false,
         };

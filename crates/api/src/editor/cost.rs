@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use config::decode_dynamic::Kind;
 use config::node::{Node, Value};
 use config::parse::{Format, parse};
+use serde_json::Value as Json;
 
 use super::catalog::{Catalog, Id};
 use super::folder::Replacement;
@@ -37,33 +38,61 @@ pub(super) fn check_files(replacements: &[Replacement]) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Checks how many middleware instances the change adds. Each router and service gets its own, with chains expanded.
+/// Checks the middlewares that the change adds, in total and before one router or service. Each of these gets its own
+/// instances, with chains expanded.
 pub(super) fn check_expansion(old: &Catalog, new: &Catalog) -> Result<(), Refused> {
-    match instances(new).saturating_sub(instances(old)) > INSTANCES_MAX {
-        true => Err(Refused::too_large(format!(
-            "the change adds more than {INSTANCES_MAX} uses of middlewares"
-        ))),
-        false => Ok(()),
+    let [old, new] = [old, new].map(weights);
+    let total = |weights: &HashMap<&Id, Weight>| weights.values().map(|it| it.uses).sum::<usize>();
+    if total(&new).saturating_sub(total(&old)) > USES_MAX {
+        let message = format!("the change adds more than {USES_MAX} uses of middlewares");
+        return Err(Refused::too_large(message));
     }
+    let has_grown = |(id, weight): &(&&Id, &Weight)| {
+        weight.options > OPTIONS_MAX.max(old.get(**id).map_or(0, |it| it.options))
+    };
+    new.iter().find(has_grown).map_or(Ok(()), |((kind, name), _)| {
+        let message = format!(
+            "the middlewares of the {kind} {name:?} set more than {OPTIONS_MAX} options and headers"
+        );
+        Err(Refused::too_large(message))
+    })
 }
 
-fn instances(catalog: &Catalog) -> usize {
-    fn below(catalog: &Catalog, id: &Id, depth: usize, known: &mut HashMap<Id, usize>) -> usize {
-        if let Some(count) = known.get(id).copied().or((depth == 0).then_some(0)) {
-            return count;
+/// The middlewares below an object, with chains expanded.
+#[derive(Clone, Copy, Default)]
+struct Weight {
+    uses: usize,
+    /// Setting the headers of a request takes quadratic time.
+    options: usize,
+}
+
+/// The weights of all routers and services.
+fn weights(catalog: &Catalog) -> HashMap<&Id, Weight> {
+    fn options(settings: &Json) -> usize {
+        settings.as_object().map_or(1, |entries| entries.values().map(options).sum())
+    }
+    fn weight(catalog: &Catalog, id: &Id, depth: usize, known: &mut HashMap<Id, Weight>) -> Weight {
+        if let Some(weight) = known.get(id).copied().or((depth == 0).then(Weight::default)) {
+            return weight;
         }
         // This ends cycles.
-        known.insert(id.clone(), 0);
-        let members = catalog.references(id).into_iter().filter(|it| it.0 == Kind::Middleware);
-        let count = members.map(|it| 1 + below(catalog, &it, depth - 1, known)).sum::<usize>();
-        // The compiler builds no larger chain.
-        let count = count.min(10_000);
-        known.insert(id.clone(), count);
-        count
+        known.insert(id.clone(), Weight::default());
+        let own = catalog.0.get(id).filter(|_| id.0 == Kind::Middleware);
+        let mut sum = Weight { uses: 0, options: own.map_or(0, |it| options(&it.settings())) };
+        for member in catalog.references(id).iter().filter(|it| it.0 == Kind::Middleware) {
+            let below = weight(catalog, member, depth - 1, known);
+            sum = Weight { uses: sum.uses + 1 + below.uses, options: sum.options + below.options };
+        }
+        // The compiler builds no larger chain, and reports it.
+        if sum.uses > 10_000 {
+            sum = Weight { uses: 10_001, options: 0 };
+        }
+        known.insert(id.clone(), sum);
+        sum
     }
     let mut known = HashMap::new();
     let owners = catalog.0.keys().filter(|id| id.0 != Kind::Middleware);
-    owners.map(|id| below(catalog, id, 66, &mut known)).sum()
+    owners.map(|id| (id, weight(catalog, id, 66, &mut known))).collect()
 }
 
 /// The file before and after the change.
@@ -124,4 +153,5 @@ const REGEX_SIZE_MAX: usize = 2_000_000;
 /// Go's limit on nested counted repetitions.
 const REPEATS_MAX: usize = 1000;
 const UNICODE_CLASS_SIZE: usize = 800;
-const INSTANCES_MAX: usize = 50_000;
+const USES_MAX: usize = 20_000;
+const OPTIONS_MAX: usize = 4000;

@@ -101,6 +101,8 @@ impl<'a> Position<'a> {
                 return Some(format!("{}{HIDDEN}", &text[..name]));
             }
             Role::Secret => true,
+            // A string in place of a section may be the value of any option in it.
+            Role::None => self.options.is_some_and(|it| it.kind == Some(OptionKind::Section)),
             Role::FileOrContent => is_private_content(text),
             Role::Free => {
                 HASHES.iter().any(|hash| text.contains(hash))
@@ -133,7 +135,7 @@ fn is_secret_untyped(key: &str) -> bool {
 }
 
 /// Returns `false` only for file names, certificates and public keys.
-fn is_private_content(text: &str) -> bool {
+pub fn is_private_content(text: &str) -> bool {
     if text.trim_start().starts_with('{') {
         let keys = serde_json::from_str::<Value>(text).unwrap_or_default();
         // RFC 7518, section 6: `k` is a symmetric key and `d` a private one.
@@ -146,7 +148,8 @@ fn is_private_content(text: &str) -> bool {
         return !labels.all(is_public);
     }
     // A key without its armor, or a whole PEM file in base64.
-    text.contains('\n') || text.len() >= 64 && !text.contains(['.', '-', '_'])
+    text.contains('\n')
+        || text.len() >= 64 && !text.starts_with('/') && !text.contains(['.', '-', '_'])
 }
 
 const PUBLIC_LABELS: [&str; 4] = ["CERTIFICATE", "PUBLIC KEY", "RSA PUBLIC KEY", "X509 CRL"];

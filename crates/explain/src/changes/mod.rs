@@ -20,6 +20,7 @@ mod treatment;
 mod wording;
 
 use std::collections::{BTreeSet, HashMap};
+use std::time::Instant;
 
 use config::dynamic::Configuration;
 use config::static_config::StaticServersTransport;
@@ -47,10 +48,17 @@ pub struct Comparison {
     pub changes: Vec<Change>,
     /// Routers that are not the same, but no request was found that is answered differently.
     pub without_effect: BTreeSet<String>,
+    /// The deadline passed, so there may be further changes.
+    pub is_partial: bool,
 }
 
 /// Compares two configurations.
 pub fn compare(old: &Side<'_>, new: &Side<'_>) -> Comparison {
+    compare_until(old, new, None)
+}
+
+/// As [`compare`], but the search for requests stops at a deadline.
+pub fn compare_until(old: &Side<'_>, new: &Side<'_>, deadline: Option<Instant>) -> Comparison {
     let mut comparison = Comparison::default();
     let interner = Interner::default();
     let treatments = (Treatments::new(old, &interner), Treatments::new(new, &interner));
@@ -67,10 +75,12 @@ pub fn compare(old: &Side<'_>, new: &Side<'_>) -> Comparison {
         let secure = ((&before.secure, &now.secure), Some(&handshakes));
         for (indexes, handshakes) in [plain, secure] {
             let sites = (old.site, new.site);
-            let search = Search { sites, indexes, treatments: &treatments, doors, handshakes };
+            let search =
+                Search { sites, indexes, treatments: &treatments, doors, handshakes, deadline };
             let found = search.run();
             comparison.changes.extend(found.changes);
             comparison.without_effect.extend(found.without_effect);
+            comparison.is_partial |= found.is_partial;
             affected.extend(found.affected);
         }
     }

@@ -124,7 +124,8 @@ fn paths_of(entry: &Entry) -> Vec<Vec<u8>> {
         let inner: Vec<Vec<u8>> = index.entries().flat_map(paths_of).collect();
         let whole = paths.iter().filter(|path| !path.ends_with(b"/"));
         let whole = whole.flat_map(|path| inner.iter().map(move |rest| [&**path, rest].concat()));
-        let whole: Vec<Vec<u8>> = whole.collect();
+        let whole: Vec<Vec<u8>> =
+            whole.take(JOINED_PATHS_MAX.saturating_sub(inner.len())).collect();
         paths.extend(inner.into_iter().chain(whole));
     }
     paths
@@ -143,3 +144,6 @@ fn rules(entry: &Entry) -> Vec<&Rule> {
 fn host_of(name: &str) -> String {
     name.replacen('*', "any", 1)
 }
+
+/// Each level of routers multiplies the paths that are joined from a parent's and a child's.
+const JOINED_PATHS_MAX: usize = 4096;

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use routing::index::Entry;
 use routing::rule::Example;
@@ -32,6 +33,7 @@ pub(super) struct Search<'a> {
     pub(super) doors: Doors<'a>,
     /// `None`: the requests come without TLS.
     pub(super) handshakes: Option<&'a Handshakes<'a>>,
+    pub(super) deadline: Option<Instant>,
 }
 
 /// What a search comes to.
@@ -41,6 +43,7 @@ pub(super) struct Found {
     /// Changed routers of which a request was found, and the others.
     pub(super) affected: BTreeSet<String>,
     pub(super) without_effect: BTreeSet<String>,
+    pub(super) is_partial: bool,
 }
 
 /// The routers that take a request before and now.
@@ -72,10 +75,14 @@ impl Search<'_> {
         let neighbours = Neighbours::new(self.indexes);
         let mut known = BTreeMap::new();
         let mut budget = EXAMPLES_MAX;
-        for entry in changed {
+        'routers: for entry in changed {
             let mut left = EXAMPLES_OF_ROUTER_MAX.min(budget);
             let mut has_effect = false;
             for example in neighbours.examples(entry) {
+                if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
+                    found.is_partial = true;
+                    break 'routers;
+                }
                 if left == 0 {
                     break;
                 }

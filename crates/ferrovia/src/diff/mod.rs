@@ -162,7 +162,7 @@ fn as_json(comparison: &Comparison) -> String {
 
 /// What programs get.
 pub(crate) fn as_value(comparison: &Comparison) -> serde_json::Value {
-    let Comparison { changes, without_effect } = comparison;
+    let Comparison { changes, without_effect, .. } = comparison;
     json!({"changes": changes, "withoutEffect": without_effect})
 }
 

@@ -8,7 +8,7 @@ use crate::report::count;
 
 /// The text, without its last newline.
 pub(super) fn text(comparison: &Comparison) -> String {
-    let Comparison { changes, without_effect } = comparison;
+    let Comparison { changes, without_effect, .. } = comparison;
     let mut text = String::new();
     for kind in changes.chunk_by(|one, other| one.kind == other.kind) {
         of_kind(&mut text, kind);

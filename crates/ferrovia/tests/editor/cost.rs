@@ -67,6 +67,18 @@ fn nesting_is_limited_in_plain_files() {
     }
 }
 
+#[test]
+fn a_deep_router_tree_is_compared_in_bounded_memory() {
+    let stage = Stage::with_token(&[("r.yml", crate::SHOP)]);
+    let mut routers = levels(40, |parent| json!({"rule": "Path(`/`)", "parentRefs": [parent]}));
+    routers["n40"]["service"] = json!("s");
+    routers.insert("n0".to_owned(), json!({"rule": "Host(`big`)"}));
+    let file = json!({"http": {"routers": routers}});
+    let edit = json!({"changes": [{"file": "big.yml", "text": text(&file)}]});
+    let (status, answer) = stage.call("POST preview", TOKEN, &edit);
+    assert_eq!(status, 200, "{answer}");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn shared_services_within_the_limit_take_little_memory() {
@@ -97,7 +109,14 @@ fn oversized_edits_are_rejected_for_every_role() {
     let nested = put("routers/x", (0..100).fold(json!("\\"), |value, _| json!([value])));
     let regexes =
         put("middlewares/x", json!({"stripPrefixRegex": {"regex": vec!["\\pL{200}"; 100]}}));
+    let headers: Map<_, _> = (0..5000).map(|at| (format!("h{at}"), json!("a"))).collect();
+    let headers = [
+        put("middlewares/x", json!({"headers": {"customRequestHeaders": headers}})),
+        put("routers/mine/middlewares", json!(["x"])),
+    ];
     for user in ["ann", "kim"] {
+        let answer = call_as(&lab.stage, user, "POST preview", &json!({"changes": headers}));
+        lab.stage.refused(answer, (422, "too_large"), &before);
         for change in [&deep, &nested, &regexes] {
             let answer = call_as(&lab.stage, user, "POST preview", &json!({"changes": [change]}));
             lab.stage.refused(answer, (422, "too_large"), &before);

@@ -23,7 +23,8 @@ impl Error {
     /// Makes an error of an object as a whole.
     pub fn new(code: &'static str, message: impl Into<String>) -> Self {
         Self {
-            message: message.into(),
+            // Messages quote invalid values, and the API shows them.
+            message: config::redacted_url(&message.into()).into_owned(),
             code,
             field: Cow::Borrowed(""),
             name: String::new(),
