@@ -66,7 +66,7 @@ fn ordinary_requests_pass_and_attacks_do_not() {
     let example = page.split("```").find(|part| part.contains("path: /git")).expect("an example");
     let middleware = example.trim_start_matches("yaml\n").replace("/etc/ferrovia/crs", &folder);
     let file = format!(
-        "http:\n  middlewares:\n{middleware}  routers:\n    r: {{rule: 'PathPrefix(`/`)', service: s, middlewares: [shield]}}\n  \
+        "{middleware}  routers:\n    r: {{rule: 'PathPrefix(`/`)', service: s, middlewares: [shield]}}\n  \
          services:\n    s: {{loadBalancer: {{servers: [{{url: 'http://{}'}}]}}}}\n",
         server.address()
     );
