@@ -5,6 +5,7 @@
 //! what the editor's routers reach afterwards.
 
 mod allowlist;
+mod fan_out;
 mod written;
 
 use std::cell::OnceCell;
@@ -18,6 +19,7 @@ use provider::Update;
 use routing::rule::{Rule, Syntax};
 use routing::{provider_of, split_name};
 
+use self::fan_out::fan_out;
 pub(super) use self::written::check_written;
 use super::catalog::{Catalog, Id, Object, http_kind};
 use super::folder::hash;
@@ -112,6 +114,12 @@ impl<'a> Scope<'a> {
                 let before = self.old.reach([router.clone()]);
                 reached.iter().try_for_each(|id| self.check_use(id, &before))?;
                 self.check_secrets(new, (&before, &reached), &authored)?;
+                if fan_out(new, router) > FAN_OUT_MAX.max(fan_out(self.old, router)) {
+                    let name = named(router);
+                    return Err(deny(&format!(
+                        "let a request to {name} cause more than {FAN_OUT_MAX} upstream requests"
+                    )));
+                }
             }
         }
         Ok(authored)
@@ -301,5 +309,6 @@ pub(super) fn deny(what: &str) -> Refused {
 }
 
 const ONLY_HTTP: &str = "change anything but single HTTP routers, services and middlewares";
+const FAN_OUT_MAX: u64 = 200;
 /// Keeps an entry of the history small.
 const AUTHORED_MAX: usize = 1000;

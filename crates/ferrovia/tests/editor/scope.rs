@@ -234,6 +234,17 @@ fn a_secret_of_the_owner_goes_only_where_it_went() {
 }
 
 #[test]
+fn one_request_cannot_be_multiplied_without_limit() {
+    let lab = Lab::start();
+    let retry = || put("middlewares/x", json!({"retry": {"attempts": 20}}));
+    lab.denied(&[retry(), put("routers/mine/middlewares", json!(["x", "x"]))]);
+    let mirrors = vec![json!({"name": "mine", "percent": 100}); 300];
+    let mirroring = json!({"mirroring": {"service": "mine", "mirrors": mirrors}});
+    lab.denied(&[put("services/x", mirroring), put("routers/mine/service", json!("x"))]);
+    lab.allowed("kim", &[retry(), put("routers/mine/middlewares", json!(["x"]))]);
+}
+
+#[test]
 fn masks_of_other_secrets_are_not_filled_in() {
     let lab = Lab::start();
     let before = lab.stage.files();

@@ -1,0 +1,44 @@
+//! The number of upstream requests that one client request can cause. Nested retries, mirrors and failovers multiply it.
+
+use std::collections::HashMap;
+
+use config::decode_dynamic::Kind;
+
+use crate::editor::catalog::{Catalog, Id, Object};
+
+/// Returns an upper bound for a router.
+pub(super) fn fan_out(catalog: &Catalog, router: &Id) -> u64 {
+    factor(catalog, router, DEPTH_MAX, &mut HashMap::new())
+}
+
+fn factor(catalog: &Catalog, id: &Id, depth: usize, known: &mut HashMap<Id, u64>) -> u64 {
+    let Some(object) = catalog.0.get(id).filter(|_| depth > 0) else { return 1 };
+    if let Some(factor) = known.get(id) {
+        return *factor;
+    }
+    // The compiler rejects cycles.
+    known.insert(id.clone(), 1);
+    let (mut middlewares, mut sum, mut max) = (1_u64, 0_u64, 1);
+    for reference in catalog.references(id) {
+        let below = factor(catalog, &reference, depth - 1, known);
+        match reference.0 {
+            Kind::Middleware => middlewares = middlewares.saturating_mul(below),
+            _ => (sum, max) = (sum.saturating_add(below), max.max(below)),
+        }
+    }
+    let own = match object {
+        Object::Service(it) if it.mirroring.is_some() || it.failover.is_some() => sum.max(1),
+        // An error page is one more request.
+        Object::Middleware(it) => {
+            let attempts = it.retry.as_ref().and_then(|retry| u64::try_from(retry.attempts).ok());
+            attempts.unwrap_or(1).max(1).saturating_add(sum)
+        }
+        _ => max,
+    };
+    let factor = middlewares.saturating_mul(own);
+    known.insert(id.clone(), factor);
+    factor
+}
+
+/// The compiler builds nothing deeper.
+const DEPTH_MAX: usize = 66;
