@@ -1,0 +1,297 @@
+//! Certificates from a real authority. Its DNS server sends it to loopback for each name.
+
+use std::fs;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+use std::{io, thread};
+
+use serde_json::{Value, json};
+use testkit::browser::Browser;
+use testkit::client::{Connection, TlsOptions};
+use testkit::directory::Directory;
+use testkit::ports::ReservedPort;
+use testkit::proxy::Proxy;
+use testkit::wait::wait_for;
+
+use crate::authority::{Authority, LIMIT};
+use crate::responder::Responder;
+use crate::strict::StrictAuthority;
+
+#[test]
+fn each_challenge_brings_certificates() {
+    let Some(authority) = Authority::start("acme", 7_776_000, 0) else { return };
+    let names = [("a.example", "http"), ("b.example", "tls"), ("*.c.example", "dns")];
+    let mut proxy = authority.proxy(&names);
+    for name in ["a.example", "b.example", "www.c.example"] {
+        authority.wait_for(name, &mut proxy);
+    }
+    let stored = fs::read_to_string(authority.storage()).expect("acme.json");
+    let stored: Value = serde_json::from_str(&stored).expect("JSON");
+    for (name, resolver) in names {
+        assert_eq!(stored[resolver]["Certificates"][0]["domain"]["main"], name);
+        assert_eq!(stored[resolver]["Account"]["Email"], "admin@example.org");
+    }
+    let mode = fs::metadata(authority.storage()).expect("a file").permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+
+    // Another start orders nothing, also on a file of the first release, which did not store who issued a certificate.
+    proxy.stop().expect("an end");
+    let orders = authority.pebble.log().matches("/order-plz").count();
+    let mut older = stored.clone();
+    for (name, resolver) in names {
+        let certificate = older[resolver]["Certificates"][0].as_object_mut();
+        let issuer = certificate.expect("a certificate").remove("Authority");
+        assert!(issuer.is_some(), "the issuer of {name} is stored");
+    }
+    fs::write(authority.storage(), older.to_string()).expect("a written file");
+    let mut proxy = authority.proxy(&names);
+    for name in ["a.example", "b.example", "www.c.example"] {
+        authority.wait_for(name, &mut proxy);
+    }
+    assert_eq!(authority.pebble.log().matches("/order-plz").count(), orders);
+}
+
+#[test]
+fn an_order_goes_on_after_a_kill() {
+    let Some(authority) = Authority::start("acme-kill", 7_776_000, 2) else { return };
+    let mut proxy = authority.proxy(&[("a.example", "http")]);
+    let orders = authority.directory.0.join("ferrovia/data/orders/http");
+    let begun = wait_for("an order", LIMIT, || {
+        proxy.check_running()?;
+        let mut files = fs::read_dir(&orders).into_iter().flatten().flatten();
+        Ok(files.find(|file| file.path().extension().is_some_and(|it| it == "json")))
+    });
+    begun.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.log()));
+    proxy.signal("KILL").expect("a signal");
+    proxy.wait(LIMIT).expect("an end");
+    let mut proxy = authority.proxy(&[("a.example", "http")]);
+    authority.wait_for("a.example", &mut proxy);
+    assert_eq!(authority.pebble.log().matches("Added order").count(), 1);
+}
+
+#[test]
+fn certificates_are_renewed_in_time() {
+    let Some(authority) = Authority::start("acme-renewal", 9, 0) else { return };
+    let mut proxy = authority.proxy(&[("a.example", "tls")]);
+    let first = authority.wait_for("a.example", &mut proxy);
+    let renewed = wait_for("another certificate", LIMIT, || {
+        let shown = authority.shown("a.example");
+        anyhow::ensure!(shown.is_some(), "no certificate is shown meanwhile");
+        Ok(shown.filter(|shown| *shown != first))
+    });
+    renewed.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.log()));
+}
+
+#[test]
+fn a_refused_name_waits_and_says_why() {
+    let Some(authority) = Authority::start("acme-refused", 7_776_000, 0) else { return };
+    let mut proxy = authority.proxy(&[("refused.example", "http"), ("a.example", "http")]);
+    authority.wait_for("a.example", &mut proxy);
+    let orders = wait_for("a refusal", LIMIT, || {
+        let orders = authority.ask("/api/certificates/orders");
+        let is_settled = orders.as_array().is_some_and(|orders| {
+            orders.len() == 2 && orders.iter().all(|order| order["status"] != "ordering")
+        });
+        Ok(is_settled.then_some(orders))
+    });
+    let orders = orders.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.log()));
+    let refused = orders.as_array().into_iter().flatten().find(|it| it["status"] == "waiting");
+    let refused = refused.expect("one that was refused");
+    assert_eq!(refused["names"], json!(["refused.example"]));
+    let why = refused["why"].as_str().unwrap_or_default();
+    assert!(why.contains("refused.example"), "{why}");
+    // One order for each, and none again.
+    let log = authority.pebble.log();
+    assert_eq!(log.matches("/order-plz").count(), 2, "{log}");
+
+    if let Some(mut browser) = Browser::start() {
+        let api = authority.api.number();
+        browser.open(&format!("http://127.0.0.1:{api}/dashboard/#/certificates"));
+        browser.wait_for_text("Certificates that Ferrovia orders");
+        browser.wait_for_text("Next try");
+        browser.wait_for_text("Will be renewed on");
+    }
+}
+
+/// Passes connections on, as a router does whose owner has just opened a port.
+fn pass_on(from: SocketAddr, to: SocketAddr) {
+    let listener = TcpListener::bind(from).expect("the address is free");
+    let copy = |mut from: TcpStream, mut to: TcpStream| {
+        thread::spawn(move || {
+            let _ = io::copy(&mut from, &mut to);
+            let _ = to.shutdown(std::net::Shutdown::Write);
+        });
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let Ok(server) = TcpStream::connect(to) else { continue };
+            copy(client.try_clone().expect("a socket"), server.try_clone().expect("a socket"));
+            copy(server, client);
+        }
+    });
+}
+
+#[test]
+fn a_refused_name_is_ordered_as_soon_as_it_leads_here() {
+    let Some(authority) = Authority::start("acme-reach", 7_776_000, 0) else { return };
+    authority.lead_elsewhere("late.example");
+    let mut proxy = authority.proxy(&[("late.example", "http")]);
+    let refused = wait_for("a refusal", LIMIT, || {
+        proxy.check_running()?;
+        Ok(proxy.log().contains("no certificate for late.example").then_some(()))
+    });
+    refused.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.log()));
+    pass_on(authority.elsewhere(), ([127, 0, 0, 1], authority.web.number()).into());
+    authority.wait_for("late.example", &mut proxy);
+    assert!(proxy.log().contains("late.example leads here now"), "{}", proxy.log());
+}
+
+#[test]
+fn clients_get_what_the_authority_says_about_a_certificate() {
+    let directory = Directory::create("ocsp").expect("a folder");
+    let Some(responder) = Responder::start(&directory.0) else { return };
+    let port = ReservedPort::claim().expect("a free port");
+    let configuration = json!({
+        "entryPoints": {"websecure": {"address": format!("127.0.0.1:{}", port.number())}},
+        "providers": {"file": {"filename": "dynamic.yml"}},
+        "ocsp": {"responderOverrides": {crate::responder::NAMED: responder.url()}},
+    });
+    let pair = json!({"certFile": "shop.crt", "keyFile": "shop.key"});
+    fs::write(directory.0.join("static.yml"), configuration.to_string()).expect("a file");
+    fs::write(
+        directory.0.join("dynamic.yml"),
+        json!({"tls": {"certificates": [pair]}}).to_string(),
+    )
+    .expect("a file");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+    let mut proxy =
+        Proxy::run(command.arg("--configFile=static.yml"), &directory.0).expect("a proxy");
+    let wait = |proxy: &mut Proxy, expected: &str| {
+        let found = wait_for(expected, LIMIT, || {
+            proxy.check_running()?;
+            let mut client = Command::new("openssl");
+            client.args(["s_client", "-status", "-servername", "shop.example", "-connect"]);
+            client.arg(format!("127.0.0.1:{}", port.number())).stdin(Stdio::null());
+            let output = client.output()?.stdout;
+            Ok(String::from_utf8_lossy(&output).contains(expected).then_some(()))
+        });
+        found.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.log()));
+    };
+    wait(&mut proxy, "Cert Status: good");
+    responder.revoke();
+    proxy.signal("HUP").expect("a signal");
+    wait(&mut proxy, "Cert Status: revoked");
+    assert!(proxy.log().contains("shop.example is revoked"), "{}", proxy.log());
+}
+
+#[test]
+fn an_authority_gets_its_way() {
+    let Some(_) = testkit::require("openssl") else { return };
+    let directory = Directory::create("strict").expect("a folder");
+    let authority = StrictAuthority::start(&directory.0);
+    let port = ReservedPort::claim().expect("a free port");
+    let acme = json!({
+        "caServer": format!("http://{}/directory", authority.address),
+        "storage": "acme.json",
+        "keyType": "EC256",
+        "profile": "short",
+        "preferredChain": "Old",
+        "eab": {"kid": "kid-1", "hmacEncoded": "c2VjcmV0"},
+        "tlsChallenge": {},
+    });
+    let configuration = json!({
+        "entryPoints": {"websecure": {"address": format!("127.0.0.1:{}", port.number())}},
+        "providers": {"file": {"filename": "dynamic.yml"}},
+        "certificatesResolvers": {"le": {"acme": acme}},
+        "dataDir": "data",
+    });
+    let router = json!({
+        "rule": "Host(`a.example`)", "service": "noop@internal", "tls": {"certResolver": "le"},
+    });
+    let write = |name: &str, value: &Value| {
+        fs::write(directory.0.join(name), value.to_string()).expect("a file");
+    };
+    write("static.yml", &configuration);
+    write("dynamic.yml", &json!({"http": {"routers": {"a": router}}}));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+    let mut proxy =
+        Proxy::run(command.arg("--configFile=static.yml"), &directory.0).expect("a proxy");
+    // The second certificate takes the place of the first, which the authority wants renewed.
+    let renewed = wait_for("a renewal", LIMIT, || {
+        proxy.check_running()?;
+        let is_done = proxy.log().matches("got the certificate").count() == 2;
+        Ok((is_done && authority.seen("/renewal").len() == 2).then_some(()))
+    });
+    renewed.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.log()));
+
+    let orders = authority.seen("/new");
+    let [(refused, ..), (first, _, order), (_, _, renewal)] = &orders[..] else {
+        panic!("{orders:?}");
+    };
+    assert!(first.duration_since(*refused).as_secs() >= 8, "{orders:?}");
+    assert_eq!((&order["profile"], &order["replaces"]), (&json!("short"), &Value::Null));
+    let id = authority.seen("/renewal")[0].1.replace("/renewal/", "");
+    assert_eq!(renewal["replaces"], id.as_str());
+    let (_, _, account) = &authority.seen("/account")[0];
+    assert!(account["externalAccountBinding"]["signature"].is_string(), "{account}");
+    let chosen = authority.seen("/certificate/2/other").len();
+    assert_eq!(chosen, 1, "the chain below the preferred root");
+}
+
+#[test]
+fn certificates_on_demand_are_renewed_when_the_authority_wants_it() {
+    let Some(_) = testkit::require("openssl") else { return };
+    let directory = Directory::create("strict-on-demand").expect("a folder");
+    let authority = StrictAuthority::start(&directory.0);
+    let [port, nobody] = [(); 2].map(|()| ReservedPort::claim().expect("a free port"));
+    let acme = json!({
+        "caServer": format!("http://{}/directory", authority.address),
+        "storage": "customers/",
+        "keyType": "EC256",
+        "eab": {"kid": "kid-1", "hmacEncoded": "c2VjcmV0"},
+        "tlsChallenge": {},
+        "onDemand": {"names": ["a.example"]},
+    });
+    let address = SocketAddr::from(([127, 0, 0, 1], port.number()));
+    let configuration = json!({
+        "entryPoints": {"websecure": {"address": address.to_string()}},
+        "providers": {"file": {"filename": "dynamic.yml"}},
+        "certificatesResolvers": {"le": {"acme": acme}},
+        "hostResolver": {"resolvConfig": "resolv.conf"},
+        "dataDir": "data",
+    });
+    let router = json!({
+        "rule": "PathPrefix(`/`)", "service": "noop@internal", "tls": {"certResolver": "le"},
+    });
+    let write = |name: &str, text: String| fs::write(directory.0.join(name), text).expect("a file");
+    write("static.yml", configuration.to_string());
+    write("dynamic.yml", json!({"http": {"routers": {"a": router}}}).to_string());
+    write("resolv.conf", format!("nameserver 127.0.0.1:{}\n", nobody.number()));
+    let start = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+        Proxy::run(command.arg("--configFile=static.yml"), &directory.0).expect("a proxy")
+    };
+    let await_certificate = |proxy: &mut Proxy, is_visited: bool| {
+        let found = wait_for("a certificate", LIMIT, || {
+            proxy.check_running()?;
+            if is_visited {
+                let options =
+                    TlsOptions { sni: Some("a.example".to_owned()), ..TlsOptions::default() };
+                let _ = Connection::tls(address, &options);
+            }
+            Ok(proxy.log().contains("got the certificate").then_some(()))
+        });
+        found.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.log()));
+    };
+    let mut proxy = start();
+    await_certificate(&mut proxy, true);
+    proxy.stop().expect("an end");
+    assert_eq!(authority.seen("/renewal").len(), 0);
+    // Nobody comes for it any more: it has two thirds of its life before it, but the authority wants it renewed.
+    let mut proxy = start();
+    await_certificate(&mut proxy, false);
+    let id = authority.seen("/renewal")[0].1.replace("/renewal/", "");
+    let orders = authority.seen("/new");
+    assert_eq!(orders.last().expect("an order").2["replaces"], id.as_str());
+}

@@ -1,0 +1,369 @@
+//! The check for browsers, as browsers, programs and scrapers meet it.
+
+mod chromium;
+mod signed;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use serde_json::{Value, json};
+use testkit::client::{Connection, Response, status};
+use testkit::upstream::{Action, Log, Reply, Upstream, UpstreamSpec};
+use testkit::websocket;
+
+use crate::site::{Directory, Setup, Site, eventually};
+
+/// A site behind a check.
+struct Checked {
+    site: Site,
+    log: PathBuf,
+    received: Log,
+    _app: Upstream,
+}
+
+const SECRET: &str = "a secret of the tests";
+const FIREFOX: &str = "User-Agent: Mozilla/5.0 (X11; Linux x86_64; rv:150.0) Gecko/20100101 Firefox/150.0\r\n\
+                       Accept: text/html,application/xhtml+xml\r\n";
+
+impl Checked {
+    /// `options`: those of `browserCheck`. `before`: names of middlewares before it, which `more` has as members of JSON.
+    fn start(options: &Value, before: &str, more: &str) -> Self {
+        Self::start_in(Directory::create(), "", options, before, more)
+    }
+
+    /// The same with authorities in the place of the system's.
+    fn start_trusting(authorities: &Path, options: &Value) -> Self {
+        Self::start_as(Directory::create(), "", options, ["", ""], Some(authorities))
+    }
+
+    fn start_in(
+        directory: Directory,
+        sections: &str,
+        options: &Value,
+        before: &str,
+        more: &str,
+    ) -> Self {
+        Self::start_as(directory, sections, options, [before, more], None)
+    }
+
+    fn start_as(
+        directory: Directory,
+        sections: &str,
+        options: &Value,
+        [before, more]: [&str; 2],
+        authorities: Option<&Path>,
+    ) -> Self {
+        let received = Log::default();
+        let reply = vec![
+            Reply { path: Some("/robots.txt".into()), status: Some(404), ..Reply::default() },
+            // Browsers ask for it when they like.
+            Reply { path: Some("/favicon.ico".into()), quiet: true, ..Reply::default() },
+            Reply {
+                headers: vec!["Content-Type: text/html".into(), "Cache-Control: max-age=60".into()],
+                body: Some("<title>App</title><p>the application".into()),
+                ..Reply::default()
+            },
+        ];
+        let spec = UpstreamSpec { name: "app".to_owned(), reply, ..UpstreamSpec::default() };
+        let app = Upstream::plain(spec, &received).expect("an upstream");
+        let log = directory.path().join("access.log");
+        let sections =
+            format!("accessLog: {{filePath: '{}', format: json}}\n{sections}", log.display());
+        let file = format!(
+            "{{http: {{routers: {{r: {{rule: 'PathPrefix(`/`)', service: app, middlewares: [{before}humans]}}}}, \
+             middlewares: {{humans: {{browserCheck: {options}}}{more}}}, services: {{\
+             app: {{loadBalancer: {{servers: [{{url: 'http://{}'}}]}}}}}}}}}}",
+            app.address(),
+        );
+        let files = &[("r.yml", &*file)];
+        let setup =
+            Setup { directory, sections: &sections, files, authorities, ..Setup::default() };
+        let site = Site::start_with(setup);
+        Self { site, log, received, _app: app }
+    }
+
+    fn ask(&self, method: &str, target: &str, fields: &str) -> Response {
+        let mut connection = Connection::plain(self.site.web()).expect("a connection");
+        let request = format!("{method} {target} HTTP/1.1\r\nHost: a.test\r\n{fields}\r\n");
+        connection.send(request.as_bytes());
+        connection.response(method, b"", b"")
+    }
+
+    /// What servers got since the last call: path and query of each request.
+    fn served(&self, count: usize) -> Vec<String> {
+        let received = self.received.take(count, Duration::from_secs(10));
+        received.iter().map(|request| request.path().to_owned()).collect()
+    }
+
+    /// `BrowserCheck` and `Reason` of requests with a status, in the order in which they ended.
+    fn logged(&self, count: usize) -> Vec<(String, String)> {
+        let lines = || fs::read_to_string(&self.log).unwrap_or_default();
+        eventually("all requests are in the log", || lines().lines().count() >= count);
+        let word = |line: &Value, name: &str| line[name].as_str().unwrap_or_default().to_owned();
+        let lines = lines();
+        let lines = lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+        lines.map(|line| (word(&line, "BrowserCheck"), word(&line, "Reason"))).collect()
+    }
+}
+
+fn options(more: &Value) -> Value {
+    let mut options = json!({"when": "always", "effort": 1, "secret": SECRET});
+    let all = options.as_object_mut().expect("an object");
+    all.extend(more.as_object().expect("an object").clone());
+    options
+}
+
+fn code(response: &Response) -> &str {
+    response.head.as_ref().map_or("", status)
+}
+
+fn field<'a>(response: &'a Response, name: &str) -> &'a str {
+    response.head.as_ref().and_then(|head| head.field(name)).unwrap_or_default()
+}
+
+/// Computes what a browser would: the answer to the question of a page.
+fn answer(page: &Response) -> String {
+    let text = String::from_utf8_lossy(&page.body.bytes);
+    let question = text.split_once("name=\"ferrovia-check\" content=\"");
+    let question = question.and_then(|(_, rest)| rest.split('"').next()).expect("a question");
+    let (seed, effort) = question.split_once(' ').expect("a seed and an effort");
+    let zeros = "0".repeat(effort.parse().expect("a number"));
+    let is_answer = |number: &u64| {
+        let hash = digest(&SHA256, format!("{seed}{number}").as_bytes());
+        let hash: String = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        hash.starts_with(&zeros)
+    };
+    format!("{seed}.{}", (0..).find(is_answer).expect("a number"))
+}
+
+/// The cookie that a browser sends after an answer.
+fn cookie(response: &Response) -> String {
+    let cookie = field(response, "Set-Cookie").split(';').next().unwrap_or_default();
+    format!("{FIREFOX}Cookie: {cookie}\r\n")
+}
+
+#[test]
+fn any_node_takes_the_answer_to_another_ones_page() {
+    let [one, other] = [(); 2].map(|()| Checked::start(&options(&json!({})), "", ""));
+    for number in 0..20 {
+        let (asked, told) = if number % 2 == 0 { (&one, &other) } else { (&other, &one) };
+        let page = asked.ask("GET", &format!("/wiki?n={number}"), FIREFOX);
+        assert_eq!((code(&page), field(&page, "Cache-Control")), ("200", "no-store"));
+        let target = format!("/wiki?n={number}&ferrovia_check={}", answer(&page));
+        let passed = told.ask("GET", &target, FIREFOX);
+        assert_eq!(code(&passed), "303");
+        assert_eq!(field(&passed, "Location"), format!("/wiki?n={number}"));
+        let app = asked.ask("GET", "/wiki", &cookie(&passed));
+        assert!(String::from_utf8_lossy(&app.body.bytes).contains("the application"));
+        assert_eq!(asked.served(1), ["/wiki"]);
+    }
+    let logged = one.logged(30);
+    let has = |word: &str, reason: &str| logged.contains(&(word.to_owned(), reason.to_owned()));
+    assert!(has("page", "browser_check") && has("solved", "browser_check") && has("pass", ""));
+}
+
+#[test]
+fn a_restart_forgets_nobody() {
+    let data = Directory::create();
+    let sections = format!("dataDir: {}\n", data.path().display());
+    let start = || {
+        let options = json!({"when": "always", "effort": 1});
+        Checked::start_in(Directory::create(), &sections, &options, "", "")
+    };
+    let before = start();
+    let secret = data.path().join("sessions");
+    eventually("the secret is stored", || {
+        fs::read_dir(&secret).is_ok_and(|mut files| files.next().is_some_and(|it| it.is_ok()))
+    });
+    let (page, other) = (before.ask("GET", "/", FIREFOX), before.ask("GET", "/", FIREFOX));
+    let passed = before.ask("GET", &format!("/?ferrovia_check={}", answer(&page)), FIREFOX);
+    drop(before);
+    let after = start();
+    let app = after.ask("GET", "/", &cookie(&passed));
+    assert!(String::from_utf8_lossy(&app.body.bytes).contains("the application"));
+    let passed = after.ask("GET", &format!("/?ferrovia_check={}", answer(&other)), FIREFOX);
+    assert_eq!(code(&passed), "303");
+}
+
+#[test]
+fn nobody_gets_by_without_an_answer_of_ones_own() {
+    let site = Checked::start(&options(&json!({"without": ["/api/"]})), "", "");
+    let weak = Checked::start(&options(&json!({"effort": 2})), "", "");
+    let page = site.ask("GET", "/", FIREFOX);
+    let good = answer(&page);
+    for target in [
+        format!("/?ferrovia_check={good}0x"),
+        format!("/?ferrovia_check={}", good.split('.').next().expect("a seed")),
+        "/?ferrovia_check=1.1".to_owned(),
+        "/api/../secret".to_owned(),
+        "/x%2Fapi/".to_owned(),
+        "/API/".to_owned(),
+        "/api".to_owned(),
+    ] {
+        let page = site.ask("GET", &target, FIREFOX);
+        let text = String::from_utf8_lossy(&page.body.bytes).into_owned();
+        assert!(!text.contains("the application"), "{target}: {text}");
+        assert_eq!(field(&page, "Set-Cookie"), "", "{target}");
+    }
+    // An answer or a pass of less effort does not count, nor does one for another host.
+    let passed = site.ask("GET", &format!("/?ferrovia_check={good}"), FIREFOX);
+    let target = format!("/?ferrovia_check={good}");
+    for (fields, target) in [(cookie(&passed), "/"), (FIREFOX.to_owned(), &*target)] {
+        assert_eq!(field(&weak.ask("GET", target, &fields), "Vary"), "Cookie");
+    }
+    let mut connection = Connection::plain(site.site.web()).expect("a connection");
+    let elsewhere = format!("GET / HTTP/1.1\r\nHost: b.test\r\n{}\r\n", cookie(&passed));
+    connection.send(elsewhere.as_bytes());
+    assert_eq!(field(&connection.response("GET", b"", b""), "Vary"), "Cookie");
+    assert_eq!(site.served(0), [""; 0]);
+}
+
+#[test]
+fn the_way_on_is_never_another_host() {
+    let site = Checked::start(&options(&json!({})), "", "");
+    for (target, expected) in [
+        ("//evil.example/x?", "/evil.example/x"),
+        ("/%2Fevil.example?", "/%2Fevil.example"),
+        ("/\\evil.example?", "/%5Cevil.example"),
+        ("/a?next=//evil.example&", "/a?next=//evil.example"),
+        ("http://evil.example/a?", "/a"),
+    ] {
+        let page = site.ask("GET", target.trim_end_matches(['?', '&']), FIREFOX);
+        let passed = site.ask("GET", &format!("{target}ferrovia_check={}", answer(&page)), FIREFOX);
+        assert_eq!((code(&passed), field(&passed, "Location")), ("303", expected), "{target}");
+    }
+}
+
+#[test]
+fn programs_uploads_and_websockets_never_see_the_page() {
+    let site = Checked::start(&options(&json!({"refuse": ["ai-training"]})), "", "");
+    for (method, target, fields) in [
+        (
+            "GET",
+            "/a.git/info/refs?service=git-upload-pack",
+            "User-Agent: git/2.50.1\r\nAccept: */*\r\n",
+        ),
+        ("POST", "/a.git/git-upload-pack", "User-Agent: git/2.50.1\r\nContent-Length: 0\r\n"),
+        ("GET", "/", "User-Agent: curl/8.15.0\r\nAccept: */*\r\n"),
+        ("GET", "/dists/stable/InRelease", "User-Agent: Debian APT-HTTP/1.3 (3.0.3)\r\n"),
+        ("GET", "/v2/", "User-Agent: docker/28.3.2 go/go1.24.5\r\n"),
+        ("GET", "/news.atom", "User-Agent: Miniflux/2.2.11\r\nAccept: application/atom+xml\r\n"),
+        (
+            "PROPFIND",
+            "/calendars/ann/",
+            "User-Agent: Mozilla/5.0 Thunderbird/140.0\r\nDepth: 1\r\n",
+        ),
+        ("PUT", "/upload", "User-Agent: Mozilla/5.0\r\nContent-Length: 0\r\n"),
+        ("GET", "/film.mp4", "User-Agent: Mozilla/5.0\r\nSec-Fetch-Dest: video\r\n"),
+    ] {
+        let response = site.ask(method, target, fields);
+        assert_eq!((code(&response), field(&response, "X-Robots-Tag")), ("200", ""), "{target}");
+        assert_eq!(site.served(1), [target]);
+    }
+    let gptbot = "User-Agent: Mozilla/5.0 (compatible; GPTBot/1.2)\r\n";
+    assert_eq!(code(&site.ask("GET", "/", gptbot)), "403");
+    let robots = site.ask("GET", "/robots.txt", gptbot);
+    assert!(String::from_utf8_lossy(&robots.body.bytes).contains("User-agent: GPTBot\n"));
+    assert_eq!(code(&robots), "200");
+}
+
+#[test]
+fn websockets_pass() {
+    let echo = websocket::start_echo().expect("a server");
+    let file = format!(
+        "{{http: {{routers: {{r: {{rule: 'PathPrefix(`/`)', service: s, middlewares: [humans]}}}}, \
+         middlewares: {{humans: {{browserCheck: {{when: always}}}}}}, \
+         services: {{s: {{loadBalancer: {{servers: [{{url: 'http://{echo}'}}]}}}}}}}}}}"
+    );
+    let site = Site::start(&file);
+    let mut browser = Connection::plain(site.web()).expect("a connection");
+    let handshake = "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+                     Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
+    browser.send(format!("{handshake}{FIREFOX}\r\n").as_bytes());
+    assert_eq!(code(&browser.response("GET", b"", b"")), "101");
+}
+
+#[test]
+fn caches_and_headers_do_not_change_what_the_page_is() {
+    let more = ", cache: {httpCache: {defaultTtl: 1h}}, policy: {headers: {contentSecurityPolicy: \"default-src 'self'\", \
+                customResponseHeaders: {Cache-Control: 'public, max-age=600'}}}";
+    let site = Checked::start(&options(&json!({})), "cache, policy, ", more);
+    for path in ["/one", "/two"] {
+        let page = site.ask("GET", path, FIREFOX);
+        assert_eq!(field(&page, "Cache-Control"), "no-store");
+        assert_eq!(field(&page, "Content-Security-Policy"), "");
+        assert!(!answer(&page).is_empty());
+        // Whoever need not be checked does not get what another one got.
+        let app = site.ask("GET", path, "User-Agent: curl/8\r\n");
+        assert!(String::from_utf8_lossy(&app.body.bytes).contains("the application"));
+        assert_eq!(field(&app, "Cache-Control"), "public, max-age=600");
+    }
+    let head = site.ask("HEAD", "/three", FIREFOX);
+    assert_eq!((code(&head), field(&head, "Vary")), ("200", "Cookie"));
+    assert!(field(&head, "Content-Length").parse::<usize>().is_ok_and(|length| length > 1000));
+}
+
+#[test]
+fn a_report_says_whom_it_would_check() {
+    let report = json!({"when": "report", "busy": {"requests": 1}, "secret": SECRET});
+    let site = Checked::start(&report, "", "");
+    for _ in 0..3 {
+        let app = site.ask("GET", "/", FIREFOX);
+        assert!(String::from_utf8_lossy(&app.body.bytes).contains("the application"));
+    }
+    let words: Vec<String> = site.logged(3).into_iter().map(|(word, _)| word).collect();
+    assert_eq!(words, ["quiet", "would_page", "would_page"]);
+}
+
+#[test]
+fn a_service_at_its_limit_has_all_networks_checked() {
+    let received = Log::default();
+    let slow = Reply { action: Some(Action::Stall), ..Reply::default() };
+    let reply = vec![Reply { path: Some("/slow".into()), ..slow }, Reply::default()];
+    let spec = UpstreamSpec { name: "app".to_owned(), reply, ..UpstreamSpec::default() };
+    let app = Upstream::plain(spec, &received).expect("an upstream");
+    let file = format!(
+        "{{http: {{routers: {{r: {{rule: 'PathPrefix(`/`)', service: s, middlewares: [humans]}}}}, \
+         middlewares: {{humans: {{browserCheck: {{load: 0.5}}}}}}, services: {{\
+         s: {{loadBalancer: {{servers: [{{url: 'http://{}', maxConnections: 2}}]}}}}}}}}}}",
+        app.address()
+    );
+    let site = Site::start(&file);
+    let ask = |path: &str| {
+        let mut connection = Connection::plain(site.web()).expect("a connection");
+        let request = format!("GET {path} HTTP/1.1\r\nHost: a.test\r\n{FIREFOX}\r\n");
+        connection.send(request.as_bytes());
+        connection
+    };
+    assert_eq!(ask("/").response("GET", b"", b"").body.bytes, b"app");
+    let _waiting = ask("/slow");
+    received.wait(2, Duration::from_secs(10));
+    assert!(!answer(&ask("/").response("GET", b"", b"")).is_empty());
+}
+
+#[test]
+fn an_explanation_says_why() {
+    let site = Checked::start(&options(&json!({})), "", "");
+    let explain = |fields: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+        let api = format!("http://{}", site.site.api());
+        command.args(["explain", "http://a.test/", "--url", &api]).args(fields).env_clear();
+        String::from_utf8(command.output().expect("it runs").stdout).expect("text")
+    };
+    let told = explain(&["--header", "User-Agent: Mozilla/5.0"]);
+    assert!(told.contains("has the browser prove that it is one"), "{told}");
+    assert!(told.contains("browser_check"), "{told}");
+    let told = explain(&[]);
+    assert!(told.contains("does not check programs"), "{told}");
+}
+
+#[test]
+fn a_worker_with_much_to_do_has_all_networks_checked() {
+    let load = json!({"when": "busy", "load": 0.001, "busy": {"requests": 1_000_000}});
+    let site = Checked::start(&options(&load), "", "");
+    // Asking is what there is to do.
+    eventually("somebody is checked", || field(&site.ask("GET", "/", FIREFOX), "Vary") == "Cookie");
+}

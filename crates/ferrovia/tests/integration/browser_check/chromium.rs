@@ -1,0 +1,80 @@
+//! The check in a real browser.
+
+use serde_json::json;
+use testkit::browser::Browser;
+
+use crate::browser_check::{Checked, FIREFOX, answer, options};
+
+/// Where the browser is, without its host.
+fn address(browser: &mut Browser) -> String {
+    let address = browser.evaluate("location.pathname + location.search + location.hash");
+    address.as_str().expect("text").to_owned()
+}
+
+#[test]
+fn a_browser_comes_to_the_page_that_it_asked_for() {
+    let Some(mut browser) = Browser::start() else { return };
+    let more = ", strip: {stripPrefix: {prefixes: [/forge]}}, \
+                policy: {headers: {contentSecurityPolicy: \"default-src 'self'\"}}";
+    let site = Checked::start(&options(&json!({"effort": 4})), "policy, strip, ", more);
+    browser.resize(390, 844);
+    browser.open(&format!("http://{}/forge/wiki?a=b&c=%20d#part", site.site.web()));
+    browser.wait_for_page("the application");
+    assert_eq!(address(&mut browser), "/forge/wiki?a=b&c=%20d#part");
+    assert_eq!(site.served(1)[0], "/wiki?a=b&c=%20d");
+    // It is not asked again.
+    browser.open(&format!("http://{}/forge", site.site.web()));
+    browser.wait_for_page("the application");
+    assert_eq!(browser.complaints(), [""; 0]);
+    let words: Vec<String> = site.logged(4).into_iter().map(|(word, _)| word).collect();
+    assert_eq!(words[..4], ["page", "solved", "pass", "pass"]);
+}
+
+#[test]
+fn a_browser_without_scripts_waits() {
+    let Some(mut browser) = Browser::start() else { return };
+    let site = Checked::start(&options(&json!({"effort": 6})), "", "");
+    browser.call("Emulation.setScriptExecutionDisabled", json!({"value": true}));
+    browser.open(&format!("http://{}/wiki?a=%22b", site.site.web()));
+    browser.wait_for_page("the application");
+    assert_eq!(address(&mut browser), "/wiki?a=%22b");
+    let words: Vec<String> = site.logged(3).into_iter().map(|(word, _)| word).collect();
+    assert_eq!(words[..3], ["page", "waited", "pass"]);
+}
+
+#[test]
+fn a_browser_without_cookies_passes_each_time() {
+    let Some(mut browser) = Browser::start() else { return };
+    // What a browser does not get, it cannot keep.
+    let more = ", none: {headers: {customResponseHeaders: {Set-Cookie: ''}}}";
+    let site = Checked::start(&options(&json!({})), "none, ", more);
+    for path in ["/one?x", "/two"] {
+        browser.open(&format!("http://{}{path}", site.site.web()));
+        browser.wait_for_page("the application");
+        assert_eq!(site.served(1)[0], path);
+    }
+    assert!(address(&mut browser).ends_with(".once"));
+}
+
+#[test]
+fn the_dashboard_sums_up() {
+    let Some(mut browser) = Browser::start() else { return };
+    let site = Checked::start(&options(&json!({"refuse": ["SomeBot"]})), "", "");
+    let page = site.ask("GET", "/", FIREFOX);
+    site.ask("GET", "/", FIREFOX);
+    site.ask("GET", "/", "User-Agent: SomeBot\r\n");
+    let api = site.site.api();
+    let shown = format!("http://{api}/dashboard/#/http/middlewares/humans%40file");
+    browser.open(&shown);
+    browser.wait_for_text(
+        "put a middleware before this one: denyip: {ipDenyList: [\"127.0.0.0/24\"]}",
+    );
+    // Nobody blocks a network that people are in.
+    site.ask("GET", &format!("/?ferrovia_check={}", answer(&page)), FIREFOX);
+    browser.open("about:blank");
+    browser.open(&shown);
+    browser.wait_for_text("1 browser passed · 2 requests got the page, 1 without an answer (50%)");
+    browser.wait_for_text("1 refused");
+    assert_eq!(browser.evaluate("document.body.innerText.includes('ipDenyList')"), false);
+    assert_eq!(browser.complaints(), [""; 0]);
+}

@@ -1,0 +1,307 @@
+//! Nodes that have their configuration from others, and commands that run when a node starts and ends.
+
+mod nodes;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use testkit::certificates::Certificates;
+use testkit::client::{Connection, TlsOptions};
+use testkit::directory::Directory;
+use testkit::ports::ReservedPort;
+use testkit::proxy::Proxy;
+use testkit::wait::wait_for;
+
+use crate::site::get;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Runs Ferrovia, or one of its commands, in a folder with a `static.yml`.
+fn command(folder: &Path, words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+    command.args(words).arg("--configFile=static.yml").current_dir(folder);
+    command
+}
+
+fn said(folder: &Path, words: &[&str]) -> String {
+    let output = command(folder, words).output().expect("the command runs");
+    let (good, bad) = (output.stdout, output.stderr);
+    String::from_utf8_lossy(&[good, bad].concat()).into_owned()
+}
+
+fn write(folder: &Path, name: &str, value: &Value) {
+    fs::create_dir_all(folder).expect("a folder");
+    fs::write(folder.join(name), value.to_string()).expect("a file");
+}
+
+fn address(port: &ReservedPort) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], port.number()))
+}
+
+/// The status of an answer, with a login if there is one.
+fn status(port: &ReservedPort, host: &str, login: &str) -> Option<u16> {
+    let mut connection = Connection::plain(address(port)).ok()?;
+    let login = match login {
+        "" => String::new(),
+        login => format!("Authorization: {login}\r\n"),
+    };
+    connection.send(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{login}\r\n").as_bytes());
+    connection.answer().ok().map(|answer| answer.status)
+}
+
+#[test]
+fn a_data_node_serves_what_control_nodes_have() {
+    let directory = Directory::create("data-nodes").expect("a folder");
+    let (control, data) = (directory.0.join("control"), directory.0.join("data"));
+    let claim = || ReservedPort::claim().expect("a free port");
+    let [peer, web, secure, api, orders] = [claim(), claim(), claim(), claim(), claim()];
+    fs::create_dir_all(&control).expect("a folder");
+    fs::create_dir_all(&data).expect("a folder");
+    fs::write(directory.0.join("secret"), "0123456789abcdef0123456789abcdef\n").expect("a file");
+
+    // Files that only the control node has, by relative paths.
+    let mut certificates = Certificates::new(&control);
+    certificates.issue("shop.test").expect("a certificate");
+    fs::write(control.join("users"), "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n").expect("a file");
+    fs::write(control.join("key"), "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n").expect("a file");
+    fs::write(control.join("secret"), "what the provider knows\n").expect("a file");
+    fs::write(control.join("closed.html"), "closed").expect("a file");
+    fs::write(control.join("trigger"), "").expect("a file");
+    fs::create_dir_all(control.join("crs/rules")).expect("a folder");
+    fs::write(control.join("crs/crs-setup.conf"), "SecAction \"id:1,pass,nolog\"").expect("a file");
+    let rule = |word: &str| {
+        let rule =
+            format!("SecRule ARGS \"@pmFromFile words.data\" \"id:2,phase:2,deny\"\n# {word}");
+        fs::write(control.join("crs/rules/a.conf"), rule).expect("a file");
+        fs::write(control.join("crs/rules/words.data"), word).expect("a file");
+    };
+    rule("attack");
+    let cluster = |more: Value| {
+        let mut cluster = json!({"peers": [address(&peer).to_string()]});
+        cluster.as_object_mut().expect("a map").extend(more.as_object().cloned().expect("a map"));
+        cluster
+    };
+    write(
+        &control,
+        "static.yml",
+        &json!({
+            "entryPoints": {
+                "web": {"address": "127.0.0.1:0"},
+                "traefik": {"address": address(&orders).to_string()},
+            },
+            "api": {"insecure": true, "token": "0123456789abcdef0123"},
+            "providers": {"file": {"filename": "dynamic.yml"}, "providersThrottleDuration": "1ms"},
+            "dataDir": "state",
+            "cluster": cluster(json!({
+                "secretFile": "../secret", "address": address(&peer).to_string(), "nodeName": "c1",
+            })),
+        }),
+    );
+    let dynamic = |path: &str| {
+        let router = |rule: &str, more: Value| {
+            let mut router = json!({"rule": rule, "service": "noop@internal"});
+            router.as_object_mut().expect("a map").extend(more.as_object().cloned().expect("one"));
+            router
+        };
+        json!({
+            "http": {
+                "routers": {
+                    "shop": router("Host(`shop.test`)", json!({"middlewares": ["staff"]})),
+                    "secure": router("Host(`shop.test`)", json!({"tls": {}})),
+                    "more": router(&format!("Host(`{path}.test`)"), json!({})),
+                    "app": router("Host(`app.test`)", json!({"service": "app"})),
+                    "key": router("Host(`key.test`)", json!({"middlewares": ["key"]})),
+                    "login": router("Host(`login.test`)", json!({"middlewares": ["login"]})),
+                    "closed": router("Host(`closed.test`)", json!({"middlewares": ["closed"]})),
+                    "guarded": router("Host(`guarded.test`)", json!({"middlewares": ["shield"]})),
+                },
+                "middlewares": {
+                    "staff": {"basicAuth": {"usersFile": "users"}},
+                    "key": {"plugin": {"apiKey": {
+                        "keySource": {"header": "Authorization", "headerAuthScheme": "Bearer"},
+                        "secretNonBase64Encoded": true,
+                        "secretValues": ["file:key"],
+                    }}},
+                    "login": {"oidc": {
+                        "issuer": "http://127.0.0.1:1",
+                        "clientId": "shop",
+                        "clientSecret": "file:secret",
+                        "redirectUrl": "/callback",
+                        "unauthenticated": "unauthorized",
+                    }},
+                    "shield": {"waf": {"rules": "crs", "mode": "block"}},
+                    "closed": {"maintenance": {
+                        "enabled": true, "filename": "closed.html", "triggerFilename": "trigger",
+                    }},
+                },
+                "services": {"app": {"loadBalancer": {"servers": [{"url": "http://127.0.0.1:1"}]}}},
+            },
+            "tls": {"certificates": [{"certFile": "shop.test.crt", "keyFile": "shop.test.key"}]},
+        })
+    };
+    write(&control, "dynamic.yml", &dynamic("first"));
+    let token = said(&control, &["cluster", "token", "--role=data"]);
+    assert!(token.starts_with("ferrovia-data-"), "{token}");
+    fs::write(data.join("token"), token).expect("a file");
+    write(
+        &data,
+        "static.yml",
+        &json!({
+            "entryPoints": {
+                "web": {"address": address(&web).to_string()},
+                "websecure": {"address": address(&secure).to_string()},
+                "traefik": {"address": address(&api).to_string()},
+            },
+            "api": {"insecure": true},
+            "ping": {},
+            "metrics": {"prometheus": {}},
+            "providers": {"providersThrottleDuration": "1ms"},
+            "dataDir": "state",
+            "cluster": cluster(json!({"secretFile": "token", "role": "data", "nodeName": "d1"})),
+        }),
+    );
+    let start = |folder: &Path| Proxy::run(&mut command(folder, &[]), folder).expect("a process");
+    let mut second = start(&data);
+    let mut first = start(&control);
+    let is = |what: &str, second: &mut Proxy, is_so: &dyn Fn() -> bool| {
+        let found = wait_for(what, LIMIT, || {
+            second.check_running()?;
+            Ok(is_so().then_some(()))
+        });
+        found.unwrap_or_else(|error| panic!("{error:#}\n{}", second.log()));
+    };
+
+    // noop@internal answers 418.
+    let ann = "Basic YW5uOnNlY3JldA==";
+    is("the first routes", &mut second, &|| status(&web, "first.test", "") == Some(418));
+    assert_eq!(status(&web, "shop.test", ""), Some(401));
+    assert_eq!(status(&web, "shop.test", ann), Some(418));
+    assert_eq!(status(&web, "login.test", ""), Some(401));
+    assert_eq!(status(&web, "key.test", ""), Some(401));
+    assert_eq!(status(&web, "key.test", "Bearer secret"), Some(418));
+    assert_eq!(status(&web, "closed.test", ""), Some(503));
+    let asked = |query: &str| {
+        let (status, _) = get(address(&web), "guarded.test", &format!("/?q={query}"));
+        status.split_whitespace().find_map(|word| word.parse::<u16>().ok())
+    };
+    assert_eq!((asked("attack"), asked("peace")), (Some(403), Some(418)));
+    let certificate = || {
+        let options = TlsOptions { sni: Some("shop.test".to_owned()), ..TlsOptions::default() };
+        Connection::tls(address(&secure), &options).ok()??.tls?.certificate
+    };
+    let issued = certificates.issue("shop.test").expect("a certificate").certificate.clone();
+    assert_eq!(certificate().map(|shown| shown.to_vec()), Some(issued.to_vec()));
+
+    // Changes arrive, also those of files that the configuration names.
+    write(&control, "dynamic.yml", &dynamic("second"));
+    is("the next routes", &mut second, &|| status(&web, "second.test", "") == Some(418));
+    assert_eq!(status(&web, "first.test", ""), Some(404));
+    fs::write(control.join("users"), "bob:x\n").expect("a file");
+    is("the new users", &mut second, &|| status(&web, "shop.test", ann) == Some(401));
+    fs::write(control.join("key"), "{SHA}t8j/uPvGfBcTKODo9kNpTo5hszU=\n").expect("a file");
+    is("the new key", &mut second, &|| status(&web, "key.test", "Bearer secret") == Some(401));
+    rule("peace");
+    is("the new rules", &mut second, &|| asked("peace") == Some(403));
+    assert_eq!(asked("attack"), Some(418));
+    fs::remove_file(control.join("trigger")).expect("a file");
+    is("the end of a break", &mut second, &|| status(&web, "closed.test", "") == Some(418));
+
+    let order = r#"{"url": "http://127.0.0.1:1", "state": "drain"}"#;
+    let mut connection = Connection::plain(address(&orders)).expect("a connection");
+    let head = "POST /api/http/services/app@file/servers HTTP/1.1\r\nHost: x\r\n\
+                Authorization: Bearer 0123456789abcdef0123\r\nContent-Type: application/json\r\n";
+    connection.send(format!("{head}Content-Length: {}\r\n\r\n{order}", order.len()).as_bytes());
+    assert_eq!(connection.answer().expect("an answer").status, 200);
+    is("the order", &mut second, &|| {
+        get(address(&api), "x", "/api/http/services/app@file/servers").1.contains("DRAIN")
+    });
+    let (_, nodes) = get(address(&orders), "x", "/api/nodes");
+    assert!(nodes.contains(r#""name":"d1","status":"ready","role":"data""#), "{nodes}");
+
+    let list = || said(&control, &["nodes"]);
+    assert!(list().contains("d1") && list().contains("data"), "{}", list());
+    assert_eq!(said(&control, &["node", "drain", "d1"]), "d1 is drained\n");
+    let ping = |status: &str| get(address(&api), "x", "/ping").0.contains(status);
+    assert!(ping("503") && status(&web, "second.test", "") == Some(418));
+    assert!(said(&data, &["node", "undrain"]).contains("takes requests again"));
+    assert!(ping("200"));
+    let refused = said(&data, &["node", "drain", "c1"]);
+    assert!(refused.contains("on a control node"), "{refused}");
+
+    // Without any control node it starts and serves.
+    first.signal("KILL").expect("a signal");
+    first.wait(LIMIT).expect("an end");
+    second.signal("KILL").expect("a signal");
+    second.wait(LIMIT).expect("an end");
+    let begun = Instant::now();
+    let mut second = start(&data);
+    is("the old routes", &mut second, &|| status(&web, "second.test", "") == Some(418));
+    assert!(begun.elapsed() < LIMIT / 3, "it waits for nobody");
+    assert!(said(&data, &["nodes"]).contains("ready"), "{}", said(&data, &["nodes"]));
+    is("the word", &mut second, &|| {
+        fs::read_to_string(data.join("proxy.log"))
+            .is_ok_and(|log| log.contains("serves what it has"))
+    });
+    let mut first = start(&control);
+    is("the confirmation", &mut second, &|| {
+        let (_, page) = get(address(&api), "x", "/metrics");
+        page.contains("ferrovia_cluster_configuration_age_seconds 0.")
+    });
+    first.check_running().expect("the control node");
+}
+
+#[test]
+fn commands_run_when_a_node_takes_its_work_and_gives_it_up() {
+    let directory = Directory::create("hooks").expect("a folder");
+    let folder = &directory.0;
+    fs::create_dir(folder.join("state")).expect("a folder");
+    let write_down =
+        |word: &str| json!(["sh", "-c", format!("echo {word} $FERROVIA_HOOK >> done")]);
+    write(
+        folder,
+        "static.yml",
+        &json!({
+            "entryPoints": {"web": {"address": "127.0.0.1:0"}},
+            "dataDir": "state",
+            "hooks": {
+                "onReady": write_down("up"),
+                "preDrain": write_down("down"),
+                "postDrain": ["/does/not/exist"],
+                "timeout": "20s",
+            },
+        }),
+    );
+    let mut process = Proxy::run(&mut command(folder, &[]), folder).expect("a process");
+    let wait = |process: &mut Proxy, expected: &str| {
+        let found = wait_for(expected, LIMIT, || {
+            process.check_running()?;
+            let text = fs::read_to_string(folder.join("done")).unwrap_or_default();
+            Ok((text == expected).then_some(()))
+        });
+        found.unwrap_or_else(|error| panic!("{error:#}\n{}", process.log()));
+    };
+    wait(&mut process, "up onReady\n");
+    assert!(said(folder, &["node", "drain"]).ends_with(", static.yml) is drained\n"));
+    wait(&mut process, "up onReady\ndown preDrain\n");
+    assert!(said(folder, &["node", "undrain"]).contains("takes requests again"));
+    wait(&mut process, "up onReady\ndown preDrain\nup onReady\n");
+    process.signal("TERM").expect("a signal");
+    assert!(process.wait(LIMIT).expect("an end").success());
+    let text = || fs::read_to_string(folder.join("done")).expect("a file");
+    let before = text();
+    assert!(before.ends_with("up onReady\ndown preDrain\n"), "{before}");
+    assert!(process.log().contains("hooks.postDrain: /does/not/exist"), "{}", process.log());
+    // A command that counts is not called twice for one step.
+    let mut process = Proxy::run(&mut command(folder, &[]), folder).expect("a process");
+    wait(&mut process, &format!("{before}up onReady\n"));
+    assert!(said(folder, &["node", "drain"]).ends_with(" is drained\n"));
+    let drained = format!("{before}up onReady\ndown preDrain\n");
+    wait(&mut process, &drained);
+    process.signal("TERM").expect("a signal");
+    assert!(process.wait(LIMIT).expect("an end").success());
+    assert_eq!(text(), drained);
+}

@@ -1,0 +1,110 @@
+//! A data node never goes back to older routes when it changes its control node.
+
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::{Node, OPEN, message, password, sites, wire};
+
+/// Two control nodes with an open site, and a data node that follows the first.
+fn start() -> [Node; 3] {
+    let [mut one, mut two] = ["one", "two"].map(Node::control);
+    let peers = [one.address(), two.address()];
+    for node in [&mut one, &mut two] {
+        node.settings["cluster"]["peers"] = json!(peers);
+        publish(node, Value::Null, "first");
+    }
+    let mut data = Node::data(&peers);
+    one.start();
+    data.start();
+    data.wait_for_status("app", OPEN);
+    two.start();
+    two.wait_for_status("app", OPEN);
+    [one, two, data]
+}
+
+/// Writes the site `app`, and a site that shows which version is served.
+fn publish(node: &Node, middleware: Value, marker: &str) {
+    node.write("dynamic.yml", sites(&[("app", middleware), (marker, Value::Null)]).to_string());
+}
+
+#[track_caller]
+fn stays_protected_until(data: &Node, what: &str, condition: impl Fn() -> bool) {
+    data.wait_until(what, || {
+        let is_met = condition();
+        assert_eq!(data.status("app"), 401, "{}", data.log());
+        is_met
+    });
+}
+
+#[test]
+fn a_control_node_that_was_left_has_current_routes_at_the_return() {
+    let [one, mut two, data] = start();
+    one.signal("STOP");
+    publish(&two, Value::Null, "second");
+    data.wait_for_status("second", OPEN);
+    one.signal("CONT");
+    for node in [&one, &two] {
+        publish(node, password(), "third");
+    }
+    [&one, &data].into_iter().for_each(|node| node.wait_for_status("app", 401));
+    two.kill();
+    let is_back = || crate::data_nodes::said(&one.directory.0, &["nodes"]).contains("down");
+    stays_protected_until(&data, "the failover", is_back);
+    publish(&one, password(), "fourth");
+    stays_protected_until(&data, "the next version", || data.status("fourth") == OPEN);
+}
+
+#[test]
+fn a_control_node_that_was_frozen_catches_up_before_it_offers() {
+    let [mut one, two, data] = start();
+    two.signal("STOP");
+    publish(&two, password(), "third");
+    publish(&one, password(), "second");
+    data.wait_for_status("app", 401);
+    one.kill();
+    data.wait_until("the loss of both", || data.log().contains("no control node answers"));
+    two.signal("CONT");
+    stays_protected_until(&data, "the next version", || data.status("third") == OPEN);
+}
+
+#[test]
+fn a_control_node_that_missed_a_change_is_not_followed_until_it_has_a_later_one() {
+    let [mut one, mut two, mut data] = start();
+    publish(&one, password(), "second");
+    data.wait_for_status("app", 401);
+    data.wait_until("the stored version", || data.stored().contains("second"));
+    one.kill();
+    let is_refused = |data: &Node| data.log().contains("has an older configuration");
+    stays_protected_until(&data, "the refusal", || is_refused(&data));
+    // Restarts make the old routes no newer.
+    for node in [&mut two, &mut data] {
+        node.kill();
+        node.start();
+    }
+    data.wait_for_status("app", 401);
+    stays_protected_until(&data, "the refusal", || is_refused(&data));
+    publish(&two, password(), "third");
+    stays_protected_until(&data, "the next version", || data.status("third") == OPEN);
+}
+
+#[test]
+fn the_first_offer_of_an_earlier_release_is_not_trusted() {
+    let documents = [(Value::Null, "first"), (password(), "second"), (password(), "third")];
+    let [stale, stored, fresh] = documents.map(|(middleware, marker)| {
+        message(&sites(&[("app", middleware), (marker, Value::Null)])).to_string()
+    });
+    let first_request = OnceLock::new();
+    let control = wire::serve(move |path, _| {
+        let is_stale = first_request.get_or_init(Instant::now).elapsed() < Duration::from_secs(1);
+        let document = if is_stale { &stale } else { &fresh };
+        let reply = json!({"configuration": cluster::version_of(document.as_bytes())});
+        Some(if path == "/v1/data" { reply.to_string() } else { document.clone() }.into_bytes())
+    });
+    let mut data = Node::data(&[control]);
+    data.store(&stored);
+    data.start();
+    data.wait_until("a response", || data.status("app") != 0);
+    stays_protected_until(&data, "the next version", || data.status("third") == OPEN);
+}

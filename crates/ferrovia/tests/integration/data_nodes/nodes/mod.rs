@@ -1,0 +1,159 @@
+//! Control nodes and data nodes on loopback, for tests of upgrades and failovers.
+
+mod failover;
+mod messages;
+mod releases;
+mod wire;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+use testkit::directory::Directory;
+use testkit::ports::ReservedPort;
+use testkit::proxy::Proxy;
+use testkit::wait::wait_for;
+
+use crate::data_nodes::{LIMIT, address, status};
+
+const SECRET: &str = "0123456789abcdef0123456789abcdef";
+/// The status of `noop@internal`.
+const OPEN: u16 = 418;
+
+/// A node with its directory and ports. It may be stopped and started again.
+struct Node {
+    process: Option<Proxy>,
+    program: PathBuf,
+    settings: Value,
+    variables: Vec<(&'static str, &'static str)>,
+    web: ReservedPort,
+    peer: ReservedPort,
+    directory: Directory,
+}
+
+impl Node {
+    fn control(name: &str) -> Self {
+        let mut node = Self::new(name);
+        node.settings["providers"] = json!({"file": {"filename": "dynamic.yml"}});
+        node.settings["cluster"]["address"] = node.address().to_string().into();
+        node.settings["cluster"]["peers"] = json!([node.address()]);
+        node
+    }
+
+    fn data(controls: &[SocketAddr]) -> Self {
+        let mut node = Self::new("data");
+        node.settings["cluster"]["role"] = "data".into();
+        node.settings["cluster"]["peers"] = json!(controls);
+        node
+    }
+
+    fn new(name: &str) -> Self {
+        let [web, peer] = [(); 2].map(|()| ReservedPort::claim().expect("a free port"));
+        let settings = json!({
+            "entryPoints": {"web": {"address": address(&web)}},
+            "dataDir": "state",
+            "cluster": {"nodeName": name, "secretFile": "cluster-secret"},
+        });
+        let node = Self {
+            process: None,
+            program: env!("CARGO_BIN_EXE_ferrovia").into(),
+            settings,
+            variables: Vec::new(),
+            web,
+            peer,
+            directory: Directory::create("nodes").expect("a directory"),
+        };
+        node.write("cluster-secret", SECRET);
+        node
+    }
+
+    fn address(&self) -> SocketAddr {
+        address(&self.peer)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.0.join(name)
+    }
+
+    /// Replaces a file at once.
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        let (partial, path) = (self.path("partial"), self.path(name));
+        fs::create_dir_all(path.parent().unwrap_or(Path::new("."))).expect("a directory");
+        fs::write(&partial, content).expect("a file");
+        fs::rename(partial, path).expect("a file");
+    }
+
+    /// Gives a data node a stored configuration.
+    fn store(&self, message: &str) {
+        let version = cluster::version_of(message.as_bytes());
+        self.write("state/last/new", format!("{version}\n{message}"));
+    }
+
+    fn stored(&self) -> String {
+        let text = fs::read_to_string(self.path("state/last/new")).unwrap_or_default();
+        text.split_once('\n').unwrap_or_default().1.to_owned()
+    }
+
+    fn start(&mut self) {
+        self.write("static.yml", self.settings.to_string());
+        let mut command = Command::new(&self.program);
+        command.arg("--configFile=static.yml").envs(self.variables.iter().copied());
+        command.env_remove("KUBECONFIG").env_remove("KUBERNETES_SERVICE_HOST");
+        self.process = Some(Proxy::run(&mut command, &self.directory.0).expect("a process"));
+    }
+
+    fn signal(&self, name: &str) {
+        self.process.as_ref().expect("a process").signal(name).expect("a signal");
+    }
+
+    fn kill(&mut self) {
+        self.signal("KILL");
+        self.process.take().expect("a process").wait(LIMIT).expect("an exit");
+    }
+
+    fn log(&self) -> String {
+        self.process.as_ref().map(Proxy::log).unwrap_or_default()
+    }
+
+    /// The status of a request for `<site>.test`; 0 without a response.
+    fn status(&self, site: &str) -> u16 {
+        status(&self.web, &format!("{site}.test"), "").unwrap_or_default()
+    }
+
+    #[track_caller]
+    fn wait_until(&self, what: &str, mut condition: impl FnMut() -> bool) {
+        if let Err(error) = wait_for(what, LIMIT, || Ok(condition().then_some(()))) {
+            panic!("{error:#}\n{}", self.log());
+        }
+    }
+
+    #[track_caller]
+    fn wait_for_status(&self, site: &str, expected: u16) {
+        self.wait_until(&format!("{expected} for {site}"), || self.status(site) == expected);
+    }
+}
+
+/// A configuration with one router for each site, behind the middleware unless that is `null`.
+fn sites(all: &[(&str, Value)]) -> Value {
+    let mut http = json!({});
+    for (name, middleware) in all {
+        let rule = format!("Host(`{name}.test`)");
+        http["routers"][name] = json!({"rule": rule, "service": "noop@internal"});
+        if !middleware.is_null() {
+            http["routers"][name]["middlewares"] = json!([name]);
+            http["middlewares"][name] = middleware.clone();
+        }
+    }
+    json!({"http": http})
+}
+
+fn password() -> Value {
+    json!({"basicAuth": {"users": ["ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]}})
+}
+
+/// The message of a control node with one provider.
+fn message(configuration: &Value) -> Value {
+    json!({"providers": [{"provider": "file", "configuration": configuration}], "files": {}})
+}

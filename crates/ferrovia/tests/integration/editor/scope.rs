@@ -1,0 +1,260 @@
+//! What an editor limited by `hosts` can and cannot reach.
+
+use std::os::unix::net::UnixListener;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use testkit::ports::ReservedPort;
+
+use crate::editor::{HASH, LISTS, Stage, call_as};
+
+/// Kim's sites among those of others. No request is sent to `UPSTREAM`.
+const SITES: &str = "\
+http:
+  routers:
+    r: {rule: Host(`r`), service: shop, middlewares: [bearer, wrapped, gzip, internal]}
+    api: {rule: Host(`admin`), service: api@internal, middlewares: [login]}
+    panel: {rule: Host(`panel.lab.org`), service: api@internal, middlewares: [login]}
+    mine: {rule: Host(`a.lab.org`), service: mine}
+    signed: {rule: Host(`signed.lab.org`), service: signed, middlewares: [signing]}
+    broken: {rule: Host(`broken.org`), service: later, middleware: [promised]}
+  middlewares:
+    login: {basicAuth: {users: ['ann:HASH', 'kim:HASH', 'tom:HASH']}}
+    bearer: {headers: {customRequestHeaders: {Authorization: Bearer s3cret-shop}}}
+    internal: {headers: {customRequestHeaders: {X-Tenant: shop}}}
+    wrapped: {chain: {middlewares: [bearer]}}
+    gzip: {compress: {}}
+    unused: {headers: {customRequestHeaders: {Authorization: Bearer s3cret-unused}}}
+    signing:
+      headers:
+        customRequestHeaders:
+          Authorization: Bearer s3cret-signed
+  services:
+    shop: {loadBalancer: {servers: [{url: 'http://app:s3cret-url@UPSTREAM'}]}}
+    mine: {answer: {status: 200, body: mine}}
+    signed: {loadBalancer: {servers: [{url: 'http://UPSTREAM'}]}}
+    archive: {files: {root: archive}}
+    spare: {answer: {status: 200, body: spare}}
+";
+
+pub(crate) struct Lab {
+    pub(crate) stage: Stage,
+    upstream: ReservedPort,
+}
+
+impl Lab {
+    pub(crate) fn start() -> Self {
+        let upstream = ReservedPort::claim().expect("a free port");
+        let address = format!("127.0.0.1:{}", upstream.number());
+        let sites = SITES.replace("HASH", HASH).replace("UPSTREAM", &address);
+        Self { stage: Stage::start(LISTS, &[("r.yml", &sites)]), upstream }
+    }
+
+    /// Makes a named pipe that has no writer: opening it blocks.
+    pub(crate) fn pipe(&self) -> String {
+        let pipe = self.stage.0.directory().path().join("pipe");
+        assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo").success());
+        pipe.display().to_string()
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("http://127.0.0.1:{}{path}", self.upstream.number())
+    }
+
+    #[track_caller]
+    fn denied(&self, changes: &[Value]) {
+        let (before, edit) = (self.stage.files(), json!({"changes": changes}));
+        for call in ["POST preview", "POST apply"] {
+            let (status, answer) = call_as(&self.stage, "kim", call, &edit);
+            assert_eq!((status, &answer["reason"]), (403, &json!("role")), "{edit}: {answer}");
+            assert!(!answer.to_string().contains("s3cret"), "{answer}");
+        }
+        assert_eq!(self.stage.files(), before);
+    }
+
+    /// Returns the number of the change.
+    #[track_caller]
+    fn allowed(&self, user: &str, changes: &[Value]) -> u64 {
+        let (status, answer) =
+            call_as(&self.stage, user, "POST apply", &json!({"changes": changes}));
+        assert_eq!(status, 200, "{answer}");
+        answer["number"].as_u64().expect("a change")
+    }
+
+    fn undo(&self, number: u64) -> u16 {
+        call_as(&self.stage, "kim", &format!("POST history/{number}/undo"), &json!({})).0
+    }
+}
+
+/// Sets a value below `http`.
+pub(crate) fn put(path: &str, value: Value) -> Value {
+    json!({"file": "r.yml", "path": keys(path), "value": value})
+}
+
+fn remove(path: &str) -> Value {
+    json!({"file": "r.yml", "path": keys(path), "remove": true})
+}
+
+fn keys(path: &str) -> Vec<&str> {
+    std::iter::once("http").chain(path.split('/')).collect()
+}
+
+fn balancer(url: &str) -> Value {
+    json!({"loadBalancer": {"servers": [{"url": url}]}})
+}
+
+#[test]
+fn no_spelling_of_a_unix_socket_is_accepted() {
+    let lab = Lab::start();
+    let path = lab.stage.0.directory().path().join("a.sock");
+    let _listener = UnixListener::bind(&path).expect("a socket");
+    for form in
+        ["unix:S", "unix://S", "h2c+unix:S", "http://unix:S:/", "h2c://unix:S", " http://unix:S"]
+    {
+        let url = form.replace('S', &path.display().to_string());
+        lab.denied(&[put("services/mine", balancer(&url))]);
+        lab.denied(&[put("services/x", json!({"LoadBalancer": {"SERVERS": [{"Url": [url]}]}}))]);
+        lab.denied(&[put("middlewares/x", json!({"forwardAuth": {"address": url}}))]);
+        lab.denied(&[put("middlewares/x", json!({"rateLimit": {"redis": {"endpoints": [url]}}}))]);
+        lab.denied(&[put("middlewares/x", json!({"jwt": {"jwksUrl": url}}))]);
+    }
+    lab.allowed("kim", &[put("services/mine", balancer(&lab.url("/")))]);
+}
+
+#[test]
+fn files_and_variables_are_denied_before_they_are_read() {
+    let lab = Lab::start();
+    let pipe = lab.pipe();
+    for settings in [
+        json!({"basicAuth": {"usersFile": pipe}}),
+        json!({"DIGESTAUTH": {"USERSFILE": pipe}}),
+        json!({"errors": {"status": ["404"], "file": pipe}}),
+        json!({"forwardAuth": {"address": lab.url("/"), "tls": {"ca": pipe}}}),
+        json!({"jwt": {"signingSecret": format!("file:{pipe}")}}),
+        json!({"apiKey": {"keySource": {"header": "env:HOME"}, "secretValues": ["a"]}}),
+        json!({"apiKey": {"secretValues": format!("a, file:{pipe}")}}),
+        json!({"waf": {"directives": [format!("Include {pipe}")]}}),
+        json!({"geoblock": {"databaseFilePath": pipe}}),
+        json!({"plugin": {"a": {}}}),
+    ] {
+        lab.denied(&[
+            put("middlewares/x", settings),
+            put("routers/mine/middlewares", json!(["x"])),
+        ]);
+    }
+    lab.denied(&[put("services/signed/loadBalancer/serversTransport", json!("default@internal"))]);
+}
+
+#[test]
+fn objects_of_others_cannot_be_used_directly_or_nested() {
+    let lab = Lab::start();
+    for name in ["bearer", "bearer@file", "wrapped", "internal", "unused", "login", "a@docker"] {
+        let attach = put("routers/mine/middlewares", json!(["x"]));
+        lab.denied(&[put("routers/mine/middlewares", json!([name]))]);
+        lab.denied(&[put("services/mine/middlewares", json!([name]))]);
+        lab.denied(&[put("middlewares/x", json!({"chain": {"middlewares": [name]}})), attach]);
+    }
+    for name in ["shop", "archive", "spare", "api@internal", "a@docker"] {
+        lab.denied(&[put("routers/mine/service", json!(name))]);
+        for service in [
+            json!({"weighted": {"services": [{"name": name}]}}),
+            json!({"mirroring": {"service": "mine", "mirrors": [{"name": name}]}}),
+            json!({"failover": {"service": "mine", "fallback": name}}),
+        ] {
+            lab.denied(&[put("services/x", service), put("routers/mine/service", json!("x"))]);
+        }
+        let errors = json!({"errors": {"status": ["200"], "service": name}});
+        lab.denied(&[put("middlewares/x", errors), put("routers/mine/middlewares", json!(["x"]))]);
+    }
+    lab.allowed("kim", &[put("routers/mine/middlewares", json!(["gzip"]))]);
+}
+
+#[test]
+fn objects_and_names_of_others_cannot_be_changed_or_taken() {
+    let lab = Lab::start();
+    let router = |rule: &str| json!({"rule": rule, "service": "mine"});
+    for change in [
+        put("services/spare/answer/body", json!("x")),
+        remove("middlewares/unused"),
+        // The right guess must look like a wrong one.
+        put(
+            "middlewares/bearer/headers/customRequestHeaders/Authorization",
+            json!("Bearer s3cret-shop"),
+        ),
+        put("services/later", json!({"answer": {}})),
+        put("middlewares/promised", json!({"compress": {}})),
+        put("routers/panel/service", json!("mine")),
+        put("routers/x", router("Host(`panel.lab.org`) && Path(`/api/edit/login`)")),
+        put("routers/x", router("Host(`*.lab.org`)")),
+        put("routers/web-r", router("Host(`b.lab.org`)")),
+        put("routers/mine/parentRefs", json!(["r"])),
+        put("routers/mine/tls", json!({"domains": [{"main": "r"}]})),
+        put("routers/mine/tls", json!({"listener": {"hostname": "r"}})),
+        json!({"file": "ferrovia.toml", "path": keys("routers/x"), "value": router("Host(`b.lab.org`)")}),
+    ] {
+        lab.denied(&[change]);
+    }
+}
+
+#[test]
+fn own_objects_can_be_made_used_and_removed_in_separate_steps() {
+    let lab = Lab::start();
+    let token = json!({"headers": {"customRequestHeaders": {"Authorization": "Bearer own"}}});
+    lab.allowed("kim", &[put("services/x", balancer(&lab.url("/")))]);
+    lab.allowed("kim", &[put("middlewares/x", token)]);
+    lab.allowed(
+        "kim",
+        &[put("routers/mine/service", json!("x")), put("routers/mine/middlewares", json!(["x"]))],
+    );
+    lab.allowed("kim", &[put("services/x", balancer(&lab.url("/other")))]);
+    lab.allowed("kim", &[remove("routers/mine")]);
+    lab.allowed("kim", &[remove("services/mine"), remove("services/x"), remove("middlewares/x")]);
+}
+
+#[test]
+fn a_secret_of_the_owner_goes_only_where_it_went() {
+    let lab = Lab::start();
+    let elsewhere = || put("services/signed", balancer(&lab.url("/elsewhere")));
+    let echo = json!({"X-Echo": "{request.header.Authorization}"});
+    lab.denied(&[elsewhere()]);
+    lab.denied(&[put("middlewares/signing/headers/setResponseHeaders", echo)]);
+    lab.denied(&[put("routers/mine/middlewares", json!(["signing"]))]);
+    // Changing the object does not make its secret the editor's.
+    let masked = json!({"customRequestHeaders": {"Authorization": "***"}, "frameDeny": true});
+    lab.allowed("kim", &[put("middlewares/signing/headers", masked)]);
+    assert!(lab.stage.file("r.yml").contains("s3cret-signed"));
+    lab.denied(&[elsewhere()]);
+    // Nor does removing it and taking that back.
+    let removal =
+        lab.allowed("kim", &[remove("routers/signed/middlewares"), remove("middlewares/signing")]);
+    lab.allowed("kim", &[elsewhere()]);
+    assert_eq!(lab.undo(removal), 403);
+    let by_owner = lab.allowed("ann", &[remove("middlewares/unused")]);
+    assert_eq!(lab.undo(by_owner), 403);
+}
+
+#[test]
+fn one_request_cannot_be_multiplied_without_limit() {
+    let lab = Lab::start();
+    let retry = || put("middlewares/x", json!({"retry": {"attempts": 20}}));
+    lab.denied(&[retry(), put("routers/mine/middlewares", json!(["x", "x"]))]);
+    let mirrors = vec![json!({"name": "mine", "percent": 100}); 300];
+    let mirroring = json!({"mirroring": {"service": "mine", "mirrors": mirrors}});
+    lab.denied(&[put("services/x", mirroring), put("routers/mine/service", json!("x"))]);
+    lab.allowed("kim", &[retry(), put("routers/mine/middlewares", json!(["x"]))]);
+}
+
+#[test]
+fn masks_of_other_secrets_are_not_filled_in() {
+    let lab = Lab::start();
+    let before = lab.stage.files();
+    for masked in ["ann:***", &lab.url("").replace("//", "//***@"), "***", "# ***"] {
+        let edit = json!({"changes": [put("services/mine/answer/body", json!(masked))]});
+        lab.stage.refused(
+            call_as(&lab.stage, "kim", "POST apply", &edit),
+            (422, "syntax"),
+            &before,
+        );
+    }
+    assert_eq!(lab.stage.0.get("a.lab.org", "/").1, "mine");
+}

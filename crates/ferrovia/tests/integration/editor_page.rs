@@ -1,0 +1,501 @@
+//! The pages that change the configuration, as people use them: in a real browser.
+
+use std::fs;
+
+use serde_json::json;
+use testkit::browser::{self, Browser};
+use testkit::certificates::Certificates;
+use testkit::client::{Connection, TlsOptions};
+use testkit::ports::ReservedPort;
+
+use crate::site::{Directory, Setup, Site, eventually, text_of};
+
+/// A site whose files can be changed, and somebody who has a browser.
+struct Desk {
+    site: Site,
+    browser: Browser,
+}
+
+impl Desk {
+    /// Starts them. `None` without a browser on this machine.
+    fn start(editor: &str, files: &[(&str, &str)]) -> Option<Self> {
+        Self::start_in(Directory::create(), editor, "", files)
+    }
+
+    fn start_in(
+        directory: Directory,
+        editor: &str,
+        entry_points: &str,
+        files: &[(&str, &str)],
+    ) -> Option<Self> {
+        let browser = Browser::start()?;
+        let sections = format!("dataDir: {}\n", directory.path().join("data").display());
+        let api = format!(", editor: {editor}");
+        let setup = Setup {
+            directory,
+            api: &api,
+            sections: &sections,
+            entry_points,
+            files,
+            ..Setup::default()
+        };
+        Some(Self { site: Site::start_with(setup), browser })
+    }
+
+    fn open(&mut self, page: &str) {
+        self.browser.open(&format!("http://{}/dashboard/#/{page}", self.site.api()));
+    }
+
+    /// Follows the link in the log, and becomes the first owner.
+    fn begin(&mut self) {
+        let log = self.site.log();
+        let key = log.split("editor?first=").nth(1).expect("a link in the log");
+        let key: String =
+            key.chars().take_while(|it| it.is_ascii_alphanumeric() || "-_".contains(*it)).collect();
+        self.open(&format!("editor?first={key}"));
+        self.browser.wait_for_text("Who are you?");
+        self.type_in(&["ann", "correct horse"]);
+        self.browser.press("Enter");
+        self.browser.wait_for_text("Who gets in");
+        // Whoever is not logged in is told so with a 401, which browsers complain about.
+        self.browser.complaints();
+    }
+
+    /// Sessions are for one host and port.
+    fn log_in(&mut self) {
+        self.log_in_as("ann", "correct horse");
+    }
+
+    fn log_in_as(&mut self, name: &str, password: &str) {
+        self.browser.wait_for(
+            "document.querySelector('[autocomplete=current-password]')?.checkVisibility()",
+        );
+        self.type_in(&[name, password]);
+        self.browser.press("Enter");
+    }
+
+    /// Writes into one field after the other, beginning where the cursor is.
+    fn type_in(&mut self, texts: &[&str]) {
+        for (index, text) in texts.iter().enumerate() {
+            if index > 0 {
+                self.browser.press("Tab");
+            }
+            self.browser.write(text);
+        }
+    }
+
+    /// Replaces the text of the field with this label.
+    fn fill(&mut self, label: &str, text: &str) {
+        let field = format!(
+            "[...document.querySelectorAll('main .field')].find((one) =>
+                one.querySelector('span, legend').textContent === {})?.querySelector('input, textarea')",
+            json!(label)
+        );
+        self.browser.wait_for(&format!("Boolean({field})"));
+        self.browser.evaluate(&format!("{field}.select()"));
+        match text {
+            "" => {
+                self.browser.evaluate("document.execCommand('delete')");
+            }
+            text => self.browser.write(text),
+        }
+    }
+
+    /// Presses a button as soon as it can be pressed.
+    fn press(&mut self, text: &str) {
+        let button = format!(
+            "[...document.querySelectorAll('button')].find((one) =>
+                one.textContent === {} && !one.disabled && one.checkVisibility())",
+            json!(text)
+        );
+        self.browser.wait_for(&format!("Boolean({button})"));
+        self.browser.evaluate(&format!("{button}.click()"));
+    }
+
+    fn file(&self, name: &str) -> String {
+        fs::read_to_string(self.site.directory().dynamic().join(name)).unwrap_or_default()
+    }
+}
+
+const SHOP: &str = "\
+# Ask Tom before you change this.
+http:
+  routers:
+    r:
+      rule: Host(`shop.test`)   # since 2021
+      service: s
+      priority: 7
+  services:
+    s:
+      loadBalancer:
+        servers:
+          - url: http://127.0.0.1:1
+";
+
+#[test]
+fn four_answers_make_a_site_with_https_and_a_login_by_keyboard_alone() {
+    let directory = Directory::create();
+    let mut certificates = Certificates::new(directory.path());
+    let issued = certificates.issue("*.home.test").expect("a certificate");
+    let paths = [&issued.certificate_path, &issued.key_path].map(|path| path.display());
+    let file = format!(
+        "{SHOP}tls: {{certificates: [{{certFile: {}, keyFile: {}}}]}}\n",
+        paths[0], paths[1]
+    );
+    let port = ReservedPort::claim().expect("a free port");
+    let entry_points = format!("  websecure: {{address: \"127.0.0.1:{}\"}}\n", port.number());
+    let files = &[("r.yml", &*file)];
+    let Some(mut desk) = Desk::start_in(directory, "{}", &entry_points, files) else { return };
+    desk.begin();
+
+    desk.type_in(&["photos.home.test", "127.0.0.1:1"]);
+    // The certificate that fits is chosen. The next question has an answer to choose.
+    desk.browser.wait_for("document.activeElement.form.elements.https.value === 'own'");
+    for key in ["Tab", "Tab", "ArrowDown", "Tab"] {
+        desk.browser.press(key);
+    }
+    desk.type_in(&["kim", "correct horse"]);
+    desk.browser.press("Enter");
+    desk.browser.wait_for_text("https://photos.home.test is there.");
+
+    let written = desk.file("editor.yml");
+    let hash = written.lines().find_map(|line| line.split("kim:").nth(1)).expect("a login");
+    assert!(hash.starts_with("$2"), "{hash}");
+    let expected = include_str!("editor_page/photos.yml").replace("HASH", hash);
+    assert_eq!(written, expected);
+    let (status, _) = desk.site.get("photos.home.test", "/");
+    assert_eq!(status, "301");
+    let ask = |fields: &str| {
+        let options =
+            TlsOptions { sni: Some("photos.home.test".to_owned()), ..TlsOptions::default() };
+        let address = ([127, 0, 0, 1], port.number()).into();
+        let mut connection =
+            Connection::tls(address, &options).expect("a client").expect("a handshake");
+        let request = format!("GET / HTTP/1.1\r\nHost: photos.home.test\r\n{fields}\r\n");
+        connection.send(request.as_bytes());
+        text_of(&connection.response("GET", b"", b"")).0
+    };
+    assert_eq!(ask(""), "401");
+    // Nobody listens there, but that is where the request goes.
+    assert_eq!(ask("Authorization: Basic a2ltOmNvcnJlY3QgaG9yc2U=\r\n"), "502");
+    assert_eq!(desk.browser.complaints(), Vec::<String>::new());
+}
+
+#[test]
+fn a_form_changes_one_line_and_the_history_takes_it_back() {
+    let Some(mut desk) = Desk::start("{}", &[("r.yml", SHOP)]) else { return };
+    desk.begin();
+    desk.open("http/routers/r%40file");
+    desk.browser.wait_for("[...document.querySelectorAll('a')].find((one) => one.textContent === 'Change')?.click() ?? true");
+    desk.open("editor/http/routers/r%40file");
+    desk.fill("Rule", "Host(`store.test`)");
+    desk.browser.wait_for_text("store.test → new");
+    desk.press("Save");
+    desk.browser.wait_for_text("Nothing is changed yet.");
+    assert_eq!(desk.file("r.yml"), SHOP.replace("shop.test", "store.test"));
+
+    // An empty field is an option that is not there.
+    desk.fill("Priority", "");
+    desk.press("Save");
+    eventually("the line has gone", || !desk.file("r.yml").contains("priority"));
+
+    // What is wrong is not written.
+    desk.browser.wait_for_text("Nothing is changed yet.");
+    let before = desk.file("r.yml");
+    desk.fill("Service", "nope");
+    desk.browser.wait_for_text("does not exist");
+    desk.browser.wait_for("document.querySelector('.panel .main').disabled");
+    assert_eq!(desk.file("r.yml"), before);
+
+    desk.open("editor/history");
+    desk.browser.wait_for("document.querySelectorAll('.history > li').length === 2");
+    desk.press("Take back");
+    desk.browser.wait_for_text("Took change 2 back");
+    desk.press("Take back");
+    desk.browser.wait_for_text("Took change 3 back");
+}
+
+#[test]
+fn an_owner_lets_somebody_in_who_makes_sites_for_some_hosts_only() {
+    let directory = Directory::create();
+    let port = ReservedPort::claim().expect("a free port");
+    let entry_points = format!("  websecure: {{address: \"127.0.0.1:{}\"}}\n", port.number());
+    let files = &[("r.yml", SHOP)];
+    let Some(mut desk) = Desk::start_in(directory, "{}", &entry_points, files) else { return };
+    desk.begin();
+    desk.open("editor/users");
+    desk.fill("Only for hosts", "*.lab.test");
+    desk.fill("Name", "kim");
+    desk.browser.press("Tab");
+    desk.browser.write("correct battery");
+    desk.press("Add");
+    desk.browser.wait_for_text("kim can log in.");
+    desk.press("Log out");
+    desk.browser.wait_for_text("Latest changes");
+    desk.open("editor");
+    desk.log_in_as("kim", "correct battery");
+
+    desk.browser.wait_for_text("Who gets in");
+    desk.fill("Address", "payroll.test");
+    desk.fill("Goes to", "127.0.0.1:1");
+    desk.browser.evaluate("document.querySelector('[name=https][value=own]').click()");
+    desk.browser.evaluate("document.querySelector('[name=who][value=all]').click()");
+    desk.browser.wait_for_text("This cannot be saved.");
+    desk.fill("Address", "photos.lab.test");
+    desk.browser.wait_for_text("photos.lab.test → new");
+    desk.press("Save");
+    desk.browser.wait_for_text("https://photos.lab.test is there.");
+    assert_eq!(desk.site.get("photos.lab.test", "/").0, "301");
+    assert!(!desk.file("editor.yml").contains("payroll"));
+}
+
+#[test]
+fn nobody_overwrites_what_another_has_changed() {
+    let Some(mut desk) = Desk::start("{}", &[("r.yml", SHOP)]) else { return };
+    desk.begin();
+    desk.open("editor/http/routers/r%40file");
+    desk.fill("Priority", "8");
+    desk.browser.wait_for("document.querySelector('.row.added')");
+    let by_hand = SHOP.replace("Ask Tom", "Ask Kim");
+    desk.site.replace("r.yml", &by_hand);
+    desk.press("Save");
+    desk.browser.wait_for_text("Somebody has changed r.yml meanwhile.");
+    assert_eq!(desk.file("r.yml"), by_hand);
+    desk.press("Save");
+    desk.browser.wait_for_text("Nothing is changed yet.");
+    assert_eq!(desk.file("r.yml"), by_hand.replace("priority: 7", "priority: 8"));
+}
+
+/// A dashboard that people reach by a router of their own.
+const OWN_WAY: &str = "\
+http:
+  routers:
+    r: {rule: 'Host(`shop.test`)', service: noop@internal}
+    api:
+      rule: Host(`127.0.0.1`)
+      service: api@internal
+";
+
+/// Changes the router of the dashboard, so that the browser does not get there any more.
+fn close_own_way(desk: &mut Desk) {
+    desk.begin();
+    let web = desk.site.web();
+    desk.browser.open(&format!("http://{web}/dashboard/#/editor/http/routers/api%40file"));
+    desk.log_in();
+    desk.fill("Rule", "Host(`elsewhere.test`)");
+    desk.browser.wait_for_text("This closes your own way");
+    desk.press("Save");
+    desk.browser.wait_for_text("it is taken back in");
+}
+
+#[test]
+fn whoever_closes_his_own_way_gets_it_back() {
+    let Some(mut desk) = Desk::start("{confirm: 3s}", &[("r.yml", OWN_WAY)]) else { return };
+    close_own_way(&mut desk);
+    desk.browser.wait_for_text("Nobody kept the change: it was taken back.");
+    assert_eq!(desk.file("r.yml"), OWN_WAY);
+    desk.fill("Rule", "Host(`127.0.0.1`) && PathPrefix(`/`)");
+    desk.browser.wait_for_text("No request changes its way.");
+}
+
+#[test]
+fn a_change_that_closes_a_way_is_kept_on_another() {
+    let Some(mut desk) = Desk::start("{confirm: 1h}", &[("r.yml", OWN_WAY)]) else { return };
+    close_own_way(&mut desk);
+    desk.press("It works, keep it");
+    desk.browser.wait_for_text("From here it does not work.");
+    desk.open("editor/history");
+    desk.log_in();
+    desk.press("It works, keep it");
+    desk.browser.wait_for_text("The change stays.");
+    assert_eq!(desk.file("r.yml"), OWN_WAY.replace("127.0.0.1", "elsewhere.test"));
+}
+
+#[test]
+fn what_no_form_can_change_opens_as_text_at_its_place() {
+    let file = SHOP
+        .replace("      service: s\n", "      service: &s s\n")
+        .replace("    s:\n", "    *s :\n");
+    let Some(mut desk) = Desk::start("{}", &[("r.yml", &file)]) else { return };
+    desk.begin();
+    desk.open("editor/http/routers/r%40file");
+    desk.fill("Service", "other");
+    desk.browser.wait_for("[...document.querySelectorAll('a')].find((one) => one.textContent.includes('r.yml as text'))");
+    desk.browser.evaluate("[...document.querySelectorAll('a')].find((one) => one.textContent.includes('r.yml as text')).click()");
+    desk.browser.wait_for_text("Line 8, column ");
+    desk.browser.write(" # here");
+    desk.browser
+        .wait_for("document.querySelector('.row.added') || document.querySelector('.refusal')");
+    // What was typed is still there after a look at something else.
+    desk.open("editor/history");
+    desk.browser.wait_for_text("Nothing has been changed yet.");
+    desk.open("editor/files/r.yml");
+    desk.browser.wait_for("document.querySelector('textarea')?.value.includes('# here')");
+}
+
+#[test]
+fn without_the_option_there_is_no_page() {
+    let Some(mut browser) = Browser::start() else { return };
+    let site = Site::start(SHOP);
+    for path in ["editor.js", "edit.css", "link.js"] {
+        let path = format!("/dashboard/pages/edit/{path}");
+        assert_eq!(crate::site::get(site.api(), "x", &path).0, "404", "{path}");
+    }
+    browser.open(&format!("http://{}/dashboard/#/http/routers/r%40file", site.api()));
+    browser.wait_for_text("Host(`shop.test`)");
+    browser.wait_for("document.querySelector('#version').textContent");
+    assert_eq!(browser.complaints(), Vec::<String>::new());
+    let ways = "[...document.querySelectorAll('a, button')].filter((one) => /edit|change$/i.test(one.textContent)).length";
+    assert_eq!(browser.evaluate(ways), 0);
+    browser.evaluate("location.hash = '/editor'");
+    browser.wait_for_text("No such page");
+}
+
+/// A name that would be a script, if it were ever taken for markup.
+const HOSTILE: &str = "<img src=x onerror=document.title=name>";
+
+/// Files with names that are not nice, and something for every page.
+fn hostile_file() -> String {
+    format!(
+        "http:
+  routers:
+    r: {{rule: 'PathPrefix(`/`)', service: s, middlewares: [users, {HOSTILE:?}]}}
+    {HOSTILE:?}: {{rule: 'Host(`h`) && Header(`x`, `{HOSTILE}`)', service: s}}
+  middlewares:
+    users: {{basicAuth: {{users: ['me:$2y$05$c0R5A9dOdUYEjRpdEvBqh.L5xLmhC0Bn3Tj6SpR4yOBc2BMuS1ZB6']}}}}
+    {HOSTILE:?}: {{headers: {{customRequestHeaders: {{X-A: {HOSTILE:?}}}}}}}
+  services:
+    s: {{loadBalancer: {{servers: [{{url: 'http://127.0.0.1:9'}}]}}}}
+"
+    )
+}
+
+/// Every page, as what follows the `#/` of its address, and a text that it shows.
+fn pages() -> Vec<(String, &'static str)> {
+    let hostile = "%3Cimg%20src%3Dx%20onerror%3Ddocument.title%3Dname%3E%40file";
+    vec![
+        ("editor".to_owned(), "Who gets in"),
+        ("editor/files".to_owned(), "r.yml"),
+        ("editor/files/r.yml?line=3&column=5".to_owned(), "Line 3, column 5"),
+        ("editor/history".to_owned(), "Take back"),
+        ("editor/users".to_owned(), "Only for hosts"),
+        (format!("editor/http/routers/{hostile}"), "Written in r.yml"),
+        (format!("editor/http/middlewares/{hostile}"), "Written in r.yml"),
+        ("editor/http/middlewares/users%40file".to_owned(), "Somebody new"),
+        ("editor/http/services/s%40file".to_owned(), "Server 2"),
+        ("editor/http/middlewares".to_owned(), "What it does"),
+        ("editor/tcp/routers".to_owned(), "New TCP router"),
+        ("editor/tls/certificates".to_owned(), "There are none yet."),
+    ]
+}
+
+#[test]
+fn every_page_is_for_phones_and_for_everybody_and_takes_names_for_text() {
+    let axe = browser::axe();
+    let Some(mut desk) = Desk::start("{}", &[("r.yml", &hostile_file())]) else { return };
+    desk.begin();
+    desk.open("editor/files/r.yml");
+    desk.browser.wait_for("document.querySelector('textarea')");
+    desk.browser.evaluate("document.querySelector('textarea').focus()");
+    desk.browser.write(&format!("# {HOSTILE}\n"));
+    desk.press("Save");
+    desk.browser.wait_for_text("Saved.");
+    desk.browser.resize(375, 812);
+    for (page, text) in pages() {
+        desk.open(&page);
+        desk.browser.wait_for_text(text);
+        desk.browser.wait_for("!document.querySelector('[aria-busy=true]')");
+        let seen = desk.browser.evaluate(
+            "({ images: document.querySelectorAll('main img').length,
+                isRun: !document.title.endsWith(' · Ferrovia'),
+                isWider: document.documentElement.scrollWidth > innerWidth,
+                hash: document.body.innerText.includes('$2y$') })",
+        );
+        let expected = json!({"images": 0, "isRun": false, "isWider": false, "hash": false});
+        assert_eq!(seen, expected, "{page}");
+    }
+    assert_eq!(desk.browser.complaints(), Vec::<String>::new());
+
+    let Some(axe) = axe else { return };
+    // The page itself would not let anything else in.
+    desk.browser.call("Page.setBypassCSP", json!({"enabled": true}));
+    for colours in ["light", "dark"] {
+        desk.browser.prefer(colours);
+        desk.browser.open("about:blank");
+        desk.open("editor");
+        desk.browser.evaluate(&axe);
+        for (page, text) in pages() {
+            desk.open(&page);
+            desk.browser.wait_for_text(text);
+            desk.browser.wait_for("!document.querySelector('[aria-busy=true]')");
+            let found = desk.browser.evaluate(
+                "axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
+                    .filter(({ impact }) => impact === 'serious' || impact === 'critical')
+                    .map(({ id, nodes }) => [id, nodes.map(({ html, failureSummary }) => [html, failureSummary])]))",
+            );
+            assert_eq!(found, json!([]), "{page}, {colours}: {found:#}");
+        }
+    }
+}
+
+/// Objects with something of everything: lists, maps, sections, texts of several lines, what no form knows.
+const VARIED: &str = "
+http:
+  routers:
+    r: {rule: PathPrefix(`/`), service: s, middlewares: [a, b], tls: {domains: [{main: a.test, sans: [b.test]}]}}
+    t: {rule: Host(`t`), service: s, priority: 7, tls: {}, observability: {metrics: false}}
+  middlewares:
+    a: {headers: {customResponseHeaders: {X-A: '1', X-B: '', X-C: ' c '}, accessControlAllowOriginList: ['*'], stsSeconds: 5}}
+    b: {compress: {}}
+    c: {rateLimit: {average: '100', period: 1m, sourceCriterion: {ipStrategy: {depth: 1}}}}
+    d: {basicAuth: {users: ['ann:{SHA}x', 'kim:{SHA}y'], removeHeader: yes}}
+  services:
+    s:
+      loadBalancer:
+        passHostHeader: false
+        sticky: {cookie: {}}
+        servers: [{url: 'http://127.0.0.1:1', weight: 2}, {url: 'http://127.0.0.1:2'}]
+    w: {weighted: {services: [{name: s, weight: 1}, {name: x}]}}
+    x:
+      answer:
+        status: 200
+        body: |
+          two
+          lines
+";
+
+#[test]
+fn a_form_that_nobody_touches_changes_nothing_and_one_field_changes_one_value() {
+    let Some(mut desk) = Desk::start("{}", &[("r.yml", VARIED)]) else { return };
+    desk.begin();
+    // Each field of each form is changed once.
+    let found = desk.browser.evaluate(
+        "(async () => {
+            const { form } = await import('./pages/edit/form.js');
+            const { schema, ask } = await import('./pages/edit/calls.js');
+            const options = await schema();
+            const { value: file } = await ask(['files'], { file: 'r.yml' });
+            const wrong = [];
+            let edits = 0;
+            for (const [kind, objects] of Object.entries(file.http)) {
+                for (const [name, value] of Object.entries(objects)) {
+                    const make = () => form({ value, options, always: [], lists: {}, changed() {}, prefix: `http.${kind}.<name>` });
+                    const controls = ({ node }) => [...node.querySelectorAll('input:not([name=option]), textarea, select')];
+                    const untouched = make();
+                    if (untouched.changes().length) wrong.push([name, untouched.changes()]);
+                    for (const index of controls(untouched).keys()) {
+                        const touched = make();
+                        const control = controls(touched)[index];
+                        if (control.type === 'checkbox') control.checked = !control.checked;
+                        else if (control.tagName === 'SELECT') control.value = control.value === 'true' ? 'false' : 'true';
+                        else control.value += control.tagName === 'TEXTAREA' ? '\\nX-New: 1' : '1';
+                        edits += 1;
+                        if (touched.changes().length !== 1) wrong.push([name, control.value, touched.changes()]);
+                    }
+                }
+            }
+            return { wrong, isMuch: edits > 30 };
+        })()",
+    );
+    assert_eq!(found, json!({"wrong": [], "isMuch": true}), "{found:#}");
+}

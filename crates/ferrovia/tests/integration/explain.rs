@@ -1,0 +1,152 @@
+//! What a running program says of requests: `ferrovia explain --url`, `POST /api/explain`.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use testkit::certificates::Certificates;
+
+use crate::site::{Directory, Setup, Site, eventually, get};
+
+const FILE: &str = "
+http:
+  routers:
+    r: {rule: 'Host(`a.test`)', service: s, middlewares: [m]}
+    secure: {rule: 'Host(`b.test`)', service: s, tls: {}}
+  middlewares: {m: {addPrefix: {prefix: /new}}}
+  services: {s: {loadBalancer: {servers: [{url: 'http://127.0.0.1:1'}]}}}
+";
+
+/// Asks the running program, and expects this exit code and these words.
+#[track_caller]
+fn check(site: &Site, args: &[&str], code: i32, words: &[&str]) {
+    check_at(&format!("http://{}", site.api()), args, code, words);
+}
+
+#[track_caller]
+fn check_at(url: &str, args: &[&str], code: i32, words: &[&str]) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+    command.arg("explain").args(args).args(["--url", url]).env_clear();
+    let Output { status, stdout, stderr } = command.output().expect("the program runs");
+    let said = [stdout, stderr].concat();
+    let said = String::from_utf8_lossy(&said);
+    assert_eq!(status.code(), Some(code), "{args:?}\n{said}");
+    for words in words {
+        assert!(said.contains(words), "{args:?}: no {words:?} in\n{said}");
+    }
+}
+
+#[test]
+fn a_running_program_explains_itself() {
+    let site = Site::start(FILE);
+    check(
+        &site,
+        &["http://a.test/x"],
+        0,
+        &["changes the path from /x to /new/x", "r@file takes the request", "r.yml:4:"],
+    );
+    check(&site, &["http://b.test/x"], 0, &["404", "takes this request over TLS only"]);
+    check(&site, &["http://a.test/", "--json"], 0, &["\"summary\": "]);
+    check(&site, &["http://a.test/", "--entryPoint=x"], 1, &["no entry point \"x\" is open"]);
+    assert!(get(site.api(), "x", "/api/explain").0.contains("405"));
+}
+
+#[test]
+fn what_is_in_the_way_is_told() {
+    let directory = Directory::create();
+    let mut certificates = Certificates::new(directory.path());
+    let issued = certificates.issue_within("b.test", -10, -2).expect("a certificate");
+    let (certificate, key) = (issued.certificate_path.display(), issued.key_path.display());
+    let file =
+        format!("{FILE}tls: {{certificates: [{{certFile: {certificate}, keyFile: {key}}}]}}\n");
+    let files = &[("r.yml", &*file)];
+    let mut site = Site::start_with(Setup { directory, files, ..Setup::default() });
+    check(&site, &["https://b.test/"], 0, &["but expired on ", "clients refuse the certificate"]);
+    check(&site, &["http://a.test/"], 0, &["service s@file sends it to http://127.0.0.1:1\n"]);
+    assert_eq!(site.get("a.test", "/").0, "502");
+    let failing = ["sends it to http://127.0.0.1:1, but a request failed ", ": Connection refused"];
+    check(&site, &["http://a.test/"], 0, &failing);
+
+    // The router goes, and comes back.
+    site.replace("r.yml", &FILE.replace("    r: {", "    other: {").replace("a.test", "c.test"));
+    site.wait_for(&["other@file"], &["\"r@file\""]);
+    let gone = "router \"r@file\" would take this request, but was removed at 20";
+    eventually("the journal knows it", || explained(&site, "http://a.test/").contains(gone));
+    assert!(!explained(&site, "http://d.test/").contains("removed"));
+    site.replace("r.yml", FILE);
+    site.wait_for(&["\"r@file\""], &[]);
+    assert!(!explained(&site, "http://a.test/").contains("removed"));
+}
+
+fn explained(site: &Site, url: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+    command.args(["explain", url, "--url", &format!("http://{}", site.api())]).env_clear();
+    String::from_utf8_lossy(&command.output().expect("the program runs").stdout).into_owned()
+}
+
+const LAYER4: &str = "
+tcp:
+  routers:
+    r: {entryPoints: [web], rule: 'HostSNI(`db.test`)', service: s, middlewares: [office], tls: {passthrough: true}}
+    plain: {entryPoints: [web], rule: 'HostSNI(`*`)', service: both}
+  middlewares: {office: {ipAllowList: {sourceRange: [10.0.0.0/8]}}}
+  services:
+    s: {loadBalancer: {servers: [{address: 'db1:5432'}]}}
+    other: {loadBalancer: {servers: [{address: 'db2:5432'}, {address: 'db3:5432'}]}}
+    both: {weighted: {services: [{name: s, weight: 3}, {name: other}]}}
+";
+
+#[test]
+fn connections_are_explained_too() {
+    let site = Site::start(LAYER4);
+    let at = |url: &str| url.replace("PORT", &site.web().port().to_string());
+    let inside = ["--from", "10.1.2.3"];
+    let secure = at("tls://db.test:PORT");
+    let words = [
+        "HostSNI(`db.test`) takes the connection",
+        "office@file (ipAllowList): lets the connection pass",
+        "passed through",
+        "router r@file takes it, and service s@file sends it to db1:5432",
+    ];
+    check(&site, &[&[&*secure][..], &inside].concat(), 0, &words);
+    check(&site, &[&*secure], 0, &["closed: a middleware refuses the client (middleware)"]);
+    let other = at("tls://shop.test:PORT");
+    check(&site, &[&*other], 0, &["wants another", "the HTTP routers get it", "tcp://"]);
+    let plain = at("tcp://127.0.0.1:PORT");
+    check(&site, &[&*plain], 0, &["3 of 4 clients go there", "one of 3 servers"]);
+    check(&site, &["tcp://a.test:1"], 1, &["no entry point for TCP listens on port 1"]);
+    check(&site, &["udp://a.test"], 1, &["names no port"]);
+}
+
+/// An API that serves TLS only, and staff.
+const GUARDED: &str = "
+http:
+  routers:
+    r: {rule: 'PathPrefix(`/api`)', service: api@internal, middlewares: [staff], tls: {}}
+  middlewares: {staff: {basicAuth: {users: ['ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=']}}}
+tls: {certificates: [{certFile: CERTIFICATE, keyFile: KEY}]}
+";
+
+#[test]
+fn an_api_behind_tls_and_a_login_is_asked_as_with_curl() {
+    let directory = Directory::create();
+    let mut certificates = Certificates::new(directory.path());
+    let issued = certificates.issue("127.0.0.1").expect("a certificate");
+    let path = |path: &Path| path.display().to_string();
+    let file = GUARDED
+        .replace("CERTIFICATE", &path(&issued.certificate_path))
+        .replace("KEY", &path(&issued.key_path));
+    let authority = path(&certificates.authority_path("ca").expect("an authority"));
+    let files = &[("r.yml", &*file)];
+    let site = Site::start_with(Setup { directory, files, ..Setup::default() });
+    let (address, ca) = (site.web(), ["--cacert", &*authority]);
+    let url = format!("https://{address}");
+    let check = |url: &str, args: &[&str], code, words| {
+        let question = ["https://a.test/api/", "--entryPoint=web"];
+        check_at(url, &[&question[..], args].concat(), code, &[words]);
+    };
+    check(&url, &[&ca[..], &["-u", "ann:secret"]].concat(), 0, "router r@file takes");
+    check(&format!("https://ann:secret@{address}"), &["--insecure"], 0, "router r@file takes");
+    check(&url, &["-u", "ann:secret"], 1, "--cacert names a file with the authority");
+    check(&url, &ca, 1, "wants to know who asks");
+    check(&url, &[&ca[..], &["--oauth2-bearer", "x"]].concat(), 1, "wants to know who asks");
+}

@@ -1,0 +1,284 @@
+//! HTTP/3 through the program, with a client that is not ours: `http3/client.py` uses aioquic.
+//!
+//! `scripts/test --install` installs it.
+
+mod bad_days;
+pub(crate) mod client;
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use testkit::certificates::Certificates;
+use testkit::upstream::{BodyFraming, Log, Received, Reply, Upstream, UpstreamSpec};
+use testkit::websocket;
+
+use crate::http3::client::{Client, python};
+use crate::site::{Setup, Site, eventually};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+#[test]
+fn servers_get_the_same_requests_as_over_http2() {
+    let Some(shop) = Shop::start("") else { return };
+    // No HEAD: aioquic waits for a body as long as the answer says.
+    let requests = [
+        ("GET", "/a/../b//c?x=%20;y", "", vec![("cookie", "a=1"), ("x-forwarded-for", "1.2.3.4")]),
+        ("POST", "/empty", "", vec![]),
+        ("DELETE", "/empty", "", vec![]),
+        ("PUT", "/body", "some text", vec![("content-length", "9")]),
+        ("PATCH", "/body", "some text", vec![]),
+        ("OPTIONS", "/", "", vec![("te", "trailers")]),
+    ];
+    for (method, path, body, headers) in requests {
+        let headers = [vec![("accept", "*/*"), ("user-agent", "test")], headers].concat();
+        let body: Vec<&str> = if body.is_empty() { vec![] } else { vec![body] };
+        let host = format!("shop.test:{}", shop.port());
+        let step = json!({
+            "method": method, "path": path, "host": host, "headers": headers, "body": body,
+        });
+        let answer = shop.ask(json!([step]))["answers"][0].clone();
+        let over_http3 = shop.received();
+        let mut curl = Command::new("curl");
+        curl.args(["-q", "-sSk", "--http2", "--path-as-is", "--noproxy", "*", "-X", method]);
+        curl.args(["-o", "/dev/null", "-w", "%{http_version} %{http_code}", "-H", "content-type:"]);
+        headers.iter().for_each(|(name, value)| {
+            curl.args(["-H", &format!("{name}: {value}")]);
+        });
+        let has_length = headers.iter().any(|(name, _)| *name == "content-length");
+        match &body[..] {
+            [] => {}
+            [body] if has_length => _ = curl.args(["--data-binary", body]),
+            // Without a length that is known before.
+            [body] => _ = curl.args(["-H", "content-length:", "--data-binary", body]),
+            _ => unreachable!("there is one piece"),
+        }
+        let output = curl.arg(format!("https://shop.test:{}{path}", shop.port()));
+        let output = output.args(["--resolve", &format!("shop.test:{}:127.0.0.1", shop.port())]);
+        let Ok(output) = output.output() else { return testkit::skip("curl") };
+        let status = format!("2 {}", answer["status"]);
+        assert_eq!(String::from_utf8_lossy(&output.stdout), status, "{method} {path}");
+        let over_http2 = shop.received();
+        // Whether a body without a length is whole when its request is sent on is a matter of luck.
+        let is_steady = |name: &str| {
+            has_length
+                || !["Content-Length", "Transfer-Encoding"].contains(&name)
+                || body.is_empty()
+        };
+        let seen = |it: &Received| {
+            let fields = it.fields.iter().filter(|(name, _)| is_steady(name));
+            (it.first_line.clone(), fields.cloned().collect::<Vec<_>>(), it.body.clone())
+        };
+        assert_eq!(seen(&over_http3), seen(&over_http2));
+    }
+}
+
+#[test]
+fn bodies_trailers_and_websockets_pass() {
+    let Some(shop) = Shop::start("") else { return };
+    let steps = json!([
+        {"path": "/large"},
+        {"method": "POST", "path": "/up", "body": ["abc", 3_000_000, ""], "trailers": [["x-sum", "7"]]},
+        {"path": "/ws", "websocket": "818000000000", "enough": 2, "headers": [["sec-websocket-version", "13"]]},
+        {"path": "/none", "host": "other.test"},
+        {"method": "POST", "path": "/call", "body": ["x"], "headers": [["te", "trailers"]]},
+    ]);
+    let said = shop.ask(steps);
+    let answers = &said["answers"];
+    assert_eq!((&answers[0]["status"], &answers[0]["length"]), (&json!(200), &json!(10 << 20)));
+    assert!(
+        answers[0]["headers"].as_array().is_some_and(|it| it.iter().all(|it| it[0] != "alt-svc"))
+    );
+    assert_eq!(answers[1]["status"], 200);
+    assert_eq!(answers[2]["status"], 200);
+    assert_eq!(answers[2]["body"], "\u{81}\0", "the echo is not masked");
+    assert_eq!(answers[3]["status"], 404);
+    let trailers = json!([["grpc-status", "0"], ["grpc-message", "fine"]]);
+    assert_eq!((&answers[4]["body"], &answers[4]["trailers"]), (&json!("answer"), &trailers));
+    let received = shop.log.take(3, PATIENCE);
+    let [_large, upload, _call] = &received[..] else { panic!("{} requests", received.len()) };
+    assert_eq!((upload.body.len(), upload.complete), (3_000_003, true));
+    assert_eq!(upload.trailers, [("X-Sum".to_owned(), "7".to_owned())]);
+}
+
+#[test]
+fn clients_learn_of_it_and_can_be_kept_from_it() {
+    let Some(shop) = Shop::start("") else { return };
+    let told = |host: &str, scheme: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["-q", "-sSkI", "--noproxy", "*", "-H", &format!("Host: {host}")]);
+        let output =
+            curl.arg(format!("{scheme}://127.0.0.1:{}/hello", shop.port())).output().ok()?;
+        let head = String::from_utf8_lossy(&output.stdout).to_lowercase();
+        Some(head.lines().find_map(|line| line.strip_prefix("alt-svc: ")).map(str::to_owned))
+    };
+    let offer = format!("h3=\":{}\"; ma=2592000", shop.port());
+    let Some(own) = told("shop.test", "https") else {
+        return testkit::skip("curl");
+    };
+    assert_eq!(own, Some(offer.clone()));
+    assert_eq!(told("unknown.test", "https"), Some(Some(offer)), "errors too");
+    assert_eq!(told("quiet.test", "https"), Some(None));
+    assert_eq!(told("shop.test", "http"), Some(None));
+}
+
+#[test]
+fn faults_end_the_stream_or_the_connection() {
+    let Some(shop) = Shop::start("") else { return };
+    let over = |step: Value| {
+        let said = shop.ask(json!([{"path": "/hello"}, step]));
+        (said["answers"][1]["reset"].as_u64(), said["over"].as_u64())
+    };
+    // DATA before HEADERS, a reference to a dynamic table, a second control stream, a pushed stream.
+    assert_eq!(over(json!({"raw": "000161"})), (None, Some(0x105)));
+    assert_eq!(over(json!({"raw": "0103000080", "end": true})), (None, Some(0x200)));
+    assert_eq!(over(json!({"raw": "00", "unidirectional": true})), (None, Some(0x103)));
+    assert_eq!(over(json!({"raw": "01", "unidirectional": true})), (None, Some(0x103)));
+    // No path, and a body that is not as long as announced: only these requests end.
+    let (reset, over_with) = over(json!({"raw": "01050000d1d750", "end": true}));
+    assert_eq!((reset, over_with.is_some()), (None, true), "a cut field section");
+    let short = json!({"method": "PUT", "headers": [["content-length", "5"]], "body": ["abc"]});
+    assert_eq!(over(short).0, Some(0x10e));
+}
+
+/// CVE-2026-53622 and GHSA-gv8r-9rw9-9697 of Traefik: HTTP/3 let in clients that HTTP/2 refused.
+#[test]
+fn clients_need_their_certificate_over_http3_too() {
+    let Some(mut shop) = Shop::start("") else { return };
+    let mut certificates = Certificates::new(shop.site.directory().path());
+    let authority = certificates.authority_path("ca").expect("an authority");
+    let ann = certificates.issue("ann").expect("a certificate");
+    let file = format!(
+        "http:
+  routers: {{staff: {{rule: Host(`*.staff.test`), service: shop, tls: {{options: staff}}}}}}
+tls:
+  options:
+    staff: {{clientAuth: {{caFiles: [{}], clientAuthType: RequireAndVerifyClientCert}}}}
+",
+        authority.display()
+    );
+    shop.site.replace("staff.yml", &file);
+    shop.site.wait_for(&["staff@file"], &[]);
+    let steps = json!([{"path": "/hello"}]);
+    let ask = |asked: Value| shop.begin(asked).end()["answers"][0]["status"].clone();
+    assert_eq!(ask(json!({"name": "a.staff.test", "steps": steps})), Value::Null);
+    assert_eq!(ask(json!({"name": "A.Staff.test", "steps": steps})), Value::Null);
+    let (certificate, key) = (&ann.certificate_path, &ann.key_path);
+    let asked = json!({
+        "name": "a.staff.test", "steps": steps, "certificate": certificate, "key": key,
+    });
+    assert_eq!(ask(asked), 200);
+}
+
+#[test]
+fn connections_outlive_changes_moves_and_updates() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let Some(mut shop) = Shop::start("") else { return };
+    let pause = json!({"pause": true});
+    let get = json!({"path": "/hello"});
+    // After an update no request begins on a connection of before, but those under way go on.
+    let large = json!({"path": "/large", "wait": false});
+    let steps = json!([get, pause, get, {"move": true}, get, large, pause]);
+    let mut client = shop.begin(json!({"steps": steps}));
+    client.wait_for_pause();
+    shop.site.signal("HUP");
+    eventually("a reload", || shop.site.log().contains("read everything again"));
+    client.go_on();
+    client.wait_for_pause();
+    shop.site.signal("USR2");
+    eventually("another process", || shop.site.log().contains("serves now"));
+    client.go_on();
+    let said = client.end();
+    let answers = said["answers"].as_array().expect("answers");
+    let statuses: Vec<&Value> = answers.iter().filter_map(|it| it.get("status")).collect();
+    assert_eq!(statuses, [200; 4], "{said}");
+    assert_eq!(answers[5]["length"], 10 << 20);
+    let next = shop.ask(json!([get]));
+    assert_eq!(next["answers"][0]["status"], 200, "the next process serves: {next}");
+    shop.site.signal("TERM");
+    assert!(shop.site.ended().success());
+}
+
+/// A site whose entry point has HTTP/3.
+struct Shop {
+    site: Site,
+    log: Log,
+    python: PathBuf,
+    _upstream: Upstream,
+}
+
+impl Shop {
+    /// `None`: there is no client for it.
+    fn start(more: &str) -> Option<Self> {
+        let python = python()?;
+        let log = Log::default();
+        let reply = |path: &str, body: &str, body_bytes| Reply {
+            path: Some(path.to_owned()),
+            body: Some(body.to_owned()),
+            body_bytes,
+            ..Reply::default()
+        };
+        let nothing = Reply {
+            path: Some("/nothing".to_owned()),
+            status: Some(204),
+            framing: BodyFraming::Absent,
+            body: Some(String::new()),
+            ..Reply::default()
+        };
+        let call = Reply {
+            framing: BodyFraming::Chunked,
+            trailers: vec!["grpc-status: 0".to_owned(), "grpc-message: fine".to_owned()],
+            ..reply("/call", "answer", None)
+        };
+        let large = reply("/large", "", Some(10 << 20));
+        let reply = vec![reply("/hello", "hello", None), large, nothing, call];
+        let spec = UpstreamSpec { name: "shop".to_owned(), reply, ..UpstreamSpec::default() };
+        let upstream = Upstream::plain(spec, &log).expect("an upstream");
+        let echo = websocket::start_echo().expect("an upstream");
+        let file = format!(
+            "http:
+  routers:
+    r: {{rule: Host(`shop.test`), service: shop, tls: {{}}}}
+    plain: {{rule: Host(`shop.test`), service: shop}}
+    ws: {{rule: Path(`/ws`), priority: 100, service: echo, tls: {{}}}}
+    quiet: {{rule: Host(`quiet.test`), service: shop, middlewares: [quiet], tls: {{}}}}
+  middlewares:
+    quiet: {{headers: {{customResponseHeaders: {{Alt-Svc: ''}}}}}}
+  services:
+    shop: {{loadBalancer: {{servers: [{{url: 'http://{}'}}]}}}}
+    echo: {{loadBalancer: {{servers: [{{url: 'http://{echo}'}}]}}}}
+",
+            upstream.address(),
+        );
+        let web = format!(", http3: {{}}{more}");
+        let files = [("r.yml", &file[..])];
+        let site = Site::start_with(Setup { web: &web, files: &files, ..Setup::default() });
+        Some(Self { site, log, python, _upstream: upstream })
+    }
+
+    fn port(&self) -> u16 {
+        self.site.web().port()
+    }
+
+    /// Does these steps over one connection.
+    #[track_caller]
+    fn ask(&self, steps: Value) -> Value {
+        self.begin(json!({"steps": steps})).end()
+    }
+
+    fn begin(&self, mut asked: Value) -> Client {
+        asked["port"] = self.port().into();
+        if asked["name"].is_null() {
+            asked["name"] = "shop.test".into();
+        }
+        Client::begin(&self.python, &asked)
+    }
+
+    /// The next request that has reached the server.
+    fn received(&self) -> Received {
+        self.log.take(1, PATIENCE).pop().expect("a request reached the upstream")
+    }
+}

@@ -1,0 +1,201 @@
+//! `ferrovia import` as users meet it: files, reports, exit codes and the proof.
+
+mod protections;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+use testkit::client::{Connection, status};
+use testkit::directory::Directory;
+use testkit::ports::ReservedPort;
+use testkit::proxy::Proxy;
+
+const HAPROXY: &str = "\
+defaults
+    mode http
+    timeout connect 5s
+    timeout client 30s
+    timeout server 30s
+frontend web
+    bind :80
+    http-request deny if { path_beg /admin }
+    http-response set-header X-Frame-Options DENY
+    use_backend blog if { hdr(host) -i blog.example.org }
+    default_backend shop
+backend shop
+    server shop 10.20.0.1:8080
+backend blog
+    server blog blog.internal:3000
+";
+
+struct Folder(Directory);
+
+impl Folder {
+    fn new(file: &str, text: &str) -> Self {
+        let folder = Directory::create("import").expect("a folder");
+        fs::write(folder.0.join(file), text).expect("a file");
+        Self(folder)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.0.join(name)
+    }
+
+    /// Expects an exit code; gives both outputs.
+    #[track_caller]
+    fn run(&self, args: &[&str], code: i32) -> (String, String) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+        command.args(args).current_dir(&self.0.0).stdin(Stdio::null());
+        let Output { status, stdout, stderr } = command.output().expect("the program runs");
+        let [out, err] = [stdout, stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
+        assert_eq!(status.code(), Some(code), "{args:?}\n{out}\n{err}");
+        (out, err)
+    }
+}
+
+#[test]
+fn what_is_written_has_no_finding() {
+    let folder = Folder::new("haproxy.cfg", HAPROXY);
+    let (out, _) = folder.run(&["import", "haproxy.cfg"], 1);
+    assert!(out.contains("Nothing is written yet"), "{out}");
+    assert!(!folder.path("new").exists());
+
+    let (out, _) = folder.run(&["import", "haproxy.cfg", "--to", "new"], 1);
+    assert!(out.contains("1 nearly the same"), "{out}");
+    assert!(out.contains("haproxy.cfg:10  use_backend blog if"), "{out}");
+    folder.run(&["check", "--strict", "--configFile=new/ferrovia.yml"], 0);
+
+    // Nothing that is there is changed.
+    let (_, err) = folder.run(&["import", "haproxy.cfg", "--to", "new"], 2);
+    assert!(err.contains("is there already"), "{err}");
+}
+
+#[test]
+fn programs_get_json() {
+    let folder = Folder::new("nginx.conf", "http {\n server { return 404; }\n}\n");
+    let (out, _) = folder.run(&["import", "nginx.conf", "--json"], 0);
+    let report: Value = serde_json::from_str(&out).expect("JSON");
+    assert_eq!(report["from"], "nginx");
+    assert_eq!(report["lines"][1]["outcome"], "same");
+    assert_eq!(report["written"], Value::Array(Vec::new()));
+}
+
+#[test]
+fn mistakes_have_their_place() {
+    let folder = Folder::new("nginx.conf", "http {\n server { return 404 }\n}\n");
+    let (_, err) = folder.run(&["import", "nginx.conf"], 2);
+    assert!(err.contains("error: nginx.conf:2:11: \"return\" does not end with ;"), "{err}");
+    let (_, err) = folder.run(&["import", "nothing.conf"], 2);
+    assert!(err.contains("nothing.conf: No such file"), "{err}");
+}
+
+#[test]
+fn both_programs_answer_alike() {
+    let options = ["--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"];
+    let script = "mount -t tmpfs tmpfs /mnt && mkdir /mnt/a /mnt/b /mnt/c && \
+                  mount -t overlay overlay -o lowerdir=/,upperdir=/mnt/a,workdir=/mnt/b /mnt/c";
+    if ["haproxy", "ip"].into_iter().any(|name| testkit::require(name).is_none())
+        || !testkit::require_namespaces(&options, script)
+    {
+        return;
+    }
+    let folder = Folder::new("haproxy.cfg", HAPROXY);
+    let file = folder.path("haproxy.cfg").display().to_string();
+    let (out, _) = folder.run(&["import", &file, "--prove", "--json"], 1);
+    let report: Value = serde_json::from_str(&out).expect("JSON");
+    assert!(report["proof"]["asked"].as_u64() > Some(4), "{out}");
+    assert_eq!(report["proof"]["differences"], Value::Array(Vec::new()), "{out}");
+}
+
+const NGINX: &str = r#"
+events {}
+http {
+    server {
+        listen 127.0.0.1:PORT;
+        location / { return 200 open; }
+        location /staff/ { deny all; }
+        location /c++/ { deny all; }
+        location = /one { deny all; }
+        location ~* \.php$ { deny all; }
+        location /a/ { return 200 open; location ~ \.txt$ { deny all; } }
+        location ~ \.txt$ { return 200 open; }
+        location /in/ { internal; return 200 open; }
+        location /moved/ { rewrite ^/moved/(.*)$ /staff/$1 last; }
+    }
+}
+"#;
+
+/// Ways into the places that are closed above, and some of their open neighbours.
+const PATHS: &[(&str, &str)] = &[
+    ("/x", "200"),
+    ("/a%2Fb", "200"),
+    ("/staff/x", "403"),
+    ("/staff%2Fx", "403"),
+    ("/%73taff/x", "403"),
+    ("//staff/x", "403"),
+    ("/./staff/x", "403"),
+    ("/x/../staff/x", "403"),
+    ("/x%2F..%2Fstaff%2Fx", "403"),
+    ("/staff/x/..", "403"),
+    ("/staff/../x", "200"),
+    ("/../staff/x", "400"),
+    ("/c%2B%2b/x", "403"),
+    ("/one", "403"),
+    ("/on%65?x", "403"),
+    ("/one/", "200"),
+    ("/a.PHP", "403"),
+    ("/a%2ephp", "403"),
+    ("/a/x.txt", "403"),
+    ("/a%2Fx.txt", "403"),
+    ("/x.txt", "200"),
+    ("/in/x", "404"),
+    ("/moved/x", "403"),
+    ("/moved%2Fx", "403"),
+];
+
+/// Expects the answers above of a program that listens on a port.
+fn check_paths(mut process: Proxy, port: u16) {
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    let ask = |path: &str| {
+        let mut connection = Connection::plain(address).ok()?;
+        let answer = connection.get("example.org", path).ok()?;
+        Some(status(&answer.head).to_owned())
+    };
+    let is_ready = || ask("/x").is_some_and(|status| status == "200");
+    process.await_ready(Duration::from_secs(20), is_ready).expect("the program answers");
+    for (path, expected) in PATHS {
+        assert_eq!(ask(path).as_deref(), Some(*expected), "{path}");
+    }
+}
+
+#[test]
+fn nobody_gets_around_a_refusal_of_nginx() {
+    let port = ReservedPort::claim().expect("a free port");
+    let number = port.number();
+    drop(port);
+    let folder = Folder::new("nginx.conf", &NGINX.replace("PORT", &number.to_string()));
+    let to = folder.path("new").display().to_string();
+    folder.run(&["import", "nginx.conf", "--to", &to], 0);
+    let binary = Path::new(env!("CARGO_BIN_EXE_ferrovia"));
+    let file = folder.path("new/ferrovia.yml");
+    check_paths(Proxy::start(binary, &file, &folder.0.0).expect("it starts"), number);
+
+    let main = folder.path("nginx.conf").display().to_string();
+    let mut nginx = Command::new("nginx");
+    // A worker would outlive the test, as only the process that was started is ended.
+    let options = format!(
+        "daemon off; master_process off; pid {}; error_log stderr;",
+        folder.path("pid").display()
+    );
+    nginx.args(["-c", &main, "-g", &options]);
+    match Command::new("nginx").args(["-t", "-c", &main]).output() {
+        Ok(output) if output.status.success() => {
+            check_paths(Proxy::run(&mut nginx, &folder.0.0).expect("it starts"), number);
+        }
+        _ => testkit::skip("nginx (root)"),
+    }
+}

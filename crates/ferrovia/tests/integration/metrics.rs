@@ -1,0 +1,266 @@
+//! Metrics as those see them who watch: the page, the dashboard's queries, clients that mean harm.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use testkit::exposition::Exposition;
+use testkit::ports::ReservedPort;
+use testkit::proxy::Proxy;
+
+/// A running Ferrovia whose page can be read.
+struct Running {
+    folder: PathBuf,
+    web: ReservedPort,
+    page: ReservedPort,
+    _proxy: Proxy,
+}
+
+impl Running {
+    fn start(name: &str, dynamic: &str) -> Self {
+        let folder = std::env::temp_dir().join(format!("ferrovia-{name}-{}", std::process::id()));
+        fs::create_dir_all(&folder).expect("a folder for the test");
+        let [web, page] = [(); 2].map(|()| ReservedPort::claim().expect("a port"));
+        fs::write(folder.join("dynamic.yml"), dynamic).expect("writable");
+        let text = format!(
+            "entryPoints:\n  web: {{address: '127.0.0.1:{}'}}\n  \
+             traefik: {{address: '127.0.0.1:{}'}}\n\
+             providers: {{file: {{filename: '{2}/dynamic.yml'}}}}\n\
+             accessLog: {{filePath: '{2}/access.log'}}\n\
+             api: {{insecure: true}}\n\
+             metrics: {{prometheus: {{addRoutersLabels: true, nativeHistograms: true}}}}\n",
+            web.number(),
+            page.number(),
+            folder.display()
+        );
+        let file = folder.join("static.yml");
+        fs::write(&file, text).expect("writable");
+        let binary = Path::new(env!("CARGO_BIN_EXE_ferrovia"));
+        let proxy = Proxy::start(binary, &file, &folder).expect("the program runs");
+        let running = Self { folder, web, page, _proxy: proxy };
+        let deadline = Instant::now() + PATIENCE;
+        for port in [&running.web, &running.page] {
+            while TcpStream::connect(("127.0.0.1", port.number())).is_err() {
+                assert!(Instant::now() < deadline, "port {} is not open", port.number());
+                std::thread::yield_now();
+            }
+        }
+        running
+    }
+
+    /// Sends a request and reads the answer's body.
+    fn ask(port: &ReservedPort, request: &str) -> String {
+        let mut stream = TcpStream::connect(("127.0.0.1", port.number())).expect("it listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        let request = format!("{request} HTTP/1.0\r\nHost: test\r\n\r\n");
+        stream.write_all(request.as_bytes()).expect("it takes requests");
+        let mut answer = Vec::new();
+        stream.read_to_end(&mut answer).expect("an answer");
+        let answer = String::from_utf8_lossy(&answer).into_owned();
+        answer.split_once("\r\n\r\n").map_or(String::new(), |(_, body)| body.to_owned())
+    }
+
+    fn page(&self) -> Exposition {
+        let page = Exposition::read(&Self::ask(&self.page, "GET /metrics")).expect("a page");
+        assert_eq!(page.faults, [""; 0], "what promtool would find fault with");
+        page
+    }
+
+    /// The page once so many requests were counted: that happens just after the last byte.
+    fn page_after(&self, requests: f64) -> Exposition {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let page = self.page();
+            let counted = page.sum("traefik_entrypoint_requests_total", &[]);
+            if counted >= requests {
+                assert_eq!(counted, requests);
+                return page;
+            }
+            assert!(Instant::now() < deadline, "{counted} of {requests} requests were counted");
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Names of metrics in an expression: words that are followed by a selector or a range, or stand
+/// alone, and are no functions or labels.
+fn names(expression: &str) -> BTreeSet<String> {
+    let is_part = |character: char| character.is_ascii_alphanumeric() || character == '_';
+    let words = expression.split(|character| !is_part(character));
+    let prefixes = ["traefik_", "ferrovia_", "process_"];
+    words
+        .filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix)))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// All queries of a dashboard.
+fn queries(value: &serde_json::Value, found: &mut Vec<String>) {
+    match value {
+        serde_json::Value::Object(members) => {
+            let expression = members.get("expr").and_then(serde_json::Value::as_str);
+            found.extend(expression.map(str::to_owned));
+            members.values().for_each(|value| queries(value, found));
+        }
+        serde_json::Value::Array(items) => items.iter().for_each(|item| queries(item, found)),
+        _ => {}
+    }
+}
+
+const DYNAMIC: &str = "\
+http:
+  routers:
+    app: {rule: 'PathPrefix(`/app`)', service: app, middlewares: [again]}
+  middlewares:
+    again: {retry: {attempts: 2}}
+  services:
+    app: {loadBalancer: {passiveHealthCheck: {maxFailedAttempts: 9}, servers: [{url: 'http://127.0.0.1:1'}]}}
+";
+
+#[test]
+fn every_query_of_the_dashboard_finds_its_series() {
+    let running = Running::start("dashboard", DYNAMIC);
+    Running::ask(&running.web, "GET /app");
+    let page = running.page_after(1.0);
+    let text = include_str!("../../../../docs/grafana/ferrovia.json");
+    let dashboard = serde_json::from_str(text).expect("JSON");
+    let mut found = Vec::new();
+    queries(&dashboard, &mut found);
+    assert!(found.len() > 25, "{} queries", found.len());
+    // These need a client that speaks TLS, and certificates: scenarios and unit tests have them.
+    let elsewhere = ["traefik_entrypoint_requests_tls_total", "traefik_tls_certs_not_after"];
+    let missing: Vec<String> = found
+        .iter()
+        .flat_map(|query| names(query))
+        .filter(|name| !elsewhere.contains(&name.as_str()) && !page.has(name))
+        .filter(|name| system::usage().open_files.is_some() || !name.starts_with("process_"))
+        .collect();
+    assert_eq!(missing, [""; 0]);
+}
+
+#[test]
+fn clients_cannot_make_series() {
+    let running = Running::start("cardinality", DYNAMIC);
+    Running::ask(&running.web, "GET /first");
+    Running::ask(&running.web, "HACK0 /first");
+    running.page_after(2.0);
+    for number in 0..200 {
+        Running::ask(&running.web, &format!("HACK{number} /path/{number}?q={number}"));
+    }
+    let after = running.page_after(202.0);
+    // On every worker: two methods and one reason.
+    let workers = std::thread::available_parallelism().map_or(1, usize::from);
+    assert!(after.sum("ferrovia_metrics_series", &[]) <= 3.0 * workers as f64);
+    let labels = [("method", "EXTENSION_METHOD"), ("code", "404")];
+    assert_eq!(after.sum("traefik_entrypoint_requests_total", &labels), 201.0);
+}
+
+/// What the dashboards ask for that Traefik publishes (`contrib/grafana` there), with values that are
+/// here.
+const TRAEFIKS_DASHBOARDS: [(&str, &[(&str, &str)]); 11] = [
+    ("traefik_config_reloads_total", &[]),
+    ("traefik_open_connections", &[("entrypoint", "web")]),
+    ("traefik_entrypoint_requests_total", &[("entrypoint", "web")]),
+    ("traefik_entrypoint_request_duration_seconds_bucket", &[("le", "0.3"), ("code", "502")]),
+    ("traefik_entrypoint_request_duration_seconds_count", &[("code", "502"), ("method", "GET")]),
+    ("traefik_service_request_duration_seconds_bucket", &[("le", "1.2"), ("service", "app@file")]),
+    ("traefik_service_request_duration_seconds_count", &[("protocol", "http")]),
+    ("traefik_service_request_duration_seconds_sum", &[("protocol", "http"), ("method", "GET")]),
+    ("traefik_service_requests_total", &[("protocol", "http"), ("code", "502")]),
+    ("traefik_service_requests_bytes_total", &[("service", "app@file"), ("protocol", "http")]),
+    ("traefik_service_responses_bytes_total", &[("method", "GET"), ("protocol", "http")]),
+];
+
+#[test]
+fn traefiks_own_dashboards_find_their_series() {
+    let running = Running::start("traefiks-dashboards", DYNAMIC);
+    Running::ask(&running.web, "GET /app");
+    let page = running.page_after(1.0);
+    for (name, labels) in TRAEFIKS_DASHBOARDS {
+        let mut samples = page.families.values().flat_map(|family| &family.samples);
+        let is_there = samples.any(|sample| {
+            let mut labels = labels.iter();
+            sample.name == name
+                && labels
+                    .all(|(label, value)| sample.labels.get(*label).is_some_and(|it| it == value))
+        });
+        assert!(is_there, "{name} {labels:?}");
+    }
+}
+
+/// Runs a program on an input; `None` if there is no such program.
+fn pipe(program: &std::path::Path, arguments: &[&str], input: &str) -> Option<(bool, String)> {
+    let mut child = Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .ok()?;
+    // Who does not read it to its end says why.
+    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
+    let output = child.wait_with_output().expect("it ends");
+    let text = [output.stdout, output.stderr].concat();
+    Some((output.status.success(), String::from_utf8_lossy(&text).into_owned()))
+}
+
+#[test]
+fn promtool_finds_no_fault() {
+    let Some(promtool) = testkit::require("promtool") else { return };
+    let running = Running::start("promtool", DYNAMIC);
+    Running::ask(&running.web, "GET /app");
+    running.page_after(1.0);
+    let page = Running::ask(&running.page, "GET /metrics");
+    assert_eq!(pipe(&promtool, &["check", "metrics"], &page), Some((true, String::new())));
+}
+
+/// Asks for everything that two clients of Traefik's API know: `traefik`, which Home Assistant uses,
+/// and `tt-tui-for-traefik`, a terminal interface.
+const CLIENTS: &str = r#"
+import asyncio, sys
+from traefik import TraefikClient
+from tt_tui.api import TraefikAPI
+
+async def main(url):
+    async with TraefikClient(url, metrics_url=url) as client:
+        await client.get_version()
+        overview = await client.get_overview()
+        assert overview.http_routers.total >= 1, overview
+        assert {point.name for point in await client.list_entrypoints()} == {"web", "traefik"}
+        routers = {router.name: router for router in await client.list_routers()}
+        assert routers["app@file"].service == "app", routers
+        assert "app@file" in {service.name for service in await client.list_services()}
+        metrics = await client.get_metrics()
+        assert metrics.entrypoints["web"].server_errors == 1, metrics
+        assert metrics.services["app@file"].requests >= 1, metrics
+    client = TraefikAPI(url)
+    for ask in [name for name in dir(client) if name.startswith("get_") and name.endswith("s")]:
+        for item in await getattr(client, ask)():
+            found = await getattr(client, ask[:-1])(item.name)
+            assert found.name == item.name, (item, found)
+    await client.close()
+
+asyncio.run(main(sys.argv[1]))
+"#;
+
+#[test]
+fn clients_made_for_traefik_understand() {
+    let Some(python) = testkit::require_python("traefik, tt_tui.api") else { return };
+    let running = Running::start("clients", DYNAMIC);
+    Running::ask(&running.web, "GET /app");
+    running.page_after(1.0);
+    let url = format!("http://127.0.0.1:{}", running.page.number());
+    let told = pipe(&python, &["-c", CLIENTS, &url], "").expect("Python runs");
+    assert_eq!(told, (true, String::new()));
+}
+
+const PATIENCE: Duration = Duration::from_secs(20);

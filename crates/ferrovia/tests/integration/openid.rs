@@ -1,0 +1,316 @@
+//! Logins at a real OpenID provider, `oidc-provider` of npm.
+
+mod browser;
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::thread;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use testkit::ports::ReservedPort;
+
+use crate::openid::browser::{Browser, field};
+use crate::site::{Site, eventually, get};
+
+/// A running provider.
+struct Provider {
+    process: Child,
+    port: ReservedPort,
+}
+
+impl Provider {
+    /// `None`: it is not installed, which is said.
+    fn start(callback: &str) -> Option<Self> {
+        let port = ReservedPort::claim().expect("a free port");
+        Self::start_at(port, callback)
+    }
+
+    fn start_at(port: ReservedPort, callback: &str) -> Option<Self> {
+        let folder = installed()?;
+        let script =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/openid/provider.mjs");
+        let process = Command::new("node")
+            .arg(script)
+            .args([folder.to_str().expect("text"), &port.number().to_string(), callback])
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn();
+        let mut process = process.expect("node starts");
+        let output = process.stdout.take().expect("its output");
+        let mut lines = BufReader::new(output).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line == "ready"), "the provider starts");
+        // Who writes into a pipe that nobody reads waits in the end.
+        thread::spawn(move || lines.for_each(drop));
+        Some(Self { process, port })
+    }
+
+    fn issuer(&self) -> String {
+        format!("http://127.0.0.1:{}", self.port.number())
+    }
+
+    /// Ends it, and keeps its port.
+    fn end(mut self) -> ReservedPort {
+        self.kill();
+        let Self { port, .. } = &mut self;
+        std::mem::replace(port, ReservedPort::claim().expect("a free port"))
+    }
+
+    fn kill(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+impl Drop for Provider {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+fn installed() -> Option<PathBuf> {
+    let tools = std::env::var_os("OIDC_PROVIDER").map_or_else(testkit::tools, PathBuf::from);
+    let is_installed = tools.join("node_modules/oidc-provider").is_dir();
+    testkit::require_that("oidc-provider", is_installed).then_some(tools)
+}
+
+/// A server that tells what it gets.
+fn server() -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("a bound socket");
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            thread::spawn(move || serve(stream).ok());
+        }
+    });
+    address
+}
+
+fn serve(mut stream: TcpStream) -> std::io::Result<()> {
+    let mut reader = BufReader::new(stream.try_clone()?);
+    loop {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            if reader.read_line(&mut head)? == 0 {
+                return Ok(());
+            }
+        }
+        write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{head}", head.len())?;
+    }
+}
+
+/// A site whose pages need a login, as `options` say it.
+fn site(issuer: &str, server: SocketAddr, options: &str) -> Site {
+    Site::start(&format!(
+        "http:\n  routers:\n    r: {{rule: \"PathPrefix(`/`)\", service: s, middlewares: [login]}}\n  \
+         services:\n    s: {{loadBalancer: {{servers: [{{url: \"http://{server}\"}}]}}}}\n  \
+         middlewares:\n    login:\n      oidc:\n        issuer: {issuer}\n        \
+         clientSecret: a secret of the client\n        redirectUrl: /callback\n        \
+         logoutUrl: /logout\n        scopes: [openid, profile, email]\n        \
+         forwardHeaders: {{X-User: email, X-Groups: groups}}\n        \
+         session: {{secret: a secret of the session}}\n{options}"
+    ))
+}
+
+/// Starts a provider for a site that does not know its own port yet: the callback goes by the port alone.
+fn both(options: &str) -> Option<(Provider, Site)> {
+    let port = ReservedPort::claim().expect("a free port");
+    let issuer = format!("http://127.0.0.1:{}", port.number());
+    let site = site(&issuer, server(), options);
+    let provider = Provider::start_at(port, &format!("http://{}/callback", site.web()))?;
+    Some((provider, site))
+}
+
+const SHOP: &str = "        clientId: shop\n";
+
+#[test]
+fn a_login_leads_back_to_the_page_and_names_the_user() {
+    let Some((provider, site)) = both(SHOP) else { return };
+    let url = format!("http://{}/page?x=1", site.web());
+    let mut ann = Browser::default();
+    let page = ann.open(&url, "ann");
+    assert_eq!(page.status, 200, "{page:?}");
+    assert!(page.body.starts_with("GET /page?x=1 "), "{}", page.body);
+    let body = page.body.to_ascii_lowercase();
+    assert!(body.contains("x-user: ann@example.org\r\n"), "{body}");
+    assert!(body.contains("x-groups: admins,staff\r\n") && !body.contains("cookie:"), "{body}");
+    // Nobody names himself, and programs are refused.
+    let forged = ann.ask("GET", &url, "", "X-User: root\r\nX_User: root\r\n").body;
+    assert!(!forged.contains("root"), "{forged}");
+    let program = Browser::default().ask("GET", &url, "", "Accept: application/json\r\n");
+    assert_eq!(program.status, 401);
+    // The provider is not needed any more, and has nothing to say in the log.
+    drop(provider);
+    assert_eq!(ann.get(&url).status, 200);
+    for secret in ["code=", "state=", "a secret of"] {
+        assert!(!site.log().contains(secret), "{}", site.log());
+    }
+}
+
+#[test]
+fn a_login_serves_middlewares_that_want_to_know_more() {
+    let port = ReservedPort::claim().expect("a free port");
+    let login = |scopes: &str| {
+        format!(
+            "{{issuer: \"http://127.0.0.1:{}\", clientId: shop, clientSecret: a secret of the client, \
+             redirectUrl: /callback, session: {{secret: a secret of the session}}, scopes: [{scopes}]",
+            port.number()
+        )
+    };
+    let site = Site::start(&format!(
+        "http:\n  routers:\n    r: {{rule: \"PathPrefix(`/`)\", service: s, middlewares: [all]}}\n    \
+         admins: {{rule: \"PathPrefix(`/admins`)\", service: s, middlewares: [admins]}}\n  \
+         services:\n    s: {{loadBalancer: {{servers: [{{url: \"http://{}\"}}]}}}}\n  \
+         middlewares:\n    all: {{oidc: {}}}}}\n    \
+         admins: {{oidc: {}, claims: \"Contains(`groups`, `admins`)\"}}}}\n",
+        server(),
+        login("openid"),
+        login("openid, profile"),
+    ));
+    let callback = format!("http://{}/callback", site.web());
+    let Some(_provider) = Provider::start_at(port, &callback) else { return };
+    let url = format!("http://{}/", site.web());
+    let (mut ann, mut bob) = (Browser::default(), Browser::default());
+    assert_eq!((ann.open(&url, "ann").status, bob.open(&url, "bob").status), (200, 200));
+    let admins = format!("{url}admins");
+    assert_eq!((ann.get(&admins).status, bob.get(&admins).status), (200, 403));
+}
+
+#[test]
+fn a_login_counts_for_the_browser_that_began_it() {
+    let Some((_provider, site)) = both(SHOP) else { return };
+    let url = format!("http://{}/", site.web());
+    let callback = format!("{url}callback");
+    let (mut eve, mut bob) = (Browser::default(), Browser::default());
+    let (planted, _) = eve.open_until(&url, "eve", &callback);
+    let answer = bob.get(&planted);
+    assert_eq!(answer.status, 302, "bob begins a login of his own: {answer:?}");
+    let location = field(&answer, "Location").expect("a location");
+    assert!(!location.contains(&planted), "{location}");
+    assert_ne!(bob.get(&url).status, 200);
+    // What was changed is no session, and eve's own login goes on.
+    assert_eq!(eve.open(&planted, "eve").status, 200);
+    for value in eve.cookies(&url).values_mut() {
+        let last = value.pop().expect("a value");
+        value.push(if last == 'A' { 'B' } else { 'A' });
+    }
+    assert_eq!(eve.get(&url).status, 302);
+    assert_eq!(bob.get(&format!("{callback}?state=x&code=y")).status, 400);
+}
+
+#[test]
+fn many_groups_fit_and_claims_decide() {
+    let options = format!("{SHOP}        claims: \"!Contains(`groups`, `staff`)\"\n");
+    let Some((_provider, site)) = both(&options) else { return };
+    let url = format!("http://{}/", site.web());
+    let page = Browser::default().open(&url, "carl");
+    assert!(page.status == 200 && page.body.contains("department-number-249-of-many"), "{page:?}");
+    assert_eq!(Browser::default().open(&url, "bob").status, 403);
+}
+
+#[test]
+fn tokens_are_renewed_once_for_many_requests() {
+    let Some((_provider, site)) = both("        clientId: brief\n") else { return };
+    let url = format!("http://{}/", site.web());
+    let mut ann = Browser::default();
+    assert_eq!(ann.open(&url, "ann").status, 200);
+    // A second use of a refresh token would end the session at this provider.
+    for _ in 0..2 {
+        let before = ann.cookies(&url).clone();
+        eventually("the session has new tokens", || {
+            ann.get(&url).status == 200 && *ann.cookies(&url) != before
+        });
+        let mut others: Vec<Browser> = vec![ann.clone(); 6];
+        let asked = others.iter_mut().map(|browser| browser.get(&url).status);
+        assert!(asked.into_iter().all(|status| status == 200));
+    }
+}
+
+#[test]
+fn a_logout_ends_the_session_everywhere() {
+    let options = format!("{SHOP}        postLogoutRedirectUrl: /bye\n");
+    let Some((provider, site)) = both(&options) else { return };
+    let url = format!("http://{}/", site.web());
+    let mut ann = Browser::default();
+    assert_eq!(ann.open(&url, "ann").status, 200);
+    let mut copied = ann.clone();
+    let (back, _) = ann.open_until(&format!("{url}logout"), "ann", &format!("{url}bye"));
+    assert!(back.starts_with(&format!("{url}bye")), "{back}");
+    assert_eq!(ann.get(&url).status, 302);
+    eventually("the copied cookies are worth nothing", || copied.get(&url).status == 302);
+    drop(provider);
+}
+
+#[test]
+fn a_token_names_its_user_where_nobody_must_log_in() {
+    let options = "        publicPaths: [/open]\n        \
+                   headers: [{name: X-Token, value: \"{{ .idToken }}\"}]\n";
+    let Some((_provider, site)) = both(&format!("{SHOP}{options}")) else { return };
+    let url = format!("http://{}/", site.web());
+    let mut ann = Browser::default();
+    let page = ann.open(&url, "ann").body;
+    let mut fields = page.lines().filter_map(|line| line.split_once(": "));
+    let token = fields.find(|(name, _)| name.eq_ignore_ascii_case("x-token"));
+    let authorization = format!("Authorization: Bearer {}\r\n", token.expect("a token").1);
+    let open = format!("{url}open");
+    let program = Browser::default().ask("GET", &open, "", &authorization);
+    assert!(program.body.to_ascii_lowercase().contains("x-user: ann@"), "{program:?}");
+    assert!(!Browser::default().get(&open).body.to_ascii_lowercase().contains("x-user"));
+    // The provider takes people where they asked to be.
+    let bye = format!("{url}bye");
+    let (back, _) = ann.open_until(&format!("{url}logout?redirect_uri=/bye"), "ann", &bye);
+    assert!(back.starts_with(&bye), "{back}");
+}
+
+#[test]
+fn what_the_provider_revokes_lets_nobody_in() {
+    let options = "        introspection: true\n        \
+                   headers: [{name: X-Token, value: \"{{ .accessToken }}\"}]\n";
+    let Some((provider, site)) = both(&format!("{SHOP}{options}")) else { return };
+    let url = format!("http://{}/", site.web());
+    let (mut ann, mut bob) = (Browser::default(), Browser::default());
+    let page = ann.open(&url, "ann").body;
+    let mut fields = page.lines().filter_map(|line| line.split_once(": "));
+    let token = fields.find(|(name, _)| name.eq_ignore_ascii_case("x-token"));
+    assert_eq!((ann.get(&url).status, bob.open(&url, "bob").status), (200, 200));
+    let client = STANDARD.encode("shop:a+secret+of+the+client");
+    let revoked = Browser::default().ask(
+        "POST",
+        &format!("{}/token/revocation", provider.issuer()),
+        &format!("token={}", token.expect("a token").1),
+        &format!("Authorization: Basic {client}\r\n"),
+    );
+    assert_eq!(revoked.status, 200, "{revoked:?}");
+    eventually("her old cookie is worth nothing", || ann.get(&url).status == 302);
+    assert_eq!(bob.get(&url).status, 200);
+    drop(provider);
+    eventually("nobody vouches for him", || bob.get(&url).status == 503);
+}
+
+#[test]
+fn logins_that_fail_are_reported_though_the_provider_is_known() {
+    let Some((provider, site)) = both(SHOP) else { return };
+    let url = format!("http://{}/", site.web());
+    assert_eq!(Browser::default().get(&url).status, 302);
+    let findings = || get(site.api(), "api.test", "/api/diagnostics").1;
+    eventually("the provider is well", || !findings().contains("logins"));
+    drop(provider);
+    eventually("a login fails", || Browser::default().get(&url).status == 503);
+    eventually("somebody says so", || findings().contains("does not answer logins since"));
+}
+
+#[test]
+fn a_provider_may_come_late() {
+    let Some(provider) = Provider::start("http://127.0.0.1:1/callback") else { return };
+    let issuer = provider.issuer();
+    let port = provider.end();
+    let site = site(&issuer, server(), SHOP);
+    let url = format!("http://{}/", site.web());
+    let answer = Browser::default().get(&url);
+    assert_eq!((answer.status, field(&answer, "Retry-After")), (503, Some("5")), "{answer:?}");
+    let _provider = Provider::start_at(port, &format!("{url}callback")).expect("it is installed");
+    eventually("the login works", || Browser::default().get(&url).status == 302);
+    assert_eq!(Browser::default().open(&url, "ann").status, 200);
+}

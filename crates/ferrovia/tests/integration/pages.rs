@@ -1,0 +1,160 @@
+//! The commands of pages, one after the other in one shell, as a reader pastes them. They have network and processes of
+//! their own, and so the ports of the page.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::time::Duration;
+
+use testkit::directory::Directory;
+use testkit::wait::wait_for;
+
+/// A shell that runs one block after the other.
+struct Shell {
+    input: ChildStdin,
+    output: BufReader<ChildStdout>,
+}
+
+impl Shell {
+    /// Gives what a block prints.
+    fn run(&mut self, block: &str) -> anyhow::Result<String> {
+        writeln!(self.input, "{block}\necho \"{END}\"")?;
+        let mut printed = String::new();
+        while !printed.ends_with(&format!("{END}\n")) {
+            anyhow::ensure!(self.output.read_line(&mut printed)? > 0, "the shell ended: {printed}");
+        }
+        Ok(printed.trim_end_matches(&format!("{END}\n")).to_owned())
+    }
+}
+
+/// The blocks of a page with their languages.
+fn blocks(page: &str) -> Vec<(&str, &str)> {
+    let parts = page.split("\n```").skip(1).step_by(2);
+    parts.map(|block| block.split_once('\n').expect("a line with the language")).collect()
+}
+
+/// Whether a test can have namespaces of its own and finds its programs.
+fn can_run(programs: &[&str]) -> bool {
+    testkit::require_namespaces(&NAMESPACES, "true")
+        && programs.iter().all(|name| testkit::require(name).is_some())
+}
+
+/// Runs the blocks of a page in a folder, and expects the answers that stand behind them. Gives the number of blocks.
+fn run(page: &Path, directory: &Directory) -> usize {
+    let program = PathBuf::from(env!("CARGO_BIN_EXE_ferrovia"));
+    let folder = program.parent().expect("a folder").display().to_string();
+    let path = format!("{folder}:{}", std::env::var("PATH").unwrap_or_default());
+    let mut command = Command::new("unshare");
+    command.args(NAMESPACES).arg("bash").current_dir(&directory.0).env("PATH", path);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().expect("a shell");
+    let mut shell = Shell {
+        input: child.stdin.take().expect("its input"),
+        output: BufReader::new(child.stdout.take().expect("its output")),
+    };
+    shell.run("ip link set lo up").expect("an own network");
+
+    let page = std::fs::read_to_string(page).expect("the page");
+    let blocks = blocks(&page);
+    for (index, (language, block)) in blocks.iter().enumerate() {
+        match (*language, blocks.get(index + 1)) {
+            // Readers are slower than what they started.
+            ("sh", Some(("text", expected))) => {
+                let mut last = String::new();
+                let answered = wait_for("the answer", Duration::from_secs(30), || {
+                    last = shell.run(block)?;
+                    let lines = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+                    Ok((lines(&last) == lines(expected)).then_some(()))
+                });
+                answered.unwrap_or_else(|error| {
+                    let log = shell.run("cat ferrovia.log").unwrap_or_default();
+                    panic!("{error:#}: {block}\n{last}\n{log}")
+                });
+            }
+            ("sh", _) => drop(shell.run(block).expect("it runs")),
+            _ => {}
+        }
+    }
+    drop(shell);
+    child.wait().expect("its end");
+    blocks.len()
+}
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+#[test]
+fn the_first_site_works_as_it_is_written() {
+    if can_run(&["curl", "openssl", "python3"]) {
+        let directory = Directory::create("first-site").expect("a folder");
+        assert!(run(&repository().join("docs/first-site.md"), &directory) > 15);
+    }
+}
+
+/// Runs the page of an example in a copy of its folder.
+fn check_example(name: &str, programs: &[&str]) {
+    if can_run(programs) {
+        let directory = Directory::create(name).expect("a folder");
+        let example = repository().join("examples").join(name);
+        for entry in std::fs::read_dir(&example).expect("the example") {
+            let path = entry.expect("a file").path();
+            let copy = directory.0.join(path.file_name().expect("a name"));
+            std::fs::copy(&path, copy).expect("a copy");
+        }
+        assert!(run(&example.join("README.md"), &directory) > 4);
+    }
+}
+
+#[test]
+fn everything_is_behind_one_login() {
+    check_example("login", &["curl"]);
+}
+
+#[test]
+fn haproxy_serves_what_ferrovia_does_not() {
+    check_example("haproxy-behind", &["curl", "openssl", "haproxy"]);
+}
+
+#[test]
+fn a_company_has_two_nodes() {
+    if !can_run(&["curl", "openssl", "python3", "ip"]) {
+        return;
+    }
+    let directory = Directory::create("company").expect("a folder");
+    let script =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/examples/company.sh");
+    let mut command = Command::new("unshare");
+    command.args(NAMESPACES).arg("bash").arg(script).arg(repository().join("examples/company"));
+    command.arg(env!("CARGO_BIN_EXE_ferrovia")).current_dir(&directory.0);
+    let output = command.output().expect("a shell");
+    let log = std::fs::read_to_string(directory.0.join("edge1.log")).unwrap_or_default();
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "nodes: edge1 edge2\nclients get: shop shop\ndrained: OK shop\n",
+        "{}{log}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+#[test]
+fn an_edge_in_nomad_gives_its_address_away_before_it_ends() {
+    if !can_run(&["curl", "ip"]) {
+        return;
+    }
+    let directory = Directory::create("nomad").expect("a folder");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/examples/nomad.sh");
+    let mut command = Command::new("unshare");
+    command.args(NAMESPACES).arg("bash").arg(script).arg(repository().join("examples/nomad"));
+    command.arg(env!("CARGO_BIN_EXE_ferrovia")).current_dir(&directory.0);
+    let output = command.output().expect("a shell");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "it leaves: -g carp carpdemote; clients get 301\nit has ended\nit is back: -g carp -carpdemote\n",
+        "{}",
+        std::fs::read_to_string(directory.0.join("log")).unwrap_or_default()
+    );
+}
+
+const NAMESPACES: [&str; 4] = ["-mnpf", "--mount-proc", "--kill-child", "--"];
+const END: &str = "-- end of the block --";

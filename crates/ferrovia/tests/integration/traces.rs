@@ -1,0 +1,203 @@
+//! Traces and logs as collectors get them, and collectors that do not take them.
+
+use std::fs;
+use std::time::Duration;
+
+use serde_json::Value;
+use testkit::client::Connection;
+use testkit::collector::{Collector, Protocol, Span, Taken};
+use testkit::ports::ReservedPort;
+use testkit::upstream::{Action, Log, Reply, Upstream, UpstreamSpec};
+
+use crate::site::{Setup, Site, eventually};
+
+/// A server whose requests can be looked at.
+fn server() -> (Upstream, Log) {
+    let log = Log::default();
+    let spec = UpstreamSpec { name: "a".to_owned(), ..UpstreamSpec::default() };
+    (Upstream::plain(spec, &log).expect("a server"), log)
+}
+
+/// Starts with one router before the server.
+fn start(server: &Upstream, sections: &str) -> Site {
+    let file = format!(
+        "http:\n  routers: {{r: {{rule: 'PathPrefix(`/`)', service: s}}}}\n  \
+         services: {{s: {{loadBalancer: {{servers: [{{url: 'http://{}'}}]}}}}}}\n",
+        server.address()
+    );
+    Site::start_with(Setup { sections, files: &[("r.yml", &file)], ..Setup::default() })
+}
+
+/// The member of a section that names the collector.
+fn otlp(collector: &Collector, protocol: Protocol) -> String {
+    let address = collector.address();
+    match protocol {
+        Protocol::Http => format!("otlp: {{http: {{endpoint: 'http://{address}'}}}}"),
+        Protocol::Grpc => format!("otlp: {{grpc: {{endpoint: '{address}', insecure: true}}}}"),
+    }
+}
+
+/// Sends a request with further field lines on a connection of its own.
+fn request(site: &Site, path: &str, fields: &str) {
+    let mut connection = Connection::plain(site.web()).expect("it listens");
+    connection.send(format!("GET {path} HTTP/1.1\r\nHost: test\r\n{fields}\r\n").as_bytes());
+    let response = connection.response("GET", b"", b"");
+    assert_eq!(response.body.bytes, b"a");
+}
+
+fn spans<'a>(taken: &'a Taken, name: &str) -> Vec<&'a Span> {
+    taken.spans.iter().filter(|span| span.name == name).collect()
+}
+
+const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
+const CALLER: &str = "b7ad6b7169203331";
+
+fn check_a_trace_goes_through(protocol: Protocol) {
+    let (server, log) = server();
+    let collector = Collector::start(protocol).expect("a collector");
+    let site = start(
+        &server,
+        &format!(
+            "tracing: {{serviceName: edge, {}}}\naccessLog: {{format: json, filePath: access.log}}\n",
+            otlp(&collector, protocol)
+        ),
+    );
+    request(&site, "/", &format!("traceparent: 00-{TRACE}-{CALLER}-01\r\ntracestate: a=b\r\n"));
+    let taken = collector.wait(PATIENCE, |taken| taken.spans.len() >= 2).expect("two spans");
+    assert_eq!(taken.resource["service.name"], "edge");
+    let [entry, call] = ["GET", "ReverseProxy"].map(|name| spans(&taken, name)[0]);
+    assert_eq!([&*entry.trace, &*entry.parent, entry.kind], [TRACE, CALLER, "server"]);
+    assert_eq!([&*call.trace, &*call.parent, call.kind], [TRACE, &*entry.id, "client"]);
+    assert!(entry.started <= call.started && call.ended <= entry.ended);
+    // The server goes on where the call began.
+    let received = &log.take(1, PATIENCE)[0];
+    let field = |name: &str| {
+        let found = received.fields.iter().find(|(found, _)| found.eq_ignore_ascii_case(name));
+        found.map(|(_, value)| value.clone())
+    };
+    assert_eq!(field("traceparent"), Some(format!("00-{TRACE}-{}-01", call.id)));
+    assert_eq!(field("tracestate").as_deref(), Some("a=b"));
+    let path = site.directory().path().join("access.log");
+    let mut line = Value::Null;
+    eventually("the request is logged", || {
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        line = serde_json::from_str(text.trim()).unwrap_or_default();
+        !line.is_null()
+    });
+    assert_eq!([&line["TraceId"], &line["SpanId"]], [TRACE, &*entry.id]);
+}
+
+#[test]
+fn traces_go_through_and_to_a_collector_over_http() {
+    check_a_trace_goes_through(Protocol::Http);
+}
+
+#[test]
+fn traces_go_through_and_to_a_collector_over_grpc() {
+    check_a_trace_goes_through(Protocol::Grpc);
+}
+
+fn check_logs(protocol: Protocol) {
+    let (server, _log) = server();
+    let collector = Collector::start(protocol).expect("a collector");
+    let otlp = otlp(&collector, protocol);
+    let site = start(
+        &server,
+        &format!(
+            "experimental: {{otlpLogs: true}}\nlog: {{{otlp}}}\ntracing: {{{otlp}}}\n\
+             accessLog: {{filePath: access.log, {otlp}}}\n"
+        ),
+    );
+    request(&site, "/logged?a=b", "");
+    let is_request = |attributes: &serde_json::Map<String, Value>| {
+        attributes.get("RequestPath").is_some_and(|path| path == "/logged?a=b")
+    };
+    let is_enough = |taken: &Taken| {
+        let records = &taken.records;
+        let is_told = records.iter().any(|record| is_request(&record.attributes));
+        let is_known = |text: &Value| text.as_str().is_some_and(|it| it.starts_with("Ferrovia "));
+        is_told && records.iter().any(|it| is_known(&it.body)) && !taken.spans.is_empty()
+    };
+    let taken = collector.wait(PATIENCE, is_enough).expect("both logs");
+    let record = taken.records.iter().find(|record| is_request(&record.attributes));
+    let record = record.expect("the request");
+    let entry = spans(&taken, "GET")[0];
+    assert_eq!([&record.trace, &record.span], [&entry.trace, &entry.id]);
+    assert_eq!(record.severity, 9);
+    assert_eq!(record.attributes["DownstreamStatus"], 200);
+    assert!(record.attributes["StartUTC"].is_i64());
+    // The line is the one of the common format.
+    let body = record.body.as_str().expect("a text");
+    assert!(body.contains("\"GET /logged?a=b HTTP/1.1\" 200"), "{body}");
+    assert!(!site.directory().path().join("access.log").exists(), "not without dualOutput");
+}
+
+#[test]
+fn logs_go_to_a_collector_over_http() {
+    check_logs(Protocol::Http);
+}
+
+#[test]
+fn logs_go_to_a_collector_over_grpc() {
+    check_logs(Protocol::Grpc);
+}
+
+#[test]
+fn a_collector_that_is_busy_gets_the_spans_later() {
+    let busy = Reply { status: Some(503), ..Reply::default() };
+    let collector = Collector::start_with(Protocol::Http, vec![busy.clone(), busy]);
+    let collector = collector.expect("a collector");
+    let (server, _log) = server();
+    let site = start(&server, &format!("tracing: {{{}}}\n", otlp(&collector, Protocol::Http)));
+    request(&site, "/", "");
+    // What it refused was written down too: two refusals, one success, two spans each.
+    let taken = collector.wait(PATIENCE, |taken| taken.spans.len() >= 6).expect("three tries");
+    let [first, .., last] = &spans(&taken, "GET")[..] else { panic!("several") };
+    assert_eq!(first.id, last.id);
+}
+
+/// Kilobytes of memory that a process holds.
+fn resident(site: &Site) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", site.id())).expect("a process");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    line.and_then(|line| line.trim().split(' ').next()?.parse().ok()).expect("a size")
+}
+
+/// Sends requests whose spans are much more than what may wait for a collector.
+fn check_requests_do_not_care(tracing: &str) {
+    let (server, _log) = server();
+    let site = start(&server, &format!("tracing: {{{tracing}}}\n"));
+    let agent = "x".repeat(16 * 1024);
+    let head = format!("GET / HTTP/1.1\r\nHost: test\r\nUser-Agent: {agent}\r\n\r\n");
+    let mut connection = Connection::plain(site.web()).expect("it listens");
+    let before = resident(&site);
+    for _ in 0..REQUESTS {
+        connection.send(head.as_bytes());
+        let response = connection.response("GET", b"", b"");
+        assert_eq!(response.body.bytes, b"a");
+    }
+    eventually("it is told that spans are lost", || site.log().contains("spans are lost"));
+    let grown = resident(&site).saturating_sub(before);
+    assert!(grown < GROWTH_KB, "grown by {grown} kB");
+}
+
+#[test]
+fn a_collector_that_hangs_holds_nobody_up() {
+    let stall = Reply { action: Some(Action::Stall), ..Reply::default() };
+    let collector = Collector::start_with(Protocol::Http, vec![stall; 100]).expect("a collector");
+    check_requests_do_not_care(&otlp(&collector, Protocol::Http));
+}
+
+#[test]
+fn a_collector_that_is_away_holds_nobody_up() {
+    let port = ReservedPort::claim().expect("a port");
+    let endpoint = format!("127.0.0.1:{}", port.number());
+    check_requests_do_not_care(&format!(
+        "otlp: {{grpc: {{endpoint: '{endpoint}', insecure: true}}}}"
+    ));
+}
+
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Their spans are 96 MiB, of which 32 may wait.
+const REQUESTS: usize = 3000;
+const GROWTH_KB: u64 = 80 * 1024;

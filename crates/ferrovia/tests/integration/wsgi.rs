@@ -1,0 +1,209 @@
+//! Applications of Python behind a real uWSGI: what they get, and which paths they never see.
+
+use std::fs;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use testkit::client::{Answer, Connection};
+use testkit::directory;
+
+use crate::site::{Site, eventually};
+
+/// An application, uWSGI and Ferrovia.
+struct Application {
+    site: Site,
+    server: Child,
+    folder: directory::Directory,
+}
+
+impl Application {
+    /// Starts all of them. `None`: there is no uWSGI.
+    fn start(balancer: &str) -> Option<Self> {
+        let folder = directory::Directory::create("wsgi").expect("a new folder");
+        fs::write(folder.0.join("echo.py"), include_str!("wsgi/echo.py")).expect("a file");
+        let server = testkit::require_some("uwsgi", serve(&folder.0))?;
+        let socket = folder.0.join("app.sock");
+        let site = Site::start(&format!(
+            "http:
+  routers:
+    r: {{rule: PathPrefix(`/`), service: app, middlewares: [again]}}
+    staff: {{rule: PathPrefix(`/staff/`), service: app, middlewares: [nobody]}}
+  middlewares:
+    again: {{retry: {{attempts: 20, initialInterval: 100ms}}}}
+    nobody: {{ipAllowList: {{sourceRange: [192.0.2.1]}}}}
+  services:
+    app: {{loadBalancer: {{servers: [{{url: \"uwsgi+unix:{}\"}}]{balancer}}}}}",
+            socket.display()
+        ));
+        Some(Self { site, server, folder })
+    }
+
+    fn send(&self, request: &str) -> Answer {
+        let mut connection = Connection::plain(self.site.web()).expect("a connection");
+        connection.send(request.as_bytes());
+        connection.answer().unwrap_or_else(|failure| panic!("{request}: {failure:?}"))
+    }
+
+    fn get(&self, path: &str) -> Answer {
+        self.send(&format!("GET {path} HTTP/1.1\r\nHost: a.org\r\n\r\n"))
+    }
+
+    fn stop_server(&mut self) {
+        // The master would leave its children behind if it were killed.
+        let id = self.server.id().to_string();
+        let told = Command::new("kill").args(["-INT", &id]).status().expect("a signal");
+        assert!(told.success());
+        self.server.wait().expect("uWSGI ends");
+    }
+}
+
+impl Drop for Application {
+    fn drop(&mut self) {
+        if matches!(self.server.try_wait(), Ok(None)) {
+            self.stop_server();
+        }
+    }
+}
+
+/// Starts uWSGI at a socket in the folder, and waits until it listens.
+fn serve(folder: &Path) -> Option<Child> {
+    let socket = folder.join("app.sock");
+    let _ = fs::remove_file(&socket);
+    let server = Command::new("uwsgi")
+        .args(["--plugin", "python3", "--master", "--processes", "2", "--buffer-size", "65535"])
+        // A worker that is just starting may miss the signal, and would get a minute.
+        .args(["--reload-mercy", "1", "--worker-reload-mercy", "1"])
+        .args(["--no-orphans", "--need-app", "--socket"])
+        .arg(&socket)
+        .arg("--wsgi-file")
+        .arg(folder.join("echo.py"))
+        .stdin(Stdio::null())
+        .stdout(fs::File::create(folder.join("uwsgi.log")).expect("a log"))
+        .stderr(Stdio::null())
+        .spawn();
+    let mut server = server.ok()?;
+    let mut has_ended = false;
+    eventually("uWSGI listens", || {
+        has_ended = server.try_wait().expect("its state").is_some();
+        has_ended || UnixStream::connect(&socket).is_ok()
+    });
+    // Its plug-in for Python is a package of its own.
+    (!has_ended).then_some(server)
+}
+
+#[test]
+fn applications_answer_all_paths() {
+    let Some(app) = Application::start("") else { return };
+    for (path, seen) in [
+        ("/", "/ GET 0"),
+        ("/a/b%20c/?x=y", "/a/b c/ GET 0"),
+        ("/x/../a.php/.b", "/a.php/.b GET 0"),
+    ] {
+        let answer = app.get(path);
+        assert_eq!((answer.status, &*answer.body), (200, seen), "{path}");
+    }
+    let head = "POST /in HTTP/1.1\r\nHost: a.org\r\n";
+    for length in [0, 1, 65_536, 3_000_000] {
+        let (body, seen) = ("x".repeat(length), format!("/in POST {length}"));
+        let expects = "Expect: 100-continue\r\n";
+        let known = app.send(&format!("{head}{expects}Content-Length: {length}\r\n\r\n{body}"));
+        assert_eq!(known.body, seen);
+        if length > 0 {
+            let chunks = format!("{length:x}\r\n{body}\r\n0\r\n\r\n");
+            let unknown = app.send(&format!("{head}Transfer-Encoding: chunked\r\n\r\n{chunks}"));
+            assert_eq!(unknown.body, seen);
+        }
+    }
+    assert_eq!(app.get("/parts?3000").body.len(), 3_000_000);
+}
+
+#[test]
+fn no_path_gets_past_a_rule() {
+    let Some(app) = Application::start("") else { return };
+    for path in [
+        "/staff/x",
+        "/staff%2Fx",
+        "/staff%2fx",
+        "/staff%5Cx",
+        "//staff/x",
+        "/./staff/x",
+        "/a/../staff/x",
+        "/a%2F..%2Fstaff/x",
+        "/a/%2e%2e/staff/x",
+        "/%73taff/x",
+        "/staff/%00",
+        "/staff%00/x",
+        "/%0Astaff/x",
+    ] {
+        let answer = app.get(path);
+        let is_out = answer.status != 200 || !answer.body.contains("staff/");
+        assert!(is_out, "{path} gives {}", answer.body);
+    }
+}
+
+#[test]
+fn clients_choose_no_variable_but_their_own() {
+    let Some(app) = Application::start("") else { return };
+    let fields = "Proxy: http://evil\r\nX_Forwarded_For: 1.1.1.1\r\nRemote_User: root\r\n\
+                  Script-Name: /x\r\nHttps: on\r\nX-Forwarded-Proto: https\r\nUwsgi-File: /x\r\n\
+                  X-Two: 1\r\nX-Two: 2\r\nContent-Type: a/b\r\n";
+    let answer = app.send(&format!("GET /a?all HTTP/1.1\r\nHost: a.org\r\n{fields}\r\n"));
+    let value = |name: &str| {
+        let found = answer.body.lines().filter_map(|line| line.split_once('='));
+        found.filter(|(known, _)| *known == name).map(|(_, value)| value).collect::<Vec<_>>()
+    };
+    for name in ["HTTP_PROXY", "HTTPS", "REMOTE_USER", "HTTP_REMOTE_USER", "UWSGI_FILE"] {
+        assert!(value(name).is_empty(), "{name}");
+    }
+    for (name, expected) in [
+        ("PATH_INFO", "/a"),
+        ("REQUEST_URI", "/a?all"),
+        ("QUERY_STRING", "all"),
+        ("REMOTE_ADDR", "127.0.0.1"),
+        ("SERVER_NAME", "a.org"),
+        ("SERVER_PORT", "80"),
+        ("CONTENT_TYPE", "a/b"),
+        ("HTTP_HOST", "a.org"),
+        ("HTTP_X_FORWARDED_PROTO", "http"),
+        ("HTTP_X_TWO", "1, 2"),
+    ] {
+        assert_eq!(value(name), [expected], "{name}");
+    }
+    let long = "x".repeat(40_000);
+    let head = format!("GET / HTTP/1.1\r\nHost: a.org\r\nX-A: {long}\r\nX-B: {long}\r\n\r\n");
+    assert_eq!(app.send(&head).status, 431);
+}
+
+#[test]
+fn a_restart_of_the_application_loses_no_request() {
+    let Some(mut app) = Application::start("") else { return };
+    let web = app.site.web();
+    let asking = std::thread::spawn(move || {
+        let end = Instant::now() + Duration::from_secs(3);
+        let (mut connection, mut count) = (Connection::plain(web).expect("a connection"), 0);
+        while Instant::now() < end {
+            let answer = connection.get("a.org", "/").expect("an answer");
+            assert_eq!((answer.status, &*answer.body), (200, "/ GET 0"), "after {count}");
+            count += 1;
+        }
+        count
+    });
+    app.stop_server();
+    app.server = serve(&app.folder.0).expect("uWSGI starts again");
+    assert!(asking.join().expect("all were answered") > 10);
+}
+
+#[test]
+fn the_health_of_an_application_is_known() {
+    let check = ", healthCheck: {path: /health, interval: 20ms, expect: {body: /health GET}}";
+    let Some(mut app) = Application::start(check) else { return };
+    let address = app.site.web();
+    let is = |status: &str| crate::site::get(address, "a.org", "/").0 == status;
+    eventually("the server is up", || is("200"));
+    app.stop_server();
+    eventually("the server is down", || is("503"));
+    app.server = serve(&app.folder.0).expect("uWSGI starts again");
+    eventually("the server is up again", || is("200"));
+}
