@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use provider::store::{Change, Condition, Object};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use storage::store::{Change, Condition, Object};
 use tokio::time::{sleep, timeout};
 
 use crate::sharing::ClusterLinks;

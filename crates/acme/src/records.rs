@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use provider::store::{Condition, Folder, Store};
 use serde::Deserialize;
 use serde_json::json;
+use storage::store::{Condition, Folder, Store};
 
 use crate::key::encode;
 use crate::readiness;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use provider::BoxFuture;
-use provider::store::{Change, Object, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use storage::BoxFuture;
+use storage::store::{Change, Object, Store};
 use tokio::sync::mpsc;
 
 use crate::certificate::Facts;
@@ -302,7 +302,7 @@ impl Sharing {
     }
 }
 
-const ANY: provider::store::Condition = provider::store::Condition::Any;
+const ANY: storage::store::Condition = storage::store::Condition::Any;
 const CHALLENGES: &str = "challenges/";
 /// How long the next node waits for a certificate that is missing.
 const MISSING_WAIT: Duration = Duration::from_secs(120);
@@ -312,7 +312,7 @@ const RANK_MAX: u32 = 16;
 
 #[cfg(test)]
 mod tests {
-    use provider::store::Memory;
+    use storage::store::Memory;
 
     use super::*;
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use provider::store::Condition;
 use serde::{Deserialize, Serialize};
+use storage::store::Condition;
 use twox_hash::XxHash64;
 
 use crate::counts::Count;

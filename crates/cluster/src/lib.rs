@@ -28,8 +28,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use provider::store::{Condition, Error, Folder, Store};
 use serde_json::json;
+use storage::store::{Condition, Error, Folder, Store};
 use tls::Seals;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{mpsc, oneshot, watch};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use client::Client;
 use futures_util::future::join_all;
 use http::{Request, StatusCode};
-use provider::BoxFuture;
+use storage::BoxFuture;
 
 use crate::Cluster;
 use crate::nodes::Status;

@@ -6,8 +6,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use provider::store::{Condition, Folder, Store};
 use serde::{Deserialize, Serialize};
+use storage::store::{Condition, Folder, Store};
 
 /// One state of the routes of a control node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

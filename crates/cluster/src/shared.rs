@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use provider::BoxFuture;
-use provider::store::{Change, Condition, Error, Folder, Object, Store, report};
 use serde_json::Value;
+use storage::BoxFuture;
+use storage::store::{Change, Condition, Error, Folder, Object, Store, report};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::record::Record;

@@ -5,8 +5,8 @@ use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use provider::store::Object;
 use serde_json::Value;
+use storage::store::Object;
 use testkit::directory::Directory;
 use testkit::ports::ReservedPort;
 use testkit::wait::wait_for;

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use config::Diagnostic;
 use config::static_config::{Providers, StaticConfiguration};
-use provider::files::WatchedFiles;
 use provider::{Provider, Supervisor, Update, guarded_future, now, sleep_until, words};
 use routing::Snapshot;
+use storage::files::WatchedFiles;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, JoinSet};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use exchange::{LiveSource, Location};
-use provider::files::WatchedFiles;
 use provider::guarded;
+use storage::files::WatchedFiles;
 use tokio::sync::{Notify, watch};
 
 /// The sources of all values in force.

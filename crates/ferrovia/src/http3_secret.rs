@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use config::static_config::StaticConfiguration;
-use provider::store::{Condition, Error, Folder, Store};
 use serde_json::json;
+use storage::store::{Condition, Error, Folder, Store};
 
 use crate::sessions::stored_secret;
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use balance::Duty;
 use cluster::{Cluster, version_of};
 use control::State;
-use provider::store::{Change, Condition};
 use routing::compile::Runtime;
 use routing::{Endpoint, LoadBalancer};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use storage::store::{Change, Condition};
 use tokio::sync::watch;
 
 /// What an operator overrides of a server.

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use cluster::Count;
 use logins::shared::{self, End};
-use provider::store::{Condition, Error, Folder, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use storage::store::{Condition, Error, Folder, Store};
 
 /// A session that ended, as it is stored.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -1,20 +1,17 @@
 //! What a source of configuration is, and what runs it.
 //!
 //! A [`Provider`] delivers what its sources have. A [`Supervisor`] runs it for as long as it is wanted, keeps the last good
-//! version of each source, and makes one [`Update`] of them. Whoever writes a provider also finds here how to follow
-//! [`files`] and what is behind a network ([`feed`]), and where to [`store`] what must outlive the process. Nothing here
-//! knows what becomes of the configuration.
+//! version of each source, and makes one [`Update`] of them. A [`feed`] follows a source behind a network.
+//! Nothing here knows what becomes of the configuration.
 
 mod activity;
 mod clock;
 mod context;
 pub mod feed;
-pub mod files;
 mod guard;
 mod provider;
 mod remedy;
 mod sources;
-pub mod store;
 mod supervisor;
 mod update;
 
@@ -27,6 +24,3 @@ pub use self::remedy::add_remedy;
 pub use self::sources::{Sources, without_mistakes};
 pub use self::supervisor::Supervisor;
 pub use self::update::{Places, Update};
-
-/// A future that may move between threads.
-pub type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

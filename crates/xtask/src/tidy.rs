@@ -74,7 +74,7 @@ fn layer(name: &str) -> Option<usize> {
 const LAYERS: [&[&str]; 8] = [
     &["header_list", "system", "waf"],
     &["codec", "config", "telemetry", "testkit"],
-    &["balance", "cache", "exchange", "import", "provider", "template", "tls"],
+    &["balance", "cache", "exchange", "import", "provider", "storage", "template", "tls"],
     &["client", "files"],
     &["cluster", "exporters", "kubernetes", "logins", "plugins", "routing"],
     &["control", "middleware", "providers", "proxy"],
@@ -179,7 +179,7 @@ fn names_field(text: &str, field: &str) -> bool {
     code.any(|line| line.split(&dotted).skip(1).any(is_it))
 }
 
-const CRATES_WITHOUT_FIELDS: [&str; 10] = [
+const CRATES_WITHOUT_FIELDS: &[&str] = &[
     "acme",
     "api",
     "cluster",
@@ -190,6 +190,7 @@ const CRATES_WITHOUT_FIELDS: [&str; 10] = [
     "provider",
     "proxy",
     "routing",
+    "storage",
 ];
 /// Fields that other structures have, too.
 const NAMES_OF_OTHERS: [&str; 10] = [

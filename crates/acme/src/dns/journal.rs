@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use provider::store::{Condition, Folder, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use storage::store::{Condition, Folder, Store};
 
 use super::{Entry, Record};
 

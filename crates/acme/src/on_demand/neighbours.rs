@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use provider::store::Condition;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use storage::store::Condition;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use provider::store::Condition;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use storage::store::Condition;
 
 use crate::schedule::seconds;
 use crate::sharing::ClusterLinks;
@@ -92,7 +92,7 @@ const HOUR: u64 = 60 * 60;
 mod tests {
     use std::sync::Arc;
 
-    use provider::store::{Change, Memory, Object, Store};
+    use storage::store::{Change, Memory, Object, Store};
 
     use super::*;
 

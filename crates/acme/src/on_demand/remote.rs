@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use provider::BoxFuture;
+use storage::BoxFuture;
 use tls::Demanded;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};

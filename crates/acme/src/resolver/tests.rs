@@ -1,8 +1,8 @@
 use config::dynamic::{CertificateAndStores, TlsConfiguration};
 use config::static_config::HttpChallenge;
-use provider::store::{Memory, Store};
 use rcgen::{CertificateParams, KeyPair};
 use routing::compile::Runtime;
+use storage::store::{Memory, Store};
 use testkit::directory::Directory;
 use tls::Certificates;
 use tokio::sync::watch;

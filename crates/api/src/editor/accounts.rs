@@ -11,9 +11,9 @@ use std::time::Instant;
 use config::static_config::{Api, Editor as Settings};
 use http::HeaderValue;
 use logins::{now, random};
-use provider::store::{Condition, Folder, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use storage::store::{Condition, Folder, Store};
 use tokio::runtime::Handle;
 
 use self::attempts::Attempts;

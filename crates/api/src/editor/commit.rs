@@ -8,8 +8,8 @@ use std::time::Duration;
 use config::Diagnostic;
 use config::static_config::Editor as Settings;
 use control::State;
-use provider::store::{Condition, Store};
 use serde_json::Value;
+use storage::store::{Condition, Store};
 
 use super::catalog::Catalog;
 use super::edit::{Drafts, changed, changed_paths, shown_lines};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use config::edit::{check_text, editable};
-use provider::files;
 use serde::{Deserialize, Serialize};
+use storage::files;
 
 use super::refusal::Refused;
 

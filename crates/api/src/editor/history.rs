@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use config::edit::skeleton;
-use provider::store::{Condition, Folder, Object, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use storage::store::{Condition, Folder, Object, Store};
 use tokio::runtime::Handle;
 
 use super::lines::Hunk;

@@ -31,8 +31,8 @@ use control::State;
 use exchange::{Exchange, Response};
 use http::header::{CACHE_CONTROL, SET_COOKIE};
 use http::{HeaderValue, Method, StatusCode};
-use provider::store;
 use serde_json::{Value, json};
+use storage::store;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 

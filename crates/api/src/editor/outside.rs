@@ -7,7 +7,7 @@ use std::sync::Arc;
 use config::decode_dynamic::DynamicDecoded;
 use config::static_config::StaticConfiguration;
 use control::State;
-use provider::store::{Condition, Store};
+use storage::store::{Condition, Store};
 
 use super::commit::{changed_file, difference};
 use super::folder::{Folder, Place, Prepared, Replacement, hash, tidy};

@@ -19,8 +19,8 @@ use std::sync::Arc;
 
 use config::Diagnostic;
 use config::static_config::FileProvider as Settings;
-use provider::files::{self, Entries, Watch};
 use provider::{Context, Delivery, Provider, Run, Signal, Source, Sources, Update};
+use storage::files::{self, Entries, Watch};
 
 use self::listing::{Listing, list};
 use self::text::TextFile;

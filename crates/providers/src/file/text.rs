@@ -9,8 +9,8 @@ use config::decode_dynamic::{DynamicDecoded, decode_text};
 use config::dynamic::Configuration;
 use config::parse::{self, Format};
 use config::{Diagnostic, Place};
-use provider::files::Fingerprint;
 use provider::guarded;
+use storage::files::Fingerprint;
 
 use super::Depth;
 

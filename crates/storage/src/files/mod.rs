@@ -11,6 +11,7 @@ mod fingerprint;
 mod watched;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -20,8 +21,6 @@ use notify::event::{AccessKind, AccessMode, ModifyKind, RemoveKind, RenameMode};
 use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
-
-use crate::guarded;
 
 pub use self::entries::Entries;
 pub use self::fingerprint::{Fingerprint, SETTLED_AFTER};
@@ -256,13 +255,13 @@ fn is_end_of_watch(event: &Event) -> bool {
 
 /// A watcher whose thread has ended panics; that it is gone shows in its events too.
 fn watch(watcher: &mut RecommendedWatcher, directory: &Path) -> notify::Result<()> {
-    guarded(|| watcher.watch(directory, RecursiveMode::NonRecursive))
-        .unwrap_or_else(|panic| Err(notify::Error::generic(&panic)))
+    catch_unwind(AssertUnwindSafe(|| watcher.watch(directory, RecursiveMode::NonRecursive)))
+        .unwrap_or_else(|_| Err(notify::Error::generic("the watcher thread has ended")))
 }
 
 fn unwatch(watcher: &mut RecommendedWatcher, directory: &Path) {
     // What is not watched any more need not be unwatched.
-    let _ = guarded(|| watcher.unwatch(directory));
+    let _ = catch_unwind(AssertUnwindSafe(|| watcher.unwatch(directory)));
 }
 
 fn lock<T>(shared: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {

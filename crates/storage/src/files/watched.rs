@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::{Instant, SystemTime};
+use std::time::SystemTime;
+
+use tokio::time::{Instant, sleep_until};
 
 use super::{Entries, Fingerprint, SETTLED_AFTER, Watch};
-use crate::{now, sleep_until};
 
 /// Files and what they looked like last.
 #[derive(Default)]
@@ -37,7 +38,7 @@ impl WatchedFiles {
         loop {
             tokio::select! {
                 () = self.watch.changed() => {}
-                () = sleep_until(self.settled_at) => {
+                () = sleep_until(self.settled_at.unwrap_or_else(Instant::now)), if self.settled_at.is_some() => {
                     self.settled_at = None;
                     return std::mem::take(&mut self.unsettled);
                 }
@@ -65,7 +66,7 @@ impl WatchedFiles {
             changed.insert(file.clone());
             if found.is_some_and(|found| !found.is_settled(time)) {
                 self.unsettled.insert(file.clone());
-                self.settled_at = Some(now() + SETTLED_AFTER);
+                self.settled_at = Some(Instant::now() + SETTLED_AFTER);
             }
         }
         changed

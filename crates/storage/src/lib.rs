@@ -1,0 +1,9 @@
+//! State on disk: a [`store`] for objects that outlive the process, and a watcher for [`files`].
+//!
+//! This crate does not know what the objects and files mean.
+
+pub mod files;
+pub mod store;
+
+/// A future that may move between threads.
+pub type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
