@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use api_http::answer::Answer;
 use control::{CertificateDesk, CertificateState, DemandCounts, Progress};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::answer::Answer;
 use crate::list::ListQuery;
 
 /// Where they are known.

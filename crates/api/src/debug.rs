@@ -5,11 +5,10 @@
 
 use std::ffi::OsString;
 
+use api_http::answer::Answer;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use serde::Serialize;
-
-use crate::answer::Answer;
 
 /// `/debug/vars`, in the form of Go's `expvar`.
 #[derive(Serialize)]

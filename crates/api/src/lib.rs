@@ -4,21 +4,16 @@
 //! The API's JSON is Traefik's, byte for byte where the facts are the same, so that scripts and
 //! dashboards written for it go on working. What it shows is the [`control::State`] of the moment;
 //! nothing here opens a socket. What it changes are the orders to servers and for certificates, what caches hold, and with
-//! [`Editor`] the files of the file provider, and only for those who may. Answers are made on the control plane's threads; the
+//! [`editor::Editor`] the files of the file provider, and only for those who may. Answers are made on the control plane's threads; the
 //! data plane's workers send them.
 
-mod answer;
-mod answer_pool;
 mod certificate_orders;
 mod dashboard;
 mod debug;
-mod editor;
 mod events;
 mod index;
-mod json;
 mod list;
 mod orders;
-mod permission;
 mod ping;
 mod prometheus;
 mod purges;
@@ -31,8 +26,6 @@ mod version;
 mod views;
 
 pub use self::dashboard::DashboardService;
-pub use self::editor::Editor;
-pub use self::editor::judge::{Judge, Judgement, Way};
 pub use self::events::Journal;
 pub use self::ping::{PingService, Terminating};
 pub use self::prometheus::{PrometheusService, ReadPage};

@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 
+use api_http::answer::Answer;
 use balance::Duty;
 use config::redacted_url;
 use http::StatusCode;
@@ -9,7 +10,6 @@ use routing::LoadBalancer;
 use routing::compile::Runtime;
 use serde::Deserialize;
 
-use crate::answer::Answer;
 use crate::views::servers;
 
 /// An order, as it comes.

@@ -1,11 +1,10 @@
 //! Orders to HTTP caches: forget responses.
 
+use api_http::answer::Answer;
 use cache::{Purge, Store};
 use http::StatusCode;
 use routing::compile::Runtime;
 use serde::{Deserialize, Serialize};
-
-use crate::answer::Answer;
 
 /// An order, as it comes.
 #[derive(Debug, Default, Deserialize)]

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
+use api_http::answer::Answer;
+use api_http::answer_pool::AnswerPool;
+use api_http::body::read;
 use config::decode_dynamic::{DynamicDecoded, decode_text};
 use config::parse::{Format, text_of};
 use exchange::{Exchange, InternalService, LocalFuture, Response};
 use http::{Method, StatusCode};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-
-use crate::answer::Answer;
-use crate::answer_pool::AnswerPool;
-use crate::service::read;
 
 /// What was put last.
 pub type Put = watch::Sender<Option<Arc<DynamicDecoded>>>;

@@ -2,10 +2,14 @@
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use bytes::Bytes;
+use api_http::answer::Answer;
+use api_http::answer_pool::AnswerPool;
+use api_http::body::read;
+use api_http::permission::Credentials;
 use config::static_config::StaticConfiguration;
 use control::{CertificateDesk, CertificateState, State};
-use exchange::{BodyError, Buffered, Exchange, InternalService, LocalFuture, Request, Response};
+use editor::Editor;
+use exchange::{Exchange, InternalService, LocalFuture, Response};
 use http::{Method, StatusCode};
 use routing::compile::Runtime;
 use serde::Serialize;
@@ -13,13 +17,10 @@ use telemetry::traffic::{Kind, Traffic};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::answer::Answer;
-use crate::answer_pool::AnswerPool;
 use crate::certificate_orders::CertificateOrders;
 use crate::dashboard::DashboardService;
 use crate::index::Index;
 use crate::list::{ListQuery, Page};
-use crate::permission::Credentials;
 use crate::routes::{Route, Section};
 use crate::version::{VersionInfo, VersionView};
 use crate::views::entry_points::EntryPointView;
@@ -32,7 +33,7 @@ use crate::views::{
     self, RawData, certificates, diagnostics, entry_points, layer4, middlewares, routers, search,
     servers, services,
 };
-use crate::{Editor, Journal, debug, events, orders, purges, support_dump};
+use crate::{Journal, debug, events, orders, purges, support_dump};
 
 /// Answers questions about requests, in JSON: gives an explanation, or what is wrong with the
 /// question.
@@ -180,18 +181,6 @@ impl ApiService {
 impl InternalService for ApiService {
     fn respond<'a>(&'a self, exchange: &'a mut Exchange) -> LocalFuture<'a, Response> {
         Box::pin(ApiService::respond(self, exchange))
-    }
-}
-
-/// Reads what is posted.
-pub(crate) async fn read(request: &mut Request, bytes_max: u64) -> Result<Bytes, Answer> {
-    match request.body.take().buffer(bytes_max).await {
-        Ok(Buffered::Whole(body)) => Ok(body),
-        Ok(Buffered::TooLarge(_)) | Err(BodyError::TooLarge) => {
-            let message = "what is sent here is shorter than that";
-            Err(Answer::error(StatusCode::PAYLOAD_TOO_LARGE, message))
-        }
-        Err(error) => Err(Answer::error(StatusCode::BAD_REQUEST, &error.to_string())),
     }
 }
 

@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use api_http::answer::Answer;
+use api_http::json;
 use config::static_config::StaticConfiguration;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -11,8 +13,6 @@ use http::header::CONTENT_DISPOSITION;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::answer::Answer;
-use crate::json;
 use crate::version::VersionInfo;
 use crate::views::RawData;
 

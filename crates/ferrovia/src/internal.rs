@@ -6,13 +6,14 @@ use std::time::SystemTime;
 
 use acme::{ClusterLinks, Desks, RemoteDesks};
 use api::{
-    ApiService, DashboardService, Editor, Explainer, Journal, PingService, PrometheusService, Put,
+    ApiService, DashboardService, Explainer, Journal, PingService, PrometheusService, Put,
     RestService, Terminating,
 };
 use cluster::{Cluster, Status};
 use config::Diagnostic;
 use config::static_config::StaticConfiguration;
 use control::{BuiltIn, CertificateState, RemoteConfiguration, State};
+use editor::Editor;
 use exchange::{Exchange, HttpChallenges, InternalService, LocalFuture, Response, ready};
 use explain::{Removed, Site};
 use factory::BuiltInKinds;
@@ -24,7 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::metering::Metering;
-use crate::{editor, version};
+use crate::{edit_validator, version};
 
 /// What lasts as long as the process, whatever is reloaded.
 pub(crate) struct ProcessState {
@@ -89,7 +90,8 @@ impl ProcessState {
             self.outside_changes = JoinSet::new();
             return;
         }
-        let editor = self.editor.get_or_insert_with(|| editor::editor(configuration, &self.state));
+        let editor =
+            self.editor.get_or_insert_with(|| edit_validator::editor(configuration, &self.state));
         if self.outside_changes.is_empty() {
             editor.recover(configuration).await;
             self.outside_changes.spawn(Arc::clone(editor).follow());

@@ -12,7 +12,7 @@ mod control_plane;
 mod data_node;
 mod descriptors;
 mod diff;
-mod editor;
+mod edit_validator;
 mod entry_points;
 mod explain_command;
 mod fixed_provider;

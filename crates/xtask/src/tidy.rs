@@ -71,14 +71,15 @@ fn layer(name: &str) -> Option<usize> {
     LAYERS.iter().position(|crates| crates.contains(&name))
 }
 
-const LAYERS: [&[&str]; 8] = [
+const LAYERS: [&[&str]; 9] = [
     &["header_list", "system", "waf"],
     &["codec", "config", "telemetry", "testkit"],
     &["balance", "cache", "exchange", "import", "provider", "storage", "template", "tls"],
-    &["client", "files"],
+    &["api_http", "client", "files"],
     &["cluster", "exporters", "kubernetes", "logins", "plugins", "routing"],
     &["control", "middleware", "providers", "proxy"],
-    &["acme", "api", "explain", "factory"],
+    &["acme", "editor", "explain", "factory"],
+    &["api"],
     &["ferrovia", "xtask"],
 ];
 
@@ -87,7 +88,7 @@ const LEAVES: [(&str, &[&str]); 7] = [
     ("cluster", &["ferrovia"]),
     ("factory", &["ferrovia"]),
     ("kubernetes", &["providers", "ferrovia"]),
-    ("logins", &["api", "middleware", "ferrovia"]),
+    ("logins", &["editor", "middleware", "ferrovia"]),
     ("middleware", &["factory"]),
     ("plugins", &["factory"]),
     ("providers", &["ferrovia"]),
@@ -184,6 +185,7 @@ const CRATES_WITHOUT_FIELDS: &[&str] = &[
     "api",
     "cluster",
     "control",
+    "editor",
     "exchange",
     "explain",
     "exporters",

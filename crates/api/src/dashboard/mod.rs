@@ -5,6 +5,7 @@
 
 mod files;
 
+use api_http::answer::Answer;
 use config::static_config::Api;
 use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{Exchange, InternalService, LocalFuture, Request, Response, ready};
@@ -18,7 +19,6 @@ use http::header::{
 use tokio::runtime::Handle;
 
 use self::files::File;
-use crate::answer::Answer;
 
 /// `dashboard@internal`: the dashboard for routers that take the prefix off the path.
 #[derive(Debug)]

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use api_http::json;
 use routing::compile::{RouterInfo, Runtime};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::removed::RemovedRouters;
-use crate::json;
 use crate::list::{ListQuery, Page};
 
 /// Keeps the last events. Clones share them. Lives as long as the process, whatever is reloaded.

@@ -2,6 +2,7 @@
 
 use std::task::{Context, Poll};
 
+use api_http::answer::Answer;
 use bytes::Bytes;
 use exchange::{Body, BodyError, BodyStream, Frame, Response};
 use header_list::HeaderList;
@@ -9,7 +10,6 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 
 use super::journal::{Journal, Read, Start, Subscription};
-use crate::answer::Answer;
 
 /// Begins a stream where the client says it left off.
 pub(crate) fn answer(journal: &Journal, headers: &HeaderList) -> Response {

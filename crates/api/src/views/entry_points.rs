@@ -358,7 +358,7 @@ mod tests {
     use config::parse::{Format, parse};
 
     use super::*;
-    use crate::json::encode;
+    use api_http::json::encode;
 
     /// Expects an entry point `web`, written as YAML, to be shown as Traefik 3.7 shows it.
     fn check(yaml: &str, expected: &str) {

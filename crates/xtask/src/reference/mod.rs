@@ -69,4 +69,4 @@ fn written(folder: &Path) -> Result<BTreeMap<String, String>> {
 
 const FOLDER: &str = "docs";
 /// The same for programs: what the API answers to who wants to change options.
-const SCHEMA: &str = "crates/api/src/editor/schema.json";
+const SCHEMA: &str = "crates/editor/src/schema.json";

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Lines that others took the place of.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Hunk {
+pub(crate) struct Hunk {
     old: Vec<String>,
     new: Vec<String>,
     /// The lines before and after it.
@@ -13,7 +13,7 @@ pub(super) struct Hunk {
 }
 
 /// Finds the differences of two texts. Lines have their ends.
-pub(super) fn hunks(old: &str, new: &str) -> Vec<Hunk> {
+pub(crate) fn hunks(old: &str, new: &str) -> Vec<Hunk> {
     let (old, new) = (split(old), split(new));
     let texts = |lines: &[&str]| lines.iter().map(ToString::to_string).collect::<Vec<_>>();
     let hunk = |(at, new_at, gone, come): Difference| Hunk {
@@ -26,7 +26,7 @@ pub(super) fn hunks(old: &str, new: &str) -> Vec<Hunk> {
 }
 
 /// Writes the differences of two texts as `diff -u` does. `shown` are their lines as people may see them.
-pub(super) fn unified(file: &str, texts: (&str, &str), shown: (&[String], &[String])) -> String {
+pub(crate) fn unified(file: &str, texts: (&str, &str), shown: (&[String], &[String])) -> String {
     let (old, new) = (split(texts.0), split(texts.1));
     let mut text = format!("--- {file}\n+++ {file}\n");
     let mut put = |mark: char, lines: &[String]| {
@@ -63,7 +63,7 @@ pub(super) fn unified(file: &str, texts: (&str, &str), shown: (&[String], &[Stri
 
 /// Takes differences back in a text that has others by now. `None`: one of them is not there any more as it was, or it
 /// cannot be told where. Whether the right place was found shows in what the text says then.
-pub(super) fn taken_back(text: &str, hunks: &[Hunk]) -> Option<String> {
+pub(crate) fn taken_back(text: &str, hunks: &[Hunk]) -> Option<String> {
     let mut lines: Vec<String> = split(text).into_iter().map(str::to_owned).collect();
     let mut comparisons_left = COMPARISONS_MAX;
     // From the last to the first, so that those before stay where they are.
@@ -179,7 +179,7 @@ mod tests {
     use config::parse::{Format, parse};
 
     use super::*;
-    use crate::editor::edit::changed_paths;
+    use crate::edit::changed_paths;
 
     const OLD: &str = "a:\n  x: 1\n  y: 2\nb:\n  x: 1\n  y: 2\nc:\n  x: 1\n";
 

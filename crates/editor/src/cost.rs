@@ -7,12 +7,12 @@ use config::node::{Node, Value};
 use config::parse::{Format, parse};
 use serde_json::Value as Json;
 
-use super::catalog::{Catalog, Id};
-use super::folder::Replacement;
-use super::refusal::Refused;
+use crate::catalog::{Catalog, Id};
+use crate::folder::Replacement;
+use crate::refusal::Refused;
 
 /// Checks the size of the regexes that the new texts add.
-pub(super) fn check_regexes(replacements: &[Replacement]) -> Result<(), Refused> {
+pub(crate) fn check_regexes(replacements: &[Replacement]) -> Result<(), Refused> {
     let size = |root: &Option<Node>| -> usize {
         strings(root.as_ref()).iter().map(|(key, text)| regex_size(key, text)).sum()
     };
@@ -25,7 +25,7 @@ pub(super) fn check_regexes(replacements: &[Replacement]) -> Result<(), Refused>
 }
 
 /// Checks that the new texts add no name of a file that cannot be read to an end. Opens nothing.
-pub(super) fn check_files(replacements: &[Replacement]) -> Result<(), Refused> {
+pub(crate) fn check_files(replacements: &[Replacement]) -> Result<(), Refused> {
     for replacement in replacements {
         let [old, new] = trees(replacement);
         let known: HashSet<_> = strings(old.as_ref()).into_iter().collect();
@@ -40,7 +40,7 @@ pub(super) fn check_files(replacements: &[Replacement]) -> Result<(), Refused> {
 
 /// Checks the middlewares that the change adds, in total and before one router or service. Each of these gets its own
 /// instances, with chains expanded.
-pub(super) fn check_expansion(old: &Catalog, new: &Catalog) -> Result<(), Refused> {
+pub(crate) fn check_expansion(old: &Catalog, new: &Catalog) -> Result<(), Refused> {
     let [old, new] = [old, new].map(weights);
     let total = |weights: &HashMap<&Id, Weight>| weights.values().map(|it| it.uses).sum::<usize>();
     if total(&new).saturating_sub(total(&old)) > USES_MAX {

@@ -2,36 +2,36 @@
 
 use std::net::IpAddr;
 
+use api_http::permission::{is_cross_site, is_json};
 use bytes::Bytes;
 use exchange::Exchange;
 use http::header::{CONTENT_TYPE, COOKIE, HeaderName, IF_MATCH, ORIGIN};
 use http::{HeaderValue, Method};
 
-use super::refusal::Refused;
-use crate::permission::{is_cross_site, is_json};
+use crate::refusal::Refused;
 
 /// A call, as far as anybody here looks at it.
-pub(super) struct Asked {
-    pub(super) method: Method,
+pub(crate) struct Asked {
+    pub(crate) method: Method,
     /// Below `/api/edit/`.
-    pub(super) path: String,
-    pub(super) query: Option<String>,
-    pub(super) body: Bytes,
+    pub(crate) path: String,
+    pub(crate) query: Option<String>,
+    pub(crate) body: Bytes,
     /// In `X-Api-Token`.
-    pub(super) token: Option<Vec<u8>>,
+    pub(crate) token: Option<Vec<u8>>,
     /// In `Authorization`, which may be for a middleware.
-    pub(super) bearer: Option<Vec<u8>>,
+    pub(crate) bearer: Option<Vec<u8>>,
     /// Whom a login before the API has let in.
-    pub(super) identity: Option<Vec<String>>,
-    pub(super) cookies: Vec<HeaderValue>,
-    pub(super) if_match: Vec<String>,
-    pub(super) host: String,
-    pub(super) is_https: bool,
+    pub(crate) identity: Option<Vec<String>>,
+    pub(crate) cookies: Vec<HeaderValue>,
+    pub(crate) if_match: Vec<String>,
+    pub(crate) host: String,
+    pub(crate) is_https: bool,
     /// The client's address.
-    pub(super) from: IpAddr,
+    pub(crate) from: IpAddr,
     /// It comes from this machine.
-    pub(super) is_local: bool,
-    pub(super) way: Way,
+    pub(crate) is_local: bool,
+    pub(crate) way: Way,
     /// What keeps other sites from changing anything.
     site: Result<(), &'static str>,
     is_json: bool,
@@ -50,7 +50,7 @@ pub struct Way {
 }
 
 impl Asked {
-    pub(super) fn new(exchange: &Exchange, path: &str) -> Self {
+    pub(crate) fn new(exchange: &Exchange, path: &str) -> Self {
         let (request, connection) = (&exchange.request, &exchange.connection);
         let headers = &request.headers;
         let host = String::from_utf8_lossy(request.authority.text().as_bytes()).into_owned();
@@ -70,7 +70,7 @@ impl Asked {
             query: request.query().map(str::to_owned),
             body: Bytes::new(),
             token: headers.get(TOKEN).map(|token| token.as_bytes().to_vec()),
-            bearer: crate::permission::bearer(headers).map(<[u8]>::to_vec),
+            bearer: api_http::permission::bearer(headers).map(<[u8]>::to_vec),
             identity: request.identity.as_ref().map(|names| names.to_vec()),
             cookies: headers.get_all(COOKIE).cloned().collect(),
             if_match: texts(&IF_MATCH),
@@ -92,13 +92,13 @@ impl Asked {
     }
 
     /// Asks whether this may change anything, whoever it is: no form and no page of another site may.
-    pub(super) fn check_site(&self) -> Result<(), Refused> {
+    pub(crate) fn check_site(&self) -> Result<(), Refused> {
         self.site.map_err(Refused::other_site)?;
         if self.is_json { Ok(()) } else { Err(Refused::content_type()) }
     }
 
     /// The value of a parameter of the query.
-    pub(super) fn parameter(&self, name: &str) -> Option<String> {
+    pub(crate) fn parameter(&self, name: &str) -> Option<String> {
         let pairs = self.query.as_deref()?.split('&');
         let value = pairs.filter_map(|pair| pair.split_once('=')).find(|(key, _)| *key == name)?.1;
         let value = value.replace('+', " ");

@@ -9,19 +9,19 @@ use config::static_config::StaticConfiguration;
 use control::State;
 use storage::store::{Condition, Store};
 
-use super::commit::{changed_file, difference};
-use super::folder::{Folder, Place, Prepared, Replacement, hash, tidy};
-use super::history::Entry;
-use super::{Editor, PENDING, editor_of, now};
+use crate::commit::{changed_file, difference};
+use crate::folder::{Folder, Place, Prepared, Replacement, hash, tidy};
+use crate::history::Entry;
+use crate::{Editor, PENDING, editor_of, now};
 
 /// A file that the file provider has read.
-pub(super) struct Source<'a> {
-    pub(super) path: &'a Path,
+pub(crate) struct Source<'a> {
+    pub(crate) path: &'a Path,
     content: &'a DynamicDecoded,
 }
 
 /// The files of the file provider that are in force.
-pub(super) fn sources(state: &State) -> impl Iterator<Item = Source<'_>> {
+pub(crate) fn sources(state: &State) -> impl Iterator<Item = Source<'_>> {
     let updates = state.updates.iter().filter(|update| *update.provider == *"file");
     let contents = updates.flat_map(|update| &update.places.sources);
     contents.filter(|content| !content.file().is_empty()).map(|content| {
@@ -32,7 +32,7 @@ pub(super) fn sources(state: &State) -> impl Iterator<Item = Source<'_>> {
 }
 
 /// Tells whether a text is what a file is in force with. Empty: there is no such file.
-pub(super) fn is_in_force(state: &State, path: &Path, text: &str) -> bool {
+pub(crate) fn is_in_force(state: &State, path: &Path, text: &str) -> bool {
     let is_it = |source: &Source<'_>| {
         source.path.file_name() == path.file_name()
             && source.path.canonicalize().is_ok_and(|it| it == path)

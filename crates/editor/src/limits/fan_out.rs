@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use config::decode_dynamic::Kind;
 
-use crate::editor::catalog::{Catalog, Id, Object};
+use crate::catalog::{Catalog, Id, Object};
 
 /// Returns an upper bound for a router.
 pub(super) fn fan_out(catalog: &Catalog, router: &Id) -> u64 {

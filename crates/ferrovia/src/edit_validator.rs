@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use api::{Editor, Judge, Judgement, Way};
 use config::Diagnostic;
 use config::dynamic::{Admits, Middleware};
 use config::references::Role;
 use config::static_config::StaticConfiguration;
 use control::{Evaluated, State};
+use editor::{Editor, Judge, Judgement, Way};
 use explain::changes::{Change, Comparison, Kind, Side, compare_until};
 use explain::{Question, Site};
 use provider::Update;

@@ -5,15 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::{ONLY_HTTP, allowlist, deny, named};
-use crate::editor::catalog::{Id, http_kind};
-use crate::editor::edit::parsed;
-use crate::editor::folder::Replacement;
-use crate::editor::refusal::Refused;
+use crate::catalog::{Id, http_kind};
+use crate::edit::parsed;
+use crate::folder::Replacement;
+use crate::refusal::Refused;
 
 /// Checks that the files differ only in HTTP objects, and that these have only allowlisted keys. Returns the objects.
-pub(in crate::editor) fn check_written(
-    replacements: &[Replacement],
-) -> Result<BTreeSet<Id>, Refused> {
+pub(crate) fn check_written(replacements: &[Replacement]) -> Result<BTreeSet<Id>, Refused> {
     let mut touched = BTreeSet::new();
     for Replacement { place, before, text } in replacements {
         let stem = place.path.file_stem().unwrap_or_default().to_ascii_lowercase();

@@ -12,7 +12,7 @@ mod cost;
 mod edit;
 mod folder;
 mod history;
-pub(crate) mod judge;
+mod judge;
 mod limits;
 mod lines;
 mod outside;
@@ -23,6 +23,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use api_http::answer::Answer;
+use api_http::answer_pool::AnswerPool;
+use api_http::body::read;
 use config::Diagnostic;
 use config::edit::Budget;
 use config::excerpt::Excerpts;
@@ -42,12 +45,9 @@ use self::catalog::Catalog;
 use self::edit::{Drafts, Edit, Hashes, shown, shown_for_repair};
 use self::folder::{Folder, Replacement, hash};
 use self::history::History;
-use self::judge::{Judge, Judgement, Way};
+pub use self::judge::{Judge, Judgement, Way};
 use self::people::{Person, Role};
 use self::refusal::Refused;
-use crate::answer::Answer;
-use crate::answer_pool::AnswerPool;
-use crate::service::read;
 
 /// Changes files for people. Lasts as long as the process.
 pub struct Editor {
@@ -100,7 +100,7 @@ impl Editor {
     }
 
     /// Answers a call; `path` is below `/api/edit/`.
-    pub(crate) async fn respond(self: &Arc<Self>, exchange: &mut Exchange, path: &str) -> Response {
+    pub async fn respond(self: &Arc<Self>, exchange: &mut Exchange, path: &str) -> Response {
         let mut asked = Asked::new(exchange, path);
         let is_change = asked.method == Method::POST;
         if is_change {

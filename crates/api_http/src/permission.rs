@@ -14,14 +14,14 @@ use crate::answer::Answer;
 
 /// What a request brings to be allowed something.
 #[derive(Debug)]
-pub(crate) struct Credentials {
+pub struct Credentials {
     token: Option<Vec<u8>>,
     is_cross_site: bool,
     is_json: bool,
 }
 
 impl Credentials {
-    pub(crate) fn of(request: &Request) -> Self {
+    pub fn of(request: &Request) -> Self {
         let headers = &request.headers;
         Self {
             token: token(headers).map(<[u8]>::to_vec),
@@ -31,13 +31,13 @@ impl Credentials {
     }
 
     /// Checks them. May read a file.
-    pub(crate) fn check(&self, api: Option<&Api>) -> Result<(), Refused> {
+    pub fn check(&self, api: Option<&Api>) -> Result<(), Refused> {
         self.check_without_body(api)?;
         if self.is_json { Ok(()) } else { Err(Refused::NotJson) }
     }
 
     /// The same for a method that no form of another site can send, and that needs no body.
-    pub(crate) fn check_without_body(&self, api: Option<&Api>) -> Result<(), Refused> {
+    pub fn check_without_body(&self, api: Option<&Api>) -> Result<(), Refused> {
         let expected = api.map_or(Ok(None), expected)?.ok_or(Refused::NoToken)?;
         if self.is_cross_site {
             return Err(Refused::CrossSite);
@@ -48,19 +48,19 @@ impl Credentials {
 }
 
 /// Tells whether this is the API's token. May read a file.
-pub(crate) fn is_token(api: &Api, token: &[u8]) -> bool {
+pub fn is_token(api: &Api, token: &[u8]) -> bool {
     matches!(expected(api), Ok(Some(expected)) if is_same(token, &expected))
 }
 
 /// Compares secrets. Digests are of one length, so that the time taken does not tell the secret's.
-pub(crate) fn is_same(given: &[u8], expected: &[u8]) -> bool {
+pub fn is_same(given: &[u8], expected: &[u8]) -> bool {
     let [given, expected] = [given, expected].map(|text| digest(&SHA256, text));
     verify_slices_are_equal(given.as_ref(), expected.as_ref()).is_ok()
 }
 
 /// Why a request may not change anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub enum Refused {
     /// None is configured.
     NoToken,
     /// The file of the token tells none.
@@ -131,13 +131,13 @@ fn token(headers: &HeaderList) -> Option<&[u8]> {
 }
 
 /// The token in `Authorization`.
-pub(crate) fn bearer(headers: &HeaderList) -> Option<&[u8]> {
+pub fn bearer(headers: &HeaderList) -> Option<&[u8]> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().as_bytes())
 }
 
 /// Tells whether a browser sends the request for a page of another site.
-pub(crate) fn is_cross_site(headers: &HeaderList, host: &HeaderValue) -> bool {
+pub fn is_cross_site(headers: &HeaderList, host: &HeaderValue) -> bool {
     let is_elsewhere = |origin: &HeaderValue| {
         let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
         authority.is_none_or(|(_, authority)| {
@@ -149,7 +149,7 @@ pub(crate) fn is_cross_site(headers: &HeaderList, host: &HeaderValue) -> bool {
 }
 
 /// Forms of other sites cannot say so without being asked first.
-pub(crate) fn is_json(headers: &HeaderList) -> bool {
+pub fn is_json(headers: &HeaderList) -> bool {
     let essence = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let essence = essence.and_then(|value| value.split(';').next()).unwrap_or_default();
     essence.trim().eq_ignore_ascii_case("application/json")

@@ -11,19 +11,19 @@ use crate::answer::Answer;
 
 /// Makes answers, a few at a time.
 #[derive(Clone, Debug)]
-pub(crate) struct AnswerPool {
+pub struct AnswerPool {
     runtime: Handle,
     permits: Arc<Semaphore>,
 }
 
 impl AnswerPool {
-    pub(crate) fn new(runtime: Handle) -> Self {
+    pub fn new(runtime: Handle) -> Self {
         Self { runtime, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
     /// Makes an answer on another thread. Work that nobody waits for any longer before it began is
     /// not done.
-    pub(crate) async fn answer(&self, make: impl FnOnce() -> Answer + Send + 'static) -> Answer {
+    pub async fn answer(&self, make: impl FnOnce() -> Answer + Send + 'static) -> Answer {
         let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else {
             return unavailable();
         };

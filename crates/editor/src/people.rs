@@ -1,20 +1,20 @@
 //! Who asks, and what they may do.
 
+use api_http::permission::is_token;
 use config::static_config::{Api, Editor as Settings};
 
-use super::accounts::Accounts;
-use super::asked::Asked;
-use super::refusal::Refused;
-use crate::permission::is_token;
+use crate::accounts::Accounts;
+use crate::asked::Asked;
+use crate::refusal::Refused;
 
 /// Whoever a call is from.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Person {
-    pub(super) name: String,
-    pub(super) role: Role,
+pub(crate) struct Person {
+    pub(crate) name: String,
+    pub(crate) role: Role,
     /// The only hosts whose routers an editor may change.
-    pub(super) hosts: Option<Vec<String>>,
-    pub(super) by: By,
+    pub(crate) hosts: Option<Vec<String>>,
+    pub(crate) by: By,
 }
 
 /// More than those before may do.
@@ -22,7 +22,7 @@ pub(super) struct Person {
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Role {
+pub(crate) enum Role {
     Viewer,
     Editor,
     Owner,
@@ -31,7 +31,7 @@ pub(super) enum Role {
 /// How it is known who that is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum By {
+pub(crate) enum By {
     Token,
     Login,
     Password,
@@ -39,7 +39,7 @@ pub(super) enum By {
 
 impl Person {
     /// Finds out who asks.
-    pub(super) fn of(
+    pub(crate) fn of(
         asked: &Asked,
         api: &Api,
         settings: &Settings,
@@ -73,7 +73,7 @@ impl Person {
     }
 
     /// Asks for a role.
-    pub(super) fn check(&self, role: Role) -> Result<(), Refused> {
+    pub(crate) fn check(&self, role: Role) -> Result<(), Refused> {
         match self.role >= role {
             true => Ok(()),
             false => Err(Refused::role(format!("{:?} may not do that", self.name))),

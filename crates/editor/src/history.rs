@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use storage::store::{Condition, Folder, Object, Store};
 use tokio::runtime::Handle;
 
-use super::lines::Hunk;
-use super::refusal::Refused;
+use crate::lines::Hunk;
+use crate::refusal::Refused;
 
 /// The changes in `dataDir`.
-pub(super) struct History {
+pub(crate) struct History {
     store: Folder,
     runtime: Handle,
 }
@@ -20,41 +20,41 @@ pub(super) struct History {
 /// A change, as it is stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     #[serde(skip)]
-    pub(super) number: u64,
+    pub(crate) number: u64,
     /// Seconds since 1970.
-    pub(super) time: u64,
+    pub(crate) time: u64,
     /// `None`: nobody of the editor.
-    pub(super) who: Option<String>,
-    pub(super) from: Option<String>,
-    pub(super) summary: String,
-    pub(super) files: Vec<ChangedFile>,
+    pub(crate) who: Option<String>,
+    pub(crate) from: Option<String>,
+    pub(crate) summary: String,
+    pub(crate) files: Vec<ChangedFile>,
     /// A unified diff without secrets.
-    pub(super) lines: String,
-    pub(super) undoes: Option<u64>,
+    pub(crate) lines: String,
+    pub(crate) undoes: Option<u64>,
     /// When it is taken back if nobody confirms it. Seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) keep_before: Option<u64>,
+    pub(crate) keep_before: Option<u64>,
     /// `lines` was redacted by option type. Entries of earlier releases may have secrets there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_redacted: bool,
+    pub(crate) is_redacted: bool,
     /// If `who` is limited by `hosts`: fingerprints of the services and middlewares that are this editor's afterwards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) authored: BTreeSet<String>,
+    pub(crate) authored: BTreeSet<String>,
 }
 
 /// A file before and after a change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct ChangedFile {
-    pub(super) file: String,
-    pub(super) before: String,
-    pub(super) after: String,
+pub(crate) struct ChangedFile {
+    pub(crate) file: String,
+    pub(crate) before: String,
+    pub(crate) after: String,
     /// The options that became different.
     #[serde(default)]
-    pub(super) paths: BTreeSet<String>,
+    pub(crate) paths: BTreeSet<String>,
     /// Its lines, with their secrets. Empty: it is too large to be taken back.
-    pub(super) hunks: Vec<Hunk>,
+    pub(crate) hunks: Vec<Hunk>,
 }
 
 /// A file as it was last seen, to tell what changed by hand.
@@ -66,19 +66,19 @@ struct Seen {
 }
 
 impl History {
-    pub(super) fn new(store: Folder, runtime: Handle) -> Self {
+    pub(crate) fn new(store: Folder, runtime: Handle) -> Self {
         Self { store, runtime }
     }
 
     /// All changes, the newest first.
-    pub(super) fn list(&self) -> Result<Vec<Entry>, Refused> {
+    pub(crate) fn list(&self) -> Result<Vec<Entry>, Refused> {
         let objects = self.runtime.block_on(self.store.list(CHANGES)).map_err(failed)?;
         let mut entries: Vec<Entry> = objects.into_iter().filter_map(entry).collect();
         entries.sort_by_key(|entry| std::cmp::Reverse(entry.number));
         Ok(entries)
     }
 
-    pub(super) fn get(&self, number: &str) -> Result<Entry, Refused> {
+    pub(crate) fn get(&self, number: &str) -> Result<Entry, Refused> {
         let unknown = || Refused::number(number);
         let found: u64 = number.parse().map_err(|_| unknown())?;
         let object = self.runtime.block_on(self.store.get(&key(found))).map_err(failed)?;
@@ -86,7 +86,7 @@ impl History {
     }
 
     /// Adds a change, and forgets those that are too many. Gives its number.
-    pub(super) fn add(&self, entry: &Entry, count_max: u32) -> Result<u64, Refused> {
+    pub(crate) fn add(&self, entry: &Entry, count_max: u32) -> Result<u64, Refused> {
         let known = self.list()?;
         let number = known.first().map_or(0, |entry| entry.number) + 1;
         let mut value = serde_json::to_value(entry).map_err(failed)?;
@@ -108,19 +108,19 @@ impl History {
     }
 
     /// Notes that somebody has confirmed a change, or that it was taken back.
-    pub(super) fn settle(&self, entry: &Entry) -> Result<(), Refused> {
+    pub(crate) fn settle(&self, entry: &Entry) -> Result<(), Refused> {
         let settled = Entry { keep_before: None, ..entry.clone() };
         self.put(&key(entry.number), serde_json::to_value(settled).map_err(failed)?)
     }
 
     /// The file as it was last seen: its hash, and its text if that was kept.
-    pub(super) fn seen(&self, file: &str) -> Result<Option<(String, Option<String>)>, Refused> {
+    pub(crate) fn seen(&self, file: &str) -> Result<Option<(String, Option<String>)>, Refused> {
         let object = self.runtime.block_on(self.store.get(&seen_key(file))).map_err(failed)?;
         let seen = object.and_then(|object| serde_json::from_value::<Seen>(object.value).ok());
         Ok(seen.map(|seen| (seen.hash, seen.text)))
     }
 
-    pub(super) fn see(&self, file: &str, hash: &str, text: &str) -> Result<(), Refused> {
+    pub(crate) fn see(&self, file: &str, hash: &str, text: &str) -> Result<(), Refused> {
         let text = (text.len() <= ENTRY_BYTES_MAX / 2).then(|| text.to_owned());
         self.put(&seen_key(file), json!({"hash": hash, "text": text}))
     }
@@ -132,7 +132,7 @@ impl History {
 
 impl Entry {
     /// As the API shows it.
-    pub(super) fn view(&self, shows_addresses: bool) -> Value {
+    pub(crate) fn view(&self, shows_addresses: bool) -> Value {
         let file = |file: &ChangedFile| json!({"file": file.file, "before": file.before, "after": file.after});
         let mut view = json!({
             "number": self.number,
@@ -167,7 +167,7 @@ impl Entry {
 }
 
 /// A time as RFC 3339 has it.
-pub(super) fn written(seconds: u64) -> String {
+pub(crate) fn written(seconds: u64) -> String {
     tls::rfc3339(i64::try_from(seconds).unwrap_or_default())
 }
 

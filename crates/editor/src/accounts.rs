@@ -19,12 +19,12 @@ use tokio::runtime::Handle;
 use self::attempts::Attempts;
 use self::factor::Lockout;
 use self::sessions::{Session, Sessions};
-use super::asked::Asked;
-use super::people::{By, Person, Role};
-use super::refusal::Refused;
+use crate::asked::Asked;
+use crate::people::{By, Person, Role};
+use crate::refusal::Refused;
 
 /// The users, as `dataDir` has them.
-pub(super) struct Accounts {
+pub(crate) struct Accounts {
     store: Folder,
     runtime: Handle,
     /// Makes whoever knows it the first owner.
@@ -60,7 +60,7 @@ struct Account {
 type Users = BTreeMap<String, Account>;
 
 /// Somebody who has just logged in, with the cookie.
-pub(super) type Welcome = (Person, Vec<HeaderValue>);
+pub(crate) type Welcome = (Person, Vec<HeaderValue>);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -121,7 +121,7 @@ fn given<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(
 }
 
 impl Accounts {
-    pub(super) fn new(store: Folder, runtime: Handle) -> Self {
+    pub(crate) fn new(store: Folder, runtime: Handle) -> Self {
         Self {
             store,
             runtime,
@@ -134,7 +134,7 @@ impl Accounts {
     }
 
     /// Gives the key for the first owner if nobody could change anything otherwise; a new one if none was made yet.
-    pub(super) fn first_key(&self, api: &Api, settings: &Settings) -> Option<String> {
+    pub(crate) fn first_key(&self, api: &Api, settings: &Settings) -> Option<String> {
         let has_others =
             !api.token.is_empty() || !api.token_file.is_empty() || !settings.owners.is_empty();
         let mut first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
@@ -149,7 +149,7 @@ impl Accounts {
     }
 
     /// How somebody could log in.
-    pub(super) fn ways(&self, api: &Api, settings: &Settings) -> Result<Value, Refused> {
+    pub(crate) fn ways(&self, api: &Api, settings: &Settings) -> Result<Value, Refused> {
         Ok(match self.users()?.is_empty() {
             false => json!(["password"]),
             true if self.first_key(api, settings).is_some() => json!(["first"]),
@@ -158,7 +158,7 @@ impl Accounts {
     }
 
     /// Whose session it is.
-    pub(super) fn of_session(&self, asked: &Asked) -> Result<Option<Person>, Refused> {
+    pub(crate) fn of_session(&self, asked: &Asked) -> Result<Option<Person>, Refused> {
         let sessions = self.sessions.read(asked);
         if sessions.is_empty() {
             return Ok(None);
@@ -166,7 +166,7 @@ impl Accounts {
         Ok(user_of(&sessions, &self.users()?))
     }
 
-    pub(super) fn log_in(&self, asked: &Asked) -> Result<Welcome, Refused> {
+    pub(crate) fn log_in(&self, asked: &Asked) -> Result<Welcome, Refused> {
         let Login { name, password, code } = read(asked)?;
         let account = self.prove(asked, &name, &password)?;
         if account.factor.is_some() {
@@ -180,12 +180,12 @@ impl Accounts {
     }
 
     /// Ends the session that asks, here and at other nodes.
-    pub(super) fn log_out(&self, asked: &Asked) -> Vec<HeaderValue> {
+    pub(crate) fn log_out(&self, asked: &Asked) -> Vec<HeaderValue> {
         self.sessions.revoke(asked)
     }
 
     /// Makes the first owner.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &self,
         asked: &Asked,
         api: &Api,
@@ -195,7 +195,7 @@ impl Accounts {
         let expected = self.first_key(api, settings);
         self.attempts.judge(&[&asked.from.to_string()], Instant::now(), || {
             let is_right = expected.is_some_and(|expected| {
-                crate::permission::is_same(key.as_bytes(), expected.as_bytes())
+                api_http::permission::is_same(key.as_bytes(), expected.as_bytes())
             });
             if is_right {
                 Ok(())
@@ -218,7 +218,7 @@ impl Accounts {
     }
 
     /// Changes one's own password.
-    pub(super) fn set_password(&self, asked: &Asked, person: &Person) -> Result<Welcome, Refused> {
+    pub(crate) fn set_password(&self, asked: &Asked, person: &Person) -> Result<Welcome, Refused> {
         let NewPassword { password, new } = read(asked)?;
         let old = self.own(asked, person, &password)?;
         let hash = hash(&new)?;
@@ -230,7 +230,7 @@ impl Accounts {
     }
 
     /// Sets up a second factor, or ends it.
-    pub(super) fn set_factor(&self, asked: &Asked, person: &Person) -> Result<Value, Refused> {
+    pub(crate) fn set_factor(&self, asked: &Asked, person: &Person) -> Result<Value, Refused> {
         let Factor { password, secret, code, remove } = read(asked)?;
         let own = self.own(asked, person, &password)?;
         let store = |factor, used| {
@@ -270,7 +270,7 @@ impl Accounts {
     }
 
     /// Lists all users.
-    pub(super) fn list(&self) -> Result<Value, Refused> {
+    pub(crate) fn list(&self) -> Result<Value, Refused> {
         let user = |(name, account): (&String, &Account)| {
             let Account { role, hosts, factor, .. } = account;
             json!({"name": name, "role": role, "hosts": hosts, "factor": factor.is_some()})
@@ -279,7 +279,7 @@ impl Accounts {
     }
 
     /// Adds, changes or removes a user.
-    pub(super) fn manage(&self, asked: &Asked, owner: &Person) -> Result<Value, Refused> {
+    pub(crate) fn manage(&self, asked: &Asked, owner: &Person) -> Result<Value, Refused> {
         let Managed { name, password, role, hosts, remove } = read(asked)?;
         check_name(&name)?;
         if hosts.as_ref().is_some_and(|hosts| hosts.as_ref().is_some_and(Vec::is_empty)) {
@@ -414,7 +414,7 @@ fn user_of(sessions: &[Session], users: &Users) -> Option<Person> {
 }
 
 /// Makes the line for a list of users, such as that of `basicAuth`.
-pub(super) fn hashed(asked: &Asked) -> Result<Value, Refused> {
+pub(crate) fn hashed(asked: &Asked) -> Result<Value, Refused> {
     let Login { name, password, .. } = read(asked)?;
     if name.is_empty() || name.contains(|it: char| it == ':' || it.is_control()) {
         return Err(Refused::request("a name has no colon and is not empty"));
@@ -426,7 +426,7 @@ pub(super) fn hashed(asked: &Asked) -> Result<Value, Refused> {
     Ok(json!({"user": format!("{name}:{hash}")}))
 }
 
-pub(super) fn read<'a, T: Deserialize<'a>>(asked: &'a Asked) -> Result<T, Refused> {
+pub(crate) fn read<'a, T: Deserialize<'a>>(asked: &'a Asked) -> Result<T, Refused> {
     serde_json::from_slice(&asked.body)
         .map_err(|error| Refused::request(format!("invalid request: {error}")))
 }

@@ -10,26 +10,26 @@ use control::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::folder::{Folder, Place, Replacement, hash};
-use super::refusal::Refused;
+use crate::folder::{Folder, Place, Replacement, hash};
+use crate::refusal::Refused;
 
 /// What comes with `preview` and `apply`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Edit {
-    pub(super) changes: Vec<Change>,
+pub(crate) struct Edit {
+    pub(crate) changes: Vec<Change>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Change {
-    pub(super) file: Option<String>,
-    pub(super) path: Option<Vec<Key>>,
+pub(crate) struct Change {
+    pub(crate) file: Option<String>,
+    pub(crate) path: Option<Vec<Key>>,
     #[serde(default, deserialize_with = "given")]
     value: Option<Value>,
     #[serde(default)]
     remove: bool,
-    pub(super) text: Option<String>,
+    pub(crate) text: Option<String>,
 }
 
 /// `null` is a value.
@@ -46,7 +46,7 @@ struct Draft {
 
 /// Files by name, as the changes leave them.
 #[derive(Default)]
-pub(super) struct Drafts(BTreeMap<String, Draft>);
+pub(crate) struct Drafts(BTreeMap<String, Draft>);
 
 impl Change {
     /// What it does: a value at a path, or a whole text.
@@ -91,7 +91,7 @@ fn check_names(path: &[Key], value: Option<&Value>) -> Result<(), Refused> {
 
 impl Drafts {
     /// Makes all changes. The drafts say afterwards which files they were about, also if one of them is refused.
-    pub(super) fn make(
+    pub(crate) fn make(
         &mut self,
         changes: &[Change],
         folder: &Folder,
@@ -174,7 +174,7 @@ impl Drafts {
     }
 
     /// Takes a text that was made elsewhere.
-    pub(super) fn put(
+    pub(crate) fn put(
         &mut self,
         file: &str,
         folder: &Folder,
@@ -186,13 +186,13 @@ impl Drafts {
     }
 
     /// The files that become different.
-    pub(super) fn replacements(self) -> Vec<Replacement> {
+    pub(crate) fn replacements(self) -> Vec<Replacement> {
         let drafts = self.0.into_values().filter(|draft| draft.text.as_bytes() != draft.before);
         drafts.map(|Draft { place, before, text }| Replacement { place, before, text }).collect()
     }
 
     /// Asks whether all files are as `hashes` say.
-    pub(super) fn check_hashes(&self, hashes: &Hashes) -> Result<(), Refused> {
+    pub(crate) fn check_hashes(&self, hashes: &Hashes) -> Result<(), Refused> {
         match self.0.values().all(|draft| hashes.has(&hash(&draft.before))) {
             true => Ok(()),
             false => {
@@ -292,7 +292,7 @@ impl Draft {
 }
 
 /// Says that files are not as somebody thought, with what they are now.
-pub(super) fn changed<'a>(files: impl Iterator<Item = (&'a Place, &'a [u8])>) -> Refused {
+pub(crate) fn changed<'a>(files: impl Iterator<Item = (&'a Place, &'a [u8])>) -> Refused {
     let file = |(place, bytes): (&Place, &[u8])| {
         let text = shown(&place.name, &String::from_utf8_lossy(bytes));
         json!({"file": place.name, "hash": hash(bytes), "text": text})
@@ -301,13 +301,13 @@ pub(super) fn changed<'a>(files: impl Iterator<Item = (&'a Place, &'a [u8])>) ->
 }
 
 /// The hashes that a call brings in `If-Match`.
-pub(super) enum Hashes {
+pub(crate) enum Hashes {
     Any,
     These(Vec<String>),
 }
 
 impl Hashes {
-    pub(super) fn read(fields: &[String]) -> Result<Self, Refused> {
+    pub(crate) fn read(fields: &[String]) -> Result<Self, Refused> {
         let items = fields.iter().flat_map(|field| field.split(',')).map(str::trim);
         let items: Vec<&str> = items.filter(|item| !item.is_empty()).collect();
         match items[..] {
@@ -330,7 +330,7 @@ impl Hashes {
 }
 
 /// The options that two texts do not have alike, without the indices of lists. What cannot be read has none.
-pub(super) fn changed_paths(file: &str, old: &str, new: &str) -> BTreeSet<String> {
+pub(crate) fn changed_paths(file: &str, old: &str, new: &str) -> BTreeSet<String> {
     fn compare(old: Option<&Value>, new: Option<&Value>, path: &str, found: &mut BTreeSet<String>) {
         if old == new {
             return;
@@ -351,27 +351,27 @@ pub(super) fn changed_paths(file: &str, old: &str, new: &str) -> BTreeSet<String
 }
 
 /// A text as people may see it.
-pub(super) fn shown(file: &str, text: &str) -> String {
+pub(crate) fn shown(file: &str, text: &str) -> String {
     edit::concealed(text, Format::of_file(file).unwrap_or(Format::Yaml), &OPTIONS)
 }
 
 /// As [`shown`], but a text that does not parse stays readable. Only for users who may change every file.
-pub(super) fn shown_for_repair(file: &str, text: &str) -> String {
+pub(crate) fn shown_for_repair(file: &str, text: &str) -> String {
     edit::concealed_for_repair(text, Format::of_file(file).unwrap_or(Format::Yaml), &OPTIONS)
 }
 
 /// The lines of a text, redacted for a diff.
-pub(super) fn shown_lines(file: &str, text: &str) -> Vec<String> {
+pub(crate) fn shown_lines(file: &str, text: &str) -> Vec<String> {
     edit::concealed_lines(text, Format::of_file(file).unwrap_or(Format::Yaml), &OPTIONS)
 }
 
 /// What a text says, for forms. Numbers and booleans are texts; `null` if it cannot be read.
-pub(super) fn value_of(file: &str, text: &str) -> Value {
+pub(crate) fn value_of(file: &str, text: &str) -> Value {
     parsed(file, text).unwrap_or_default()
 }
 
 /// As [`value_of`]; `None` if the text does not parse.
-pub(super) fn parsed(file: &str, text: &str) -> Option<Value> {
+pub(crate) fn parsed(file: &str, text: &str) -> Option<Value> {
     fn of(node: &Node) -> Value {
         match &node.value {
             config::node::Value::Null => Value::Null,

@@ -5,28 +5,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_http::answer::Answer;
 use config::Diagnostic;
 use config::static_config::Editor as Settings;
 use control::State;
 use serde_json::Value;
 use storage::store::{Condition, Store};
 
-use super::catalog::Catalog;
-use super::edit::{Drafts, changed, changed_paths, shown_lines};
-use super::folder::{Folder, Prepared, Replacement, hash};
-use super::history::{ChangedFile, Entry, written};
-use super::judge::{Judgement, Way};
-use super::limits::{Origin, Scope};
-use super::refusal::Refused;
-use super::{
+use crate::catalog::Catalog;
+use crate::edit::{Drafts, changed, changed_paths, shown_lines};
+use crate::folder::{Folder, Prepared, Replacement, hash};
+use crate::history::{ChangedFile, Entry, written};
+use crate::judge::{Judgement, Way};
+use crate::limits::{Origin, Scope};
+use crate::refusal::Refused;
+use crate::{
     Author, Editor, PENDING, cost, editor_of, findings, limits, lines, now, outcome, outside,
 };
-use crate::answer::Answer;
 
 impl Editor {
     /// Finds out what new texts would come to, and refuses what may not be. `None`: nothing is different.
     /// Also returns the fingerprints for [`Entry::authored`].
-    pub(super) fn judge(
+    pub(crate) fn judge(
         &self,
         replacements: &[Replacement],
         author: &Author<'_>,
@@ -73,7 +73,7 @@ impl Editor {
     }
 
     /// The scope of an author who is limited by `hosts`.
-    pub(super) fn scope<'a>(
+    pub(crate) fn scope<'a>(
         &self,
         author: &Author<'a>,
         state: &'a State,
@@ -91,7 +91,7 @@ impl Editor {
     }
 
     /// Writes new texts, notes it, and waits until they are in force.
-    pub(super) fn commit(
+    pub(crate) fn commit(
         self: &Arc<Self>,
         replacements: Vec<Replacement>,
         author: &Author<'_>,
@@ -210,7 +210,7 @@ impl Editor {
     }
 
     /// Takes a change back in the texts of today.
-    pub(super) fn take_back(
+    pub(crate) fn take_back(
         self: &Arc<Self>,
         entry: &Entry,
         author: &Author<'_>,
@@ -257,7 +257,7 @@ impl Editor {
     }
 
     /// Takes a change back at its time, unless somebody confirms it.
-    pub(super) fn await_keep(self: &Arc<Self>, entry: Entry) {
+    pub(crate) fn await_keep(self: &Arc<Self>, entry: Entry) {
         let editor = Arc::clone(self);
         self.runtime.spawn(async move {
             let left = entry.keep_before.unwrap_or_default().saturating_sub(now());
@@ -289,7 +289,7 @@ impl Editor {
     }
 }
 
-pub(super) fn changed_file(Replacement { place, before, text }: &Replacement) -> ChangedFile {
+pub(crate) fn changed_file(Replacement { place, before, text }: &Replacement) -> ChangedFile {
     ChangedFile {
         file: place.name.clone(),
         before: hash(before),
@@ -299,7 +299,7 @@ pub(super) fn changed_file(Replacement { place, before, text }: &Replacement) ->
     }
 }
 
-pub(super) fn difference(Replacement { place, before, text }: &Replacement) -> String {
+pub(crate) fn difference(Replacement { place, before, text }: &Replacement) -> String {
     let before = String::from_utf8_lossy(before);
     let shown = [&before, text.as_str()].map(|text| shown_lines(&place.name, text));
     lines::unified(&place.name, (&before, text), (&shown[0], &shown[1]))

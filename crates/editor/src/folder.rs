@@ -10,40 +10,40 @@ use config::edit::{check_text, editable};
 use serde::{Deserialize, Serialize};
 use storage::files;
 
-use super::refusal::Refused;
+use crate::refusal::Refused;
 
 /// The folder, without links.
-pub(super) struct Folder {
+pub(crate) struct Folder {
     root: PathBuf,
 }
 
 /// A file that is there, or could be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(crate) struct Place {
     /// Below the folder, with `/`.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// Without links.
-    pub(super) path: PathBuf,
+    pub(crate) path: PathBuf,
 }
 
 /// A file's new text, and the bytes that it takes the place of.
-pub(super) struct Replacement {
-    pub(super) place: Place,
-    pub(super) before: Vec<u8>,
+pub(crate) struct Replacement {
+    pub(crate) place: Place,
+    pub(crate) before: Vec<u8>,
     /// Empty: the file goes.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 /// A new text that stands beside its file, whole and on the disk.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Prepared {
+pub(crate) struct Prepared {
     /// `None`: the file goes.
     beside: Option<PathBuf>,
     path: PathBuf,
 }
 
 impl Folder {
-    pub(super) fn new(folder: &str) -> Result<Self, Refused> {
+    pub(crate) fn new(folder: &str) -> Result<Self, Refused> {
         let root = Path::new(folder).canonicalize().map_err(|error| {
             Refused::text(
                 "read_only",
@@ -55,7 +55,7 @@ impl Folder {
     }
 
     /// Finds the place of a name that somebody sent.
-    pub(super) fn place(&self, name: &str) -> Result<Place, Refused> {
+    pub(crate) fn place(&self, name: &str) -> Result<Place, Refused> {
         editable(name).map_err(|problem| Refused::file(name, problem))?;
         let path = self.root.join(name);
         // What is not there yet leads where the nearest folder does that is.
@@ -81,7 +81,7 @@ impl Folder {
     }
 
     /// The name of a file in the folder that may be changed.
-    pub(super) fn name_of(&self, path: &Path) -> Option<String> {
+    pub(crate) fn name_of(&self, path: &Path) -> Option<String> {
         let whole = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let parts = whole.strip_prefix(&self.root).ok()?.iter();
         let name = parts.map(|part| part.to_str()).collect::<Option<Vec<_>>>()?.join("/");
@@ -91,7 +91,7 @@ impl Folder {
 
 impl Place {
     /// Reads the file; one that is not there counts as empty.
-    pub(super) fn read(&self) -> Result<Vec<u8>, Refused> {
+    pub(crate) fn read(&self) -> Result<Vec<u8>, Refused> {
         match fs::read(&self.path) {
             Ok(bytes) => Ok(bytes),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -100,7 +100,7 @@ impl Place {
     }
 
     /// Says why nobody may change the file. The text is that of the file.
-    pub(super) fn check(&self, text: &str) -> Result<(), Refused> {
+    pub(crate) fn check(&self, text: &str) -> Result<(), Refused> {
         if fs::metadata(&self.path).is_ok_and(|metadata| metadata.permissions().readonly()) {
             return Err(Refused::text("read_only", &self.name, "the file is read-only"));
         }
@@ -121,7 +121,7 @@ impl Place {
 
 impl Replacement {
     /// Writes the new text beside the file, with its owner and mode.
-    pub(super) fn prepare(&self) -> Result<Prepared, Refused> {
+    pub(crate) fn prepare(&self) -> Result<Prepared, Refused> {
         let path = &self.place.path;
         if self.text.is_empty() {
             return Ok(Prepared { beside: None, path: path.clone() });
@@ -146,14 +146,14 @@ impl Replacement {
     }
 
     /// Tells whether the file is as it was read.
-    pub(super) fn is_current(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         self.place.read().is_ok_and(|bytes| bytes == self.before)
     }
 }
 
 impl Prepared {
     /// Puts all texts in the places of the old ones. Nobody here reads some new and some old ones.
-    pub(super) fn finish(all: &[Self]) -> io::Result<()> {
+    pub(crate) fn finish(all: &[Self]) -> io::Result<()> {
         {
             let _others_wait = files::replacing();
             all.iter().try_for_each(Self::replace)?;
@@ -162,7 +162,7 @@ impl Prepared {
     }
 
     /// Does the same for what was under way when the program ended: some of it may be done.
-    pub(super) fn finish_again(all: &[Self]) -> io::Result<()> {
+    pub(crate) fn finish_again(all: &[Self]) -> io::Result<()> {
         let is_left = |prepared: &&Self| match &prepared.beside {
             Some(beside) => beside.exists(),
             None => prepared.path.exists(),
@@ -178,7 +178,7 @@ impl Prepared {
         }
     }
 
-    pub(super) fn discard(all: &[Self]) {
+    pub(crate) fn discard(all: &[Self]) {
         for beside in all.iter().filter_map(|prepared| prepared.beside.as_ref()) {
             let _ = fs::remove_file(beside);
         }
@@ -186,7 +186,7 @@ impl Prepared {
 }
 
 /// Removes what was not finished when a program ended, some time ago: another one may be at work.
-pub(super) fn tidy(folder: &Path) {
+pub(crate) fn tidy(folder: &Path) {
     let Ok(entries) = fs::read_dir(folder) else { return };
     for entry in entries.flatten() {
         let is_left = entry.file_name().to_string_lossy().starts_with(BESIDE);
@@ -226,7 +226,7 @@ fn keep_owner(path: &Path, file: &File) -> io::Result<()> {
 }
 
 /// The SHA-256 of a file, as `If-Match` has it.
-pub(super) fn hash(bytes: &[u8]) -> String {
+pub(crate) fn hash(bytes: &[u8]) -> String {
     digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -9,7 +9,7 @@ use logins::{Purpose, Seals, Tag, now, random, tag};
 use serde::{Deserialize, Serialize};
 
 use super::Account;
-use crate::editor::asked::Asked;
+use crate::asked::Asked;
 
 /// Issues, opens and revokes session cookies.
 #[derive(Default)]
@@ -108,7 +108,7 @@ const SESSION_SECONDS: u64 = 12 * 3600;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::editor::people::Role;
+    use crate::people::Role;
 
     #[test]
     fn cookies_of_earlier_releases_are_valid_until_the_account_changes() {

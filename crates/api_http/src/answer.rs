@@ -11,15 +11,15 @@ use crate::json;
 
 /// An answer on its way from the thread that made it to the worker that sends it.
 #[derive(Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: StatusCode,
-    pub(crate) headers: HeaderList,
-    pub(crate) body: Bytes,
+pub struct Answer {
+    pub status: StatusCode,
+    pub headers: HeaderList,
+    pub body: Bytes,
 }
 
 impl Answer {
     /// Answers with this content.
-    pub(crate) fn typed(body: impl Into<Bytes>, content_type: &'static str) -> Self {
+    pub fn typed(body: impl Into<Bytes>, content_type: &'static str) -> Self {
         let mut answer = Self::empty(StatusCode::OK);
         answer.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         answer.body = body.into();
@@ -27,12 +27,12 @@ impl Answer {
     }
 
     /// Answers without content.
-    pub(crate) fn empty(status: StatusCode) -> Self {
+    pub fn empty(status: StatusCode) -> Self {
         Self { status, headers: HeaderList::new(), body: Bytes::new() }
     }
 
     /// Answers with a JSON document and a newline, as Go's `json.Encoder` does.
-    pub(crate) fn json(value: &impl Serialize) -> Self {
+    pub fn json(value: &impl Serialize) -> Self {
         match json::encode(value) {
             Ok(mut body) => {
                 body.push(b'\n');
@@ -43,7 +43,7 @@ impl Answer {
     }
 
     /// Answers with a JSON document without a newline, which `/api/version` alone does.
-    pub(crate) fn bare_json(value: &impl Serialize) -> Self {
+    pub fn bare_json(value: &impl Serialize) -> Self {
         match json::encode(value) {
             Ok(body) => Self::typed(body, "application/json; charset=UTF-8"),
             Err(error) => Self::error(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
@@ -51,7 +51,7 @@ impl Answer {
     }
 
     /// Answers with one page of a list. `next_page` is 1 on the last.
-    pub(crate) fn page(value: &impl Serialize, next_page: usize, total: Option<usize>) -> Self {
+    pub fn page(value: &impl Serialize, next_page: usize, total: Option<usize>) -> Self {
         let mut answer = Self::json(value);
         answer.headers.insert(X_NEXT_PAGE, HeaderValue::from(next_page));
         if let Some(total) = total {
@@ -61,7 +61,7 @@ impl Answer {
     }
 
     /// Answers with `{"message": …}`, which Traefik sends as plain text.
-    pub(crate) fn error(status: StatusCode, message: &str) -> Self {
+    pub fn error(status: StatusCode, message: &str) -> Self {
         #[derive(Serialize)]
         struct Message<'a> {
             message: &'a str,
@@ -71,12 +71,12 @@ impl Answer {
     }
 
     /// Answers a path that is not the API's.
-    pub(crate) fn not_found() -> Self {
+    pub fn not_found() -> Self {
         Self::text(StatusCode::NOT_FOUND, "404 page not found")
     }
 
     /// Answers as Go's `http.Error` does.
-    pub(crate) fn text(status: StatusCode, text: &str) -> Self {
+    pub fn text(status: StatusCode, text: &str) -> Self {
         let mut answer = Self::typed(format!("{text}\n"), "text/plain; charset=utf-8");
         answer.status = status;
         answer.headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -84,7 +84,7 @@ impl Answer {
     }
 
     /// Adds a header.
-    pub(crate) fn with(mut self, name: HeaderName, value: &'static str) -> Self {
+    pub fn with(mut self, name: HeaderName, value: &'static str) -> Self {
         self.headers.insert(name, HeaderValue::from_static(value));
         self
     }

@@ -1,17 +1,16 @@
 //! Why a call is refused, in the words of docs/editor.md.
 
+use api_http::answer::Answer;
 use config::Place;
 use config::edit::Declined;
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
-use crate::answer::Answer;
-
 /// A refused call: nothing was written.
 #[derive(Debug)]
-pub(super) struct Refused {
-    pub(super) status: StatusCode,
-    pub(super) reason: &'static str,
+pub(crate) struct Refused {
+    pub(crate) status: StatusCode,
+    pub(crate) reason: &'static str,
     message: String,
     /// Where, and what else there is to say.
     more: Map<String, Value>,
@@ -23,15 +22,15 @@ impl Refused {
     }
 
     /// The body is not as it must be.
-    pub(super) fn request(message: impl Into<String>) -> Self {
+    pub(crate) fn request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "request", message)
     }
 
-    pub(super) fn file(file: &str, problem: &str) -> Self {
+    pub(crate) fn file(file: &str, problem: &str) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "file", format!("{file:?} {problem}")).with("file", file)
     }
 
-    pub(super) fn name(name: &str) -> Self {
+    pub(crate) fn name(name: &str) -> Self {
         let message = format!(
             "{name:?} cannot be a name: it is empty, or has a control character, a backtick or @"
         );
@@ -39,12 +38,12 @@ impl Refused {
     }
 
     /// Nobody is logged in.
-    pub(super) fn login(message: impl Into<String>) -> Self {
+    pub(crate) fn login(message: impl Into<String>) -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "login", message)
     }
 
     /// The second factor is missing or wrong.
-    pub(super) fn code() -> Self {
+    pub(crate) fn code() -> Self {
         Self::new(
             StatusCode::UNAUTHORIZED,
             "code",
@@ -52,59 +51,59 @@ impl Refused {
         )
     }
 
-    pub(super) fn role(message: impl Into<String>) -> Self {
+    pub(crate) fn role(message: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, "role", message)
     }
 
-    pub(super) fn other_site(message: impl Into<String>) -> Self {
+    pub(crate) fn other_site(message: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, "other_site", message)
     }
 
-    pub(super) fn content_type() -> Self {
+    pub(crate) fn content_type() -> Self {
         let message = "the content type must be application/json";
         Self::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "content_type", message)
     }
 
-    pub(super) fn number(number: &str) -> Self {
+    pub(crate) fn number(number: &str) -> Self {
         Self::new(StatusCode::NOT_FOUND, "number", format!("there is no change {number}"))
     }
 
-    pub(super) fn changed_since(message: impl Into<String>) -> Self {
+    pub(crate) fn changed_since(message: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, "changed_since", message)
     }
 
-    pub(super) fn changed(files: Value) -> Self {
+    pub(crate) fn changed(files: Value) -> Self {
         let message = "a file has changed since it was read";
         Self::new(StatusCode::PRECONDITION_FAILED, "changed", message).with("files", files)
     }
 
-    pub(super) fn if_match() -> Self {
+    pub(crate) fn if_match() -> Self {
         let message =
             "this call needs If-Match: the hashes of the files that it changes, in quotes, or *";
         Self::new(StatusCode::PRECONDITION_REQUIRED, "if_match", message)
     }
 
-    pub(super) fn findings(findings: Value) -> Self {
+    pub(crate) fn findings(findings: Value) -> Self {
         let message = "the change adds errors to the configuration";
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, "findings", message).with("findings", findings)
     }
 
     /// The text cannot be changed there.
-    pub(super) fn text(reason: &'static str, file: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn text(reason: &'static str, file: &str, message: impl Into<String>) -> Self {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, reason, message).with("file", file)
     }
 
     /// The edit as a whole exceeds a limit.
-    pub(super) fn too_large(message: impl Into<String>) -> Self {
+    pub(crate) fn too_large(message: impl Into<String>) -> Self {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, "too_large", message)
     }
 
-    pub(super) fn too_many() -> Self {
+    pub(crate) fn too_many() -> Self {
         let message = "too many wrong passwords: wait a minute";
         Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message)
     }
 
-    pub(super) fn too_many_codes(wait_seconds: u64) -> Self {
+    pub(crate) fn too_many_codes(wait_seconds: u64) -> Self {
         let message = format!(
             "too many wrong codes: wait {wait_seconds} seconds, or ask an owner to reset the password"
         );
@@ -112,18 +111,18 @@ impl Refused {
     }
 
     /// What nobody asked for went wrong, such as a full disk.
-    pub(super) fn failed(message: impl Into<String>) -> Self {
+    pub(crate) fn failed(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", message)
     }
 
     #[must_use]
-    pub(super) fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
+    pub(crate) fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
         self.more.insert(key.to_owned(), value.into());
         self
     }
 
     /// Says which place of a file is in the way.
-    pub(super) fn declined(declined: Declined, file: &str) -> Self {
+    pub(crate) fn declined(declined: Declined, file: &str) -> Self {
         let refused = Self::text(declined.reason.word(), file, declined.message);
         match declined.place {
             Some(Place { line, column, .. }) if line > 0 => {

@@ -10,17 +10,17 @@ use provider::Update;
 use routing::qualify;
 use serde_json::Value;
 
-use super::edit::value_of;
+use crate::edit::value_of;
 
 /// The kind and the qualified name of an object.
-pub(super) type Id = (Kind, String);
+pub(crate) type Id = (Kind, String);
 
 /// Routers, services and middlewares.
 #[derive(Clone)]
-pub(super) struct Catalog(pub(super) BTreeMap<Id, Object>);
+pub(crate) struct Catalog(pub(crate) BTreeMap<Id, Object>);
 
 #[derive(Clone, PartialEq)]
-pub(super) enum Object {
+pub(crate) enum Object {
     Router(Arc<Router>),
     Service(Arc<Service>),
     Middleware(Arc<Middleware>),
@@ -32,7 +32,7 @@ pub(super) enum Object {
 }
 
 impl Catalog {
-    pub(super) fn new<'u>(updates: impl IntoIterator<Item = &'u Update>) -> Self {
+    pub(crate) fn new<'u>(updates: impl IntoIterator<Item = &'u Update>) -> Self {
         let mut objects = BTreeMap::new();
         for Update { provider, configuration, rejected, places, .. } in updates {
             let id = |kind: Kind, name: &str| (kind, format!("{name}@{provider}"));
@@ -62,7 +62,7 @@ impl Catalog {
     }
 
     /// All routers of which the rule is known.
-    pub(super) fn routers(&self) -> impl Iterator<Item = (&Id, &Router)> {
+    pub(crate) fn routers(&self) -> impl Iterator<Item = (&Id, &Router)> {
         self.0.iter().filter_map(|(id, object)| match object {
             Object::Router(router) | Object::Invalid { router: Some(router), .. } => {
                 Some((id, &**router))
@@ -72,7 +72,7 @@ impl Catalog {
     }
 
     /// `roots`, and everything that they refer to directly or not, whether it exists or not.
-    pub(super) fn reach(&self, roots: impl IntoIterator<Item = Id>) -> BTreeSet<Id> {
+    pub(crate) fn reach(&self, roots: impl IntoIterator<Item = Id>) -> BTreeSet<Id> {
         let mut pending: Vec<Id> = roots.into_iter().collect();
         let mut reached = BTreeSet::new();
         while let Some(id) = pending.pop() {
@@ -85,7 +85,7 @@ impl Catalog {
     }
 
     /// What an object names itself, once for each mention.
-    pub(super) fn references(&self, id: &Id) -> Vec<Id> {
+    pub(crate) fn references(&self, id: &Id) -> Vec<Id> {
         let mut found = Vec::new();
         let mut add = |kind: Kind, names: &mut dyn Iterator<Item = &str>| {
             found.extend(
@@ -125,7 +125,7 @@ impl Catalog {
 
 impl Object {
     /// The decoded settings; `null` for an invalid object.
-    pub(super) fn settings(&self) -> Value {
+    pub(crate) fn settings(&self) -> Value {
         match self {
             Self::Router(it) => serde_json::to_value(&**it),
             Self::Service(it) => serde_json::to_value(&**it),
@@ -136,7 +136,7 @@ impl Object {
     }
 
     /// Returns `true` if the API hides a part of it.
-    pub(super) fn has_secret(&self) -> bool {
+    pub(crate) fn has_secret(&self) -> bool {
         match self {
             Self::Router(_) => false,
             Self::Service(it) => it.concealed().is_some(),
@@ -146,7 +146,7 @@ impl Object {
     }
 
     /// Returns `true` if it may pass one of its secrets to an upstream.
-    pub(super) fn may_send_secret(&self) -> bool {
+    pub(crate) fn may_send_secret(&self) -> bool {
         let keeps_secrets = match self {
             Self::Middleware(it) => {
                 it.kinds().all(|kind| KEEP_SECRETS.contains(&kind.name))
@@ -159,12 +159,12 @@ impl Object {
 }
 
 /// The key below `http` of the kinds that a catalog has.
-pub(super) fn section(kind: Kind) -> Option<&'static str> {
+pub(crate) fn section(kind: Kind) -> Option<&'static str> {
     SECTIONS.iter().find(|(_, it)| *it == kind).map(|(name, _)| *name)
 }
 
 /// The kind of the objects below these two keys of a file.
-pub(super) fn http_kind(protocol: &str, section: &str) -> Option<Kind> {
+pub(crate) fn http_kind(protocol: &str, section: &str) -> Option<Kind> {
     let found = SECTIONS.iter().find(|(name, _)| name.eq_ignore_ascii_case(section));
     found.filter(|_| protocol.eq_ignore_ascii_case("http")).map(|(_, kind)| *kind)
 }

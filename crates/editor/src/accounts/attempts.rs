@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::editor::refusal::Refused;
+use crate::refusal::Refused;
 
 /// Counts wrong attempts by name and by address.
 #[derive(Default)]

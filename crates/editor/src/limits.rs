@@ -20,13 +20,13 @@ use routing::rule::{Rule, Syntax};
 use routing::{provider_of, split_name};
 
 use self::fan_out::fan_out;
-pub(super) use self::written::check_written;
-use super::catalog::{Catalog, Id, Object, http_kind};
-use super::folder::hash;
-use super::refusal::Refused;
+pub(crate) use self::written::check_written;
+use crate::catalog::{Catalog, Id, Object, http_kind};
+use crate::folder::hash;
+use crate::refusal::Refused;
 
 /// A limited editor's view of the configuration before a change.
-pub(super) struct Scope<'a> {
+pub(crate) struct Scope<'a> {
     hosts: &'a [String],
     configuration: &'a StaticConfiguration,
     /// Fingerprints of the objects that this editor wrote.
@@ -42,14 +42,14 @@ pub(super) struct Scope<'a> {
 
 /// Where the values of a change come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     Request,
     /// An undo brings back secrets that the editor never saw.
     History,
 }
 
 impl<'a> Scope<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         hosts: &'a [String],
         configuration: &'a StaticConfiguration,
         authored: BTreeSet<String>,
@@ -79,7 +79,7 @@ impl<'a> Scope<'a> {
     }
 
     /// Checks the path of a change. Otherwise the response would tell whether a guess equals another site's secret.
-    pub(super) fn check_path(&self, path: &[Key]) -> Result<(), Refused> {
+    pub(crate) fn check_path(&self, path: &[Key]) -> Result<(), Refused> {
         let [Key::Name(protocol), Key::Name(section), Key::Name(name), ..] = path else {
             return Err(deny(ONLY_HTTP));
         };
@@ -88,7 +88,7 @@ impl<'a> Scope<'a> {
     }
 
     /// Checks a change whose files [`check_written`] has accepted. Returns the fingerprints of the editor's objects after it.
-    pub(super) fn check(
+    pub(crate) fn check(
         &self,
         new: &Catalog,
         touched: &BTreeSet<Id>,
@@ -275,7 +275,7 @@ impl<'a> Scope<'a> {
 }
 
 /// Denies a change of an object that several files define: which one applies depends on the others.
-pub(super) fn check_unique(updates: &[Update], touched: &BTreeSet<Id>) -> Result<(), Refused> {
+pub(crate) fn check_unique(updates: &[Update], touched: &BTreeSet<Id>) -> Result<(), Refused> {
     let files = updates.iter().filter(|update| *update.provider == *"file");
     let is_repeated = |(kind, name): &&Id| {
         let sources = files.clone().flat_map(|update| &update.places.sources);
@@ -304,7 +304,7 @@ fn named((kind, name): &Id) -> String {
     format!("the {kind} {name:?}")
 }
 
-pub(super) fn deny(what: &str) -> Refused {
+pub(crate) fn deny(what: &str) -> Refused {
     Refused::role(format!("an editor limited to some hosts may not {what}"))
 }
 

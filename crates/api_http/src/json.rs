@@ -7,7 +7,7 @@ use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
 /// Writes `value` as Go's `json.Marshal` does: compact, with `<`, `>`, `&` and the two Unicode
 /// line separators escaped.
-pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, serde_json::Error> {
+pub fn encode(value: &impl Serialize) -> Result<Vec<u8>, serde_json::Error> {
     let mut bytes = Vec::with_capacity(1024);
     value.serialize(&mut Serializer::with_formatter(&mut bytes, GoFormatter))?;
     Ok(bytes)

@@ -1,0 +1,9 @@
+//! HTTP building blocks that the API and the editor share: responses, JSON encoding, token and cross-site checks.
+//!
+//! This crate knows no API path.
+
+pub mod answer;
+pub mod answer_pool;
+pub mod body;
+pub mod json;
+pub mod permission;
