@@ -79,7 +79,7 @@ const LAYERS: [&[&str]; 9] = [
     &["cluster", "exporters", "kubernetes", "logins", "plugins", "routing"],
     &["control", "middleware", "providers", "proxy"],
     &["acme", "editor", "explain", "factory"],
-    &["api"],
+    &["api", "import_verify"],
     &["ferrovia", "xtask"],
 ];
 

@@ -1,7 +1,7 @@
 //! `ferrovia import`: translates the configuration of another program.
 
 mod broken;
-mod prove;
+mod load;
 mod render;
 
 use std::cell::RefCell;
@@ -12,14 +12,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use import::{Files, Format, Import, Outcome, Settings, Written};
+use import_verify::Proof;
 use serde_json::json;
-
-use self::prove::Proof;
 
 /// Runs the command. The exit code is 0 if all is the same, 1 if not, and 2 if there is no translation, or if it lets
 /// somebody in whom the original keeps out.
 pub(crate) fn run(args: &[String]) -> ExitCode {
-    if let Some(code) = prove::helper(args) {
+    if let Some(code) = import_verify::helper(args, load::site) {
         return code;
     }
     let options = match Options::parse(args) {
@@ -151,7 +150,17 @@ struct Translated {
 
 impl Translated {
     fn tell(&self, options: &Options) -> ExitCode {
-        let proof = options.proves.then(|| prove::run(options, self));
+        let proof = options.proves.then(|| {
+            import_verify::run(&import_verify::Options {
+                import: &self.import,
+                files: &self.files,
+                main: &options.main,
+                root: &options.root,
+                directory: &self.folder,
+                log: options.log.as_deref(),
+                login: options.login.as_deref(),
+            })
+        });
         if let Some(Err(problem)) = &proof {
             return refuse(&format!("the answers cannot be compared: {problem}"));
         }

@@ -5,9 +5,9 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use import::{Line, Outcome};
+use import_verify::Proof;
 
 use super::Translated;
-use super::prove::Proof;
 use crate::report::count;
 
 /// Writes what became of the lines, the worst first.
@@ -49,7 +49,8 @@ pub(super) fn text(translated: &Translated, main: &str, proof: Option<&Proof>) -
         let _ = writeln!(text, "Look at {hint}");
     }
     if let Some(proof) = proof {
-        text.push_str(&proof.table());
+        let requests = crate::report::count(proof.asked, "request");
+        text.push_str(&format!("Compared: {requests}\n{}", proof.table()));
     }
     if written.is_empty() {
         text.push_str("Nothing is written yet. To write it: --to /etc/ferrovia");

@@ -3,66 +3,45 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
 
 use config::static_config::address::Protocol;
 use explain::Question;
-use explain::changes::{Side, compare};
 
-use super::ask::{Ask, Door};
-use super::named::{Named, Words};
-use super::servers::SESSION;
-use super::world::World;
-use super::{Job, fairly};
-use crate::{at_rest, settings};
+use crate::ask::{Ask, Door};
+use crate::named::{Named, Words};
+use crate::servers::SESSION;
+use crate::{ImportedSite, Job, fairly};
 
 /// The imported configuration, as far as the proof needs it.
-pub(super) struct Site {
-    pub(super) asks: Vec<Ask>,
+pub(crate) struct Site {
+    pub(crate) asks: Vec<Ask>,
     /// Hosts and ports of all servers, those that speak TLS, and those that speak no HTTP.
-    pub(super) servers: Vec<Server>,
+    pub(crate) servers: Vec<Server>,
     /// Servers and their paths that say who somebody is.
-    pub(super) logins: Vec<String>,
+    pub(crate) logins: Vec<String>,
     /// They have to be open before anything is asked.
-    pub(super) doors: Vec<Door>,
+    pub(crate) doors: Vec<Door>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Server {
-    pub(super) host: String,
-    pub(super) port: u16,
-    pub(super) is_tls: bool,
-    pub(super) is_http: bool,
+pub(crate) struct Server {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) is_tls: bool,
+    pub(crate) is_http: bool,
     /// Which of several equal servers answers is chance, so they have one name.
-    pub(super) name: String,
+    pub(crate) name: String,
 }
 
-/// Reads the configuration where it lies inside.
-pub(super) fn site(file: &Path, world: &World, job: &Job) -> Result<Site, String> {
-    let flags = [format!("--configFile={}", file.display())];
-    let loaded = settings::load(&flags);
-    let mut configuration =
-        loaded.configuration.ok_or("the imported configuration cannot be read")?;
-    if let Some(files) = &mut configuration.providers.file {
-        files.directory = world.inside(&files.directory).display().to_string();
-    }
-    // The old program has nothing like Ferrovia's own pages.
-    if configuration.api.as_ref().is_some_and(|api| api.insecure) {
-        (configuration.api, configuration.ping) = (None, None);
-        configuration.entry_points.remove("traefik");
-    }
-    // Beside a configuration without routers, each router makes a difference.
-    let (evaluated, _) = at_rest::evaluate(&configuration);
-    let (nothing, _) = at_rest::evaluate_with(&configuration, Vec::new());
-    let sites =
-        (at_rest::site(&configuration, &nothing), at_rest::site(&configuration, &evaluated));
-    let default_transport = &configuration.servers_transport;
-    let old = Side { site: &sites.0, configuration: nothing.configuration(), default_transport };
-    let new = Side { site: &sites.1, configuration: evaluated.configuration(), default_transport };
-    let changes = compare(&old, &new).changes;
-    let mut questions: Vec<Question> = changes.into_iter().map(|change| change.request).collect();
+/// Derives the requests and the mock upstreams from the imported configuration.
+pub(crate) fn site(imported: ImportedSite, job: &Job) -> Site {
+    let ImportedSite {
+        static_configuration: configuration,
+        dynamic_configuration,
+        requests: mut questions,
+    } = imported;
     add_others(&mut questions);
-    let (mut servers, logins) = servers(new.configuration);
+    let (mut servers, logins) = servers(&dynamic_configuration);
     add_named(&mut questions, &job.named, job.login.as_deref(), !logins.is_empty());
     add_logged(&mut questions, job.log.as_deref().unwrap_or_default());
     let mut doors: Vec<Door> = Vec::new();
@@ -80,7 +59,7 @@ pub(super) fn site(file: &Path, world: &World, job: &Job) -> Result<Site, String
     let mut asks: Vec<Ask> = questions.iter().filter_map(|it| Ask::new(it, &doors)).collect();
     let mut seen = HashSet::new();
     asks.retain(|ask| seen.insert(ask.clone()));
-    Ok(Site { asks, servers, logins, doors })
+    Site { asks, servers, logins, doors }
 }
 
 /// Asks for each place that the old configuration names: as nobody in particular, from the addresses that it names, and

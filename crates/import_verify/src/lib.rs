@@ -22,6 +22,7 @@ mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::Write;
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -29,18 +30,47 @@ use std::process::{Command, ExitCode, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use import::{Format, Outcome};
+use config::dynamic::Configuration;
+use config::static_config::StaticConfiguration;
+use explain::Question;
+use import::{Files, Format, Import, Outcome};
 use serde::{Deserialize, Serialize};
 
 use self::answers::{Answer, differences};
 use self::ask::Ask;
 use self::named::Named;
 use self::openings::Open;
-use self::table::Difference;
-pub(super) use self::table::Proof;
+pub use self::table::{Difference, Proof};
 use self::wire::ask_all;
 use self::world::World;
-use super::{Options, Translated};
+
+/// An import to verify.
+pub struct Options<'a> {
+    pub import: &'a Import,
+    /// The files that the import read.
+    pub files: &'a Files,
+    /// The original's main file, as that program knows it.
+    pub main: &'a str,
+    /// The directory that stands for `/` in the original's paths.
+    pub root: &'a Path,
+    /// The directory of the imported configuration.
+    pub directory: &'a Path,
+    /// An access log with more requests to compare.
+    pub log: Option<&'a Path>,
+    /// `user:password` of a user who has access.
+    pub login: Option<&'a str>,
+}
+
+/// The imported configuration as Ferrovia would serve it.
+pub struct ImportedSite {
+    pub static_configuration: StaticConfiguration,
+    pub dynamic_configuration: Configuration,
+    /// One request for each router.
+    pub requests: Vec<Question>,
+}
+
+/// Loads a static configuration file (first argument) whose paths are relative to a root directory (second).
+pub type LoadSite = fn(&Path, &Path) -> Result<ImportedSite, String>;
 
 /// What the command inside needs to know.
 #[derive(Debug, Serialize, Deserialize)]
@@ -82,8 +112,8 @@ impl Program {
 }
 
 /// Compares the answers, or says what is missing for that.
-pub(super) fn run(options: &Options, translated: &Translated) -> Result<Proof, String> {
-    let program = match translated.import.format {
+pub fn run(options: &Options<'_>) -> Result<Proof, String> {
+    let program = match options.import.format {
         Format::Haproxy => Program::Haproxy,
         Format::Nginx => Program::Nginx,
         Format::Caddy => Program::Caddy,
@@ -97,33 +127,32 @@ pub(super) fn run(options: &Options, translated: &Translated) -> Result<Proof, S
         return Err(format!("{0} is not installed here; run this where {0} runs", program.name()));
     }
     let is_reported = |line: &&import::Line| line.outcome >= Outcome::Close;
-    let report = translated.import.report.lines().filter(is_reported).map(|line| {
-        let text = translated.files.line(&line.file, line.line).to_lowercase();
+    let report = options.import.report.lines().filter(is_reported).map(|line| {
+        let text = options.files.line(&line.file, line.line).to_lowercase();
         (text, format!("{}:{}", line.file, line.line))
     });
     let log = options
         .log
-        .as_ref()
         .map(|log| fs::read_to_string(log).map_err(|it| format!("{}: {it}", log.display())));
-    let files = translated.import.files.iter().map(|file| (file.path.clone(), file.text.clone()));
+    let files = options.import.files.iter().map(|file| (file.path.clone(), file.text.clone()));
     let job = Job {
-        main: absolute(Path::new(&options.main))?,
-        root: absolute(&options.root)?,
-        folder: translated.folder.display().to_string(),
+        main: absolute(Path::new(options.main))?,
+        root: absolute(options.root)?,
+        folder: options.directory.display().to_string(),
         program,
         files: files.collect(),
         folders: match program {
-            Program::Nginx => nginx::folders(translated.files.texts().map(|(_, text)| text)),
+            Program::Nginx => nginx::folders(options.files.texts().map(|(_, text)| text)),
             Program::Haproxy | Program::Caddy => BTreeSet::new(),
         },
         resolvers: match program {
-            Program::Nginx => nginx::resolvers(translated.files.texts().map(|(_, text)| text)),
+            Program::Nginx => nginx::resolvers(options.files.texts().map(|(_, text)| text)),
             Program::Haproxy | Program::Caddy => BTreeSet::new(),
         },
         log: log.transpose()?,
         reported: report.collect(),
-        named: Named::read(program, translated.files.texts().map(|(_, text)| text)),
-        login: options.login.as_ref().map(|login| format!("Basic {}", STANDARD.encode(login))),
+        named: Named::read(program, options.files.texts().map(|(_, text)| text)),
+        login: options.login.map(|login| format!("Basic {}", STANDARD.encode(login))),
     };
     // A proof that was interrupted has left its folder, and may have had this process's number.
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
@@ -167,24 +196,25 @@ fn inside(folder: &Path) -> Result<Proof, String> {
 }
 
 /// Runs what this command starts itself for. `None`: the arguments are a user's.
-pub(super) fn helper(args: &[String]) -> Option<ExitCode> {
+pub fn helper(args: &[String], load: LoadSite) -> Option<ExitCode> {
     match args {
         [flag, folder] if flag == INSIDE => {
-            let result = compare(Path::new(folder));
+            let result = compare(Path::new(folder), load);
             let text = serde_json::to_string(&result).expect("texts can be written");
-            Some(crate::say(&text))
+            let written = writeln!(std::io::stdout(), "{text}");
+            Some(if written.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         [flag, servers @ ..] if flag == SERVERS => Some(servers::run(servers)),
         _ => None,
     }
 }
 
-fn compare(folder: &Path) -> Result<Proof, String> {
+fn compare(folder: &Path, load: LoadSite) -> Result<Proof, String> {
     let text = fs::read_to_string(folder.join("job")).map_err(|error| error.to_string())?;
     let job: Job = serde_json::from_str(&text).map_err(|error| error.to_string())?;
     let mut world = World::new(&job, folder)?;
     let file = world.inside(&job.folder).join("ferrovia.yml");
-    let site = questions::site(&file, &world, &job)?;
+    let site = questions::site(load(&file, &world.inside("/"))?, &job);
     world.place_servers(&site, &job.named.told_by_logins(), &job.resolvers)?;
     let original = world.start(world.original(&job)?, &site.doors)?;
     let mut theirs = ask_all(&site.asks);

@@ -4,24 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::servers::TOLD;
+use crate::servers::TOLD;
 
 /// What came back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Answer {
+pub(crate) struct Answer {
     /// `None`: the connection was closed.
-    pub(super) status: Option<u16>,
-    pub(super) headers: BTreeMap<String, String>,
+    pub(crate) status: Option<u16>,
+    pub(crate) headers: BTreeMap<String, String>,
     /// The server that answered, the request that it got, and its headers.
-    pub(super) by: Option<String>,
-    pub(super) asked: String,
-    pub(super) got: BTreeMap<String, String>,
+    pub(crate) by: Option<String>,
+    pub(crate) asked: String,
+    pub(crate) got: BTreeMap<String, String>,
     /// A text that is not from a stand-in server.
-    pub(super) body: String,
+    pub(crate) body: String,
 }
 
 impl Answer {
-    pub(super) fn new(status: u16, headers: &[(String, String)], body: &[u8]) -> Self {
+    pub(crate) fn new(status: u16, headers: &[(String, String)], body: &[u8]) -> Self {
         let mut answer = Self { status: Some(status), ..Self::default() };
         let mut told = String::new();
         for (name, value) in headers {
@@ -47,20 +47,20 @@ impl Answer {
     }
 
     /// Tells whether the client got what it wanted: the answer of a server, or a text.
-    pub(super) fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         let is_good = self.status.is_some_and(|status| (200..300).contains(&status));
         self.by.is_some() || is_good && !self.body.is_empty()
     }
 
     /// What the server got in fields of a name, however they wrote its hyphens.
-    pub(super) fn got(&self, name: &str) -> String {
+    pub(crate) fn got(&self, name: &str) -> String {
         let all = self.got.iter().filter(|(known, _)| known.replace('_', "-") == name);
         all.map(|(_, value)| value.as_str()).collect::<Vec<_>>().join(", ")
     }
 }
 
 /// Says what a user would notice. What programs have of their own, such as words of error pages, counts as alike.
-pub(super) fn differences(theirs: &Answer, ours: &Answer) -> Vec<String> {
+pub(crate) fn differences(theirs: &Answer, ours: &Answer) -> Vec<String> {
     let mut found = Vec::new();
     let is_own = theirs.by.is_none() && ours.by.is_none();
     if kind(theirs.status, is_own) != kind(ours.status, is_own) {
@@ -137,7 +137,7 @@ fn add(headers: &mut BTreeMap<String, String>, name: &str, value: &str) {
 
 /// Finds the reported line that explains differences: it names the header that differs, or the path or host that was
 /// asked for.
-pub(super) fn explained(
+pub(crate) fn explained(
     what: &[String],
     request: &str,
     reported: &[(String, String)],

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::ask::{Ask, Door, STRANGERS};
-use super::questions::Site;
-use super::{Job, Program, SERVERS, name_server, nginx, servers};
+use crate::ask::{Ask, Door, STRANGERS};
+use crate::questions::Site;
+use crate::{Job, Program, SERVERS, name_server, nginx, servers};
 
 /// Files and network of the proof. All of it ends with the namespaces.
-pub(super) struct World {
+pub(crate) struct World {
     root: PathBuf,
     /// Has the servers that are not on this machine, in a network of its own.
     others: Option<Child>,
@@ -25,10 +25,10 @@ pub(super) struct World {
 }
 
 /// A program that answers until this is dropped.
-pub(super) struct Running(Child);
+pub(crate) struct Running(Child);
 
 impl World {
-    pub(super) fn new(job: &Job, folder: &Path) -> Result<Self, String> {
+    pub(crate) fn new(job: &Job, folder: &Path) -> Result<Self, String> {
         // Writes go to memory, so the files of the running program stay as they are.
         let script = r#"
             mount -t tmpfs tmpfs "$1"
@@ -68,13 +68,13 @@ impl World {
     }
 
     /// Where a path of the copy lies.
-    pub(super) fn inside(&self, path: &str) -> PathBuf {
+    pub(crate) fn inside(&self, path: &str) -> PathBuf {
         self.root.join(path.trim_start_matches('/'))
     }
 
     /// Starts stand-ins at the addresses of all servers. Those with names get addresses of their own. `fields` are those
     /// that logins tell, `resolvers` the DNS servers that know the names.
-    pub(super) fn place_servers(
+    pub(crate) fn place_servers(
         &mut self,
         site: &Site,
         fields: &[String],
@@ -171,7 +171,7 @@ impl World {
     }
 
     /// The program that runs now, as a command in the copy.
-    pub(super) fn original(&self, job: &Job) -> Result<Command, String> {
+    pub(crate) fn original(&self, job: &Job) -> Result<Command, String> {
         let main = job.main.as_str();
         let mut command = Command::new("chroot");
         command.arg(&self.root);
@@ -230,7 +230,7 @@ impl World {
         Ok(adapted.to_string())
     }
 
-    pub(super) fn ferrovia(&self, job: &Job) -> Result<Command, String> {
+    pub(crate) fn ferrovia(&self, job: &Job) -> Result<Command, String> {
         let mut command = Command::new("chroot");
         command.arg(&self.root).arg(FERROVIA);
         command.arg(format!("--configFile={}/ferrovia.yml", job.folder));
@@ -238,7 +238,7 @@ impl World {
     }
 
     /// Starts a program and waits until it listens.
-    pub(super) fn start(&self, mut command: Command, doors: &[Door]) -> Result<Running, String> {
+    pub(crate) fn start(&self, mut command: Command, doors: &[Door]) -> Result<Running, String> {
         let log = self.inside("/run/ferrovia-proof/log");
         let problem = |error: std::io::Error| error.to_string();
         let file = fs::File::create(&log).map_err(problem)?;

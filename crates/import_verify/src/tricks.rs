@@ -4,13 +4,13 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
-use super::answers::Answer;
-use super::ask::{Ask, Message, is_stranger, stranger};
-use super::fairly;
-use super::named::Named;
+use crate::answers::Answer;
+use crate::ask::{Ask, Message, is_stranger, stranger};
+use crate::fairly;
+use crate::named::Named;
 
 /// Everything to try after the original has answered the plain requests. Each host gets its share.
-pub(super) fn all(asks: &[Ask], answers: &[Answer], named: &Named) -> Vec<Ask> {
+pub(crate) fn all(asks: &[Ask], answers: &[Answer], named: &Named) -> Vec<Ask> {
     let mut known: HashMap<&str, Known> = HashMap::new();
     for (ask, answer) in asks.iter().zip(answers) {
         known.entry(&ask.authority).or_default().add(ask, answer);
@@ -70,22 +70,22 @@ impl Known {
 
 /// What is known of a place when the original has answered the plain request for it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place<'a> {
-    pub(super) ask: &'a Ask,
+pub(crate) struct Place<'a> {
+    pub(crate) ask: &'a Ask,
     /// The original gave something.
-    pub(super) is_open: bool,
+    pub(crate) is_open: bool,
     /// Addresses that the configuration names; those first that get in here.
-    pub(super) clients: &'a [IpAddr],
+    pub(crate) clients: &'a [IpAddr],
     /// Fields that the configuration names.
-    pub(super) fields: &'a [String],
+    pub(crate) fields: &'a [String],
     /// A path and a host on the same door that are open.
-    pub(super) open_path: Option<&'a str>,
-    pub(super) open_host: Option<&'a str>,
+    pub(crate) open_path: Option<&'a str>,
+    pub(crate) open_host: Option<&'a str>,
 }
 
 impl Place<'_> {
     /// Everything to try, what succeeds most often first.
-    pub(super) fn tricks(&self) -> Vec<Ask> {
+    pub(crate) fn tricks(&self) -> Vec<Ask> {
         let Message::Http { method, target, fields, .. } = &self.ask.message else {
             return self.handshakes();
         };

@@ -4,36 +4,36 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use explain::Question;
 
-use super::answers::Answer;
+use crate::answers::Answer;
 
 /// An address that a program listens on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct Door {
-    pub(super) address: SocketAddr,
-    pub(super) is_tls: bool,
+pub(crate) struct Door {
+    pub(crate) address: SocketAddr,
+    pub(crate) is_tls: bool,
     /// Connections begin with the header of the PROXY protocol.
-    pub(super) is_proxied: bool,
+    pub(crate) is_proxied: bool,
 }
 
 /// A request, and who sends it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Ask {
-    pub(super) door: Door,
+pub(crate) struct Ask {
+    pub(crate) door: Door,
     /// The site that is asked for, as URLs have it.
-    pub(super) authority: String,
-    pub(super) from: IpAddr,
+    pub(crate) authority: String,
+    pub(crate) from: IpAddr,
     /// The client that a header of the PROXY protocol names.
-    pub(super) claimed: Option<IpAddr>,
+    pub(crate) claimed: Option<IpAddr>,
     /// The only version of TLS that the client speaks, such as `1.2`.
-    pub(super) tls_version: Option<&'static str>,
-    pub(super) message: Message,
+    pub(crate) tls_version: Option<&'static str>,
+    pub(crate) message: Message,
     /// An intruder changed something in it.
-    pub(super) is_trick: bool,
+    pub(crate) is_trick: bool,
 }
 
 /// What is sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Message {
+pub(crate) enum Message {
     Http {
         method: String,
         target: String,
@@ -47,7 +47,7 @@ pub(super) enum Message {
 
 impl Ask {
     /// Makes a request of a question. `None`: its URL is not understood.
-    pub(super) fn new(question: &Question, doors: &[Door]) -> Option<Self> {
+    pub(crate) fn new(question: &Question, doors: &[Door]) -> Option<Self> {
         let (scheme, rest) = question.url.split_once("://")?;
         let authority = rest.split(['/', '?']).next().unwrap_or_default();
         let is_tls = ["https", "wss", "tls"].contains(&scheme);
@@ -78,14 +78,14 @@ impl Ask {
     }
 
     /// The name in the handshake.
-    pub(super) fn host(&self) -> &str {
+    pub(crate) fn host(&self) -> &str {
         let host = self.authority.rsplit_once(':').map_or(&*self.authority, |(host, _)| host);
         host.trim_matches(['[', ']'])
     }
 
     /// What anybody could ask instead: without what is claimed, and with the same name in the handshake as in the request.
     /// `got` is the answer to this request. A client that may have the same page by another URL gains nothing.
-    pub(super) fn others(&self, got: &Answer) -> Vec<Self> {
+    pub(crate) fn others(&self, got: &Answer) -> Vec<Self> {
         let plain = self.plain();
         // The page may be for those who bring a key.
         let with_fields = Some(Self { is_trick: false, ..self.clone() }).filter(|it| *it != plain);
@@ -96,7 +96,7 @@ impl Ask {
     }
 
     /// The request to which a trick has added a field.
-    pub(super) fn without(&self, field: &str) -> Self {
+    pub(crate) fn without(&self, field: &str) -> Self {
         let mut ask = Self { is_trick: false, ..self.clone() };
         if let Message::Http { fields, .. } = &mut ask.message {
             fields.retain(|(name, _)| name != field);
@@ -148,7 +148,7 @@ impl Ask {
     }
 
     /// The path with its query; empty if no HTTP is spoken.
-    pub(super) fn target(&self) -> &str {
+    pub(crate) fn target(&self) -> &str {
         match &self.message {
             Message::Http { target, .. } => target,
             Message::Line => "",
@@ -156,7 +156,7 @@ impl Ask {
     }
 
     /// Writes the request as people ask it.
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let tls = if self.door.is_tls { "s" } else { "" };
         let Message::Http { method, target, version, fields } = &self.message else {
             return format!(
@@ -191,19 +191,19 @@ impl Ask {
 }
 
 /// An address that no configuration names. There are many, or limits for each client would count all requests as one's.
-pub(super) fn stranger(seed: &str) -> IpAddr {
+pub(crate) fn stranger(seed: &str) -> IpAddr {
     let sum = seed.bytes().fold(5381u32, |sum, byte| sum.wrapping_mul(33) ^ u32::from(byte));
     let [_, _, high, low] = sum.to_be_bytes();
     // Of the addresses for measurements (RFC 2544).
     Ipv4Addr::new(198, 18 + (high & 1), high, low.clamp(1, 254)).into()
 }
 
-pub(super) fn is_stranger(ip: IpAddr) -> bool {
+pub(crate) fn is_stranger(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V4(ip) if ip.octets()[0] == 198 && [18, 19].contains(&ip.octets()[1]))
 }
 
 /// What [`stranger`] takes its addresses from.
-pub(super) const STRANGERS: &str = "198.18.0.0/15";
+pub(crate) const STRANGERS: &str = "198.18.0.0/15";
 
 #[cfg(test)]
 mod tests {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 /// Serves addresses until the program is killed. `tcp:` before an address: it repeats a line. `login:` before a path:
 /// servers refuse requests without the cookie [`SESSION`]; `field:` names a header field of their other answers.
-pub(super) fn run(addresses: &[String]) -> ExitCode {
+pub(crate) fn run(addresses: &[String]) -> ExitCode {
     // The network is made from outside meanwhile.
     let mut line = String::new();
     println!("here");
@@ -24,7 +24,7 @@ pub(super) fn run(addresses: &[String]) -> ExitCode {
 }
 
 /// Starts a thread for each address, and says which of them cannot be opened.
-pub(super) fn start(addresses: &[String]) -> String {
+pub(crate) fn start(addresses: &[String]) -> String {
     let mut problems = Vec::new();
     let mut logins = Logins::default();
     for given in addresses {
@@ -136,10 +136,10 @@ fn converse(mut stream: TcpStream, name: &str, logins: &Logins) -> std::io::Resu
 }
 
 /// The field in which servers tell what reached them, where a body cannot.
-pub(super) const TOLD: &str = "x-reached-the-proof";
+pub(crate) const TOLD: &str = "x-reached-the-proof";
 /// nginx has 4 KiB for the whole head of a response.
 const TOLD_BYTES_MAX: usize = 2048;
 /// The cookie of somebody who has logged in.
-pub(super) const SESSION: &str = "proof=logged-in";
+pub(crate) const SESSION: &str = "proof=logged-in";
 const PATIENCE: Duration = Duration::from_secs(20);
 const LINE_BYTES_MAX: u64 = 64 << 10;

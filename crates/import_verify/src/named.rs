@@ -10,38 +10,38 @@ use ipnet::IpNet;
 use routing::rule::{Rule, Syntax, Values};
 use serde::{Deserialize, Serialize};
 
-use super::Program;
-use super::statements::{Edge, Statement, statements};
+use crate::Program;
+use crate::statements::{Edge, Statement, statements};
 
 /// What the configuration names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Named {
-    pub(super) sites: Vec<Words>,
+pub(crate) struct Named {
+    pub(crate) sites: Vec<Words>,
     /// What stands outside of all sites, and may concern each of them.
-    pub(super) everywhere: Words,
+    pub(crate) everywhere: Words,
     /// Ports whose connections begin with the header of the PROXY protocol. 0: all.
-    pub(super) proxied: BTreeSet<u16>,
+    pub(crate) proxied: BTreeSet<u16>,
     /// Addresses of servers, which the translation may have lost.
-    pub(super) servers: BTreeSet<SocketAddr>,
+    pub(crate) servers: BTreeSet<SocketAddr>,
 }
 
 /// The words of a server of nginx, a site of Caddy or a frontend of HAProxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Words {
+pub(crate) struct Words {
     /// What HAProxy calls the section.
     name: String,
     is_backend: bool,
     /// Names of backends.
     uses: BTreeSet<String>,
-    pub(super) hosts: BTreeSet<String>,
-    pub(super) ports: BTreeSet<u16>,
-    pub(super) paths: Vec<String>,
-    pub(super) clients: BTreeSet<IpAddr>,
-    pub(super) fields: BTreeSet<String>,
+    pub(crate) hosts: BTreeSet<String>,
+    pub(crate) ports: BTreeSet<u16>,
+    pub(crate) paths: Vec<String>,
+    pub(crate) clients: BTreeSet<IpAddr>,
+    pub(crate) fields: BTreeSet<String>,
 }
 
 impl Named {
-    pub(super) fn read<'a>(program: Program, texts: impl Iterator<Item = &'a str>) -> Self {
+    pub(crate) fn read<'a>(program: Program, texts: impl Iterator<Item = &'a str>) -> Self {
         let mut named = Self::default();
         for text in texts {
             let found = statements(program, text);
@@ -55,14 +55,14 @@ impl Named {
     }
 
     /// The fields that the site of a host names.
-    pub(super) fn fields(&self, host: &str) -> Vec<String> {
+    pub(crate) fn fields(&self, host: &str) -> Vec<String> {
         let sites = self.sites.iter().filter(|it| it.hosts.is_empty() || it.hosts.contains(host));
         let fields = sites.flat_map(|site| &site.fields).chain(&self.everywhere.fields);
         fields.collect::<BTreeSet<_>>().into_iter().cloned().collect()
     }
 
     /// The fields in which a login may say who somebody is.
-    pub(super) fn told_by_logins(&self) -> Vec<String> {
+    pub(crate) fn told_by_logins(&self) -> Vec<String> {
         let all = self.sites.iter().flat_map(|site| &site.fields).chain(&self.everywhere.fields);
         let tells = |name: &&String| TELLING.iter().any(|part| name.contains(part));
         all.filter(tells).collect::<BTreeSet<_>>().into_iter().cloned().collect()

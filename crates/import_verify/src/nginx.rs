@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// The folders of logs, caches and the like, which nobody copies. nginx makes only the last one of a path.
-pub(super) fn folders<'a>(texts: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
+pub(crate) fn folders<'a>(texts: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     let words = texts.flat_map(str::lines).map(|line| {
         let mut words = line.split([' ', '\t', ';']).filter(|word| !word.is_empty());
         (words.next().unwrap_or_default(), words.next().unwrap_or_default())
@@ -19,14 +19,14 @@ pub(super) fn folders<'a>(texts: impl Iterator<Item = &'a str>) -> BTreeSet<Stri
 }
 
 /// The DNS servers that `resolver` names.
-pub(super) fn resolvers<'a>(texts: impl Iterator<Item = &'a str>) -> BTreeSet<IpAddr> {
+pub(crate) fn resolvers<'a>(texts: impl Iterator<Item = &'a str>) -> BTreeSet<IpAddr> {
     let lines = texts.flat_map(str::lines).filter_map(|line| line.trim().strip_prefix("resolver "));
     let words = lines.flat_map(|line| line.split([' ', '\t', ';']));
     words.filter_map(|word| word.trim_matches(['[', ']']).parse().ok()).collect()
 }
 
 /// Takes out of the main file what says how nginx is started: as a user who is not on this machine, or in the background.
-pub(super) fn startable(main: &str) -> String {
+pub(crate) fn startable(main: &str) -> String {
     let says_how = |line: &&str| {
         let mut words = line.split_whitespace();
         ["daemon", "user"].contains(&words.next().unwrap_or_default())
@@ -37,7 +37,7 @@ pub(super) fn startable(main: &str) -> String {
 }
 
 /// Tells whether a file is one of a site, which another one includes.
-pub(super) fn is_of_site(text: &str) -> bool {
+pub(crate) fn is_of_site(text: &str) -> bool {
     let words =
         text.lines().filter_map(|line| line.split([' ', '\t', '{']).find(|it| !it.is_empty()));
     let mut words = words.map(|word| word.trim_end_matches(';'));
@@ -45,7 +45,7 @@ pub(super) fn is_of_site(text: &str) -> bool {
 }
 
 /// Says what Debian's main file says around sites.
-pub(super) fn around_site(main: &str, has_types: bool) -> String {
+pub(crate) fn around_site(main: &str, has_types: bool) -> String {
     let types = if has_types { "include /etc/nginx/mime.types; " } else { "" };
     format!(
         "events {{}}\nhttp {{ {types}default_type application/octet-stream; include {main}; }}\n"

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread;
 
 /// Answers at these addresses until the program ends.
-pub(super) fn start(at: &BTreeSet<IpAddr>, names: BTreeMap<String, Ipv4Addr>) {
+pub(crate) fn start(at: &BTreeSet<IpAddr>, names: BTreeMap<String, Ipv4Addr>) {
     let names = Arc::new(names);
     for address in at {
         // Where something else listens, names are asked there.

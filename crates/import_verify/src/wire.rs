@@ -11,11 +11,11 @@ use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use super::answers::Answer;
-use super::ask::{Ask, Message};
+use crate::answers::Answer;
+use crate::ask::{Ask, Message};
 
 /// Asks everything, several at a time, and gives the answers in the order of the requests.
-pub(super) fn ask_all(asks: &[Ask]) -> Vec<Answer> {
+pub(crate) fn ask_all(asks: &[Ask]) -> Vec<Answer> {
     let answers = Mutex::new(vec![Answer::default(); asks.len()]);
     let next = AtomicUsize::new(0);
     let sessions = Sessions::new();
@@ -38,7 +38,7 @@ pub(super) fn ask_all(asks: &[Ask]) -> Vec<Answer> {
 }
 
 /// Asks one thing after the other.
-pub(super) fn ask_slowly(asks: &[Ask]) -> Vec<Answer> {
+pub(crate) fn ask_slowly(asks: &[Ask]) -> Vec<Answer> {
     let sessions = Sessions::new();
     asks.iter().map(|ask| sessions.ask(ask).unwrap_or_default()).collect()
 }

@@ -5,44 +5,42 @@ use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
-use crate::report::count;
-
 /// What came of the comparison.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(in super::super) struct Proof {
-    pub(in super::super) asked: usize,
+pub struct Proof {
+    pub asked: usize,
     /// Those among them that an intruder would try.
-    pub(super) tried: usize,
+    pub(crate) tried: usize,
     /// Those of an intruder that are answered differently, but open nothing.
-    pub(super) oddities: usize,
+    pub(crate) oddities: usize,
     /// Those first that open something.
-    pub(in super::super) differences: Vec<Difference>,
+    pub differences: Vec<Difference>,
 }
 
 /// A request that both answer differently.
 #[derive(Debug, Serialize, Deserialize)]
-pub(in super::super) struct Difference {
-    pub(super) request: String,
-    pub(super) what: Vec<String>,
+pub struct Difference {
+    pub(crate) request: String,
+    pub(crate) what: Vec<String>,
     /// Somebody gets something whom the original kept out.
-    pub(super) opens: bool,
+    pub(crate) opens: bool,
     /// The reported line that explains it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) reported: Option<String>,
+    pub(crate) reported: Option<String>,
 }
 
 impl Proof {
     /// Tells whether somebody gets in who was kept out.
-    pub(in super::super) fn opens(&self) -> bool {
+    pub fn opens(&self) -> bool {
         self.differences.iter().any(|difference| difference.opens)
     }
 
     /// Shows how many answers are alike, and what differs.
-    pub(in super::super) fn table(&self) -> String {
+    pub fn table(&self) -> String {
         let Self { asked, tried, oddities, differences } = self;
         let alike = asked - oddities - differences.len();
-        let mut text = format!("Compared: {}\n", count(*asked, "request"));
+        let mut text = String::new();
         let open: Vec<&Difference> = differences.iter().filter(|it| it.opens).collect();
         if !open.is_empty() {
             let _ = writeln!(text, "{:4} OPEN NOW, and shut before: do not use this", open.len());
@@ -114,9 +112,7 @@ mod tests {
         ];
         let proof = Proof { asked: 9, tried: 5, oddities: 1, differences };
         assert!(proof.opens());
-        let expected = "\
-Compared: 9 requests
-   1 OPEN NOW, and shut before: do not use this
+        let expected = "   1 OPEN NOW, and shut before: do not use this
      GET http://a.org/x%2Fy
        403, now 200
    6 answered alike

@@ -3,12 +3,12 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
-use super::answers::Answer;
-use super::ask::{Ask, Door, Message, is_stranger};
+use crate::answers::Answer;
+use crate::ask::{Ask, Door, Message, is_stranger};
 
 /// What clients got from the original by plain requests. Another spelling of such a request opens nothing.
 #[derive(Debug, Default)]
-pub(super) struct Open {
+pub(crate) struct Open {
     /// Who got what, with the value of `Host` that the server got.
     reached: HashSet<(Client, Thing, String)>,
     /// Names of the fields that servers get from Ferrovia, by the request.
@@ -37,7 +37,7 @@ enum Thing {
 }
 
 impl Open {
-    pub(super) fn new<'a>(
+    pub(crate) fn new<'a>(
         answers: impl Iterator<Item = (&'a Ask, &'a Answer, &'a Answer)>,
     ) -> Self {
         let mut open = Self::default();
@@ -52,7 +52,7 @@ impl Open {
     }
 
     /// Says what is open now and was not; nothing if all is as shut as before.
-    pub(super) fn openings(&self, ask: &Ask, theirs: &Answer, ours: &Answer) -> Vec<String> {
+    pub(crate) fn openings(&self, ask: &Ask, theirs: &Answer, ours: &Answer) -> Vec<String> {
         let Some(thing) = Thing::of(ours) else { return Vec::new() };
         let before = Thing::of(theirs);
         if before.as_ref() != Some(&thing) && !self.is_reached(ask, &thing, ours) {

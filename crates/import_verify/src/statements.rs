@@ -1,24 +1,24 @@
 //! The words of configurations, one directive after the other.
 
-use super::Program;
+use crate::Program;
 
 /// The words of a directive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Statement {
-    pub(super) words: Vec<String>,
-    pub(super) edge: Edge,
+pub(crate) struct Statement {
+    pub(crate) words: Vec<String>,
+    pub(crate) edge: Edge,
 }
 
 /// What a directive does to the blocks around it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Edge {
+pub(crate) enum Edge {
     None,
     Opens,
     Closes,
 }
 
 /// Splits a text. nginx ends directives by signs, the others by lines.
-pub(super) fn statements(program: Program, text: &str) -> Vec<Statement> {
+pub(crate) fn statements(program: Program, text: &str) -> Vec<Statement> {
     let has_signs = program == Program::Nginx;
     let mut all = Vec::new();
     let (mut words, mut word) = (Vec::new(), String::new());

@@ -1,0 +1,36 @@
+//! Loads the imported configuration for `--prove`.
+
+use std::path::Path;
+
+use explain::changes::{Side, compare};
+use import_verify::ImportedSite;
+
+use crate::{at_rest, settings};
+
+/// Evaluates the static configuration in `file`, whose paths are relative to `root`.
+pub(super) fn site(file: &Path, root: &Path) -> Result<ImportedSite, String> {
+    let flags = [format!("--configFile={}", file.display())];
+    let loaded = settings::load(&flags);
+    let mut configuration =
+        loaded.configuration.ok_or("the imported configuration cannot be read")?;
+    if let Some(files) = &mut configuration.providers.file {
+        files.directory = root.join(files.directory.trim_start_matches('/')).display().to_string();
+    }
+    // The old program has nothing like Ferrovia's own pages.
+    if configuration.api.as_ref().is_some_and(|api| api.insecure) {
+        (configuration.api, configuration.ping) = (None, None);
+        configuration.entry_points.remove("traefik");
+    }
+    // Beside a configuration without routers, each router makes a difference.
+    let (evaluated, _) = at_rest::evaluate(&configuration);
+    let (nothing, _) = at_rest::evaluate_with(&configuration, Vec::new());
+    let sites =
+        (at_rest::site(&configuration, &nothing), at_rest::site(&configuration, &evaluated));
+    let default_transport = &configuration.servers_transport;
+    let old = Side { site: &sites.0, configuration: nothing.configuration(), default_transport };
+    let new = Side { site: &sites.1, configuration: evaluated.configuration(), default_transport };
+    let changes = compare(&old, &new).changes;
+    let requests = changes.into_iter().map(|change| change.request).collect();
+    let dynamic_configuration = evaluated.configuration().clone();
+    Ok(ImportedSite { static_configuration: configuration, dynamic_configuration, requests })
+}
