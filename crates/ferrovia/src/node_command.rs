@@ -10,7 +10,7 @@ use http::Request;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::check::of_the_container;
-use crate::{node, settings};
+use crate::settings;
 
 /// Runs `ferrovia cluster <word>`.
 pub(crate) fn run(args: &[String]) -> ExitCode {

@@ -15,6 +15,8 @@ use anyhow::{Context, anyhow};
 use cluster::{Cluster, Reload};
 use config::static_config::StaticConfiguration;
 use control::{Control, RemoteConfiguration, State, with_entry_points};
+use node::data_node::{self, DataNode};
+use node::{server_overrides, silent_nodes};
 use provider::{EntryPoints, Provider};
 use providers::RestProvider;
 use proxy::{DataPlane, EntryPointSettings, Http3Sockets, OnDemand, OpenError, Transport};
@@ -22,14 +24,13 @@ use rustix::net::getsockname;
 use tokio::sync::{mpsc, watch};
 
 use crate::control_plane::{Publisher, facts, is_in_force};
-use crate::data_node::{self, DataNode};
 use crate::descriptors::{self, Named};
 use crate::hooks::Duty;
 use crate::internal::ProcessState;
 use crate::monitoring::Monitoring;
 use crate::systemd::HeldPort;
 use crate::upgrade::TakenOver;
-use crate::{entry_points, hooks, internal, node, server_overrides, silent_nodes, systemd};
+use crate::{entry_points, hooks, internal, systemd};
 
 /// Everything that runs.
 pub(crate) struct Server {
@@ -61,7 +62,9 @@ impl Server {
     ) -> anyhow::Result<Self> {
         let configuration = Arc::new(configuration);
         let mut lasting = ProcessState::begin();
-        lasting.cluster = node::start(&configuration, &lasting.terminating).await?;
+        lasting.cluster =
+            node::start(&configuration, crate::version::VERSION, lasting.terminating.drained())
+                .await?;
         if let Some(cluster) = &lasting.cluster {
             let own = follow_cluster(cluster, &configuration, &lasting).await;
             (lasting.given, lasting.remote_demand) = own.unzip();

@@ -79,16 +79,16 @@ const LAYERS: [&[&str]; 9] = [
     &["cluster", "exporters", "kubernetes", "logins", "plugins", "routing"],
     &["control", "middleware", "providers", "proxy"],
     &["acme", "editor", "explain", "factory"],
-    &["api", "import_verify"],
+    &["api", "import_verify", "node"],
     &["ferrovia", "xtask"],
 ];
 
 /// Crates of which only these know: a change in one of them reaches no further.
 const LEAVES: [(&str, &[&str]); 7] = [
-    ("cluster", &["ferrovia"]),
+    ("cluster", &["node", "ferrovia"]),
     ("factory", &["ferrovia"]),
     ("kubernetes", &["providers", "ferrovia"]),
-    ("logins", &["editor", "middleware", "ferrovia"]),
+    ("logins", &["editor", "middleware", "node", "ferrovia"]),
     ("middleware", &["factory"]),
     ("plugins", &["factory"]),
     ("providers", &["ferrovia"]),

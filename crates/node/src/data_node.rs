@@ -21,7 +21,7 @@ use control::{RemoteConfiguration, State};
 use exchange::HttpChallenges;
 use tokio::sync::watch;
 
-pub(crate) use self::offer::offer;
+pub use self::offer::offer;
 
 use self::files::{Files, Locations, write_private};
 use self::message::Message;
@@ -29,7 +29,7 @@ use crate::server_overrides::{self, Override};
 use crate::sessions;
 
 /// A data node's configuration.
-pub(crate) struct DataNode {
+pub struct DataNode {
     cluster: Cluster,
     folder: PathBuf,
     challenges: Arc<HttpChallenges>,
@@ -43,7 +43,7 @@ pub(crate) struct DataNode {
 
 impl DataNode {
     /// Takes what this node had last, or else waits for a control node: without routes there is nothing to listen for.
-    pub(crate) async fn start(
+    pub async fn start(
         cluster: &Cluster,
         data_dir: &Path,
         challenges: &Arc<HttpChallenges>,
@@ -89,16 +89,16 @@ impl DataNode {
     }
 
     /// Where handshakes come for names that nobody lists.
-    pub(crate) fn desks(&self) -> Arc<RemoteDesks> {
+    pub fn desks(&self) -> Arc<RemoteDesks> {
         Arc::clone(&self.desks)
     }
 
-    pub(crate) fn given(&self) -> watch::Receiver<Arc<Vec<RemoteConfiguration>>> {
+    pub fn given(&self) -> watch::Receiver<Arc<Vec<RemoteConfiguration>>> {
         self.given.subscribe()
     }
 
     /// Takes what control nodes have, for as long as the program runs.
-    pub(crate) async fn follow(mut self, mut state: watch::Receiver<Arc<State>>) {
+    pub async fn follow(mut self, mut state: watch::Receiver<Arc<State>>) {
         let mut received = self.cluster.received();
         received.mark_changed();
         let mut missing = Vec::new();

@@ -10,7 +10,7 @@ use exchange::Trouble;
 use tokio::sync::watch;
 
 /// Says for ever which nodes are silent. Nobody is woken unless that changes.
-pub(crate) async fn tell(cluster: Cluster, notices: watch::Sender<Arc<[Diagnostic]>>) {
+pub async fn tell(cluster: Cluster, notices: watch::Sender<Arc<[Diagnostic]>>) {
     let mut silent = Silent::default();
     loop {
         tokio::time::sleep(LOOK).await;

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     /// The file `last/new` as the first release wrote it. Every later one reads it.
-    const STORED: &[u8] = include_bytes!("../../tests/stored/last-new");
+    const STORED: &[u8] = include_bytes!("../../../ferrovia/tests/stored/last-new");
 
     #[test]
     fn what_the_first_release_has_kept_is_read() {

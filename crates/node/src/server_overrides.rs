@@ -93,7 +93,7 @@ pub(crate) async fn all(cluster: &Cluster) -> Vec<Override> {
 }
 
 /// Shares overrides with the other nodes, for as long as the program runs.
-pub(crate) async fn share(cluster: Cluster, state: watch::Receiver<Arc<State>>) {
+pub async fn share(cluster: Cluster, state: watch::Receiver<Arc<State>>) {
     let store = cluster.store();
     let mut changes = store.watch(PREFIX);
     // What all nodes have, by key.

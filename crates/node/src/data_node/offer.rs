@@ -15,7 +15,7 @@ use super::message::Envelope;
 use crate::server_overrides::{self, Override};
 
 /// Offers data nodes what is in force here, for as long as the program runs.
-pub(crate) async fn offer(
+pub async fn offer(
     cluster: Cluster,
     mut state: watch::Receiver<Arc<State>>,
     challenges: Arc<HttpChallenges>,

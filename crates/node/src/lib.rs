@@ -1,11 +1,19 @@
-//! This machine as a node, alone or in a cluster.
+//! The state of this node, alone or in a cluster: membership, the configuration of data nodes, server overrides and sessions.
+//!
+//! `cluster` carries the messages. This crate gives them their meaning.
+
+pub mod data_node;
+mod http3_secret;
+pub mod server_overrides;
+mod sessions;
+pub mod silent_nodes;
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Weak;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 
 use anyhow::{Context, anyhow, ensure};
-use api::Terminating;
 use cluster::{Cluster, Count, Counts, PeerSettings, Settings};
 use config::static_config::{self, StaticConfiguration};
 use config::words::ClusterRole;
@@ -13,13 +21,11 @@ use exchange::SharedLimit;
 use proxy::DataPlane;
 use routing::SharedCounts;
 
-use crate::version::VERSION;
-use crate::{http3_secret, sessions};
-
 /// Takes part. Without other nodes a start goes on, whatever is wrong with the data folder.
-pub(crate) async fn start(
+pub async fn start(
     configuration: &StaticConfiguration,
-    terminating: &Terminating,
+    version: &str,
+    drained: Arc<AtomicBool>,
 ) -> anyhow::Result<Option<Cluster>> {
     let own = configuration.cluster.clone().unwrap_or_default();
     let state_directory = std::env::var("STATE_DIRECTORY").ok();
@@ -44,8 +50,8 @@ pub(crate) async fn start(
         "" => rustix::system::uname().nodename().to_string_lossy().into_owned(),
         name => name.to_owned(),
     };
-    let settings = Settings { name, version: VERSION.to_owned(), data_dir, peers, is_data };
-    match Cluster::start(settings, terminating.drained()).await {
+    let settings = Settings { name, version: version.to_owned(), data_dir, peers, is_data };
+    match Cluster::start(settings, drained).await {
         Ok(cluster) => Ok(Some(cluster)),
         Err(error) if is_alone => {
             tracing::debug!(%error, "this node cannot be drained by a command");
@@ -56,7 +62,7 @@ pub(crate) async fn start(
 }
 
 /// The limits that are in service.
-pub(crate) struct Limits(pub(crate) Weak<DataPlane>);
+pub struct Limits(pub Weak<DataPlane>);
 
 impl Limits {
     fn all(&self) -> Vec<(String, SharedCounts)> {
@@ -126,7 +132,7 @@ fn peers(settings: &static_config::Cluster) -> anyhow::Result<PeerSettings> {
 }
 
 /// Reads the secrets of a cluster, the first of which counts most.
-pub(crate) fn secrets(settings: &static_config::Cluster) -> anyhow::Result<Vec<Vec<u8>>> {
+pub fn secrets(settings: &static_config::Cluster) -> anyhow::Result<Vec<Vec<u8>>> {
     ensure!(
         !settings.secret_file.is_empty(),
         "cluster.secretFile is missing; make one by: openssl rand -hex 32"
