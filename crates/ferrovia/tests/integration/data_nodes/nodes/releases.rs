@@ -4,10 +4,10 @@
 //! `stored/releases/sites.json`, and the status of each site. With the program of a commit,
 //!
 //! ```text
-//! FERROVIA_RELEASE=<commit>=<program> cargo test -p ferrovia --test integration data_nodes:: -- --ignored record
+//! FERROVIA_RELEASE=<commit>=<program> cargo test -p ferrovia --test integration -- --ignored releases::record
 //! ```
 //!
-//! records that file, and `--ignored real` runs both orders of a rolling upgrade with the program.
+//! records that file, and `--ignored releases::real` runs both orders of a rolling upgrade with the program.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
