@@ -35,6 +35,7 @@ mod reach;
 mod referers;
 mod rewrite;
 mod scope;
+mod script_allowlist;
 mod script_guards;
 mod server;
 mod server_address;

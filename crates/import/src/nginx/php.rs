@@ -66,6 +66,11 @@ impl Reader<'_> {
         items.extend(self.host_of_scripts(scope, scene, "fastcgi_param"));
         let params = self.params(scope, scene);
         let service = self.script_service(line, &script, scope, pattern, params);
+        // A regex that spells out the start of the path cannot match a script behind another.
+        let is_open = !pattern.starts_with('^') || pattern.contains(['*', '+']);
+        if is_open && !scene.is_exact && self.model.options_of(&service, "files").is_some() {
+            items.splice(0..0, self.unlisted_scripts(scope, span));
+        }
         let served = Item::new(Condition::Always, Effect::Serve(service), span);
         items.push(served);
         items

@@ -81,13 +81,13 @@ fn guarded(lines: &[Directive], here: &[Directive], shut: &mut Vec<(Condition, C
 }
 
 /// Tells whether an expression finds every script.
-fn is_for_all(pattern: &str) -> bool {
+pub(super) fn is_for_all(pattern: &str) -> bool {
     GoRegex::new(pattern)
         .is_ok_and(|it| ["/q7.php", "/q7/z9.php"].iter().all(|path| it.is_match(path)))
 }
 
 /// The paths that go on behind those that an expression finds. One without an end finds them itself.
-fn behind_scripts(pattern: &str) -> Condition {
+pub(super) fn behind_scripts(pattern: &str) -> Condition {
     let (flags, inner) = match pattern.strip_prefix("(?i)") {
         Some(inner) => ("(?i)", inner),
         None => ("", pattern),

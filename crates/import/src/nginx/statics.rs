@@ -100,6 +100,7 @@ impl Reader<'_> {
         }
         if has_scripts {
             items.extend(self.script_guards(scope, &line.span));
+            items.extend(self.unlisted_scripts(scope, &line.span));
         } else {
             items.splice(0..0, no_folders(scene));
         }
@@ -167,6 +168,9 @@ impl Reader<'_> {
         let leads_on = !has_scripts && own_tries(scope).is_some_and(|it| tries(it).1.is_some());
         all.extend(self.error_pages_of_files(scope, scene, leads_on));
         items.push(steps(all, span));
+        if has_scripts {
+            items.extend(self.unlisted_index(scope, &options, &line.span));
+        }
         let wishes = [format!("{}-files", self.site), format!("{}-files-{path}", self.site)];
         let body = Tree::of("files", options);
         let files = self.model.add(Kind::Service(Layer::Http), &wishes, body, &line.span);

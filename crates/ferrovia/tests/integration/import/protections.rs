@@ -6,6 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use testkit::client::{Answer, Connection};
+use testkit::directory::Directory;
+use testkit::php::Php;
 use testkit::ports::ReservedPort;
 use testkit::proxy::Proxy;
 use testkit::upstream::{Log, Reply, Upstream, UpstreamSpec};
@@ -89,8 +91,17 @@ impl Site {
     }
 }
 
-const FILES: [&str; 6] =
-    ["index.html", "logo.png", "missing.html", "run.cgi", "tenants/keys.json", "uploads/page.html"];
+const FILES: [&str; 9] = [
+    "index.php",
+    "other.php",
+    "sub/index.php",
+    "index.html",
+    "logo.png",
+    "missing.html",
+    "run.cgi",
+    "tenants/keys.json",
+    "uploads/page.html",
+];
 
 #[test]
 fn try_files_with_a_variable_does_not_serve_the_whole_root() {
@@ -187,5 +198,44 @@ fn pages_keep_the_headers_of_their_own_location() {
         let answer = site.get(path);
         let found = (answer.status, answer.body.as_str(), answer.head.field("X-Frame-Options"));
         assert_eq!(found, (status, body, expected), "{path}");
+    }
+}
+
+#[test]
+fn only_the_scripts_that_nginx_passes_to_fastcgi_run() {
+    let Some(_) = testkit::require_some("php-fpm", Php::program()) else { return };
+    let directory = Directory::create("import-php").expect("a directory");
+    let php = Php::start(&directory.0, "").expect("php-fpm starts");
+    let pass = format!(
+        "fastcgi_param SCRIPT_FILENAME $document_root$fastcgi_script_name; fastcgi_pass unix:{};",
+        php.socket.display()
+    );
+    for (others, last, directory) in [
+        ("location ~* \\.php$ { return 403; }", "=404", "403"),
+        ("location ~* \\.php$ { return 403; }", "/index.php", "index.php"),
+        ("", "/index.php", "index.php"),
+    ] {
+        let server = format!(
+            "index index.php;\nlocation ~ ^/index\\.php$ {{ {pass} }}\n{others}\nlocation / {{ try_files $uri $uri/ {last}; }}"
+        );
+        let site = Site::nginx(&server, 1);
+        // Each script prints its name.
+        let get = |path| match site.get(path) {
+            answer if answer.status == 200 => answer.body,
+            answer => answer.status.to_string(),
+        };
+        assert_eq!(
+            ["/", "/index.php", "/sub/"].map(get),
+            ["index.php", "index.php", directory],
+            "{server}"
+        );
+        let unlisted = [
+            "/other.php",
+            "/other.php/x",
+            "/other%2Ephp/x/",
+            "/other.php/index.php",
+            "/sub/index.php",
+        ];
+        assert_eq!(unlisted.map(get), ["403"; 5], "{server}");
     }
 }

@@ -1,0 +1,136 @@
+//! Servers that pass only some scripts to FastCGI. A `files` service runs every script in its root, so routers keep the other
+//! scripts from it: by their own path, with path info, and as the index page of a directory.
+
+use crate::condition::{Condition, Layer};
+use crate::flow::{Effect, Item};
+use crate::model::Kind;
+use crate::nginx::Reader;
+use crate::nginx::expressions::portable;
+use crate::nginx::folders::asks_folders;
+use crate::nginx::parse::Directive;
+use crate::nginx::scope::Scope;
+use crate::nginx::script_guards::{behind_scripts, is_for_all};
+use crate::nginx::statics::{own_tries, tries};
+use crate::source::Span;
+use crate::steps::Step;
+use crate::tree::Tree;
+use crate::view::View;
+
+/// The requests that nginx passes to FastCGI.
+struct Allowlist {
+    scripts: Condition,
+    /// The same scripts, followed by path info.
+    with_path_info: Condition,
+}
+
+impl Reader<'_> {
+    /// Denies the paths that name an unlisted script.
+    pub(super) fn unlisted_scripts(&mut self, scope: &Scope<'_>, span: &Span) -> Option<Item> {
+        let Allowlist { scripts, with_path_info } = Allowlist::of(scope.server())?;
+        let is_listed = Condition::any([scripts, with_path_info]);
+        let unlisted = Condition::is("PathRegexp", r"\.php(/|$)").and(&is_listed.negated());
+        // The first script of a path runs, and the list may match only the second.
+        let denied = Condition::any([unlisted, Condition::is("PathRegexp", r"\.php/.*\.php(/|$)")]);
+        self.report.close(span, "scripts that no location passes to FastCGI answer 403");
+        Some(Item::new(denied, Effect::Answer(vec![Step::respond(403, span)]), span))
+    }
+
+    /// Sends directories whose index script is unlisted to the front controller, or denies them. `files` has the options of
+    /// the location's service.
+    pub(super) fn unlisted_index(
+        &mut self,
+        scope: &Scope<'_>,
+        files: &Tree,
+        span: &Span,
+    ) -> Option<Item> {
+        let allowlist = Allowlist::of(scope.server()).filter(|_| asks_folders(scope))?;
+        let index = scope.one("index").map_or(Vec::new(), Directive::arguments);
+        // The service tries this name even if `index` does not list it.
+        let names = index.into_iter().filter(|it| it.ends_with(".php")).chain(["index.php"]);
+        let is_listed =
+            |name: &str| allowlist.scripts.seen(&View::Lengthened(name.to_owned())).at_least();
+        let unlisted = Condition::all(names.map(is_listed)).negated();
+        let directories = Condition::is("PathRegexp", "/$").and(&unlisted);
+        let front =
+            own_tries(scope).and_then(|line| tries(line).1).filter(|it| it.starts_with('/'));
+        let Some(front) = front else {
+            self.report.close(
+                span,
+                "directories answer 403 unless their index script is passed to FastCGI",
+            );
+            return Some(Item::new(
+                directories,
+                Effect::Answer(vec![Step::respond(403, span)]),
+                span,
+            ));
+        };
+        self.report.close(
+            span,
+            "directories go to the front controller unless their index script is passed to FastCGI",
+        );
+        let options = Tree::of("root", files.get("root")?.clone())
+            .with("scripts", files.get("scripts")?.clone())
+            .with("tryFiles", vec![front.trim_end_matches('/')]);
+        let wishes = [format!("{}-front-controller", self.site)];
+        let service =
+            self.model.add(Kind::Service(Layer::Http), &wishes, Tree::of("files", options), span);
+        Some(Item::new(directories, Effect::Serve(service), span))
+    }
+}
+
+impl Allowlist {
+    /// Reads the locations of a server. `None`: one of them passes every script.
+    fn of(server: &[Directive]) -> Option<Self> {
+        let list = Self::inside(server);
+        (list.scripts != Condition::Always).then_some(list)
+    }
+
+    fn inside(lines: &[Directive]) -> Self {
+        let (mut scripts, mut with_path_info) = (Vec::new(), Vec::new());
+        // nginx takes the first regex that matches, so none after one for all scripts gets any.
+        let mut is_shadowed = false;
+        for block in lines.iter().filter(|it| it.name() == "location") {
+            let is_regex = matches!(block.word(1), "~" | "~*");
+            let Some(own) = Self::of_location(block).filter(|_| !(is_regex && is_shadowed)) else {
+                continue;
+            };
+            is_shadowed |= is_regex && own.scripts == Condition::Always;
+            let inner = Self::inside(block.lines());
+            scripts.push(own.scripts.and(&inner.scripts));
+            with_path_info.push(own.scripts.and(&inner.with_path_info));
+            if passes(block.lines()) {
+                scripts.push(own.scripts);
+                with_path_info.push(own.with_path_info);
+            }
+        }
+        Self { scripts: Condition::any(scripts), with_path_info: Condition::any(with_path_info) }
+    }
+
+    /// The paths that a location matches. `None`: no request can name it, or its regex cannot be translated.
+    fn of_location(block: &Directive) -> Option<Self> {
+        let (scripts, with_path_info) = match block.arguments()[..] {
+            [operator @ ("~" | "~*"), regex] => {
+                let flags = if operator == "~*" { "(?i)" } else { "" };
+                match format!("{flags}{}", portable(regex)?) {
+                    regex if is_for_all(&regex) => (Condition::Always, Condition::Always),
+                    regex => (Condition::is("PathRegexp", regex.as_str()), behind_scripts(&regex)),
+                }
+            }
+            ["=", path] => {
+                (Condition::is("Path", path), Condition::is("PathPrefix", format!("{path}/")))
+            }
+            ["^~", "/"] | ["/"] => (Condition::Always, Condition::Never),
+            ["^~", path] | [path] if path.starts_with('/') => {
+                (Condition::is("PathPrefix", path), Condition::Never)
+            }
+            _ => return None,
+        };
+        Some(Self { scripts, with_path_info })
+    }
+}
+
+fn passes(lines: &[Directive]) -> bool {
+    lines
+        .iter()
+        .any(|line| line.name() == "fastcgi_pass" || line.name() == "if" && passes(line.lines()))
+}
