@@ -42,6 +42,19 @@ pub(super) fn support(line: &Line) -> Support {
     }
 }
 
+/// Returns why a `use-server` line may decide access: its server gets no other requests, so the rule diverts them.
+/// A rule for an ordinary server is only affinity.
+pub(super) fn reserved_server(line: &Line, section: &[&Line]) -> Option<String> {
+    let name = line.is(&["use-server"]).then(|| line.word(1))?;
+    let mut settings =
+        section.iter().filter(|it| it.is(&["server", name]) || it.is(&["default-server"]));
+    let is_reserved = settings.any(|it| {
+        it.after("weight") == Some("0")
+            || it.texts(1).iter().any(|word| is_listed("backup disabled redir", word))
+    });
+    is_reserved.then(|| format!("Ferrovia cannot reserve the server {name:?} for some requests"))
+}
+
 /// Returns the action of a rule, and the index of its first argument.
 pub(super) fn action_of(line: &Line) -> (&str, usize) {
     match line.word(0) {
@@ -194,7 +207,7 @@ const HARMLESS: &str = "
 
 const OMITTED: &str = "
     errorloc errorloc302 errorloc303 errorfiles http-error email-alert external-check source monitor rate-limit
-    force-persist ignore-persist persist appsession redispatch rsprep rspirep rspdel rspidel";
+    use-server force-persist ignore-persist persist appsession redispatch rsprep rspirep rspdel rspidel";
 
 const HARMLESS_OPTIONS: &str = "
     abortonclose allbackups clitcpka srvtcpka tcpka contstats dontlog-normal dontlognull httplog httpslog tcplog

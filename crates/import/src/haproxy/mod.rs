@@ -183,8 +183,11 @@ impl Reader<'_> {
     /// Reports the rejected lines of a section and its defaults. Returns the first one: the section denies all requests.
     fn rejected<'p>(&mut self, proxy: &Proxy<'p>) -> Option<&'p parse::Line> {
         let mut first = None;
-        for line in proxy.lines() {
-            if let Some(cause) = keywords::support(line).cause() {
+        let lines: Vec<&parse::Line> = proxy.lines().collect();
+        for &line in &lines {
+            if let Some(cause) =
+                keywords::support(line).cause().or_else(|| keywords::reserved_server(line, &lines))
+            {
                 self.report.denied(&line.span, &cause);
                 first.get_or_insert(line);
             }

@@ -316,3 +316,17 @@ proptest! {
         nginx(&format!("location ~ \"{before}(?<=a){after}(?=b)\" {{ proxy_pass http://a; }}")).is_closed_by(4).lacks("http://a");
     }
 }
+
+#[test]
+fn use_server_denies_only_where_it_diverts_requests() {
+    let translate = |options: &str| {
+        let text = format!(
+            "listen in\n mode http\n bind :80\n use-server b if {{ req.cook(S) -m end b }}\n server a a:80\n server b b:80 {options}\n"
+        );
+        Translation::of("/h.cfg", &[("/h.cfg", &text)]).expect("a translation")
+    };
+    translate("").line(4, Outcome::Missing).lacks("403").mentions("http://b");
+    for options in ["weight 0", "backup"] {
+        translate(options).is_closed_by(4).lacks("http://a");
+    }
+}
