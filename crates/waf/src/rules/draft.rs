@@ -181,9 +181,26 @@ impl Draft {
         }
     }
 
+    /// Makes `^` and `$` of a custom rule match at line breaks, as in ModSecurity 3. Negated operators and exemptions keep
+    /// the strict meaning, because there a line break would let a request through.
+    pub(crate) fn match_at_line_breaks(&mut self) {
+        if self.is_core() || self.is_exemption() {
+            return;
+        }
+        for link in &mut self.links {
+            if link.operator.eq_ignore_ascii_case("rx") && !link.is_negated {
+                link.argument.insert_str(0, "(?m)");
+            }
+        }
+    }
+
+    fn is_core(&self) -> bool {
+        CORE_IDS.iter().any(|ids| ids.contains(&self.id))
+    }
+
     /// Adjusts the variables that rules outside the Core Rule Set use differently.
     pub(crate) fn adapt_custom_targets(&mut self) {
-        if CORE_IDS.iter().any(|ids| ids.contains(&self.id)) {
+        if self.is_core() {
             return;
         }
         let is_exemption = self.is_exemption();

@@ -12,7 +12,8 @@ use crate::{
         update::{Edit, RuleFilter, Update},
     },
     seclang::{
-        Line, actions, check_other, exclusions, id_ranges, is_directive, lines, switch, targets,
+        Disruption, Line, actions, check_other, exclusions, id_ranges, is_directive, lines, switch,
+        targets,
     },
     transform::percent_decoded,
 };
@@ -273,7 +274,12 @@ impl<'a> Reader<'a> {
             program.warnings.extend(update.apply(&mut program.drafts).into_iter().map(at));
         }
         for draft in program.drafts.iter_mut().filter(|draft| !draft.links.is_empty()) {
+            // In anomaly scoring, the defaults turn `block` into `pass`.
+            let is_scored = draft.disruption == Some(Disruption::Block);
             defaults.apply(draft);
+            if is_scored || draft.disruption == Some(Disruption::Deny) {
+                draft.match_at_line_breaks();
+            }
             draft.adapt_custom_targets();
             program.warnings.extend(lint::rule(draft).into_iter().map(|it| draft.problem(it)));
         }

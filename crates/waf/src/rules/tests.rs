@@ -310,3 +310,12 @@ fn a_finding_copied_into_an_allowance_exempts_one_argument() {
         assert_eq!((get(&target), get("/b%C3%BCro?q=bad")), (200, 403), "{settings:?}");
     }
 }
+
+#[test]
+fn a_line_break_evades_no_anchor_and_earns_no_exemption() {
+    let suffix = "SecRule REQUEST_URI \\.env$ id:1,phase:1,deny";
+    check(&[suffix], &[("/.env%0a", 403), ("/.env%0ax", 403), ("/.envx", 200)]);
+    check(&["SecRule ARGS !^[0-9]+$ id:1,deny"], &[("/?a=1", 200), ("/?a=1%0ax", 403)]);
+    let exemption = "SecRule ARGS:key ^ok$ id:1,phase:1,pass,ctl:ruleEngine=Off";
+    check(&[exemption, DENY], &[("/?key=ok&q=bad", 200), ("/?key=x%0aok&q=bad", 403)]);
+}

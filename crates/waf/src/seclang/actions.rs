@@ -63,11 +63,12 @@ fn check_value(name: &str, value: &str, warnings: &mut Vec<String>) {
         2 => value.starts_with('\'') && !value.ends_with('\''),
         _ => value.contains(','),
     };
+    let is_double_quoted = value.starts_with('"') && value.ends_with('"');
     if hides_actions {
         warnings.push(format!("a quote or comma is missing in the value of {name}: {value:?}"));
     } else if !value.is_empty() && WITHOUT_VALUE.iter().any(|it| it.eq_ignore_ascii_case(name)) {
         warnings.push(format!("{name} takes no value; {value:?} is ignored"));
-    } else if quotes == 0 && value.contains(char::is_whitespace) {
+    } else if quotes == 0 && value.contains(char::is_whitespace) && !is_double_quoted {
         warnings.push(format!("all of {value:?} is the value of {name}; quote it or add a comma"));
     }
 }
