@@ -13,8 +13,26 @@ use config::decode_dynamic::Kind;
 use serde_json::Value;
 
 /// Finds the first key of an object, as it is written, that is not allowlisted.
-pub(super) fn unlisted_option(kind: Kind, written: &Value) -> Option<String> {
+fn unlisted_option(kind: Kind, written: &Value) -> Option<String> {
     options(written).into_iter().map(|(option, _)| option).find(|it| !is_listed(kind, it))
+}
+
+/// As [`unlisted_option`], but the unlisted options that an owner wrote may stay. They must all be unchanged, and the object
+/// must get no new address: a transport may hold a client certificate.
+pub(super) fn unlisted_change(
+    kind: Kind,
+    before: Option<&Value>,
+    written: &Value,
+) -> Option<String> {
+    let unlisted = |object| {
+        let mut options = options(object);
+        options.retain(|(option, _)| !is_listed(kind, option));
+        options
+    };
+    let is_unchanged = before.is_some_and(|before| {
+        unlisted(before) == unlisted(written) && outlets(written).is_subset(&outlets(before))
+    });
+    unlisted_option(kind, written).filter(|_| !is_unchanged)
 }
 
 /// As [`unlisted_option`] for decoded settings, which also have the options that were left unset.

@@ -10,7 +10,7 @@ use crate::edit::parsed;
 use crate::folder::Replacement;
 use crate::refusal::Refused;
 
-/// Checks that the files differ only in HTTP objects, and that these have only allowlisted keys. Returns the objects.
+/// Checks that the files differ only in HTTP objects, and only in their allowlisted keys. Returns the objects.
 pub(crate) fn check_written(replacements: &[Replacement]) -> Result<BTreeSet<Id>, Refused> {
     let mut touched = BTreeSet::new();
     for Replacement { place, before, text } in replacements {
@@ -37,14 +37,16 @@ pub(crate) fn check_written(replacements: &[Replacement]) -> Result<BTreeSet<Id>
                 *spellings.entry(id.clone()).or_default() += 1;
             }
             if old.get(keys) != new.get(keys) {
-                changed.push((id.ok_or_else(|| deny(ONLY_HTTP))?, new.get(keys)));
+                changed.push((id.ok_or_else(|| deny(ONLY_HTTP))?, old.get(keys), new.get(keys)));
             }
         }
-        for (id, written) in changed {
+        for (id, before, written) in changed {
             if spellings[&id] > 1 {
                 return Err(deny(&format!("change {}, which is defined twice", named(&id))));
             }
-            if let Some(option) = written.and_then(|it| allowlist::unlisted_option(id.0, it)) {
+            let unlisted =
+                written.and_then(|it| allowlist::unlisted_change(id.0, before.copied(), it));
+            if let Some(option) = unlisted {
                 return Err(deny(&format!("write {option:?} in {}", named(&id))));
             }
             touched.insert(id);

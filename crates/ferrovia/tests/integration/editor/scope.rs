@@ -258,3 +258,16 @@ fn masks_of_other_secrets_are_not_filled_in() {
     }
     assert_eq!(lab.stage.0.get("a.lab.org", "/").1, "mine");
 }
+
+#[test]
+fn an_owners_transport_stays_through_other_edits_and_gets_no_new_address() {
+    let lab = Lab::start();
+    let mut service = balancer(&lab.url("/"));
+    service["loadBalancer"]["serversTransport"] = json!("internal");
+    let transport = put("serversTransports/internal", json!({"insecureSkipVerify": true}));
+    lab.allowed("ann", &[transport, put("services/mine", service.clone())]);
+    lab.allowed("kim", &[put("services/mine/loadBalancer/passHostHeader", json!(false))]);
+    lab.denied(&[put("services/mine/loadBalancer/serversTransport", json!("other"))]);
+    lab.denied(&[put("services/mine/loadBalancer/servers", json!([{"url": lab.url("/other")}]))]);
+    lab.denied(&[put("services/copy", service)]);
+}
