@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::path::Key;
-use super::secrets::{HIDDEN_COMMENT, Layout, Secrets, Source, masks, quoted, visit};
+use super::secrets::{HIDDEN_COMMENT, Layout, Secrets, Source, concealed, masks, quoted, visit};
 use super::skeleton::skeleton;
 use super::{Declined, Reason, Splice, lines, spliced};
 use crate::conceal::HIDDEN;
@@ -171,20 +171,31 @@ impl<'a> Restorer<'a> {
         texts
     }
 
-    /// Comments have no path. They are restored in order, if all are still there.
+    /// Comments have no path. Each is found by the text before it in its line, or else all are restored in order.
     fn comments(&self) -> Result<Vec<Splice>, Declined> {
-        let mut hidden = self.layout.comments(self.text, self.format);
-        hidden.retain(|range| self.text[range.clone()] == *HIDDEN_COMMENT);
+        let hidden = hidden_comments(self.text, &self.layout, self.format);
+        let Some(first) = hidden.first() else { return Ok(Vec::new()) };
         let known = self.secrets.as_ref().map(|it| it.comments.as_slice()).unwrap_or_default();
-        match hidden.first() {
-            Some(first) if hidden.len() != known.len() => {
-                Err(unclear(lines::place(self.text, first.start, self.file)))
-            }
-            _ => {
-                let pairs = hidden.into_iter().zip(known);
-                Ok(pairs.map(|(range, old)| Splice::new(range, &self.old[old.clone()])).collect())
-            }
+        let in_order = || (hidden.len() == known.len()).then(|| (0..known.len()).collect());
+        let origins = self.comment_origins(&hidden).or_else(in_order);
+        let restore = |(range, origin): (&Range<usize>, usize)| {
+            Some(Splice::new(range.clone(), &self.old[known.get(origin)?.clone()]))
+        };
+        let splices = origins.and_then(|origins| hidden.iter().zip(origins).map(restore).collect());
+        splices.ok_or_else(|| unclear(lines::place(self.text, first.start, self.file)))
+    }
+
+    /// Returns the index of each hidden comment among those of the old text. `None`: that is ambiguous.
+    fn comment_origins(&self, hidden: &[Range<usize>]) -> Option<Vec<usize>> {
+        let shown = concealed(self.old, self.format, self.options);
+        let old = hidden_comments(&shown, &Layout::read(&shown, self.format)?, self.format);
+        let old = by_line_start(&shown, &old);
+        let mut origins = vec![0; hidden.len()];
+        for (start, indices) in by_line_start(self.text, hidden) {
+            let before = old.get(start).filter(|before| before.len() == indices.len())?;
+            indices.iter().zip(before).for_each(|(index, origin)| origins[*index] = *origin);
         }
+        Some(origins)
     }
 
     /// Later documents are restored as a whole, if they are unchanged.
@@ -265,6 +276,22 @@ pub(super) fn with_quotes(text: &str) -> String {
 
 fn read(text: &str, file: &str, format: Format) -> Result<Node, Declined> {
     Ok(parse_whole(without_mark(text), Arc::from(file), format)?.root)
+}
+
+fn hidden_comments(text: &str, layout: &Layout, format: Format) -> Vec<Range<usize>> {
+    let mut comments = layout.comments(text, format);
+    comments.retain(|range| text[range.clone()] == *HIDDEN_COMMENT);
+    comments
+}
+
+/// Groups the indices of comments by the text that precedes them in their line.
+fn by_line_start<'a>(text: &'a str, comments: &[Range<usize>]) -> HashMap<&'a str, Vec<usize>> {
+    let mut groups: HashMap<_, Vec<usize>> = HashMap::new();
+    for (index, comment) in comments.iter().enumerate() {
+        let start = text[..comment.start].rsplit('\n').next().unwrap_or_default();
+        groups.entry(start.trim()).or_default().push(index);
+    }
+    groups
 }
 
 fn unclear(place: Place) -> Declined {

@@ -82,8 +82,13 @@ impl Secrets {
         let ranges = layout.ranges(text, masks.keys().copied())?;
         let secret =
             |(source, range)| Some((source, Secret { range, mask: masks.remove(&source)? }));
-        let scalars = ranges.into_iter().map(secret).collect::<Option<_>>()?;
-        let comments = secret_comments(text, layout.comments(text, format));
+        let scalars: HashMap<Source, Secret> =
+            ranges.into_iter().map(secret).collect::<Option<_>>()?;
+        let starts: HashSet<usize> = scalars.values().map(|it| it.range.start).collect();
+        let annotates = |comment: &Range<usize>, block_end| {
+            layout.annotated(text, comment, block_end).is_some_and(|it| starts.contains(&it.start))
+        };
+        let comments = secret_comments(text, layout.comments(text, format), annotates);
         Some(Self { root, scalars, comments, end: layout.end })
     }
 
@@ -242,6 +247,22 @@ impl Layout {
         wanted.is_empty().then_some(found)
     }
 
+    /// The scalar that a comment is about: the one before it in its line, or else the next one if at most its key's line lies
+    /// between it and the end of the comment's block.
+    fn annotated(
+        &self,
+        text: &str,
+        comment: &Range<usize>,
+        block_end: usize,
+    ) -> Option<&Range<usize>> {
+        let is_near = |between: Range<usize>, breaks_max| {
+            text.get(between).is_some_and(|it| it.matches('\n').nth(breaks_max).is_none())
+        };
+        let next = self.scalars.partition_point(|it| it.end <= comment.start);
+        let before = self.scalars[..next].last().filter(|it| is_near(it.end..comment.start, 0));
+        before.or_else(|| self.scalars.get(next).filter(|it| is_near(block_end..it.start, 2)))
+    }
+
     /// The comments of the first document, each from its `#` to the end of its line.
     pub(super) fn comments(&self, text: &str, format: Format) -> Vec<Range<usize>> {
         let mut comments = Vec::new();
@@ -263,8 +284,13 @@ impl Layout {
     }
 }
 
-/// Comments have no types. They are read as lines of settings that were commented out.
-fn secret_comments(text: &str, comments: Vec<Range<usize>>) -> Vec<Range<usize>> {
+/// Comments have no types. They are read as lines of settings that were commented out. One that annotates a secret is
+/// secret too: it often has the password of a hash.
+fn secret_comments(
+    text: &str,
+    comments: Vec<Range<usize>>,
+    annotates_secret: impl Fn(&Range<usize>, usize) -> bool,
+) -> Vec<Range<usize>> {
     let is_adjacent =
         |one: &Range<usize>, next: &Range<usize>| text[one.end..next.start].trim().is_empty();
     let mut secret = Vec::new();
@@ -272,10 +298,12 @@ fn secret_comments(text: &str, comments: Vec<Range<usize>>) -> Vec<Range<usize>>
         let content = |range: &Range<usize>| text[range.clone()].trim_start_matches('#');
         let lines: String = block.iter().flat_map(|range| [content(range), "\n"]).collect();
         let shown = conceal_lines(&lines);
+        let end = block.last().map_or(0, |last| last.end);
         let is_secret = |(range, shown): &(&Range<usize>, &str)| {
             let line = content(range);
             // A genuine `# ***` is restored like a hidden comment.
-            text[(*range).clone()] == *HIDDEN_COMMENT || !line.trim().is_empty() && *shown != line
+            text[(*range).clone()] == *HIDDEN_COMMENT
+                || !line.trim().is_empty() && (*shown != line || annotates_secret(range, end))
         };
         secret.extend(block.iter().zip(shown.lines()).filter(is_secret).map(|it| it.0.clone()));
     }

@@ -398,7 +398,7 @@ fn nobody_sees_secrets_and_they_stay() {
         assert!(!shown.contains(secret), "{secret}: {shown}");
     }
     for text in [
-        "\"kim:***\"   # Kim",
+        "\"kim:***\"   # ***",
         "usersFile: /run/users",
         "X-Site: a",
         "clientId: shop",
@@ -409,7 +409,7 @@ fn nobody_sees_secrets_and_they_stay() {
     }
     let back = |text: &str| revealed(text, SECRETS, "a.yml", Format::Yaml, &OPTIONS);
     assert_eq!(back(&shown).as_deref(), Ok(SECRETS));
-    let without_kim = shown.replace("          - \"kim:***\"   # Kim\n", "");
+    let without_kim = shown.replace("          - \"kim:***\"   # ***\n", "");
     assert_eq!(back(&without_kim), Ok(SECRETS.replace("          - kim:$2y$05$abc   # Kim\n", "")));
     let plain = shown.replace("clientSecret: \"***\"", "clientSecret: ***");
     assert_eq!(back(&plain).as_deref(), Ok(SECRETS));

@@ -118,3 +118,20 @@ fn a_secret_cannot_lose_its_type() {
     assert!(check(&old.replace("Authorization", "X-Shown")).is_err());
     assert_eq!(check(&old.replace("Authorization", "Cookie")), Ok(()));
 }
+
+#[test]
+fn comments_that_annotate_a_secret_are_hidden() {
+    for settings in [
+        "basicAuth:\n        users: 'ann:hash' # ann:s3cret",
+        "basicAuth:\n        users: ['ann:hash', 'tom:hash'] # s3cret for both",
+        "basicAuth:\n        users:\n          # ann / s3cret\n          - ann:hash",
+        "basicAuth:\n        # ann:s3cret\n        # since May\n        users:\n          - ann:hash",
+        "basicAuth:\n        users: # s3cret\n          - ann:hash",
+    ] {
+        check(&middleware(settings), Format::Yaml);
+    }
+    check("[http.middlewares.visible.basicAuth]\nusers = ['ann:hash'] # s3cret\n", Format::Toml);
+    let text =
+        middleware("basicAuth:\n        realm: a # kept\n        users: [a:hash]\n# also kept");
+    assert_eq!(concealed(&text, Format::Yaml, &OPTIONS).matches("kept").count(), 2);
+}
