@@ -1,5 +1,6 @@
 //! Writing changes: all files or none, with their place in the history, and the way back.
 
+use std::collections::btree_map;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -54,9 +55,9 @@ impl Editor {
             // The objects of a file that no longer parses stay in service.
             let state = Arc::clone(&self.state.borrow());
             for (id, object) in Catalog::new(state.updates.iter().map(|it| &**it)).0 {
-                if !old.0.contains_key(&id) {
-                    new.0.entry(id.clone()).or_insert_with(|| object.clone());
-                    old.0.insert(id, object);
+                if let btree_map::Entry::Vacant(entry) = old.0.entry(id.clone()) {
+                    new.0.entry(id).or_insert_with(|| object.clone());
+                    entry.insert(object);
                 }
             }
             let origin = if author.undoes.is_some() { Origin::History } else { Origin::Request };

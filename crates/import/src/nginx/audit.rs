@@ -55,9 +55,8 @@ fn audit_block(lines: &mut Vec<Directive>, outer: &Context) {
         match rejection(&line, outer, has_scripts) {
             // An unknown module that is switched off does nothing, here and in the blocks inside.
             Some(cause) if is_off && support(&line) == Support::unknown(&name) => {
-                if outer.rejected.contains(&name) && !outer.is_in_if {
-                    audited.push(marker(&line, "off", &cause));
-                }
+                let overrides = outer.rejected.contains(&name) && !outer.is_in_if;
+                audited.extend(overrides.then(|| marker(&line, "off", &cause)));
             }
             Some(cause) => {
                 audited.push(marker(&line, "on", &cause));
