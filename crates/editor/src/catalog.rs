@@ -11,6 +11,7 @@ use routing::qualify;
 use serde_json::Value;
 
 use crate::edit::value_of;
+use crate::judge::Judge;
 
 /// The kind and the qualified name of an object.
 pub(crate) type Id = (Kind, String);
@@ -115,7 +116,11 @@ impl Catalog {
             }
         };
         if let Some(router) = router {
-            add(Kind::Service, &mut std::iter::once(router.service.as_str()));
+            // The service of redirects exposes nothing, so it belongs to no site.
+            add(
+                Kind::Service,
+                &mut std::iter::once(router.service.as_str()).filter(|it| *it != "noop@internal"),
+            );
             add(Kind::Middleware, &mut router.middlewares.iter().map(String::as_str));
             add(Kind::Router, &mut router.parent_refs.iter().map(String::as_str));
         }
@@ -146,11 +151,14 @@ impl Object {
     }
 
     /// Returns `true` if it may pass one of its secrets to an upstream.
-    pub(crate) fn may_send_secret(&self) -> bool {
+    pub(crate) fn may_send_secret(&self, judge: &dyn Judge) -> bool {
         let keeps_secrets = match self {
-            Self::Middleware(it) => {
-                it.kinds().all(|kind| KEEP_SECRETS.contains(&kind.name))
-                    && self.settings()["oidc"]["headers"][0].is_null()
+            Self::Middleware(written) => {
+                let built_in = judge.built_in(written);
+                let it = built_in.as_ref().unwrap_or(written);
+                let has_templates =
+                    serde_json::to_value(it).is_ok_and(|it| !it["oidc"]["headers"][0].is_null());
+                it.kinds().all(|kind| KEEP_SECRETS.contains(&kind.name)) && !has_templates
             }
             _ => false,
         };

@@ -75,7 +75,7 @@ impl Editor {
 
     /// The scope of an author who is limited by `hosts`.
     pub(crate) fn scope<'a>(
-        &self,
+        &'a self,
         author: &Author<'a>,
         state: &'a State,
         catalog: &'a Catalog,
@@ -86,6 +86,7 @@ impl Editor {
         Ok(Scope::new(
             author.hosts.unwrap_or_default(),
             &state.static_configuration,
+            &*self.judge,
             authored,
             catalog,
         ))

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use config::Diagnostic;
+use config::dynamic::Middleware;
 use provider::Update;
 use serde_json::Value;
 
@@ -15,6 +16,9 @@ pub trait Judge: Send + Sync {
     /// Decodes what all providers would deliver if files had these texts, by their names without links. Opens no file
     /// that an object names.
     fn decode(&self, texts: &BTreeMap<PathBuf, Arc<str>>) -> Vec<Update>;
+
+    /// Returns the built-in middleware that a plugin section stands for, if any. Opens no file.
+    fn built_in(&self, middleware: &Middleware) -> Option<Arc<Middleware>>;
 
     /// Builds and compares two configurations. This opens the files that they name.
     fn judge(&self, old: &[Update], new: &[Update], way: &Way) -> Judgement;

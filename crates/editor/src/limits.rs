@@ -23,12 +23,14 @@ use self::fan_out::fan_out;
 pub(crate) use self::written::check_written;
 use crate::catalog::{Catalog, Id, Object, http_kind};
 use crate::folder::hash;
+use crate::judge::Judge;
 use crate::refusal::Refused;
 
 /// A limited editor's view of the configuration before a change.
 pub(crate) struct Scope<'a> {
     hosts: &'a [String],
     configuration: &'a StaticConfiguration,
+    judge: &'a dyn Judge,
     /// Fingerprints of the objects that this editor wrote.
     authored: BTreeSet<String>,
     old: &'a Catalog,
@@ -52,6 +54,7 @@ impl<'a> Scope<'a> {
     pub(crate) fn new(
         hosts: &'a [String],
         configuration: &'a StaticConfiguration,
+        judge: &'a dyn Judge,
         authored: BTreeSet<String>,
         old: &'a Catalog,
     ) -> Self {
@@ -59,6 +62,7 @@ impl<'a> Scope<'a> {
         let mut scope = Self {
             hosts,
             configuration,
+            judge,
             authored,
             old,
             used,
@@ -203,8 +207,9 @@ impl<'a> Scope<'a> {
         };
         let has_secret = |id: &&Id| {
             let object = new.0.get(id);
-            object
-                .is_some_and(|it| it.may_send_secret() && !authored.contains(&fingerprint(id, it)))
+            object.is_some_and(|it| {
+                it.may_send_secret(self.judge) && !authored.contains(&fingerprint(id, it))
+            })
         };
         let secrets: Vec<&Id> = reached.iter().filter(has_secret).collect();
         let had_secret =

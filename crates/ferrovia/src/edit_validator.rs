@@ -11,8 +11,10 @@ use config::references::Role;
 use config::static_config::StaticConfiguration;
 use control::{Evaluated, State};
 use editor::{Editor, Judge, Judgement, Way};
+use exchange::Factory;
 use explain::changes::{Change, Comparison, Kind, Side, compare_until};
 use explain::{Question, Site};
+use factory::BuiltInKinds;
 use provider::Update;
 use providers::FileProvider;
 use tokio::runtime::Handle;
@@ -49,6 +51,12 @@ impl Judge for Eyes {
         let others = state.updates.iter().filter(|update| *update.provider != *"file");
         let files = self.provider().map(|provider| provider.with_texts(texts));
         others.map(|update| Update::clone(update)).chain(files).collect()
+    }
+
+    fn built_in(&self, middleware: &Middleware) -> Option<Arc<Middleware>> {
+        let configuration = Arc::clone(&self.state.borrow().static_configuration);
+        let plugin = BuiltInKinds.plugin(middleware, configuration.experimental.as_ref());
+        Some(plugin.ok()??.settings)
     }
 
     fn judge(&self, old: &[Update], new: &[Update], way: &Way) -> Judgement {

@@ -271,3 +271,23 @@ fn an_owners_transport_stays_through_other_edits_and_gets_no_new_address() {
     lab.denied(&[put("services/mine/loadBalancer/servers", json!([{"url": lab.url("/other")}]))]);
     lab.denied(&[put("services/copy", service)]);
 }
+
+#[test]
+fn a_login_plugin_and_a_redirect_do_not_block_ordinary_edits() {
+    let lab = Lab::start();
+    let login =
+        json!({"plugin": {"jwt": {"signingSecret": "s3cret-of-the-owner-0123456789abcdef"}}});
+    let redirect = json!({"rule": "Host(`www.lab.org`)", "service": "noop@internal"});
+    lab.allowed(
+        "ann",
+        &[
+            put("middlewares/token", login),
+            put("routers/mine/middlewares", json!(["token"])),
+            put("routers/www", redirect),
+        ],
+    );
+    lab.allowed("kim", &[put("services/mine", balancer(&lab.url("/")))]);
+    let shop = json!({"rule": "Host(`www.lab.org`) && PathPrefix(`/shop`)", "service": "mine"});
+    lab.allowed("kim", &[put("routers/shop", shop)]);
+    lab.denied(&[put("routers/shop/service", json!("api@internal"))]);
+}
