@@ -68,7 +68,14 @@ impl Reader<'_> {
         for (line, matched, unknown) in found {
             if line.name() == "try_files" {
                 context.try_files = tries(&line.arguments());
-                let last = line.words.last().map_or("", |word| &word.text);
+                let last = line.words.last().map_or("", |word| without_query(&word.text));
+                if line.arguments().iter().any(|it| {
+                    it.split_once('?')
+                        .is_some_and(|(_, query)| !["{query}", "query}"].contains(&query))
+                }) {
+                    let reason = "the query stays as the client sent it";
+                    self.report.missing(&line.span, reason, "");
+                }
                 context.needs_file =
                     !["{path}", "{uri}", "uri.path}"].iter().any(|it| last.contains(it));
             }
@@ -353,7 +360,9 @@ fn only_serves_files(line: &Directive) -> bool {
 fn tries(arguments: &[&str]) -> Vec<String> {
     let mut tries = Vec::new();
     for argument in arguments {
-        let text = argument.replace("{http.request.uri.path}", "{path}").replace("{uri}", "{path}");
+        let text = without_query(argument)
+            .replace("{http.request.uri.path}", "{path}")
+            .replace("{uri}", "{path}");
         match text.chars().next() {
             Some('=') => return tries,
             Some('/' | '{') => tries.push(text),
@@ -367,6 +376,11 @@ fn tries(arguments: &[&str]) -> Vec<String> {
         }
     }
     tries
+}
+
+/// The file of a `try_files` argument such as `/index.php?{query}`.
+fn without_query(argument: &str) -> &str {
+    argument.split('?').next().unwrap_or_default().trim_end_matches('{')
 }
 
 fn matchers_of(line: &Directive, matchers: &mut Matchers) -> Matched {

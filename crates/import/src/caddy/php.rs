@@ -69,6 +69,19 @@ impl Reader<'_> {
         }
         let kind = Kind::Service(Layer::Http);
         let mut items = Vec::new();
+        // The site's `try_files` runs first. It leaves only paths of files, so no script gets path info.
+        if context.needs_file {
+            tries.clone_from(&context.try_files);
+            let mut denied = Condition::is("PathRegexp", r"\.php/");
+            if let Some(front) = tries.last().filter(|it| !it.contains('{')) {
+                denied = denied.and(&Condition::is("PathPrefix", format!("{front}/")).negated());
+            }
+            self.report.close(
+                span,
+                "scripts with path info answer 403, as try_files leads away from them",
+            );
+            items.push(Item::new(denied, Effect::Answer(vec![Step::respond(403, span)]), span));
+        }
         for (condition, root) in &roots {
             let root = root.trim_end_matches('/');
             let mut options = params.clone();

@@ -239,3 +239,19 @@ fn only_the_scripts_that_nginx_passes_to_fastcgi_run() {
         assert_eq!(unlisted.map(get), ["403"; 5], "{server}");
     }
 }
+
+#[test]
+fn try_files_of_caddy_keeps_path_info_from_scripts() {
+    let Some(_) = testkit::require_some("php-fpm", Php::program()) else { return };
+    let directory = Directory::create("import-php").expect("a directory");
+    let php = Php::start(&directory.0, "").expect("php-fpm starts");
+    let text = format!(
+        "http://:PORT {{\n bind 127.0.0.1\n root * WWW\n file_server\n php_fastcgi unix/{}\n respond /other.php 403\n \
+         try_files {{path}} {{path}}/ /index.php?url={{uri}}&{{query}}\n}}\n",
+        php.socket.display()
+    );
+    let site = Site::start("Caddyfile", &text, 1);
+    assert!(site.report.contains("the query stays as the client sent it"), "{}", site.report);
+    assert_eq!(["/other.php", "/other.php/a.png"].map(|path| site.get(path).status), [403; 2]);
+    assert_eq!(["/blog", "/index.php/blog"].map(|path| site.get(path).body), ["index.php"; 2]);
+}
