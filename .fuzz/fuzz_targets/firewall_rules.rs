@@ -21,7 +21,7 @@ impl Library for Words {
 fuzz_target!(|text: &str| {
     let source = Source { name: "rules".to_owned(), text: text.to_owned() };
     let Ok(rules) = Rules::read(&[source], &Words, &Settings::default()) else { return };
-    let limits = Limits { text_bytes: 1 << 16, pattern_bytes: 1 << 16 };
+    let limits = Limits { memory_bytes: 1 << 20, pattern_bytes: 1 << 16 };
     let client = [192, 0, 2, 1].into();
     let mut transaction = Transaction::new(Arc::new(rules), limits, false, client, "1");
     transaction.request_line("POST", b"/a/b?c=1&d=%3Cx%3E", "HTTP/1.1");

@@ -26,7 +26,14 @@ fuzz_target!(|input: (u8, &str)| {
     std::fs::write(FOLDER.join("main"), text).expect("a file");
     let files = RefCell::new(Files::new(&FOLDER, BTreeMap::new()));
     let hash = |_: &str| Some("$apr1$salt$hash".to_owned());
-    let settings = Settings { main: "/main", format: Some(format), folder: "/etc/new", hash };
+    let settings = Settings {
+        main: "/main",
+        format: Some(format),
+        folder: "/etc/new",
+        is_simple: false,
+        hash,
+        new_password: || None,
+    };
     if let Ok(imported) = import(&settings, &files) {
         for written in imported.files {
             if written.path.ends_with(".yml") {
