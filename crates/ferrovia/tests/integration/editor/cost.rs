@@ -79,9 +79,11 @@ fn a_deep_router_tree_is_compared_in_bounded_memory() {
     assert_eq!(status, 200, "{answer}");
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn shared_services_within_the_limit_take_little_memory() {
+    if !testkit::require_that("/proc", std::path::Path::new("/proc/self/status").exists()) {
+        return;
+    }
     let lab = Lab::start();
     let peak_kib = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", lab.stage.0.id()))
