@@ -27,10 +27,10 @@ impl CoarseInstant {
         Self(self.0.saturating_add(millis(duration)))
     }
 
-    /// Returns this timestamp minus `duration`.
+    /// Returns this timestamp minus `duration`, which is capped at a year.
     #[must_use]
     pub(crate) fn before(self, duration: Duration) -> Self {
-        Self(self.0.saturating_sub(millis(duration)))
+        Self(self.0.saturating_sub(millis(duration).min(YEAR)))
     }
 
     /// Returns the time elapsed since `earlier`, saturating at zero.
@@ -51,9 +51,10 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Offset of real timestamps, with room for slightly earlier ones. Much smaller values are reserved
-/// as sentinels.
-const EARLIEST: u64 = 1000;
+/// Offset of real timestamps, with room for those imported from the previous process. Much smaller
+/// values are reserved as sentinels.
+const EARLIEST: u64 = 2 * YEAR;
+const YEAR: u64 = 365 * 24 * 60 * 60 * 1000;
 
 #[cfg(test)]
 mod tests {

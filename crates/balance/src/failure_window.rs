@@ -35,6 +35,19 @@ impl FailureWindow {
         }
     }
 
+    /// Returns the ages of the recorded failures, oldest first.
+    pub fn ages(&self, now: CoarseInstant) -> Vec<Duration> {
+        let (count, length) = (self.count.load(Ordering::Relaxed), self.moments.len());
+        let moment = |position: usize| self.moments[position % length].load(Ordering::Relaxed);
+        let positions = count.saturating_sub(length)..count;
+        positions.map(|position| now.since(CoarseInstant::from_bits(moment(position)))).collect()
+    }
+
+    /// Records a failure that another process saw `age` ago.
+    pub fn restore(&self, age: Duration, now: CoarseInstant) {
+        self.add(now.before(age), Duration::ZERO);
+    }
+
     /// Records a failure. Returns `true` if enough failures fall within `window` to make the server
     /// unhealthy.
     pub fn add(&self, now: CoarseInstant, window: Duration) -> bool {

@@ -1,6 +1,6 @@
 //! Server health state and uptime. hot path
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::CoarseInstant;
@@ -28,6 +28,32 @@ pub struct HealthState {
     rests_until: AtomicU64,
     /// Until this time, other servers are preferred for all clients.
     hangs_until: AtomicU64,
+    /// When the last active check began.
+    checked_at: AtomicU64,
+    /// Consecutive active check results that contradict the current state.
+    check_streak: AtomicU32,
+}
+
+/// A copy of a [`HealthState`] with relative times, for another process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HealthSnapshot {
+    pub status: HealthStatus,
+    /// How much longer other servers are preferred for new clients.
+    pub rests_for: Duration,
+    /// How much longer other servers are preferred for all clients.
+    pub hangs_for: Duration,
+    /// The time since the last active check, if the server has one.
+    pub checked_ago: Option<Duration>,
+    pub check_streak: u32,
+}
+
+/// Whether a server is up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HealthStatus {
+    /// `uptime` is `None` if the server has been up from the start, and so has no slow start.
+    Up { uptime: Option<Duration> },
+    /// `remaining` is `None` if only an active check marks the server up again.
+    Down { remaining: Option<Duration> },
 }
 
 impl Default for HealthState {
@@ -45,7 +71,79 @@ impl HealthState {
 
     fn from(up_from: u64) -> Self {
         let always = CoarseInstant::ALWAYS.to_bits();
-        Self { up_from: up_from.into(), rests_until: always.into(), hangs_until: always.into() }
+        Self {
+            up_from: up_from.into(),
+            rests_until: always.into(),
+            hangs_until: always.into(),
+            checked_at: always.into(),
+            check_streak: AtomicU32::new(0),
+        }
+    }
+
+    /// Exports the state.
+    pub fn snapshot(&self, now: CoarseInstant) -> HealthSnapshot {
+        let status = match self.up_from() {
+            CoarseInstant::ALWAYS => HealthStatus::Up { uptime: None },
+            CoarseInstant::NEVER => HealthStatus::Down { remaining: None },
+            from if from.to_bits() == JOINING => HealthStatus::Up { uptime: Some(Duration::ZERO) },
+            from if from <= now => HealthStatus::Up { uptime: Some(now.since(from)) },
+            from => HealthStatus::Down { remaining: Some(from.since(now)) },
+        };
+        let left =
+            |until: &AtomicU64| CoarseInstant::from_bits(until.load(Ordering::Relaxed)).since(now);
+        HealthSnapshot {
+            status,
+            rests_for: left(&self.rests_until),
+            hangs_for: left(&self.hangs_until),
+            checked_ago: self.checked_ago(now),
+            check_streak: self.check_streak(),
+        }
+    }
+
+    /// Imports a state. It never shortens an outage that this process has detected itself.
+    pub fn restore(&self, snapshot: &HealthSnapshot, now: CoarseInstant) {
+        let up_from = match snapshot.status {
+            HealthStatus::Up { .. } if !self.is_up(now) => return,
+            HealthStatus::Up { uptime } => {
+                uptime.map_or(CoarseInstant::ALWAYS, |uptime| now.before(uptime.max(CLOCK_LAG)))
+            }
+            HealthStatus::Down { remaining } => {
+                remaining.map_or(CoarseInstant::NEVER, |left| now.after(left)).max(self.up_from())
+            }
+        };
+        self.up_from.store(up_from.to_bits(), Ordering::Relaxed);
+        note_turn();
+        if !snapshot.rests_for.is_zero() {
+            self.rest_until(now.after(snapshot.rests_for));
+        }
+        if !snapshot.hangs_for.is_zero() {
+            self.hang_until(now.after(snapshot.hangs_for));
+        }
+        if let Some(ago) = snapshot.checked_ago {
+            self.note_check(now.before(ago));
+        }
+        self.set_check_streak(snapshot.check_streak);
+    }
+
+    /// Records that an active check begins.
+    pub fn note_check(&self, now: CoarseInstant) {
+        self.checked_at.store(now.to_bits(), Ordering::Relaxed);
+    }
+
+    /// Returns the time since the last active check began.
+    pub fn checked_ago(&self, now: CoarseInstant) -> Option<Duration> {
+        let at = CoarseInstant::from_bits(self.checked_at.load(Ordering::Relaxed));
+        (at != CoarseInstant::ALWAYS).then(|| now.since(at))
+    }
+
+    /// Returns the progress toward the `rise` or `fall` threshold.
+    pub fn check_streak(&self) -> u32 {
+        self.check_streak.load(Ordering::Relaxed)
+    }
+
+    /// Records the progress toward the `rise` or `fall` threshold.
+    pub fn set_check_streak(&self, streak: u32) {
+        self.check_streak.store(streak, Ordering::Relaxed);
     }
 
     /// Deprioritizes the server until `until`. It stays up and gets requests if no other server is
@@ -202,5 +300,23 @@ mod tests {
         assert!(health.is_up(now));
         check_share(&health, now, SHARE_MIN);
         check_share(&health, now.after(SECOND * 5), 0.5);
+    }
+
+    #[test]
+    fn slow_start_continues_after_an_import() {
+        let (now, minute) = (CoarseInstant::of(std::time::Instant::now()), Duration::from_secs(60));
+        let (old, new) = (HealthState::joining(), HealthState::default());
+        old.share(now, minute);
+        new.restore(&old.snapshot(now.after(minute / 2)), now);
+        assert!((new.share(now, minute) - 0.5).abs() < 0.001);
+    }
+
+    #[test]
+    fn an_import_does_not_end_a_detected_outage() {
+        let now = CoarseInstant::of(std::time::Instant::now());
+        let new = HealthState::default();
+        new.set_down(now);
+        new.restore(&HealthState::default().snapshot(now), now);
+        assert!(!new.is_up(now));
     }
 }

@@ -15,13 +15,24 @@ impl RiseFallCounter {
         Self { rise: rise.max(1), fall: fall.max(1), against: 0 }
     }
 
+    /// Continues from an earlier [`Self::streak`].
+    #[must_use]
+    pub fn with_streak(self, against: u32) -> Self {
+        Self { against, ..self }
+    }
+
+    /// Returns the number of consecutive results that contradict the current state.
+    pub fn streak(&self) -> u32 {
+        self.against
+    }
+
     /// Records a check result. Returns `true` if the server's state must change.
     pub fn add(&mut self, is_well: bool, is_up: bool) -> bool {
         if is_well == is_up {
             self.against = 0;
             return false;
         }
-        self.against += 1;
+        self.against = self.against.saturating_add(1);
         let needed = if is_up { self.fall } else { self.rise };
         if self.against < needed {
             return false;

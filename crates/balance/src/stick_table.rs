@@ -100,6 +100,24 @@ impl StickTable {
         self.clients.update(&client, |_| Some(number));
     }
 
+    /// Returns each unexpired client, its server, and the time since it was last seen.
+    pub fn entries(&self, now: CoarseInstant) -> Vec<(IpAddr, u32, Duration)> {
+        let entry = |(client, number): (IpAddr, u64)| {
+            let idle = seconds(now).saturating_sub(number >> MEMBER_BITS);
+            (idle <= self.expire.as_secs()).then_some((
+                client,
+                number as u32,
+                Duration::from_secs(idle),
+            ))
+        };
+        self.clients.entries().into_iter().filter_map(entry).collect()
+    }
+
+    /// Records a client that the previous process last saw `idle` ago.
+    pub fn restore(&self, client: IpAddr, server: u32, idle: Duration, now: CoarseInstant) {
+        self.put_told(client, server, now.before(idle));
+    }
+
     /// Marks all entries for replication.
     pub fn tell_all(&self) {
         if self.is_shared.load(Ordering::Relaxed) {
@@ -178,5 +196,15 @@ mod tests {
         let end = now.after(Duration::from_secs(50_000));
         assert!((49_500..50_000).all(|number| table.find(client(number), end) == Some(number)));
         assert!((0..40_000).all(|number| table.find(client(number), end).is_none()));
+    }
+
+    #[test]
+    fn an_imported_entry_keeps_its_expiry() {
+        let (now, minute) = (CoarseInstant::of(std::time::Instant::now()), Duration::from_secs(60));
+        let (table, client) = (StickTable::new(10, 10 * minute), IpAddr::from([192, 0, 2, 1]));
+        table.restore(client, 7, 8 * minute, now);
+        assert_eq!(table.entries(now), [(client, 7, 8 * minute)]);
+        assert_eq!(table.find(client, now.after(minute)), Some(7));
+        assert_eq!(table.find(client, now.after(3 * minute)), None);
     }
 }

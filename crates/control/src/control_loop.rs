@@ -429,6 +429,7 @@ impl ControlLoop {
             static_configuration,
             asked: Arc::new(asked),
             evaluated: ExportableEvaluation(Some(evaluated)),
+            health_imported: Arc::clone(&self.checks.imported),
         }));
         tracing::debug!(generation, "configuration published");
         self.ask_for_advice();

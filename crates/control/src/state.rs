@@ -5,8 +5,10 @@ use std::time::SystemTime;
 
 use config::Diagnostic;
 use config::static_config::StaticConfiguration;
+use exchange::HandoverState;
 use provider_api::{EntryPointsByName, MergedProviderConfig, ProviderStatusReport};
 use routing::compile::RuntimeStatus;
+use tokio::sync::Notify;
 
 use crate::ObjectLocator;
 use crate::remote_configuration::ExportableEvaluation;
@@ -39,4 +41,14 @@ pub struct ControlPlaneState {
     pub asked: Arc<EntryPointsByName>,
     /// The evaluation to export to data nodes; see [`ControlPlaneState::given`].
     pub evaluated: ExportableEvaluation,
+    /// After `notify_waiters`, active health checks continue from the servers' imported state.
+    pub health_imported: Arc<Notify>,
+}
+
+impl ControlPlaneState {
+    /// Returns the middleware state that a binary upgrade hands over, by instance name.
+    pub fn handover_states(&self) -> Vec<(String, &dyn HandoverState)> {
+        let evaluated = self.evaluated.0.as_ref();
+        evaluated.map(|evaluated| evaluated.compiled.handover_states()).unwrap_or_default()
+    }
 }

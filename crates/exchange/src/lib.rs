@@ -41,8 +41,9 @@ pub use self::connection_cache::ConnectionCacheKey;
 pub use self::failure::{FailureSide, ProxyError};
 pub use self::ip_ranges::IpRanges;
 pub use self::middleware::{
-    AsyncMiddleware, CapacityLimitedService, LocalFuture, Middleware, MiddlewareFlow,
-    MiddlewarePhases, ReplicatedState, ResponseWithBackgroundRequest, Stage, StageState, ready,
+    AsyncMiddleware, CapacityLimitedService, HandoverState, LocalFuture, Middleware,
+    MiddlewareFlow, MiddlewarePhases, ReplicatedState, ResponseWithBackgroundRequest, Stage,
+    StageState, ready,
 };
 pub use self::middleware_factory::{
     BuiltMiddleware, DedicatedUpstream, MakeReloadableSource, MakeSharedState,

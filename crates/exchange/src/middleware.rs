@@ -90,6 +90,11 @@ pub trait Middleware: Send + Sync {
         None
     }
 
+    /// Returns the state that a binary upgrade hands over, if there is any.
+    fn handover_state(&self) -> Option<&dyn HandoverState> {
+        None
+    }
+
     /// Called on every configuration with each router that uses this middleware, and that router's
     /// service.
     fn stands_before(&self, router: &Arc<str>, service: Weak<dyn CapacityLimitedService>) {
@@ -135,6 +140,11 @@ pub trait AsyncMiddleware: Send + Sync {
     fn shared_limit(&self) -> Option<&dyn ReplicatedState> {
         None
     }
+
+    /// Returns the state that a binary upgrade hands over, if there is any.
+    fn handover_state(&self) -> Option<&dyn HandoverState> {
+        None
+    }
 }
 
 /// A limit shared across nodes. Each node has the full limit and deducts what the others allowed.
@@ -148,6 +158,16 @@ pub trait ReplicatedState: Send + Sync {
 
     /// Makes the next call return all counts again, for a node that has just joined.
     fn tell_all(&self) {}
+}
+
+/// Middleware state that a binary upgrade hands over: keys, each with its remaining time. Other
+/// releases read the keys, so their meaning must not change.
+pub trait HandoverState: Send + Sync {
+    /// Returns the keys whose time has not run out.
+    fn export(&self) -> Vec<(String, Duration)>;
+
+    /// Restores a key, within the limits of the current settings. Ignores an unknown key.
+    fn import(&self, key: &str, remaining: Duration);
 }
 
 /// One middleware in a router's chain.
@@ -186,6 +206,14 @@ impl Stage {
         match self {
             Self::Sync { middleware, .. } => middleware.shared_limit(),
             Self::Async { middleware, .. } => middleware.shared_limit(),
+        }
+    }
+
+    /// Returns the state that a binary upgrade hands over, if there is any.
+    pub fn handover_state(&self) -> Option<&dyn HandoverState> {
+        match self {
+            Self::Sync { middleware, .. } => middleware.handover_state(),
+            Self::Async { middleware, .. } => middleware.handover_state(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Zero-downtime binary upgrade (SIGUSR2).
 //!
 //! The binary now at this executable's path starts as a child and receives the listening sockets.
+//! Before it accepts connections, it imports the runtime state through a [`StateChannel`].
 //! Once it is serving, this process stops accepting and drains its in-flight requests. The original
 //! process keeps its PID and remains as the supervisor for as long as the service runs
 //! ([`supervisor_channel`](crate::supervisor)).
@@ -26,6 +27,7 @@ use crate::pending_signals::PendingSignals;
 use crate::server::ProxyServer;
 use crate::signals::{SignalEvent, SignalListener};
 use crate::socket_passing::{self, NamedSocket};
+use crate::state_channel::StateChannel;
 use crate::supervisor::{
     LOOK_PAUSE, SUPERVISES, ServingProcess, SocketQueue, SupervisorChannel, forwarded,
 };
@@ -124,6 +126,8 @@ pub(crate) struct InheritedState {
     pub(crate) supervisor_channel: SupervisorChannel,
     /// The providers whose routes the previous process serves. Empty after a crash.
     awaited: Vec<String>,
+    /// `None` after a crash, or if the previous release hands over no state.
+    state_channel: Option<StateChannel>,
 }
 
 impl InheritedState {
@@ -133,14 +137,16 @@ impl InheritedState {
         if getppid().is_none_or(|own| own.as_raw_nonzero().get() != parent) {
             return None;
         }
-        let received = socket_passing::receive(std::io::stdin(), RecvFlags::empty())?;
+        let mut received = socket_passing::receive(std::io::stdin(), RecvFlags::empty())?;
+        let state_channel = StateChannel::take(&mut received);
         let (keepers, sockets): (Vec<NamedSocket>, _) =
             received.into_iter().partition(|(name, _)| name == SUPERVISOR_SOCKET);
         let supervisor_channel = keepers.into_iter().next().map(|(_, channel)| channel);
         let awaited = std::env::var(AWAITS).unwrap_or_default();
         let awaited =
             awaited.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        Some(Self { sockets, supervisor_channel: SupervisorChannel(supervisor_channel), awaited })
+        let supervisor_channel = SupervisorChannel(supervisor_channel);
+        Some(Self { sockets, supervisor_channel, awaited, state_channel })
     }
 
     /// Waits until all providers that the previous process serves have loaded. On error, which
@@ -150,6 +156,14 @@ impl InheritedState {
         state: watch::Receiver<Arc<ControlPlaneState>>,
     ) -> anyhow::Result<()> {
         await_providers(&self.awaited, state, PROVIDERS_TIME).await
+    }
+
+    /// Imports the previous process's runtime state. Must be the last slow step before accepting.
+    pub(crate) async fn import_state(&mut self, state: watch::Receiver<Arc<ControlPlaneState>>) {
+        if let Some(channel) = self.state_channel.take() {
+            let state = Arc::clone(&state.borrow());
+            channel.import(state).await;
+        }
     }
 
     /// Signals readiness to the previous process.
@@ -221,7 +235,9 @@ pub(crate) async fn hand_over(
             (Some(queue), channel)
         }
     };
-    let (state, sockets) = (server.state(), server.sockets_for_next()?);
+    let (state, mut sockets) = (server.state(), server.sockets_for_next()?);
+    // The task ends when the new process closes the channel.
+    tokio::spawn(StateChannel::offer(&mut sockets)?.send(server.state_exporter()));
     let child = program.start_next(&providers_of(&state.runtime), sockets, channel).await?;
     Ok(NewProcess { child, queue })
 }

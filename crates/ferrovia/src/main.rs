@@ -37,6 +37,7 @@ mod signals;
 mod socket_passing;
 mod startup;
 mod state_and_builtins;
+mod state_channel;
 mod supervisor;
 mod systemd;
 mod timestamp;

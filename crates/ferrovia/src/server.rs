@@ -16,6 +16,7 @@ use cluster::{Cluster, ReloadRequest};
 use config::static_config::StaticConfiguration;
 use control::{ControlPlane, ControlPlaneState, ExportedProviderConfig, with_entry_points};
 use node::data_node::{self, DataNode};
+use node::handover::{self, Handover};
 use node::{server_overrides, unreachable_node_findings};
 use provider_api::{EntryPointsByName, Provider};
 use providers::RestProvider;
@@ -60,7 +61,7 @@ impl ProxyServer {
     pub(crate) async fn start(
         configuration: StaticConfiguration,
         own_providers: Vec<Arc<dyn Provider>>,
-        taken_over: Option<InheritedState>,
+        mut taken_over: Option<InheritedState>,
     ) -> anyhow::Result<Self> {
         let configuration = Arc::new(configuration);
         let mut lasting = ProcessState::begin();
@@ -109,8 +110,9 @@ impl ProxyServer {
         if !is_applied(&configuration, lasting.state.subscribe()).await {
             tracing::warn!("no configuration received from the providers yet; requests get a 404");
         }
-        if let Some(taken_over) = &taken_over {
+        if let Some(taken_over) = &mut taken_over {
             taken_over.await_routes(lasting.state.subscribe()).await?;
+            taken_over.import_state(lasting.state.subscribe()).await;
         }
         let held = inherit_sockets(&data_plane, &entry_points);
         let mut sockets = taken_over.map(|it| it.sockets).unwrap_or_default();
@@ -161,6 +163,15 @@ impl ProxyServer {
     /// Returns the active configuration and provider status.
     pub(crate) fn state(&self) -> Arc<ControlPlaneState> {
         Arc::clone(&self.lasting.state.borrow())
+    }
+
+    /// Returns a function that exports the runtime state as it is when called.
+    pub(crate) fn state_exporter(&self) -> impl FnOnce() -> Handover + Send + use<> {
+        let state = self.lasting.state.subscribe();
+        move || {
+            let state = Arc::clone(&state.borrow());
+            handover::export(&state)
+        }
     }
 
     /// Runs the `onReady` hook, unless the node is drained.

@@ -4,6 +4,7 @@
 //! `cluster` transports the messages, and this crate interprets them.
 
 pub mod data_node;
+pub mod handover;
 mod http3_secret;
 mod login_session_sync;
 pub mod server_overrides;

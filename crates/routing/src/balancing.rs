@@ -143,6 +143,11 @@ impl EndpointBalancer {
         }
     }
 
+    /// Returns the stick table. It identifies servers by the low bits of their endpoint ID.
+    pub fn stick_table(&self) -> Option<&StickTable> {
+        self.settings.sources.as_deref()
+    }
+
     /// Returns the stick table, for replication to other nodes.
     pub(crate) fn shared_sticks(&self) -> Option<ReplicatedStickTable> {
         let names = self.settings.names.iter().cloned();

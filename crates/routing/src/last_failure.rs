@@ -29,6 +29,11 @@ impl ServerLastFailures {
         self.outage.store(Some(Arc::new(LastFailure { time: SystemTime::now(), why: why.into() })));
     }
 
+    /// Records an outage that the previous process detected.
+    pub fn restore_outage(&self, outage: LastFailure) {
+        self.outage.store(Some(Arc::new(outage)));
+    }
+
     /// Records why the server is still down.
     pub fn stays_down(&self, why: &str) {
         let since = self.outage().map_or_else(SystemTime::now, |outage| outage.time);

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use balance::{AdminState, CoarseInstant, RiseFallCounter};
 use routing::{Service, layer4};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
 
 use self::target::{ProbeSchedule, ProbeTarget};
@@ -29,6 +29,8 @@ pub(crate) struct HealthCheckTasks {
     running: HashMap<Key, CheckTask>,
     /// Limits the number of concurrent probes.
     permits: Arc<Semaphore>,
+    /// Notified after the servers' health was imported from another process.
+    pub(crate) imported: Arc<Notify>,
 }
 
 /// The service name and endpoint ID. A service may list the same server twice.
@@ -41,7 +43,11 @@ struct CheckTask {
 
 impl Default for HealthCheckTasks {
     fn default() -> Self {
-        Self { running: HashMap::new(), permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
+        Self {
+            running: HashMap::new(),
+            permits: Arc::new(Semaphore::new(CONCURRENT_MAX)),
+            imported: Arc::default(),
+        }
     }
 }
 
@@ -64,12 +70,15 @@ impl HealthCheckTasks {
                         if let Some(replaced) = replaced {
                             replaced.task.abort();
                         }
+                        subject.endpoint().health.note_check(now());
+                        subject.endpoint().health.set_check_streak(0);
                         let checker = Checker {
                             service: Arc::clone(service),
                             subject: subject.clone(),
                             times: *times
                                 .get_or_insert_with(|| CheckTiming::of(&subject.terms(), service)),
                             permits: Arc::clone(&self.permits),
+                            imported: Arc::clone(&self.imported),
                         };
                         CheckTask { subject, task: tokio::spawn(checker.run()).abort_handle() }
                     }
@@ -145,25 +154,31 @@ struct Checker {
     subject: ProbeTarget,
     times: CheckTiming,
     permits: Arc<Semaphore>,
+    imported: Arc<Notify>,
 }
 
 impl Checker {
     /// Probes the server forever, starting after one interval.
     async fn run(self) {
-        let ProbeSchedule { rise, fall, .. } = self.subject.terms();
-        let mut streak = RiseFallCounter::new(rise, fall);
         let endpoint = self.subject.endpoint();
         let mut began = tokio::time::Instant::now();
         loop {
+            let imported = self.imported.notified();
             let is_up = endpoint.health.is_up(now());
             let interval = if is_up { self.times.interval } else { self.times.unhealthy_interval };
-            tokio::time::sleep_until(began + interval).await;
+            if tokio::time::timeout_at(began + interval, imported).await.is_ok() {
+                // Continue the schedule of the previous process.
+                let ago = endpoint.health.checked_ago(now()).unwrap_or_default();
+                began = tokio::time::Instant::now().checked_sub(ago).unwrap_or(began);
+                continue;
+            }
             if endpoint.overrides.duty() == AdminState::Maint {
                 began = tokio::time::Instant::now();
                 continue;
             }
             let Ok(permit) = self.permits.acquire().await else { return };
             began = tokio::time::Instant::now();
+            endpoint.health.note_check(now());
             let finding = self.subject.ask(self.times.timeout).await;
             drop(permit);
             match finding {
@@ -176,18 +191,21 @@ impl Checker {
                         "health check skipped: out of file descriptors"
                     );
                 }
-                finding => self.settle(finding, &mut streak),
+                finding => self.settle(finding),
             }
         }
     }
 
     /// Marks the server up or down once the `rise` or `fall` threshold is reached.
-    fn settle(&self, finding: Result<(), String>, streak: &mut RiseFallCounter) {
+    fn settle(&self, finding: Result<(), String>) {
         let endpoint = self.subject.endpoint();
         let (health, troubles) = (&endpoint.health, &endpoint.troubles);
         let (service, server) = (&*self.service, &*self.subject.name());
         let is_up = health.is_up(now());
-        let changes = streak.add(finding.is_ok(), is_up);
+        let ProbeSchedule { rise, fall, .. } = self.subject.terms();
+        let mut counter = RiseFallCounter::new(rise, fall).with_streak(health.check_streak());
+        let changes = counter.add(finding.is_ok(), is_up);
+        health.set_check_streak(counter.streak());
         match finding {
             Ok(()) if changes => {
                 health.set_up(now());

@@ -13,7 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use exchange::{Exchange, Middleware, MiddlewareFlow, Preview, Response, StageState, final_status};
+use exchange::{
+    Exchange, HandoverState, Middleware, MiddlewareFlow, Preview, Response, StageState,
+    final_status,
+};
 use http::StatusCode;
 
 use self::condition::CircuitMetric;
@@ -152,7 +155,38 @@ impl Circuit {
     }
 }
 
+/// The only key is the state of a circuit that is not closed.
+impl HandoverState for Circuit {
+    fn export(&self) -> Vec<(String, Duration)> {
+        let (key, until) = match self.state.load() {
+            CircuitState::Standby => return Vec::new(),
+            CircuitState::Tripped { until } => (OPEN, until),
+            CircuitState::Recovering { until } => (RECOVERING, until),
+        };
+        vec![(key.to_owned(), until.saturating_sub(self.started.elapsed()))]
+    }
+
+    fn import(&self, key: &str, remaining: Duration) {
+        let until = |limit: Duration| self.started.elapsed().saturating_add(remaining.min(limit));
+        let state = match key {
+            OPEN => CircuitState::Tripped { until: until(self.settings.fallback_duration) },
+            RECOVERING => {
+                CircuitState::Recovering { until: until(self.settings.recovery_duration) }
+            }
+            _ => return,
+        };
+        self.state.change(CircuitState::Standby, state);
+    }
+}
+
+const OPEN: &str = "open";
+const RECOVERING: &str = "recovering";
+
 impl Middleware for Circuit {
+    fn handover_state(&self) -> Option<&dyn HandoverState> {
+        Some(self)
+    }
+
     fn on_request(&self, _exchange: &mut Exchange, state: &mut StageState) -> MiddlewareFlow {
         // Avoid reading the clock while the circuit is closed.
         if self.state.load() != CircuitState::Standby && !self.lets_pass(self.started.elapsed()) {

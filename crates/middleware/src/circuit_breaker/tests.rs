@@ -166,3 +166,13 @@ fn whole_expressions_are_understood() {
     let long = vec!["NetworkErrorRatio() > 0.5"; 20_000].join(" || ");
     check(&circuit(&settings(&long)), &[(502, 0)], 0, false);
 }
+
+#[test]
+fn an_imported_circuit_stays_open() {
+    let settings = settings("NetworkErrorRatio() > 0.5");
+    let (old, new) = (circuit(&settings), circuit(&settings));
+    check(&old, &[(502, 0)], 0, false);
+    old.export().iter().for_each(|(key, remaining)| new.import(key, *remaining));
+    assert!(matches!(new.state.load(), CircuitState::Tripped { .. }));
+    check(&new, &[], 1, false);
+}

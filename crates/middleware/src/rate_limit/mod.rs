@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use exchange::{
-    AsyncMiddleware, BuiltMiddleware, Exchange, LocalFuture, MiddlewareBuildContext,
+    AsyncMiddleware, BuiltMiddleware, Exchange, HandoverState, LocalFuture, MiddlewareBuildContext,
     MiddlewareFlow, MiddlewarePhases, Preview, ReplicatedState, Response, Stage, StageState, ready,
 };
 use http::StatusCode;
@@ -149,6 +149,24 @@ impl ReplicatedState for LocalRateLimiter {
     }
 }
 
+/// A key is a source, and its time is how long its bucket takes to refill.
+impl HandoverState for LocalRateLimiter {
+    fn export(&self) -> Vec<(String, Duration)> {
+        let Some(pace) = &self.limit.pace else { return Vec::new() };
+        let now = pace.ticks(self.started.elapsed());
+        let used = self.full_at.entries().into_iter().filter(|(_, full_at)| *full_at > now);
+        used.map(|(source, full_at)| (source.to_text(), pace.time(full_at - now))).collect()
+    }
+
+    fn import(&self, key: &str, remaining: Duration) {
+        let (Some(pace), Some(source)) = (&self.limit.pace, SourceKey::of_text(key)) else {
+            return;
+        };
+        let imported = pace.full_after(remaining, pace.ticks(self.started.elapsed()));
+        self.full_at.update(&source, |full_at| Some(full_at.max(imported)));
+    }
+}
+
 impl<K> EvictionPolicy<K> for EvictFullestFirst {
     fn worth(&self, _source: &K, full_at: u64) -> Option<u64> {
         Some(full_at)
@@ -185,6 +203,10 @@ impl AsyncMiddleware for LocalRateLimiter {
     }
 
     fn shared_limit(&self) -> Option<&dyn ReplicatedState> {
+        Some(self)
+    }
+
+    fn handover_state(&self) -> Option<&dyn HandoverState> {
         Some(self)
     }
 

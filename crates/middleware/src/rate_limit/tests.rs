@@ -121,3 +121,20 @@ fn broken_settings_are_refused_with_traefiks_words() {
     let negative = Settings { period: config::Duration::from_secs(-1), ..settings(1, 1) };
     assert_eq!(error(&negative).as_deref(), Some("negative value not valid for period: -1s"));
 }
+
+#[test]
+fn an_imported_bucket_keeps_its_tokens() {
+    let (old, new) = (limit(&settings(1, 3)), limit(&settings(1, 3)));
+    assert!(ask(&old, "").is_none() && ask(&old, "").is_none());
+    old.export().iter().for_each(|(key, remaining)| new.import(key, *remaining));
+    assert!(ask(&new, "").is_none());
+    assert!(ask(&new, "").is_some());
+}
+
+#[test]
+fn an_imported_bucket_is_at_most_empty() {
+    let (old, new) = (limit(&settings(1, 1)), limit(&settings(60, 1)));
+    assert!(ask(&old, "").is_none());
+    old.export().iter().for_each(|(key, remaining)| new.import(key, *remaining));
+    assert!(new.export()[0].1 <= Duration::from_secs(61));
+}

@@ -76,7 +76,13 @@ impl TokenBucket {
         taken.min(now.saturating_add(most)).max(full_at)
     }
 
-    fn time(&self, ticks: u64) -> std::time::Duration {
+    /// Returns when a bucket is full that needs `remaining` to refill, or at most its capacity.
+    pub(crate) fn full_after(&self, remaining: std::time::Duration, now: u64) -> u64 {
+        now.saturating_add(self.ticks(remaining).min(self.bucket.saturating_add(self.wait_max)))
+    }
+
+    /// Converts ticks to a duration.
+    pub(crate) fn time(&self, ticks: u64) -> std::time::Duration {
         let nanoseconds = (u128::from(ticks) << self.coarseness) / FINEST;
         std::time::Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(u64::MAX))
     }

@@ -9,8 +9,8 @@ use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Middleware;
 use config::static_config::Experimental;
 use exchange::{
-    BuiltMiddleware, MiddlewareDiagnostic, PluginSettings, ReloadableSource, SharedMiddlewareState,
-    Stage, StageConstructor,
+    BuiltMiddleware, HandoverState, MiddlewareDiagnostic, PluginSettings, ReloadableSource,
+    SharedMiddlewareState, Stage, StageConstructor,
 };
 
 use self::build_context::Context;
@@ -100,11 +100,17 @@ impl MiddlewareCache {
     pub(crate) fn shared_limits(&self) -> Vec<(String, ReplicatedStateHandle)> {
         let shared = self.instances.iter().filter(|(_, (_, stage))| stage.shared_limit().is_some());
         let named = shared.map(|(place, (_, stage))| {
-            let InstanceKey { owner_is_router, owner, name, nth } = place;
-            let kind = if *owner_is_router { "router" } else { "service" };
-            (format!("{kind} {owner} {name} {nth}"), ReplicatedStateHandle::Limit(stage.clone()))
+            (place.stable_name(), ReplicatedStateHandle::Limit(stage.clone()))
         });
         named.collect()
+    }
+
+    /// Returns the state that a binary upgrade hands over, by instance name.
+    pub(crate) fn handover_states(&self) -> Vec<(String, &dyn HandoverState)> {
+        let states = self.instances.iter().filter_map(|(place, (_, stage))| {
+            stage.handover_state().map(|state| (place.stable_name(), state))
+        });
+        states.collect()
     }
 }
 
@@ -126,6 +132,15 @@ struct InstanceKey {
     name: String,
     /// Distinguishes repeated uses of the same name in one chain.
     nth: usize,
+}
+
+impl InstanceKey {
+    /// Returns a name that is the same in all processes and releases.
+    fn stable_name(&self) -> String {
+        let Self { owner_is_router, owner, name, nth } = self;
+        let kind = if *owner_is_router { "router" } else { "service" };
+        format!("{kind} {owner} {name} {nth}")
+    }
 }
 
 impl ChainOwner<'_> {

@@ -31,7 +31,9 @@ use std::sync::Arc;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{Configuration, ServersTransport, TcpServersTransport};
 use config::static_config::Experimental;
-use exchange::{InternalService, MiddlewareFactory, ReloadableSource, SharedMiddlewareState};
+use exchange::{
+    HandoverState, InternalService, MiddlewareFactory, ReloadableSource, SharedMiddlewareState,
+};
 use tls::TlsDiagnostic;
 
 use crate::{
@@ -104,6 +106,11 @@ pub struct CompileOutput {
 }
 
 impl CompileOutput {
+    /// Returns the middleware state that a binary upgrade hands over, by instance name.
+    pub fn handover_states(&self) -> Vec<(String, &dyn HandoverState)> {
+        self.cache.middlewares.handover_states()
+    }
+
     /// Returns the resolved settings of a plugin middleware, or `None` if it is not a plugin or was
     /// not built.
     pub fn plugin(&self, middleware: &str) -> Option<&Arc<config::dynamic::Middleware>> {

@@ -1,0 +1,116 @@
+//! Carries the runtime state ([`node::handover`]) to the new process of a binary upgrade.
+//!
+//! The channel is a socket pair, so the state never touches a disk. The new process writes one byte
+//! just before it accepts connections. Only then does the old process export its state, send it and
+//! close the channel. Earlier releases pass no channel, and close one that they receive.
+
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream as StdUnixStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use control::ControlPlaneState;
+use node::handover::{self, BYTES_MAX, Handover};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::task::spawn_blocking;
+
+use crate::socket_passing::NamedSocket;
+
+/// One end of the channel.
+pub(crate) struct StateChannel(OwnedFd);
+
+impl StateChannel {
+    /// Creates a channel, and adds its other end to the sockets for the new process.
+    pub(crate) fn offer(sockets: &mut Vec<NamedSocket>) -> std::io::Result<Self> {
+        let (own, others) = StdUnixStream::pair()?;
+        sockets.push((SOCKET_NAME.to_owned(), others.into()));
+        Ok(Self(own.into()))
+    }
+
+    /// Removes the channel from the inherited sockets.
+    pub(crate) fn take(sockets: &mut Vec<NamedSocket>) -> Option<Self> {
+        let position = sockets.iter().position(|(name, _)| name == SOCKET_NAME)?;
+        Some(Self(sockets.remove(position).1))
+    }
+
+    /// Waits for the request of the new process, then calls `export` and sends its result.
+    pub(crate) async fn send(self, export: impl FnOnce() -> Handover + Send + 'static) {
+        let sent = async {
+            let mut stream = self.into_stream()?;
+            if stream.read(&mut [0]).await? > 0 {
+                stream.write_all(spawn_blocking(export).await?.as_bytes()).await?;
+            }
+            anyhow::Ok(())
+        };
+        if let Err(error) = sent.await {
+            tracing::warn!("failed to hand over the runtime state: {error:#}");
+        }
+    }
+
+    /// Requests the state and imports it. After a failure, this process starts without it.
+    pub(crate) async fn import(self, state: Arc<ControlPlaneState>) {
+        let imported = async {
+            let received = self.receive(TIMEOUT).await?;
+            anyhow::Ok(spawn_blocking(move || handover::import(&received, &state)).await?)
+        };
+        match imported.await {
+            Ok(()) => tracing::debug!("imported the runtime state of the previous process"),
+            Err(error) => {
+                tracing::warn!("starting without the previous process's runtime state: {error:#}");
+            }
+        }
+    }
+
+    async fn receive(self, timeout: Duration) -> anyhow::Result<Handover> {
+        let (mut stream, mut bytes) = (self.into_stream()?, Vec::new());
+        stream.write_all(b"?").await?;
+        let mut limited = stream.take(BYTES_MAX as u64);
+        let read = tokio::time::timeout(timeout, limited.read_to_end(&mut bytes)).await;
+        read.context("timed out")??;
+        Handover::from_bytes(bytes)
+    }
+
+    fn into_stream(self) -> std::io::Result<UnixStream> {
+        let stream = StdUnixStream::from(self.0);
+        stream.set_nonblocking(true)?;
+        UnixStream::from_std(stream)
+    }
+}
+
+/// The channel's name in the socket list. No entry point can have it.
+const SOCKET_NAME: &str = "\0state";
+/// How long the new process waits for the state.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn channel() -> (StateChannel, StateChannel) {
+        let mut sockets = Vec::new();
+        let old = StateChannel::offer(&mut sockets).expect("a socket pair");
+        (old, StateChannel::take(&mut sockets).expect("the other end"))
+    }
+
+    #[tokio::test]
+    async fn state_larger_than_the_socket_buffer_arrives() {
+        let (old, new) = channel();
+        let export = || {
+            let mut handover = Handover::default();
+            handover.insert("large", &"x".repeat(1 << 20));
+            handover
+        };
+        let ((), received) = tokio::join!(old.send(export), new.receive(TIMEOUT));
+        let section = received.expect("a handover").section::<String>("large");
+        assert_eq!(section.map(|text| text.len()), Some(1 << 20));
+    }
+
+    #[tokio::test]
+    async fn a_silent_previous_process_does_not_block_the_new_one() {
+        let (_old, new) = channel();
+        let error = new.receive(Duration::ZERO).await.err().expect("a timeout");
+        assert_eq!(error.to_string(), "timed out");
+    }
+}

@@ -1,0 +1,114 @@
+//! The section `health`. The health of parent services derives from that of their servers.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use balance::{CoarseInstant, FailureWindow, HealthSnapshot, HealthStatus};
+use routing::{Endpoint, LastFailure};
+use serde::{Deserialize, Serialize};
+
+use super::millis;
+use super::pools::ServerPool;
+
+/// Servers by pool name, then by URL or address.
+pub(super) type HealthSection = BTreeMap<String, BTreeMap<String, ServerHealth>>;
+
+/// The health of one server. Times are in milliseconds.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct ServerHealth {
+    is_down: bool,
+    /// The remaining time of an outage that ends without an active check.
+    down_for: Option<u64>,
+    /// The time since the server joined or recovered, for slow start.
+    uptime: Option<u64>,
+    /// The backoff after a failed connection, for new clients.
+    backoff: u64,
+    /// The same for sticky clients.
+    sticky_backoff: u64,
+    /// The time since the last active check.
+    checked_ago: Option<u64>,
+    /// The progress toward `rise` or `fall`.
+    check_streak: u32,
+    /// The ages of the failures that the passive check has counted, oldest first.
+    failures: Vec<u64>,
+    /// The reason and age of the outage.
+    outage: Option<(String, u64)>,
+}
+
+pub(super) fn export(pools: &[ServerPool<'_>], now: CoarseInstant) -> HealthSection {
+    let export_pool = |pool: &ServerPool<'_>| {
+        let servers = pool.servers.iter().enumerate().map(|(index, (name, endpoint))| {
+            ((*name).to_owned(), ServerHealth::new(endpoint, failure_window(pool, index), now))
+        });
+        (pool.name.clone(), servers.collect())
+    };
+    pools.iter().map(export_pool).collect()
+}
+
+pub(super) fn import(section: &HealthSection, pools: &[ServerPool<'_>], now: CoarseInstant) {
+    for pool in pools {
+        let Some(servers) = section.get(&pool.name) else { continue };
+        for (index, (name, endpoint)) in pool.servers.iter().enumerate() {
+            let Some(server) = servers.get(*name) else { continue };
+            let Some(snapshot) = server.snapshot(pool) else { continue };
+            endpoint.health.restore(&snapshot, now);
+            if let Some(window) = failure_window(pool, index) {
+                let ages = server.failures.iter();
+                ages.for_each(|age| window.restore(Duration::from_millis(*age), now));
+            }
+            if let Some((why, age)) = &server.outage
+                && let Some(time) = SystemTime::now().checked_sub(Duration::from_millis(*age))
+            {
+                endpoint.troubles.restore_outage(LastFailure { time, why: why.as_str().into() });
+            }
+        }
+    }
+}
+
+fn failure_window<'a>(pool: &ServerPool<'a>, index: usize) -> Option<&'a FailureWindow> {
+    pool.passive_check?.failures.get(index).map(|window| &**window)
+}
+
+impl ServerHealth {
+    fn new(endpoint: &Endpoint, window: Option<&FailureWindow>, now: CoarseInstant) -> Self {
+        let snapshot = endpoint.health.snapshot(now);
+        let (is_down, down_for, uptime) = match snapshot.status {
+            HealthStatus::Up { uptime } => (false, None, uptime),
+            HealthStatus::Down { remaining } => (true, remaining, None),
+        };
+        let outage = endpoint.troubles.outage().filter(|_| is_down);
+        Self {
+            is_down,
+            down_for: down_for.map(millis),
+            uptime: uptime.map(millis),
+            backoff: millis(snapshot.rests_for),
+            sticky_backoff: millis(snapshot.hangs_for),
+            checked_ago: snapshot.checked_ago.map(millis),
+            check_streak: snapshot.check_streak,
+            failures: window.into_iter().flat_map(|it| it.ages(now)).map(millis).collect(),
+            outage: outage
+                .map(|it| (it.why.to_string(), millis(it.time.elapsed().unwrap_or_default()))),
+        }
+    }
+
+    /// Returns the state under the pool's current checks, or `None` for an outage that none of them
+    /// would end.
+    fn snapshot(&self, pool: &ServerPool<'_>) -> Option<HealthSnapshot> {
+        let remaining = self.down_for.map(Duration::from_millis);
+        let status = match (self.is_down, pool.has_active_check) {
+            (false, _) => HealthStatus::Up { uptime: self.uptime.map(Duration::from_millis) },
+            (true, true) => HealthStatus::Down { remaining },
+            (true, false) => {
+                HealthStatus::Down { remaining: Some(remaining?.min(pool.passive_check?.window)) }
+            }
+        };
+        Some(HealthSnapshot {
+            status,
+            rests_for: Duration::from_millis(self.backoff),
+            hangs_for: Duration::from_millis(self.sticky_backoff),
+            checked_ago: self.checked_ago.map(Duration::from_millis),
+            check_streak: self.check_streak,
+        })
+    }
+}

@@ -1,0 +1,81 @@
+//! The runtime state that a binary upgrade hands over to the new process.
+//!
+//! Each kind of state is a named section of a [`Handover`]. Objects are identified by name, and
+//! those that the new process lacks are skipped. Times are milliseconds relative to the export,
+//! because the processes share no clock origin. This module does not know how the bytes travel.
+
+mod format;
+mod health;
+mod middlewares;
+mod pools;
+mod stick_tables;
+
+use std::time::{Duration, Instant};
+
+use balance::CoarseInstant;
+use control::ControlPlaneState;
+
+pub use self::format::{BYTES_MAX, Handover};
+
+/// Exports the state of the active configuration, most important first. Slow for large tables.
+pub fn export(state: &ControlPlaneState) -> Handover {
+    let (pools, now) = (pools::all(&state.runtime), CoarseInstant::of(Instant::now()));
+    let mut handover = Handover::default();
+    handover.insert(HEALTH, &health::export(&pools, now));
+    handover.insert(STICK_TABLES, &stick_tables::export(&pools, now));
+    handover.insert(MIDDLEWARES, &middlewares::export(state));
+    handover
+}
+
+/// Imports the sections that this release knows. Slow for large tables.
+pub fn import(handover: &Handover, state: &ControlPlaneState) {
+    let (pools, now) = (pools::all(&state.runtime), CoarseInstant::of(Instant::now()));
+    if let Some(section) = handover.section(HEALTH) {
+        health::import(&section, &pools, now);
+        state.health_imported.notify_waiters();
+    }
+    if let Some(section) = handover.section(STICK_TABLES) {
+        stick_tables::import(&section, &pools, now);
+    }
+    if let Some(section) = handover.section(MIDDLEWARES) {
+        middlewares::import(&section, state);
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Limits the tables of a section to [`ENTRIES_MAX`] entries. Each table gets an equal share, and
+/// what a small one leaves goes to the larger ones. Entries with a lower `rank` are kept.
+fn limit_entries<T, R: Ord>(mut tables: Vec<&mut Vec<T>>, rank: impl Fn(&T) -> R) {
+    tables.sort_by_key(|table| table.len());
+    let (mut room, count) = (ENTRIES_MAX, tables.len());
+    for (position, table) in tables.into_iter().enumerate() {
+        let share = room / (count - position);
+        if table.len() > share {
+            table.select_nth_unstable_by_key(share, &rank);
+            table.truncate(share);
+        }
+        room -= table.len();
+    }
+}
+
+const HEALTH: &str = "health";
+const STICK_TABLES: &str = "stickTables";
+const MIDDLEWARES: &str = "middlewares";
+/// The limit of entries per section. It keeps a handover short, and below [`BYTES_MAX`].
+const ENTRIES_MAX: usize = 500_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_table_does_not_displace_a_small_one() {
+        let (mut large, mut small) = (Vec::from_iter((0..ENTRIES_MAX).rev()), vec![1, 2]);
+        limit_entries(vec![&mut large, &mut small], |entry| *entry);
+        assert_eq!(small, [1, 2]);
+        assert_eq!((large.len(), large.iter().max()), (ENTRIES_MAX - 2, Some(&(ENTRIES_MAX - 3))));
+    }
+}

@@ -1,0 +1,49 @@
+//! A uniform view of HTTP, TCP and UDP load balancers.
+
+use routing::compile::{Layer4ObjectInfo, RuntimeStatus, ServiceInfo};
+use routing::{Endpoint, EndpointBalancer, PassiveHealthCheck};
+
+/// The servers of one load balancer.
+pub(super) struct ServerPool<'a> {
+    /// The protocol and the service's name, such as `http shop@file`.
+    pub(super) name: String,
+    /// Each server's URL or address, in the load balancer's order.
+    pub(super) servers: Vec<(&'a str, &'a Endpoint)>,
+    pub(super) balancing: &'a EndpointBalancer,
+    pub(super) has_active_check: bool,
+    pub(super) passive_check: Option<&'a PassiveHealthCheck>,
+}
+
+/// Returns all load balancers that are in service.
+pub(super) fn all(runtime: &RuntimeStatus) -> Vec<ServerPool<'_>> {
+    let http = runtime.services.iter().filter_map(|(name, info)| http(name, info));
+    let tcp = runtime.tcp_services.iter().filter_map(|(name, info)| layer4("tcp", name, info));
+    let udp = runtime.udp_services.iter().filter_map(|(name, info)| layer4("udp", name, info));
+    http.chain(tcp).chain(udp).collect()
+}
+
+fn http<'a>(name: &str, info: &'a ServiceInfo) -> Option<ServerPool<'a>> {
+    let balancer = info.built.as_ref()?.0.load_balancer()?;
+    Some(ServerPool {
+        name: format!("http {name}"),
+        servers: balancer.servers.iter().map(|it| (&*it.url, &*it.endpoint)).collect(),
+        balancing: &balancer.balancing,
+        has_active_check: balancer.health_check.is_some(),
+        passive_check: balancer.passive_check.as_deref(),
+    })
+}
+
+fn layer4<'a, T>(
+    protocol: &str,
+    name: &str,
+    info: &'a Layer4ObjectInfo<T>,
+) -> Option<ServerPool<'a>> {
+    let balancer = info.built.as_ref()?.0.load_balancer()?;
+    Some(ServerPool {
+        name: format!("{protocol} {name}"),
+        servers: balancer.servers.iter().map(|it| (&*it.address, &*it.endpoint)).collect(),
+        balancing: &balancer.balancing,
+        has_active_check: balancer.health_check.is_some(),
+        passive_check: None,
+    })
+}
