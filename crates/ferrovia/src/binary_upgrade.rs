@@ -24,7 +24,7 @@ use rustix::process::{Pid, getpid, getppid};
 use tokio::sync::watch;
 
 use crate::pending_signals::PendingSignals;
-use crate::server::ProxyServer;
+use crate::server::{ProxyServer, RetirementPhase};
 use crate::signals::{SignalEvent, SignalListener};
 use crate::socket_passing::{self, NamedSocket};
 use crate::state_channel::StateChannel;
@@ -256,27 +256,9 @@ pub(crate) async fn retire(
         next.child.id()
     );
     let mut successor = ServingProcess::new(Pid::from_child(&next.child));
-    let ended = {
-        let mut ending = std::pin::pin!(server.retire());
-        loop {
-            tokio::select! {
-                () = &mut ending => break None,
-                event = events.next() => {
-                    // Refuse new connections instead of leaving them in the backlog.
-                    next.queue.take_if(|_| event == SignalEvent::Terminate);
-                    successor.send(event);
-                }
-                () = tokio::time::sleep(LOOK_PAUSE) => {
-                    next.queue.iter_mut().for_each(SocketQueue::look);
-                    if let Some(is_well) = successor.ended() {
-                        break Some(is_well);
-                    }
-                }
-            }
-        }
-    };
+    let ended = drain(server, &mut successor, &mut next.queue, events).await;
     let ended = match ended {
-        None if is_first => {
+        None if is_first && !successor.shall_end => {
             let late =
                 PendingSignals::record().context("failed to record signals for the supervisor")?;
             let ended = pass_on_last_signals(&mut successor, events, &late).await;
@@ -289,13 +271,53 @@ pub(crate) async fn retire(
     };
     drop(next.queue);
     match ended {
-        Some(is_well) => ensure!(is_well || !is_first, "the serving process failed"),
+        Some(is_well) => ensure!(is_well, "the serving process failed"),
         // If this process exited now, its predecessor would resend the signal, and a second signal
         // cuts connections.
         None if successor.shall_end => successor.await_end(events).await,
         None => {}
     }
     Ok(None)
+}
+
+/// Forwards signals until this process has drained, its grace period is over, a second termination
+/// signal arrives, or the successor crashes. Returns the result of [`ServingProcess::ended`].
+async fn drain(
+    server: ProxyServer,
+    successor: &mut ServingProcess,
+    queue: &mut Option<SocketQueue>,
+    events: &mut SignalListener,
+) -> Option<bool> {
+    let phase = watch::Sender::new(RetirementPhase::Draining);
+    let mut draining = std::pin::pin!(server.retire(phase.subscribe()));
+    let mut ended = None;
+    loop {
+        tokio::select! {
+            () = &mut draining => return ended,
+            event = events.next() => {
+                if ended.is_none() {
+                    successor.send(event);
+                }
+                if event == SignalEvent::Abort {
+                    return ended;
+                }
+            }
+            () = tokio::time::sleep(LOOK_PAUSE), if ended.is_none() => {
+                queue.iter_mut().for_each(SocketQueue::look);
+                ended = successor.ended();
+            }
+        }
+        let current = match ended {
+            // The service is restarted only once this process has exited.
+            Some(false) if !successor.shall_end => return ended,
+            Some(_) => RetirementPhase::SuccessorExited,
+            None if successor.shall_end => RetirementPhase::ShuttingDown,
+            None => continue,
+        };
+        // Refuse new connections instead of leaving them in the backlog.
+        *queue = None;
+        phase.send_replace(current);
+    }
 }
 
 /// Forwards last-moment signals until their delivery is certain. Returns the result of

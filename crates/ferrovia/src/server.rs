@@ -1,5 +1,6 @@
 //! The running server: the data plane, the control plane and their wiring.
 
+mod grace_period;
 mod reconcile_entry_points;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,8 @@ use proxy::{
 use rustix::net::getsockname;
 use tokio::sync::{mpsc, watch};
 
+use self::grace_period::GracePeriod;
+pub(crate) use self::grace_period::RetirementPhase;
 use crate::binary_upgrade::InheritedState;
 use crate::control_plane::{DataPlanePublisher, facts, is_applied};
 use crate::lifecycle_hooks::HookState;
@@ -252,18 +255,14 @@ impl ProxyServer {
         if let Some(cluster) = &self.lasting.cluster {
             cluster.end();
         }
-        let life_cycles =
-            || self.configuration.entry_points.values().map(|entry| &entry.transport.life_cycle);
-        let accept = life_cycles().map(|cycle| cycle.request_accept_grace_timeout.as_std()).max();
-        let grace = life_cycles().map(|cycle| cycle.grace_time_out.as_std()).max();
-        let accept = accept.unwrap_or_default();
+        let GracePeriod { accept, drain } = GracePeriod::new(&self.configuration);
         if !accept.is_zero() {
             tracing::info!("accepting new requests for another {accept:?}");
             tokio::time::sleep(accept).await;
         }
         // Event streams never end on their own.
         self.lasting.journal.close();
-        let left = self.data_plane.drain(grace.unwrap_or_default()).await;
+        let left = self.data_plane.drain(drain).await;
         if left > 0 {
             self.data_plane.cut().await;
         }
@@ -294,8 +293,9 @@ impl ProxyServer {
         Ok(sockets.chain(http3).collect())
     }
 
-    /// Drains in-flight requests after another process has taken over.
-    pub(crate) async fn retire(mut self) {
+    /// Drains in-flight requests after another process has taken over. A shutdown limits that to
+    /// the grace period.
+    pub(crate) async fn retire(mut self, phase: watch::Receiver<RetirementPhase>) {
         if let Some(cluster) = &self.lasting.cluster {
             cluster.leave();
         }
@@ -304,12 +304,21 @@ impl ProxyServer {
         // The new process receives all client datagrams. Upstream replies are still sent from here.
         let is_udp = |it: &&EntryPointSettings| it.listener().transport == ListenerProtocol::Udp;
         self.entry_points.values().filter(is_udp).for_each(|it| self.data_plane.close(&it.name));
-        self.data_plane.hand_on_http3();
-        let left = self.data_plane.drain(RETIRE_TIME).await;
-        // Long downloads and WebSockets do not need providers.
-        self.control.end().await;
-        if left > 0 {
-            self.data_plane.drain(RETIRE_TIME_MAX).await;
+        let reclaim_http3 = self.data_plane.hand_on_http3();
+        let drained = async {
+            let left = self.data_plane.drain(RETIRE_TIME).await;
+            // Long downloads and WebSockets do not need providers.
+            self.control.end().await;
+            if left > 0 {
+                self.data_plane.drain(RETIRE_TIME_MAX).await;
+            }
+        };
+        tokio::select! {
+            () = drained => {}
+            () = GracePeriod::new(&self.configuration).expire(phase, reclaim_http3) => {
+                tracing::warn!("closing the connections that remain from before the upgrade");
+                self.data_plane.cut().await;
+            }
         }
         self.monitoring.end().await;
     }

@@ -17,6 +17,14 @@ pub(crate) enum SignalEvent {
     Upgrade,
     /// SIGTERM or SIGINT: shut down.
     Terminate,
+    /// A second SIGTERM or SIGINT: exit immediately.
+    Abort,
+}
+
+impl SignalEvent {
+    pub(crate) fn is_shutdown(self) -> bool {
+        matches!(self, Self::Terminate | Self::Abort)
+    }
 }
 
 /// The installed signal handlers. Once they are installed, these signals no longer terminate the
@@ -30,8 +38,10 @@ pub(crate) struct SignalListener {
     /// SIGXFSZ: a file, such as the log, reached the size limit. With a handler, the write fails
     /// instead of killing the process.
     _file_size: Signal,
-    /// When the first SIGTERM arrived.
+    /// When the first SIGTERM or SIGINT arrived.
     terminated_at: Option<Instant>,
+    /// Whether the next SIGINT may be a Ctrl-C that the parent has already forwarded as SIGTERM.
+    expects_interrupt: bool,
     /// Whether closing the terminal shuts the process down.
     ends_with_terminal: bool,
 }
@@ -48,44 +58,67 @@ impl SignalListener {
             interrupt: signal(SignalKind::interrupt())?,
             _file_size: signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?,
             terminated_at: None,
+            expects_interrupt: false,
             ends_with_terminal,
         })
     }
 
+    /// Records that the parent forwards its signals. One sent to the whole process group then
+    /// arrives twice.
+    pub(crate) fn expect_forwarded(&mut self) {
+        self.expects_interrupt = true;
+    }
+
     /// Waits for the next event. A burst of reloads yields one event.
     pub(crate) async fn next(&mut self) -> SignalEvent {
-        tokio::select! {
-            biased;
-            _ = self.terminate.recv() => {
-                self.terminated_at = Some(Instant::now());
-                SignalEvent::Terminate
-            }
-            _ = self.interrupt.recv() => SignalEvent::Terminate,
-            _ = self.user.recv() => SignalEvent::ReopenLog,
-            _ = self.upgrade.recv() => SignalEvent::Upgrade,
-            _ = self.hangup.recv() => {
-                self.settle().await;
-                // The controlling terminal was closed.
-                match self.ends_with_terminal && !has_terminal() {
-                    true => SignalEvent::Terminate,
-                    false => SignalEvent::Reload,
+        loop {
+            let event = tokio::select! {
+                biased;
+                _ = self.terminate.recv() => self.on_terminate(),
+                _ = self.interrupt.recv() => self.on_interrupt(),
+                _ = self.user.recv() => Some(SignalEvent::ReopenLog),
+                _ = self.upgrade.recv() => Some(SignalEvent::Upgrade),
+                _ = self.hangup.recv() => {
+                    self.settle().await;
+                    // The controlling terminal was closed.
+                    match self.ends_with_terminal && !has_terminal() {
+                        true => self.on_terminate(),
+                        false => Some(SignalEvent::Reload),
+                    }
                 }
+            };
+            if let Some(event) = event {
+                return event;
             }
         }
     }
 
-    /// Waits until SIGTERM or SIGINT comes (again). Some tools, such as GNU `timeout`, send SIGTERM
-    /// twice at once.
+    /// Waits until SIGTERM or SIGINT comes (again).
     pub(crate) async fn terminated(&mut self) {
         loop {
-            tokio::select! {
-                _ = self.terminate.recv() => {
-                    if self.terminated_at.is_none_or(|first| first.elapsed() > ONE_SIGNAL) {
-                        return;
-                    }
-                }
-                _ = self.interrupt.recv() => return,
+            let event = tokio::select! {
+                _ = self.terminate.recv() => self.on_terminate(),
+                _ = self.interrupt.recv() => self.on_interrupt(),
+            };
+            if event.is_some() {
+                return;
             }
+        }
+    }
+
+    /// Returns `None` for a duplicate. Some tools, such as GNU `timeout`, send SIGTERM twice at once.
+    fn on_terminate(&mut self) -> Option<SignalEvent> {
+        let Some(first) = self.terminated_at else {
+            self.terminated_at = Some(Instant::now());
+            return Some(SignalEvent::Terminate);
+        };
+        (first.elapsed() > ONE_SIGNAL).then_some(SignalEvent::Abort)
+    }
+
+    fn on_interrupt(&mut self) -> Option<SignalEvent> {
+        match std::mem::take(&mut self.expects_interrupt) || self.terminated_at.is_none() {
+            true => self.on_terminate(),
+            false => Some(SignalEvent::Abort),
         }
     }
 

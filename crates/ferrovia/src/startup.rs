@@ -169,6 +169,9 @@ async fn serve(
     let program = Executable::current();
     let mut taken_over = InheritedState::find();
     let is_first = taken_over.is_none();
+    if !is_first {
+        events.expect_forwarded();
+    }
     let is_new = taken_over.as_ref().is_none_or(|it| it.sockets.is_empty());
     let supervisor_channel = taken_over.as_mut().and_then(|it| it.supervisor_channel.0.take());
     let supervisor_channel = SupervisorChannel(supervisor_channel);
@@ -214,7 +217,7 @@ async fn serve(
             }
         };
         match event {
-            SignalEvent::Terminate => break,
+            SignalEvent::Terminate | SignalEvent::Abort => break,
             SignalEvent::Reload if is_trial => break,
             SignalEvent::Upgrade => {
                 let Some(program) = program.as_ref().filter(|_| !is_trial) else { continue };

@@ -160,13 +160,16 @@ async fn stand_for(
         successor.reap_others();
         tokio::select! {
             event = events.next() => {
-                if event == SignalEvent::Terminate {
+                if event.is_shutdown() {
                     // Refuse new connections instead of leaving them in the backlog.
                     kept.release();
                 }
                 successor.send(event);
             }
             _ = ended.recv() => {}
+            () = tokio::time::sleep(LOOK_PAUSE), if successor.is_aborted => {
+                successor.send(SignalEvent::Abort);
+            }
         }
     }
 }
@@ -221,17 +224,21 @@ pub(crate) fn forwarded() -> SigSet {
 pub(crate) struct ServingProcess {
     pub(crate) process: Pid,
     pub(crate) shall_end: bool,
+    /// Whether it must exit immediately. That signal is repeated, because the process may take the
+    /// first one for a duplicate.
+    is_aborted: bool,
     /// The last signal sent while the process may already have handed over, and when.
     doubtful: Option<(SignalEvent, Instant)>,
 }
 
 impl ServingProcess {
     pub(crate) fn new(process: Pid) -> Self {
-        Self { process, shall_end: false, doubtful: None }
+        Self { process, shall_end: false, is_aborted: false, doubtful: None }
     }
 
     pub(crate) fn send(&mut self, event: SignalEvent) {
-        self.shall_end |= event == SignalEvent::Terminate;
+        self.shall_end |= event.is_shutdown();
+        self.is_aborted |= event == SignalEvent::Abort;
         // The kernel accepts a signal for an exiting process, which never forwards it. Check for
         // children first, because they are reparented on exit.
         let may_be_lost = !children(self.process).is_empty()
@@ -248,8 +255,10 @@ impl ServingProcess {
     /// Waits for the service to exit. A second termination signal is still forwarded.
     pub(crate) async fn await_end(&mut self, events: &mut SignalListener) {
         while self.ended().is_none() {
-            if let Ok(event) = tokio::time::timeout(LOOK_PAUSE, events.next()).await {
-                self.send(event);
+            match tokio::time::timeout(LOOK_PAUSE, events.next()).await {
+                Ok(event) => self.send(event),
+                Err(_) if self.is_aborted => self.send(SignalEvent::Abort),
+                Err(_) => {}
             }
         }
     }
@@ -302,6 +311,7 @@ impl SignalEvent {
             Self::ReopenLog => Signal::USR1,
             Self::Upgrade => Signal::USR2,
             Self::Terminate => Signal::TERM,
+            Self::Abort => Signal::INT,
         }
     }
 }

@@ -188,10 +188,14 @@ impl DataPlane {
     }
 
     /// Records that another process now reads the HTTP/3 sockets. It forwards this process's
-    /// packets until [`Self::drain`] completes.
-    pub fn hand_on_http3(&self) {
+    /// packets until [`Self::drain`] completes. If it exits first, the returned function makes this
+    /// process read the sockets again.
+    pub fn hand_on_http3(&self) -> impl FnOnce() + use<> {
         let listeners = self.lock();
-        listeners.values().flat_map(|open| &open.http3).for_each(|group| group.sockets.hand_on());
+        let groups = || listeners.values().flat_map(|open| &open.http3).map(|it| &it.sockets);
+        groups().for_each(|group| group.hand_on());
+        let groups: Vec<_> = groups().map(Arc::downgrade).collect();
+        move || groups.into_iter().filter_map(|it| it.upgrade()).for_each(|it| it.reclaim())
     }
 
     /// Activates a snapshot and returns the previous one. In-flight requests finish on the snapshot

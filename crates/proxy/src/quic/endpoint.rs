@@ -129,7 +129,9 @@ pub(crate) async fn serve(job: SocketJob, worker: Rc<Worker>) -> io::Result<()> 
     let mut finished = pin!(group.finished());
     loop {
         let ShutdownState { is_handed_on, is_cut } = *fate.borrow_and_update();
-        if is_handed_on && endpoint.way_on.is_none() {
+        if !is_handed_on {
+            endpoint.way_on = None;
+        } else if endpoint.way_on.is_none() {
             endpoint.way_on = group.way_on(ids.socket);
         }
         if is_cut {

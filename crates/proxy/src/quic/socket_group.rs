@@ -158,6 +158,11 @@ impl SocketGroup {
         self.fate.send_modify(|fate| fate.is_handed_on = true);
     }
 
+    /// Records that the successor has exited, so that this group reads the sockets again.
+    pub(crate) fn reclaim(&self) {
+        self.fate.send_modify(|fate| fate.is_handed_on = false);
+    }
+
     /// Aborts all connections immediately.
     pub(super) fn cut(&self) {
         self.fate.send_modify(|fate| fate.is_cut = true);
