@@ -42,6 +42,8 @@ pub(crate) struct SignalListener {
     terminated_at: Option<Instant>,
     /// Whether the next SIGINT may be a Ctrl-C that the parent has already forwarded as SIGTERM.
     expects_interrupt: bool,
+    /// The number of SIGHUPs in the current burst, and when it ends.
+    hangups: Option<(usize, Instant)>,
     /// Whether closing the terminal shuts the process down.
     ends_with_terminal: bool,
 }
@@ -59,6 +61,7 @@ impl SignalListener {
             _file_size: signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?,
             terminated_at: None,
             expects_interrupt: false,
+            hangups: None,
             ends_with_terminal,
         })
     }
@@ -69,17 +72,23 @@ impl SignalListener {
         self.expects_interrupt = true;
     }
 
-    /// Waits for the next event. A burst of reloads yields one event.
+    /// Waits for the next event. A burst of reloads yields one event. Cancel safe.
     pub(crate) async fn next(&mut self) -> SignalEvent {
         loop {
+            let (signals, calm_at) = self.hangups.unwrap_or_else(|| (0, Instant::now()));
             let event = tokio::select! {
                 biased;
                 _ = self.terminate.recv() => self.on_terminate(),
                 _ = self.interrupt.recv() => self.on_interrupt(),
                 _ = self.user.recv() => Some(SignalEvent::ReopenLog),
                 _ = self.upgrade.recv() => Some(SignalEvent::Upgrade),
-                _ = self.hangup.recv() => {
-                    self.settle().await;
+                _ = self.hangup.recv(), if signals < SIGNALS_OF_A_BURST_MAX => {
+                    // Debounce: a tool that writes ten files may send ten signals.
+                    self.hangups = Some((signals + 1, Instant::now() + CALM));
+                    None
+                }
+                () = tokio::time::sleep_until(calm_at.into()), if signals > 0 => {
+                    self.hangups = None;
                     // The controlling terminal was closed.
                     match self.ends_with_terminal && !has_terminal() {
                         true => self.on_terminate(),
@@ -119,15 +128,6 @@ impl SignalListener {
         match std::mem::take(&mut self.expects_interrupt) || self.terminated_at.is_none() {
             true => self.on_terminate(),
             false => Some(SignalEvent::Abort),
-        }
-    }
-
-    /// Debounces reloads: a tool that writes ten files may send ten signals.
-    async fn settle(&mut self) {
-        for _ in 0..SIGNALS_OF_A_BURST_MAX {
-            if tokio::time::timeout(CALM, self.hangup.recv()).await.is_err() {
-                return;
-            }
         }
     }
 }
