@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result};
 
@@ -21,7 +22,9 @@ impl TempDir {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
 
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("ferrovia-{name}-{}-{number}", std::process::id());
+        // PIDs repeat, and the default data directory keeps configurations by their path.
+        let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() & 0xff_ffff;
+        let name = format!("ferrovia-{name}-{}-{number}-{time:x}", std::process::id());
         let path = parent.join(name);
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).with_context(|| path.display().to_string())?;
