@@ -1,5 +1,6 @@
 //! The control loop: receives provider updates and publishes snapshots.
 
+mod restore;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,8 @@ use std::time::{Duration, Instant, SystemTime};
 use config::Diagnostic;
 use config::static_config::{Providers, StaticConfiguration};
 use provider_api::{
-    MergedProviderConfig, Provider, ProviderSupervisor, guarded_future, now, sleep_until, words,
+    LastGoodSource, MergedProviderConfig, Provider, ProviderSupervisor, guarded_future, now,
+    sleep_until, words,
 };
 use routing::RoutingSnapshot;
 use storage::file_watch::WatchedFiles;
@@ -21,7 +23,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::diagnostic_log::DiagnosticLogger;
 use crate::dns_discovery::{DnsWatcher, ResolvedAddresses};
 use crate::dns_resolver::UpstreamResolver;
-use crate::evaluate::{EvaluatedConfig, FailClosedPolicy, evaluate_closing};
+use crate::evaluate::{
+    EvaluatedConfig, EvaluationHistory, FailClosedPolicy, RestoredObjects, evaluate_closing,
+};
 use crate::health::HealthCheckTasks;
 use crate::lint_task::LintTask;
 use crate::middleware_file_reload::FileReloader;
@@ -29,7 +33,9 @@ use crate::middleware_tasks::BackgroundTasks;
 use crate::provider_throttle::UpdateThrottle;
 use crate::requested_entry_points::{asked, with_entry_points};
 use crate::retry_backoff::RetryBackoff;
-use crate::{BuiltInServices, ControlPlaneState, ExportableEvaluation, ExportedProviderConfig};
+use crate::{
+    BuiltInServices, ControlPlaneState, ExportableEvaluation, ExportedProviderConfig, LastGoodStore,
+};
 
 /// Delivers snapshots to the data plane.
 pub trait SnapshotPublisher: Send + Sync {
@@ -48,6 +54,8 @@ pub struct ControlPlaneSettings {
     pub given: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
     /// Diagnostics unrelated to the configuration, such as unreachable nodes.
     pub notices: Option<watch::Receiver<Arc<[Diagnostic]>>>,
+    /// Persists the last known good configuration. Only the first settings are read for it.
+    pub last_good: Option<Arc<LastGoodStore>>,
 }
 
 /// A running control plane. Dropping it stops the loop.
@@ -110,6 +118,12 @@ async fn run(
     background.spawn(Arc::clone(&running.resolver).refresh());
     background.spawn(Arc::clone(&running.names).refresh());
     background.spawn(Arc::clone(&running.live).refresh());
+    let first = settings.borrow().clone();
+    let store = first.last_good.clone();
+    running.restore(first).await;
+    if let Some(store) = store.clone() {
+        background.spawn(store.follow(running.state.subscribe()));
+    }
     let (names, live) = (Arc::clone(&running.names), Arc::clone(&running.live));
     settings.mark_changed();
     loop {
@@ -123,7 +137,10 @@ async fn run(
                 let settings = settings.borrow_and_update().clone();
                 running.apply(settings);
             }
-            Ok(()) = resting.changed() => running.rest(),
+            Ok(()) = resting.changed() => {
+                running.rest();
+                store.iter().for_each(|store| store.close());
+            }
             () = news.notified() => running.take_news(),
             () = changed(&mut running.given) => running.take_given(),
             () = changed(&mut running.notices) => running.tell(),
@@ -138,6 +155,10 @@ async fn run(
             () = sleep_until(due) => {}
         }
         running.advance().await;
+    }
+    if let Some(store) = store {
+        let state = Arc::clone(&running.state.borrow());
+        store.flush(state).await;
     }
     ProviderSupervisor::end_all(running.providers).await;
 }
@@ -169,6 +190,9 @@ struct ControlLoop {
     /// published.
     replaced: Vec<Arc<MergedProviderConfig>>,
     evaluated: Option<Arc<EvaluatedConfig>>,
+    /// What an earlier process stored, until it is no longer needed.
+    restored_sources: Vec<LastGoodSource>,
+    restored_objects: Option<Arc<RestoredObjects>>,
     /// The diagnostics of the last evaluation.
     diagnostics: Vec<Diagnostic>,
     advice: LintTask,
@@ -212,6 +236,8 @@ impl ControlLoop {
             updates: BTreeMap::new(),
             replaced: Vec::new(),
             evaluated: None,
+            restored_sources: Vec::new(),
+            restored_objects: None,
             diagnostics: Vec::new(),
             advice: LintTask::default(),
             generation: 0,
@@ -244,8 +270,9 @@ impl ControlLoop {
     }
 
     fn apply(&mut self, settings: ControlPlaneSettings) {
-        let ControlPlaneSettings { static_configuration, built_in, providers, given, notices } =
-            settings;
+        let ControlPlaneSettings {
+            static_configuration, built_in, providers, given, notices, ..
+        } = settings;
         (self.given, self.notices) = (given, notices);
         self.throttle
             .set_interval(static_configuration.providers.providers_throttle_duration.as_std());
@@ -268,10 +295,11 @@ impl ControlLoop {
             }
             self.throttle.forget(&name);
             self.patience = Some(now() + TIMEOUT);
-            self.providers.push(match known {
+            let supervisor = match known {
                 Some(other) => other.replaced_by(provider),
-                None => ProviderSupervisor::start(provider, Arc::clone(&self.news)),
-            });
+                None => self.start_provider(provider),
+            };
+            self.providers.push(supervisor);
         }
         self.take_given();
         for name in before.keys() {
@@ -413,6 +441,7 @@ impl ControlLoop {
             keepers.set(&compiled.kept, &self.live);
         }
         self.evaluated = Some(Arc::clone(&evaluated));
+        self.prune_restored(&evaluated);
         self.replaced.clear();
         self.diagnostics.clone_from(&evaluated.diagnostics);
         self.reporter.report(&self.findings());
@@ -447,11 +476,12 @@ impl ControlLoop {
         let built_in = Arc::clone(&self.built_in);
         let (previous, closing) = (self.evaluated.clone(), Arc::clone(&self.fail_closed));
         let updates: Vec<Arc<MergedProviderConfig>> = self.updates.values().cloned().collect();
-        let settings = Arc::clone(settings);
+        let (settings, restored) = (Arc::clone(settings), self.restored_objects.clone());
         let evaluation = tokio::task::spawn_blocking(move || {
             let updates: Vec<&MergedProviderConfig> = updates.iter().map(Arc::as_ref).collect();
-            let (previous, known) = (previous.as_deref(), Some(&addresses));
-            evaluate_closing(&settings, &updates, &built_in, previous, known, generation, &closing)
+            let (previous, restored) = (previous.as_deref(), restored.as_deref());
+            let (history, known) = (EvaluationHistory { previous, restored }, Some(&addresses));
+            evaluate_closing(&settings, &updates, &built_in, history, known, generation, &closing)
         });
         evaluation.await.map(Arc::new).map_err(|error| match error.try_into_panic() {
             Ok(panic) => words(&*panic),

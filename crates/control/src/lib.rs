@@ -18,6 +18,7 @@ mod evaluate;
 mod grouped_findings;
 mod health;
 mod issuance_status;
+mod last_good_store;
 mod lint_task;
 mod middleware_file_reload;
 mod middleware_tasks;
@@ -37,6 +38,7 @@ pub use self::grouped_findings::condensed;
 pub use self::issuance_status::{
     IssuanceStatus, ManagedCertificateStatus, OnDemandCertificateManager, OnDemandCounts,
 };
+pub use self::last_good_store::LastGoodStore;
 pub use self::middleware_tasks::in_words;
 pub use self::object_locations::ObjectLocator;
 pub use self::remote_configuration::{

@@ -33,6 +33,7 @@ use serde_json::Value;
 pub use self::decoder::{read_providers, unknown_section};
 pub use self::downgrade::{DowngradedConfig, downgrade};
 pub use self::format::WireFormatVersion;
+pub(crate) use self::format::section;
 use crate::ControlPlaneState;
 use crate::aggregate::{DEFAULT, INTERNAL};
 use crate::evaluate::EvaluatedConfig;

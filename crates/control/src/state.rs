@@ -28,7 +28,7 @@ pub struct ControlPlaneState {
     pub generation: u64,
     /// When it was published.
     pub published: Option<SystemTime>,
-    /// Whether a last known good version is active, which a restart would lose.
+    /// Whether a last known good version is active.
     pub has_last_good: bool,
     /// Whether any source failed to load, in part or completely.
     pub lacks_parts: bool,

@@ -15,8 +15,8 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
-use control::ControlPlaneState;
+use anyhow::{Context, anyhow, bail, ensure};
+use control::{ControlPlaneState, LastGoodStore};
 use routing::compile::RuntimeStatus;
 use routing::provider_of;
 use rustix::net::{RecvFlags, SendFlags};
@@ -31,6 +31,7 @@ use crate::state_channel::StateChannel;
 use crate::supervisor::{
     LOOK_PAUSE, SUPERVISES, ServingProcess, SocketQueue, SupervisorChannel, forwarded,
 };
+use crate::upgrade_features;
 
 /// The executable path and arguments of this process.
 pub(crate) struct Executable {
@@ -49,7 +50,7 @@ impl Executable {
         let mut command = Command::new(&self.path);
         command.args(&self.arguments);
         // Keep LISTEN_FDNAMES: it identifies the sockets that came from systemd.
-        for name in ["LISTEN_FDS", "LISTEN_PID", TAKES_OVER, AWAITS, SUPERVISES] {
+        for name in ["LISTEN_FDS", "LISTEN_PID", TAKES_OVER, AWAITS, LAST_GOOD, SUPERVISES] {
             command.env_remove(name);
         }
         command
@@ -84,11 +85,13 @@ impl Executable {
     async fn start_next(
         &self,
         providers: &BTreeSet<&str>,
+        last_good: Option<PathBuf>,
         sockets: Vec<NamedSocket>,
         supervisor_channel: OwnedFd,
     ) -> anyhow::Result<Child> {
         let mut command = self.next();
         command.env(AWAITS, Vec::from_iter(providers.iter().copied()).join(","));
+        command.envs(last_good.map(|directory| (LAST_GOOD, directory)));
         let (child, stream) = self.start(command, sockets, supervisor_channel)?;
         let mut starting = ChildGuard(Some(child));
         tokio::task::spawn_blocking(move || serves(&stream)).await??;
@@ -126,6 +129,8 @@ pub(crate) struct InheritedState {
     pub(crate) supervisor_channel: SupervisorChannel,
     /// The providers whose routes the previous process serves. Empty after a crash.
     awaited: Vec<String>,
+    /// Where the previous process stored its last known good versions, if any is active.
+    last_good: Option<PathBuf>,
     /// `None` after a crash, or if the previous release hands over no state.
     state_channel: Option<StateChannel>,
 }
@@ -146,7 +151,8 @@ impl InheritedState {
         let awaited =
             awaited.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
         let supervisor_channel = SupervisorChannel(supervisor_channel);
-        Some(Self { sockets, supervisor_channel, awaited, state_channel })
+        let last_good = std::env::var_os(LAST_GOOD).map(PathBuf::from);
+        Some(Self { sockets, supervisor_channel, awaited, last_good, state_channel })
     }
 
     /// Waits until all providers that the previous process serves have loaded. On error, which
@@ -156,6 +162,17 @@ impl InheritedState {
         state: watch::Receiver<Arc<ControlPlaneState>>,
     ) -> anyhow::Result<()> {
         await_providers(&self.awaited, state, PROVIDERS_TIME).await
+    }
+
+    /// Fails unless this process has the last known good versions that the previous one serves.
+    pub(crate) fn check_last_good(&self, store: &LastGoodStore) -> anyhow::Result<()> {
+        match self.last_good.as_deref() {
+            Some(directory) if store.restored_from() != Some(directory) => bail!(
+                "the last known good version would be lost, because it was not restored from {}",
+                directory.display()
+            ),
+            _ => Ok(()),
+        }
     }
 
     /// Imports the previous process's runtime state. Must be the last slow step before accepting.
@@ -222,11 +239,12 @@ pub(crate) async fn hand_over(
         "binary upgrades are not supported on this system, because its service manager would \
          lose the process; restart the service instead"
     );
-    ensure!(
-        !server.state().has_last_good,
-        "the configuration has errors, and the new process would lose the last known good \
-         version; run `ferrovia check`"
-    );
+    let last_good = store_last_good(program, server).await.map_err(|reason| {
+        anyhow!(
+            "the configuration has errors, and the new process would lose the last known good \
+             version ({reason}); run `ferrovia check`"
+        )
+    })?;
     let (queue, channel) = match &supervisor_channel.0 {
         Some(channel) => (None, channel.try_clone()?),
         None => {
@@ -238,8 +256,24 @@ pub(crate) async fn hand_over(
     let (state, mut sockets) = (server.state(), server.sockets_for_next()?);
     // The task ends when the new process closes the channel.
     tokio::spawn(StateChannel::offer(&mut sockets)?.send(server.state_exporter()));
-    let child = program.start_next(&providers_of(&state.runtime), sockets, channel).await?;
+    let child =
+        program.start_next(&providers_of(&state.runtime), last_good, sockets, channel).await?;
     Ok(NewProcess { child, queue })
+}
+
+/// If a last known good version is active, stores it and returns its directory. The error says why
+/// the new process would not have it.
+async fn store_last_good(
+    program: &Executable,
+    server: &ProxyServer,
+) -> Result<Option<PathBuf>, String> {
+    if !server.state().has_last_good {
+        return Ok(None);
+    }
+    if !upgrade_features::reads_last_good(&program.path).await {
+        return Err("the new binary cannot read it".to_owned());
+    }
+    server.last_good().prepare_upgrade(server.state()).await.map(Some)
 }
 
 /// Drains in-flight requests while forwarding signals to the new process. Unless a supervisor
@@ -360,6 +394,9 @@ fn supervisor_command(
 const TAKES_OVER: &str = "FERROVIA_TAKES_OVER";
 /// The environment variable that lists the previous process's providers, separated by commas.
 const AWAITS: &str = "FERROVIA_AWAITS";
+/// The environment variable that names the directory from which the new process must restore the
+/// last known good configuration.
+const LAST_GOOD: &str = "FERROVIA_LAST_GOOD";
 /// The name of the supervisor channel in the socket list. No entry point can have it.
 const SUPERVISOR_SOCKET: &str = "";
 /// The time within which the new process must be serving.

@@ -41,6 +41,7 @@ mod state_channel;
 mod supervisor;
 mod systemd;
 mod timestamp;
+mod upgrade_features;
 mod version;
 
 use std::io::{IsTerminal, Write};
@@ -54,7 +55,7 @@ use crate::startup::StartupPlan;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(code) = supervisor::supervise() {
+    if let Some(code) = supervisor::supervise().or_else(upgrade_features::print_if_asked) {
         return code;
     }
     let args: Vec<String> =

@@ -115,6 +115,7 @@ impl ProxyServer {
         }
         if let Some(taken_over) = &mut taken_over {
             taken_over.await_routes(lasting.state.subscribe()).await?;
+            taken_over.check_last_good(&lasting.last_good)?;
             taken_over.import_state(lasting.state.subscribe()).await;
         }
         let held = inherit_sockets(&data_plane, &entry_points);
@@ -166,6 +167,10 @@ impl ProxyServer {
     /// Returns the active configuration and provider status.
     pub(crate) fn state(&self) -> Arc<ControlPlaneState> {
         Arc::clone(&self.lasting.state.borrow())
+    }
+
+    pub(crate) fn last_good(&self) -> Arc<control::LastGoodStore> {
+        Arc::clone(&self.lasting.last_good)
     }
 
     /// Returns a function that exports the runtime state as it is when called.
@@ -387,6 +392,7 @@ fn control_settings(
         providers,
         given: lasting.given.clone(),
         notices: Some(lasting.notices.subscribe()),
+        last_good: Some(Arc::clone(&lasting.last_good)),
     }
 }
 

@@ -115,7 +115,7 @@ impl SignalListener {
         }
     }
 
-    /// Returns `None` for a duplicate. Some tools, such as GNU `timeout`, send SIGTERM twice at once.
+    /// Returns `None` for a duplicate. GNU `timeout`, for example, sends SIGTERM twice at once.
     fn on_terminate(&mut self) -> Option<SignalEvent> {
         let Some(first) = self.terminated_at else {
             self.terminated_at = Some(Instant::now());

@@ -13,7 +13,8 @@ use cluster::{Cluster, NodeStatus};
 use config::Diagnostic;
 use config::static_config::StaticConfiguration;
 use control::{
-    BuiltInServices, ControlPlaneState, ExportedProviderConfig, ManagedCertificateStatus,
+    BuiltInServices, ControlPlaneState, ExportedProviderConfig, LastGoodStore,
+    ManagedCertificateStatus,
 };
 use editor::Editor;
 use exchange::{AcmeHttpChallenges, Exchange, InternalService, LocalFuture, Response, ready};
@@ -37,6 +38,8 @@ pub(crate) struct ProcessState {
     pub(crate) traffic: Arc<TrafficStats>,
     /// The control plane's state.
     pub(crate) state: watch::Sender<Arc<ControlPlaneState>>,
+    /// The last known good configuration in the data directory.
+    pub(crate) last_good: Arc<LastGoodStore>,
     /// Pending ACME HTTP-01 challenges.
     pub(crate) challenges: Arc<AcmeHttpChallenges>,
     /// On-demand TLS certificate lookup for handshakes.
@@ -71,6 +74,7 @@ impl ProcessState {
             journal: EventJournal::default(),
             traffic: TrafficStats::start(started),
             state: watch::Sender::default(),
+            last_good: Arc::default(),
             challenges: Arc::default(),
             on_demand: Arc::default(),
             remote_demand: None,

@@ -6,7 +6,7 @@ use config::Diagnostic;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::UnmergedProviderConfig;
+use crate::{LastGoodSource, UnmergedProviderConfig};
 
 /// A provider's handle for publishing configuration and receiving signals.
 #[derive(Clone, Debug)]
@@ -37,6 +37,11 @@ impl ProviderContext {
     pub(crate) fn for_next_run(&mut self) -> Self {
         self.orders.mark_unchanged();
         self.clone()
+    }
+
+    /// Takes the last known good versions that an earlier process stored.
+    pub fn take_restored(&self) -> Vec<LastGoodSource> {
+        std::mem::take(&mut self.reports.lock().restored)
     }
 
     /// Publishes a configuration that replaces the previous one, and clears any failure.
@@ -96,6 +101,8 @@ struct MailboxState {
     latest: Option<ProviderReport>,
     /// The time of the first delivery after the last failure.
     working_since: Option<Instant>,
+    /// Stored sources, until the provider takes them.
+    restored: Vec<LastGoodSource>,
 }
 
 #[derive(Debug, Default)]
@@ -106,8 +113,8 @@ pub(crate) struct ProviderReport {
 }
 
 impl ReportMailbox {
-    pub(crate) fn new(news: Arc<Notify>) -> Self {
-        Self { reported: Mutex::default(), news }
+    pub(crate) fn new(news: Arc<Notify>, restored: Vec<LastGoodSource>) -> Self {
+        Self { reported: Mutex::new(MailboxState { restored, ..MailboxState::default() }), news }
     }
 
     /// Takes the pending report.

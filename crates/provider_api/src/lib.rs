@@ -8,6 +8,7 @@
 mod catch_panic;
 mod context;
 mod file_error_hints;
+mod local_sources;
 mod merged_config;
 mod pausable_clock;
 mod provider;
@@ -19,6 +20,7 @@ mod supervisor;
 pub use self::catch_panic::{guarded, guarded_future, words};
 pub use self::context::{ProviderContext, ProviderSignal};
 pub use self::file_error_hints::add_fix_hint;
+pub use self::local_sources::{LastGoodSource, LocalSources};
 pub use self::merged_config::{MergedProviderConfig, ObjectLocations};
 pub use self::pausable_clock::{now, sleep_until};
 pub use self::provider::{

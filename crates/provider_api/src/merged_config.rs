@@ -6,6 +6,7 @@ use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use config::dynamic::{Configuration, HttpConfiguration, Named};
 use config::{Diagnostic, SourceLocation};
 
+use crate::LocalSources;
 use crate::provider::{DuplicateNamePolicy, EntryPointsByName};
 
 /// The complete configuration of one provider.
@@ -30,6 +31,8 @@ pub struct MergedProviderConfig {
     pub same_names: DuplicateNamePolicy,
     /// The entry points that the provider requests.
     pub entry_points: EntryPointsByName,
+    /// The sources, if they are local files.
+    pub local: Option<Arc<LocalSources>>,
 }
 
 impl MergedProviderConfig {
@@ -45,6 +48,7 @@ impl MergedProviderConfig {
             reuses_addresses: false,
             same_names: DuplicateNamePolicy::Conflict,
             entry_points: EntryPointsByName::new(),
+            local: None,
         }
     }
 

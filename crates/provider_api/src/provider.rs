@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -26,6 +27,12 @@ pub trait Provider: ProviderEq + Send + Sync {
     /// signals a stop. After an error or a panic, the provider is restarted with backoff and its
     /// last configuration stays active. It runs on its own thread and may block.
     fn run(&self, context: ProviderContext) -> ProviderFuture<'_>;
+
+    /// Returns the file or directory that holds all sources, if they are local files named by their
+    /// paths. Only such sources keep their last known good version across a restart.
+    fn local_root(&self) -> Option<&Path> {
+        None
+    }
 }
 
 /// Equality for provider trait objects. Implemented for every provider that is `PartialEq`.

@@ -13,7 +13,8 @@ use tokio::task::JoinHandle;
 use crate::context::{ControlRequests, ReportMailbox};
 use crate::sources::SourceSet;
 use crate::{
-    MergedProviderConfig, Provider, ProviderContext, ProviderSignal, ProviderStatusReport, guarded,
+    LastGoodSource, LocalSources, MergedProviderConfig, Provider, ProviderContext, ProviderSignal,
+    ProviderStatusReport, guarded,
 };
 
 /// A running provider and its state. Dropping it stops the provider.
@@ -31,12 +32,22 @@ impl ProviderSupervisor {
     /// Starts a provider. `news` is notified whenever it reports something. Must be called on a
     /// runtime.
     pub fn start(provider: Arc<dyn Provider>, news: Arc<Notify>) -> Self {
-        let reports = Arc::new(ReportMailbox::new(Arc::clone(&news)));
+        Self::start_restored(provider, news, Vec::new())
+    }
+
+    /// Like [`Self::start`], with the last known good versions of an earlier process.
+    pub fn start_restored(
+        provider: Arc<dyn Provider>,
+        news: Arc<Notify>,
+        restored: Vec<LastGoodSource>,
+    ) -> Self {
+        let sources = SourceSet::restored(&restored);
+        let reports = Arc::new(ReportMailbox::new(Arc::clone(&news), restored));
         let orders = watch::Sender::new(ControlRequests::default());
         let context = ProviderContext::new(Arc::clone(&reports), orders.subscribe());
         let task = tokio::spawn(supervise(Arc::clone(&provider), context, Arc::clone(&reports)));
         let state = ProviderStatusReport::starting(provider.name());
-        Self { provider, reports, news, orders, task, sources: SourceSet::default(), state }
+        Self { provider, reports, news, orders, task, sources, state }
     }
 
     /// Replaces the provider with one that has other settings. The old configuration stays active
@@ -85,7 +96,12 @@ impl ProviderSupervisor {
             guarded(|| self.sources.merge(name, delivery)).map_err(|panic| fault(&panic))
         });
         let (update, trouble) = match delivered {
-            Some(Ok(update)) => (Some(update), report.trouble),
+            Some(Ok(mut update)) => {
+                update.local = self.provider.local_root().map(|root| {
+                    Arc::new(LocalSources { root: root.into(), sources: self.sources.last_good() })
+                });
+                (Some(update), report.trouble)
+            }
             Some(Err(fault)) => (None, Some(fault)),
             None => (None, report.trouble),
         };

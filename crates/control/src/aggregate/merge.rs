@@ -15,7 +15,7 @@ use super::{
 };
 
 /// All objects under their qualified names, with their origins.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct MergedConfig {
     /// Routers as configured, before entry point models are applied.
     pub(crate) routers: Named<Arc<Router>>,
@@ -56,12 +56,7 @@ pub(crate) fn merge(
         merged.keep_rejected(update, previous);
     }
     merged.settle_defaults(defaults);
-    let default_entry_points = &frame.models.default_entry_points;
-    for router in merged.configuration.tcp.routers.values_mut() {
-        if router.entry_points.is_empty() {
-            router.entry_points.clone_from(default_entry_points);
-        }
-    }
+    merged.set_tcp_entry_points(frame);
     merged.apply_models(frame, previous.map(|previous| previous.merged));
     merged
 }
@@ -74,6 +69,22 @@ struct DefaultTlsProviders {
 }
 
 impl MergedConfig {
+    /// Qualifies the objects of one provider, without applying any defaults.
+    pub(crate) fn of_provider(provider: &str, configuration: &Configuration) -> Self {
+        let mut merged = Self::default();
+        merged.add(provider, configuration, &mut DefaultTlsProviders::default());
+        merged
+    }
+
+    /// Gives TCP routers without entry points the default ones.
+    pub(crate) fn set_tcp_entry_points(&mut self, frame: &StaticInputs<'_>) {
+        for router in self.configuration.tcp.routers.values_mut() {
+            if router.entry_points.is_empty() {
+                router.entry_points.clone_from(&frame.models.default_entry_points);
+            }
+        }
+    }
+
     /// Derives the routers to compile from the configured ones.
     pub(crate) fn apply_models(&mut self, frame: &StaticInputs<'_>, previous: Option<&Self>) {
         let models = &frame.models;

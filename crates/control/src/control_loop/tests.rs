@@ -202,6 +202,7 @@ fn settings(static_text: &str, scripts: &[&Script]) -> ControlPlaneSettings {
         built_in: built_in(),
         given: None,
         notices: None,
+        last_good: None,
         providers: scripts.iter().map(|script| Arc::clone(&script.provider)).collect(),
     }
 }

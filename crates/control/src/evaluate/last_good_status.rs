@@ -15,10 +15,8 @@ use super::last_good::is_mute;
 use super::references::references;
 use crate::aggregate::{MergedConfig, ObjectId};
 
-/// The hint on a finding whose object runs on its last known good version, which is held in memory
-/// only.
-pub(super) const LAST_GOOD_HINT: &str =
-    "the last known good version stays active until the next restart";
+/// The hint on a finding whose object runs on its last known good version.
+pub(super) const LAST_GOOD_HINT: &str = "the last known good version stays active";
 /// The final entry in the API's error list of such an object.
 pub(super) const NOTE: &str = "the last good version stays in service";
 /// The code of [`NOTE`], which is not a separate finding.

@@ -13,6 +13,7 @@ mod lint;
 mod reference_queries;
 mod references;
 mod source_locations;
+mod stored_objects;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ use routing::compile::{CompileInput, CompileOutput, RuntimeStatus, compile};
 pub(crate) use self::fail_closed::FailClosedPolicy;
 use self::findings::DiagnosticsBuilder;
 use self::last_good_status::LastGoodRollback;
+pub(crate) use self::stored_objects::{ObjectKey, ObjectsRecord, RestoredObjects};
 use crate::aggregate::{
     MergedConfig, ObjectId, PreviousConfig, StaticInputs, merge, set_addresses,
 };
@@ -51,7 +53,17 @@ pub struct EvaluatedConfig {
     /// good versions.
     merged: MergedConfig,
     broken: BTreeSet<ObjectId>,
+    /// The objects that run on their last known good version.
+    rolled_back: BTreeSet<ObjectId>,
     findings: DiagnosticsBuilder,
+}
+
+/// The origins of last known good versions.
+#[derive(Clone, Copy)]
+pub(crate) struct EvaluationHistory<'a> {
+    pub(crate) previous: Option<&'a EvaluatedConfig>,
+    /// The objects that an earlier process stored.
+    pub(crate) restored: Option<&'a RestoredObjects>,
 }
 
 /// Evaluates configurations from scratch, as at startup. Starts nothing, but blocks while it reads
@@ -80,7 +92,7 @@ pub(crate) fn evaluate_next(
         static_configuration,
         updates,
         built_in,
-        previous,
+        EvaluationHistory { previous, restored: None },
         addresses,
         generation,
         &none,
@@ -92,15 +104,18 @@ pub(crate) fn evaluate_closing(
     static_configuration: &StaticConfiguration,
     updates: &[&MergedProviderConfig],
     built_in: &BuiltInServices,
-    previous: Option<&EvaluatedConfig>,
+    EvaluationHistory { previous, restored }: EvaluationHistory<'_>,
     addresses: Option<&ResolvedAddresses>,
     generation: u64,
     fail_closed: &FailClosedPolicy,
 ) -> EvaluatedConfig {
     let frame = StaticInputs::new(static_configuration, built_in);
-    let not_good = previous.map(|previous| fail_closed.with_unsupported(&previous.broken));
-    let good = previous.zip(not_good.as_deref());
-    let good = good.map(|(previous, broken)| PreviousConfig { merged: &previous.merged, broken });
+    let extended = restored.and_then(|it| it.extend(previous, &frame, updates, addresses));
+    let known = extended.as_ref().map(|(merged, broken)| (merged, broken));
+    let known = known.or(previous.map(|previous| (&previous.merged, &previous.broken)));
+    let not_good = known.map(|(_, broken)| fail_closed.with_unsupported(broken));
+    let good = known.zip(not_good.as_deref());
+    let good = good.map(|((merged, _), broken)| PreviousConfig { merged, broken });
     let before = previous.map(|previous| &previous.compiled);
     let compile = |merged: &MergedConfig| {
         let fails_closed = |kind, name: &str| {
@@ -141,6 +156,7 @@ pub(crate) fn evaluate_closing(
         }
     }
     let has_last_good = !replaced.is_empty() || merged.keeps_last_good();
+    let rolled_back = replaced.keys().chain(&merged.kept).cloned().collect();
     let mut runtime = Arc::clone(&compiled.runtime);
     let shown = LastGoodRollback { as_written, replaced }.show(&mut runtime, &merged, updates);
     let findings = DiagnosticsBuilder::new(&frame, shown);
@@ -156,6 +172,7 @@ pub(crate) fn evaluate_closing(
         names,
         merged,
         broken,
+        rolled_back,
         findings,
     }
 }

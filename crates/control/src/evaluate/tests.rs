@@ -118,7 +118,7 @@ fn a_broken_rule_leaves_the_last_good_router_in_service() {
     let expected = &["r@file warning", "app@file enabled", "m@file enabled"];
     let error = "error: file.yml:5:13: router \"r@file\": error while parsing rule Paht(`/b`): \
                  parsing rule Paht(`/b`): unsupported function: Paht \
-                 (the last known good version stays active until the next restart)";
+                 (the last known good version stays active)";
     let evaluated = history.check(&broken, expected, &[error]);
     let info = &evaluated.runtime.routers["r@file"];
     assert_eq!(info.router.rule, "Paht(`/b`)", "shown as written");
@@ -141,7 +141,7 @@ fn an_unreadable_router_keeps_its_last_good_version() {
         &GOOD.replace("service: app", "servcie: app"),
         &["r@file warning", "app@file enabled", "m@file enabled"],
         &["error: file.yml:7:7: router \"r@file\": unknown key \"servcie\" \
-           (did you mean \"service\"?; the last known good version stays active until the next restart)"],
+           (did you mean \"service\"?; the last known good version stays active)"],
     );
     assert_eq!(history.served(), ["r@file"]);
     history.check("http: {}", &[], &[]);
@@ -170,7 +170,7 @@ fn a_router_whose_service_broke_gets_the_old_service_and_its_own_news() {
         &broken,
         &["r@file enabled", "app@file warning", "m@file enabled"],
         &["error: file.yml:9:42: service \"app@file\": error parsing server URL ftp://127.0.0.1:1: \
-           unsupported protocol scheme \"ftp\" (the last known good version stays active until the next restart)"],
+           unsupported protocol scheme \"ftp\" (the last known good version stays active)"],
     );
     assert_eq!(evaluated.runtime.services["app@file"].servers().len(), 1);
     assert_eq!(history.rule_in_force("r@file"), "Path(`/new`)");
@@ -184,7 +184,7 @@ fn a_dangling_reference_leaves_the_old_one_in_service() {
         &GOOD.replace("service: app", "service: other"),
         &["r@file warning", "app@file enabled", "m@file enabled"],
         &["error: file.yml:7:16: router \"r@file\": the service \"other@file\" does not exist \
-           (the last known good version stays active until the next restart)"],
+           (the last known good version stays active)"],
     );
     assert_eq!(history.served(), ["r@file"]);
 }
@@ -200,9 +200,9 @@ fn a_deleted_object_that_is_still_referred_to_goes_with_its_last_user() {
         &["r@file warning", "app@file enabled", "m@file warning", "n@file enabled"],
         &[
             "error: file.yml:6:21: router \"r@file\": middleware \"m@file\" does not exist \
-             (the last known good version stays active until the next restart)",
+             (the last known good version stays active)",
             "error: middleware \"m@file\": was deleted, but is still referred to (the last known \
-             good version stays active until the next restart)",
+             good version stays active)",
         ],
     );
     assert_eq!(history.served(), ["r@file"]);
@@ -225,7 +225,7 @@ fn a_broken_transport_keeps_its_last_good_version() {
         &["r@file enabled", "app@file warning", "m@file enabled"],
         &["error: file.yml:9:44: service \"app@file\": error building proxy for server URL \
            http://127.0.0.1:1: getting RoundTripper: servers transport not found t@file \
-           (the last known good version stays active until the next restart)"],
+           (the last known good version stays active)"],
     );
     assert_eq!(history.served(), ["r@file"]);
 }
@@ -313,9 +313,9 @@ fn copies_for_entry_points_are_found_where_the_router_is_written() {
         &["a-r@file warning", "r@file warning", "app@file enabled", "m@file enabled"],
         &[
             "error: file.yml:7:16: router \"a-r@file\": the service \"ap@file\" does not exist \
-             (did you mean \"app\"?; the last known good version stays active until the next restart)",
+             (did you mean \"app\"?; the last known good version stays active)",
             "error: file.yml:7:16: router \"r@file\": the service \"ap@file\" does not exist \
-             (did you mean \"app\"?; the last known good version stays active until the next restart)",
+             (did you mean \"app\"?; the last known good version stays active)",
         ],
     );
     assert_eq!(history.served(), ["a-r@file", "r@file"]);
@@ -354,7 +354,7 @@ fn a_chain_with_a_missing_member_keeps_its_last_good_version() {
         &good.replace("middlewares: [m]", "middlewares: [m, nothere]"),
         &["r@file enabled", "app@file enabled", "c@file warning", "m@file enabled"],
         &["error: file.yml:12:34: middleware \"c@file\": middleware \"nothere@file\" does not \
-           exist (the last known good version stays active until the next restart)"],
+           exist (the last known good version stays active)"],
     );
     let chain = evaluated.runtime.middlewares["c@file"].middleware.chain.clone();
     assert_eq!(chain.expect("a chain").middlewares, ["m", "nothere"], "as written");

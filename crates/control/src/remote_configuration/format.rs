@@ -18,7 +18,7 @@ impl WireFormatVersion {
 }
 
 /// Returns the JSON path from a configuration to the objects of a kind.
-pub(super) fn section(kind: ConfigObjectKind) -> [&'static str; 2] {
+pub(crate) fn section(kind: ConfigObjectKind) -> [&'static str; 2] {
     match kind {
         ConfigObjectKind::Router => ["http", "routers"],
         ConfigObjectKind::Service => ["http", "services"],

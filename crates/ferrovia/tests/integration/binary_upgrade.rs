@@ -1,5 +1,9 @@
 //! Binary upgrades under load, keeping the same PID.
 
+mod last_good;
+mod runtime_state;
+mod shutdown;
+
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -97,7 +101,7 @@ impl Site {
         );
         fs::write(directory.0.join("d.yml"), dynamic).expect("a file");
         let text = format!(
-            "entryPoints:\n  web: {{address: '{web}'}}\n  \
+            "dataDir: data\nentryPoints:\n  web: {{address: '{web}'}}\n  \
              udp: {{address: '{udp}/udp', udp: {{timeout: 30s}}}}\n\
              providers: {{file: {{filename: {}}}}}\n",
             directory.0.join("d.yml").display()
@@ -127,6 +131,25 @@ impl Site {
         proxy
     }
 
+    /// Replaces the first occurrence of a text in the static configuration.
+    fn configure(&self, old: &str, new: &str) {
+        let text = fs::read_to_string(self.directory.0.join("static.yml")).expect("a file");
+        assert!(text.contains(old), "{text}");
+        self.write("static.yml", &text.replacen(old, new, 1));
+    }
+
+    /// Replaces a file atomically.
+    fn write(&self, name: &str, text: &str) {
+        let new = self.directory.0.join("written");
+        fs::write(&new, text).expect("a file");
+        fs::rename(new, self.directory.0.join(name)).expect("a file");
+    }
+
+    fn status(&self, path: &str) -> Option<u16> {
+        let mut connection = RawClientConnection::plain(self.web).ok()?;
+        connection.get("localhost", path).ok().map(|answer| answer.status)
+    }
+
     fn get(&self, path: &str) -> Option<String> {
         let mut connection = RawClientConnection::plain(self.web).ok()?;
         connection.get("localhost", path).ok().map(|answer| answer.body)
@@ -137,6 +160,15 @@ impl Site {
 fn eventually(what: &str, proxy: &ProxyProcess, mut is_so: impl FnMut() -> bool) {
     let awaited = wait_for(what, TIMEOUT, || Ok(is_so().then_some(())));
     awaited.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.log()));
+}
+
+/// Upgrades, and waits until the old process has handed over.
+#[track_caller]
+fn upgrade(proxy: &ProxyProcess) {
+    let count = || proxy.log().matches(" serves now").count();
+    let before = count();
+    proxy.signal("USR2").expect("a signal");
+    eventually("another process", proxy, || count() > before);
 }
 
 #[test]
@@ -160,12 +192,12 @@ fn a_new_program_takes_over_without_a_lost_request() {
                 }
             });
         }
-        for upgrade in 1..=3 {
+        for number in 1..=3 {
             let before = answered.load(Ordering::Relaxed);
             eventually("requests", &proxy, || answered.load(Ordering::Relaxed) > before + 20);
             site.install(Path::new(env!("CARGO_BIN_EXE_ferrovia")));
             proxy.signal("USR2").expect("a signal");
-            eventually("another process", &proxy, || serving(&proxy) >= upgrade);
+            eventually("another process", &proxy, || serving(&proxy) >= number);
         }
         // What began under the first program ends there.
         site.may_end.store(true, Ordering::Relaxed);
@@ -187,10 +219,10 @@ fn updates_in_quick_succession_all_take_place() {
     }
     let site = Site::prepare();
     let proxy = site.start();
-    for upgrade in 1..=8 {
+    for number in 1..=8 {
         proxy.signal("USR2").expect("a signal");
         let serving = || proxy.log().matches(" serves now").count();
-        eventually("another process", &proxy, || serving() >= upgrade);
+        eventually("another process", &proxy, || serving() >= number);
     }
     proxy.stop().expect("it ends well");
     assert_eq!(site.get("/"), None, "nobody is left");
@@ -303,6 +335,8 @@ fn a_mistake_in_the_configuration_takes_no_route_away() {
         return;
     }
     let site = Site::prepare();
+    // Nothing can be stored below a file.
+    site.configure("dataDir: data", "dataDir: static.yml/data");
     let proxy = site.start();
     let file = site.directory.0.join("d.yml");
     let good = fs::read_to_string(&file).expect("the routes");

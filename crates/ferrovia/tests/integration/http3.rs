@@ -204,6 +204,29 @@ fn connections_outlive_changes_moves_and_updates() {
     assert!(shop.site.ended().success());
 }
 
+#[test]
+fn a_download_from_before_an_upgrade_finishes_after_sigterm() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let Some(mut shop) = Shop::start(", transport: {lifeCycle: {graceTimeOut: 1h}}") else {
+        return;
+    };
+    let large = json!({"path": "/large", "wait": false});
+    let steps =
+        json!([{"hold": true}, large, {"path": "/hello"}, {"pause": true}, {"hold": false}]);
+    let mut client = shop.begin(json!({"steps": steps}));
+    client.wait_for_pause();
+    shop.site.signal("USR2");
+    eventually("another process", || shop.site.log().contains("serves now"));
+    shop.site.signal("TERM");
+    eventually("its exit", || shop.site.log().contains("shutdown complete"));
+    client.go_on();
+    let said = client.end();
+    assert_eq!(said["answers"][1]["length"], 10 << 20, "{said}");
+    assert!(shop.site.ended().success());
+}
+
 /// A site whose entry point has HTTP/3.
 struct Shop {
     site: Site,

@@ -15,8 +15,9 @@ use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use config::dynamic::Configuration;
 
 use self::incremental_merge::MergeResult;
+use crate::LastGoodSource;
 use crate::merged_config::MergedProviderConfig;
-use crate::provider::{ConfigFragment, UnmergedProviderConfig};
+use crate::provider::{ConfigFragment, DuplicateNamePolicy, UnmergedProviderConfig};
 
 /// The state of a provider's sources, in order of precedence.
 #[derive(Default)]
@@ -38,6 +39,35 @@ struct SourceState {
 }
 
 impl SourceSet {
+    /// Creates a set with the last known good versions of an earlier process.
+    pub fn restored(sources: &[LastGoodSource]) -> Self {
+        let state = |source: &LastGoodSource| SourceState {
+            name: Arc::clone(&source.name),
+            good: Some(Arc::clone(&source.content)),
+            hidden: source.hidden.clone(),
+            problem: None,
+        };
+        Self { known: sources.iter().map(state).collect(), merged: None }
+    }
+
+    /// Returns the valid objects of the last known good versions. The first source wins a conflict.
+    pub fn configuration(&self) -> Configuration {
+        merge::merge(&self.known, DuplicateNamePolicy::Conflict).update.configuration
+    }
+
+    /// Returns the last known good version of each source that has one.
+    pub(crate) fn last_good(&self) -> Vec<LastGoodSource> {
+        let source = |state: &SourceState| {
+            Some(LastGoodSource {
+                name: Arc::clone(&state.name),
+                content: state.good.clone()?,
+                hidden: state.hidden.clone(),
+                is_stale: state.problem.is_some(),
+            })
+        };
+        self.known.iter().filter_map(source).collect()
+    }
+
     /// Applies a delivery, and merges the last known good versions of its sources.
     pub fn merge(
         &mut self,

@@ -44,6 +44,11 @@ impl ConfigFile {
         }
     }
 
+    /// Creates a file whose last known good content comes from an earlier process.
+    pub(super) fn restored(path: &Path, good: Arc<DecodedConfig>) -> Self {
+        Self { good: Some(good), ..Self::new(path) }
+    }
+
     pub(super) fn name(&self) -> Arc<str> {
         Arc::clone(&self.name)
     }
@@ -158,13 +163,15 @@ impl ConfigFile {
             return unusable("unsupported file extension, use toml, yaml, yml or json");
         };
         let rendered = self.render(text, logs_rendered)?;
-        let before = self.good.as_deref();
-        match rendered.map(Arc::from) {
-            None => decode_text(Arc::clone(text), &self.name, format, before),
+        let (text, name) = match rendered {
+            None => (Arc::clone(text), self.name()),
             // Line numbers in the rendered text differ from those in the file.
-            Some(rendered) => {
-                decode_text(rendered, &format!("{} (rendered)", self.name), format, before)
-            }
+            Some(rendered) => (rendered.into(), format!("{} (rendered)", self.name).into()),
+        };
+        match self.good.as_deref() {
+            // Usually so after a restart, which then decodes each file only once.
+            Some(good) if good.text() == Some(&text) && *good.file() == name => Ok(good.clone()),
+            before => decode_text(text, &name, format, before),
         }
     }
 

@@ -110,6 +110,11 @@ impl FileProvider {
 
     async fn serve(&self, mut context: ProviderContext) {
         let mut files = FileSet::new(self);
+        files.files.extend(context.take_restored().into_iter().map(|source| {
+            let path = PathBuf::from(&*source.name);
+            let file = ConfigFile::restored(&path, source.content);
+            (path, file)
+        }));
         let mut watch = None;
         let mut depth = RefreshMode::Everything;
         loop {
@@ -146,6 +151,13 @@ impl Provider for FileProvider {
             self.serve(context).await;
             Ok(())
         })
+    }
+
+    fn local_root(&self) -> Option<&Path> {
+        match self.root.paths() {
+            [path] => Some(path),
+            _ => None,
+        }
     }
 }
 

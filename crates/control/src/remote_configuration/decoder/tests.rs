@@ -5,7 +5,7 @@ use routing::compile::ObjectStatus;
 use serde_json::json;
 
 use super::*;
-use crate::evaluate::{EvaluatedConfig, FailClosedPolicy, evaluate_closing};
+use crate::evaluate::{EvaluatedConfig, EvaluationHistory, FailClosedPolicy, evaluate_closing};
 use crate::remote_configuration::legacy_fields::{TYPES, remove_unknown};
 use crate::remote_configuration::{downgrade, write_providers};
 use crate::testing::{built_in, static_configuration};
@@ -62,7 +62,16 @@ fn evaluate(all: &[ExportedProviderConfig], before: Option<&EvaluatedConfig>) ->
     let updates: Vec<MergedProviderConfig> =
         all.iter().map(ExportedProviderConfig::update).collect();
     let updates: Vec<&MergedProviderConfig> = updates.iter().collect();
-    evaluate_closing(&settings, &updates, &built_in(), before, None, 1, &FailClosedPolicy::new(all))
+    let history = EvaluationHistory { previous: before, restored: None };
+    evaluate_closing(
+        &settings,
+        &updates,
+        &built_in(),
+        history,
+        None,
+        1,
+        &FailClosedPolicy::new(all),
+    )
 }
 
 fn serve(configuration: Value, before: Option<&EvaluatedConfig>) -> EvaluatedConfig {

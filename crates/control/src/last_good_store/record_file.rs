@@ -1,0 +1,76 @@
+//! Private, checksummed files that are replaced atomically.
+//!
+//! A file is a line `<format> <checksum>`, followed by JSON. Unlike an object of `storage`, it has
+//! no size limit, because a configuration file has none.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use twox_hash::XxHash64;
+
+pub(super) fn encode(record: &impl Serialize) -> io::Result<Vec<u8>> {
+    let json = serde_json::to_vec(record)?;
+    Ok([header(&json).as_bytes(), &json].concat())
+}
+
+/// Reads a record. Fails if it is corrupt or has another format.
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
+    let bytes = fs::read(path)?;
+    let start = bytes.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+    let (line, json) = bytes.split_at(start);
+    let record = (line == header(json).as_bytes()).then(|| serde_json::from_slice(json).ok());
+    record.flatten().ok_or_else(|| io::Error::other("corrupt, or written by a later release"))
+}
+
+/// Replaces a file, unless it has this content already. The caller holds the directory's lock.
+/// After a failure the file is gone: an outdated version may lack an access restriction.
+pub(super) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    if fs::read(path).is_ok_and(|stored| stored == bytes) {
+        return Ok(());
+    }
+    let new = path.with_extension("new");
+    let written = open_private(&new).and_then(|mut file| {
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&new, path)
+    });
+    if written.is_err() {
+        let _ = (fs::remove_file(&new), fs::remove_file(path));
+    }
+    written
+}
+
+/// Creates or truncates a file that only its owner can read.
+pub(super) fn open_private(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
+}
+
+/// Creates a directory and its parents, which only their owner can enter.
+pub(super) fn create_private_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Returns `true` if a path is known not to exist.
+pub(super) fn is_deleted(path: &Path) -> bool {
+    path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+}
+
+/// Returns `true` if the error means that this process may not write there.
+pub(super) fn is_read_only(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
+}
+
+/// Returns a hash for file names and checksums.
+pub(super) fn hash(bytes: &[u8]) -> String {
+    format!("{:016x}", XxHash64::oneshot(0, bytes))
+}
+
+fn header(json: &[u8]) -> String {
+    format!("{FORMAT} {}\n", hash(json))
+}
+
+const FORMAT: u32 = 1;

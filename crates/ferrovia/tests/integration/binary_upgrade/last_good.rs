@@ -1,0 +1,210 @@
+//! The last known good configuration across crashes, restarts and upgrades.
+
+use std::os::unix::fs::PermissionsExt;
+
+use super::*;
+
+/// A file that allows only a foreign address on `/x`.
+const GUARDED: &str = "http:
+  routers:
+    x: {rule: 'Path(`/x`)', service: s, middlewares: [guard], priority: 99}
+  middlewares:
+    guard: {ipAllowList: {sourceRange: [192.0.2.1]}}
+";
+
+/// A site with the directory `routes`, whose `x.yml` has this text.
+fn prepare(text: &str) -> Site {
+    let site = Site::prepare();
+    let root = &site.directory.0;
+    fs::create_dir(root.join("routes")).expect("a directory");
+    fs::rename(root.join("d.yml"), root.join("routes/d.yml")).expect("a file");
+    site.configure(&format!("filename: {}", root.join("d.yml").display()), "directory: routes");
+    site.configure("dataDir:", "api: {}\ndataDir:");
+    let api = "http: {routers: {api: {rule: 'PathPrefix(`/api`)', service: api@internal}}}";
+    site.write("routes/api.yml", api);
+    site.write("routes/x.yml", text);
+    site
+}
+
+fn records(site: &Site) -> Vec<PathBuf> {
+    let list =
+        |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+    list(site.directory.0.join("data/last-good")).flat_map(list).collect()
+}
+
+/// Returns `true` if a complete record contains this text.
+fn has_stored(site: &Site, text: &str) -> bool {
+    let mut complete = records(site).into_iter().filter(|path| path.extension().is_none());
+    complete.any(|path| fs::read_to_string(path).is_ok_and(|it| it.contains(text)))
+}
+
+/// Returns the findings about `x.yml`, without lint warnings, which come later.
+fn findings(site: &Site) -> Vec<serde_json::Value> {
+    let text = site.get("/api/diagnostics").unwrap_or_default();
+    let all: Vec<serde_json::Value> = serde_json::from_str(&text).unwrap_or_default();
+    all.into_iter().filter(|it| it["severity"] == "error" || it["code"] == "empty-file").collect()
+}
+
+/// Breaks the file while the proxy runs, restarts it twice, and upgrades it.
+fn check_survives(broken: &str) {
+    let site = prepare(GUARDED);
+    let proxy = site.start();
+    site.write("routes/x.yml", broken);
+    eventually("a finding", &proxy, || !findings(&site).is_empty());
+    let before = (site.status("/x"), findings(&site));
+    assert_eq!(before.0, Some(403), "{broken}");
+    proxy.stop().expect("it ends well");
+    site.start().stop().expect("it ends well");
+    let proxy = site.start();
+    assert_eq!((site.status("/x"), findings(&site)), before, "{broken}");
+    if system::ADOPTS_CHILDREN {
+        upgrade(&proxy);
+        assert_eq!((site.status("/x"), findings(&site)), before, "{broken}");
+    }
+}
+
+#[test]
+fn an_unusable_file_survives() {
+    check_survives("http: [");
+    check_survives("");
+    check_survives("{{ end }}");
+}
+
+#[test]
+fn an_invalid_object_survives() {
+    check_survives(&GUARDED.replace("sourceRange", "sourceRang"));
+    check_survives(&GUARDED.replace("192.0.2.1", "no-address"));
+    check_survives(&GUARDED.replace("Path(", "Pat("));
+}
+
+#[test]
+fn an_invalid_section_survives() {
+    check_survives(&GUARDED.replace("routers:", "router:"));
+}
+
+#[test]
+fn a_referenced_object_that_was_renamed_survives() {
+    check_survives(&GUARDED.replace("guard:", "other:"));
+}
+
+#[test]
+fn the_latest_good_version_survives_a_crash() {
+    for broken in ["http: [", &GUARDED.replace("Path(", "Pat(")] {
+        let site = prepare(&GUARDED.replace("/x", "/first"));
+        let proxy = site.start();
+        site.write("routes/x.yml", &GUARDED.replace("/x", "{{ `/second` }}"));
+        eventually("a stored version", &proxy, || has_stored(&site, "`/second`"));
+        drop(proxy);
+        site.write("routes/x.yml", broken);
+        let _proxy = site.start();
+        assert_eq!((site.status("/first"), site.status("/second")), (Some(200), Some(403)));
+    }
+}
+
+#[test]
+fn a_deleted_file_does_not_come_back() {
+    let site = prepare(GUARDED);
+    site.start().stop().expect("it ends well");
+    fs::remove_file(site.directory.0.join("routes/x.yml")).expect("a file");
+    site.start().stop().expect("it ends well");
+    assert!(!has_stored(&site, "guard"));
+    site.write("routes/x.yml", "http: [");
+    let _proxy = site.start();
+    assert_eq!(site.status("/x"), Some(200));
+}
+
+#[test]
+fn a_deleted_object_does_not_come_back() {
+    let site = prepare(GUARDED);
+    site.start().stop().expect("it ends well");
+    site.write("routes/x.yml", GUARDED.split("  middlewares:").next().expect("the routers"));
+    let _proxy = site.start();
+    assert_eq!(site.status("/api/http/middlewares/guard@file"), Some(404));
+}
+
+#[test]
+fn another_directory_has_its_own_versions() {
+    let site = prepare(GUARDED);
+    site.start().stop().expect("it ends well");
+    let root = &site.directory.0;
+    fs::create_dir(root.join("other")).expect("a directory");
+    fs::copy(root.join("routes/d.yml"), root.join("other/d.yml")).expect("a file");
+    site.write("other/x.yml", "http: [");
+    site.configure("directory: routes", "directory: other");
+    let _proxy = site.start();
+    assert_eq!(site.status("/x"), Some(200));
+    assert!(has_stored(&site, "guard"));
+}
+
+#[test]
+fn records_are_private_and_written_only_after_a_change() {
+    let site = prepare(GUARDED);
+    site.start().stop().expect("it ends well");
+    let stamps = || {
+        let mut paths = records(&site);
+        paths.retain(|path| !path.ends_with("lock"));
+        paths.sort();
+        let stamp = |path: &PathBuf| {
+            let metadata = fs::metadata(path).expect("a record");
+            assert_eq!(metadata.permissions().mode() & 0o777, 0o600);
+            metadata.modified().expect("a time")
+        };
+        paths.iter().map(stamp).collect::<Vec<_>>()
+    };
+    let before = stamps();
+    site.write("routes/x.yml", &GUARDED.replace("/x", "/y"));
+    site.start().stop().expect("it ends well");
+    assert_eq!(before.iter().zip(stamps()).filter(|(old, new)| *old != new).count(), 1);
+}
+
+#[test]
+fn a_corrupt_record_is_ignored() {
+    let site = prepare(GUARDED);
+    site.start().stop().expect("it ends well");
+    for path in records(&site) {
+        let text = fs::read_to_string(&path).expect("a record");
+        fs::write(path, text.replace("`/x`", "`/y`")).expect("a record");
+    }
+    site.write("routes/x.yml", "http: [");
+    let proxy = site.start();
+    assert_eq!(site.status("/y"), Some(200));
+    assert!(proxy.log().contains("ignoring the last known good version"), "{}", proxy.log());
+}
+
+#[test]
+fn an_upgrade_that_would_lose_it_fails() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let site = prepare(GUARDED);
+    let proxy = site.start();
+    site.write("routes/x.yml", "http: [");
+    eventually("a finding", &proxy, || !findings(&site).is_empty());
+    site.configure("dataDir: data", "dataDir: elsewhere");
+    proxy.signal("USR2").expect("a signal");
+    eventually("a refusal", &proxy, || proxy.log().contains("this process keeps serving"));
+    assert!(proxy.log().contains("it was not restored from"), "{}", proxy.log());
+    site.install(Path::new("/bin/true"));
+    proxy.signal("USR2").expect("a signal");
+    eventually("a refusal", &proxy, || proxy.log().contains("the new binary cannot read it"));
+    assert_eq!(site.status("/x"), Some(403));
+}
+
+#[test]
+fn an_object_waits_for_its_dependency_from_a_late_provider() {
+    let good = GUARDED.replace("service: s", "service: far@http");
+    let site = prepare(&good);
+    let is_away = Arc::new(AtomicBool::new(false));
+    let address = far_away(Arc::clone(&is_away), Arc::default());
+    let http = format!("providers: {{http: {{endpoint: 'http://{address}/page'}}, ");
+    site.configure("providers: {", &http);
+    let proxy = site.start();
+    eventually("a route", &proxy, || site.get("/far").as_deref() == Some("far"));
+    proxy.stop().expect("it ends well");
+    is_away.store(true, Ordering::Relaxed);
+    site.write("routes/x.yml", &good.replace("Path(", "Pat(").replace("192.0.2.1", "no-address"));
+    let proxy = site.start();
+    is_away.store(false, Ordering::Relaxed);
+    eventually("a route", &proxy, || site.get("/far").as_deref() == Some("far"));
+    assert_eq!(site.status("/x"), Some(403), "{}", proxy.log());
+}

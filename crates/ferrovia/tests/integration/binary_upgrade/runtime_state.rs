@@ -1,0 +1,160 @@
+//! The runtime state that an upgrade hands over.
+
+use super::*;
+
+/// An upstream that answers with its name, or with 503 while it is sick.
+struct Upstream {
+    address: SocketAddr,
+    is_sick: Arc<AtomicBool>,
+}
+
+impl Upstream {
+    fn start(name: &'static str) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("a bound socket");
+        let is_sick = Arc::new(AtomicBool::new(false));
+        let shared = Arc::clone(&is_sick);
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let (mut head, mut byte) = (Vec::new(), [0]);
+                while !head.ends_with(b"\r\n\r\n") && stream.read(&mut byte).unwrap_or(0) == 1 {
+                    head.push(byte[0]);
+                }
+                let status = if shared.load(Ordering::Relaxed) { 503 } else { 200 };
+                let fields = format!("Content-Length: {}\r\nConnection: close", name.len());
+                let _ = write!(stream, "HTTP/1.1 {status} X\r\n{fields}\r\n\r\n{name}");
+            }
+        });
+        Self { address, is_sick }
+    }
+
+    fn sick(name: &'static str) -> Self {
+        let upstream = Self::start(name);
+        upstream.is_sick.store(true, Ordering::Relaxed);
+        upstream
+    }
+
+    fn server(&self, weight: u32) -> String {
+        format!("{{url: 'http://{}', weight: {weight}}}", self.address)
+    }
+}
+
+/// Serves `/` from an upstream that is up, and `/x` through this middleware and load balancer.
+fn write_routes(site: &Site, middleware: &str, balancer: &str) {
+    let ok = Upstream::start("ok").server(1);
+    let text = format!(
+        "http:
+  routers:
+    r: {{rule: 'Path(`/`)', service: ok}}
+    x: {{rule: 'Path(`/x`)', service: x, middlewares: [m]}}
+  middlewares:
+    m: {middleware}
+  services:
+    ok: {{loadBalancer: {{servers: [{ok}]}}}}
+    x: {{loadBalancer: {{{balancer}}}}}
+"
+    );
+    site.write("d.yml", &text);
+}
+
+const NO_EFFECT: &str = "{headers: {customRequestHeaders: {X-A: b}}}";
+
+/// Upgrades, and waits until the old process cannot answer any more.
+fn replace(proxy: &ProxyProcess) {
+    let old = serving(proxy.id());
+    upgrade(proxy);
+    let is_gone = || is_keeper(old) || !Path::new(&format!("/proc/{old}")).exists();
+    eventually("the old process to exit", proxy, is_gone);
+}
+
+fn only_reaches(site: &Site, name: &str) -> bool {
+    (0..6).all(|_| site.get("/x").as_deref() == Some(name))
+}
+
+#[test]
+fn a_server_stays_down_until_its_check_passes() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let (site, a, b) = (Site::prepare(), Upstream::start("a"), Upstream::sick("b"));
+    let servers = format!("servers: [{}, {}]", a.server(1), b.server(1));
+    let check = |interval| {
+        format!(
+            "{servers}, healthCheck: {{path: /, interval: {interval}, unhealthyInterval: 50ms}}"
+        )
+    };
+    write_routes(&site, NO_EFFECT, &check("50ms"));
+    site.configure("file: {", "file: {watch: false, ");
+    let proxy = site.start();
+    eventually("an outage", &proxy, || proxy.log().contains("server is down"));
+    // The new process would not find the outage by itself.
+    write_routes(&site, NO_EFFECT, &check("1h"));
+    replace(&proxy);
+    assert!(only_reaches(&site, "a"), "{}", proxy.log());
+    b.is_sick.store(false, Ordering::Relaxed);
+    eventually("a recovery", &proxy, || site.get("/x").as_deref() == Some("b"));
+}
+
+#[test]
+fn a_server_whose_check_was_removed_is_up() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let (site, a) = (Site::prepare(), Upstream::sick("a"));
+    let servers = format!("servers: [{}]", a.server(1));
+    write_routes(&site, NO_EFFECT, &format!("{servers}, healthCheck: {{path: /, interval: 50ms}}"));
+    site.configure("file: {", "file: {watch: false, ");
+    let proxy = site.start();
+    eventually("an outage", &proxy, || proxy.log().contains("server is down"));
+    write_routes(&site, NO_EFFECT, &servers);
+    replace(&proxy);
+    assert!(only_reaches(&site, "a"), "{}", proxy.log());
+}
+
+#[test]
+fn passive_failures_add_up_across_upgrades() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let (site, a) = (Site::prepare(), Upstream::sick("a"));
+    let check = "passiveHealthCheck: {failureWindow: 1h, maxFailedAttempts: 2}";
+    write_routes(&site, NO_EFFECT, &format!("servers: [{}], {check}", a.server(1)));
+    let proxy = site.start();
+    for reaches in [true, true, false] {
+        assert_eq!(site.get("/x").as_deref() == Some("a"), reaches, "{}", proxy.log());
+        replace(&proxy);
+    }
+}
+
+#[test]
+fn a_client_keeps_its_server_and_its_bucket() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let (site, a, b) = (Site::prepare(), Upstream::start("a"), Upstream::start("b"));
+    let limit = "{rateLimit: {average: 1, period: 1h, burst: 7}}";
+    write_routes(&site, limit, &format!("servers: [{}], sticky: {{source: {{}}}}", b.server(1)));
+    site.configure("file: {", "file: {watch: false, ");
+    let proxy = site.start();
+    assert_eq!(site.get("/x").as_deref(), Some("b"));
+    let servers = format!("servers: [{}, {}]", a.server(1000), b.server(1));
+    write_routes(&site, limit, &format!("{servers}, sticky: {{source: {{}}}}"));
+    replace(&proxy);
+    assert!(only_reaches(&site, "b"), "{}", proxy.log());
+    assert_eq!(site.status("/x"), Some(429));
+}
+
+#[test]
+fn a_circuit_stays_open() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let (site, a) = (Site::prepare(), Upstream::sick("a"));
+    let breaker = "{circuitBreaker: {expression: 'ResponseCodeRatio(500, 600, 0, 600) > 0.5', \
+                   fallbackDuration: 1h, responseCode: 418}}";
+    write_routes(&site, breaker, &format!("servers: [{}]", a.server(1)));
+    let proxy = site.start();
+    eventually("an open circuit", &proxy, || site.status("/x") == Some(418));
+    replace(&proxy);
+    assert_eq!(site.status("/x"), Some(418), "{}", proxy.log());
+}

@@ -1,0 +1,128 @@
+//! Shutdown while replaced processes still have requests.
+
+use super::*;
+
+/// Starts a request whose response stays incomplete until the site lets it end.
+fn begin_request(site: &Site) -> TcpStream {
+    let mut stream = TcpStream::connect(site.web).expect("a connection");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    stream.write_all(b"GET /slow HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").expect("sent");
+    let (mut received, mut byte) = (Vec::new(), [0]);
+    while !received.ends_with(b"\r\n\r\na") {
+        stream.read_exact(&mut byte).expect("the start of the response");
+        received.push(byte[0]);
+    }
+    stream
+}
+
+fn rest_of(mut stream: TcpStream) -> String {
+    let mut rest = String::new();
+    let _ = stream.read_to_string(&mut rest);
+    rest
+}
+
+/// Returns a process with two replaced generations, and a request in each.
+fn start_generations(site: &Site, grace: &str) -> (ProxyProcess, [TcpStream; 2]) {
+    let settings = format!("transport: {{lifeCycle: {{graceTimeOut: {grace}}}}}, ");
+    for entry_point in ["web: {", "udp: {"] {
+        site.configure(entry_point, &format!("{entry_point}{settings}"));
+    }
+    let proxy = site.start();
+    let requests = [(), ()].map(|()| {
+        let request = begin_request(site);
+        upgrade(&proxy);
+        request
+    });
+    (proxy, requests)
+}
+
+fn check_requests_finish(stop: impl FnOnce(&ProxyProcess)) {
+    let site = Site::prepare();
+    let (mut proxy, requests) = start_generations(&site, "1h");
+    let last = serving(proxy.id());
+    stop(&proxy);
+    eventually("the last process is reaped", &proxy, || {
+        !Path::new(&format!("/proc/{last}")).exists()
+    });
+    assert!(proxy.log().contains("shutdown complete"), "{}", proxy.log());
+    eventually("closed ports", &proxy, || TcpStream::connect(site.web).is_err());
+    proxy.check_running().expect("the first process waits");
+    site.may_end.store(true, Ordering::Relaxed);
+    assert_eq!(requests.map(rest_of), ["bc", "bc"], "{}", proxy.log());
+    assert!(proxy.wait(TIMEOUT).expect("it ends").success(), "{}", proxy.log());
+}
+
+#[test]
+fn requests_of_all_generations_finish_after_sigterm() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    check_requests_finish(|proxy| proxy.signal("TERM").expect("a signal"));
+}
+
+#[test]
+fn ctrl_c_counts_once_although_every_generation_gets_it() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    check_requests_finish(|proxy| {
+        let last = i32::try_from(serving(proxy.id())).ok().and_then(Pid::from_raw);
+        kill_process(last.expect("a PID"), Signal::INT).expect("a signal");
+        proxy.signal("INT").expect("a signal");
+    });
+}
+
+#[test]
+fn no_generation_outlives_the_grace_period() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let site = Site::prepare();
+    let (mut proxy, requests) = start_generations(&site, "1s");
+    proxy.signal("TERM").expect("a signal");
+    assert!(proxy.wait(TIMEOUT / 4).expect("it ends").success(), "{}", proxy.log());
+    assert_eq!(requests.map(rest_of), ["", ""]);
+}
+
+#[test]
+fn a_second_signal_stops_all_generations() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let site = Site::prepare();
+    let (mut proxy, requests) = start_generations(&site, "1h");
+    let newest = begin_request(&site);
+    proxy.signal("TERM").expect("a signal");
+    eventually("a shutdown", &proxy, || proxy.log().contains("shutting down"));
+    proxy.signal("INT").expect("a signal");
+    assert!(proxy.wait(TIMEOUT / 4).expect("it ends").success(), "{}", proxy.log());
+    assert_eq!(requests.map(rest_of), ["", ""]);
+    assert_eq!(rest_of(newest), "");
+}
+
+#[test]
+fn a_draining_process_forwards_sighup() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let site = Site::prepare();
+    let (proxy, _requests) = start_generations(&site, "1h");
+    proxy.signal("HUP").expect("a signal");
+    eventually("a reload", &proxy, || proxy.log().contains("configuration reloaded"));
+}
+
+#[test]
+fn a_crash_behind_a_draining_process_is_recovered() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let site = Site::prepare();
+    let proxy = site.start();
+    upgrade(&proxy);
+    eventually("a supervisor", &proxy, || is_keeper(proxy.id()));
+    let _request = begin_request(&site);
+    upgrade(&proxy);
+    kill(serving(proxy.id()));
+    eventually("a restart", &proxy, || proxy.log().contains(" has crashed, process "));
+    assert_eq!(site.get("/").as_deref(), Some("ok"), "{}", proxy.log());
+}
