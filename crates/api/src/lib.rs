@@ -28,7 +28,7 @@ mod views;
 pub use self::background_tasks::keep_records;
 pub use self::dashboard::DashboardService;
 pub use self::events::EventJournal;
-pub use self::ping::{PingService, ShutdownState};
+pub use self::ping::{PingCondition, PingService, ShutdownState};
 pub use self::prometheus::{MetricsCollector, PrometheusService};
 pub use self::rest_provider::{RestConfigSender, RestService};
 pub use self::service::{ApiService, ExplainHandler, NodeLister};

@@ -35,6 +35,36 @@ impl ShutdownState {
     }
 }
 
+/// The condition that `/ping?condition=<name>` checks. The response is 200 if it holds and 503 if
+/// not, whatever the terminating status is. The names are those of Kubernetes endpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PingCondition {
+    /// The node is serving, and is neither drained nor shutting down.
+    Ready,
+    /// The node serves its routes, even if it is drained or shutting down.
+    Serving,
+}
+
+impl PingCondition {
+    /// Returns the condition with this name.
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Ready, Self::Serving].into_iter().find(|condition| condition.name() == name)
+    }
+
+    /// Returns the name in queries and on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::Serving => "serving",
+        }
+    }
+
+    // Traefik: ignores the query.
+    fn from_query(query: &str) -> Option<Self> {
+        Self::parse(query.split('&').find_map(|pair| pair.strip_prefix("condition="))?)
+    }
+}
+
 /// Responds with `200 OK`, or with the terminating status once shutdown has begun.
 #[derive(Clone, Debug)]
 pub struct PingService {
@@ -62,12 +92,14 @@ impl PingService {
         Self { state: Some(state), ..self }
     }
 
-    fn answer(&self) -> Response {
+    fn answer(&self, query: Option<&str>) -> Response {
         let is_drained = self.terminating.is_drained.load(Ordering::Relaxed);
-        Response::status_only(match self.terminating.has_begun() || is_drained {
-            true => self.terminating_status,
-            false if self.is_waiting() => StatusCode::SERVICE_UNAVAILABLE,
-            false => StatusCode::OK,
+        let is_out_of_service = self.terminating.has_begun() || is_drained;
+        Response::status_only(match query.and_then(PingCondition::from_query) {
+            None if is_out_of_service => self.terminating_status,
+            Some(PingCondition::Ready) if is_out_of_service => StatusCode::SERVICE_UNAVAILABLE,
+            _ if self.is_waiting() => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::OK,
         })
     }
 
@@ -103,8 +135,8 @@ fn is_waiting(state: &ControlPlaneState) -> bool {
 const KUBERNETES: &str = "kubernetes";
 
 impl InternalService for PingService {
-    fn respond<'a>(&'a self, _: &'a mut Exchange) -> LocalFuture<'a, Response> {
-        ready(self.answer())
+    fn respond<'a>(&'a self, exchange: &'a mut Exchange) -> LocalFuture<'a, Response> {
+        ready(self.answer(exchange.request.query()))
     }
 }
 
@@ -128,7 +160,7 @@ mod tests {
     }
 
     fn read(ping: &PingService) -> (u16, String) {
-        let response = ping.answer();
+        let response = ping.answer(None);
         let Body::Full(body) = response.body else { panic!("the answer is in memory") };
         (response.status.as_u16(), String::from_utf8_lossy(&body).into_owned())
     }
@@ -138,6 +170,37 @@ mod tests {
         check(503, (503, "Service Unavailable"));
         check(204, (204, "No Content"));
         check(200, (200, "OK"));
+    }
+
+    /// Expects the statuses without a condition, for `ready`, and for `serving`.
+    #[track_caller]
+    fn check_conditions(ping: &PingService, expected: [u16; 3]) {
+        let queries = ["other=serving", "condition=ready", "other=1&condition=serving"];
+        assert_eq!(queries.map(|query| ping.answer(Some(query)).status.as_u16()), expected);
+    }
+
+    #[test]
+    fn a_drained_or_terminating_node_is_serving_but_not_ready() {
+        let state = ShutdownState::default();
+        let ping = PingService::new(state.clone(), 504);
+        check_conditions(&ping, [200, 200, 200]);
+        state.drained().store(true, Ordering::Relaxed);
+        check_conditions(&ping, [504, 503, 200]);
+        check_conditions(&PingService::new(state.clone(), 200), [200, 503, 200]);
+        state.drained().store(false, Ordering::Relaxed);
+        state.begin();
+        check_conditions(&ping, [504, 503, 200]);
+    }
+
+    #[test]
+    fn a_node_without_routes_is_not_serving() {
+        let routes = ControlPlaneState { lacks_parts: true, ..ControlPlaneState::default() };
+        let routes = watch::Sender::new(Arc::new(routes));
+        let state = ShutdownState::default();
+        let ping = PingService::new(state.clone(), 200).awaiting_routes(routes.subscribe());
+        check_conditions(&ping, [503, 503, 503]);
+        state.drained().store(true, Ordering::Relaxed);
+        check_conditions(&ping, [200, 503, 503]);
     }
 
     #[test]
@@ -160,7 +223,7 @@ mod tests {
                 runtime,
                 ..ControlPlaneState::default()
             }));
-            ping.answer().status.as_u16()
+            ping.answer(None).status.as_u16()
         };
         assert_eq!(tell([false, false], "ping@internal"), 503);
         assert_eq!(tell([true, false], "shop@kubernetes"), 503);

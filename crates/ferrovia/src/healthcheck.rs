@@ -1,4 +1,5 @@
-//! `ferrovia healthcheck`: requests `/ping` from a running instance, for Docker's `HEALTHCHECK`.
+//! `ferrovia healthcheck`: requests `/ping` from a running instance, for Docker's `HEALTHCHECK`
+//! and keepalived.
 //!
 //! In a container it needs no flags: it uses those of the container's main process.
 
@@ -9,24 +10,31 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::PingCondition;
 use clients::{HttpClientOptions, HttpRequestError, OutboundHttpClient, tls_config};
 use config::static_config::{ClientTls, StaticConfiguration};
 use http::{Request, StatusCode};
 
-use crate::load_config;
+use crate::{cli_options, load_config};
 
 /// Runs the command. The messages match Traefik's.
 pub(crate) fn run(args: &[String]) -> ExitCode {
+    let (own, args) = cli_options::taken_out(args, &["condition"]);
+    let condition = own.last().map(|(_, value)| parse_condition(value.as_deref()));
+    let condition = match condition.transpose() {
+        Ok(condition) => condition,
+        Err(problem) => return cli_options::refuse("healthcheck", &problem),
+    };
     let container = args.is_empty().then(arguments_of_container).flatten();
-    let configuration = match load_config::load_or_explain(container.as_deref().unwrap_or(args)) {
+    let configuration = match load_config::load_or_explain(container.as_ref().unwrap_or(&args)) {
         Ok(configuration) => configuration,
         Err(code) => return code,
     };
-    if container.is_some() && configuration.ping.is_none() {
+    if container.is_some() && configuration.ping.is_none() && condition.is_none() {
         // Otherwise Docker would replace a healthy container.
         return crate::say("OK: the process is running; enable `ping` for a full health check");
     }
-    let asked = Ping::find(&configuration).and_then(|ping| Ok((ping.ask()?, ping)));
+    let asked = Ping::find(&configuration, condition).and_then(|ping| Ok((ping.ask()?, ping)));
     match asked {
         Ok((StatusCode::OK, ping)) => crate::say(&format!("OK: {ping}")),
         Ok((status, _)) => {
@@ -38,6 +46,12 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn parse_condition(value: Option<&str>) -> Result<PingCondition, String> {
+    let value = value.unwrap_or_default();
+    PingCondition::parse(value)
+        .ok_or_else(|| format!("--condition: invalid value {value:?}; use ready or serving"))
 }
 
 /// Returns the arguments of PID 1, if it is Ferrovia.
@@ -53,10 +67,15 @@ struct Ping<'a> {
     scheme: &'static str,
     /// The entry point's address, without the protocol.
     address: &'a str,
+    /// The path and query.
+    target: String,
 }
 
 impl<'a> Ping<'a> {
-    fn find(configuration: &'a StaticConfiguration) -> Result<Self, String> {
+    fn find(
+        configuration: &'a StaticConfiguration,
+        condition: Option<PingCondition>,
+    ) -> Result<Self, String> {
         let Some(ping) = &configuration.ping else {
             return Err("please enable `ping` to use health check".to_owned());
         };
@@ -67,6 +86,10 @@ impl<'a> Ping<'a> {
             // Traefik: uses plain HTTP, which gets a 404 on a TLS entry point.
             scheme: if entry_point.http.tls.is_some() { "https" } else { "http" },
             address: entry_point.address.split('/').next().unwrap_or_default(),
+            target: match condition {
+                Some(condition) => format!("/ping?condition={}", condition.name()),
+                None => "/ping".to_owned(),
+            },
         })
     }
 
@@ -86,7 +109,7 @@ impl<'a> Ping<'a> {
     }
 
     fn send(&self) -> Result<StatusCode, HttpRequestError> {
-        let Self { scheme, address } = self;
+        let Self { scheme, address, target } = self;
         // An address without a host means localhost.
         let (host, addresses) = match address.starts_with(':') {
             true => ("localhost", vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]),
@@ -99,13 +122,13 @@ impl<'a> Ping<'a> {
             HttpClientOptions { tls, addresses, timeout: TIMEOUT, ..HttpClientOptions::default() };
         let client =
             OutboundHttpClient::new(format!("{scheme}://{host}{address}").parse()?, options);
-        Ok(client.send_blocking(Request::head("/ping").body("")?)?.status)
+        Ok(client.send_blocking(Request::head(target.as_str()).body("")?)?.status)
     }
 }
 
 impl fmt::Display for Ping<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}://{}/ping", self.scheme, self.address)
+        write!(formatter, "{}://{}{}", self.scheme, self.address, self.target)
     }
 }
 
@@ -129,7 +152,7 @@ mod tests {
             entry_points: [("traefik".to_owned(), entry_point)].into(),
             ..StaticConfiguration::default()
         };
-        let found = Ping::find(&configuration).map(|ping| ping.to_string());
+        let found = Ping::find(&configuration, None).map(|ping| ping.to_string());
         assert_eq!(found.as_deref().map_err(String::as_str), expected);
     }
 

@@ -309,7 +309,12 @@ Checks the health of a running instance by sending HEAD /ping to the ping entry 
 configuration. Requires 'ping' to be enabled.
 
 Usage:
-  ferrovia healthcheck [--configFile=<path> | flags]
+  ferrovia healthcheck [--condition=<name>] [--configFile=<path> | flags]
+
+Flags:
+  --condition=<name>   Request /ping?condition=<name>, which ignores ping.terminatingStatusCode:
+                       serving   The instance serves its routes, even if drained or shutting down
+                       ready     It is serving, and is neither drained nor shutting down
 
 Exit status:
   0   The response status is 200

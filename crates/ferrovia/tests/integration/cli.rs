@@ -211,6 +211,32 @@ fn healthcheck_speaks_traefiks_words() {
 }
 
 #[test]
+fn healthcheck_tells_serving_from_ready() {
+    let folder = Folder::new();
+    let args = [
+        "--ping.terminatingStatusCode=200",
+        "--entryPoints.traefik.address=127.0.0.1:0",
+        "--entryPoints.traefik.transport.lifeCycle.requestAcceptGraceTimeout=60s",
+    ];
+    let mut running = Running::start(&folder.0, &args);
+    let address = running.address("traefik");
+    let flag = format!("--entryPoints.traefik.address={address}");
+    let ready = ["healthcheck", "--condition=ready", "--ping", &flag];
+    let serving = ["healthcheck", "--ping", &flag, "--condition", "serving"];
+    check(&folder.0, &ready, 0, &format!("OK: http://{address}/ping?condition=ready\n"), "");
+    running.signal("-TERM");
+    running.wait_for("accepting new requests for another 60s");
+    check(&folder.0, &["healthcheck", "--ping", &flag], 0, "OK: ", "");
+    check(&folder.0, &ready, 1, "Bad healthcheck status: 503 Service Unavailable\n", "");
+    check(&folder.0, &serving, 0, "OK: ", "");
+    running.signal("-INT");
+    running.ends_with(0);
+    check(&folder.0, &serving, 1, "connection refused\n", "");
+    let invalid = "--condition: invalid value \"alive\"; use ready or serving";
+    check(&folder.0, &["healthcheck", "--condition=alive"], 1, "", invalid);
+}
+
+#[test]
 fn ping_fails_while_requests_are_still_accepted() {
     let folder = Folder::new();
     let args = [
