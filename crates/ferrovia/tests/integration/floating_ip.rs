@@ -15,6 +15,21 @@ const PROBE: &str = "command -v keepalived python3 curl && ip link add port type
 
 #[test]
 fn an_address_moves_without_a_lost_request() {
+    check("drain.sh", "enough requests, 0 lost\n");
+}
+
+#[test]
+fn the_address_prefers_ready_over_drained_over_dead() {
+    let expected = "ready, drained: machine 1\n\
+                    frozen, drained: machine 2\n\
+                    frozen, dead: machine 1\n\
+                    dead, drained: machine 2\n\
+                    ready, drained: machine 1\n";
+    check("failover.sh", expected);
+}
+
+/// Runs a script of `floating_ip/` in its own namespaces, and compares its output.
+fn check(script: &str, expected: &str) {
     let options = ["-nmpf", "--mount-proc", "--kill-child"];
     if testkit::require("keepalived").is_none()
         || testkit::require("nft").is_none()
@@ -25,13 +40,14 @@ fn an_address_moves_without_a_lost_request() {
     let directory = TempDir::create("address").expect("a folder");
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new("unshare");
-    command.args(options).arg("bash").arg(folder.join("tests/integration/floating_ip/machines.sh"));
+    let script = folder.join("tests/integration/floating_ip").join(script);
+    command.args(options).arg("bash").arg(script);
     command.arg(env!("CARGO_BIN_EXE_ferrovia")).arg(folder.join("../../docs/keepalived"));
     let output = command.current_dir(&directory.0).output().expect("a shell");
     let (said, complained) = (output.stdout, output.stderr);
     assert_eq!(
         String::from_utf8_lossy(&said),
-        "enough requests, 0 lost\n",
+        expected,
         "{}",
         String::from_utf8_lossy(&complained)
     );
