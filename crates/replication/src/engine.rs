@@ -1,0 +1,375 @@
+//! An external key-value store as the source of truth.
+//!
+//! While the engine is reachable, every write is a compare-and-swap in it. A watch brings in the
+//! writes of other nodes. Whatever the engine lacks, after an outage or a wipe, is copied to it.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::kinds::kind_of;
+use crate::link::RESPONSE_TIMEOUT;
+use crate::observed::Observed;
+use crate::record::Record;
+use crate::replica::{Cursor, Entry, is_obsolete, key_hash};
+use crate::store::ReplicatedStore;
+use crate::write::{Prepare, WriteError};
+use crate::{BoxFuture, lock};
+
+/// A linearizable key-value store with revisions.
+pub trait Engine: Send + Sync {
+    /// Returns a page of all entries. `page` is the previous page's `next`.
+    fn list(&self, page: Option<String>) -> BoxFuture<'_, Result<EngineListing, EngineError>>;
+
+    /// Waits for changes after a revision. Returns `None` if they are no longer known.
+    fn watch(&self, after: u64) -> BoxFuture<'_, Result<Option<EngineListing>, EngineError>>;
+
+    fn get<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<EngineEntry, EngineError>>;
+
+    /// Writes a record. Returns `false` if its entry no longer has this revision.
+    fn put<'a>(
+        &'a self,
+        record: &'a Record,
+        revision: u64,
+    ) -> BoxFuture<'a, Result<bool, EngineError>>;
+
+    fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), EngineError>>;
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct EngineListing {
+    pub entries: Vec<EngineEntry>,
+    pub revision: u64,
+    pub next: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+pub struct EngineEntry {
+    pub key: String,
+    pub content: EngineContent,
+    /// The revision of the last change, or 0 if the entry is absent.
+    pub revision: u64,
+}
+
+#[derive(Clone, Debug)]
+pub enum EngineContent {
+    Absent,
+    Record(Record),
+    /// A record that must be written again, because it is encrypted with a previous secret.
+    Outdated(Record),
+    /// Probably a record of another cluster. It is never overwritten.
+    Unreadable,
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum EngineError {
+    #[error("{0}")]
+    Unavailable(String),
+    /// The engine works, but does not accept this record.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+#[derive(Default)]
+pub(crate) struct EngineStatus {
+    pub(crate) is_reachable: bool,
+    pub(crate) error: Option<String>,
+}
+
+impl EngineStatus {
+    pub(crate) fn is_loading(&self) -> bool {
+        !self.is_reachable && self.error.is_none()
+    }
+}
+
+pub(crate) struct EngineLink {
+    engine: Arc<dyn Engine>,
+    /// The fingerprints of the records that the engine is known to have, by key hash.
+    stored: Mutex<HashMap<u64, u64>>,
+    /// Set when the engine has lost a record that this node has.
+    has_gaps: Observed<bool>,
+}
+
+impl ReplicatedStore {
+    /// Makes an engine the source of truth. Only the first call has an effect.
+    pub fn attach_engine(&self, engine: Arc<dyn Engine>) {
+        let link = EngineLink { engine, stored: Mutex::default(), has_gaps: Observed::default() };
+        if self.0.engine.set(link).is_ok() {
+            self.0.sources.modify(|sources| sources.engine = Some(EngineStatus::default()));
+            self.spawn(self.clone().follow_engine());
+        }
+    }
+
+    /// Prepares a write, and stores it in the engine if possible. Returns the record, and whether
+    /// the engine has it.
+    pub(crate) async fn write_to_engine(
+        &self,
+        key: &str,
+        prepare: &Prepare,
+    ) -> Result<(Record, bool), WriteError> {
+        let mut sent = None;
+        if let Some(link) = self.reachable_engine() {
+            let swapped = timeout(RESPONSE_TIMEOUT, link.swap(self, key, prepare, &mut sent)).await;
+            match swapped {
+                Ok(Ok(prepared)) => return prepared.map(|record| (record, true)),
+                Ok(Err(EngineError::Rejected(_))) => {}
+                Ok(Err(EngineError::Unavailable(error))) => self.engine_failed(error),
+                Err(_) => self.engine_failed(format!("no response within {RESPONSE_TIMEOUT:?}")),
+            }
+        }
+        // The engine may have received the last attempt, so its ID must not get another value.
+        sent.map_or_else(|| prepare(self.get(key)), Ok).map(|record| (record, false))
+    }
+
+    pub(crate) async fn delete_from_engine(&self, keys: Vec<String>) {
+        let Some(link) = self.reachable_engine() else { return };
+        for key in keys {
+            // The next listing finds what is left.
+            if link.engine.delete(&key).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn reachable_engine(&self) -> Option<&EngineLink> {
+        let is_reachable = self.0.sources.read(|it| it.engine.as_ref().map(|it| it.is_reachable));
+        self.0.engine.get().filter(|_| is_reachable == Some(true))
+    }
+
+    fn change_engine_status(&self, change: impl FnOnce(&mut EngineStatus)) {
+        self.0.sources.modify(|sources| sources.engine.as_mut().map(change));
+    }
+
+    fn engine_failed(&self, error: String) {
+        self.change_engine_status(|status| {
+            if status.error.is_none() {
+                tracing::warn!("cluster.store is unreachable; continuing without it: {error}");
+            }
+            *status = EngineStatus { is_reachable: false, error: Some(error) };
+        });
+    }
+
+    /// Clears the error, unless the engine has rejected a record.
+    fn engine_repaired(&self, rejected: Option<String>) {
+        self.change_engine_status(|status| {
+            match (&status.error, &rejected) {
+                _ if !status.is_reachable => return,
+                (Some(_), None) => tracing::info!("cluster.store is reachable again"),
+                (None, Some(error)) => tracing::error!("cluster.store: {error}"),
+                _ => {}
+            }
+            status.error = rejected;
+        });
+    }
+
+    async fn follow_engine(self) {
+        let Some(link) = self.0.engine.get() else { return };
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let started = Instant::now();
+            if let Err(error) = link.follow(&self).await {
+                self.engine_failed(error.to_string());
+            }
+            if started.elapsed() > BACKOFF_MAX {
+                backoff = BACKOFF_MIN;
+            }
+            sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    }
+}
+
+impl EngineLink {
+    /// Loads everything, and keeps both sides equal until it must be loaded again.
+    async fn follow(&self, store: &ReplicatedStore) -> Result<(), EngineError> {
+        let (revision, obsolete) = self.load(store).await?;
+        store.change_engine_status(|status| status.is_reachable = true);
+        store.spawn({
+            let store = store.clone();
+            async move { store.delete_from_engine(obsolete).await }
+        });
+        let sources = &store.0.sources;
+        tokio::select! {
+            biased;
+            // A write has failed.
+            () = sources.wait_for(|it| (!it.engine.as_ref()?.is_reachable).then_some(())) => Ok(()),
+            watched = self.watch(store, revision) => {
+                watched?;
+                // An engine that refuses every watch is polled, and must be repaired too.
+                self.repair(store, None).await.map(drop)
+            }
+            Err(error) = self.repair_continuously(store) => Err(error),
+        }
+    }
+
+    /// Returns the revision to watch from, and the keys of obsolete records.
+    async fn load(&self, store: &ReplicatedStore) -> Result<(u64, Vec<String>), EngineError> {
+        lock(&self.stored).clear();
+        let (mut page, mut first_revision, mut obsolete) = (None, None, Vec::new());
+        loop {
+            let EngineListing { entries, revision, next } = self.engine.list(page).await?;
+            for entry in entries {
+                if let EngineContent::Record(it) | EngineContent::Outdated(it) = &entry.content
+                    && is_obsolete(&it.key, it.expires, store.now())
+                {
+                    obsolete.push(entry.key);
+                    continue;
+                }
+                self.apply(store, entry);
+            }
+            let _ = store.flush().await;
+            let revision = *first_revision.get_or_insert(revision);
+            if next.is_none() {
+                return Ok((revision, obsolete));
+            }
+            page = next;
+        }
+    }
+
+    async fn watch(&self, store: &ReplicatedStore, mut after: u64) -> Result<(), EngineError> {
+        while let Some(EngineListing { entries, revision, .. }) = self.engine.watch(after).await? {
+            for mut entry in entries {
+                // During a rotation, nodes must not rewrite each other's records forever.
+                if let EngineContent::Outdated(record) = entry.content {
+                    entry.content = EngineContent::Record(record);
+                }
+                let is_lost = matches!(entry.content, EngineContent::Absent)
+                    && store.read(|replica| replica.entry(&entry.key).is_some());
+                self.apply(store, entry);
+                if is_lost {
+                    self.has_gaps.modify(|has_gaps| *has_gaps = true);
+                }
+            }
+            after = revision;
+        }
+        Ok(())
+    }
+
+    fn apply(&self, store: &ReplicatedStore, EngineEntry { key, content, .. }: EngineEntry) {
+        lock(&self.stored).remove(&key_hash(&key));
+        match content {
+            EngineContent::Record(record) => {
+                self.mark_stored(&record);
+                store.merge([record]);
+            }
+            EngineContent::Outdated(record) => store.merge([record]),
+            EngineContent::Absent | EngineContent::Unreadable => {}
+        }
+    }
+
+    fn mark_stored(&self, record: &Record) {
+        lock(&self.stored).insert(key_hash(&record.key), Entry::encode(record).fingerprint());
+    }
+
+    async fn repair_continuously(
+        &self,
+        store: &ReplicatedStore,
+    ) -> Result<Infallible, EngineError> {
+        let mut position = None;
+        loop {
+            let next = self.repair(store, position).await?;
+            tokio::select! {
+                biased;
+                () = store.changed_after(next.sequence) => {}
+                () = self.has_gaps.wait_for(|has_gaps| has_gaps.then_some(())) => {}
+            }
+            // The writer usually stores a change, which the watch then reports.
+            sleep(REPAIR_DELAY).await;
+            let has_gaps = self.has_gaps.modify(std::mem::take);
+            position = Some(next).filter(|_| !has_gaps && store.problems().engine.is_none());
+        }
+    }
+
+    /// Copies the records that have changed after a position and that the engine lacks.
+    async fn repair(
+        &self,
+        store: &ReplicatedStore,
+        mut position: Option<Cursor>,
+    ) -> Result<Cursor, EngineError> {
+        let (now, mut rejected) = (store.now(), None);
+        // Another node may just have deleted an expired record.
+        let is_missing = |entry: &Entry| {
+            entry.expires().is_none_or(|expires| expires > now)
+                && lock(&self.stored).get(&key_hash(entry.key())) != Some(&entry.fingerprint())
+        };
+        loop {
+            let page = store.read(|replica| replica.page(position.as_ref(), is_missing));
+            for records in page.records.chunks(CONCURRENT_MAX) {
+                let errors = try_join_all(records.iter().map(|it| self.copy(store, it))).await?;
+                rejected = errors.into_iter().flatten().next().or(rejected);
+            }
+            if page.is_last {
+                store.engine_repaired(rejected);
+                return Ok(page.next);
+            }
+            position = Some(page.next);
+        }
+    }
+
+    /// Merges a record into the engine's. Returns the reason if the engine rejects it.
+    async fn copy(
+        &self,
+        store: &ReplicatedStore,
+        record: &Record,
+    ) -> Result<Option<String>, EngineError> {
+        let own = record.clone();
+        let prepare = move |current: Option<Record>| Ok(current.unwrap_or_else(|| own.clone()));
+        match self.swap(store, &record.key, &prepare, &mut None).await {
+            Ok(_) => Ok(None),
+            Err(EngineError::Rejected(reason)) => Ok(Some(reason)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Merges the engine's record, prepares the new one, and swaps them. `sent` is the record that
+    /// the engine may have received if this fails or is canceled.
+    async fn swap(
+        &self,
+        store: &ReplicatedStore,
+        key: &str,
+        prepare: &Prepare,
+        sent: &mut Option<Record>,
+    ) -> Result<Result<Record, WriteError>, EngineError> {
+        // The key of a record that expires is usually new.
+        let mut is_new = kind_of(key).retention.is_some() && store.get(key).is_none();
+        loop {
+            let (content, revision) = match std::mem::take(&mut is_new) {
+                true => (EngineContent::Absent, 0),
+                false => self.engine.get(key).await.map(|it| (it.content, it.revision))?,
+            };
+            let (found, is_outdated) = match content {
+                EngineContent::Absent => (None, false),
+                EngineContent::Record(record) => (Some(record), false),
+                EngineContent::Outdated(record) => (Some(record), true),
+                EngineContent::Unreadable => {
+                    return Err(EngineError::Rejected(format!(
+                        "{key} is encrypted with another secret; give each cluster its own prefix"
+                    )));
+                }
+            };
+            store.merge(found.clone());
+            let is_found = |record: &Record| !is_outdated && found.as_ref() == Some(record);
+            // A client that retries on another server reports its own write as a lost race.
+            let record = match sent.take().filter(is_found) {
+                Some(record) => record,
+                None => match prepare(store.get(key)) {
+                    Ok(record) => record,
+                    Err(error) => return Ok(Err(error)),
+                },
+            };
+            if is_found(&record) || self.engine.put(sent.insert(record.clone()), revision).await? {
+                self.mark_stored(&record);
+                return Ok(Ok(record));
+            }
+        }
+    }
+}
+
+const CONCURRENT_MAX: usize = 16;
+const REPAIR_DELAY: Duration = Duration::from_millis(500);
+const BACKOFF_MIN: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_secs(4);

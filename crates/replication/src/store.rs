@@ -1,0 +1,246 @@
+//! The store's handle: reads, merges, listeners and background tasks.
+
+use std::io;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, SystemTime};
+
+use serde_json::Value;
+use tokio::runtime::Handle;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::engine::EngineLink;
+use crate::journal::{Disk, JournalStatus};
+use crate::kinds::Scope;
+use crate::link::Sources;
+use crate::lock;
+use crate::observed::Observed;
+use crate::record::{Conflict, Record};
+use crate::replica::{Entry, Replica};
+
+/// Returns the Unix time in seconds. Only expiry depends on it.
+pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
+
+pub struct StoreSettings {
+    /// The name of this node.
+    pub node: String,
+    /// A random ID, new for each process.
+    pub process: u64,
+    pub clock: Clock,
+    /// `None` keeps all records in memory only.
+    pub disk: Option<Arc<dyn Disk>>,
+    /// Selects the keys that go to the disk.
+    pub is_persistent: fn(&str) -> bool,
+}
+
+impl StoreSettings {
+    /// Returns the settings for a store in memory, with the system clock.
+    pub fn new(node: &str) -> Self {
+        Self {
+            node: node.to_owned(),
+            process: fastrand::u64(1..),
+            clock: Arc::new(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()),
+            disk: None,
+            is_persistent: |_| true,
+        }
+    }
+}
+
+/// A change to a record, from any node.
+#[derive(Clone, Copy, Debug)]
+pub enum Event<'a> {
+    Changed(&'a Record),
+    /// The record with this key was dropped, a grace period after its expiry.
+    Expired(&'a str),
+}
+
+/// The current errors of the places that hold records.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Problems {
+    pub disk: Option<String>,
+    pub engine: Option<String>,
+}
+
+/// A handle to this node's replica. Clones share their state.
+#[derive(Clone)]
+pub struct ReplicatedStore(pub(crate) Arc<Shared>);
+
+pub(crate) struct Shared {
+    pub(crate) settings: StoreSettings,
+    pub(crate) state: Observed<State>,
+    pub(crate) journal: Observed<JournalStatus>,
+    pub(crate) sources: Observed<Sources>,
+    pub(crate) engine: OnceLock<EngineLink>,
+    /// Whether this node has caught up after its start.
+    pub(crate) is_ready: AtomicBool,
+    /// Serialize the local writes to a key, selected by its hash.
+    pub(crate) key_locks: [tokio::sync::Mutex<()>; 64],
+    runtime: Handle,
+    /// `None` once the store is stopped.
+    tasks: Mutex<Option<JoinSet<()>>>,
+}
+
+pub(crate) struct State {
+    pub(crate) replica: Replica,
+    listeners: Vec<Listener>,
+}
+
+/// A filter for keys, and the function to call.
+type Listener = (Box<dyn Fn(&str) -> bool + Send>, Box<dyn FnMut(Event<'_>) + Send>);
+
+impl State {
+    fn notify(&mut self, key: &str, event: Event<'_>) {
+        let matching = self.listeners.iter_mut().filter(|(is_wanted, _)| is_wanted(key));
+        matching.for_each(|(_, listener)| listener(event));
+    }
+}
+
+impl ReplicatedStore {
+    /// Loads the records from the disk. The store's tasks and writes run on the current runtime.
+    ///
+    /// # Errors
+    /// Fails if the disk has data that cannot be read.
+    pub async fn open(settings: StoreSettings) -> io::Result<Self> {
+        let state = State { replica: Replica::new(settings.process), listeners: Vec::new() };
+        let store = Self(Arc::new(Shared {
+            settings,
+            state: Observed::new(state),
+            journal: Observed::default(),
+            sources: Observed::default(),
+            engine: OnceLock::new(),
+            is_ready: AtomicBool::new(false),
+            key_locks: std::array::from_fn(|_| tokio::sync::Mutex::default()),
+            runtime: Handle::current(),
+            tasks: Mutex::new(Some(JoinSet::new())),
+        }));
+        store.load().await?;
+        store.start_journal();
+        store.spawn(store.clone().expire_periodically());
+        Ok(store)
+    }
+
+    /// Returns the name of this node.
+    pub fn node(&self) -> &str {
+        &self.0.settings.node
+    }
+
+    /// Returns a record, which may be a tombstone.
+    pub fn get(&self, key: &str) -> Option<Record> {
+        self.read(|replica| replica.entry(key).map(Entry::decode))
+    }
+
+    /// Returns a record's value, unless it is absent or deleted.
+    pub fn value(&self, key: &str) -> Option<Value> {
+        self.get(key).map(|record| record.value).filter(|value| !value.is_null())
+    }
+
+    /// Returns the records below a prefix, sorted by key and including tombstones.
+    pub fn list(&self, prefix: &str) -> Vec<Record> {
+        self.list_where(prefix, |_| true)
+    }
+
+    /// Like [`Self::list`], for the keys that pass a filter.
+    pub fn list_where(&self, prefix: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<Record> {
+        self.read(|replica| {
+            let entries = replica.with_prefix(prefix).filter(|entry| is_wanted(entry.key()));
+            entries.map(Entry::decode).collect()
+        })
+    }
+
+    pub fn conflicts(&self) -> Vec<Conflict> {
+        self.read(|replica| replica.conflicts().filter_map(|it| it.decode().conflict()).collect())
+    }
+
+    pub fn problems(&self) -> Problems {
+        Problems {
+            disk: self.0.journal.read(JournalStatus::error),
+            engine: self.0.sources.read(|sources| sources.engine.as_ref()?.error.clone()),
+        }
+    }
+
+    /// Returns a digest that is equal on nodes with equal records.
+    pub fn digest(&self, scope: Scope) -> u64 {
+        self.read(|replica| replica.digest(scope))
+    }
+
+    /// Calls `listener` with each record below a prefix, and then with each change, in order.
+    ///
+    /// It runs before a write is acknowledged, and under the store's lock: it must be quick, and
+    /// must not use the store.
+    pub fn listen(&self, prefix: &'static str, listener: impl FnMut(Event<'_>) + Send + 'static) {
+        self.listen_where(move |key| key.starts_with(prefix), listener);
+    }
+
+    /// Like [`Self::listen`], for the keys that pass a filter.
+    pub fn listen_where(
+        &self,
+        is_wanted: impl Fn(&str) -> bool + Send + 'static,
+        mut listener: impl FnMut(Event<'_>) + Send + 'static,
+    ) {
+        self.0.state.modify(|State { replica, listeners }| {
+            let existing = replica.with_prefix("").filter(|entry| is_wanted(entry.key()));
+            existing.for_each(|entry| listener(Event::Changed(&entry.decode())));
+            listeners.push((Box::new(is_wanted), Box::new(listener)));
+        });
+    }
+
+    /// Merges records that were written elsewhere. They are stored and relayed in the background.
+    pub fn merge(&self, records: impl IntoIterator<Item = Record>) {
+        let now = self.now();
+        for record in records {
+            self.0.state.modify(|state| {
+                if let Some(merged) = state.replica.merge(record, now) {
+                    state.notify(&merged.key, Event::Changed(&merged));
+                }
+            });
+        }
+    }
+
+    /// Stops all tasks at once. Later writes fail.
+    pub fn stop(&self) {
+        let tasks = lock(&self.0.tasks).take();
+        drop(tasks);
+        self.0.journal.modify(JournalStatus::stop);
+    }
+
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&Replica) -> R) -> R {
+        self.0.state.read(|state| read(&state.replica))
+    }
+
+    /// Waits until the replica has changed after a position in its feed.
+    pub(crate) async fn changed_after(&self, sequence: u64) {
+        let has_changed = |state: &State| (state.replica.head().sequence > sequence).then_some(());
+        self.0.state.wait_for(has_changed).await;
+    }
+
+    pub(crate) fn now(&self) -> u64 {
+        (self.0.settings.clock)()
+    }
+
+    pub(crate) fn spawn(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> Option<AbortHandle> {
+        let mut tasks = lock(&self.0.tasks);
+        let tasks = tasks.as_mut()?;
+        while tasks.try_join_next().is_some() {}
+        Some(tasks.spawn_on(task, &self.0.runtime))
+    }
+
+    async fn expire_periodically(self) {
+        loop {
+            // An empty store has no timer.
+            self.changed_after(0).await;
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+            let now = self.now();
+            let keys = self.0.state.modify(|state| {
+                let keys = state.replica.expire(now);
+                keys.iter().for_each(|key| state.notify(key, Event::Expired(key)));
+                keys
+            });
+            self.delete_from_engine(keys).await;
+        }
+    }
+}
+
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10 * 60);

@@ -1,0 +1,87 @@
+//! A deterministic simulation of clusters under crashes, one-way partitions, full disks, clock
+//! skew, empty and old data directories, and outages and wipes of the engine.
+//!
+//! `SIMULATION_SEEDS=5000..6000` selects the seeds. `cargo xtask simulate` runs many.
+
+mod model;
+mod scenario;
+mod world;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use replication::{Record, Update};
+use tokio::time::sleep;
+
+use self::world::{EPOCH, World};
+
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true).build().expect("a runtime").block_on(future)
+}
+
+#[test]
+fn clusters_converge_and_keep_acknowledged_writes() {
+    let seeds = std::env::var("SIMULATION_SEEDS").unwrap_or_else(|_| "0..600".to_owned());
+    let (first, end) = seeds.split_once("..").expect("a range such as 0..600");
+    let seeds = first.parse::<u64>().expect("a number")..end.parse().expect("a number");
+    let (mut promises, mut conflicts) = (0, 0);
+    for seed in seeds.clone() {
+        let outcome = catch_unwind(AssertUnwindSafe(|| block_on(scenario::run(seed))));
+        let outcome = outcome.unwrap_or_else(|_| panic!("seed {seed} failed"));
+        (promises, conflicts) = (promises + outcome.promises, conflicts + outcome.conflicts);
+    }
+    println!("seeds {seeds:?}: {promises} acknowledged writes, {conflicts} conflicts at the end");
+    assert!(seeds.count() < 100 || promises > 100 && conflicts > 0, "the runs exercise too little");
+}
+
+#[test]
+fn a_seed_determines_its_run() {
+    for seed in 0..24 {
+        assert_eq!(block_on(scenario::run(seed)), block_on(scenario::run(seed)));
+    }
+}
+
+#[test]
+fn an_engine_serializes_concurrent_writes() {
+    block_on(async {
+        let world = World::new(1, 3, 0, true);
+        let stores = join_all((0..3).map(|node| world.start(node))).await;
+        join_all(stores.iter().map(|store| store.catch_up(Duration::ZERO))).await;
+        let increment = |current: Option<&Record>| {
+            let count = current.and_then(|record| record.value.as_u64()).unwrap_or_default();
+            Some(Update { value: (count + 1).into(), expires: None })
+        };
+        let writers = stores.iter().cycle().take(9);
+        let results = join_all(writers.map(|store| store.update("editor/count", increment))).await;
+        assert!(results.iter().all(Result::is_ok));
+        for store in stores {
+            assert_eq!((store.value("editor/count"), store.conflicts()), (Some(9.into()), vec![]));
+        }
+    });
+}
+
+#[test]
+fn a_node_gets_back_what_its_wrong_clock_has_expired() {
+    block_on(async {
+        let world = World::new(1, 2, 0, true);
+        let stores = join_all((0..2).map(|node| world.start(node))).await;
+        let update = Update { value: 1.into(), expires: Some(EPOCH + 86_400) };
+        stores[0].put("sessions/a", update).await.expect("a write");
+        let held = || stores.iter().map(|it| it.get("sessions/a").is_some()).collect::<Vec<_>>();
+        let is_in_engine = || {
+            let state = world.state();
+            state.engine.as_ref().is_some_and(|engine| engine.entries["sessions/a"].1.is_some())
+        };
+        world.state().nodes[1].skew = 365 * 86_400;
+        sleep(Duration::from_secs(610)).await;
+        assert_eq!((held(), is_in_engine()), (vec![true, false], true));
+        world.state().nodes[1].skew = 0;
+        sleep(Duration::from_secs(65)).await;
+        assert_eq!(held(), [true, true]);
+        world.state().nodes.iter_mut().for_each(|node| node.skew = 3 * 86_400);
+        sleep(Duration::from_secs(610)).await;
+        assert_eq!((held(), is_in_engine()), (vec![false, false], false));
+    });
+}
