@@ -22,8 +22,8 @@ struct PurgeResponse {
     forgotten: usize,
 }
 
-/// Purges a cache and responds with the number of purged responses.
-pub(crate) fn obey(runtime: &RuntimeStatus, middleware: &str, body: &[u8]) -> ApiResponse {
+/// Purges a cache on all nodes, and responds with the number of responses purged on this one.
+pub(crate) async fn obey(runtime: &RuntimeStatus, middleware: &str, body: &[u8]) -> ApiResponse {
     let wanted = match read(body) {
         Ok(wanted) => wanted,
         Err(message) => return ApiResponse::error(StatusCode::BAD_REQUEST, &message),
@@ -40,9 +40,14 @@ pub(crate) fn obey(runtime: &RuntimeStatus, middleware: &str, body: &[u8]) -> Ap
             &format!("{middleware} is not an active cache"),
         );
     };
-    let forgotten = store.purge(&wanted);
+    let (shown, selectors) = (info.shown.clone(), wanted.clone());
+    let purge = move || shown.find::<CacheStore>().map_or(0, |store| store.purge(&selectors));
+    let forgotten = tokio::task::spawn_blocking(purge).await.unwrap_or_default();
     tracing::info!(middleware, forgotten, "cache purged through the API");
-    ApiResponse::json(&PurgeResponse { forgotten })
+    match store.relay_purge(&wanted).await {
+        Ok(()) => ApiResponse::json(&PurgeResponse { forgotten }),
+        Err(error) => ApiResponse::error(StatusCode::SERVICE_UNAVAILABLE, &error),
+    }
 }
 
 fn read(body: &[u8]) -> Result<Vec<PurgeSelector>, String> {

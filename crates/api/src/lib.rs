@@ -31,5 +31,6 @@ pub use self::events::EventJournal;
 pub use self::ping::{PingCondition, PingService, ShutdownState};
 pub use self::prometheus::{MetricsCollector, PrometheusService};
 pub use self::rest_provider::{RestConfigSender, RestService};
+pub use self::server_overrides::{OverrideChange, OverrideWriter};
 pub use self::service::{ApiService, ExplainHandler, NodeLister};
 pub use self::version::VersionInfo;

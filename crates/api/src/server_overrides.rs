@@ -1,6 +1,8 @@
 //! Runtime server overrides: drain, maintenance, ready and weight.
 
-use std::sync::Mutex;
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::Arc;
 
 use api_http::response::ApiResponse;
 use balance::AdminState;
@@ -31,17 +33,32 @@ fn given<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Option<u32>
     Option::deserialize(from).map(Some)
 }
 
-/// Serializes concurrent overrides.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+/// A validated change to a server's override. `None` keeps the current value.
+#[derive(Clone, Debug)]
+pub struct OverrideChange {
+    pub service: String,
+    /// The server's configured URL.
+    pub server: String,
+    pub state: Option<AdminState>,
+    pub weight: Option<Option<u32>>,
+}
+
+/// Applies a change on all nodes. The future ends when it is durable.
+pub type OverrideWriter = Arc<
+    dyn Fn(OverrideChange) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>
+        + Send
+        + Sync,
+>;
 
 /// Applies an override to a server and responds with all servers of its service.
-pub(crate) fn obey(
+pub(crate) async fn obey(
+    writer: Option<&OverrideWriter>,
     runtime: &RuntimeStatus,
     service: &str,
     url: Option<&str>,
     body: &[u8],
 ) -> ApiResponse {
-    match carry_out(runtime, service, url, body) {
+    match carry_out(writer, runtime, service, url, body).await {
         Ok(balancer) => ApiResponse::json(&servers::list(balancer)),
         Err((status, message)) => ApiResponse::error(status, &message),
     }
@@ -63,7 +80,8 @@ pub(crate) fn show(runtime: &RuntimeStatus, service: &str, url: Option<&str>) ->
 
 type OverrideError = (StatusCode, String);
 
-fn carry_out<'a>(
+async fn carry_out<'a>(
+    writer: Option<&OverrideWriter>,
     runtime: &'a RuntimeStatus,
     service: &str,
     url: Option<&str>,
@@ -91,20 +109,20 @@ fn carry_out<'a>(
         let strategy = balancing.strategy().word();
         return Err(bad(format!("strategy {strategy:?} of {service} does not support weights")));
     }
-    let _one = ONE_AT_A_TIME.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let mut found = balancer.servers.iter().filter(|server| is_named(&server.url, url)).peekable();
-    if found.peek().is_none() {
+    let urls = balancer.servers.iter().map(|server| &*server.url);
+    let found: BTreeSet<&str> = urls.filter(|server| is_named(server, url)).collect();
+    if found.is_empty() {
         return Err((StatusCode::NOT_FOUND, format!("server not found: {url}")));
     }
+    let message = "a data node gets its overrides from the control nodes: send the request to one";
+    let write = writer.ok_or((StatusCode::CONFLICT, message.to_owned()))?;
+    let mut result = Ok(());
     for server in found {
-        if let Some(duty) = duty {
-            server.endpoint.overrides.set_duty(duty);
-        }
-        if let Some(weight) = order.weight {
-            server.endpoint.overrides.set_weight(weight);
-        }
+        let (service, server) = (service.to_owned(), server.to_owned());
+        let change = OverrideChange { service, server, state: duty, weight: order.weight };
+        result = write(change).await.and(result);
     }
-    balancing.refresh();
+    result.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error))?;
     let state = duty.map(AdminState::as_str);
     let server = &*redacted_url(url);
     tracing::info!(service, server, state, weight = ?order.weight, "server override applied through the API");

@@ -1,6 +1,7 @@
 //! `api@internal`: dispatches API requests.
 
 mod responses;
+mod writes;
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -36,7 +37,7 @@ use crate::views::{
     self, RawData, certificates, diagnostics, entry_points, layer4, middlewares, routers, search,
     servers, services,
 };
-use crate::{EventJournal, cache_purge, debug, events, server_overrides, support_dump};
+use crate::{EventJournal, OverrideWriter, debug, events, server_overrides, support_dump};
 
 /// Handler for `/api/explain`. Takes a JSON query and returns a JSON explanation or an error
 /// message.
@@ -57,6 +58,9 @@ pub struct ApiService {
     explainer: Option<ExplainHandler>,
     nodes: Option<NodeLister>,
     editor: Option<Arc<Editor>>,
+    /// `None` on a data node.
+    overrides: Option<OverrideWriter>,
+    runtime: Handle,
     journal: EventJournal,
     dashboard: DashboardService,
     desk: ResponseOffloader,
@@ -81,6 +85,8 @@ impl ApiService {
             explainer: None,
             nodes: None,
             editor: None,
+            overrides: None,
+            runtime: runtime.clone(),
             journal,
             dashboard,
             desk: ResponseOffloader::new(runtime),
@@ -111,6 +117,13 @@ impl ApiService {
     #[must_use]
     pub fn with_editor(mut self, editor: Arc<Editor>) -> Self {
         self.editor = Some(editor);
+        self
+    }
+
+    /// Enables server overrides.
+    #[must_use]
+    pub fn with_overrides(mut self, writer: Option<OverrideWriter>) -> Self {
+        self.overrides = writer;
         self
     }
 
@@ -148,9 +161,7 @@ impl ApiService {
             {
                 let credentials = ApiCredentials::of(request);
                 let answer = match read(request, POSTED_BYTES_MAX).await {
-                    Ok(body) => {
-                        self.desk.answer(move || pages.order(&path, &credentials, &body)).await
-                    }
+                    Ok(body) => self.write(path, credentials, body.into()).await,
                     Err(refused) => refused,
                 };
                 answer.into()
@@ -446,25 +457,6 @@ impl StateHandlers {
                 })
             }
             _ => ApiResponse::json(&TrafficView::new(traffic, configuration, steps)),
-        }
-    }
-
-    fn order(&self, path: &str, credentials: &ApiCredentials, body: &[u8]) -> ApiResponse {
-        let state = self.state();
-        let ControlPlaneState { static_configuration: configuration, runtime, .. } = &*state;
-        if let Err(refused) = credentials.check(configuration.api.as_ref()) {
-            return refused.into();
-        }
-        match find(configuration, path) {
-            Some(ApiRoute::Servers(service)) => {
-                server_overrides::obey(runtime, &service, None, body)
-            }
-            Some(ApiRoute::Server(service, url)) => {
-                server_overrides::obey(runtime, &service, Some(&url), body)
-            }
-            Some(ApiRoute::Purge(middleware)) => cache_purge::obey(runtime, &middleware, body),
-            Some(ApiRoute::CertificateOrders) => self.orders.order(body),
-            _ => ApiResponse::not_found(),
         }
     }
 

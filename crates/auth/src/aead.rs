@@ -12,7 +12,7 @@ use aws_lc_rs::{hmac, rand};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use crate::{TokenHash, cluster_session_state};
+use crate::{TokenHash, session_secrets};
 
 /// Encrypts, decrypts and signs values with keys derived from a secret.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ impl CookieCipher {
     #[must_use]
     pub fn new(secret: &str) -> Self {
         if secret.is_empty() {
-            cluster_session_state::want_secret();
+            session_secrets::want_secret();
             return Self { secret: Secret::Shared, owner: TokenHash::default() };
         }
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
@@ -127,7 +127,7 @@ impl CookieCipher {
     fn keys<T>(&self, with: impl FnOnce(&[hmac::Key]) -> Option<T>) -> Option<T> {
         match &self.secret {
             Secret::Own(keys) => with(keys),
-            Secret::Shared => with(&cluster_session_state::secrets()),
+            Secret::Shared => with(&session_secrets::secrets()),
         }
     }
 

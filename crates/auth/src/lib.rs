@@ -8,7 +8,6 @@
 mod aead;
 pub mod ber;
 pub mod claims;
-pub mod cluster_session_state;
 mod control_runtime;
 pub mod cookies;
 mod document_cache;
@@ -22,8 +21,10 @@ pub mod message_signature;
 pub mod openid;
 mod refresh_dedup;
 mod required_session_data;
+pub mod revocations;
 mod session;
 mod session_codec;
+pub mod session_secrets;
 mod token_cache;
 mod verification_keys;
 

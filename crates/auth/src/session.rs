@@ -35,6 +35,9 @@ pub struct UserSession {
     /// Whether `claims` includes the markers for omitted claims. Sessions from older releases lack
     /// them.
     pub knows_gaps: bool,
+    /// The times of the revocations of `provider_session` and `subject` at login, or 0. Sessions
+    /// from older releases lack them.
+    pub seen_revocations: Option<[u64; 2]>,
 }
 
 /// Serialization version. Sessions with another version are rejected, and their users log in again.
@@ -52,6 +55,9 @@ impl UserSession {
         }
         packer.token(&self.refresh_token).token(&self.access_token).token(&self.id_token);
         packer.texts(&self.scopes).texts(&self.told).number(u64::from(self.knows_gaps));
+        for at in self.seen_revocations.into_iter().flatten() {
+            packer.number(at);
+        }
         packer.finish()
     }
 
@@ -82,6 +88,7 @@ impl UserSession {
             scopes: unpacker.texts().unwrap_or_default(),
             told: unpacker.texts().unwrap_or_default(),
             knows_gaps: unpacker.number() == Some(1),
+            seen_revocations: unpacker.number().zip(unpacker.number()).map(Into::into),
         })
     }
 }

@@ -32,7 +32,7 @@ pub use self::cacheability::{
 pub use self::counters::CacheOutcome;
 pub use self::key::{CacheKey, ForwardedKeyParts};
 pub use self::memory_budget::MemoryReservation;
-pub use self::purge::PurgeSelector;
+pub use self::purge::{PurgeRelay, PurgeSelector};
 pub use self::response::{CachedResponse, PendingCacheEntry, ReuseDecision};
 pub use self::store::{CacheStats, CacheStore};
 pub use self::vary::is_misspelt;

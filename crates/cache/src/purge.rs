@@ -1,5 +1,7 @@
 //! Cache purge requests.
 
+use std::pin::Pin;
+
 use http::HeaderName;
 
 use crate::response::CachedResponse;
@@ -23,6 +25,13 @@ pub enum PurgeSelector {
         target: String,
     },
 }
+
+/// Sends a purge to the other nodes. The future ends when it is durable.
+pub type PurgeRelay = Box<
+    dyn Fn(&[PurgeSelector]) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>
+        + Send
+        + Sync,
+>;
 
 /// Headers that carry a response's tags, separated by spaces or commas.
 static TAGS: [HeaderName; 3] = [

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::hash::Hasher;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use arc_swap::ArcSwapOption;
@@ -21,7 +21,7 @@ use crate::eviction::EvictionQueues;
 use crate::invalidation::{HitForPassTable, InvalidationLog};
 use crate::key::{CacheKey, StoredKey};
 use crate::memory_budget::{MemoryBudget, MemoryReservation};
-use crate::purge::PurgeSelector;
+use crate::purge::{PurgeRelay, PurgeSelector};
 use crate::response::{CachedResponse, PendingCacheEntry};
 
 /// The responses of one cache.
@@ -34,6 +34,7 @@ pub struct CacheStore {
     changes: InvalidationLog,
     unshared: HitForPassTable,
     counts: OutcomeCounters,
+    relay: OnceLock<PurgeRelay>,
 }
 
 /// Ordered newest first.
@@ -67,6 +68,7 @@ impl CacheStore {
             changes: InvalidationLog::new(),
             unshared: HitForPassTable::new(),
             counts: OutcomeCounters::default(),
+            relay: OnceLock::new(),
         }
     }
 
@@ -236,6 +238,22 @@ impl CacheStore {
             }
         }
         count
+    }
+
+    /// Connects this cache to those of other nodes. Only the first call has an effect.
+    pub fn set_purge_relay(&self, relay: impl FnOnce() -> PurgeRelay) {
+        self.relay.get_or_init(relay);
+    }
+
+    /// Repeats a purge on the other nodes, if there are any.
+    ///
+    /// # Errors
+    /// Fails if the purge is not stored, so that a node may miss it.
+    pub async fn relay_purge(&self, selectors: &[PurgeSelector]) -> Result<(), String> {
+        match self.relay.get() {
+            Some(relay) => relay(selectors).await,
+            None => Ok(()),
+        }
     }
 
     /// Counts a request.

@@ -15,8 +15,8 @@ use crate::data_node_server::{
     CERTIFICATES, CONFIGURATION, ControlNodeReply, DataNodeReport, FILES, FORMAT,
     LEGACY_CONFIGURATION, REPORTS, SILENCE_MAX, version_of,
 };
+use crate::heartbeats::{TIMEOUT, TRANSFER_TIMEOUT, client};
 use crate::membership::{NodeInfo, NodeStatus};
-use crate::peer_sync::{TIMEOUT, TRANSFER_TIMEOUT, client};
 use crate::rate_limit_sync::{PART_MAX, RateLimitUsageReport};
 use crate::{Cluster, drain_key};
 
@@ -30,6 +30,10 @@ pub struct ConfigSnapshot {
 /// A data node's view of the control nodes.
 pub(crate) struct DataNodeClient {
     pub(crate) received: watch::Sender<ConfigSnapshot>,
+    /// The client for downloads from the current control node.
+    client: watch::Sender<Option<Arc<OutboundHttpClient>>>,
+    /// Set once this node has a control node's configuration, or knows that its own is newer.
+    pub(crate) is_current: watch::Sender<bool>,
     state: Mutex<ClientState>,
     file: RevisionFile,
 }
@@ -45,14 +49,24 @@ struct ClientState {
     /// When a control node last responded.
     heard: Option<Instant>,
     nodes: Vec<NodeInfo>,
-    /// The client for the current control node.
-    client: Option<Arc<OutboundHttpClient>>,
 }
 
 impl DataNodeClient {
     pub(crate) async fn open(file: RevisionFile) -> Self {
         let known = ClientState { revision: file.load().await, ..ClientState::default() };
-        Self { received: watch::Sender::default(), state: Mutex::new(known), file }
+        let (received, client, is_current) = Default::default();
+        Self { received, client, is_current, state: Mutex::new(known), file }
+    }
+
+    /// Returns the client for the current control node, once one is chosen.
+    pub(crate) async fn current_client(&self) -> Arc<OutboundHttpClient> {
+        let mut changes = self.client.subscribe();
+        loop {
+            if let Some(client) = changes.borrow_and_update().clone() {
+                return client;
+            }
+            let _ = changes.changed().await;
+        }
     }
 
     pub(crate) fn forget_revision(&self) {
@@ -96,7 +110,7 @@ impl DataNodeClient {
 
     /// Fetches a file from the control node that offered the latest configuration.
     pub(crate) async fn file(&self, version: &str) -> Option<Bytes> {
-        let client = self.known().client.clone()?;
+        let client = self.current_client().await;
         let answer =
             client.get(&format!("{FILES}{version}")).await.and_then(BufferedHttpResponse::success);
         match answer {
@@ -112,7 +126,7 @@ impl DataNodeClient {
 
     /// Fetches an on-demand certificate, which may have to be ordered first.
     pub(crate) async fn certificate(&self, path: &str) -> Option<Bytes> {
-        let client = self.known().client.clone()?;
+        let client = self.current_client().await;
         let answer = client.get(&format!("{CERTIFICATES}{path}")).await.ok()?;
         answer.status.is_success().then_some(answer.body)
     }
@@ -144,10 +158,13 @@ pub(crate) async fn follow(cluster: Cluster, addresses: Vec<String>, tls: Arc<Cl
     let mut failures = 0_usize;
     let first = fastrand::usize(..addresses.len().max(1));
     for address in addresses.iter().cycle().skip(first) {
-        let Ok(url) = format!("https://{address}").parse::<Url>() else { return };
+        let Ok(url) = format!("https://{address}").parse::<Url>() else {
+            tracing::error!("invalid node address {address:?}");
+            return;
+        };
         let [quick, patient] =
             [TIMEOUT, TRANSFER_TIMEOUT].map(|timeout| Arc::new(client(&url, &tls, timeout)));
-        cluster.following.known().client = Some(Arc::clone(&patient));
+        cluster.following.client.send_replace(Some(Arc::clone(&patient)));
         let offered = watch::Sender::default();
         let reports = async {
             let (mut passed, mut connected, mut useful) = (Vec::new(), None, Instant::now());
@@ -230,11 +247,15 @@ async fn consider(
     match &offer.revision {
         _ if offer.version.is_empty() => return Verdict::NotReady,
         None if connected < LEGACY_REFRESH_TIME => return Verdict::NotReady,
-        Some(revision) if !following.accepts(revision) => return Verdict::Older,
+        Some(revision) if !following.accepts(revision) => {
+            following.is_current.send_replace(true);
+            return Verdict::Older;
+        }
         _ => {}
     }
     if is_served || offer.version == following.received.borrow().version {
         following.adopt(offer.revision).await;
+        following.is_current.send_replace(true);
     } else {
         downloads.send_replace(offer);
     }
@@ -260,11 +281,19 @@ async fn fetch(
                 let version = version_of(&configuration);
                 following.received.send_replace(ConfigSnapshot { version, configuration });
                 following.adopt(revision).await;
+                following.is_current.send_replace(true);
             }
             Err(error) => return error,
         }
     }
     std::future::pending().await
+}
+
+/// Reports a changed drain at once. If that fails, the next report has it.
+pub(crate) async fn report_now(cluster: &Cluster) {
+    let report =
+        async { report(cluster, &*cluster.following.current_client().await, vec![]).await };
+    let _ = tokio::time::timeout(TIMEOUT, report).await;
 }
 
 /// The result of a report.
@@ -282,15 +311,16 @@ async fn report(
     let (hello, following) = (cluster.nodes.own(), &cluster.following);
     let key = drain_key(&hello.name);
     let configuration = following.known().served.clone();
-    let drain = cluster.shared.record(&key);
+    let drain = cluster.shared.get(&key);
     let report = DataNodeReport { hello, configuration, counts, drain, format: Some(FORMAT) };
     let body = serde_json::to_vec(&report).unwrap_or_default();
     let reply = client.send(Request::post(REPORTS).body(body)?).await?.success()?;
-    let ControlNodeReply { configuration: version, revision, counts, drain, nodes } =
+    let ControlNodeReply { configuration: version, revision, counts, drain, nodes, protocol } =
         reply.json()?;
     let revision = revision.map(|it| ConfigRevision::from_message(it, SystemTime::now()));
     cluster.told.add(&counts, "");
-    cluster.shared.merge(drain.filter(|record| record.key == key).into_iter().collect()).await;
+    cluster.told.note_protocol(protocol);
+    cluster.shared.merge(drain.filter(|record| record.key == key));
     let mut known = following.known();
     (known.heard, known.nodes) = (Some(Instant::now()), nodes);
     Ok(ReportOutcome {

@@ -7,16 +7,15 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use replication::{Record, Scope};
 use serde::{Deserialize, Serialize};
-use storage::store::WriteCondition;
 use twox_hash::XxHash64;
 
 use crate::config_ordering::{ConfigRevision, RevisionFile, RevisionMessage};
-use crate::conflict_resolution::ReplicatedRecord;
-use crate::membership::{NodeHello, NodeInfo, NodeStatus};
+use crate::membership::{NodeHello, NodeInfo, NodeStatus, PROTOCOL};
 use crate::published_config::{EncodedConfig, OfferState, PublishedConfiguration, TICK};
 use crate::rate_limit_sync::RateLimitUsageReport;
-use crate::{Cluster, drain_key};
+use crate::{Cluster, drain_key, peer_transport};
 
 /// The periodic status report of a data node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,7 +28,7 @@ pub(crate) struct DataNodeReport {
     pub(crate) counts: Vec<RateLimitUsageReport>,
     /// The node's drain record.
     #[serde(default)]
-    pub(crate) drain: Option<ReplicatedRecord>,
+    pub(crate) drain: Option<Record>,
     /// The latest format that the node reads. `None` for releases that ignore unknown fields.
     #[serde(default)]
     pub(crate) format: Option<u32>,
@@ -47,9 +46,12 @@ pub(crate) struct ControlNodeReply {
     #[serde(default)]
     pub(crate) counts: Vec<RateLimitUsageReport>,
     #[serde(default)]
-    pub(crate) drain: Option<ReplicatedRecord>,
+    pub(crate) drain: Option<Record>,
     #[serde(default)]
     pub(crate) nodes: Vec<NodeInfo>,
+    /// See [`NodeHello::protocol`].
+    #[serde(default)]
+    pub(crate) protocol: u32,
 }
 
 /// Returns the version of a configuration or file, which is a hash of its content.
@@ -73,8 +75,8 @@ pub(crate) struct DataNodeRegistry {
 struct DataNodeState {
     node: NodeInfo,
     heard: Instant,
-    /// Whether the data node reports to this node.
-    is_ours: bool,
+    /// The ID of the data node's process, if it reports to this node.
+    process: Option<u64>,
     /// The configuration version that the node serves.
     configuration: String,
     /// When it last served the current configuration.
@@ -175,7 +177,7 @@ impl DataNodeRegistry {
         let entry = DataNodeState {
             node,
             heard: now,
-            is_ours: true,
+            process: Some(hello.id),
             configuration: configuration.to_owned(),
             current: before.filter(|_| !is_current).map_or(now, |before| before.current),
             progress: before.filter(|_| is_waiting).map_or(now, |before| before.progress),
@@ -188,7 +190,7 @@ impl DataNodeRegistry {
     /// Returns the data nodes that report to this node, for relaying to other control nodes.
     pub(crate) fn heard(&self) -> Vec<RelayedReport> {
         let ours = self.known();
-        let ours = ours.values().filter(|known| known.is_ours);
+        let ours = ours.values().filter(|known| known.process.is_some());
         let heard = ours.map(|known| RelayedReport {
             node: known.shown(),
             milliseconds_ago: known.heard.elapsed().as_millis().try_into().unwrap_or(u64::MAX),
@@ -208,7 +210,7 @@ impl DataNodeRegistry {
                 let entry = DataNodeState {
                     node,
                     heard,
-                    is_ours: false,
+                    process: None,
                     configuration: String::new(),
                     current,
                     progress: heard,
@@ -221,9 +223,10 @@ impl DataNodeRegistry {
     }
 
     /// Returns `true` if a data node reports to this node and has missed no reply.
-    fn follows(&self, name: &str) -> bool {
+    fn follows(&self, hello: &NodeHello) -> bool {
         let known = self.known();
-        known.get(name).is_some_and(|known| known.is_ours && known.heard.elapsed() < SILENCE_MAX)
+        let known = known.get(&hello.name).filter(|known| known.process == Some(hello.id));
+        known.is_some_and(|known| known.heard.elapsed() < SILENCE_MAX)
     }
 
     pub(crate) fn has_any(&self) -> bool {
@@ -250,8 +253,8 @@ impl DataNodeState {
     }
 }
 
-/// Handles requests from data nodes. They can fetch their configuration, and change only their own
-/// state.
+/// Handles requests from data nodes. They can fetch their configuration, and write only their own
+/// drain and the records that requests create.
 pub(crate) async fn answer(
     cluster: &Cluster,
     method: &Method,
@@ -270,6 +273,9 @@ pub(crate) async fn answer(
             }
             Err(_) => (StatusCode::BAD_REQUEST, Bytes::new()),
         },
+        (&Method::POST, peer_transport::PATH) => {
+            peer_transport::respond(cluster, &body, Scope::DataNodes).await
+        }
         (&Method::GET, path) if path.starts_with(CERTIFICATES) => {
             cluster.questions.certificate(&path[CERTIFICATES.len()..]).await
         }
@@ -288,10 +294,15 @@ async fn take(cluster: &Cluster, report: DataNodeReport) -> ControlNodeReply {
     // A data node chooses its own name, and must not impersonate a control node.
     let has_own_name = cluster.nodes.names().iter().all(|control| drain_key(control) != key);
     let drain = drain.filter(|record| record.key == key && has_own_name);
-    cluster.shared.merge(drain.into_iter().collect()).await;
+    if drain.is_some() && drain != cluster.shared.get(&key) {
+        cluster.shared.merge(drain);
+        // The journal retries, and the data node reports its drain again.
+        let _ = cluster.shared.flush().await;
+    }
+    cluster.told.note_protocol(hello.protocol);
     cluster.told.add(&counts, name);
     cluster.told.relay(&counts);
-    if !cluster.data.follows(name) {
+    if !cluster.data.follows(&hello) {
         cluster.told.greet();
         if !has_own_name {
             tracing::error!(
@@ -303,7 +314,8 @@ async fn take(cluster: &Cluster, report: DataNodeReport) -> ControlNodeReply {
         let offer = cluster.data.offers().latest.clone();
         if let Some(offer) = offer.filter(|offer| offer.has_version(&configuration)) {
             let key = format!("ready/{}", name.replace('/', "-"));
-            let _ = cluster.store().put(&key, offer.ready.clone(), WriteCondition::Any).await;
+            // The reply must not wait for a peer.
+            drop(cluster.shared.put(&key, offer.ready.clone()));
         }
     }
     let (version, revision) = cluster.data.announce(name, &configuration).unzip();
@@ -311,8 +323,9 @@ async fn take(cluster: &Cluster, report: DataNodeReport) -> ControlNodeReply {
         configuration: version.unwrap_or_default(),
         revision,
         counts: cluster.told.queued(name),
-        drain: cluster.shared.record(&key).filter(|_| has_own_name),
+        drain: cluster.shared.get(&key).filter(|_| has_own_name),
         nodes: cluster.nodes(),
+        protocol: PROTOCOL,
     }
 }
 

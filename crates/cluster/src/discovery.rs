@@ -1,32 +1,35 @@
-//! Peer discovery and state backup through an external key-value store.
+//! Peer discovery through an external key-value store.
 //!
-//! Discovered nodes communicate directly, like statically configured ones. The store holds each
-//! node's address and a copy of all shared objects, which outlives the nodes. All values in it are
-//! encrypted.
+//! Each node registers its address there. Discovered nodes communicate directly, like statically
+//! configured ones. Their addresses are cached on disk, for a start while the store is down.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use clients::HttpRequestError;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
+use storage::store::{DirectoryStore, Store, WriteCondition};
 use tls::StoreCipher;
 use tokio::net::UdpSocket;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
-use crate::Cluster;
-use crate::conflict_resolution::ReplicatedRecord;
-use crate::kv_store::{KvChanges, KvPair, KvStore};
-use crate::peer_sync::PeerConnections;
+use crate::heartbeats::PeerConnections;
+use crate::kv_store::{KvPair, KvStore};
 
 pub(crate) struct PeerDiscovery {
-    pub(crate) cluster: Cluster,
-    pub(crate) engine: KvStore,
-    pub(crate) seals: StoreCipher,
-    pub(crate) peers: Arc<PeerConnections>,
-    /// This node's advertised address.
-    pub(crate) address: String,
+    store: Arc<KvStore>,
+    cipher: StoreCipher,
+    peers: Arc<PeerConnections>,
+    directory: DirectoryStore,
+    /// This node's key in the store, and its advertised address.
+    own: (String, String),
+    /// Each other node's address and when it was last written, by key.
+    nodes: Mutex<BTreeMap<String, (String, Instant)>>,
+    is_unregistered: Notify,
+    has_changed: Notify,
 }
 
 /// A node's registration in the store. It is rewritten periodically to show that the node is alive.
@@ -36,172 +39,104 @@ struct Heartbeat {
     beat: u64,
 }
 
-/// The last observed contents of the store.
-#[derive(Default)]
-struct StoreView {
-    revision: u64,
-    /// Revision and fingerprint of each object. An unreadable object has no fingerprint.
-    objects: HashMap<String, (u64, Option<u64>)>,
-    /// Each node's address, and when it was last written.
-    nodes: HashMap<String, (String, Instant)>,
-    /// The objects that existed before the revision decreased.
-    before: HashSet<String>,
-}
-
-impl StoreView {
-    /// Resets the view if the store's revision has decreased. In Consul that also happens some time
-    /// after the newest key is deleted, so only the current contents show whether data was lost.
-    fn goes_back(&mut self, revision: u64) -> bool {
-        if revision >= self.revision {
-            return false;
-        }
-        self.before = std::mem::take(&mut self.objects).into_keys().collect();
-        self.revision = 0;
-        true
-    }
-
-    /// Returns `true` if objects have disappeared since the revision decreased.
-    fn has_lost_objects(&mut self) -> bool {
-        let before = std::mem::take(&mut self.before);
-        before.iter().any(|key| !self.objects.contains_key(key))
-    }
-}
-
 impl PeerDiscovery {
-    /// Runs discovery for the life of the process. Sets `has_met` once the store's contents are
-    /// loaded.
-    pub(crate) async fn follow(self, has_met: watch::Sender<bool>) {
-        let (mut seen, mut beat, mut is_away) = (StoreView::default(), 0, false);
-        loop {
-            let Err(error) = self.meet(&mut seen, &mut beat, &mut is_away, &has_met).await else {
-                return;
-            };
-            if !std::mem::replace(&mut is_away, true) {
-                tracing::warn!("cluster.store is unreachable; continuing without it: {error}");
-            }
-            tokio::time::sleep(PAUSE).await;
+    /// Connects to the nodes that this node knew before.
+    pub(crate) async fn open(
+        store: Arc<KvStore>,
+        cipher: StoreCipher,
+        peers: Arc<PeerConnections>,
+        directory: DirectoryStore,
+        (name, address): (&str, String),
+    ) -> Arc<Self> {
+        peers.meet(&address);
+        let cached = directory.get(CACHE).await.ok().flatten().map(|object| object.value);
+        let cached: Option<BTreeMap<String, String>> =
+            cached.and_then(|value| serde_json::from_value(value).ok());
+        let own = (format!("{NODES}{}", name.replace('/', "-")), address);
+        let (nodes, is_unregistered, has_changed) = Default::default();
+        let discovery =
+            Self { store, cipher, peers, directory, own, nodes, is_unregistered, has_changed };
+        cached.into_iter().flatten().for_each(|(key, address)| discovery.add(key, address));
+        Arc::new(discovery)
+    }
+
+    fn nodes(&self) -> MutexGuard<'_, BTreeMap<String, (String, Instant)>> {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Handles a pair from the store. Returns `true` if it is this node's registration.
+    pub(crate) fn observe(&self, KvPair { key, value, .. }: &KvPair) -> bool {
+        let plain =
+            value.as_ref().filter(|_| key.starts_with(NODES)).map(|it| self.cipher.open(it));
+        match plain.flatten().and_then(|plain| serde_json::from_slice(&plain).ok()) {
+            Some(Heartbeat { address, .. }) => self.add(key.clone(), address),
+            None if *key == self.own.0 && value.is_none() => self.register_again(),
+            None => {}
         }
+        *key == self.own.0
     }
 
-    /// Synchronizes with the store until a request fails.
-    async fn meet(
-        &self,
-        seen: &mut StoreView,
-        beat: &mut u64,
-        is_away: &mut bool,
-        has_met: &watch::Sender<bool>,
-    ) -> Result<(), HttpRequestError> {
-        let mut changed = self.cluster.shared.changed();
-        let mut beats = tokio::time::interval(BEAT);
-        // The first tick is immediate. Register before looking for other nodes.
-        beats.tick().await;
-        self.appear(beat).await?;
-        loop {
-            tokio::select! {
-                changes = self.engine.changes(seen.revision) => {
-                    self.take(changes?, seen).await;
-                    if seen.revision == 0 {
-                        continue;
-                    }
-                    self.give(seen).await?;
-                    has_met.send_replace(true);
-                    if std::mem::take(is_away) {
-                        tracing::info!("cluster.store is reachable again");
-                    }
-                }
-                changed = changed.changed(), if seen.revision > 0 => {
-                    if changed.is_err() {
-                        return Ok(());
-                    }
-                    self.give(seen).await?;
-                }
-                _ = beats.tick() => {
-                    self.appear(beat).await?;
-                    self.forget(seen).await?;
-                }
-            }
-        }
+    /// Registers this node at once, because the store has lost its registration.
+    pub(crate) fn register_again(&self) {
+        self.is_unregistered.notify_one();
     }
 
-    async fn appear(&self, beat: &mut u64) -> Result<(), HttpRequestError> {
-        *beat += 1;
-        let presence = Heartbeat { address: self.address.clone(), beat: *beat };
-        let Some(value) = self.sealed(&presence) else { return Ok(()) };
-        self.engine
-            .replace(&format!("{NODES}{}", self.cluster.name().replace('/', "-")), &value)
-            .await
-    }
-
-    fn sealed(&self, value: &impl Serialize) -> Option<Vec<u8>> {
-        self.seals.seal(&serde_json::to_vec(value).ok()?)
-    }
-
-    fn opened<T: for<'a> Deserialize<'a>>(&self, pair: &KvPair) -> Option<T> {
-        serde_json::from_slice(&self.seals.open(&pair.value)?).ok()
-    }
-
-    /// Applies changes from the store.
-    async fn take(&self, changes: KvChanges, seen: &mut StoreView) {
-        if seen.goes_back(changes.revision) {
+    fn add(&self, key: String, address: String) {
+        if key == self.own.0 {
             return;
         }
-        seen.revision = changes.revision;
-        let (mut records, mut unreadable) = (Vec::new(), 0);
-        for pair in changes.pairs {
-            if let Some(key) = pair.key.strip_prefix(OBJECTS) {
-                let record =
-                    self.opened::<ReplicatedRecord>(&pair).filter(|record| record.key == key);
-                unreadable += u32::from(record.is_none());
-                let fingerprint = record.as_ref().map(ReplicatedRecord::fingerprint);
-                seen.objects.insert(key.to_owned(), (pair.revision, fingerprint));
-                records.extend(record);
-            } else if let Some(name) = pair.key.strip_prefix(NODES)
-                && let Some(Heartbeat { address, .. }) = self.opened(&pair)
-            {
-                self.peers.meet(&address);
-                let known = seen.nodes.insert(name.to_owned(), (address.clone(), Instant::now()));
-                if let Some((before, _)) = known.filter(|(before, _)| *before != address) {
-                    self.peers.part(&before);
-                }
-            }
+        self.peers.meet(&address);
+        let before = self.nodes().insert(key, (address.clone(), Instant::now()));
+        match before {
+            Some((before, _)) if before == address => return,
+            Some((before, _)) => self.disconnect(&before),
+            None => {}
         }
-        if seen.has_lost_objects() {
-            tracing::warn!("cluster.store has lost its data; restoring it from this node");
-        }
-        if unreadable > 0 {
-            tracing::error!(
-                "cluster.store has {unreadable} objects of nodes with another secret; give each cluster its own \
-                 prefix: etcd://host/prefix"
-            );
-        }
-        self.cluster.shared.merge(records).await;
+        self.has_changed.notify_one();
     }
 
-    /// Writes the objects that are missing or different in the store. Compare-and-swap detects
-    /// concurrent changes.
-    async fn give(&self, seen: &StoreView) -> Result<(), HttpRequestError> {
-        for record in self.cluster.shared.all() {
-            let known = seen.objects.get(&record.key).copied();
-            let (revision, fingerprint) = known.unwrap_or((0, Some(0)));
-            if fingerprint.is_none_or(|fingerprint| fingerprint == record.fingerprint()) {
-                continue;
-            }
-            let Some(value) = self.sealed(&record) else { continue };
-            self.engine.put(&format!("{OBJECTS}{}", record.key), &value, revision).await?;
+    /// A new node may have taken over the address of an old one.
+    fn disconnect(&self, address: &str) {
+        if address != self.own.1 && self.nodes().values().all(|(other, _)| other != address) {
+            self.peers.part(address);
         }
-        Ok(())
     }
 
-    /// Removes nodes whose heartbeat has expired.
-    async fn forget(&self, seen: &mut StoreView) -> Result<(), HttpRequestError> {
-        let is_gone = |(_, (_, written)): &(&String, &(String, Instant))| written.elapsed() > GONE;
-        let gone: Vec<String> =
-            seen.nodes.iter().filter(is_gone).map(|(name, _)| name.clone()).collect();
-        for name in gone {
-            self.engine.delete(&format!("{NODES}{name}")).await?;
-            if let Some((address, _)) = seen.nodes.remove(&name) {
-                self.peers.part(&address);
+    /// Keeps this node registered and the cache up to date, for the life of the process.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let register = async {
+            for beat in 1.. {
+                // The replicated store reports the errors.
+                let pause = if self.register(beat).await.is_ok() { BEAT } else { RETRY };
+                let _ = tokio::time::timeout(pause, self.is_unregistered.notified()).await;
             }
+        };
+        let cache = async {
+            loop {
+                self.has_changed.notified().await;
+                let nodes = self.nodes().clone().into_iter();
+                let addresses: BTreeMap<_, _> = nodes.map(|(key, (it, _))| (key, it)).collect();
+                let _ = self.directory.put(CACHE, json!(addresses), WriteCondition::Any).await;
+            }
+        };
+        tokio::join!(register, cache);
+    }
+
+    /// Writes this node's heartbeat, and removes the nodes whose heartbeat has expired.
+    async fn register(&self, beat: u64) -> Result<(), HttpRequestError> {
+        let heartbeat = serde_json::to_vec(&Heartbeat { address: self.own.1.clone(), beat });
+        let sealed = self.cipher.seal(&heartbeat.unwrap_or_default()).unwrap_or_default();
+        if let Err(error) = self.store.put(&self.own.0, &sealed, None).await {
+            // The other nodes cannot write either, so their silence means nothing.
+            self.nodes().values_mut().for_each(|(_, written)| *written = Instant::now());
+            return Err(error);
+        }
+        let nodes = self.nodes().clone().into_iter();
+        for (key, (address, _)) in nodes.filter(|(_, (_, written))| written.elapsed() > GONE) {
+            self.store.delete(&key).await?;
+            self.nodes().remove(&key);
+            self.disconnect(&address);
+            self.has_changed.notify_one();
         }
         Ok(())
     }
@@ -230,31 +165,10 @@ pub(crate) async fn own_address(engine: &KvStore, listen: SocketAddr) -> Option<
     own.map(|own| SocketAddr::from((own, listen.port())).to_string())
 }
 
-const OBJECTS: &str = "objects/";
 const NODES: &str = "nodes/";
-const PAUSE: Duration = Duration::from_secs(1);
+/// The key of the cached addresses in the data directory.
+const CACHE: &str = "peers";
+const RETRY: Duration = Duration::from_secs(1);
 const BEAT: Duration = Duration::from_secs(60);
 const GONE: Duration = Duration::from_secs(10 * 60);
 const WAY_TIME: Duration = Duration::from_secs(2);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_store_has_lost_something_only_if_it_is_missing() {
-        let check = |now: &[&str], expected: bool| {
-            let object = |key: &&str| ((*key).to_owned(), (7, None));
-            let objects = ["a", "b"].iter().map(object).collect();
-            let mut seen = StoreView { revision: 9, objects, ..StoreView::default() };
-            assert!(!seen.goes_back(9));
-            assert!(seen.goes_back(8) && seen.revision == 0);
-            seen.objects = now.iter().map(object).collect();
-            assert_eq!(seen.has_lost_objects(), expected, "{now:?}");
-            assert!(!seen.has_lost_objects(), "that is told once");
-        };
-        check(&["a", "b", "c"], false);
-        check(&["a"], true);
-        check(&[], true);
-    }
-}

@@ -1,56 +1,58 @@
-//! Cluster membership and replication of certificates and operator commands.
+//! Cluster membership, and the connections between nodes and to external stores.
 //!
-//! Every node stores all shared objects and merges updates from its peers
-//! ([`conflict_resolution`]). There is no election and no quorum: two nodes are enough, and a lone
-//! survivor keeps working. A standalone node has the same objects and accepts the same commands.
+//! Every node has a [`ReplicatedStore`], which this crate connects to its peers. There is no election
+//! and no quorum: two nodes are enough, and a lone survivor keeps working. A standalone node has the
+//! same store and accepts the same commands.
 
 mod command_socket;
 mod config_ordering;
-mod conflict_resolution;
 mod data_node_client;
 mod data_node_server;
 mod discovery;
+mod heartbeats;
 mod kv_store;
+mod legacy;
+mod lifecycle;
+mod local_storage;
 mod membership;
 mod node_http_server;
-mod peer_sync;
+mod object_store;
+mod peer_transport;
 mod published_config;
 mod rate_limit_sync;
-mod replicated_store;
 mod rpc;
+mod store_engine;
 #[cfg(test)]
 mod tests;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde_json::json;
-use storage::store::{DirectoryStore, Store, StoreError, WriteCondition};
-use tls::StoreCipher;
-use tokio::net::{TcpListener, TcpSocket};
+use replication::kinds::DRAINS;
+use replication::{ReplicatedStore, WriteError};
+use serde_json::{Value, json};
+use storage::store::Store;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
 pub use self::data_node_client::ConfigSnapshot;
 pub use self::data_node_server::{FORMAT, version_of};
+pub use self::lifecycle::StartError;
+pub use self::local_storage::Persistence;
 pub use self::membership::{NodeInfo, NodeStatus};
 pub use self::published_config::{EncodedConfig, PublishedConfiguration};
 pub use self::rate_limit_sync::{RateLimitCounters, RateLimitUsageReport};
 pub use self::rpc::{CertificateFetchHandler, RpcHandler};
 
-use self::config_ordering::RevisionFile;
 use self::data_node_client::DataNodeClient;
 use self::data_node_server::{DATA, DataNodeRegistry};
-use self::discovery::PeerDiscovery;
-use self::kv_store::KvStore;
-use self::membership::{Membership, NodeHello};
-use self::peer_sync::PeerConnections;
+use self::legacy::files::LegacyFiles;
+use self::membership::Membership;
+use self::object_store::ObjectStore;
 use self::rate_limit_sync::CountExchange;
-use self::replicated_store::ReplicatedStore;
 use self::rpc::PeerRpc;
 
 /// The settings of a node.
@@ -65,6 +67,9 @@ pub struct NodeSettings {
     pub peers: Option<PeerSettings>,
     /// Whether this is a data node.
     pub is_data: bool,
+    pub persistence: Persistence,
+    /// Whether this process replaces one that served until now.
+    pub is_takeover: bool,
 }
 
 /// The settings for connecting to peers.
@@ -84,8 +89,9 @@ pub struct PeerSettings {
 #[derive(Clone)]
 pub struct Cluster {
     shared: ReplicatedStore,
+    objects: ObjectStore,
+    legacy_files: LegacyFiles,
     nodes: Arc<Membership>,
-    is_drained: Arc<AtomicBool>,
     tasks: Arc<Mutex<JoinSet<()>>>,
     told: CountExchange,
     questions: Arc<PeerRpc>,
@@ -100,114 +106,9 @@ pub struct Cluster {
 /// A reload request. The sender waits for the result, which lists what was rejected.
 pub type ReloadRequest = oneshot::Sender<Result<(), String>>;
 
-/// An error that prevents a node from joining the cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    #[error("cluster.address: failed to listen: {0}")]
-    Listen(std::io::Error),
-    #[error("cluster.secretFile: {0}")]
-    Secret(#[from] tls::Error),
-    #[error("dataDir: {0}")]
-    Store(#[from] StoreError),
-    #[error("cluster.store {0}")]
-    Engine(String),
-}
-
 impl Cluster {
-    /// Joins the cluster. Its tasks end with the runtime. `is_drained` is set while an operator has
-    /// drained this node.
-    pub async fn start(
-        settings: NodeSettings,
-        is_drained: Arc<AtomicBool>,
-    ) -> Result<Self, StartError> {
-        let (pushes, pushed) = mpsc::unbounded_channel();
-        let is_data = settings.is_data;
-        let pushes = (settings.peers.is_some() && !is_data).then_some(pushes);
-        let folder = DirectoryStore::new(&settings.data_dir);
-        let file = |key| RevisionFile { folder: folder.clone(), key };
-        let data = Arc::new(DataNodeRegistry::open(file("revisions/offered")).await);
-        let following = Arc::new(DataNodeClient::open(file("revisions/served")).await);
-        let shared = ReplicatedStore::open(folder, &settings.name, pushes).await?;
-        let peers = settings.peers.as_ref().filter(|_| !is_data);
-        let addresses = peers.map(|peers| peers.addresses.clone());
-        let hello = NodeHello {
-            id: fastrand::u64(..),
-            name: settings.name.clone(),
-            status: NodeStatus::Ready,
-            version: settings.version.clone(),
-        };
-        let nodes = Arc::new(Membership::new(hello, addresses.unwrap_or_default()));
-        let cluster = Self {
-            shared,
-            nodes,
-            is_drained,
-            tasks: Arc::default(),
-            told: CountExchange::default(),
-            questions: Arc::default(),
-            is_data,
-            data,
-            following,
-            reloads: Arc::default(),
-        };
-        cluster.look_at_drain();
-        cluster.spawn(cluster.clone().follow_drain());
-        if let Some(peers) = settings.peers.as_ref().filter(|_| is_data) {
-            let tls = tls::data_tls(&peers.secrets)?;
-            cluster.spawn(data_node_client::follow(cluster.clone(), peers.addresses.clone(), tls));
-        } else if let Some(peers) = settings.peers {
-            let tls = tls::peer_tls(&peers.secrets)?;
-            cluster.spawn(Arc::clone(&cluster.data).tick());
-            let listener = listen(&peers.listen).map_err(StartError::Listen)?;
-            let talks = PeerConnections::start(&cluster, &tls.client, pushed);
-            peers.addresses.iter().for_each(|address| talks.add(address));
-            let mut met = match &peers.store {
-                Some(store) => cluster.meet(store, &peers, &listener, &talks).await?,
-                None => watch::Sender::new(true).subscribe(),
-            };
-            cluster.spawn(node_http_server::serve_peers(cluster.clone(), listener, tls));
-            let placed = async {
-                let _ = met.wait_for(|has_met| *has_met).await;
-                while !cluster.nodes.is_placed() {
-                    tokio::time::sleep(Duration::from_millis(5)).await;
-                }
-            };
-            if tokio::time::timeout(PLACED_TIME, placed).await.is_err() {
-                let list: Vec<String> =
-                    cluster.nodes.list().into_iter().map(|node| node.address).collect();
-                let list = list.join(", ");
-                tracing::warn!(
-                    "this node is not reachable at any of the cluster's addresses: {list}"
-                );
-            }
-        }
-        command_socket::listen(&cluster, &settings.data_dir);
-        Ok(cluster)
-    }
-
-    /// Registers this node in the discovery store and discovers its peers.
-    async fn meet(
-        &self,
-        store: &str,
-        settings: &PeerSettings,
-        listener: &TcpListener,
-        peers: &Arc<PeerConnections>,
-    ) -> Result<watch::Receiver<bool>, StartError> {
-        let engine = KvStore::new(store).map_err(StartError::Engine)?;
-        let listen = listener.local_addr().map_err(StartError::Listen)?;
-        let address = discovery::own_address(&engine, listen).await;
-        let address = address.unwrap_or_else(|| format!("{}:{}", self.name(), listen.port()));
-        tracing::info!("advertising this node at {address}; set cluster.address to override");
-        peers.meet(&address);
-        let seals = StoreCipher::new(&settings.secrets)?;
-        let peers = Arc::clone(peers);
-        let (has_met, met) = watch::channel(false);
-        let meeting = PeerDiscovery { cluster: self.clone(), engine, seals, peers, address };
-        self.spawn(meeting.follow(has_met));
-        Ok(met)
-    }
-
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(task);
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(task)
     }
 
     /// Starts synchronizing rate limit counters with the other nodes.
@@ -217,15 +118,29 @@ impl Cluster {
         }
     }
 
-    /// Hands the membership over to another process, which continues under this node's name.
-    pub fn leave(&self) {
-        self.data.offers().is_retired = true;
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+    /// Returns the replicated store.
+    pub fn records(&self) -> &ReplicatedStore {
+        &self.shared
     }
 
-    /// Returns the replicated object store.
+    /// Returns the part of the replicated store that certificate resolvers use.
     pub fn store(&self) -> Arc<dyn Store> {
-        Arc::new(self.shared.clone())
+        Arc::new(self.objects.clone())
+    }
+
+    /// Sends a small value to the other control nodes with every heartbeat. It is not stored.
+    pub fn announce(&self, topic: &str, value: Value) {
+        self.nodes.announce(topic, value);
+    }
+
+    /// Returns the name of each other live control node, and what it announces on a topic.
+    pub fn announcements(&self, topic: &str) -> Vec<(String, Option<Value>)> {
+        self.nodes.announcements(topic)
+    }
+
+    /// Returns by how many seconds the clock of each other live control node is ahead.
+    pub fn clock_offsets(&self) -> Vec<(String, i64)> {
+        self.nodes.clock_offsets()
     }
 
     /// Returns the name of this node.
@@ -343,68 +258,19 @@ impl Cluster {
     }
 
     /// Drains or undrains a node.
-    async fn drain(&self, name: &str, is_drained: bool) -> Result<(), StoreError> {
-        let key = drain_key(name);
-        match is_drained {
-            true => {
-                let value = json!({"drained": true});
-                self.store().put(&key, value, WriteCondition::Any).await?;
-            }
-            false => self.store().delete(&key, WriteCondition::Any).await?,
+    async fn drain(&self, name: &str, is_drained: bool) -> Result<(), WriteError> {
+        let value = if is_drained { json!({"drained": true}) } else { Value::Null };
+        let written = self.shared.put(&drain_key(name), value).await;
+        if self.is_data {
+            data_node_client::report_now(self).await;
         }
-        self.look_at_drain();
-        Ok(())
+        written.map(drop)
     }
-
-    fn look_at_drain(&self) {
-        let is_drained = self.shared.value(&drain_key(&self.nodes.own_name())).is_some();
-        let was_drained = self.is_drained.swap(is_drained, Ordering::Relaxed);
-        if is_drained != was_drained {
-            tracing::info!(
-                "{}",
-                if is_drained {
-                    "drained: /ping reports this to load balancers"
-                } else {
-                    "no longer drained"
-                }
-            );
-        }
-        self.nodes.set_status(if is_drained { NodeStatus::Drained } else { NodeStatus::Ready });
-    }
-
-    async fn follow_drain(self) {
-        let mut changed = self.shared.changed();
-        while changed.changed().await.is_ok() {
-            self.look_at_drain();
-        }
-    }
-}
-
-/// Listens on the first address that can be bound. During a binary upgrade, the port is shared with
-/// the old process.
-fn listen(addresses: &[SocketAddr]) -> std::io::Result<TcpListener> {
-    let mut last = std::io::ErrorKind::AddrNotAvailable.into();
-    for address in addresses {
-        let listen = || {
-            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            system::take_both_families(&socket, *address)?;
-            socket.set_reuseaddr(true)?;
-            socket.set_reuseport(system::SHARES_PORTS_SAFELY)?;
-            socket.bind(*address)?;
-            socket.listen(128)
-        };
-        match listen() {
-            Ok(listener) => return Ok(listener),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
 }
 
 fn drain_key(name: &str) -> String {
-    format!("nodes/{}", name.replace('/', "-"))
+    format!("{DRAINS}{}", name.replace('/', "-"))
 }
 
-const PLACED_TIME: Duration = Duration::from_secs(2);
 /// The name of the command socket in the data directory.
 pub const SOCKET: &str = "ferrovia.sock";

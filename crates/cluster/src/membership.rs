@@ -1,9 +1,11 @@
 //! Cluster membership and liveness.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use twox_hash::XxHash64;
 
 /// A node's self-description, sent with every heartbeat.
@@ -14,6 +16,45 @@ pub(crate) struct NodeHello {
     pub(crate) name: String,
     pub(crate) status: NodeStatus,
     pub(crate) version: String,
+    /// 0 for earlier releases, which do not have `/v2/sync`.
+    #[serde(default)]
+    pub(crate) protocol: u32,
+    /// The node's clock, as Unix time in seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) time: Option<u64>,
+    /// See [`Cluster::announce`](crate::Cluster::announce).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) announcements: BTreeMap<String, Value>,
+}
+
+/// The version of the protocol between nodes.
+pub(crate) const PROTOCOL: u32 = 2;
+
+impl NodeHello {
+    pub(crate) fn new(name: &str, version: &str) -> Self {
+        Self {
+            id: fastrand::u64(..),
+            name: name.to_owned(),
+            status: NodeStatus::Ready,
+            version: version.to_owned(),
+            protocol: PROTOCOL,
+            time: None,
+            announcements: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn is_legacy(&self) -> bool {
+        self.protocol < PROTOCOL
+    }
+
+    /// Returns by how many seconds the node's clock is ahead, if the message has just arrived.
+    pub(crate) fn clock_offset(&self) -> Option<i64> {
+        Some(self.time?.wrapping_sub(unix_time()).cast_signed())
+    }
+}
+
+fn unix_time() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,10 +94,12 @@ struct MembershipState {
     peers: Vec<Peer>,
 }
 
+#[derive(Default)]
 struct Peer {
     address: String,
     hello: Option<NodeHello>,
     heard: Option<Instant>,
+    clock_offset: Option<i64>,
     /// Since when another process at this address has used this node's name, as the old process of
     /// a binary upgrade does.
     namesake: Option<Instant>,
@@ -67,7 +110,7 @@ const UPDATE_MAX: Duration = Duration::from_secs(60);
 
 impl Membership {
     pub(crate) fn new(own: NodeHello, addresses: Vec<String>) -> Self {
-        let peer = |address| Peer { address, hello: None, heard: None, namesake: None };
+        let peer = |address| Peer { address, ..Peer::default() };
         Self(Mutex::new(MembershipState { own, peers: addresses.into_iter().map(peer).collect() }))
     }
 
@@ -86,7 +129,7 @@ impl Membership {
         let place = known.peers.binary_search_by(|peer| peer.address.as_str().cmp(address));
         let Err(place) = place else { return false };
         let address = address.to_owned();
-        known.peers.insert(place, Peer { address, hello: None, heard: None, namesake: None });
+        known.peers.insert(place, Peer { address, ..Peer::default() });
         true
     }
 
@@ -95,7 +138,28 @@ impl Membership {
     }
 
     pub(crate) fn own(&self) -> NodeHello {
-        self.known().own.clone()
+        NodeHello { time: Some(unix_time()), ..self.known().own.clone() }
+    }
+
+    pub(crate) fn announce(&self, topic: &str, value: Value) {
+        self.known().own.announcements.insert(topic.to_owned(), value);
+    }
+
+    pub(crate) fn announcements(&self, topic: &str) -> Vec<(String, Option<Value>)> {
+        self.of_live_peers(|_, hello| Some(hello.announcements.get(topic).cloned()))
+    }
+
+    pub(crate) fn clock_offsets(&self) -> Vec<(String, i64)> {
+        self.of_live_peers(|peer, _| peer.clock_offset)
+    }
+
+    fn of_live_peers<T>(&self, read: impl Fn(&Peer, &NodeHello) -> Option<T>) -> Vec<(String, T)> {
+        let known = self.known();
+        let of = |peer: &Peer| {
+            let hello = peer.hello.as_ref().filter(|hello| hello.name != known.own.name)?;
+            Some((hello.name.clone(), read(peer, hello)?))
+        };
+        known.peers.iter().filter(|peer| peer.is_alive()).filter_map(of).collect()
     }
 
     pub(crate) fn own_name(&self) -> String {
@@ -132,6 +196,7 @@ impl Membership {
                 tracing::error!("two nodes have the name {own_name:?}; set cluster.nodeName");
             }
             has_come = is_new && !is_own;
+            peer.clock_offset = hello.clock_offset();
             peer.hello = Some(hello);
             peer.heard = Some(Instant::now());
         }

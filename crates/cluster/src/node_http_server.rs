@@ -12,19 +12,24 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use replication::Scope;
 use tls::ClusterTlsConfigs;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use crate::peer_sync::{BYTES_MAX, PATH, PeerMessage};
-use crate::{Cluster, data_node_server, rpc};
+use crate::heartbeats::{self, BYTES_MAX};
+use crate::{Cluster, data_node_server, peer_transport, rpc};
 
-/// Accepts connections from nodes that authenticate with the cluster secret.
+/// Accepts connections from nodes that authenticate with the cluster secret. They close with this
+/// task, so that the nodes reach the new process after a binary upgrade.
 pub(crate) async fn serve_peers(cluster: Cluster, listener: TcpListener, tls: ClusterTlsConfigs) {
     let acceptor = TlsAcceptor::from(Arc::clone(&tls.server));
     let (permits, tls) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), Arc::new(tls));
+    let mut connections = JoinSet::new();
     loop {
+        while connections.try_join_next().is_some() {}
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -36,7 +41,7 @@ pub(crate) async fn serve_peers(cluster: Cluster, listener: TcpListener, tls: Cl
             }
         };
         let (cluster, acceptor, tls) = (cluster.clone(), acceptor.clone(), Arc::clone(&tls));
-        tokio::spawn(async move {
+        connections.spawn(async move {
             let secured = tokio::time::timeout(HANDSHAKE_TIME, acceptor.accept(stream)).await;
             match secured {
                 Ok(Ok(stream)) => {
@@ -87,29 +92,17 @@ async fn answer_peer(
     if let Some(question) = path.strip_prefix(rpc::PATH).filter(|_| method == Method::GET) {
         return cluster.questions.answer(question).await;
     }
-    if method != Method::POST || path != PATH {
-        return (StatusCode::NOT_FOUND, Bytes::new());
+    match (method, path) {
+        (&Method::POST, heartbeats::PATH) => heartbeats::respond(cluster, &body).await,
+        (&Method::POST, peer_transport::PATH) => {
+            peer_transport::respond(cluster, &body, Scope::All).await
+        }
+        _ => (StatusCode::NOT_FOUND, Bytes::new()),
     }
-    let Ok(message) = serde_json::from_slice::<PeerMessage>(&body) else {
-        return (StatusCode::BAD_REQUEST, Bytes::new());
-    };
-    if message.hello.id != cluster.nodes.own().id {
-        cluster.told.add(&message.counts, "");
-        cluster.data.merge(message.data);
-    }
-    cluster.shared.merge(message.records).await;
-    let answer = PeerMessage {
-        hello: cluster.nodes.own(),
-        summary: cluster.shared.summary(),
-        records: if message.wants_all { cluster.shared.all() } else { Vec::new() },
-        counts: Vec::new(),
-        data: Vec::new(),
-        wants_all: false,
-    };
-    (StatusCode::OK, serde_json::to_vec(&answer).unwrap_or_default().into())
 }
 
-const CONNECTIONS_MAX: usize = 256;
+/// Each node has up to four.
+const CONNECTIONS_MAX: usize = 1024;
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// Idle timeout. Nodes send two heartbeats per second.
 const SILENCE_TIME: Duration = Duration::from_secs(30);

@@ -8,8 +8,12 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use replication::ReplicatedStore;
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
+
+use crate::legacy::revocations::LegacyRevocations;
+use crate::membership::PROTOCOL;
 
 /// The amount that a limit has admitted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,15 +46,26 @@ pub(crate) struct CountExchange {
     news: broadcast::Sender<Vec<RateLimitUsageReport>>,
     /// Undelivered counts by data node name. Data nodes poll for them.
     queues: Arc<Mutex<HashMap<String, Vec<RateLimitUsageReport>>>>,
-}
-
-impl Default for CountExchange {
-    fn default() -> Self {
-        Self { own: Arc::default(), news: broadcast::Sender::new(NEWS_MAX), queues: Arc::default() }
-    }
+    revocations: LegacyRevocations,
 }
 
 impl CountExchange {
+    pub(crate) fn new(store: &ReplicatedStore) -> Self {
+        Self {
+            own: Arc::default(),
+            news: broadcast::Sender::new(NEWS_MAX),
+            queues: Arc::default(),
+            revocations: LegacyRevocations::new(store),
+        }
+    }
+
+    /// Records the protocol version of a node that gets this node's counts.
+    pub(crate) fn note_protocol(&self, protocol: u32) {
+        if protocol < PROTOCOL {
+            self.revocations.enable();
+        }
+    }
+
     pub(crate) fn subscribe(&self) -> CountBatches {
         CountBatches { news: self.news.subscribe(), waiting: VecDeque::new() }
     }
@@ -60,6 +75,7 @@ impl CountExchange {
         if let Some(own) = self.own.get().filter(|_| !counts.is_empty()) {
             own.add(counts);
         }
+        self.revocations.receive(counts);
         self.queue(counts, from);
     }
 
@@ -95,6 +111,7 @@ impl CountExchange {
         if let Some(own) = self.own.get() {
             own.tell_all();
         }
+        self.revocations.send_all();
     }
 
     /// Publishes this node's counts periodically. `node` is this node's name.
@@ -102,6 +119,7 @@ impl CountExchange {
         let _ = self.own.set(Arc::clone(&counts));
         loop {
             let mut passed = counts.take();
+            passed.extend(self.revocations.take());
             passed.iter_mut().for_each(|count| count.node.clone_from(&node));
             if !passed.is_empty() {
                 self.queue(&passed, "");
@@ -163,7 +181,8 @@ mod tests {
 
     #[tokio::test]
     async fn many_counts_travel_in_parts() {
-        let exchange = CountExchange::default();
+        let store = ReplicatedStore::open(replication::StoreSettings::new("edge1")).await;
+        let exchange = CountExchange::new(&store.expect("a store"));
         let mut news = exchange.subscribe();
         assert!(exchange.queued("data1").is_empty());
         let count = |number| RateLimitUsageReport {

@@ -1,17 +1,16 @@
 //! Tests with several nodes on loopback.
 
 use std::net::Ipv4Addr;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use serde_json::Value;
-use storage::store::StoredObject;
+use storage::store::{StoredObject, WriteCondition};
 use testkit::ports::ReservedPort;
 use testkit::temp_dir::TempDir;
 use testkit::wait::wait_for;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -35,7 +34,9 @@ async fn start(name: &str, peers: &[SocketAddr], listen: SocketAddr, secret: &st
         version: "1".to_owned(),
         data_dir: folder.0.clone(),
         peers: Some(peers),
-        is_data: false,
+        // These tests do not depend on the wait for other nodes.
+        is_takeover: true,
+        ..NodeSettings::default()
     };
     let drained = Arc::new(AtomicBool::new(false));
     let cluster = Cluster::start(settings, Arc::clone(&drained)).await.expect("a node");
@@ -136,7 +137,7 @@ async fn a_slow_line_is_enough_for_many_certificates() {
     }
     let second = start("two", &[to_one, to_two], two, "secret").await;
     let shared = second.cluster.shared.clone();
-    eventually("all certificates", move || shared.all().len() == 8).await;
+    eventually("all certificates", move || shared.list("").len() == 8).await;
     assert!(has(&first, "two", NodeStatus::Ready)() && has(&second, "one", NodeStatus::Ready)());
 }
 
@@ -241,7 +242,7 @@ async fn another_secret_gets_nothing() {
         ..clients::HttpClientOptions::default()
     };
     let url = format!("https://{one}").parse().expect("a URL");
-    let answer = clients::OutboundHttpClient::new(url, options).get(peer_sync::PATH).await;
+    let answer = clients::OutboundHttpClient::new(url, options).get(heartbeats::PATH).await;
     assert!(answer.is_err(), "{answer:?}");
     assert_eq!(stranger.cluster.shared.value("a"), None);
     let down = |machine: &Machine| {
@@ -288,6 +289,6 @@ async fn what_the_first_release_has_stored_is_there() {
     let value = |key: &str| cluster.shared.value(key).expect(key);
     assert_eq!(value("servers/8d5e")["state"], "drain");
     assert_eq!(value("certificates/le/4f2a")["notAfter"], 1_900_000_000);
-    let record = cluster.shared.record("certificates/le/4f2a").expect("a record");
+    let record = cluster.shared.get("certificates/le/4f2a").expect("a record");
     assert_eq!((record.version, record.node.as_str()), (2, "edge1"));
 }

@@ -83,6 +83,11 @@ pub const CODES: &[&str] = &[
     "no-script",
     "service-trouble",
     "silent-node",
+    "replication-conflict",
+    "state-not-stored",
+    "clock-skew",
+    "configuration-drift",
+    "editor-out-of-sync",
     "scheme-of-other-port",
     // Certificates.
     "unknown-certificate-resolver",

@@ -15,7 +15,6 @@ use provider_api::{
     LastGoodSource, MergedProviderConfig, Provider, ProviderSupervisor, guarded_future, now,
     sleep_until, words,
 };
-use routing::RoutingSnapshot;
 use storage::file_watch::WatchedFiles;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -33,15 +32,10 @@ use crate::middleware_tasks::BackgroundTasks;
 use crate::provider_throttle::UpdateThrottle;
 use crate::requested_entry_points::{asked, with_entry_points};
 use crate::retry_backoff::RetryBackoff;
+use crate::snapshot_publisher::SnapshotPublisher;
 use crate::{
     BuiltInServices, ControlPlaneState, ExportableEvaluation, ExportedProviderConfig, LastGoodStore,
 };
-
-/// Delivers snapshots to the data plane.
-pub trait SnapshotPublisher: Send + Sync {
-    /// Activates the snapshot for all new requests.
-    fn publish(&self, snapshot: Arc<RoutingSnapshot>);
-}
 
 /// The inputs of a control plane.
 #[derive(Clone)]
@@ -432,6 +426,7 @@ impl ControlLoop {
         }
         self.generation = generation;
         self.resolver.serve(&evaluated.compiled.endpoints, RESOLVE_BOUND).await;
+        self.publisher.prepare(&evaluated.runtime);
         self.publisher.publish(Arc::clone(&evaluated.compiled.snapshot));
         let compiled = &evaluated.compiled;
         self.checks.set(&compiled.health_checked, &compiled.health_checked_tcp);

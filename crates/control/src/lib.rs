@@ -27,12 +27,13 @@ mod provider_throttle;
 mod remote_configuration;
 mod requested_entry_points;
 mod retry_backoff;
+mod snapshot_publisher;
 mod state;
 #[cfg(test)]
 mod testing;
 
 pub use self::built_in_services::BuiltInServices;
-pub use self::control_loop::{ControlPlane, ControlPlaneSettings, SnapshotPublisher};
+pub use self::control_loop::{ControlPlane, ControlPlaneSettings};
 pub use self::evaluate::{EvaluatedConfig, evaluate};
 pub use self::grouped_findings::condensed;
 pub use self::issuance_status::{
@@ -47,4 +48,5 @@ pub use self::remote_configuration::{
     unknown_section, write_providers,
 };
 pub use self::requested_entry_points::with_entry_points;
+pub use self::snapshot_publisher::SnapshotPublisher;
 pub use self::state::ControlPlaneState;

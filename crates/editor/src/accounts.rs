@@ -129,9 +129,15 @@ impl AccountStore {
         self.welcome(asked, &name, &account)
     }
 
-    /// Revokes the request's session on all nodes.
-    pub(crate) fn log_out(&self, asked: &EditorRequest) -> Vec<HeaderValue> {
-        self.sessions.revoke(asked)
+    /// Revokes the request's session on all nodes. Also returns the `Set-Cookie` values that delete
+    /// it.
+    pub(crate) fn log_out(
+        &self,
+        asked: &EditorRequest,
+    ) -> (Result<(), EditorError>, Vec<HeaderValue>) {
+        let stored = self.runtime.block_on(self.sessions.revoke(asked));
+        let failed = |error| EditorError::failed(format!("failed to store the logout: {error}"));
+        (stored.map_err(failed), SessionCookies::remove(asked))
     }
 
     /// Creates the first owner.

@@ -202,10 +202,9 @@ impl Editor {
             ("POST", ["first"]) => return Ok(welcome(self.accounts.begin(asked, api, settings)?)),
             ("POST", ["login"]) => return Ok(welcome(self.accounts.log_in(asked)?)),
             ("POST", ["logout"]) => {
-                return Ok(with_cookies(
-                    ApiResponse::json(&json!({})),
-                    self.accounts.log_out(asked),
-                ));
+                let (stored, cookies) = self.accounts.log_out(asked);
+                let answer = stored.map_or_else(Into::into, |()| ApiResponse::json(&json!({})));
+                return Ok(with_cookies(answer, cookies));
             }
             ("POST", ["password"]) => {
                 return Ok(welcome(self.accounts.set_password(asked, &person()?)?));

@@ -26,6 +26,7 @@ mod request;
 mod request_target;
 mod response;
 pub mod scripted_body;
+mod shared_bans;
 mod shared_state;
 mod status_codes;
 mod subrequest;
@@ -58,6 +59,7 @@ pub use self::reloadable::{
 pub use self::request::{Authority, RawRequestHead, Request, RequestExtensions};
 pub use self::request_target::{InvalidTargetError, RequestTarget};
 pub use self::response::{Response, UpgradedConnection};
+pub use self::shared_bans::{BanList, BanListener, SharedBans};
 pub use self::shared_state::{
     BackgroundTask, ExternalServiceOutage, ExternalServiceStatus, SharedMiddlewareState,
 };

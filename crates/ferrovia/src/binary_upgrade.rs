@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
+use cluster::Cluster;
 use control::{ControlPlaneState, LastGoodStore};
 use routing::compile::RuntimeStatus;
 use routing::provider_of;
@@ -176,10 +177,14 @@ impl InheritedState {
     }
 
     /// Imports the previous process's runtime state. Must be the last slow step before accepting.
-    pub(crate) async fn import_state(&mut self, state: watch::Receiver<Arc<ControlPlaneState>>) {
+    pub(crate) async fn import_state(
+        &mut self,
+        state: watch::Receiver<Arc<ControlPlaneState>>,
+        cluster: &Cluster,
+    ) {
         if let Some(channel) = self.state_channel.take() {
             let state = Arc::clone(&state.borrow());
-            channel.import(state).await;
+            channel.import(state, cluster.clone()).await;
         }
     }
 

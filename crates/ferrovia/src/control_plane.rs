@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use config::static_config::StaticConfiguration;
 use control::{ControlPlaneState, SnapshotPublisher};
+use node::DurableState;
 use proxy::DataPlane;
 use routing::RoutingSnapshot;
 use routing::compile::{ObjectStatus, RuntimeStatus};
@@ -13,11 +14,18 @@ use tokio::sync::watch;
 use crate::diagnostic_output::count;
 
 /// Passes snapshots to the data plane. Neither plane depends on the other.
-pub(crate) struct DataPlanePublisher(pub(crate) Arc<DataPlane>);
+pub(crate) struct DataPlanePublisher {
+    pub(crate) data_plane: Arc<DataPlane>,
+    pub(crate) durable: DurableState,
+}
 
 impl SnapshotPublisher for DataPlanePublisher {
+    fn prepare(&self, runtime: &Arc<RuntimeStatus>) {
+        self.durable.prepare(runtime);
+    }
+
     fn publish(&self, snapshot: Arc<RoutingSnapshot>) {
-        let replaced = self.0.publish(snapshot);
+        let replaced = self.data_plane.publish(snapshot);
         // Dropping the last reference takes milliseconds with thousands of routers. Keep that off
         // the workers, unless a stream runs for very long.
         tokio::spawn(async move {

@@ -1,5 +1,6 @@
 //! The running server: the data plane, the control plane and their wiring.
 
+mod cluster_tasks;
 mod grace_period;
 mod reconcile_entry_points;
 
@@ -11,14 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use acme::{AcmeProvider, DataNodeOnDemandCaches, OcspProvider, TailscaleProvider};
+use acme::{AcmeProvider, OcspProvider, TailscaleProvider};
 use anyhow::{Context, anyhow};
-use cluster::{Cluster, ReloadRequest};
+use cluster::ReloadRequest;
 use config::static_config::StaticConfiguration;
-use control::{ControlPlane, ControlPlaneState, ExportedProviderConfig, with_entry_points};
-use node::data_node::{self, DataNode};
+use control::{ControlPlane, ControlPlaneState, with_entry_points};
 use node::handover::{self, Handover};
-use node::{server_overrides, unreachable_node_findings};
 use provider_api::{EntryPointsByName, Provider};
 use providers::RestProvider;
 use proxy::{
@@ -67,23 +66,11 @@ impl ProxyServer {
         mut taken_over: Option<InheritedState>,
     ) -> anyhow::Result<Self> {
         let configuration = Arc::new(configuration);
-        let mut lasting = ProcessState::begin();
-        lasting.cluster =
-            node::start(&configuration, crate::version::VERSION, lasting.terminating.drained())
-                .await?;
-        if let Some(cluster) = &lasting.cluster {
-            let own = follow_cluster(cluster, &configuration, &lasting).await;
-            (lasting.given, lasting.remote_demand) = own.unzip();
-            if configuration.cluster.is_some() {
-                tokio::spawn(unreachable_node_findings::tell(
-                    cluster.clone(),
-                    lasting.notices.clone(),
-                ));
-            }
-        }
-        let drained = lasting.terminating.drained();
-        // The previous process has already run the hooks.
+        // The previous process has already caught up and run the hooks.
         let goes_on = taken_over.as_ref().is_some_and(|it| !it.sockets.is_empty());
+        let mut lasting = ProcessState::start(&configuration, goes_on).await?;
+        cluster_tasks::start(&configuration, &mut lasting).await;
+        let drained = lasting.terminating.drained();
         let duty = Arc::new(HookState::new(goes_on && !drained.load(Ordering::Relaxed)));
         if let Some(hooks) = configuration.hooks.clone() {
             tokio::spawn(lifecycle_hooks::follow_drain(hooks, Arc::clone(&duty), drained));
@@ -102,12 +89,12 @@ impl ProxyServer {
         let data_plane = DataPlane::start_observed(workers, |_| monitoring.of_worker())
             .context("failed to start the data plane")?;
         let data_plane = Arc::new(data_plane);
-        if let Some(cluster) = &lasting.cluster {
-            cluster.share(Arc::new(node::ActiveRateLimitCounters(Arc::downgrade(&data_plane))));
-        }
+        lasting.cluster.share(Arc::new(node::ActiveRateLimitCounters(Arc::downgrade(&data_plane))));
         let settings =
             control_settings(&configuration, &own_providers, &lasting, &monitoring, &data_plane);
-        let publisher = Arc::new(DataPlanePublisher(Arc::clone(&data_plane)));
+        let durable = lasting.durable.clone();
+        let publisher =
+            Arc::new(DataPlanePublisher { data_plane: Arc::clone(&data_plane), durable });
         let control = ControlPlane::start(settings, publisher, lasting.state.clone());
         // Traefik: returns 404 until its providers have loaded.
         if !is_applied(&configuration, lasting.state.subscribe()).await {
@@ -116,7 +103,10 @@ impl ProxyServer {
         if let Some(taken_over) = &mut taken_over {
             taken_over.await_routes(lasting.state.subscribe()).await?;
             taken_over.check_last_good(&lasting.last_good)?;
-            taken_over.import_state(lasting.state.subscribe()).await;
+            taken_over.import_state(lasting.state.subscribe(), &lasting.cluster).await;
+        }
+        if goes_on {
+            lasting.cluster.follow_previous_process().await;
         }
         let held = inherit_sockets(&data_plane, &entry_points);
         let mut sockets = taken_over.map(|it| it.sockets).unwrap_or_default();
@@ -175,10 +165,10 @@ impl ProxyServer {
 
     /// Returns a function that exports the runtime state as it is when called.
     pub(crate) fn state_exporter(&self) -> impl FnOnce() -> Handover + Send + use<> {
-        let state = self.lasting.state.subscribe();
+        let (state, cluster) = (self.lasting.state.subscribe(), self.lasting.cluster.clone());
         move || {
             let state = Arc::clone(&state.borrow());
-            handover::export(&state)
+            handover::export(&state, &cluster)
         }
     }
 
@@ -199,8 +189,7 @@ impl ProxyServer {
 
     /// Returns the channel of `ferrovia reload` requests.
     pub(crate) fn reloads(&self) -> mpsc::Receiver<ReloadRequest> {
-        let cluster = self.lasting.cluster.as_ref();
-        cluster.map_or_else(|| mpsc::channel(1).1, Cluster::reloads)
+        self.lasting.cluster.reloads()
     }
 
     /// Applies a new static configuration. Changes that fail are skipped, logged and returned.
@@ -257,9 +246,7 @@ impl ProxyServer {
         self.lasting.terminating.begin();
         let hooks = self.configuration.hooks.clone();
         self.duty.give_up(hooks.as_ref()).await;
-        if let Some(cluster) = &self.lasting.cluster {
-            cluster.end();
-        }
+        self.lasting.cluster.end();
         let GracePeriod { accept, drain } = GracePeriod::new(&self.configuration);
         if !accept.is_zero() {
             tracing::info!("accepting new requests for another {accept:?}");
@@ -274,6 +261,7 @@ impl ProxyServer {
         self.control.end().await;
         self.monitoring.end().await;
         lifecycle_hooks::run(hooks.as_ref(), "postDrain", |hooks| &hooks.post_drain).await;
+        self.lasting.cluster.close().await;
         left
     }
 
@@ -301,9 +289,7 @@ impl ProxyServer {
     /// Drains in-flight requests after another process has taken over. A shutdown limits that to
     /// the grace period.
     pub(crate) async fn retire(mut self, phase: watch::Receiver<RetirementPhase>) {
-        if let Some(cluster) = &self.lasting.cluster {
-            cluster.leave();
-        }
+        self.lasting.cluster.leave();
         self.lasting.journal.close();
         self.control.rest();
         // The new process receives all client datagrams. Upstream replies are still sent from here.
@@ -314,6 +300,7 @@ impl ProxyServer {
             let left = self.data_plane.drain(RETIRE_TIME).await;
             // Long downloads and WebSockets do not need providers.
             self.control.end().await;
+            self.lasting.cluster.close().await;
             if left > 0 {
                 self.data_plane.drain(RETIRE_TIME_MAX).await;
             }
@@ -327,34 +314,6 @@ impl ProxyServer {
         }
         self.monitoring.end().await;
     }
-}
-
-/// Starts configuration distribution: a control node offers its configuration, and a data node
-/// receives it.
-async fn follow_cluster(
-    cluster: &Cluster,
-    configuration: &StaticConfiguration,
-    lasting: &ProcessState,
-) -> Option<(watch::Receiver<Arc<Vec<ExportedProviderConfig>>>, Arc<DataNodeOnDemandCaches>)> {
-    let (state, challenges) = (lasting.state.subscribe(), &lasting.challenges);
-    if !cluster.is_data() {
-        if cluster.has_peers() {
-            tokio::spawn(server_overrides::share(cluster.clone(), state.clone()));
-            tokio::spawn(data_node::offer(cluster.clone(), state, Arc::clone(challenges)));
-            let cert_caches = Arc::clone(&lasting.on_demand);
-            cluster.hand_out(Arc::new(move |question: String| {
-                let cert_caches = Arc::clone(&cert_caches);
-                Box::pin(async move { cert_caches.hand_out(&question).await })
-            }));
-        }
-        return None;
-    }
-    let state_directory = std::env::var("STATE_DIRECTORY").ok();
-    let data_dir = configuration.effective_data_dir(state_directory.as_deref());
-    let own = DataNode::start(cluster, &data_dir, challenges).await;
-    let given = (own.given(), own.cert_caches());
-    tokio::spawn(own.follow(state));
-    Some(given)
 }
 
 /// Builds the control plane settings for a configuration.

@@ -6,8 +6,8 @@ use std::time::SystemTime;
 
 use acme::{CertReplicationHandles, DataNodeOnDemandCaches, OnDemandCaches};
 use api::{
-    ApiService, DashboardService, EventJournal, ExplainHandler, PingService, PrometheusService,
-    RestConfigSender, RestService, ShutdownState,
+    ApiService, DashboardService, EventJournal, ExplainHandler, OverrideChange, OverrideWriter,
+    PingService, PrometheusService, RestConfigSender, RestService, ShutdownState,
 };
 use cluster::{Cluster, NodeStatus};
 use config::Diagnostic;
@@ -20,6 +20,7 @@ use editor::Editor;
 use exchange::{AcmeHttpChallenges, Exchange, InternalService, LocalFuture, Response, ready};
 use explain::{ExplainableConfig, RecentlyRemovedRouter};
 use http::StatusCode;
+use node::{DurableState, ServerOverrides};
 use proxy::DataPlane;
 use registry::MiddlewareAndServiceFactory;
 use telemetry::traffic::TrafficStats;
@@ -51,7 +52,9 @@ pub(crate) struct ProcessState {
     /// The configuration received through the REST provider.
     pub(crate) put: RestConfigSender,
     /// This node's cluster membership.
-    pub(crate) cluster: Option<Cluster>,
+    pub(crate) cluster: Cluster,
+    /// Server overrides, revocations, bans and purges.
+    pub(crate) durable: DurableState,
     /// On a data node, the configuration received from control nodes.
     pub(crate) given: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
     /// Diagnostics about other nodes.
@@ -65,12 +68,18 @@ pub(crate) struct ProcessState {
 }
 
 impl ProcessState {
-    /// Creates the state at process start.
-    pub(crate) fn begin() -> Self {
-        let started = SystemTime::now();
-        Self {
+    /// Creates the state at process start, and catches up with the cluster.
+    pub(crate) async fn start(
+        configuration: &StaticConfiguration,
+        is_takeover: bool,
+    ) -> anyhow::Result<Self> {
+        let (started, terminating) = (SystemTime::now(), ShutdownState::default());
+        let cluster =
+            node::start(configuration, version::VERSION, terminating.drained(), is_takeover)
+                .await?;
+        Ok(Self {
             started,
-            terminating: ShutdownState::default(),
+            terminating,
             journal: EventJournal::default(),
             traffic: TrafficStats::start(started),
             state: watch::Sender::default(),
@@ -80,13 +89,14 @@ impl ProcessState {
             remote_demand: None,
             certificates: watch::Sender::default(),
             put: RestConfigSender::default(),
-            cluster: None,
+            durable: DurableState::start(&cluster),
+            cluster,
             given: None,
             notices: watch::Sender::new([].into()),
             records: JoinSet::new(),
             editor: None,
             outside_changes: JoinSet::new(),
-        }
+        })
     }
 
     /// Starts or stops the editor according to the configuration.
@@ -113,7 +123,7 @@ impl ProcessState {
             http: Arc::clone(&self.challenges),
             certificates: self.certificates.clone(),
             on_demand: Arc::clone(&self.on_demand),
-            cluster: self.cluster.clone().filter(Cluster::has_peers).map(cluster_links),
+            cluster: self.cluster.has_peers().then(|| cluster_links(self.cluster.clone())),
         }
     }
 
@@ -148,13 +158,11 @@ pub(crate) fn built_in(
             Handle::current(),
         )
         .with_orders(lasting.certificates.subscribe(), lasting.on_demand.clone())
+        .with_overrides(override_writer(&lasting.durable.overrides))
         .explained_by(explainer(data_plane, lasting));
-        let service = match lasting.cluster.clone() {
-            Some(cluster) => service.with_nodes(Arc::new(move || {
-                serde_json::to_vec(&cluster.nodes()).unwrap_or_default()
-            })),
-            None => service,
-        };
+        let cluster = lasting.cluster.clone();
+        let nodes = move || serde_json::to_vec(&cluster.nodes()).unwrap_or_default();
+        let service = service.with_nodes(Arc::new(nodes));
         let service = match &lasting.editor {
             Some(editor) => service.with_editor(Arc::clone(editor)),
             None => service,
@@ -181,6 +189,17 @@ pub(crate) fn built_in(
         services.insert("prometheus@internal".to_owned(), Arc::new(prometheus));
     }
     BuiltInServices::new(services, Arc::new(MiddlewareAndServiceFactory))
+}
+
+/// Returns `None` if this node cannot change server overrides.
+fn override_writer(overrides: &ServerOverrides) -> Option<OverrideWriter> {
+    let overrides = overrides.is_writable().then(|| overrides.clone())?;
+    Some(Arc::new(move |OverrideChange { service, server, state, weight }| {
+        let overrides = overrides.clone();
+        Box::pin(async move {
+            overrides.change(&service, &server, state, weight).await.map_err(|it| it.to_string())
+        })
+    }))
 }
 
 /// Returns the handler that explains requests against the active configuration. It holds a weak

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use cluster::Cluster;
 use control::ControlPlaneState;
 use node::handover::{self, BYTES_MAX, Handover};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -50,10 +51,10 @@ impl StateChannel {
     }
 
     /// Requests the state and imports it. After a failure, this process starts without it.
-    pub(crate) async fn import(self, state: Arc<ControlPlaneState>) {
+    pub(crate) async fn import(self, state: Arc<ControlPlaneState>, cluster: Cluster) {
         let imported = async {
             let received = self.receive(TIMEOUT).await?;
-            anyhow::Ok(spawn_blocking(move || handover::import(&received, &state)).await?)
+            anyhow::Ok(spawn_blocking(move || handover::import(&received, &state, &cluster)).await?)
         };
         match imported.await {
             Ok(()) => tracing::debug!("imported the runtime state of the previous process"),

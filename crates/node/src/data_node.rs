@@ -25,8 +25,8 @@ pub use self::publisher::offer;
 
 use self::file_sync::{FileCopies, FileLocations, write_private};
 use self::message::ConfigMessage;
-use crate::login_session_sync;
-use crate::server_overrides::{self, ServerOverride};
+use crate::server_overrides::{ServerOverride, ServerOverrides};
+use crate::session_secret;
 
 /// The configuration state of a data node.
 pub struct DataNode {
@@ -36,18 +36,19 @@ pub struct DataNode {
     given: watch::Sender<Arc<Vec<ExportedProviderConfig>>>,
     /// The active message, and the locations of its files.
     active: Option<(ConfigMessage, FileLocations)>,
-    orders: Vec<ServerOverride>,
+    overrides: ServerOverrides,
     files: FileCopies,
     cert_caches: Arc<DataNodeOnDemandCaches>,
 }
 
 impl DataNode {
-    /// Starts from the stored configuration, or else waits for a control node: without routes there
-    /// is nothing to serve.
+    /// Starts from a control node's configuration if one has arrived, or else from the stored one.
+    /// Without either, it waits: there is nothing to serve.
     pub async fn start(
         cluster: &Cluster,
         data_dir: &Path,
         challenges: &Arc<AcmeHttpChallenges>,
+        overrides: &ServerOverrides,
     ) -> Self {
         let mut own = Self {
             cluster: cluster.clone(),
@@ -60,8 +61,12 @@ impl DataNode {
             challenges: Arc::clone(challenges),
             given: watch::Sender::default(),
             active: None,
-            orders: Vec::new(),
+            overrides: overrides.clone(),
         };
+        let mut received = own.cluster.received();
+        if own.start_from(&mut received).await {
+            return own;
+        }
         // The previous version has older routes, so it only replaces a corrupt file.
         let kept = own.read(NEW).or_else(|| own.read(BEFORE));
         if let Some(kept) = kept
@@ -76,20 +81,21 @@ impl DataNode {
         }
         tracing::info!("waiting for a configuration from a control node");
         cluster.accept_any_revision();
-        let mut received = own.cluster.received();
-        loop {
-            let latest = received.borrow_and_update().clone();
-            if let Some(message) = decode(&latest) {
-                own.files.fetch(cluster, &message.envelope.files).await;
-                own.activate(message);
-                own.keep(&latest);
-                own.cluster.serve(&latest.version);
-                return own;
-            }
-            if received.changed().await.is_err() {
-                return own;
-            }
-        }
+        while received.changed().await.is_ok() && !own.start_from(&mut received).await {}
+        // The configuration has the key for sessions, so their revocations must be here too.
+        cluster.wait_for_shared_state().await;
+        own
+    }
+
+    /// Activates the latest received configuration. Returns `false` if there is none.
+    async fn start_from(&mut self, received: &mut watch::Receiver<ConfigSnapshot>) -> bool {
+        let latest = received.borrow_and_update().clone();
+        let Some(message) = decode(&latest) else { return false };
+        self.files.fetch(&self.cluster, &message.envelope.files).await;
+        self.activate(message);
+        self.keep(&latest);
+        self.cluster.serve(&latest.version);
+        true
     }
 
     /// Returns the on-demand certificate caches.
@@ -119,14 +125,8 @@ impl DataNode {
                         missing = self.take(&latest, message, &mut state).await;
                     }
                 }
-                changed = state.changed() => if changed.is_err() { return },
-                _ = look.tick() => {
-                    missing = self.look_at_files(&missing).await;
-                    continue;
-                }
+                _ = look.tick() => missing = self.look_at_files(&missing).await,
             }
-            let runtime = Arc::clone(&state.borrow_and_update().runtime);
-            server_overrides::obey(&runtime, &self.orders);
         }
     }
 
@@ -180,10 +180,10 @@ impl DataNode {
         }
         self.cert_caches.set(&envelope.on_demand);
         self.challenges.set(envelope.thumbprints.clone().into_iter().collect());
-        self.orders = envelope.orders.iter().filter_map(ServerOverride::read).collect();
+        self.overrides.set_all(envelope.orders.iter().filter_map(ServerOverride::read));
         if let Some(seed) = envelope.tickets {
             tls::share_tickets(seed);
-            login_session_sync::share(&[seed]);
+            session_secret::share(&[seed]);
         }
         let mut providers = message.providers.clone();
         providers.iter_mut().for_each(|provider| locations.apply(provider));

@@ -7,7 +7,7 @@ use config::static_config::StaticConfiguration;
 use serde_json::json;
 use storage::store::{DirectoryStore, Store, StoreError, WriteCondition};
 
-use crate::login_session_sync::stored_secret;
+use crate::session_secret::stored_secret;
 
 /// Sets a secret that the next process will also have: derived from the cluster secret, or stored
 /// in the data directory.

@@ -1,14 +1,18 @@
 //! The state of this node, standalone or in a cluster: membership, data node configuration, server
-//! overrides and sessions.
+//! overrides, sessions, bans and cache purges.
 //!
-//! `cluster` transports the messages, and this crate interprets them.
+//! `cluster` and `replication` transport the state, and this crate interprets it.
 
+mod bans;
+mod cache_purges;
+pub mod cluster_findings;
 pub mod data_node;
+mod durable_state;
 pub mod handover;
 mod http3_secret;
-mod login_session_sync;
-pub mod server_overrides;
-pub mod unreachable_node_findings;
+mod server_overrides;
+mod session_revocations;
+mod session_secret;
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -16,19 +20,26 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use anyhow::{Context, anyhow, ensure};
-use cluster::{Cluster, NodeSettings, PeerSettings, RateLimitCounters, RateLimitUsageReport};
+use cluster::{
+    Cluster, NodeSettings, PeerSettings, Persistence, RateLimitCounters, RateLimitUsageReport,
+};
 use config::keyword_enums::ClusterRole;
 use config::static_config::{self, StaticConfiguration};
 use exchange::ReplicatedState;
 use proxy::DataPlane;
 use routing::ReplicatedStateHandle;
 
-/// Joins the cluster. A standalone node starts even if the data directory is unusable.
+pub use self::durable_state::DurableState;
+pub use self::server_overrides::ServerOverrides;
+
+/// Joins the cluster and catches up. A standalone node starts even if the data directory is
+/// unusable. `is_takeover` means that this process replaces one that served until now.
 pub async fn start(
     configuration: &StaticConfiguration,
     version: &str,
     drained: Arc<AtomicBool>,
-) -> anyhow::Result<Option<Cluster>> {
+    is_takeover: bool,
+) -> anyhow::Result<Cluster> {
     let own = configuration.cluster.clone().unwrap_or_default();
     let state_directory = std::env::var("STATE_DIRECTORY").ok();
     let data_dir = configuration.effective_data_dir(state_directory.as_deref());
@@ -40,27 +51,27 @@ pub async fn start(
         let all = peers.secrets.iter().map(|secret| tls::ticket_seed(secret));
         seeds = all.collect::<Result<_, _>>()?;
         tls::share_tickets(seeds[0]);
-        login_session_sync::share(&seeds);
+        session_secret::share(&seeds);
     }
     if let Err(error) = http3_secret::keep(configuration, &data_dir, &seeds).await {
         tracing::debug!(%error, "failed to persist the QUIC reset secret; HTTP/3 clients will be slow to detect a restart");
     }
-    if let Err(error) = login_session_sync::keep(&data_dir, is_alone).await {
-        tracing::debug!(%error, "failed to load session state; users must log in again after a restart");
+    if is_alone && let Err(error) = session_secret::keep(&data_dir).await {
+        tracing::debug!(%error, "failed to load the session secret; users must log in again after a restart");
     }
     let name = match own.node_name.as_str() {
         "" => rustix::system::uname().nodename().to_string_lossy().into_owned(),
         name => name.to_owned(),
     };
-    let settings = NodeSettings { name, version: version.to_owned(), data_dir, peers, is_data };
-    match Cluster::start(settings, drained).await {
-        Ok(cluster) => Ok(Some(cluster)),
-        Err(error) if is_alone => {
-            tracing::debug!(%error, "failed to open the node state; this node cannot be drained by a command");
-            Ok(None)
-        }
-        Err(error) => Err(error.into()),
-    }
+    let is_configured = !configuration.data_dir.is_empty() || state_directory.is_some();
+    let persistence = match is_alone {
+        true => Persistence::standalone(&data_dir, is_configured),
+        false => Persistence::Everything,
+    };
+    let version = version.to_owned();
+    let settings =
+        NodeSettings { name, version, data_dir, peers, is_data, persistence, is_takeover };
+    Ok(Cluster::start(settings, drained).await?)
 }
 
 /// The rate limit counters of the active configuration.
@@ -86,12 +97,10 @@ impl RateLimitCounters for ActiveRateLimitCounters {
             };
             counts.extend(passed.into_iter().map(count));
         }
-        counts.extend(login_session_sync::take_news());
         counts
     }
 
     fn add(&self, counts: &[RateLimitUsageReport]) {
-        login_session_sync::learn(counts);
         let limits: HashMap<String, ReplicatedStateHandle> = self.all().into_iter().collect();
         for count in counts {
             if let Some(limit) = limits.get(&count.limit).and_then(ReplicatedStateHandle::limit) {
@@ -103,7 +112,6 @@ impl RateLimitCounters for ActiveRateLimitCounters {
     fn tell_all(&self) {
         let all = self.all();
         all.iter().filter_map(|(_, shared)| shared.limit()).for_each(ReplicatedState::tell_all);
-        auth::cluster_session_state::tell_all();
     }
 }
 

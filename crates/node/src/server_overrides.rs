@@ -1,28 +1,53 @@
-//! Server overrides (drain, maintenance, weight), which apply on all nodes and survive restarts.
+//! Server overrides (drain, maintenance, weight).
+//!
+//! The replicated store is their only source: the API writes a record, and the record is applied to
+//! the server. Data nodes get the list with their configuration.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use balance::AdminState;
 use cluster::{Cluster, version_of};
-use control::ControlPlaneState;
+use replication::kinds::OVERRIDES;
+use replication::{Event, PendingWrite, Record, WriteError};
+use routing::LoadBalancer;
 use routing::compile::RuntimeStatus;
-use routing::{Endpoint, LoadBalancer};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use storage::store::{StoreEvent, WriteCondition};
 use tokio::sync::watch;
 
 /// An operator's override of one server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServerOverride {
-    service: String,
+    pub(crate) service: String,
     /// The server's URL.
-    server: String,
-    state: String,
-    weight: Option<u32>,
+    pub(crate) server: String,
+    pub(crate) state: String,
+    pub(crate) weight: Option<u32>,
+}
+
+/// Applies the overrides to the active configuration. Clones share their state.
+#[derive(Clone)]
+pub struct ServerOverrides {
+    cluster: Cluster,
+    state: Arc<Mutex<State>>,
+    /// Signals a change to the overrides or the configuration.
+    changes: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct State {
+    runtime: Arc<RuntimeStatus>,
+    /// Whether `runtime` is a real configuration.
+    is_prepared: bool,
+    overrides: BTreeMap<String, ServerOverride>,
+    /// The overrides that were removed since the last configuration, which the next one may have
+    /// been compiled with.
+    removed: BTreeMap<String, ServerOverride>,
+    /// The keys of the overrides whose server this process has had.
+    used: BTreeSet<String>,
 }
 
 impl ServerOverride {
@@ -37,126 +62,228 @@ impl ServerOverride {
         Some(known.unwrap_or(Self { service, server, state, weight: None }))
     }
 
-    /// Returns a server's current override, if any.
-    fn of(service: &str, server: &str, endpoint: &Endpoint) -> Option<Self> {
-        let (duty, weight) = (endpoint.overrides.duty(), endpoint.overrides.weight());
-        (duty != AdminState::Ready || weight.is_some()).then(|| Self {
-            service: service.to_owned(),
-            server: server.to_owned(),
-            state: duty.as_str().to_owned(),
-            weight,
-        })
+    fn none(service: &str, server: &str) -> Self {
+        let state = AdminState::Ready.as_str().to_owned();
+        Self { service: service.to_owned(), server: server.to_owned(), state, weight: None }
     }
 
     fn key(&self) -> String {
-        key(&self.service, &self.server)
+        let name = format!("{} {}", self.service, self.server);
+        format!("{OVERRIDES}{}", version_of(name.as_bytes()))
+    }
+
+    /// Returns the stored value, which is a tombstone if nothing is overridden.
+    fn to_value(&self) -> Value {
+        if *self == Self::none(&self.service, &self.server) { Value::Null } else { json!(self) }
+    }
+
+    fn balancer<'a>(&self, runtime: &'a RuntimeStatus) -> Option<&'a LoadBalancer> {
+        runtime.services.get(&self.service)?.built.as_ref()?.0.load_balancer()
+    }
+
+    fn configured_weight(&self, runtime: &RuntimeStatus) -> Option<i64> {
+        let balancer = self.balancer(runtime)?;
+        let index = balancer.servers.iter().position(|it| *it.url == *self.server)?;
+        Some(balancer.balancing.configured_weight(index))
+    }
+
+    /// Returns `true` if the server has left the configuration. A service that is disabled by an
+    /// error keeps its overrides.
+    fn is_unused(&self, runtime: &RuntimeStatus) -> bool {
+        let service = runtime.services.get(&self.service);
+        service.is_none_or(|it| it.built.is_some()) && self.configured_weight(runtime).is_none()
+    }
+
+    fn apply(&self, runtime: &RuntimeStatus) {
+        let Some(balancer) = self.balancer(runtime) else { return };
+        for server in balancer.servers.iter().filter(|server| *server.url == *self.server) {
+            let overrides = &server.endpoint.overrides;
+            overrides.set_duty(AdminState::from_name(&self.state).unwrap_or(AdminState::Maint));
+            overrides.set_weight(self.weight);
+        }
+        balancer.balancing.refresh();
     }
 }
 
-fn key(service: &str, server: &str) -> String {
-    format!("{PREFIX}{}", version_of(format!("{service} {server}").as_bytes()))
-}
-
-/// Sets or clears a server's override.
-fn apply(balancer: &LoadBalancer, endpoint: &Endpoint, order: Option<&ServerOverride>) {
-    let duty = order.and_then(|order| AdminState::from_name(&order.state)).unwrap_or_default();
-    endpoint.overrides.set_duty(duty);
-    endpoint.overrides.set_weight(order.and_then(|order| order.weight));
-    balancer.balancing.refresh();
-}
-
-/// Visits the servers of all services.
-fn each(runtime: &RuntimeStatus, mut look: impl FnMut(&LoadBalancer, &str, &str, &Endpoint)) {
-    for (name, info) in &runtime.services {
-        let built = info.built.as_ref().and_then(|built| built.0.load_balancer());
-        let Some(balancer) = built else { continue };
-        for server in &balancer.servers {
-            look(balancer, name, &server.url, &server.endpoint);
+impl State {
+    fn set(&mut self, key: &str, wanted: Option<ServerOverride>) {
+        let before = self.overrides.remove(key);
+        if let Some(wanted) = wanted {
+            wanted.apply(&self.runtime);
+            if wanted.configured_weight(&self.runtime).is_some() {
+                self.used.insert(key.to_owned());
+            }
+            self.overrides.insert(key.to_owned(), wanted);
+        } else if let Some(ServerOverride { service, server, .. }) = before {
+            let none = ServerOverride::none(&service, &server);
+            none.apply(&self.runtime);
+            self.used.remove(key);
+            self.removed.insert(key.to_owned(), none);
         }
     }
 }
 
-/// Applies exactly these overrides, and clears all others.
-pub(crate) fn obey(runtime: &RuntimeStatus, orders: &[ServerOverride]) {
-    let orders: HashMap<String, &ServerOverride> = orders.iter().map(|it| (it.key(), it)).collect();
-    each(runtime, |balancer, service, server, endpoint| {
-        let order = orders.get(&key(service, server)).copied();
-        if ServerOverride::of(service, server, endpoint).as_ref() != order {
-            apply(balancer, endpoint, order);
+impl ServerOverrides {
+    pub(crate) fn start(cluster: &Cluster) -> Self {
+        let (state, changes) = (Arc::default(), watch::Sender::new(()));
+        let own = Self { cluster: cluster.clone(), state, changes };
+        if !cluster.is_data() {
+            let listener = own.clone();
+            cluster.records().listen(OVERRIDES, move |event| {
+                if let Event::Changed(record) = event {
+                    listener.state().set(&record.key, ServerOverride::read(&record.value));
+                    listener.changes.send_replace(());
+                }
+            });
+            // Until this node has a configuration, it may need any override.
+            cluster.announce(UNUSED, json!([]));
+            tokio::spawn(own.clone().delete_unused());
         }
-    });
-}
+        own
+    }
 
-/// Returns all overrides, for data nodes.
-pub(crate) async fn all(cluster: &Cluster) -> Vec<ServerOverride> {
-    let objects = cluster.store().list(PREFIX).await.unwrap_or_default().into_iter();
-    objects.filter_map(|object| ServerOverride::read(&object.value)).collect()
-}
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 
-/// Synchronizes overrides with the other nodes for the life of the process.
-pub async fn share(cluster: Cluster, state: watch::Receiver<Arc<ControlPlaneState>>) {
-    let store = cluster.store();
-    let mut changes = store.watch(PREFIX);
-    // The replicated overrides, by key.
-    let mut agreed: BTreeMap<String, ServerOverride> = BTreeMap::new();
-    // The servers that were already checked. A new server gets the replicated override.
-    let mut seen: HashMap<String, u64> = HashMap::new();
-    loop {
-        let changed = tokio::select! {
-            change = changes.recv() => match change {
-                Some(StoreEvent::All(objects)) => {
-                    agreed.clear();
-                    objects
-                }
-                Some(StoreEvent::Put(object)) => vec![object],
-                Some(StoreEvent::Deleted(key)) => {
-                    agreed.remove(&key);
-                    seen.remove(&key);
-                    Vec::new()
-                }
-                None => return,
-            },
-            () = tokio::time::sleep(PAUSE) => Vec::new(),
+    /// Returns `false` on a data node, whose overrides come from the control nodes.
+    pub fn is_writable(&self) -> bool {
+        !self.cluster.is_data()
+    }
+
+    /// Changes the state or the weight of a server on all nodes, and waits until that is durable.
+    /// `None` keeps the current value.
+    pub async fn change(
+        &self,
+        service: &str,
+        server: &str,
+        state: Option<AdminState>,
+        weight: Option<Option<u32>>,
+    ) -> Result<(), WriteError> {
+        let none = ServerOverride::none(service, server);
+        let key = none.key();
+        let change = move |current: Option<&Record>| {
+            let current = current.and_then(|record| ServerOverride::read(&record.value));
+            let mut next = current.unwrap_or_else(|| none.clone());
+            next.state = state.map_or(next.state, |state| state.as_str().to_owned());
+            next.weight = weight.unwrap_or(next.weight);
+            Some(next.to_value().into())
         };
-        for object in changed {
-            if let Some(order) = ServerOverride::read(&object.value) {
-                // Apply it as if the server were new.
-                seen.remove(&object.key);
-                agreed.insert(object.key, order);
+        self.cluster.records().update(&key, change).await.map(drop)
+    }
+
+    /// Applies the overrides to a new configuration.
+    pub(crate) fn prepare(&self, runtime: &Arc<RuntimeStatus>) {
+        let mut outdated = Vec::new();
+        let mut guard = self.state();
+        let state = &mut *guard;
+        state.is_prepared = true;
+        let before = std::mem::replace(&mut state.runtime, Arc::clone(runtime));
+        std::mem::take(&mut state.removed).values().for_each(|none| none.apply(runtime));
+        for (key, wanted) in &mut state.overrides {
+            let weights = [&before, runtime].map(|runtime| wanted.configured_weight(runtime));
+            // A new weight in the configuration replaces the operator's.
+            if matches!(weights, [Some(old), Some(new)] if old != new) && wanted.weight.is_some() {
+                outdated.push(wanted.clone());
+                wanted.weight = None;
             }
+            if weights[1].is_some() {
+                state.used.insert(key.clone());
+            }
+            wanted.apply(runtime);
         }
-        let runtime = Arc::clone(&state.borrow().runtime);
-        let mut ordered = Vec::new();
-        each(&runtime, |balancer, service, server, endpoint| {
-            let key = key(service, server);
-            let (own, wanted) = (ServerOverride::of(service, server, endpoint), agreed.get(&key));
-            let is_known = seen.insert(key.clone(), endpoint.id) == Some(endpoint.id);
-            if own.as_ref() == wanted {
-                return;
-            }
-            match is_known {
-                true => ordered.push((key, own)),
-                false => apply(balancer, endpoint, wanted),
-            }
-        });
-        for (key, order) in ordered {
-            let stored = match &order {
-                Some(order) => store.put(&key, json!(order), WriteCondition::Any).await.map(|_| ()),
-                None => store.delete(&key, WriteCondition::Any).await,
+        drop(guard);
+        for old in outdated.into_iter().filter(|_| self.is_writable()) {
+            let next = ServerOverride { weight: None, ..old.clone() }.to_value();
+            drop(self.replace(old, next));
+        }
+        self.changes.send_replace(());
+    }
+
+    /// Writes a value unless the override has changed.
+    fn replace(&self, old: ServerOverride, next: Value) -> PendingWrite {
+        self.cluster.records().update(&old.key(), move |current| {
+            (ServerOverride::read(&current?.value)? == old).then(|| next.clone().into())
+        })
+    }
+
+    /// Applies exactly these overrides, on a data node.
+    pub(crate) fn set_all(&self, all: impl Iterator<Item = ServerOverride>) {
+        let mut all: BTreeMap<String, ServerOverride> = all.map(|it| (it.key(), it)).collect();
+        let mut state = self.state();
+        let keys: BTreeSet<String> = state.overrides.keys().chain(all.keys()).cloned().collect();
+        keys.into_iter().for_each(|key| state.set(&key, all.remove(&key)));
+    }
+
+    pub(crate) fn all(&self) -> Vec<ServerOverride> {
+        self.state().overrides.values().cloned().collect()
+    }
+
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Returns the overrides whose server this node does not have.
+    fn unused(&self) -> Vec<Unused> {
+        let State { runtime, overrides, used, is_prepared, .. } = &*self.state();
+        let unused = overrides.iter().filter(|(_, it)| *is_prepared && it.is_unused(runtime));
+        let entry = |(key, value): (&String, &ServerOverride)| {
+            let delay = match used.contains(key) {
+                true => Some(Duration::ZERO),
+                // Without the service, its provider may just be down.
+                false => runtime.services.contains_key(&value.service).then_some(NEVER_USED_TIME),
             };
-            if let Err(error) = stored {
-                tracing::error!(%error, "failed to share a server override with other nodes");
+            Unused { key: key.clone(), value: value.clone(), delay }
+        };
+        unused.map(entry).collect()
+    }
+
+    /// Deletes each override whose server no live control node has, so that one node's wrong
+    /// configuration cannot end a maintenance on the others.
+    async fn delete_unused(self) {
+        let (mut changes, mut since) = (self.changes(), BTreeMap::new());
+        loop {
+            changes.borrow_and_update();
+            let unused = self.unused();
+            let keys: BTreeSet<&String> = unused.iter().map(|it| &it.key).collect();
+            self.cluster.announce(UNUSED, json!(Vec::from_iter(keys.iter().take(ANNOUNCED_MAX))));
+            since.retain(|key, _| keys.contains(key));
+            let (mut is_waiting, others) = (false, self.cluster.announcements(UNUSED));
+            for Unused { key, value, delay } in unused {
+                let Some(delay) = delay else { continue };
+                let waited = since.entry(key.clone()).or_insert_with(Instant::now).elapsed();
+                // Earlier releases announce nothing.
+                let agrees = |(_, keys): &(String, Option<Value>)| {
+                    let keys = keys.as_ref().and_then(Value::as_array);
+                    keys.is_none_or(|keys| keys.iter().any(|other| *other == key))
+                };
+                match waited >= delay && others.iter().all(agrees) {
+                    true => drop(self.replace(value, Value::Null).await),
+                    false => is_waiting = true,
+                }
             }
-            match order {
-                Some(order) => agreed.insert(key, order),
-                None => agreed.remove(&key),
-            };
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = tokio::time::sleep(CHECK_INTERVAL), if is_waiting => {}
+            }
         }
     }
 }
 
-const PREFIX: &str = "servers/";
-const PAUSE: Duration = Duration::from_millis(250);
+/// An override whose server this node does not have.
+struct Unused {
+    key: String,
+    value: ServerOverride,
+    /// How long to wait before deleting it, if at all.
+    delay: Option<Duration>,
+}
+
+/// The topic on which a node announces the keys of the overrides whose server it does not have.
+const UNUSED: &str = "unusedOverrides";
+const ANNOUNCED_MAX: usize = 1000;
+/// After a start, a provider may take this long to report a server.
+const NEVER_USED_TIME: Duration = Duration::from_secs(10 * 60);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {

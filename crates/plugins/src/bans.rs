@@ -1,18 +1,20 @@
 //! Temporary bans for clients with too many offending requests.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use balance::counter_table::{CounterTable, EvictionPolicy};
-use exchange::{MiddlewareBuildContext, SharedMiddlewareState};
+use exchange::{BanList, BanListener, MiddlewareBuildContext, SharedBans, SharedMiddlewareState};
 
-/// Offense counters and bans by client IP. They survive reloads and settings changes.
+/// Offense counters and bans by client IP. They survive reloads and settings changes. Bans are
+/// replicated, and counters are not.
 pub(crate) struct BanTable {
     began: Instant,
     /// Each value packs a time in milliseconds (upper 44 bits), a count (19 bits) and a ban flag (1
     /// bit). The time is the end of the ban, or else the start of the counting window.
     clients: CounterTable<IpAddr, EvictBansLast>,
+    listener: OnceLock<BanListener>,
 }
 
 /// Ban threshold, counting window and ban duration.
@@ -24,6 +26,16 @@ pub(crate) struct BanPolicy {
 }
 
 impl SharedMiddlewareState for BanTable {}
+
+impl BanList for BanTable {
+    fn insert(&self, client: IpAddr, now: Instant, remaining: Duration) {
+        self.extend(client, self.until(now, remaining));
+    }
+
+    fn set_listener(&self, listener: BanListener) -> bool {
+        self.listener.set(listener).is_ok()
+    }
+}
 
 struct EvictBansLast;
 
@@ -45,11 +57,14 @@ impl BanTable {
         name: &str,
         context: &mut dyn MiddlewareBuildContext,
     ) -> Result<Arc<Self>, String> {
-        context.shared(&format!("{kind} {name}"), || Ok(Self::new(Instant::now())))
+        let table = context.shared(&format!("{kind} {name}"), || Ok(Self::new(Instant::now())))?;
+        context.show(Arc::new(SharedBans(Arc::clone(&table) as Arc<_>)));
+        Ok(table)
     }
 
     fn new(began: Instant) -> Self {
-        Self { began, clients: CounterTable::new(CLIENTS_MAX, EvictBansLast) }
+        let clients = CounterTable::new(CLIENTS_MAX, EvictBansLast);
+        Self { began, clients, listener: OnceLock::new() }
     }
 
     pub(crate) fn is_banned(&self, client: IpAddr, now: Instant) -> bool {
@@ -59,7 +74,28 @@ impl BanTable {
 
     pub(crate) fn ban(&self, client: IpAddr, now: Instant, time: Duration) {
         let until = self.until(now, time);
-        self.clients.update(&client, |_| Some(until << 20 | 1));
+        let before = self.extend(client, until);
+        // Each request of a banned client may extend its ban, so report only four steps per ban.
+        let step = (until - self.milliseconds(now)).div_ceil(4).max(1000);
+        if before <= self.milliseconds(now) || until / step > before / step {
+            self.report(client, time);
+        }
+    }
+
+    /// Bans a client at least until a time. Returns the end of its previous ban, or 0.
+    fn extend(&self, client: IpAddr, until: u64) -> u64 {
+        let mut before = 0;
+        self.clients.update(&client, |number| {
+            before = (number & 1) * (number >> 20);
+            (until > before).then_some(until << 20 | 1)
+        });
+        before
+    }
+
+    fn report(&self, client: IpAddr, time: Duration) {
+        if let Some(listener) = self.listener.get() {
+            listener(client, time);
+        }
     }
 
     /// Counts an offense. Returns `true` if the client is now banned.
@@ -67,18 +103,21 @@ impl BanTable {
         let (time, until) = (self.milliseconds(now), self.until(now, terms.banned_for));
         let count_for = u64::try_from(terms.count_for.as_millis()).unwrap_or(u64::MAX);
         let max = u64::try_from(terms.max).unwrap_or(0).clamp(1, COUNT_MAX);
-        let mut is_banned = false;
+        let (mut is_banned, mut is_new) = (false, false);
         self.clients.update(&client, |number| {
             let (since, count) = (number >> 20, number >> 1 & COUNT_MAX);
             if number & 1 == 1 && since > time {
-                is_banned = true;
+                (is_banned, is_new) = (true, false);
                 return None;
             }
             let goes_on = number & 1 == 0 && number != 0 && time.saturating_sub(since) < count_for;
             let (since, count) = if goes_on { (since, count + 1) } else { (time, 1) };
-            is_banned = count >= max;
+            (is_banned, is_new) = (count >= max, true);
             Some(if is_banned { until << 20 | 1 } else { since << 20 | count << 1 })
         });
+        if is_banned && is_new {
+            self.report(client, terms.banned_for);
+        }
         is_banned
     }
 
@@ -97,6 +136,20 @@ impl BanTable {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn own_bans_are_reported_sparingly_and_those_of_others_not_at_all() {
+        let began = Instant::now();
+        let (table, (sender, reports)) = (BanTable::new(began), std::sync::mpsc::channel());
+        table.set_listener(Box::new(move |client, _| sender.send(client).expect("a receiver")));
+        let [own, other] = [1, 2].map(|last| IpAddr::from([203, 0, 113, last]));
+        let at = |seconds| began + Duration::from_secs(seconds);
+        (0..60).for_each(|second| table.ban(own, at(second), Duration::from_secs(60)));
+        table.insert(other, at(0), Duration::from_secs(60));
+        table.insert(other, at(0), Duration::from_secs(1));
+        assert!(table.is_banned(other, at(59)) && !table.is_banned(other, at(60)));
+        assert_eq!(reports.try_iter().collect::<Vec<_>>(), [own; 4]);
+    }
 
     #[test]
     fn offences_count_for_a_while_and_bans_end() {

@@ -49,6 +49,15 @@ pub fn raise_open_files() {
     }
 }
 
+/// Returns `true` if this process may write to a directory, or create it.
+#[must_use]
+pub fn can_create_files_in(directory: &std::path::Path) -> bool {
+    let directory = std::path::absolute(directory).unwrap_or_default();
+    directory.ancestors().find(|path| path.exists()).is_some_and(|nearest| {
+        nearest.is_dir() && rustix::fs::access(nearest, rustix::fs::Access::WRITE_OK).is_ok()
+    })
+}
+
 /// Returns the effective user and group IDs.
 #[must_use]
 pub fn user_and_group() -> (u32, u32) {

@@ -91,6 +91,8 @@ pub enum TokenRequestError {
 pub struct LogoutTokenClaims {
     pub session: String,
     pub subject: String,
+    /// The token's `iat`, by the identity provider's clock.
+    pub issued: u64,
 }
 
 impl From<VerifyError> for TokenRequestError {
@@ -245,6 +247,7 @@ impl OidcClient {
         let ended = LogoutTokenClaims {
             session: claims.string("sid").to_owned(),
             subject: claims.string("sub").to_owned(),
+            issued: claims.0.get("iat").and_then(Value::as_u64).unwrap_or_default(),
         };
         let names_one = !ended.session.is_empty() || !ended.subject.is_empty();
         match is_event.is_some_and(Value::is_object)

@@ -1,6 +1,7 @@
 //! The Consul KV backend.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base64::Engine;
@@ -19,6 +20,8 @@ pub(crate) struct ConsulStore {
     pub(super) server: String,
     /// The key prefix, with a trailing slash.
     folder: String,
+    /// The number of keys at the last listing or watch.
+    count: AtomicUsize,
 }
 
 #[derive(Deserialize)]
@@ -26,6 +29,7 @@ pub(crate) struct ConsulStore {
 struct KvEntry {
     key: String,
     value: Option<String>,
+    create_index: u64,
     modify_index: u64,
 }
 
@@ -42,23 +46,41 @@ impl ConsulStore {
             ..ConsulSettings::default()
         })?;
         let server = servers.into_iter().next().unwrap_or_default();
-        Ok(Self { consul, server, folder: format!("{}/", place.folder) })
+        Ok(Self {
+            consul,
+            server,
+            folder: format!("{}/", place.folder),
+            count: AtomicUsize::new(0),
+        })
     }
 
-    pub(super) async fn changes(&self, after: u64) -> Result<KvChanges, HttpRequestError> {
-        let path = self.path("");
-        let ConsulResponse { response, index } = match after {
-            0 => self.consul.get(&path, "?recurse").await?,
-            after => self.consul.changed(&path, "?recurse", after).await?,
-        };
-        let stored: Vec<KvEntry> = match response.status {
-            StatusCode::NOT_FOUND => Vec::new(),
-            _ => response.success()?.json()?,
-        };
-        let changed = stored.into_iter().filter(|it| it.modify_index > after);
-        let pairs = changed.filter_map(|stored| self.read(stored)).collect();
-        // Index 0 would disable the blocking query.
-        Ok(KvChanges { pairs, revision: index.max(1) })
+    pub(super) async fn list(&self) -> Result<KvChanges, HttpRequestError> {
+        let (entries, revision) = entries(self.consul.get(&self.path(""), "?recurse").await?)?;
+        self.count.store(entries.len(), Ordering::Relaxed);
+        let pairs = entries.into_iter().filter_map(|entry| self.read(entry)).collect();
+        Ok(KvChanges { pairs, revision, next: None })
+    }
+
+    /// A blocking query returns all keys, and does not name the deleted ones.
+    pub(super) async fn watch(&self, after: u64) -> Result<Option<KvChanges>, HttpRequestError> {
+        let known = self.count.load(Ordering::Relaxed);
+        // Nodes also push changes to each other, so a large store may lag.
+        tokio::time::sleep(PAUSE_PER_KEY * u32::try_from(known).unwrap_or(u32::MAX)).await;
+        let (entries, revision) =
+            entries(self.consul.changed(&self.path(""), "?recurse", after).await?)?;
+        let kept = entries.iter().filter(|entry| entry.create_index <= after).count();
+        if revision < after || kept != known {
+            return Ok(None);
+        }
+        self.count.store(entries.len(), Ordering::Relaxed);
+        let changed = entries.into_iter().filter(|entry| entry.modify_index > after);
+        let pairs = changed.filter_map(|entry| self.read(entry)).collect();
+        Ok(Some(KvChanges { pairs, revision, next: None }))
+    }
+
+    pub(super) async fn get(&self, key: &str) -> Result<Option<KvPair>, HttpRequestError> {
+        let (mut entries, _) = entries(self.consul.get(&self.path(key), "?consistent").await?)?;
+        Ok(entries.pop().and_then(|entry| self.read(entry)))
     }
 
     pub(super) async fn put(
@@ -94,9 +116,22 @@ impl ConsulStore {
     fn read(&self, stored: KvEntry) -> Option<KvPair> {
         let key = stored.key.strip_prefix(&self.folder)?.to_owned();
         let value = STANDARD.decode(stored.value.unwrap_or_default()).ok()?;
-        Some(KvPair { key, value, revision: stored.modify_index })
+        Some(KvPair { key, value: Some(value), revision: stored.modify_index })
     }
 }
 
+/// Returns the entries of a response, and its index.
+fn entries(
+    ConsulResponse { response, index }: ConsulResponse,
+) -> Result<(Vec<KvEntry>, u64), HttpRequestError> {
+    let entries = match response.status {
+        StatusCode::NOT_FOUND => Vec::new(),
+        _ => response.success()?.json()?,
+    };
+    // Index 0 would disable a blocking query.
+    Ok((entries, index.max(1)))
+}
+
 const PORT: u16 = 8500;
+const PAUSE_PER_KEY: Duration = Duration::from_micros(200);
 const WAIT: Duration = Duration::from_secs(30);

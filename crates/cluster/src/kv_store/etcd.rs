@@ -7,8 +7,9 @@ use base64::engine::general_purpose::STANDARD;
 use clients::HttpRequestError;
 use clients::etcd::number;
 use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
 
-use super::{KvChanges, KvPair, StoreUrl};
+use super::{BATCH_TIME, KvChanges, KvPair, PAGE_SIZE, StoreUrl, WATCH_TIME};
 
 pub(crate) struct EtcdStore {
     etcd: clients::etcd::EtcdClient,
@@ -24,24 +25,54 @@ impl EtcdStore {
         Ok(Self { etcd, server, folder: format!("{}/", place.folder) })
     }
 
-    pub(super) async fn changes(&self, after: u64) -> Result<KvChanges, HttpRequestError> {
+    /// Returns the range of the keys from `first` on.
+    fn range(&self, first: &str) -> Value {
         // `0` is the byte after `/`.
         let end = format!("{}0", self.folder.trim_end_matches('/'));
-        let mut question = json!({"key": self.encoded(""), "range_end": STANDARD.encode(end)});
-        if after > 0 {
-            question["min_mod_revision"] = json!((after + 1).to_string());
-        }
-        loop {
-            let found: Value = self.etcd.ask("/v3/kv/range", &question).await?;
-            let revision = number(&found["header"]["revision"]);
-            let pairs = found["kvs"].as_array().into_iter().flatten();
-            let pairs: Vec<KvPair> = pairs.filter_map(|pair| self.read(pair)).collect();
+        json!({"key": self.encoded(first), "range_end": STANDARD.encode(end)})
+    }
+
+    pub(super) async fn list(&self, page: Option<String>) -> Result<KvChanges, HttpRequestError> {
+        let mut request = self.range(&page.unwrap_or_default());
+        request["limit"] = PAGE_SIZE.into();
+        let found: Value = self.etcd.ask("/v3/kv/range", &request).await?;
+        let pairs = found["kvs"].as_array().into_iter().flatten();
+        let pairs: Vec<KvPair> = pairs.filter_map(|pair| self.read(pair)).collect();
+        let next = pairs.last().filter(|_| found["more"] == true).map(|it| format!("{}\0", it.key));
+        Ok(KvChanges { pairs, revision: number(&found["header"]["revision"]), next })
+    }
+
+    pub(super) async fn watch(&self, after: u64) -> Result<Option<KvChanges>, HttpRequestError> {
+        let mut request = self.range("");
+        request["start_revision"] = (after + 1).to_string().into();
+        let mut stream = self.etcd.stream("/v3/watch", &json!({"create_request": request})).await?;
+        let (mut pairs, mut idle_revision) = (Vec::new(), None);
+        let mut deadline = Instant::now() + WATCH_TIME;
+        while let Ok(line) = timeout_at(deadline, stream.line()).await {
+            let message: Value =
+                serde_json::from_slice(&line?.unwrap_or_default()).unwrap_or_default();
+            let result = &message["result"];
+            let revision = number(&result["header"]["revision"]);
             // A lower revision means that the store was replaced.
-            if after == 0 || !pairs.is_empty() || revision < after {
-                return Ok(KvChanges { pairs, revision });
+            if !result.is_object() || result["canceled"] == true || revision < after {
+                return Ok(None);
             }
-            tokio::time::sleep(PAUSE).await;
+            idle_revision.get_or_insert(revision);
+            for event in result["events"].as_array().into_iter().flatten() {
+                let Some(mut pair) = self.read(&event["kv"]) else { continue };
+                pair.value.take_if(|_| event["type"] == "DELETE");
+                pairs.push(pair);
+                deadline = deadline.min(Instant::now() + BATCH_TIME);
+            }
         }
+        let revision = pairs.last().map(|pair| pair.revision).or(idle_revision);
+        Ok(revision.map(|revision| KvChanges { pairs, revision, next: None }))
+    }
+
+    pub(super) async fn get(&self, key: &str) -> Result<Option<KvPair>, HttpRequestError> {
+        let found: Value =
+            self.etcd.ask("/v3/kv/range", &json!({"key": self.encoded(key)})).await?;
+        Ok(self.read(&found["kvs"][0]))
     }
 
     pub(super) async fn put(
@@ -73,11 +104,13 @@ impl EtcdStore {
         let decoded = |name: &str| STANDARD.decode(pair[name].as_str().unwrap_or_default()).ok();
         let key = String::from_utf8(decoded("key")?).ok()?;
         let key = key.strip_prefix(&self.folder)?.to_owned();
-        Some(KvPair { key, value: decoded("value")?, revision: number(&pair["mod_revision"]) })
+        Some(KvPair {
+            key,
+            value: Some(decoded("value")?),
+            revision: number(&pair["mod_revision"]),
+        })
     }
 }
 
 const PORT: u16 = 2379;
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Polling interval. Nodes push changes to each other, so the store may lag a little.
-const PAUSE: Duration = Duration::from_secs(1);

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clients::kubernetes::ACCOUNT;
-use clients::{BufferedHttpResponse, HttpClientOptions, HttpRequestError};
+use clients::{BufferedHttpResponse, HttpClientOptions, HttpRequestError, form_encoded};
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use twox_hash::XxHash64;
 
-use super::{BYTES_MAX, KvChanges, KvPair, StoreUrl};
+use super::{BATCH_TIME, BYTES_MAX, KvChanges, KvPair, PAGE_SIZE, StoreUrl, WATCH_TIME};
 
 pub(crate) struct ConfigMapStore {
     api: clients::kubernetes::KubernetesClient,
@@ -41,6 +42,7 @@ struct ConfigMap {
 #[serde(rename_all = "camelCase", default)]
 struct Metadata {
     resource_version: String,
+    r#continue: Option<String>,
 }
 
 /// A watch event.
@@ -81,68 +83,59 @@ impl ConfigMapStore {
         &self.api.server
     }
 
-    pub(super) async fn changes(&self, after: u64) -> Result<KvChanges, HttpRequestError> {
-        if after == 0 {
-            return self.list().await;
-        }
-        loop {
-            let query = format!(
-                "?labelSelector={LABEL}%3D{FOLDER}&watch=true&allowWatchBookmarks=true&resourceVersion={after}\
-                 &timeoutSeconds={}",
-                WAIT.as_secs()
-            );
-            let stream = self.api.stream(&format!("{}{query}", self.path)).await?;
-            // The revision is too old, or the server was restored from a backup.
-            if !stream.status.is_success() {
-                return self.newer(after).await;
-            }
-            let (mut stream, began) = (stream, Instant::now());
-            let mut changes = KvChanges { pairs: Vec::new(), revision: after };
-            loop {
-                let line = match changes.revision == after {
-                    true => stream.line().await?,
-                    // Batch the events that arrive together.
-                    false => match tokio::time::timeout(TOGETHER, stream.line()).await {
-                        Ok(line) => line?,
-                        Err(_) => return Ok(changes),
-                    },
-                };
-                let Some(line) = line else { break };
-                let Ok(Event { kind, object }) = serde_json::from_slice(&line) else { continue };
-                if kind == "ERROR" {
-                    return self.newer(after).await;
-                }
-                let Ok(object) = serde_json::from_value::<ConfigMap>(object) else { continue };
-                changes.revision = changes.revision.max(number(&object.metadata));
-                if matches!(kind.as_str(), "ADDED" | "MODIFIED") {
-                    changes.pairs.extend(read(object));
-                }
-            }
-            if changes.revision != after {
-                return Ok(changes);
-            }
-            if began.elapsed() < PAUSE {
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
+    pub(super) async fn list(&self, page: Option<String>) -> Result<KvChanges, HttpRequestError> {
+        let page =
+            page.map(|page| format!("&continue={}", form_encoded(&page))).unwrap_or_default();
+        let query = format!("?labelSelector={LABEL}%3D{FOLDER}&limit={PAGE_SIZE}{page}");
+        let List { metadata, items } =
+            self.send(Method::GET, &query, Vec::new()).await?.success()?.json()?;
+        let pairs = items.into_iter().flatten().filter_map(read).collect();
+        // A watch from revision 0 would start anywhere.
+        let revision = number(&metadata).max(1);
+        Ok(KvChanges { pairs, revision, next: metadata.r#continue.filter(|it| !it.is_empty()) })
     }
 
-    /// Lists the changes since a revision. The delay avoids a busy loop if the API server rejects
-    /// every watch.
-    async fn newer(&self, after: u64) -> Result<KvChanges, HttpRequestError> {
-        tokio::time::sleep(PAUSE).await;
-        let mut changes = self.list().await?;
-        changes.pairs.retain(|pair| pair.revision > after);
-        Ok(changes)
+    pub(super) async fn watch(&self, after: u64) -> Result<Option<KvChanges>, HttpRequestError> {
+        let query = format!(
+            "?labelSelector={LABEL}%3D{FOLDER}&watch=true&allowWatchBookmarks=true&resourceVersion={after}\
+             &timeoutSeconds={}",
+            WATCH_TIME.as_secs()
+        );
+        let mut stream = self.api.stream(&format!("{}{query}", self.path)).await?;
+        // The revision is too old, the server was restored from a backup, or the role may not watch.
+        if !stream.status.is_success() {
+            return Ok(None);
+        }
+        let mut changes = KvChanges { pairs: Vec::new(), revision: after, next: None };
+        let began = Instant::now();
+        let mut deadline = began + WATCH_TIME + TIMEOUT;
+        while let Ok(line) = timeout_at(deadline, stream.line()).await {
+            let Some(line) = line? else { break };
+            let Ok(Event { kind, object }) = serde_json::from_slice(&line) else { continue };
+            if kind == "ERROR" {
+                return Ok(None);
+            }
+            let Ok(object) = serde_json::from_value::<ConfigMap>(object) else { continue };
+            changes.revision = changes.revision.max(number(&object.metadata));
+            if let Some(mut pair) = read(object) {
+                pair.value.take_if(|_| kind == "DELETED");
+                changes.pairs.push(pair);
+                deadline = deadline.min(Instant::now() + BATCH_TIME);
+            }
+        }
+        if changes.pairs.is_empty() {
+            // Avoids a busy loop if the server ends every watch at once.
+            sleep_until(began + PAUSE).await;
+        }
+        Ok(Some(changes))
     }
 
-    async fn list(&self) -> Result<KvChanges, HttpRequestError> {
-        let query = format!("?labelSelector={LABEL}%3D{FOLDER}");
-        let answer = self.send(Method::GET, &query, Vec::new()).await?;
-        let list: List = answer.success()?.json()?;
-        let pairs = list.items.into_iter().flatten().filter_map(read).collect();
-        // Revision 0 would mean that nothing is loaded.
-        Ok(KvChanges { pairs, revision: number(&list.metadata).max(1) })
+    pub(super) async fn get(&self, key: &str) -> Result<Option<KvPair>, HttpRequestError> {
+        let response = self.send(Method::GET, &format!("/{}", name(key)), Vec::new()).await?;
+        match response.status {
+            StatusCode::NOT_FOUND => Ok(None),
+            _ => response.success()?.json().map(read),
+        }
     }
 
     pub(super) async fn put(
@@ -216,7 +209,7 @@ fn name(key: &str) -> String {
 fn read(object: ConfigMap) -> Option<KvPair> {
     let key = object.data.get("key")?.clone();
     let value = STANDARD.decode(object.binary_data.get("value")?).ok()?;
-    Some(KvPair { key, value, revision: number(&object.metadata) })
+    Some(KvPair { key, value: Some(value), revision: number(&object.metadata) })
 }
 
 fn number(metadata: &Metadata) -> u64 {
@@ -228,7 +221,4 @@ const FOLDER: &str = "ferrovia";
 const LABEL: &str = "ferrovia-cluster";
 const PORT: u16 = 6443;
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Watch timeout. After a few idle minutes, the API server would have compacted the revision.
-const WAIT: Duration = Duration::from_secs(60);
-const TOGETHER: Duration = Duration::from_millis(20);
 const PAUSE: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! External key-value stores for discovery and state backup: etcd, Consul or Kubernetes.
+//! External key-value stores for discovery and shared state: etcd, Consul or Kubernetes.
 
 mod consul;
 mod etcd;
@@ -18,15 +18,18 @@ use self::kubernetes::ConfigMapStore;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct KvPair {
     pub(crate) key: String,
-    pub(crate) value: Vec<u8>,
+    /// `None` if the key was deleted.
+    pub(crate) value: Option<Vec<u8>>,
     /// The store-wide revision of the last change.
     pub(crate) revision: u64,
 }
 
-/// The changes since a revision.
+/// A page of all pairs, or the changes since a revision.
 pub(crate) struct KvChanges {
     pub(crate) pairs: Vec<KvPair>,
     pub(crate) revision: u64,
+    /// Identifies the next page, if there is one.
+    pub(crate) next: Option<String>,
 }
 
 pub(crate) enum KvStore {
@@ -54,36 +57,45 @@ impl KvStore {
         made.map_err(|error| error.to_string())
     }
 
-    /// Waits for changes after a revision. Revision 0 returns everything immediately.
-    pub(crate) async fn changes(&self, after: u64) -> Result<KvChanges, HttpRequestError> {
+    /// Returns the first page of all pairs, or the one that `page` identifies.
+    pub(crate) async fn list(&self, page: Option<String>) -> Result<KvChanges, HttpRequestError> {
         match self {
-            Self::Consul(consul) => consul.changes(after).await,
-            Self::Etcd(etcd) => etcd.changes(after).await,
-            Self::Kubernetes(kubernetes) => kubernetes.changes(after).await,
+            Self::Consul(consul) => consul.list().await,
+            Self::Etcd(etcd) => etcd.list(page).await,
+            Self::Kubernetes(kubernetes) => kubernetes.list(page).await,
         }
     }
 
-    /// Writes a key unless it has changed since revision `known`. 0 means that the key must not
-    /// exist.
+    /// Waits for changes after a revision. Returns `None` if the store cannot tell them, because it
+    /// was compacted or replaced.
+    pub(crate) async fn watch(&self, after: u64) -> Result<Option<KvChanges>, HttpRequestError> {
+        match self {
+            Self::Consul(consul) => consul.watch(after).await,
+            Self::Etcd(etcd) => etcd.watch(after).await,
+            Self::Kubernetes(kubernetes) => kubernetes.watch(after).await,
+        }
+    }
+
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<KvPair>, HttpRequestError> {
+        match self {
+            Self::Consul(consul) => consul.get(key).await,
+            Self::Etcd(etcd) => etcd.get(key).await,
+            Self::Kubernetes(kubernetes) => kubernetes.get(key).await,
+        }
+    }
+
+    /// Writes a key. Returns `false` if it has changed since revision `known`, where 0 means that
+    /// the key must not exist.
     pub(crate) async fn put(
         &self,
         key: &str,
         value: &[u8],
-        known: u64,
+        known: Option<u64>,
     ) -> Result<bool, HttpRequestError> {
         match self {
-            Self::Consul(consul) => consul.put(key, value, Some(known)).await,
-            Self::Etcd(etcd) => etcd.put(key, value, Some(known)).await,
-            Self::Kubernetes(kubernetes) => kubernetes.put(key, value, Some(known)).await,
-        }
-    }
-
-    /// Writes a key unconditionally.
-    pub(crate) async fn replace(&self, key: &str, value: &[u8]) -> Result<(), HttpRequestError> {
-        match self {
-            Self::Consul(consul) => consul.put(key, value, None).await.map(drop),
-            Self::Etcd(etcd) => etcd.put(key, value, None).await.map(drop),
-            Self::Kubernetes(kubernetes) => kubernetes.put(key, value, None).await.map(drop),
+            Self::Consul(consul) => consul.put(key, value, known).await,
+            Self::Etcd(etcd) => etcd.put(key, value, known).await,
+            Self::Kubernetes(kubernetes) => kubernetes.put(key, value, known).await,
         }
     }
 
@@ -186,6 +198,12 @@ impl StoreUrl {
 }
 
 const FOLDER: &str = "ferrovia";
+/// The number of pairs per page.
+const PAGE_SIZE: usize = 500;
+/// A watch collects the changes that arrive within this time of the first.
+const BATCH_TIME: Duration = Duration::from_millis(20);
+/// An idle watch is renewed after this time, before the server compacts its revision.
+const WATCH_TIME: Duration = Duration::from_secs(60);
 /// Response size limit. One response may contain all shared objects.
 const BYTES_MAX: usize = 256 << 20;
 

@@ -6,6 +6,8 @@ use config::decode_dynamic::DecodedConfig;
 use routing::compile::ObjectStatus;
 use tokio::sync::mpsc;
 
+use routing::RoutingSnapshot;
+
 use super::*;
 use crate::testing::{built_in, decoded, static_configuration};
 use provider_api::{

@@ -2,8 +2,8 @@
 
 use std::sync::OnceLock;
 
-use auth::cluster_session_state::{self, SessionRevocation};
 use auth::cookies::{CookieSettings, SameSite};
+use auth::revocations::{self, FOREVER, Revocation, RevocationKey};
 use auth::{CookieCipher, KeyDerivationContext, TokenHash, now, random, tag};
 use http::HeaderValue;
 use serde::{Deserialize, Serialize};
@@ -35,8 +35,8 @@ impl SessionCookies {
         let open = |sealed: &String| {
             let session = self.seals().open(purpose(&asked.host), sealed)?;
             let session: Session = serde_json::from_slice(&session).ok()?;
-            let is_over = session.began + SESSION_SECONDS <= now()
-                || cluster_session_state::has_ended(&session.key(), session.began);
+            let is_over =
+                session.began + SESSION_SECONDS <= now() || session.key().revoked_at().is_some();
             (!is_over).then_some(session)
         };
         cookies().read(asked.cookies.iter(), asked.is_https).iter().filter_map(open).collect()
@@ -56,14 +56,21 @@ impl SessionCookies {
         cookies().write(&sealed, 0, asked.is_https)
     }
 
-    /// Revokes the sessions in a request on all nodes. Returns the `Set-Cookie` values that delete
-    /// the cookie.
-    pub(super) fn revoke(&self, asked: &EditorRequest) -> Vec<HeaderValue> {
-        for session in self.read(asked) {
-            let end =
-                SessionRevocation { at: now(), forgotten: session.began + SESSION_SECONDS + 60 };
-            cluster_session_state::end(session.key(), end);
+    /// Revokes the sessions in a request on all nodes. Fails if a revocation is not stored.
+    pub(super) async fn revoke(&self, asked: &EditorRequest) -> Result<(), String> {
+        let revoke = |session: Session| {
+            let expires = session.began + SESSION_SECONDS;
+            revocations::revoke(Revocation { key: session.key(), at: FOREVER, expires })
+        };
+        let writes: Vec<_> = self.read(asked).into_iter().map(revoke).collect();
+        for write in writes {
+            write.await?;
         }
+        Ok(())
+    }
+
+    /// Returns the `Set-Cookie` values that delete the cookie.
+    pub(super) fn remove(asked: &EditorRequest) -> Vec<HeaderValue> {
         cookies().remove(1, asked.is_https)
     }
 
@@ -81,8 +88,8 @@ impl Session {
         }
     }
 
-    fn key(&self) -> String {
-        cluster_session_state::ended_key("editor", "", "sid", &self.id)
+    fn key(&self) -> RevocationKey {
+        RevocationKey::new("editor", "", "sid", &self.id)
     }
 }
 

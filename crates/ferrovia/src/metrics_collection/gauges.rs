@@ -6,7 +6,7 @@ use std::time::{Instant, UNIX_EPOCH};
 
 use balance::CoarseInstant;
 use cache::{CacheOutcome, CacheStore};
-use cluster::{Cluster, NodeInfo, NodeStatus};
+use cluster::{NodeInfo, NodeStatus};
 use control::{ControlPlaneState, OnDemandCertificateManager, OnDemandCounts};
 use provider_api::ProviderHealth;
 use proxy::{AbuseCounts, EntryPointConnections, ListenerProtocol};
@@ -68,10 +68,11 @@ pub(super) fn add(
             MetricFamilySnapshot::new("ferrovia_spans_dropped_total", help, MetricKind::Counter);
         families.push(family.with(&[], lost_spans() as f64));
     }
-    if let Some(cluster) = metering.cluster.as_ref().filter(|it| it.has_peers() || it.is_data()) {
+    let cluster = &metering.cluster;
+    if cluster.has_peers() || cluster.is_data() {
         families.push(nodes_up(&cluster.nodes()));
     }
-    if let Some(age) = metering.cluster.as_ref().and_then(Cluster::configuration_age) {
+    if let Some(age) = cluster.configuration_age() {
         let name = "ferrovia_cluster_configuration_age_seconds";
         let help = "Seconds since a control node last confirmed this data node's configuration.";
         families.push(

@@ -42,7 +42,7 @@ pub(crate) struct MetricsHub {
     /// The reader for Prometheus.
     page_reader: Option<Arc<MetricsReader>>,
     started: SystemTime,
-    cluster: Option<Cluster>,
+    cluster: Cluster,
     /// On-demand TLS certificates.
     on_demand: Arc<OnDemandCaches>,
     /// The status of managed certificates.

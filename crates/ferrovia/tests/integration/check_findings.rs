@@ -137,7 +137,7 @@ impl Case {
 #[test]
 fn a_planted_fault_of_each_code_is_found() {
     // The first two are said of what was good before, by a running Ferrovia only; the third needs a
-    // second provider, the next six other programs, the last a fault of the program.
+    // second provider, the last a bug in Ferrovia, and the others a cluster or other programs.
     let mut planted = BTreeSet::from([
         "empty-file",
         "deleted-but-referred-to",
@@ -147,6 +147,11 @@ fn a_planted_fault_of_each_code_is_found() {
         "certificate-status",
         "service-trouble",
         "silent-node",
+        "replication-conflict",
+        "state-not-stored",
+        "clock-skew",
+        "configuration-drift",
+        "editor-out-of-sync",
         "ask-allows-everything",
         "ask-unreachable",
         "internal",

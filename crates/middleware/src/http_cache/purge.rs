@@ -59,15 +59,25 @@ impl PurgeHandler {
         let tags = texts.flat_map(|text| text.split([' ', ','])).filter(|tag| !tag.is_empty());
         let tags: Vec<PurgeSelector> =
             tags.take(TAGS_MAX).map(|tag| PurgeSelector::Tag(tag.to_owned())).collect();
-        let count = if tags.is_empty() {
-            Some(store.invalidate(&RequestInfo::new(&exchange.request, owner).key()))
+        let (count, selectors) = if tags.is_empty() {
+            let request = RequestInfo::new(&exchange.request, owner);
+            let key = request.key();
+            let [host, port, target] =
+                [key.host, key.port, key.target].map(|it| String::from_utf8_lossy(it).into_owned());
+            (Some(store.invalidate(&key)), vec![PurgeSelector::Address { host, port, target }])
         } else {
-            let store = Arc::clone(store);
-            COMPUTATIONS.run(move || store.purge(&tags)).await
+            let (store, selectors) = (Arc::clone(store), tags.clone());
+            (COMPUTATIONS.run(move || store.purge(&tags)).await, selectors)
         };
-        match count {
-            Some(count) => Response::bare(StatusCode::OK, format!("forgotten: {count}\n")),
-            None => Response::status_only(StatusCode::SERVICE_UNAVAILABLE),
+        let Some(count) = count else {
+            return Response::status_only(StatusCode::SERVICE_UNAVAILABLE);
+        };
+        match store.relay_purge(&selectors).await {
+            Ok(()) => Response::bare(StatusCode::OK, format!("forgotten: {count}\n")),
+            Err(error) => {
+                tracing::error!("failed to purge the caches of other nodes: {error}");
+                Response::status_only(StatusCode::SERVICE_UNAVAILABLE)
+            }
         }
     }
 }

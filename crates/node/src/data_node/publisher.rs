@@ -12,14 +12,16 @@ use tokio::sync::watch;
 
 use super::LOOK_PAUSE;
 use super::message::ConfigEnvelope;
-use crate::server_overrides::{self, ServerOverride};
+use crate::server_overrides::{ServerOverride, ServerOverrides};
 
 /// Publishes the active configuration to data nodes for the life of the process.
 pub async fn offer(
     cluster: Cluster,
     mut state: watch::Receiver<Arc<ControlPlaneState>>,
     challenges: Arc<AcmeHttpChallenges>,
+    overrides: ServerOverrides,
 ) {
+    let mut override_changes = overrides.changes();
     let mut offered: Option<(OfferInputs, ExportedFileTimes)> = None;
     let mut reported = Vec::new();
     loop {
@@ -31,7 +33,7 @@ pub async fn offer(
         let inputs = OfferInputs {
             generation: current.generation,
             thumbprints: challenges.all().iter().map(|(k, v)| (k.clone(), Arc::clone(v))).collect(),
-            orders: server_overrides::all(&cluster).await,
+            orders: overrides.all(),
             has_legacy_nodes: cluster.has_legacy_data_nodes(),
         };
         let is_current = offered.as_ref().is_some_and(|(before, files)| {
@@ -62,6 +64,7 @@ pub async fn offer(
         }
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return cluster.withdraw_offer() },
+            _ = override_changes.changed() => {}
             () = tokio::time::sleep(LOOK_PAUSE) => {}
         }
     }

@@ -13,14 +13,16 @@ mod stick_tables;
 use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
+use cluster::Cluster;
 use control::ControlPlaneState;
 
 pub use self::format::{BYTES_MAX, Handover};
 
 /// Exports the state of the active configuration, most important first. Slow for large tables.
-pub fn export(state: &ControlPlaneState) -> Handover {
+pub fn export(state: &ControlPlaneState, cluster: &Cluster) -> Handover {
     let (pools, now) = (pools::all(&state.runtime), CoarseInstant::of(Instant::now()));
     let mut handover = Handover::default();
+    handover.insert(RECORDS, &cluster.traffic_rules());
     handover.insert(HEALTH, &health::export(&pools, now));
     handover.insert(STICK_TABLES, &stick_tables::export(&pools, now));
     handover.insert(MIDDLEWARES, &middlewares::export(state));
@@ -28,7 +30,8 @@ pub fn export(state: &ControlPlaneState) -> Handover {
 }
 
 /// Imports the sections that this release knows. Slow for large tables.
-pub fn import(handover: &Handover, state: &ControlPlaneState) {
+pub fn import(handover: &Handover, state: &ControlPlaneState, cluster: &Cluster) {
+    cluster.records().merge(handover.section::<Vec<_>>(RECORDS).unwrap_or_default());
     let (pools, now) = (pools::all(&state.runtime), CoarseInstant::of(Instant::now()));
     if let Some(section) = handover.section(HEALTH) {
         health::import(&section, &pools, now);
@@ -61,6 +64,8 @@ fn limit_entries<T, R: Ord>(mut tables: Vec<&mut Vec<T>>, rank: impl Fn(&T) -> R
     }
 }
 
+/// Server overrides and bans that are not on disk.
+const RECORDS: &str = "records";
 const HEALTH: &str = "health";
 const STICK_TABLES: &str = "stickTables";
 const MIDDLEWARES: &str = "middlewares";

@@ -2,7 +2,7 @@
 
 use auth::{KeyDerivationContext, UserSession, VerifyError, form, parameter};
 use exchange::{BufferOutcome, Exchange, Response};
-use http::header::HeaderValue;
+use http::header::{HeaderValue, REFRESH, SET_COOKIE};
 use http::{Method, StatusCode};
 
 use super::Oidc;
@@ -13,6 +13,31 @@ use crate::authentication::error_responses::{away, uncached};
 /// Maximum size of a back-channel logout request body.
 const FORM_BYTES_MAX: u64 = 64 << 10;
 
+/// The result of a logout on this site.
+struct EndedSession {
+    /// The `Set-Cookie` values that delete the session.
+    cookies: Vec<HeaderValue>,
+    stored: Result<(), String>,
+}
+
+impl EndedSession {
+    /// After an error, the browser still continues, to log out at the identity provider.
+    fn redirect(self, target: &str) -> Response {
+        let Err(error) = self.stored else { return redirect(target, self.cookies) };
+        let mut response = not_stored(&error);
+        self.cookies.into_iter().for_each(|cookie| response.headers.append(SET_COOKIE, cookie));
+        if let Ok(refresh) = HeaderValue::try_from(format!("3; url={target}")) {
+            response.headers.append(REFRESH, refresh);
+        }
+        response
+    }
+}
+
+fn not_stored(error: &str) -> Response {
+    tracing::error!("failed to store a logout: {error}");
+    page(StatusCode::SERVICE_UNAVAILABLE, "The logout could not be saved.")
+}
+
 impl Oidc {
     /// Ends the local session and redirects to the identity provider's logout.
     pub(super) async fn log_out(
@@ -21,7 +46,7 @@ impl Oidc {
         site: &RequestOrigin,
         session: Option<&UserSession>,
     ) -> Response {
-        let cookies = self.end_here(exchange, site, session).await;
+        let ended = self.end_here(exchange, site, session).await;
         let after = self.asked_for(exchange).or_else(|| self.after_leaving(site));
         let home = after.clone().unwrap_or_else(|| "/".to_owned());
         // The local session ends even if the identity provider is unavailable.
@@ -29,7 +54,7 @@ impl Oidc {
             Some(session) => self.end_at_provider(site, &session.id_token, &home, after).await,
             None => None,
         };
-        redirect(&end.unwrap_or(home), cookies)
+        ended.redirect(&end.unwrap_or(home))
     }
 
     /// Logs out a user who wants to switch accounts. Returns `None` if the identity provider does
@@ -45,7 +70,7 @@ impl Oidc {
         // The identity provider redirects only to registered URLs.
         let after = self.after_leaving(site);
         let end = self.end_at_provider(site, id_token, wanted, after).await?;
-        Some(redirect(&end, self.end_here(exchange, site, session).await))
+        Some(self.end_here(exchange, site, session).await.redirect(&end))
     }
 
     async fn end_here(
@@ -53,10 +78,14 @@ impl Oidc {
         exchange: &Exchange,
         site: &RequestOrigin,
         session: Option<&UserSession>,
-    ) -> Vec<HeaderValue> {
-        let mut cookies = self.sessions.end(exchange, site, session).await;
+    ) -> EndedSession {
+        let stored = match session {
+            Some(session) => self.sessions.end(exchange, session).await,
+            None => Ok(()),
+        };
+        let mut cookies = self.sessions.remove_cookies(exchange, site);
         cookies.extend(site.cookie(&self.plan.state_cookie).remove(1, site.is_https));
-        cookies
+        EndedSession { cookies, stored }
     }
 
     fn after_leaving(&self, site: &RequestOrigin) -> Option<String> {
@@ -114,10 +143,10 @@ impl Oidc {
         let token = std::str::from_utf8(&body).ok().and_then(|it| parameter(it, "logout_token"));
         match self.provider.check_logout(&token.unwrap_or_default()).await {
             Ok(ended) if ended.session.is_empty() && self.plan.needs_provider_session => refusal(),
-            Ok(ended) => {
-                self.sessions.end_elsewhere(&ended);
-                uncached(Response::new(StatusCode::OK))
-            }
+            Ok(ended) => match self.sessions.end_elsewhere(&ended).await {
+                Ok(()) => uncached(Response::new(StatusCode::OK)),
+                Err(error) => not_stored(&error),
+            },
             Err(VerifyError::Refused(_)) => refusal(),
             Err(VerifyError::Away(_)) => away("The identity provider"),
         }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use auth::claims::{Claims, GROUPS};
-use auth::cluster_session_state::{self, RevocationKey, SessionRevocation};
 use auth::cookies::SameSite;
 use auth::openid::{ACCESS_TOKEN, LogoutTokenClaims, OidcClientSettings, TokenSet};
+use auth::revocations::{self, FOREVER, Revocation, RevocationKey};
 use auth::{
-    ControlPlaneSpawner, CookieCipher, KeyDerivationContext, RequiredSessionData, SKEW,
-    SessionStorageRegistry, TokenCache, TokenHash, UserSession, now, random, tag,
+    CookieCipher, KeyDerivationContext, RequiredSessionData, SKEW, SessionStorageRegistry,
+    TokenCache, TokenHash, UserSession, now, random, tag,
 };
 use exchange::{
     Exchange, MiddlewareBuildContext, RedisScriptError, Response, SharedMiddlewareState,
@@ -31,7 +31,6 @@ pub(super) struct SessionManager {
     issuer: String,
     client: String,
     store: Option<RedisSessionStore>,
-    outside: ControlPlaneSpawner,
     /// Cache of decrypted sessions, keyed by ciphertext hash. Decryption costs more than the rest
     /// of a request.
     opened: TokenCache<DecryptedSession>,
@@ -39,9 +38,11 @@ pub(super) struct SessionManager {
 
 struct DecryptedSession {
     session: Arc<UserSession>,
-    /// The session's revocation keys.
-    keys: Vec<RevocationKey>,
+    keys: RevocationKeys,
 }
+
+/// A session's revocation keys, each with the revocation that the session saw at login.
+type RevocationKeys = Vec<(RevocationKey, Option<u64>)>;
 
 /// Requirements of all middlewares that share an identity provider. A session that one creates is
 /// valid for the others.
@@ -84,7 +85,6 @@ impl SessionManager {
             issuer: provider.issuer.clone(),
             client: provider.client_id.clone(),
             store,
-            outside: ControlPlaneSpawner::current(),
             opened: TokenCache::default(),
         }
     }
@@ -172,19 +172,22 @@ impl SessionManager {
 
     fn has_ended(&self, session: &UserSession) -> bool {
         // Usually nothing is revoked, which avoids computing keys.
-        cluster_session_state::has_ended_any() && has_ended(&self.keys(session), session.began)
+        revocations::may_have_any() && has_ended(&self.keys(session), session.began)
     }
 
-    /// Returns the session's revocation keys.
-    fn keys(&self, session: &UserSession) -> Vec<RevocationKey> {
-        let UserSession { id, provider_session, subject, .. } = session;
-        let names = [(OWN, id), (PROVIDERS, provider_session), (SUBJECT, subject)];
-        let names = names.into_iter().filter(|(_, name)| !name.is_empty());
-        names.map(|(kind, name)| self.key(kind, name)).collect()
+    fn keys(&self, session: &UserSession) -> RevocationKeys {
+        let UserSession { id, provider_session, subject, seen_revocations: seen, .. } = session;
+        let names = [
+            (OWN, id, Some(0)),
+            (PROVIDERS, provider_session, seen.map(|seen| seen[0])),
+            (SUBJECT, subject, seen.map(|seen| seen[1])),
+        ];
+        let names = names.into_iter().filter(|(_, name, _)| !name.is_empty());
+        names.map(|(kind, name, seen)| (self.key(kind, name), seen)).collect()
     }
 
     fn key(&self, kind: &str, name: &str) -> RevocationKey {
-        cluster_session_state::ended_key(&self.issuer, &self.client, kind, name)
+        RevocationKey::new(&self.issuer, &self.client, kind, name)
     }
 
     /// Creates a session. Returns `None` if the system RNG fails.
@@ -200,10 +203,13 @@ impl SessionManager {
             knows_gaps: true,
             ..UserSession::default()
         };
-        // A user may log in within the same second as a revocation, and node clocks differ.
+        // Earlier releases compare times, and a user may log in within the second of a revocation.
         while session.began < now.saturating_add(SKEW) && self.has_ended(&session) {
             session.began += 1;
         }
+        let names = [(PROVIDERS, &session.provider_session), (SUBJECT, &session.subject)];
+        let seen = names.map(|(kind, name)| self.key(kind, name).revoked_at().unwrap_or_default());
+        session.seen_revocations = Some(seen);
         self.take(&mut session, tokens);
         Some(session)
     }
@@ -310,48 +316,54 @@ impl SessionManager {
         })
     }
 
-    /// Revokes a session on all nodes and returns the `Set-Cookie` values that delete it.
+    /// Revokes a session on all nodes. Fails if the revocation is not stored.
     pub(super) async fn end(
         &self,
         exchange: &Exchange,
-        site: &RequestOrigin,
-        session: Option<&UserSession>,
-    ) -> Vec<HeaderValue> {
-        if let Some(session) = session {
-            // Invalidates stolen copies of the cookie, however long they have been extended.
-            self.tell_end(OWN, &session.id, session.ends);
-            // Its tokens must no longer authenticate either.
-            if !session.provider_session.is_empty() {
-                self.tell_end(PROVIDERS, &session.provider_session, session.ends);
-            }
-            if let Some(store) = &self.store {
-                let deleted: Result<_, RedisScriptError> =
-                    store.delete(exchange, &session.id).await;
-                if let Err(error) = deleted {
-                    store.tell(&error);
-                }
+        session: &UserSession,
+    ) -> Result<(), String> {
+        // Invalidates stolen copies of the cookie, however long they have been extended.
+        let own = revocations::revoke(self.revocation(OWN, &session.id, FOREVER, session.ends));
+        // Its tokens must no longer authenticate either.
+        let tokens = Some(&session.provider_session).filter(|it| !it.is_empty()).map(|name| {
+            let at = now().max(session.began);
+            revocations::revoke(self.revocation(PROVIDERS, name, at, session.ends))
+        });
+        if let Some(store) = &self.store {
+            let deleted: Result<_, RedisScriptError> = store.delete(exchange, &session.id).await;
+            if let Err(error) = deleted {
+                store.tell(&error);
             }
         }
+        if let Some(tokens) = tokens {
+            tokens.await?;
+        }
+        own.await
+    }
+
+    /// Returns the `Set-Cookie` values that delete the session's cookies.
+    pub(super) fn remove_cookies(
+        &self,
+        exchange: &Exchange,
+        site: &RequestOrigin,
+    ) -> Vec<HeaderValue> {
         let known = self.count(exchange, site).max(1);
         site.cookie(&self.plan.cookie).remove(known, site.is_https)
     }
 
-    /// Revokes the sessions that a logout token names.
-    pub(super) fn end_elsewhere(&self, ended: &LogoutTokenClaims) {
-        match ended.session.is_empty() {
-            false => self.tell_end(PROVIDERS, &ended.session, 0),
-            true => self.tell_end(SUBJECT, &ended.subject, 0),
-        }
+    /// Revokes the sessions that a logout token names. Fails if the revocation is not stored.
+    pub(super) async fn end_elsewhere(&self, ended: &LogoutTokenClaims) -> Result<(), String> {
+        let (kind, name) = match ended.session.is_empty() {
+            false => (PROVIDERS, &ended.session),
+            true => (SUBJECT, &ended.subject),
+        };
+        revocations::revoke(self.revocation(kind, name, ended.issued, 0)).await
     }
 
-    /// Records a revocation. `known` is the session's expiry according to the browser's cookie.
-    fn tell_end(&self, kind: &str, name: &str, known: u64) {
-        let at = now();
-        let last = at.saturating_add(self.needs.0.all().life);
-        let (key, end) =
-            (self.key(kind, name), SessionRevocation { at, forgotten: last.max(known) });
-        // Run off the worker, because the list may be long and is copied.
-        self.outside.start(async move { cluster_session_state::end(key, end) });
+    /// `ends` is the session's expiry according to the browser's cookie.
+    pub(super) fn revocation(&self, kind: &str, name: &str, at: u64, ends: u64) -> Revocation {
+        let expires = now().saturating_add(self.needs.0.all().life).max(ends);
+        Revocation { key: self.key(kind, name), at, expires }
     }
 
     /// Strips the session and state cookies before forwarding.
@@ -374,6 +386,6 @@ impl SessionManager {
     }
 }
 
-fn has_ended(keys: &[RevocationKey], began: u64) -> bool {
-    keys.iter().any(|key| cluster_session_state::has_ended(key, began))
+fn has_ended(keys: &RevocationKeys, began: u64) -> bool {
+    keys.iter().any(|(key, seen)| key.revokes(began, *seen))
 }

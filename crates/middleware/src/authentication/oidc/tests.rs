@@ -1,5 +1,5 @@
 use auth::claims::Claims;
-use auth::cluster_session_state;
+use auth::revocations::RevocationKey;
 use exchange::{Body, RedisScriptError};
 use http::StatusCode;
 use http::header::{AUTHORIZATION, COOKIE};
@@ -159,21 +159,11 @@ fn copies_of_a_session_stay_over() {
         // The copy has been used since, and ends later.
         session.ends = now() + 1;
         let exchange = request(&login, &session);
-        login.sessions.end(&exchange, &site(), Some(&session)).await;
-        let end = ended("own", &session.id).await;
-        assert!(end.forgotten >= end.at + login.sessions.plan.life);
+        login.sessions.end(&exchange, &session).await.expect("stored");
+        assert!(login.sessions.read_cookies(&exchange, &site()).is_none());
+        let earliest = now() + login.sessions.plan.life;
+        assert!(login.sessions.revocation("own", &session.id, 0, session.ends).expires >= earliest);
     });
-}
-
-/// Waits until an end is known.
-async fn ended(kind: &str, name: &str) -> cluster_session_state::SessionRevocation {
-    let key = cluster_session_state::ended_key("https://staff.test", "shop", kind, name);
-    loop {
-        match cluster_session_state::all_ended().get(&key) {
-            Some(end) => return *end,
-            None => tokio::task::yield_now().await,
-        }
-    }
 }
 
 #[test]
@@ -189,9 +179,10 @@ fn tokens_end_with_their_session() {
         let known = bearer(now()).expect("a good token");
         assert_eq!(login.plan.condition.judge(&known.claims), Ok(()));
         let session = UserSession { provider_session: "s1".to_owned(), ..session(&login) };
-        login.sessions.end(&request(&login, &session), &site(), Some(&session)).await;
-        let end = ended("sid", "s1").await;
-        assert!(bearer(end.at).is_none() && bearer(end.at + 1).is_some());
+        login.sessions.end(&request(&login, &session), &session).await.expect("stored");
+        let key = RevocationKey::new("https://staff.test", "shop", "sid", "s1");
+        let at = key.revoked_at().expect("a revocation");
+        assert!(bearer(at).is_none() && bearer(at + 1).is_some());
     });
 }
 

@@ -1,0 +1,180 @@
+//! Heartbeats between control nodes. They carry status, rate limit counts and data node reports.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clients::{HttpClientOptions, HttpRequestError, HttpVersionPolicy, OutboundHttpClient, Url};
+use http::{Request, StatusCode};
+use replication::{Record, Scope};
+use serde::{Deserialize, Serialize};
+use tokio::task::AbortHandle;
+use tokio_rustls::rustls::ClientConfig;
+
+use crate::data_node_server::RelayedReport;
+use crate::membership::NodeHello;
+use crate::peer_transport::PeerTransport;
+use crate::rate_limit_sync::RateLimitUsageReport;
+use crate::{Cluster, legacy};
+
+/// A request or response between two control nodes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PeerMessage {
+    pub(crate) hello: NodeHello,
+    /// What the sender's rate limits have admitted.
+    #[serde(default)]
+    pub(crate) counts: Vec<RateLimitUsageReport>,
+    /// The data nodes that report to the sender.
+    #[serde(default)]
+    pub(crate) data: Vec<RelayedReport>,
+    /// For earlier releases, a digest of the sender's records.
+    pub(crate) summary: u64,
+    /// Only to and from earlier releases.
+    pub(crate) records: Vec<Record>,
+    /// Whether the sender requests all records.
+    #[serde(default)]
+    pub(crate) wants_all: bool,
+}
+
+impl PeerMessage {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        let (counts, data, records) = Default::default();
+        Self { hello: cluster.nodes.own(), counts, data, summary: 0, records, wants_all: false }
+    }
+}
+
+/// The connections to this node's peers.
+pub(crate) struct PeerConnections {
+    cluster: Cluster,
+    tls: Arc<ClientConfig>,
+    /// The heartbeat tasks, by address.
+    tasks: Mutex<HashMap<String, AbortHandle>>,
+}
+
+impl PeerConnections {
+    pub(crate) fn new(cluster: &Cluster, tls: &Arc<ClientConfig>) -> Arc<Self> {
+        Arc::new(Self { cluster: cluster.clone(), tls: Arc::clone(tls), tasks: Mutex::default() })
+    }
+
+    fn tasks(&self) -> MutexGuard<'_, HashMap<String, AbortHandle>> {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts heartbeats and replication with the node at `address`.
+    pub(crate) fn add(&self, address: &str) {
+        let url: Url = match format!("https://{address}").parse() {
+            Ok(url) => url,
+            Err(error) => {
+                tracing::error!("invalid node address {address:?}: {error}");
+                return;
+            }
+        };
+        let cluster = &self.cluster;
+        let [for_heartbeats, client, for_rpc] =
+            [TIMEOUT, TRANSFER_TIMEOUT, TIMEOUT].map(|timeout| client(&url, &self.tls, timeout));
+        cluster.questions.add(address, for_rpc);
+        let transport = PeerTransport { cluster: cluster.clone(), client };
+        cluster.shared.add_peer(address, Arc::new(transport), Scope::All);
+        let heartbeats = send_heartbeats(cluster.clone(), address.to_owned(), for_heartbeats);
+        self.tasks().insert(address.to_owned(), cluster.spawn(heartbeats));
+    }
+
+    /// Adds a discovered node, unless it is already known.
+    pub(crate) fn meet(&self, address: &str) {
+        if self.cluster.nodes.meet(address) {
+            self.add(address);
+        }
+    }
+
+    /// Removes a node.
+    pub(crate) fn part(&self, address: &str) {
+        self.cluster.nodes.part(address);
+        self.cluster.questions.remove(address);
+        self.cluster.shared.remove_peer(address);
+        self.tasks().remove(address).inspect(AbortHandle::abort);
+    }
+}
+
+/// Creates an HTTP client for a node. `timeout` covers a request and its whole response.
+pub(crate) fn client(url: &Url, tls: &Arc<ClientConfig>, timeout: Duration) -> OutboundHttpClient {
+    let options = HttpClientOptions {
+        tls: Some(Arc::clone(tls)),
+        protocol: HttpVersionPolicy::Http1,
+        connect_timeout: TIMEOUT,
+        timeout,
+        bytes_max: BYTES_MAX,
+        ..HttpClientOptions::default()
+    };
+    OutboundHttpClient::new(url.clone(), options)
+}
+
+/// Sends heartbeats to one node, unless it is this one.
+async fn send_heartbeats(cluster: Cluster, address: String, client: OutboundHttpClient) {
+    let (mut is_unreachable, mut counts) = (false, Vec::new());
+    let mut batches = cluster.told.subscribe();
+    loop {
+        let message =
+            PeerMessage { counts, data: cluster.data.heard(), ..PeerMessage::new(&cluster) };
+        match send(&client, &message).await {
+            Ok(PeerMessage { hello, .. }) => {
+                cluster.told.note_protocol(hello.protocol);
+                let (is_own, has_started) = cluster.nodes.hear(&address, hello);
+                if is_own {
+                    return;
+                }
+                if is_unreachable {
+                    tracing::info!("node {address} is reachable again");
+                }
+                if std::mem::take(&mut is_unreachable) || has_started {
+                    cluster.told.greet();
+                }
+            }
+            Err(error) => {
+                batches.clear();
+                if !std::mem::replace(&mut is_unreachable, true) {
+                    tracing::warn!("node {address} is unreachable: {error}");
+                }
+            }
+        }
+        counts = tokio::time::timeout(INTERVAL, batches.next()).await.unwrap_or_default();
+    }
+}
+
+pub(crate) async fn send(
+    client: &OutboundHttpClient,
+    message: &PeerMessage,
+) -> Result<PeerMessage, HttpRequestError> {
+    let body = serde_json::to_vec(message).unwrap_or_default();
+    client.send(Request::post(PATH).body(body)?).await?.success()?.json()
+}
+
+/// Handles another control node's heartbeat.
+pub(crate) async fn respond(cluster: &Cluster, body: &[u8]) -> (StatusCode, Bytes) {
+    let Ok(message) = serde_json::from_slice::<PeerMessage>(body) else {
+        return (StatusCode::BAD_REQUEST, Bytes::new());
+    };
+    let mut reply = PeerMessage::new(cluster);
+    if message.hello.id != reply.hello.id {
+        cluster.told.add(&message.counts, "");
+        cluster.data.merge(message.data);
+    }
+    if message.hello.is_legacy() {
+        cluster.shared.merge(message.records);
+        // An earlier release cannot handle an error.
+        let _ = cluster.shared.flush().await;
+        let records = legacy::peers::records(&cluster.shared);
+        reply.summary = legacy::peers::digest(&records);
+        reply.records = if message.wants_all { records } else { Vec::new() };
+    }
+    (StatusCode::OK, serde_json::to_vec(&reply).unwrap_or_default().into())
+}
+
+/// The path, which includes the protocol version.
+pub(crate) const PATH: &str = "/v1/exchange";
+pub(crate) const BYTES_MAX: usize = 64 << 20;
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Heartbeat timeout.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of a download: [`BYTES_MAX`] at 2 Mbit/s.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5 * 60);

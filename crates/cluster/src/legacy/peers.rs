@@ -1,0 +1,35 @@
+//! Replication with control nodes of earlier releases, which compare one digest and then exchange
+//! all their records.
+
+use clients::{HttpRequestError, OutboundHttpClient};
+use replication::kinds::is_legacy;
+use replication::{Record, ReplicatedStore, SyncReply, SyncRequest};
+
+use crate::Cluster;
+use crate::heartbeats::{self, PeerMessage};
+
+pub(crate) fn records(store: &ReplicatedStore) -> Vec<Record> {
+    store.list_where("", is_legacy)
+}
+
+pub(crate) fn digest(records: &[Record]) -> u64 {
+    records.iter().fold(0, |digest, record| digest ^ record.legacy_fingerprint())
+}
+
+/// Translates a request of the replicated store.
+pub(crate) async fn exchange(
+    cluster: &Cluster,
+    client: &OutboundHttpClient,
+    request: SyncRequest,
+) -> Result<SyncReply, HttpRequestError> {
+    let is_pull = request.is_pull();
+    let pushed = request.records.into_iter().filter(|record| is_legacy(&record.key)).collect();
+    let message = PeerMessage { records: pushed, ..PeerMessage::new(cluster) };
+    let theirs = heartbeats::send(client, &message).await?.summary;
+    let ours = if is_pull { records(&cluster.shared) } else { Vec::new() };
+    if !is_pull || digest(&ours) == theirs {
+        return Ok(SyncReply::without_feed(Vec::new()));
+    }
+    let message = PeerMessage { records: ours, wants_all: true, ..PeerMessage::new(cluster) };
+    Ok(SyncReply::without_feed(heartbeats::send(client, &message).await?.records))
+}

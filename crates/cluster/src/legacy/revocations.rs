@@ -1,0 +1,106 @@
+//! Session revocations as earlier releases send them: among the rate limit counts.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use replication::kinds::REVOCATIONS;
+use replication::{Event, Record, ReplicatedStore};
+
+use crate::rate_limit_sync::RateLimitUsageReport;
+
+#[derive(Clone)]
+pub(crate) struct LegacyRevocations {
+    store: ReplicatedStore,
+    /// `None` until a node of an earlier release appears.
+    outbox: Arc<Mutex<Option<Vec<RateLimitUsageReport>>>>,
+}
+
+impl LegacyRevocations {
+    pub(crate) fn new(store: &ReplicatedStore) -> Self {
+        let bridge = Self { store: store.clone(), outbox: Arc::default() };
+        let listener = bridge.clone();
+        store.listen(REVOCATIONS, move |event| {
+            if let (Event::Changed(record), Some(outbox)) = (event, &mut *listener.outbox())
+                && outbox.len() < OUTBOX_MAX
+            {
+                outbox.push(count(record));
+            }
+        });
+        bridge
+    }
+
+    fn outbox(&self) -> MutexGuard<'_, Option<Vec<RateLimitUsageReport>>> {
+        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts sending revocations, because a node of an earlier release has appeared.
+    pub(crate) fn enable(&self) {
+        if self.outbox().is_none() {
+            self.outbox().get_or_insert_default();
+            self.send_all();
+        }
+    }
+
+    pub(crate) fn send_all(&self) {
+        if self.outbox().is_some() {
+            let all = self.store.list(REVOCATIONS);
+            let all = all.iter().take(OUTBOX_MAX).map(count);
+            self.outbox().get_or_insert_default().extend(all);
+        }
+    }
+
+    pub(crate) fn take(&self) -> Vec<RateLimitUsageReport> {
+        self.outbox().as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    pub(crate) fn receive(&self, counts: &[RateLimitUsageReport]) {
+        self.store.merge(counts.iter().filter(|count| count.limit == LIMIT).filter_map(|count| {
+            let (key, expires) = count.source.split_once(' ')?;
+            Some(record(key, count.passed, expires.parse().ok()?))
+        }));
+    }
+}
+
+pub(crate) fn record(key: &str, at: u64, expires: u64) -> Record {
+    Record::expiring(format!("{REVOCATIONS}{key}"), at.into(), expires)
+}
+
+/// Returns a revocation's key, time and expiry.
+pub(crate) fn parts(record: &Record) -> (&str, u64, u64) {
+    let key = record.key.strip_prefix(REVOCATIONS).unwrap_or_default();
+    (key, record.value.as_u64().unwrap_or(u64::MAX), record.expires.unwrap_or_default())
+}
+
+fn count(record: &Record) -> RateLimitUsageReport {
+    let (key, at, expires) = parts(record);
+    let (limit, source) = (LIMIT.to_owned(), format!("{key} {expires}"));
+    RateLimitUsageReport { limit, source, passed: at, node: String::new() }
+}
+
+/// A name that no limit can have.
+const LIMIT: &str = "session ended";
+/// Earlier releases remember no more.
+const OUTBOX_MAX: usize = 100_000;
+
+#[cfg(test)]
+mod tests {
+    use replication::StoreSettings;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn revocations_travel_as_counts_once_an_earlier_release_appears() {
+        let store = ReplicatedStore::open(StoreSettings::new("edge1")).await.expect("a store");
+        let bridge = LegacyRevocations::new(&store);
+        let count = |key: &str| RateLimitUsageReport {
+            limit: "session ended".to_owned(),
+            source: format!("{key} 9000000000"),
+            passed: 7,
+            node: String::new(),
+        };
+        bridge.receive(&[count("abc")]);
+        assert_eq!((store.value("sessions/abc"), bridge.take()), (Some(7.into()), vec![]));
+        bridge.enable();
+        bridge.receive(&[count("abc"), count("def")]);
+        assert_eq!(bridge.take(), [count("abc"), count("def")]);
+    }
+}

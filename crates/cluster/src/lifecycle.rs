@@ -1,0 +1,260 @@
+//! Joining the cluster, catching up before serving, and leaving.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use replication::{Event, Record, Scope};
+use storage::store::{DirectoryStore, StoreError};
+use tls::StoreCipher;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::time::{sleep, timeout};
+
+use crate::config_ordering::RevisionFile;
+use crate::data_node_client::{self, DataNodeClient};
+use crate::data_node_server::DataNodeRegistry;
+use crate::discovery::{self, PeerDiscovery};
+use crate::heartbeats::PeerConnections;
+use crate::kv_store::KvStore;
+use crate::legacy::files::LegacyFiles;
+use crate::local_storage::{self, is_traffic_rule};
+use crate::membership::{Membership, NodeHello, NodeStatus};
+use crate::object_store::ObjectStore;
+use crate::peer_transport::ControlNodeTransport;
+use crate::rate_limit_sync::CountExchange;
+use crate::store_engine::StoreEngine;
+use crate::{Cluster, NodeSettings, PeerSettings, command_socket, drain_key, node_http_server};
+
+/// An error that prevents a node from joining the cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cluster.address: failed to listen: {0}")]
+    Listen(std::io::Error),
+    #[error("cluster.secretFile: {0}")]
+    Secret(#[from] tls::Error),
+    #[error("dataDir: {0}")]
+    Store(#[from] StoreError),
+    #[error("dataDir: {0}")]
+    Journal(std::io::Error),
+    #[error("cluster.store {0}")]
+    Engine(String),
+}
+
+impl Cluster {
+    /// Joins the cluster, and returns once this node has the shared state, or has waited in vain
+    /// for another node. `is_drained` is set while an operator has drained this node.
+    pub async fn start(
+        settings: NodeSettings,
+        is_drained: Arc<AtomicBool>,
+    ) -> Result<Self, StartError> {
+        let cluster = Self::open(&settings).await?;
+        cluster.follow_drain(is_drained);
+        if let Some(peers) = &settings.peers {
+            match settings.is_data {
+                true => cluster.follow_control_nodes(peers)?,
+                false => cluster.join(peers).await?,
+            }
+            cluster.catch_up(settings.is_takeover).await;
+        }
+        command_socket::listen(&cluster, &settings.data_dir);
+        Ok(cluster)
+    }
+
+    async fn open(settings: &NodeSettings) -> Result<Self, StartError> {
+        let directory = DirectoryStore::new(&settings.data_dir);
+        let shared = local_storage::open(settings).await.map_err(StartError::Journal)?;
+        let is_persistent = settings.persistence.filter();
+        let legacy_files =
+            LegacyFiles { directory: directory.clone(), store: shared.clone(), is_persistent };
+        match legacy_files.import().await {
+            Err(error) if settings.peers.is_none() => {
+                tracing::debug!(%error, "failed to read the state of an earlier release");
+            }
+            imported => imported?,
+        }
+        let file = |key| RevisionFile { folder: directory.clone(), key };
+        let peers = settings.peers.as_ref().filter(|_| !settings.is_data);
+        let addresses = peers.map(|peers| peers.addresses.clone()).unwrap_or_default();
+        let hello = NodeHello::new(&settings.name, &settings.version);
+        let cluster = Self {
+            objects: ObjectStore::new(&shared),
+            told: CountExchange::new(&shared),
+            shared,
+            legacy_files,
+            nodes: Arc::new(Membership::new(hello, addresses)),
+            tasks: Arc::default(),
+            questions: Arc::default(),
+            is_data: settings.is_data,
+            data: Arc::new(DataNodeRegistry::open(file("revisions/offered")).await),
+            following: Arc::new(DataNodeClient::open(file("revisions/served")).await),
+            reloads: Arc::default(),
+        };
+        cluster.spawn(cluster.legacy_files.clone().mirror());
+        Ok(cluster)
+    }
+
+    fn follow_drain(&self, flag: Arc<AtomicBool>) {
+        let (own_key, nodes) = (drain_key(&self.name()), Arc::clone(&self.nodes));
+        let listener = move |event: Event<'_>| {
+            let is_drained = matches!(event, Event::Changed(record) if !record.is_deleted());
+            match (flag.swap(is_drained, Ordering::Relaxed), is_drained) {
+                (false, true) => tracing::info!("drained: /ping reports this to load balancers"),
+                (true, false) => tracing::info!("no longer drained"),
+                _ => {}
+            }
+            nodes.set_status(if is_drained { NodeStatus::Drained } else { NodeStatus::Ready });
+        };
+        self.shared.listen_where(move |key| key == own_key, listener);
+    }
+
+    fn follow_control_nodes(&self, settings: &PeerSettings) -> Result<(), StartError> {
+        let tls = tls::data_tls(&settings.secrets)?;
+        self.spawn(data_node_client::follow(self.clone(), settings.addresses.clone(), tls));
+        let transport = ControlNodeTransport(Arc::clone(&self.following));
+        self.shared.add_peer("the control node", Arc::new(transport), Scope::DataNodes);
+        Ok(())
+    }
+
+    async fn join(&self, settings: &PeerSettings) -> Result<(), StartError> {
+        let tls = tls::peer_tls(&settings.secrets)?;
+        self.spawn(Arc::clone(&self.data).tick());
+        let listener = listen(&settings.listen).map_err(StartError::Listen)?;
+        let address = listener.local_addr().map_err(StartError::Listen)?;
+        let peers = PeerConnections::new(self, &tls.client);
+        settings.addresses.iter().for_each(|address| peers.add(address));
+        if let Some(url) = &settings.store {
+            let store = Arc::new(KvStore::new(url).map_err(StartError::Engine)?);
+            let advertised = discovery::own_address(&store, address).await;
+            let name = self.name();
+            let advertised = advertised.unwrap_or_else(|| format!("{name}:{}", address.port()));
+            tracing::info!(
+                "advertising this node at {advertised}; set cluster.address to override"
+            );
+            let cipher = StoreCipher::new(&settings.secrets)?;
+            let directory = self.legacy_files.directory.clone();
+            let discovery = PeerDiscovery::open(
+                Arc::clone(&store),
+                cipher,
+                peers,
+                directory,
+                (&name, advertised),
+            )
+            .await;
+            self.spawn(Arc::clone(&discovery).run());
+            self.shared.attach_engine(Arc::new(StoreEngine::new(
+                store,
+                &settings.secrets,
+                discovery,
+            )?));
+        }
+        self.spawn(node_http_server::serve_peers(self.clone(), listener, tls));
+        Ok(())
+    }
+
+    async fn catch_up(&self, is_takeover: bool) {
+        // The previous process was up to date.
+        let patience = if is_takeover { Duration::ZERO } else { CATCH_UP_TIME };
+        let is_caught_up = self.shared.catch_up(patience).await;
+        if !is_caught_up && !is_takeover {
+            tracing::warn!(
+                "no other node has caught up or responds; starting with the local state"
+            );
+        }
+        if self.is_data && is_caught_up {
+            let mut is_current = self.following.is_current.subscribe();
+            let _ = timeout(patience, is_current.wait_for(|is_current| *is_current)).await;
+        }
+        let placed = async {
+            while !self.nodes.is_placed() {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        if timeout(PLACED_TIME, placed).await.is_err() {
+            let list: Vec<String> = self.nodes.list().into_iter().map(|it| it.address).collect();
+            let list = list.join(", ");
+            tracing::warn!("this node is not reachable at any of the cluster's addresses: {list}");
+        }
+    }
+
+    /// Waits until this data node has the shared state of a control node.
+    pub async fn wait_for_shared_state(&self) {
+        while !self.shared.catch_up(CATCH_UP_TIME).await {}
+    }
+
+    /// Reads what the previous process has stored since this one started, and keeps doing so while
+    /// that process finishes its requests.
+    pub async fn follow_previous_process(&self) {
+        let (store, files) = (self.shared.clone(), self.legacy_files.clone());
+        let load = async move |is_thorough: bool| {
+            if let Err(error) = store.load().await {
+                tracing::warn!(%error, "failed to read the previous process's last changes");
+            }
+            if is_thorough {
+                // Only an earlier release writes these files. A failure has been logged at startup.
+                let _ = files.import().await;
+            }
+        };
+        load(true).await;
+        self.spawn(async move {
+            for round in 1..=OVERLAP_ROUNDS {
+                sleep(OVERLAP_INTERVAL).await;
+                load(round == 10 || round == OVERLAP_ROUNDS).await;
+            }
+        });
+    }
+
+    /// Returns the records that a binary upgrade must hand over, because they may not be on disk.
+    pub fn traffic_rules(&self) -> Vec<Record> {
+        let is_persistent = self.legacy_files.is_persistent;
+        self.shared.list_where("", |key| is_traffic_rule(key) && !is_persistent(key))
+    }
+
+    /// Hands the membership over to another process, which continues under this node's name. The
+    /// requests that still run here can write until [`Self::close`].
+    pub fn leave(&self) {
+        self.data.offers().is_retired = true;
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+    }
+
+    /// Makes a last attempt to store pending changes, and stops replicating.
+    pub async fn close(&self) {
+        match timeout(CLOSE_TIME, self.shared.flush()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::error!("failed to store the last changes: {error}"),
+            Err(_) => tracing::error!("timed out storing the last changes"),
+        }
+        self.leave();
+        self.shared.stop();
+    }
+}
+
+/// Listens on the first address that can be bound. During a binary upgrade, the port is shared with
+/// the old process.
+fn listen(addresses: &[SocketAddr]) -> std::io::Result<TcpListener> {
+    let mut last = std::io::ErrorKind::AddrNotAvailable.into();
+    for address in addresses {
+        let listen = || {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            system::take_both_families(&socket, *address)?;
+            socket.set_reuseaddr(true)?;
+            socket.set_reuseport(system::SHARES_PORTS_SAFELY)?;
+            socket.bind(*address)?;
+            socket.listen(128)
+        };
+        match listen() {
+            Ok(listener) => return Ok(listener),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+/// How long a starting node waits for an unreachable cluster. It covers a second attempt after a
+/// timeout.
+const CATCH_UP_TIME: Duration = Duration::from_secs(4);
+const PLACED_TIME: Duration = Duration::from_secs(2);
+const CLOSE_TIME: Duration = Duration::from_secs(5);
+/// The previous process closes its store at most ten seconds after the upgrade.
+const OVERLAP_INTERVAL: Duration = Duration::from_millis(100);
+const OVERLAP_ROUNDS: u32 = 150;

@@ -1,0 +1,57 @@
+//! Opens this node's copy of the replicated store.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use replication::kinds::{BANS, OVERRIDES};
+use replication::{ReplicatedStore, SegmentFiles, StoreSettings};
+
+use crate::NodeSettings;
+
+/// What a node stores in its data directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Persistence {
+    #[default]
+    Everything,
+    /// Server overrides and bans end with a restart. Unrelated instances may share the default
+    /// directory.
+    WithoutTrafficRules,
+    /// The directory is unusable.
+    Nothing,
+}
+
+/// Returns `true` for the keys that [`Persistence::WithoutTrafficRules`] keeps in memory.
+pub(crate) fn is_traffic_rule(key: &str) -> bool {
+    key.starts_with(OVERRIDES) || key.starts_with(BANS)
+}
+
+impl Persistence {
+    /// Returns what a node without a cluster stores. It must start with any `data_dir`.
+    pub fn standalone(data_dir: &Path, is_configured: bool) -> Self {
+        let journal = data_dir.join(JOURNAL);
+        match (journal.read_dir().is_ok() || system::can_create_files_in(&journal), is_configured) {
+            (false, _) => Self::Nothing,
+            (true, false) => Self::WithoutTrafficRules,
+            (true, true) => Self::Everything,
+        }
+    }
+
+    pub(crate) fn filter(self) -> fn(&str) -> bool {
+        match self {
+            Self::Everything => |_| true,
+            Self::WithoutTrafficRules | Self::Nothing => |key| !is_traffic_rule(key),
+        }
+    }
+}
+
+pub(crate) async fn open(node: &NodeSettings) -> io::Result<ReplicatedStore> {
+    let mut settings = StoreSettings::new(&node.name);
+    settings.is_persistent = node.persistence.filter();
+    if node.persistence != Persistence::Nothing {
+        settings.disk = Some(Arc::new(SegmentFiles::new(node.data_dir.join(JOURNAL))));
+    }
+    ReplicatedStore::open(settings).await
+}
+
+const JOURNAL: &str = "journal";

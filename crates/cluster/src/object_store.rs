@@ -1,0 +1,98 @@
+//! The ACME records of the replicated store, behind the [`Store`] trait.
+
+use replication::kinds::is_legacy;
+use replication::{Event, Record, ReplicatedStore, WriteError};
+use serde_json::Value;
+use storage::BoxFuture;
+use storage::store::{Store, StoreError, StoreEvent, StoredObject, WriteCondition, report};
+use tokio::sync::{mpsc, watch};
+
+/// Hides the kinds that came later, of which there can be too many to list after each change.
+#[derive(Clone)]
+pub(crate) struct ObjectStore {
+    store: ReplicatedStore,
+    changes: watch::Sender<()>,
+}
+
+impl ObjectStore {
+    pub(crate) fn new(store: &ReplicatedStore) -> Self {
+        let changes = watch::Sender::new(());
+        let sender = changes.clone();
+        store.listen_where(is_legacy, move |_: Event<'_>| sender.send_replace(()));
+        Self { store: store.clone(), changes }
+    }
+
+    fn list_now(&self, prefix: &str) -> Vec<StoredObject> {
+        self.store.list_where(prefix, is_legacy).into_iter().filter_map(object).collect()
+    }
+
+    fn write(
+        &self,
+        key: &str,
+        value: Value,
+        condition: WriteCondition,
+    ) -> BoxFuture<'static, Result<u64, StoreError>> {
+        let (store, key) = (self.store.clone(), key.to_owned());
+        let change = move |current: Option<&Record>| {
+            let version = current.filter(|it| !it.is_deleted()).map(|record| record.version);
+            condition.check("", version).ok().map(|()| value.clone().into())
+        };
+        Box::pin(async move {
+            store.update(&key, change).await.map(|it| it.version).map_err(|error| match error {
+                WriteError::Declined(key) => StoreError::Conflict { key },
+                error => StoreError::Io { place: key, source: std::io::Error::other(error) },
+            })
+        })
+    }
+}
+
+fn object(record: Record) -> Option<StoredObject> {
+    let Record { key, version, value, .. } = record;
+    (!value.is_null()).then_some(StoredObject { key, version, value })
+}
+
+impl Store for ObjectStore {
+    fn list(&self, prefix: &str) -> BoxFuture<'static, Result<Vec<StoredObject>, StoreError>> {
+        Box::pin(std::future::ready(Ok(self.list_now(prefix))))
+    }
+
+    fn get(&self, key: &str) -> BoxFuture<'static, Result<Option<StoredObject>, StoreError>> {
+        Box::pin(std::future::ready(Ok(self.store.get(key).and_then(object))))
+    }
+
+    fn put(
+        &self,
+        key: &str,
+        value: Value,
+        condition: WriteCondition,
+    ) -> BoxFuture<'static, Result<u64, StoreError>> {
+        self.write(key, value, condition)
+    }
+
+    fn delete(
+        &self,
+        key: &str,
+        condition: WriteCondition,
+    ) -> BoxFuture<'static, Result<(), StoreError>> {
+        if self.store.value(key).is_none() {
+            return Box::pin(std::future::ready(condition.check(key, None)));
+        }
+        let write = self.write(key, Value::Null, condition);
+        Box::pin(async { write.await.map(drop) })
+    }
+
+    fn watch(&self, prefix: &str) -> mpsc::Receiver<StoreEvent> {
+        let (sender, receiver) = mpsc::channel(64);
+        let (store, prefix) = (self.clone(), prefix.to_owned());
+        tokio::spawn(async move {
+            let (mut changes, mut known) = (store.changes.subscribe(), None);
+            while report(&mut known, store.list_now(&prefix), &sender).await {
+                tokio::select! {
+                    _ = changes.changed() => {}
+                    () = sender.closed() => return,
+                }
+            }
+        });
+        receiver
+    }
+}

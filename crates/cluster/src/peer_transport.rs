@@ -1,0 +1,67 @@
+//! Carries the replicated store's messages between nodes, over HTTP.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use clients::{HttpRequestError, OutboundHttpClient};
+use http::{Request, StatusCode};
+use replication::{BoxFuture, Scope, SyncReply, SyncRequest, Transport};
+
+use crate::data_node_client::DataNodeClient;
+use crate::{Cluster, legacy};
+
+/// The connection to another control node.
+pub(crate) struct PeerTransport {
+    pub(crate) cluster: Cluster,
+    pub(crate) client: OutboundHttpClient,
+}
+
+/// A data node's connection to whichever control node it follows.
+pub(crate) struct ControlNodeTransport(pub(crate) Arc<DataNodeClient>);
+
+impl Transport for PeerTransport {
+    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, String>> {
+        let exchange = async move {
+            match send(&self.client, &request).await? {
+                Some(reply) => Ok(reply),
+                None => legacy::peers::exchange(&self.cluster, &self.client, request).await,
+            }
+        };
+        Box::pin(async { exchange.await.map_err(|error: HttpRequestError| error.to_string()) })
+    }
+}
+
+impl Transport for ControlNodeTransport {
+    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, String>> {
+        Box::pin(async move {
+            let client = self.0.current_client().await;
+            let reply = send(&client, &request).await.map_err(|error| error.to_string())?;
+            // An earlier release sends revocations with the rate limit counts.
+            Ok(reply.unwrap_or_else(|| SyncReply::without_feed(Vec::new())))
+        })
+    }
+}
+
+/// Returns `None` if the node runs an earlier release.
+async fn send(
+    client: &OutboundHttpClient,
+    request: &SyncRequest,
+) -> Result<Option<SyncReply>, HttpRequestError> {
+    let body = serde_json::to_vec(request).unwrap_or_default();
+    let response = client.send(Request::post(PATH).body(body)?).await?;
+    match response.status {
+        StatusCode::NOT_FOUND => Ok(None),
+        _ => response.success()?.json().map(Some),
+    }
+}
+
+/// Handles a request from a node that may access the records in `scope`.
+pub(crate) async fn respond(cluster: &Cluster, body: &[u8], scope: Scope) -> (StatusCode, Bytes) {
+    let Ok(request) = serde_json::from_slice(body) else {
+        return (StatusCode::BAD_REQUEST, Bytes::new());
+    };
+    let reply = cluster.shared.respond(request, scope).await;
+    (StatusCode::OK, serde_json::to_vec(&reply).unwrap_or_default().into())
+}
+
+pub(crate) const PATH: &str = "/v2/sync";

@@ -1,0 +1,35 @@
+//! Starts the tasks that a node's role in a cluster needs.
+
+use std::sync::Arc;
+
+use config::static_config::StaticConfiguration;
+use node::cluster_findings::{self, FindingSource};
+use node::data_node::{self, DataNode};
+
+use crate::state_and_builtins::ProcessState;
+
+/// On a data node, returns once it has a configuration.
+pub(super) async fn start(configuration: &StaticConfiguration, process: &mut ProcessState) {
+    if configuration.cluster.is_none() {
+        return;
+    }
+    let (cluster, state) = (process.cluster.clone(), process.state.subscribe());
+    let (challenges, overrides) =
+        (Arc::clone(&process.challenges), process.durable.overrides.clone());
+    let findings: Vec<FindingSource> = Vec::new();
+    if cluster.is_data() {
+        let state_directory = std::env::var("STATE_DIRECTORY").ok();
+        let data_dir = configuration.effective_data_dir(state_directory.as_deref());
+        let node = DataNode::start(&cluster, &data_dir, &challenges, &overrides).await;
+        (process.given, process.remote_demand) = (Some(node.given()), Some(node.cert_caches()));
+        tokio::spawn(node.follow(state));
+    } else {
+        tokio::spawn(data_node::offer(cluster.clone(), state, challenges, overrides));
+        let caches = Arc::clone(&process.on_demand);
+        cluster.hand_out(Arc::new(move |path: String| {
+            let caches = Arc::clone(&caches);
+            Box::pin(async move { caches.hand_out(&path).await })
+        }));
+    }
+    tokio::spawn(cluster_findings::report(cluster, findings, process.notices.clone()));
+}

@@ -1,0 +1,104 @@
+//! Stores and replicates the bans of `fail2ban` and similar middlewares.
+//!
+//! No request waits for that. A ban that cannot be stored still holds on its own node.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant, SystemTime};
+
+use cluster::version_of;
+use exchange::{BanList, SharedBans};
+use replication::kinds::BANS;
+use replication::{Event, Record, ReplicatedStore, Update, WriteError};
+use routing::compile::RuntimeStatus;
+use tokio::sync::mpsc;
+
+#[derive(Clone)]
+pub(crate) struct Bans {
+    store: ReplicatedStore,
+    /// Each middleware's table, by the prefix of its keys.
+    tables: Arc<Mutex<HashMap<String, Weak<dyn BanList>>>>,
+    new_bans: mpsc::Sender<NewBan>,
+}
+
+struct NewBan {
+    prefix: Arc<str>,
+    client: IpAddr,
+    duration: Duration,
+}
+
+impl Bans {
+    pub(crate) fn start(store: &ReplicatedStore) -> Self {
+        let (new_bans, queue) = mpsc::channel(QUEUE_MAX);
+        let bans = Self { store: store.clone(), tables: Arc::default(), new_bans };
+        let listener = bans.clone();
+        store.listen(BANS, move |event| {
+            if let Event::Changed(record) = event {
+                listener.apply(record);
+            }
+        });
+        tokio::spawn(write(store.clone(), queue));
+        bans
+    }
+
+    fn tables(&self) -> MutexGuard<'_, HashMap<String, Weak<dyn BanList>>> {
+        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Connects the tables that are new, and fills them.
+    pub(crate) fn prepare(&self, runtime: &RuntimeStatus) {
+        self.tables().retain(|_, table| table.strong_count() > 0);
+        for (name, info) in &runtime.middlewares {
+            let Some(SharedBans(table)) = info.shown.find() else { continue };
+            let prefix = format!("{BANS}{}/", version_of(name.as_bytes()));
+            let (queue, shared) = (self.new_bans.clone(), Arc::<str>::from(prefix.as_str()));
+            let listener = move |client, duration| {
+                let _ = queue.try_send(NewBan { prefix: Arc::clone(&shared), client, duration });
+            };
+            if table.set_listener(Box::new(listener)) {
+                self.tables().insert(prefix.clone(), Arc::downgrade(table));
+                self.store.list(&prefix).iter().for_each(|record| self.apply(record));
+            }
+        }
+    }
+
+    fn apply(&self, record: &Record) {
+        let (prefix, client) = record.key.split_at(record.key.rfind('/').map_or(0, |it| it + 1));
+        let until = Duration::from_secs(record.expires.unwrap_or_default());
+        let table = self.tables().get(prefix).and_then(Weak::upgrade);
+        if let (Some(table), Ok(client), Some(remaining)) =
+            (table, client.parse(), until.checked_sub(unix_time()))
+        {
+            table.insert(client, Instant::now(), remaining);
+        }
+    }
+}
+
+async fn write(store: ReplicatedStore, mut queue: mpsc::Receiver<NewBan>) {
+    let (mut batch, mut is_full) = (Vec::new(), false);
+    while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        let start = |NewBan { prefix, client, duration }| {
+            let until = unix_time().saturating_add(duration).as_secs();
+            let update = Update { value: until.into(), expires: Some(until) };
+            store.put(&format!("{prefix}{client}"), update)
+        };
+        for write in batch.drain(..).map(start).collect::<Vec<_>>() {
+            // The store reports and retries the other errors.
+            let was_full = std::mem::replace(&mut is_full, false);
+            if let Err(error @ WriteError::Full(_)) = write.await {
+                is_full = true;
+                if !was_full {
+                    tracing::warn!("{error}; new bans hold on this node only");
+                }
+            }
+        }
+    }
+}
+
+fn unix_time() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+const QUEUE_MAX: usize = 10_000;
+const BATCH_MAX: usize = 64;

@@ -1,0 +1,198 @@
+//! Findings about the cluster: unreachable nodes, conflicts, storage errors and clock skew.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use cluster::{Cluster, NodeInfo, NodeStatus};
+use config::{Diagnostic, redacted_url};
+use exchange::ExternalServiceOutage;
+use replication::kinds::{DRAINS, OVERRIDES};
+use replication::{Conflict, Problems};
+use serde_json::Value;
+use tokio::sync::watch;
+
+use crate::server_overrides::ServerOverride;
+
+/// Returns further findings. It is called once a second, and must be quick.
+pub type FindingSource = Box<dyn FnMut() -> Vec<Diagnostic> + Send>;
+
+/// Reports findings for the life of the process. Subscribers are woken only by a change.
+pub async fn report(
+    cluster: Cluster,
+    mut sources: Vec<FindingSource>,
+    notices: watch::Sender<Arc<[Diagnostic]>>,
+) {
+    let (mut silent, mut skewed) = (DownNodes::default(), SkewedClocks::default());
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let mut found = silent.look(&cluster.nodes(), SystemTime::now());
+        found.extend(storage_findings(cluster.records().problems()));
+        found.extend(cluster.records().conflicts().iter().filter_map(conflict_finding));
+        found.extend(skewed.check(cluster.clock_offsets()));
+        found.extend(sources.iter_mut().flat_map(|source| source()));
+        notices.send_if_modified(|known| {
+            let is_news = **known != *found;
+            if is_news {
+                *known = found.into();
+            }
+            is_news
+        });
+    }
+}
+
+fn storage_findings(Problems { disk, engine }: Problems) -> impl Iterator<Item = Diagnostic> {
+    let finding = |option: &str, hint: &'static str, error: String| {
+        let message = format!("failed to store shared state: {error}");
+        Diagnostic::error("state-not-stored", message).about(option.to_owned()).hint(hint)
+    };
+    let disk = disk.map(|it| finding("dataDir", "free disk space or fix the permissions", it));
+    let hint = "the nodes keep their own copies; do not replace all of them now";
+    disk.into_iter().chain(engine.map(|error| finding("cluster.store", hint, error)))
+}
+
+/// Describes a conflict about a drain or a server override. The editor reports its own.
+fn conflict_finding(Conflict { key, winner, losers }: &Conflict) -> Option<Diagnostic> {
+    let subject = match key.strip_prefix(DRAINS) {
+        Some(name) => format!("node {name:?}"),
+        None if key.starts_with(OVERRIDES) => {
+            let mut values = losers.iter().chain([winner]);
+            let it = values.find_map(|(_, value)| ServerOverride::read(value))?;
+            format!("server {:?} of service {:?}", redacted_url(&it.server), it.service)
+        }
+        None => return None,
+    };
+    let change = |(node, value): &(String, Value)| {
+        let state = match ServerOverride::read(value) {
+            Some(ServerOverride { state, weight: Some(weight), .. }) => {
+                format!("{state} with weight {weight}")
+            }
+            Some(ServerOverride { state, .. }) => state,
+            None => (if value.is_null() { "ready" } else { "drained" }).to_owned(),
+        };
+        format!("{state} (set on {node})")
+    };
+    let losers = losers.iter().map(change).collect::<Vec<_>>().join(" and ");
+    let message = format!("changed concurrently: {} is in effect, not {losers}", change(winner));
+    let hint = "set the state that you want again, on any control node";
+    Some(Diagnostic::warning("replication-conflict", message).about(subject).hint(hint))
+}
+
+/// The reported clock offset of each node. Measurements vary, and a finding must not.
+#[derive(Default)]
+struct SkewedClocks(BTreeMap<String, i64>);
+
+impl SkewedClocks {
+    fn check(&mut self, offsets: Vec<(String, i64)>) -> Vec<Diagnostic> {
+        let before = std::mem::take(&mut self.0);
+        for (node, offset) in offsets {
+            match before.get(&node).filter(|reported| reported.abs_diff(offset) <= 5) {
+                Some(reported) => self.0.insert(node, *reported),
+                None if offset.unsigned_abs() > SKEW_MAX_SECONDS => self.0.insert(node, offset),
+                None => None,
+            };
+        }
+        let finding = |(node, offset): (&String, &i64)| {
+            let direction = if *offset > 0 { "ahead of" } else { "behind" };
+            let message =
+                format!("its clock is {} s {direction} this node's", offset.unsigned_abs());
+            Diagnostic::warning("clock-skew", message)
+                .about(format!("node {node:?}"))
+                .hint("synchronize the clocks with NTP")
+        };
+        self.0.iter().map(finding).collect()
+    }
+}
+
+/// Since when each node has been down, and in how many checks, by name.
+#[derive(Default)]
+struct DownNodes(BTreeMap<String, (SystemTime, u32)>);
+
+impl DownNodes {
+    fn look(&mut self, nodes: &[NodeInfo], now: SystemTime) -> Vec<Diagnostic> {
+        let down = nodes.iter().filter(|node| node.status == NodeStatus::Down);
+        let down: Vec<&NodeInfo> = down.collect();
+        self.0.retain(|name, _| down.iter().any(|node| node.name == *name));
+        let mut found = Vec::new();
+        for node in down {
+            let (since, looks) = self.0.entry(node.name.clone()).or_insert((now, 0));
+            *looks = looks.saturating_add(1);
+            if *looks >= LOOKS {
+                found.push(finding(node, *since));
+            }
+        }
+        found
+    }
+}
+
+fn finding(NodeInfo { name, address, .. }: &NodeInfo, since: SystemTime) -> Diagnostic {
+    let what = match address == name || address.is_empty() {
+        true => "no heartbeat".to_owned(),
+        false => format!("no heartbeat from {address}"),
+    };
+    let message = control::in_words(&ExternalServiceOutage { since, what, hint: "" });
+    Diagnostic::error("silent-node", message)
+        .about(format!("node {name:?}"))
+        .hint("check that the node is running and reachable from this machine")
+}
+
+const SKEW_MAX_SECONDS: u64 = 30;
+const LOOK: Duration = Duration::from_secs(1);
+/// Checks before a node is reported. A starting node has not heard from its peers yet.
+const LOOKS: u32 = 3;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_conflict_names_both_changes_and_no_password() {
+        let maint = json!({"service": "app@file", "server": "http://u:secret@a", "state": "maint"});
+        let conflict = Conflict {
+            key: "servers/8d5e".to_owned(),
+            winner: ("edge2".to_owned(), maint),
+            losers: vec![("edge1".to_owned(), Value::Null)],
+        };
+        let text = conflict_finding(&conflict).expect("a finding").to_string();
+        assert!(text.contains("maint (set on edge2) is in effect, not ready (set on edge1)"));
+        assert!(text.contains("app@file") && !text.contains("secret"), "{text}");
+    }
+
+    #[test]
+    fn a_skewed_clock_gives_a_steady_finding() {
+        let mut clocks = SkewedClocks::default();
+        let mut check = |offset| clocks.check(vec![("edge2".to_owned(), offset)]);
+        assert!(check(30).is_empty());
+        let found = check(-31);
+        assert!(found[0].to_string().contains("31 s behind"), "{found:?}");
+        assert_eq!(check(-30), found);
+        assert!(check(0).is_empty());
+    }
+
+    #[test]
+    fn a_node_is_reported_once_it_has_been_silent_for_a_while() {
+        let node = |status| NodeInfo {
+            name: "edge2".to_owned(),
+            status,
+            role: String::new(),
+            leader: false,
+            address: "10.0.0.2:4242".to_owned(),
+            version: String::new(),
+            configuration_age: None,
+        };
+        let mut silent = DownNodes::default();
+        let mut look = |status, seconds| {
+            let now = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+            let found = silent.look(&[node(status)], now);
+            found.iter().map(ToString::to_string).collect::<Vec<_>>()
+        };
+        assert!(look(NodeStatus::Down, 60).is_empty() && look(NodeStatus::Down, 61).is_empty());
+        let text = "no heartbeat from 10.0.0.2:4242 since 00:01 UTC, 01 Jan";
+        let found = look(NodeStatus::Down, 62);
+        assert!(found.len() == 1 && found[0].contains(text), "{found:?}");
+        assert_eq!(look(NodeStatus::Down, 90), found);
+        assert!(look(NodeStatus::Drained, 91).is_empty() && look(NodeStatus::Down, 92).is_empty());
+    }
+}

@@ -1,0 +1,26 @@
+//! Keeps the workers' revocation list equal to the replicated store.
+
+use auth::revocations::{self, Revocation, RevocationKey};
+use replication::kinds::REVOCATIONS;
+use replication::{Event, ReplicatedStore, Update};
+
+pub(crate) fn start(store: &ReplicatedStore) {
+    store.listen(REVOCATIONS, |event| match event {
+        Event::Changed(record) => {
+            // A value from a later release revokes all sessions of the key.
+            let at = record.value.as_u64().unwrap_or(revocations::FOREVER);
+            key_of(&record.key).inspect(|key| revocations::insert(*key, at));
+        }
+        Event::Expired(key) => _ = key_of(key).map(revocations::remove),
+    });
+    let store = store.clone();
+    revocations::set_writer(Box::new(move |Revocation { key, at, expires }| {
+        let update = Update { value: at.into(), expires: Some(expires) };
+        let write = store.put(&format!("{REVOCATIONS}{key}"), update);
+        Box::pin(async { write.await.map(drop).map_err(|error| error.to_string()) })
+    }));
+}
+
+fn key_of(record_key: &str) -> Option<RevocationKey> {
+    record_key.strip_prefix(REVOCATIONS)?.parse().ok()
+}

@@ -1,0 +1,66 @@
+//! The default secret for login sessions: derived from the cluster secret, or stored.
+
+use std::path::Path;
+
+use auth::session_secrets;
+use serde_json::json;
+use storage::store::{DirectoryStore, Store, StoreError, WriteCondition};
+
+/// Derives the session secrets from the cluster's ticket seeds. The first is the primary one.
+pub(crate) fn share(seeds: &[[u8; 32]]) {
+    let secret = |seed: &[u8; 32]| auth::tag(&[b"sessions", seed]);
+    session_secrets::set_secrets(&seeds.iter().map(secret).collect::<Vec<_>>());
+}
+
+/// Loads the secret of a standalone node, or stores one when it is needed.
+pub(crate) async fn keep(data_dir: &Path) -> Result<(), StoreError> {
+    let store = DirectoryStore::new(data_dir);
+    match stored_secret(&store, SECRET).await? {
+        Some(secret) => session_secrets::set_secrets(&[secret]),
+        None => drop(tokio::spawn(keep_secret(store))),
+    }
+    Ok(())
+}
+
+pub(crate) async fn stored_secret(
+    store: &DirectoryStore,
+    name: &str,
+) -> Result<Option<[u8; 32]>, StoreError> {
+    let Some(object) = store.get(name).await? else { return Ok(None) };
+    Ok(object.value.get("secret").and_then(|secret| serde_json::from_value(secret.clone()).ok()))
+}
+
+/// Stores the secret of this process as soon as a login needs one.
+async fn keep_secret(store: DirectoryStore) {
+    let secret = session_secrets::wanted_secret().await;
+    match store.put(SECRET, json!({"secret": secret}), WriteCondition::Absent).await {
+        Ok(_) => {}
+        // Another process stored one first.
+        Err(StoreError::Conflict { .. }) => {
+            if let Ok(Some(theirs)) = stored_secret(&store, SECRET).await {
+                session_secrets::set_secrets(&[theirs, secret]);
+            }
+        }
+        Err(error) => {
+            tracing::warn!(%error, "failed to store the session secret; users must log in again after a restart");
+        }
+    }
+}
+
+const SECRET: &str = "sessions/secret";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_secret_is_stored_once_it_is_used() {
+        let folder = std::env::temp_dir().join(format!("ferrovia-sessions-{}", std::process::id()));
+        let store = DirectoryStore::new(&folder);
+        assert_eq!(stored_secret(&store, SECRET).await.expect("no fault"), None);
+        let _ = auth::CookieCipher::new("");
+        keep_secret(DirectoryStore::new(&folder)).await;
+        assert!(stored_secret(&store, SECRET).await.expect("no fault").is_some());
+        std::fs::remove_dir_all(folder).expect("the folder");
+    }
+}
