@@ -122,6 +122,7 @@ mod tests {
             scopes: vec!["openid".to_owned(), "email".to_owned()],
             told: vec!["groups".to_owned()],
             knows_gaps: true,
+            seen_revocations: Some([0, 1_800_000_000]),
         };
         assert!(UserSession::unpack(&session.pack()) == Some(session));
         assert!(

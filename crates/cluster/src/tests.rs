@@ -14,6 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::*;
+use crate::membership::NodeHello;
 
 struct Machine {
     cluster: Cluster,
