@@ -86,8 +86,6 @@ pub const CODES: &[&str] = &[
     "replication-conflict",
     "state-not-stored",
     "clock-skew",
-    "configuration-drift",
-    "editor-out-of-sync",
     "scheme-of-other-port",
     // Certificates.
     "unknown-certificate-resolver",

@@ -14,15 +14,8 @@ use tokio::sync::watch;
 
 use crate::server_overrides::ServerOverride;
 
-/// Returns further findings. It is called once a second, and must be quick.
-pub type FindingSource = Box<dyn FnMut() -> Vec<Diagnostic> + Send>;
-
 /// Reports findings for the life of the process. Subscribers are woken only by a change.
-pub async fn report(
-    cluster: Cluster,
-    mut sources: Vec<FindingSource>,
-    notices: watch::Sender<Arc<[Diagnostic]>>,
-) {
+pub async fn report(cluster: Cluster, notices: watch::Sender<Arc<[Diagnostic]>>) {
     let (mut silent, mut skewed) = (DownNodes::default(), SkewedClocks::default());
     loop {
         tokio::time::sleep(LOOK).await;
@@ -30,7 +23,6 @@ pub async fn report(
         found.extend(storage_findings(cluster.records().problems()));
         found.extend(cluster.records().conflicts().iter().filter_map(conflict_finding));
         found.extend(skewed.check(cluster.clock_offsets()));
-        found.extend(sources.iter_mut().flat_map(|source| source()));
         notices.send_if_modified(|known| {
             let is_news = **known != *found;
             if is_news {
@@ -51,7 +43,7 @@ fn storage_findings(Problems { disk, engine }: Problems) -> impl Iterator<Item =
     disk.into_iter().chain(engine.map(|error| finding("cluster.store", hint, error)))
 }
 
-/// Describes a conflict about a drain or a server override. The editor reports its own.
+/// Describes a conflict about a drain or a server override.
 fn conflict_finding(Conflict { key, winner, losers }: &Conflict) -> Option<Diagnostic> {
     let subject = match key.strip_prefix(DRAINS) {
         Some(name) => format!("node {name:?}"),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config::static_config::StaticConfiguration;
-use node::cluster_findings::{self, FindingSource};
+use node::cluster_findings;
 use node::data_node::{self, DataNode};
 
 use crate::state_and_builtins::ProcessState;
@@ -16,7 +16,6 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
     let (cluster, state) = (process.cluster.clone(), process.state.subscribe());
     let (challenges, overrides) =
         (Arc::clone(&process.challenges), process.durable.overrides.clone());
-    let findings: Vec<FindingSource> = Vec::new();
     if cluster.is_data() {
         let state_directory = std::env::var("STATE_DIRECTORY").ok();
         let data_dir = configuration.effective_data_dir(state_directory.as_deref());
@@ -31,5 +30,5 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
             Box::pin(async move { caches.hand_out(&path).await })
         }));
     }
-    tokio::spawn(cluster_findings::report(cluster, findings, process.notices.clone()));
+    tokio::spawn(cluster_findings::report(cluster, process.notices.clone()));
 }

@@ -150,8 +150,6 @@ fn a_planted_fault_of_each_code_is_found() {
         "replication-conflict",
         "state-not-stored",
         "clock-skew",
-        "configuration-drift",
-        "editor-out-of-sync",
         "ask-allows-everything",
         "ask-unreachable",
         "internal",
