@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use replication::kinds::{BANS, OVERRIDES};
+use replication::kinds::{BANS, OVERRIDES, REVOCATIONS};
 use replication::{ReplicatedStore, SegmentFiles, StoreSettings};
 
 use crate::NodeSettings;
@@ -51,7 +51,19 @@ pub(crate) async fn open(node: &NodeSettings) -> io::Result<ReplicatedStore> {
     if node.persistence != Persistence::Nothing {
         settings.disk = Some(Arc::new(SegmentFiles::new(node.data_dir.join(JOURNAL))));
     }
-    ReplicatedStore::open(settings).await
+    let store = ReplicatedStore::open(settings).await?;
+    if node.persistence == Persistence::Nothing {
+        let mut unusable = Some(node.data_dir.clone());
+        store.listen(REVOCATIONS, move |_| {
+            if let Some(path) = unusable.take() {
+                tracing::warn!(
+                    "dataDir {} is not writable, so a restart forgets logouts",
+                    path.display()
+                );
+            }
+        });
+    }
+    Ok(store)
 }
 
 const JOURNAL: &str = "journal";
