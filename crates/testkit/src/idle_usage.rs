@@ -1,5 +1,6 @@
 //! Measures the resource usage of an idle proxy in various configurations.
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -138,11 +139,13 @@ impl IdleProxies {
         // A sleep is correct here: the idle period is what is measured.
         std::thread::sleep(time);
         let cost = |((name, proxy, _), before): (&mut (&'static str, ProxyProcess, _), _)| {
-            let (processor, wake_ups, memory) = before;
-            let after: (Duration, u64, u64) = read(proxy).context(*name)?;
+            let (processor, wake_ups, memory): (_, HashMap<_, u64>, _) = before;
+            let after: (Duration, HashMap<_, u64>, u64) = read(proxy).context(*name)?;
             let seconds = began.elapsed().as_secs_f64();
             let processor: Duration = after.0 - processor;
-            let wake_ups: u64 = after.1 - wake_ups;
+            // By thread, because one that exits takes its count with it.
+            let added = after.1.iter().map(|(id, count)| count - wake_ups.get(id).unwrap_or(&0));
+            let wake_ups: u64 = added.sum();
             Ok(IdleUsage {
                 name,
                 processor: processor.as_secs_f64() * 100.0 / seconds,

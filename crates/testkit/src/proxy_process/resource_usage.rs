@@ -1,5 +1,7 @@
 //! CPU time, memory and file descriptors of the process, from proc(5).
 
+use std::collections::HashMap;
+use std::ffi::OsString;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -28,17 +30,19 @@ impl ProxyProcess {
         Ok(user + system)
     }
 
-    /// Returns the voluntary context switches of all live threads, as a count of wakeups.
-    pub fn wake_ups(&self) -> Result<u64> {
-        let mut count = 0;
+    /// Returns the voluntary context switches of each live thread, as a count of wakeups.
+    pub fn wake_ups(&self) -> Result<HashMap<OsString, u64>> {
+        let mut counts = HashMap::new();
         for task in fs::read_dir(format!("/proc/{}/task", self.id()))? {
+            let task = task?;
             // The thread may have exited.
-            let status = fs::read_to_string(task?.path().join("status")).unwrap_or_default();
+            let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
             let line =
                 status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
-            count += line.and_then(|count| count.trim().parse::<u64>().ok()).unwrap_or(0);
+            let count = line.and_then(|count| count.trim().parse::<u64>().ok());
+            counts.extend(count.map(|count| (task.file_name(), count)));
         }
-        Ok(count)
+        Ok(counts)
     }
 
     /// Returns the user CPU time.
