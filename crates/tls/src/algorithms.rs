@@ -5,16 +5,16 @@
 
 use std::sync::{Arc, LazyLock};
 
-use rustls::crypto::aws_lc_rs::{self, ALL_KX_GROUPS, cipher_suite, kx_group};
+use rustls::crypto::aws_lc_rs::{ALL_KX_GROUPS, cipher_suite, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::version::{TLS12, TLS13};
 use rustls::{NamedGroup, SupportedCipherSuite, SupportedProtocolVersion};
 
-use crate::Error;
+use crate::{Error, crypto_provider};
 
 /// The crypto provider with rustls's safe defaults. Never installed process-wide.
 pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(aws_lc_rs::default_provider()));
+    LazyLock::new(|| Arc::new(crypto_provider::for_this_cpu()));
 
 /// The algorithms and versions that a connection may negotiate.
 pub(crate) struct EnabledAlgorithms {

@@ -18,6 +18,7 @@ mod certificate;
 mod certificates;
 mod client;
 mod cluster_auth;
+mod crypto_provider;
 mod deferred_client_auth;
 mod diagnostic;
 mod error;

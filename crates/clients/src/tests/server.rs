@@ -101,7 +101,10 @@ fn tls() -> (TlsAcceptor, Arc<ClientConfig>) {
     let directory = TempDir::create("authority").expect("a directory");
     let mut certificates = TestPki::new(&directory.0);
     let issued = certificates.issue("127.0.0.1+shop.test").expect("a certificate");
-    let mut server = ServerConfig::builder()
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let mut server = ServerConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .expect("supported versions")
         .with_no_client_auth()
         .with_single_cert(vec![issued.certificate.clone()], issued.key.clone_key())
         .expect("a good certificate");

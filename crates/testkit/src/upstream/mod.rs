@@ -233,12 +233,15 @@ fn server_config(
     spec: &UpstreamSpec,
     certificates: &mut TestPki,
 ) -> Result<Arc<ServerConfig>> {
-    let builder = ServerConfig::builder();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()?;
     let builder = match &spec.client_authority {
         Some(authority) => {
             let mut roots = RootCertStore::empty();
             roots.add(certificates.authority_certificate(authority)?)?;
-            builder.with_client_cert_verifier(WebPkiClientVerifier::builder(roots.into()).build()?)
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
+            builder.with_client_cert_verifier(verifier.build()?)
         }
         None => builder.with_no_client_auth(),
     };
