@@ -11,7 +11,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use config::go_expression::{self, GoExpression, GoOperand, term};
+use go_compat::go_expression;
+use go_compat::go_expression::{GoExpression, GoOperand, term};
 use serde_json::{Map, Value};
 
 /// A claims set: claim names and their JSON values.

@@ -20,8 +20,6 @@ pub mod env;
 pub mod excerpt;
 pub mod flags;
 mod flat_keys;
-pub mod go_expression;
-pub mod go_regex;
 pub mod keyword_enums;
 pub mod labels;
 mod line_nesting;

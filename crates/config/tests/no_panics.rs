@@ -2,10 +2,10 @@
 
 use config::decode_dynamic::decode_dynamic;
 use config::duration::Duration;
-use config::go_regex::GoRegex;
 use config::parse::{FileFormat, parse};
 use config::static_config::StaticConfiguration;
 use config::{decode, flags};
+use go_compat::go_regex::GoRegex;
 use proptest::prelude::*;
 
 /// Pieces that lead deep into the readers, mixed with anything.

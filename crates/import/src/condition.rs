@@ -214,7 +214,7 @@ impl Condition {
                     HeaderState::Text(text) => text,
                 };
                 let is_met = |text: &String| match matcher.ends_with("Regexp") {
-                    true => config::go_regex::GoRegex::new(wanted)
+                    true => go_compat::go_regex::GoRegex::new(wanted)
                         .is_ok_and(|expression| expression.is_match(text)),
                     false => text == wanted,
                 };

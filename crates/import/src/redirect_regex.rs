@@ -1,6 +1,6 @@
 //! Converts a redirect target with variables and capture groups to a `redirectRegex`.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::regex_strip_prefix::alternatives;
 use crate::string_template::{

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 /// What a regex must still match after a prefix.
 #[derive(Debug, PartialEq, Eq)]

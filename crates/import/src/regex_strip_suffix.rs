@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::regex_strip_prefix::{alternatives, atom_length, group, quantifier_length};
 

@@ -2,7 +2,8 @@
 //! references depend on these names.
 
 use aws_lc_rs::digest::{SHA256, digest};
-pub(crate) use config::go_expression::go_string::quote;
+
+pub(crate) use go_compat::go_expression::go_string::quote;
 
 /// Normalizes a name by replacing each run of non-alphanumeric characters with a hyphen.
 pub(crate) fn normalized(words: &str) -> String {

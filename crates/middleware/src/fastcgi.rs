@@ -5,12 +5,12 @@
 use std::sync::Arc;
 
 use config::dynamic::FastCgi as Settings;
-use config::go_regex::GoRegex;
 use exchange::cgi::{self, CgiScript};
 use exchange::{
     AsyncMiddleware, Exchange, LocalFuture, MiddlewareFlow, MiddlewarePhases, Preview, Request,
     Response, Stage, StageState, ready,
 };
+use go_compat::go_regex::GoRegex;
 use http::StatusCode;
 
 use crate::cgi_gateway::{CgiGateway, request_uri_source, variables};

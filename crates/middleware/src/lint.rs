@@ -1,8 +1,8 @@
 //! Lints for middleware settings that are valid but certainly unintended.
 
 use config::dynamic::Middleware;
-use config::go_regex::{GoRegex, SimplifiedRegex};
 use exchange::MiddlewareDiagnostic;
+use go_compat::go_regex::{GoRegex, SimplifiedRegex};
 
 use crate::authentication;
 use crate::shared::password_hash_lint::{InvalidUserEntry, locked_out};

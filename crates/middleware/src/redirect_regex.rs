@@ -1,9 +1,9 @@
 //! `redirectRegex`: redirects requests whose full URL matches a regex.
 
-use config::go_regex::{GoRegex, ReplacementTemplate};
 use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, RequestTarget, StageState,
 };
+use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 
 use crate::shared::redirect;
 

@@ -1,10 +1,10 @@
 //! `replacePathRegex`: rewrites paths that match a regex.
 
-use config::go_regex::{GoRegex, PrefixRewrite, ReplacementTemplate};
 use exchange::plain_path::is_plain;
 use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Response, StageState,
 };
+use go_compat::go_regex::{GoRegex, PrefixRewrite, ReplacementTemplate};
 use http::StatusCode;
 
 use crate::replace_path::{refuse, send_replaced, with_slash};

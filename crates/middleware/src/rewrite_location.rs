@@ -1,8 +1,8 @@
 //! `rewriteLocation`: fixes redirects from upstreams that do not know their public URL.
 
 use config::dynamic::{LocationRewriteRule, RewriteLocation as Settings};
-use config::go_regex::GoRegex;
 use exchange::{Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState};
+use go_compat::go_regex::GoRegex;
 use http::header::{HeaderValue, LOCATION};
 
 use crate::shared::variable_template::{VariableTemplate, as_it_came};

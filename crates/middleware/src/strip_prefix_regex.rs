@@ -1,10 +1,10 @@
 //! `stripPrefixRegex`: removes a prefix that matches a regex from the request path.
 
 use bytes::Bytes;
-use config::go_expression::go_string::readable;
-use config::go_regex::GoRegex;
 use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState};
+use go_compat::go_expression::go_string::readable;
+use go_compat::go_regex::GoRegex;
 use http::HeaderValue;
 
 use crate::shared::go_path_escaping;

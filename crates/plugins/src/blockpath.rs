@@ -1,10 +1,10 @@
 //! `blockpath`: denies requests whose path matches a regex.
 
 use config::dynamic as settings;
-use config::go_regex::GoRegex;
 use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Response, StageState,
 };
+use go_compat::go_regex::GoRegex;
 use http::StatusCode;
 
 use crate::regexes::patterns;

@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::dynamic::{self as settings, Fail2banIpList};
-use config::go_regex::GoRegex;
 use config::secret_resource_refs::FilePath;
-use exchange::IpRanges;
 use exchange::header_names::{X_FORWARDED_FOR, read_name};
 use exchange::{
-    Exchange, Middleware, MiddlewareBuildContext, MiddlewareFlow, MiddlewarePhases, Preview,
-    Reloadable, Response, StageState, StatusRanges, WatchedPath,
+    Exchange, IpRanges, Middleware, MiddlewareBuildContext, MiddlewareFlow, MiddlewarePhases,
+    Preview, Reloadable, Response, StageState, StatusRanges, WatchedPath,
 };
+use go_compat::go_regex::GoRegex;
 use http::StatusCode;
 
 use crate::bans::{BanPolicy, BanTable};

@@ -1,11 +1,11 @@
 //! `htransformation`: sets, joins, renames and rewrites headers.
 
 use config::dynamic::{self as settings, HeaderTransformRule};
-use config::go_regex::{GoRegex, ReplacementTemplate};
 use exchange::header_names::{canonical, read_name, read_value};
 use exchange::{
     Authority, Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Request, StageState,
 };
+use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 use header_list::HeaderList;
 use http::header::{HOST, HeaderName, HeaderValue};
 

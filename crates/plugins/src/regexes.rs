@@ -1,6 +1,6 @@
 //! Regexes in plugin options.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 /// Compiles a list of regexes.
 ///

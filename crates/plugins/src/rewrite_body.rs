@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::dynamic as settings;
-use config::go_regex::{GoRegex, ReplacementTemplate};
 use exchange::{
     AsyncMiddleware, Body, BufferOutcome, Exchange, LocalFuture, MiddlewareFlow, Preview, Response,
     StageState, ready,
 };
 use flate2::read::{GzDecoder, ZlibDecoder};
+use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG,
     HeaderValue, LAST_MODIFIED, RANGE,

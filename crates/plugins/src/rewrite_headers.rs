@@ -1,9 +1,9 @@
 //! `rewriteHeaders`: rewrites response header values.
 
 use config::dynamic as settings;
-use config::go_regex::{GoRegex, ReplacementTemplate};
 use exchange::header_names::read_name;
 use exchange::{Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState};
+use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 use header_list::HeaderList;
 use http::header::{HeaderName, HeaderValue};
 

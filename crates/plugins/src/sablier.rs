@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::dynamic as settings;
-use config::go_regex::GoRegex;
 use exchange::{
     AsyncMiddleware, Exchange, LocalFuture, MiddlewareBuildContext, MiddlewareFlow, Preview,
     Response, StageState, ready,
 };
+use go_compat::go_regex::GoRegex;
 use http::header::{
     CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT,
 };

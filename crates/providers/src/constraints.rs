@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use config::Diagnostic;
-use config::go_expression::{self, GoExpression, GoOperand};
-use config::go_regex::GoRegex;
+use go_compat::go_expression;
+use go_compat::go_expression::{GoExpression, GoOperand};
+use go_compat::go_regex::GoRegex;
 
 /// A filter on labels or tags. An empty one matches everything.
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 //! Files that exist but must not be served.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::request_path_mapping::is_hidden;
 

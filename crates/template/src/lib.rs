@@ -11,19 +11,18 @@
 
 mod data;
 mod functions;
-mod go_time;
 mod go_url;
 mod source_rewrite;
+mod time_value;
 mod value;
 
 use std::time::Duration;
 
 use gtmpl_ng::{Context, ErrorContext, ExecError, Func, Limits, ParseError};
 
-use crate::source_rewrite::PreprocessedSource;
-
 pub use crate::data::TemplateData;
 pub use crate::functions::{UNSUPPORTED, names};
+use crate::source_rewrite::PreprocessedSource;
 
 /// The maximum output size of one render, in bytes.
 pub const OUTPUT_BYTES_LIMIT: usize = 64 << 20;
@@ -50,21 +49,6 @@ pub struct Error {
     pub column: Option<u32>,
     /// The error message.
     pub message: String,
-}
-
-/// The local time zone: `TZ`, or else the system's.
-pub struct LocalZone(go_time::zone::Zone);
-
-impl LocalZone {
-    /// Loads the zone file.
-    pub fn load() -> Self {
-        Self(go_time::zone::Zone::local())
-    }
-
-    /// Returns the UTC offset in seconds at a Unix time.
-    pub fn offset_at(&self, second: i64) -> i32 {
-        self.0.at(second).0
-    }
 }
 
 /// A template that is parsed once and rendered many times, such as `defaultRule`.

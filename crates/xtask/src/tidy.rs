@@ -73,7 +73,7 @@ fn layer(name: &str) -> Option<usize> {
 }
 
 const LAYERS: [&[&str]; 9] = [
-    &["header_list", "replication", "system", "waf"],
+    &["go_compat", "header_list", "replication", "system", "waf"],
     &["codec", "config", "telemetry", "testkit"],
     &["balance", "cache", "exchange", "provider_api", "storage", "template", "tls"],
     &["api_http", "clients", "nginx", "static_files", "waf_findings"],

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use config::keyword_enums::{AccessLogFormat, FieldMode};
 use config::static_config::{AccessLog, AccessLogFields, AccessLogFilters};
+use go_compat::go_time::Zone;
 use telemetry::access_log::{
     AccessLogFieldSet, AccessLogOptions, HeaderLogMode, HeaderLogPolicy, LineFilters, LineFormat,
     UtcOffsetFn,
 };
-use template::LocalZone;
 
 /// Builds the access log settings.
 pub(super) fn log_settings(settings: &AccessLog) -> AccessLogOptions {
@@ -18,8 +18,8 @@ pub(super) fn log_settings(settings: &AccessLog) -> AccessLogOptions {
         Some(AccessLogFormat::GenericClf) => LineFormat::GenericClf,
         Some(AccessLogFormat::Common) | None => LineFormat::Common,
     };
-    let zone = LocalZone::load();
-    let local_offset: UtcOffsetFn = Arc::new(move |second| zone.offset_at(second));
+    let zone = Zone::local();
+    let local_offset: UtcOffsetFn = Arc::new(move |second| zone.at(second).0);
     let wanted = settings.fields.as_ref();
     let records = usize::try_from(settings.buffering_size).unwrap_or_default();
     AccessLogOptions {

@@ -1,6 +1,6 @@
 //! Resolves placeholders such as `{re.name.1}`, the groups of a `path_regexp` matcher.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::string_template::{CaptureGroup, MatchSubject, StringTemplate, TemplatePart};
 

@@ -1,7 +1,7 @@
 //! Parses the `expression` matcher: the subset of the Common Expression Language (CEL) that is
 //! equivalent to other matchers.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::caddy::matchers::NamedMatchers;
 use crate::caddy::parse::Directive;

@@ -1,7 +1,7 @@
 //! Translates `header` and `request_header`.
 
 use config::dynamic::{HeaderRewrite, RewriteHeaders};
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::caddy::Reader;
 use crate::caddy::directives::BlockContext;

@@ -318,7 +318,7 @@ pub(super) fn path_expression(pattern: &str) -> Option<String> {
         };
     }
     regex.push('$');
-    config::go_regex::GoRegex::new(&regex).is_ok().then_some(regex)
+    go_compat::go_regex::GoRegex::new(&regex).is_ok().then_some(regex)
 }
 
 fn host(name: &str) -> Condition {
@@ -334,7 +334,7 @@ fn host(name: &str) -> Condition {
 
 /// Builds a regex condition for a header or the path.
 fn matching(field: Option<&str>, pattern: &str) -> Option<Condition> {
-    config::go_regex::GoRegex::new(pattern).ok()?;
+    go_compat::go_regex::GoRegex::new(pattern).ok()?;
     Some(match field {
         Some(field) => Condition::header_regexp(field, pattern),
         None => Condition::is("PathRegexp", pattern),

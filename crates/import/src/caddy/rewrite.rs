@@ -74,7 +74,7 @@ impl Reader<'_> {
             }
             _ => return Some(self.unknown_path(span)),
         };
-        if config::go_regex::GoRegex::new(&regex).is_err() {
+        if go_compat::go_regex::GoRegex::new(&regex).is_err() {
             return Some(self.unknown_path(span));
         }
         let view = crate::string_template::view(&regex, &replacement);

@@ -11,7 +11,7 @@ pub(super) fn path_seen(matcher: &'static str, path: &str, view: &PathRewrite) -
     match (view, matcher) {
         (PathRewrite::Fixed(fixed), "Path") => certain(fixed == path),
         (PathRewrite::Fixed(fixed), "PathPrefix") => certain(fixed.starts_with(path)),
-        (PathRewrite::Fixed(fixed), _) => match config::go_regex::GoRegex::new(path) {
+        (PathRewrite::Fixed(fixed), _) => match go_compat::go_regex::GoRegex::new(path) {
             Ok(expression) => certain(expression.is_match(fixed)),
             Err(_) => Condition::Unknown(UnknownCondition::Other),
         },

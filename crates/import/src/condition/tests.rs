@@ -67,7 +67,7 @@ fn is_met(condition: &Condition, path: &str) -> bool {
         Condition::Always => true,
         Condition::Any(all) => all.iter().any(|it| is_met(it, path)),
         Condition::Is("PathRegexp", pattern) => {
-            config::go_regex::GoRegex::new(&pattern[0]).expect("an expression").is_match(path)
+            go_compat::go_regex::GoRegex::new(&pattern[0]).expect("an expression").is_match(path)
         }
         _ => false,
     }
@@ -81,7 +81,7 @@ proptest! {
         to in "/[ab/]{0,4}",
         rest in "[ab/]{0,4}",
     ) {
-        let Ok(new) = config::go_regex::GoRegex::new(&expression) else { return Ok(()) };
+        let Ok(new) = go_compat::go_regex::GoRegex::new(&expression) else { return Ok(()) };
         let view = PathRewrite::Swapped { from: from.clone(), to: to.clone() };
         let seen = Condition::is("PathRegexp", expression.as_str()).seen(&view);
         if seen.is_known() {
@@ -119,7 +119,7 @@ proptest! {
         path in "/[ab/]{0,4}",
         end in "[ab]{1,3}",
     ) {
-        let Ok(new) = config::go_regex::GoRegex::new(&expression) else { return Ok(()) };
+        let Ok(new) = go_compat::go_regex::GoRegex::new(&expression) else { return Ok(()) };
         let seen = Condition::is("PathRegexp", expression.as_str()).seen(&PathRewrite::Lengthened(end.clone()));
         if seen.is_known() {
             prop_assert_eq!(is_met(&seen, &path), new.is_match(&format!("{path}{end}")), "{:?}", seen);

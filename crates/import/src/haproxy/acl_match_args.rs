@@ -85,7 +85,7 @@ impl AclComparison {
             _ => return None,
         };
         let pattern = if self.ignores_case { format!("(?i){pattern}") } else { pattern };
-        config::go_regex::GoRegex::new(&pattern).ok().map(|_| pattern)
+        go_compat::go_regex::GoRegex::new(&pattern).ok().map(|_| pattern)
     }
 
     pub(super) fn is_exact(&self) -> bool {
@@ -117,7 +117,9 @@ impl AclComparison {
             "int" => self.has_number(value.parse().ok()?),
             _ => self.values.iter().try_fold(false, |any, it| {
                 Some(
-                    any || config::go_regex::GoRegex::new(&self.pattern(it)?).ok()?.is_match(value),
+                    any || go_compat::go_regex::GoRegex::new(&self.pattern(it)?)
+                        .ok()?
+                        .is_match(value),
                 )
             }),
         }

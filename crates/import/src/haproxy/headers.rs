@@ -152,7 +152,7 @@ pub(super) fn location_rule(line: &Line, entry: &BindAddress) -> Option<RewriteL
     let start = if regex.starts_with('^') { "" } else { "^.*?" };
     let end = if regex.ends_with('$') || regex.ends_with("(.*)") { "" } else { ".*$" };
     let regex = format!("{start}{regex}{end}");
-    config::go_regex::GoRegex::new(&regex).ok().filter(|_| !regex.contains('|'))?;
+    go_compat::go_regex::GoRegex::new(&regex).ok().filter(|_| !regex.contains('|'))?;
     let StringTemplate(mut parts) = format(line.word(4), entry);
     for part in &mut parts {
         if let TemplatePart::Text(text) = part {
@@ -199,7 +199,7 @@ fn is_named(header: &str, method: &str, pattern: &str) -> bool {
         "end" => header.ends_with(&name),
         "sub" => header.contains(&name),
         // Assume that an unparsable regex matches every header.
-        _ => config::go_regex::GoRegex::new(&format!("(?i){pattern}"))
+        _ => go_compat::go_regex::GoRegex::new(&format!("(?i){pattern}"))
             .map_or(true, |expression| expression.is_match(header)),
     }
 }

@@ -6,7 +6,7 @@ use crate::haproxy::sample::split;
 /// Converts a filter's regex to a condition. Returns `None` if it may match more than one part of
 /// the request.
 pub(super) fn filtered(text: &str, flags: &str) -> Option<Condition> {
-    let is_expression = |text: &str| config::go_regex::GoRegex::new(text).is_ok();
+    let is_expression = |text: &str| go_compat::go_regex::GoRegex::new(text).is_ok();
     let alternatives = split(text, '|');
     if alternatives.len() > 1 {
         let all: Option<Vec<_>> = alternatives.iter().map(|it| filtered(it, flags)).collect();

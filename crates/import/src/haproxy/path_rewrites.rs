@@ -29,7 +29,7 @@ impl Reader<'_> {
                 }
             }
         };
-        config::go_regex::GoRegex::new(&regex).ok()?;
+        go_compat::go_regex::GoRegex::new(&regex).ok()?;
         let view = crate::string_template::view(&regex, &replacement);
         Some((MiddlewareStep::new_path(&regex, &replacement, &line.span), view))
     }
@@ -54,7 +54,7 @@ pub(super) fn first_line(line: &Line) -> Option<(MiddlewareStep, PathRewrite)> {
     }
     let flags = if line.word(0) == "reqirep" { "(?i)" } else { "" };
     let (regex, to) = (format!("{flags}^{path}"), replacement(&shifted));
-    config::go_regex::GoRegex::new(&regex).ok()?;
+    go_compat::go_regex::GoRegex::new(&regex).ok()?;
     let view = crate::string_template::view(&regex, &to);
     Some((MiddlewareStep::new_path(&regex, &to, &line.span), view))
 }

@@ -7,7 +7,7 @@ pub(super) fn portable(pattern: &str) -> Option<String> {
     let pattern = pattern.replace("(?<", "(?P<").replace("(?P<!", "(?<!").replace("(?P<=", "(?<=");
     // `\/` is a slash.
     let pattern = pattern.replace(r"\/", "/");
-    config::go_regex::GoRegex::new(&pattern).ok().map(|_| pattern)
+    go_compat::go_regex::GoRegex::new(&pattern).ok().map(|_| pattern)
 }
 
 /// Makes a hostname regex accept a trailing dot, which nginx strips before matching.

@@ -93,7 +93,7 @@ impl ServerName {
                     name.strip_prefix(&**start).is_some_and(|it| it.starts_with('.'))
                 }
                 Self::Pattern(pattern, _) => portable(pattern)
-                    .and_then(|pattern| config::go_regex::GoRegex::new(&pattern).ok())
+                    .and_then(|pattern| go_compat::go_regex::GoRegex::new(&pattern).ok())
                     .is_none_or(|pattern| pattern.is_match(name)),
                 Self::Exact(_) => false,
             },

@@ -1,6 +1,6 @@
 //! Builds router rules and priorities that reproduce nginx's location matching.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use super::hosts::{Host, Location};
 use super::path_normalization::{RESPELLED, SLASHES, respelled};

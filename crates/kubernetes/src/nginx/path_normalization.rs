@@ -79,7 +79,7 @@ fn respelled_class(letters: &mut impl Iterator<Item = char>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use config::go_regex::GoRegex;
+    use go_compat::go_regex::GoRegex;
 
     use super::*;
 

@@ -317,7 +317,7 @@ fn other_spellings_of_a_path_have_its_protection() {
         let rule = &http.routers[other].rule;
         let expression = rule.split("PathRegexp(").nth(2).and_then(|rest| rest.split("\")").next());
         let expression = expression.expect("an expression").trim_start_matches('"');
-        let expression = config::go_regex::GoRegex::new(&expression.replace("\\\\", "\\"));
+        let expression = go_compat::go_regex::GoRegex::new(&expression.replace("\\\\", "\\"));
         let expression = expression.expect("a valid expression");
         for (path, expected) in asked {
             assert_eq!(expression.is_match(path), *expected, "{path} {rule}");

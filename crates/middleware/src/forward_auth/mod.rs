@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use config::go_regex::GoRegex;
 use exchange::header_names::{canonical, read_list, remove_claims};
 use exchange::{
     AsyncMiddleware, AuthType, Authority, Body, BodyError, BufferOutcome, DedicatedUpstream,
     Exchange, LocalFuture, MiddlewareBuildContext, MiddlewareFlow, MiddlewarePhases, Preview,
     Request, RequestTarget, Response, ServiceHandle, StageState, ready,
 };
+use go_compat::go_regex::GoRegex;
 use header_list::HeaderList;
 use http::header::{
     AUTHORIZATION, CONTENT_LENGTH, HeaderName, HeaderValue, LOCATION, TRAILER, WWW_AUTHENTICATE,

@@ -1,9 +1,9 @@
 //! CORS: responds to preflight requests and adds CORS headers to responses.
 
 use config::dynamic::Headers as Settings;
-use config::go_regex::GoRegex;
 use exchange::header_names::read_value;
 use exchange::{Request, Response};
+use go_compat::go_regex::GoRegex;
 use header_list::HeaderList;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,

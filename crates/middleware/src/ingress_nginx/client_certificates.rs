@@ -5,12 +5,12 @@ use std::rc::Rc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::dynamic::{NginxClientCertPolicy, NginxIngressPath, NginxPassClientCert};
-use config::go_regex::GoRegex;
 use exchange::header_names::remove_claims;
 use exchange::{
     ClientConnectionInfo, ConnectionCacheKey, Exchange, Middleware, MiddlewareFlow,
     MiddlewarePhases, Preview, Response, StageState,
 };
+use go_compat::go_regex::GoRegex;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use tls::ClientTrustStore;

@@ -2,8 +2,8 @@
 //! `ssl-redirect`.
 
 use config::dynamic::{NginxIngressPath, NginxRedirect, NginxRedirectScope};
-use config::go_regex::GoRegex;
 use exchange::{Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState};
+use go_compat::go_regex::GoRegex;
 use http::StatusCode;
 
 use super::sent_to;

@@ -1,11 +1,11 @@
 //! `rewrite-target`: replaces the whole path if the location's regex matches.
 
 use config::dynamic::{NginxIngressPath, NginxRewrite};
-use config::go_regex::GoRegex;
 use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Request, Response, StageState,
 };
+use go_compat::go_regex::GoRegex;
 use http::StatusCode;
 use http::header::HeaderValue;
 

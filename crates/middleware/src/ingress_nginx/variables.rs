@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 use config::dynamic::NginxIngressPath;
-use config::go_regex::GoRegex;
 use exchange::Exchange;
 use exchange::header_names::X_FORWARDED_FOR;
+use go_compat::go_regex::GoRegex;
 use header_list::HeaderList;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderName};
 

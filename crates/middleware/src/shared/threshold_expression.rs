@@ -4,7 +4,8 @@
 //! The order of checks and the error messages match vulcand/predicate and the two languages that
 //! Traefik builds on it, including Go's reflection errors.
 
-use config::go_expression::{self, GoExpression, GoOperand};
+use go_compat::go_expression;
+use go_compat::go_expression::{GoExpression, GoOperand};
 
 /// The functions of an expression language.
 pub(crate) trait PredicateLanguage: Sized {

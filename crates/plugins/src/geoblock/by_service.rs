@@ -4,13 +4,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use config::dynamic as settings;
-use config::go_regex::GoRegex;
-use exchange::IpRanges;
 use exchange::header_names::{X_FORWARDED_FOR, read_name, read_value};
 use exchange::{
-    AsyncMiddleware, Exchange, LocalFuture, MiddlewareBuildContext, MiddlewareFlow,
+    AsyncMiddleware, Exchange, IpRanges, LocalFuture, MiddlewareBuildContext, MiddlewareFlow,
     MiddlewarePhases, Preview, Reloadable, Response, StageState,
 };
+use go_compat::go_regex::GoRegex;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue, LOCATION};
 

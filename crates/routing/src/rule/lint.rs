@@ -1,6 +1,6 @@
 //! Lints for matchers that are syntactically valid but do not do what they appear to.
 
-use config::go_expression;
+use go_compat::go_expression;
 
 use crate::rule::index_key::{IndexKey, PathKey};
 use crate::rule::matcher_tree::MatcherNode;

@@ -28,7 +28,8 @@ pub use self::tcp::{ConnectionRule, TcpConnectionView, TcpRuleError};
 
 use std::sync::{Arc, OnceLock};
 
-use config::go_expression::{self, go_string as go_text};
+use go_compat::go_expression;
+use go_compat::go_expression::go_string as go_text;
 
 use self::index_key::IndexKey;
 use self::lint::RuleAnalysis;

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use config::go_regex::{GoRegex, SimplifiedRegex};
+use go_compat::go_regex::{GoRegex, SimplifiedRegex};
 use http::HeaderName;
 use ipnet::IpNet;
 

@@ -4,7 +4,8 @@
 //! The order of checks and the messages follow vulcand/predicate, which Traefik uses to parse
 //! rules, including Go's reflection errors for misplaced values.
 
-use config::go_expression::{self, GoExpression, GoOperand};
+use go_compat::go_expression;
+use go_compat::go_expression::{GoExpression, GoOperand};
 
 use crate::rule::RuleSyntax;
 use crate::rule::language::{MatcherDefinition, RuleLanguage};

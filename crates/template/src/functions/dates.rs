@@ -1,13 +1,13 @@
 //! Dates and durations.
 
+use go_compat::go_time::{Time, Zone, format_duration, parse_duration};
 use gtmpl_ng::{FuncError, Value};
 
 use crate::functions::{Arguments, Outcome, table, whole};
-use crate::go_time::{Time, Zone, format_duration, parse_duration};
-use crate::value;
+use crate::{time_value, value};
 
 table! { pub(super) TABLE:
-    "now", 0..=0 => |_| Ok(Time::now().into_value());
+    "now", 0..=0 => |_| Ok(time_value::into_value(Time::now()));
     "date", 2..=2 => |arguments| {
         Ok(time_or_now(arguments.any(1)).within(&Zone::local()).format(arguments.text(0)?).into())
     };
@@ -22,22 +22,22 @@ table! { pub(super) TABLE:
     };
     "dateModify", 2..=2 => |arguments| {
         let moved = modify(arguments);
-        moved.or_else(|_| Ok(time(arguments, 1)?.into_value()))
+        moved.or_else(|_| Ok(time_value::into_value(time(arguments, 1)?)))
     };
     "date_modify", 2..=2 => |arguments| {
         let moved = modify(arguments);
-        moved.or_else(|_| Ok(time(arguments, 1)?.into_value()))
+        moved.or_else(|_| Ok(time_value::into_value(time(arguments, 1)?)))
     };
     "mustDateModify", 2..=2 => modify;
     "must_date_modify", 2..=2 => modify;
     "toDate", 2..=2 => |arguments| {
         let (layout, text) = (arguments.text(0)?, arguments.text(1)?);
         let parsed = Time::parse(layout, text, &Zone::local());
-        Ok(parsed.unwrap_or_else(|_| Time::zero()).into_value())
+        Ok(time_value::into_value(parsed.unwrap_or_else(|_| Time::zero())))
     };
     "mustToDate", 2..=2 => |arguments| {
         Time::parse(arguments.text(0)?, arguments.text(1)?, &Zone::local())
-            .map(Time::into_value)
+            .map(time_value::into_value)
             .map_err(|message| arguments.error(message))
     };
     "unixEpoch", 1..=1 => |arguments| Ok(time(arguments, 0)?.unix.to_string().into());
@@ -58,12 +58,12 @@ fn time_or_now(date: &Value) -> Time {
             Some(unix) => Time::at(unix, 0, &Zone::local()),
             None => Time::now(),
         },
-        other => Time::from_value(other).unwrap_or_else(Time::now),
+        other => time_value::from_value(other).unwrap_or_else(Time::now),
     }
 }
 
 fn time(arguments: &Arguments, index: usize) -> Result<Time, FuncError> {
-    Time::from_value(arguments.any(index))
+    time_value::from_value(arguments.any(index))
         .ok_or_else(|| arguments.wrong_type("time.Time", arguments.any(index)))
 }
 
@@ -81,7 +81,7 @@ fn modify(arguments: &Arguments) -> Outcome {
     let time = time(arguments, 1)?;
     let nanos = parse_duration(text)
         .ok_or_else(|| arguments.error(format!("time: invalid duration {text:?}")))?;
-    Ok(time.plus(nanos).into_value())
+    Ok(time_value::into_value(time.plus(nanos)))
 }
 
 fn ago(arguments: &Arguments) -> Outcome {
@@ -108,7 +108,7 @@ fn duration_round(arguments: &Arguments) -> Outcome {
     let nanos = match arguments.any(0) {
         Value::String(text) => parse_duration(text).unwrap_or(0),
         number if value::type_name(number) == "int64" => value::to_int64(number),
-        other => Time::from_value(other).map_or(0, |time| time.until(&Time::now())),
+        other => time_value::from_value(other).map_or(0, |time| time.until(&Time::now())),
     };
     let nanos = nanos.unsigned_abs();
     let unit = UNITS.iter().find(|(_, seconds)| nanos > seconds * SECOND.unsigned_abs());

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use gtmpl_ng::{FloatFormat, FuncError, NumberKind, Value, format_float};
 
 use crate::functions::{Arguments, Outcome, table};
+use crate::time_value;
 use crate::value::{self, float64};
 
 table! { pub(super) TABLE:
@@ -85,7 +86,7 @@ impl Style {
                     .map(|(key, item)| (key.clone(), item.clone()))
                     .collect();
                 match value::type_name(value) {
-                    "time.Time" => match crate::go_time::Time::from_value(value) {
+                    "time.Time" => match time_value::from_value(value) {
                         Some(time) => {
                             self.string(out, &time.format("2006-01-02T15:04:05.999999999Z07:00"))
                         }

@@ -3,8 +3,7 @@
 use gtmpl_ng::{FuncError, Value};
 
 use crate::functions::{Arguments, MANY, Outcome, table};
-use crate::go_time::Time;
-use crate::value;
+use crate::{time_value, value};
 
 table! { pub(super) TABLE:
     "typeOf", 1..=1 => |arguments| Ok(value::type_name(arguments.any(0)).into());
@@ -58,7 +57,7 @@ fn method(arguments: &Arguments) -> Outcome {
     let name = arguments.text(1)?;
     let time = |index: usize| {
         let found = arguments.any(index);
-        Time::from_value(found).ok_or_else(|| arguments.wrong_type("time.Time", found))
+        time_value::from_value(found).ok_or_else(|| arguments.wrong_type("time.Time", found))
     };
     let receiver = time(0)?;
     match (name, arguments.len()) {
@@ -70,7 +69,7 @@ fn method(arguments: &Arguments) -> Outcome {
             let [years, months, days] =
                 [arguments.integer(2)?, arguments.integer(3)?, arguments.integer(4)?];
             let moved = receiver.plus_date(years, months, days);
-            Ok(moved.ok_or_else(|| arguments.error("date out of range"))?.into_value())
+            Ok(time_value::into_value(moved.ok_or_else(|| arguments.error("date out of range"))?))
         }
         (name, count) => {
             let message = format!("wrong number of args for {name}: got {}", count - 2);

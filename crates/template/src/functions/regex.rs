@@ -1,6 +1,6 @@
 //! Regex functions, with Go's syntax.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 use gtmpl_ng::FuncError;
 use regex::NoExpand;
 

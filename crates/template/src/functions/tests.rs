@@ -1,10 +1,10 @@
 //! Compares the functions with Traefik's recorded output, and checks properties of the random ones.
 
+use go_compat::go_time::{Time, Zone};
 use gtmpl_ng::Value;
 
 use crate::functions::TABLES;
-use crate::go_time::{Time, Zone};
-use crate::{UNSUPPORTED, names, render, value};
+use crate::{UNSUPPORTED, names, render, time_value, value};
 
 /// Traefik v3.7 rendered each expression; `render` must give the same or fail as well.
 #[test]
@@ -148,8 +148,11 @@ fn no_arguments_make_a_function_panic() {
         Value::Array(vec![Value::from("a"), Value::Nil, Value::from(1)]),
         Value::Map([("host".to_owned(), Value::from("a:b"))].into()),
     ];
-    palette
-        .push(Time::at(i64::MAX, 0, &Zone::load("Europe/Paris").unwrap_or(Zone::Utc)).into_value());
+    palette.push(time_value::into_value(Time::at(
+        i64::MAX,
+        0,
+        &Zone::load("Europe/Paris").unwrap_or(Zone::Utc),
+    )));
     for (name, function) in TABLES.iter().flat_map(|table| table.iter()) {
         if slow(name) {
             continue;

@@ -3,7 +3,7 @@
 //! This is an allowlist. Do not extend it to make a site work: every other server runs in an
 //! `nginx` service.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 use nginx::Support;
 use nginx::parse::Directive;
 

@@ -13,11 +13,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use config::dynamic::{NginxExternalAuth, NginxIngressPath, NginxSnippet};
-use config::go_regex::GoRegex;
 use exchange::{
     AsyncMiddleware, Exchange, LocalFuture, Middleware, MiddlewareBuildContext, MiddlewareFlow,
     Preview, Response, StageState, ready,
 };
+use go_compat::go_regex::GoRegex;
 use header_list::HeaderList;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue, SET_COOKIE};

@@ -2,7 +2,7 @@
 //!
 //! `HeaderRegexp`: matches a regex against a header's values.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 use http::HeaderName;
 use http::header::HOST;
 

@@ -2,7 +2,7 @@
 //!
 //! `HostRegexp`: matches an unanchored regex against the hostname.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::rule::RequestView;
 use crate::rule::index_key::IndexKey;

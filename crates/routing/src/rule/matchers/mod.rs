@@ -19,13 +19,12 @@ mod query_regexp;
 mod uri_regexp;
 pub(super) mod v2;
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
-use crate::rule::go_text;
 use crate::rule::index_key::IndexKey;
 use crate::rule::language::{self, ObservedValue, RuleLanguage, is_spelling};
 use crate::rule::symbolic_condition::Term;
-use crate::rule::{RequestView, RuleSyntax};
+use crate::rule::{RequestView, RuleSyntax, go_text};
 
 /// The matchers of the v3 syntax.
 const DEFINITIONS: &[&Definition] = &[

@@ -2,7 +2,7 @@
 //!
 //! `PathRegexp`: matches an unanchored regex against the routing path.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::rule::RequestView;
 use crate::rule::index_key::{IndexKey, PathKey};

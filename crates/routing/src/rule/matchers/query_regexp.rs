@@ -3,7 +3,7 @@
 //! `QueryRegexp`: matches a regex against a query parameter's values. With one argument, it equals
 //! `Query`.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::rule::RequestView;
 use crate::rule::go_text::readable;

@@ -2,7 +2,7 @@
 //!
 //! `URIRegexp`: matches a regex against the path and query as the client sent them.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::rule::RequestView;
 use crate::rule::matchers::{Definition, HttpMatcher, ObservedValue, compile};

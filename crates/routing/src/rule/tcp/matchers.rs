@@ -1,6 +1,6 @@
 //! Matchers for TCP rules.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 use ipnet::IpNet;
 
 use super::TcpConnectionView;

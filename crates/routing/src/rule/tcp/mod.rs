@@ -6,14 +6,13 @@ mod tests;
 
 use std::net::IpAddr;
 
-use config::go_expression;
+use go_compat::go_expression;
 
 use self::matchers::TcpLanguage;
-use crate::rule::RuleMismatch;
-use crate::rule::RuleSyntax;
 use crate::rule::lint::{MatcherLint, may_have_v2_meaning, v2_meaning};
 use crate::rule::matcher_tree::MatcherNode;
 use crate::rule::syntax_tree::{self, SyntaxTree, Value};
+use crate::rule::{RuleMismatch, RuleSyntax};
 
 /// The connection attributes available before decryption.
 #[derive(Clone, Debug)]

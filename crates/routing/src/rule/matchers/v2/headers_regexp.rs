@@ -2,7 +2,7 @@
 //!
 //! `HeadersRegexp` of v2: name and regex pairs, all of which must match.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 use http::HeaderName;
 
 use crate::rule::RequestView;

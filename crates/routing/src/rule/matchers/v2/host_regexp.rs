@@ -2,7 +2,7 @@
 //!
 //! `HostRegexp` of v2: case-insensitive templates for the whole host.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::rule::RequestView;
 use crate::rule::index_key::{self, IndexKey};

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::rule::RequestView;
 use crate::rule::go_text::quote;

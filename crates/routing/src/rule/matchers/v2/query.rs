@@ -3,7 +3,7 @@
 //! `Query` of v2: `name=value` templates, or name and value pairs. Each must match the first value
 //! of its parameter.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::rule::RequestView;
 use crate::rule::go_text::{quote, readable};

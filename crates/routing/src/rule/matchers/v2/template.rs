@@ -1,6 +1,6 @@
 //! gorilla/mux templates with variables, such as `/users/{id:[0-9]+}`.
 
-use config::go_regex::GoRegex;
+use go_compat::go_regex::GoRegex;
 
 use crate::rule::go_text::quote;
 

@@ -134,7 +134,7 @@ fn next(layout: &str) -> (&str, Option<Element>, &str) {
 
 impl Time {
     /// Go's `Time.Format`.
-    pub(crate) fn format(&self, layout: &str) -> String {
+    pub fn format(&self, layout: &str) -> String {
         let civil = self.civil();
         let mut text = String::with_capacity(layout.len() + 8);
         let mut rest = layout;
@@ -200,7 +200,7 @@ impl Time {
     }
 
     /// Go's `time.ParseInLocation`.
-    pub(crate) fn parse(layout: &str, text: &str, zone: &Zone) -> Result<Self, String> {
+    pub fn parse(layout: &str, text: &str, zone: &Zone) -> Result<Self, String> {
         let fail = |at: &str| format!("parsing time {text:?} as {layout:?}: cannot parse {at:?}");
         let mut read = ParsedTime::default();
         let (mut layout_rest, mut rest) = (layout, text);

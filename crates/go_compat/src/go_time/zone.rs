@@ -9,7 +9,7 @@ const DIRECTORIES: &[&str] =
     &["/usr/share/zoneinfo", "/usr/share/lib/zoneinfo", "/usr/lib/locale/TZ", "/etc/zoneinfo"];
 
 #[derive(Debug, Clone)]
-pub(crate) enum Zone {
+pub enum Zone {
     Utc,
     /// Seconds east of UTC, and the abbreviation if there is one.
     Fixed(i32, String),
@@ -18,7 +18,7 @@ pub(crate) enum Zone {
 
 /// The transitions of a zone, and the rule that continues after the last.
 #[derive(Debug, Clone)]
-pub(crate) struct TzifFile {
+pub struct TzifFile {
     /// The time of each transition, and its index into `kinds`.
     transitions: Vec<(i64, usize)>,
     kinds: Vec<Kind>,
@@ -35,7 +35,7 @@ struct Kind {
 
 impl Zone {
     /// Go's `time.LoadLocation`; `None` when the system has no such zone.
-    pub(crate) fn load(name: &str) -> Option<Self> {
+    pub fn load(name: &str) -> Option<Self> {
         match name {
             "" | "UTC" => Some(Self::Utc),
             "Local" => Some(Self::local()),
@@ -47,7 +47,7 @@ impl Zone {
     }
 
     /// Returns the zone of `TZ`, or else the system's. Falls back to UTC.
-    pub(crate) fn local() -> Self {
+    pub fn local() -> Self {
         // Keep tests independent of the machine's zone.
         if cfg!(test) { Self::Utc } else { Self::chosen(std::env::var("TZ").ok().as_deref()) }
     }
@@ -69,7 +69,7 @@ impl Zone {
     }
 
     /// Returns the offset and abbreviation in effect at an instant.
-    pub(crate) fn at(&self, unix: i64) -> (i32, String) {
+    pub fn at(&self, unix: i64) -> (i32, String) {
         match self {
             Self::Utc => (0, "UTC".to_owned()),
             Self::Fixed(offset, abbreviation) => (*offset, abbreviation.clone()),
@@ -78,7 +78,7 @@ impl Zone {
     }
 
     /// Converts local seconds since 1970 to a Unix time.
-    pub(crate) fn instant(&self, local: i64) -> i64 {
+    pub fn instant(&self, local: i64) -> i64 {
         // As in Go: guess the offset by treating the local time as UTC, then correct once.
         let (guess, _) = self.at(local);
         let first = local.saturating_sub(i64::from(guess));
@@ -87,7 +87,7 @@ impl Zone {
     }
 
     /// Returns the offset of an abbreviation near an instant.
-    pub(crate) fn abbreviated(&self, abbreviation: &str, unix: i64) -> Option<i32> {
+    pub fn abbreviated(&self, abbreviation: &str, unix: i64) -> Option<i32> {
         let Self::File(file) = self else {
             return (self.at(unix).1 == abbreviation).then(|| self.at(unix).0);
         };

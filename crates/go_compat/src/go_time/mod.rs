@@ -5,26 +5,14 @@
 mod duration;
 mod layout;
 mod posix_tz;
-pub(crate) mod zone;
+mod zone;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use gtmpl_ng::{FuncError, Value};
+pub use duration::{format_duration, parse_duration};
+pub use zone::Zone;
 
-use crate::value::{self, int, int64};
-
-pub(crate) use duration::{format_duration, parse_duration};
-pub(crate) use zone::Zone;
-
-/// Go's name for the type.
-const TYPE: &str = "time.Time";
-
-const UNIX_KEY: &str = "\u{1}unix";
-const NANOS_KEY: &str = "\u{1}nanos";
-const OFFSET_KEY: &str = "\u{1}offset";
-const ABBREVIATION_KEY: &str = "\u{1}zone";
-
-const MONTHS: [&str; 12] = [
+pub const MONTHS: [&str; 12] = [
     "January",
     "February",
     "March",
@@ -39,63 +27,63 @@ const MONTHS: [&str; 12] = [
     "December",
 ];
 
-const WEEKDAYS: [&str; 7] =
+pub const WEEKDAYS: [&str; 7] =
     ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 const DAY: i64 = 86_400;
 
 /// An instant and its zone offset.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Time {
+pub struct Time {
     /// Seconds since the Unix epoch.
-    pub(crate) unix: i64,
-    pub(crate) nanos: u32,
+    pub unix: i64,
+    pub nanos: u32,
     /// Seconds east of UTC.
-    offset: i32,
+    pub offset: i32,
     /// The zone's abbreviation, empty if it has none.
-    abbreviation: String,
+    pub abbreviation: String,
 }
 
 /// A date and time of day in the proleptic Gregorian calendar.
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Civil {
-    year: i64,
+pub struct Civil {
+    pub year: i64,
     /// 1-based.
-    month: u8,
+    pub month: u8,
     /// 1-based.
-    day: u8,
-    hour: u8,
-    minute: u8,
-    second: u8,
+    pub day: u8,
+    pub hour: u8,
+    pub minute: u8,
+    pub second: u8,
     /// Sunday is 0.
-    weekday: usize,
+    pub weekday: usize,
     /// 1-based.
-    year_day: u16,
+    pub year_day: u16,
 }
 
 impl Time {
     /// Go's zero time, the first of January of the year 1.
-    pub(crate) fn zero() -> Self {
+    pub fn zero() -> Self {
         Self::at(-62_135_596_800, 0, &Zone::Utc)
     }
 
-    pub(crate) fn now() -> Self {
+    pub fn now() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let unix = i64::try_from(since.as_secs()).unwrap_or_default();
         Self::at(unix, since.subsec_nanos(), &Zone::local())
     }
 
-    pub(crate) fn at(unix: i64, nanos: u32, zone: &Zone) -> Self {
+    pub fn at(unix: i64, nanos: u32, zone: &Zone) -> Self {
         let (offset, abbreviation) = zone.at(unix);
         Self { unix, nanos, offset, abbreviation }
     }
 
-    pub(crate) fn within(&self, zone: &Zone) -> Self {
+    pub fn within(&self, zone: &Zone) -> Self {
         Self::at(self.unix, self.nanos, zone)
     }
 
     /// Adds nanoseconds, keeping the zone offset.
-    pub(crate) fn plus(&self, nanos: i64) -> Self {
+    pub fn plus(&self, nanos: i64) -> Self {
         let total =
             i128::from(self.unix) * 1_000_000_000 + i128::from(self.nanos) + i128::from(nanos);
         Self {
@@ -106,7 +94,7 @@ impl Time {
     }
 
     /// Go's `Time.AddDate`: excess days overflow into the next month.
-    pub(crate) fn plus_date(&self, years: i64, months: i64, days: i64) -> Option<Self> {
+    pub fn plus_date(&self, years: i64, months: i64, days: i64) -> Option<Self> {
         let reaches = |number: i64| (-1_000_000..=1_000_000).contains(&number);
         if ![years, months, days].into_iter().all(reaches) {
             return None;
@@ -121,19 +109,20 @@ impl Time {
     }
 
     /// Returns the zone-independent instant, for comparisons.
-    pub(crate) fn instant(&self) -> (i64, u32) {
+    pub fn instant(&self) -> (i64, u32) {
         (self.unix, self.nanos)
     }
 
     /// Returns the nanoseconds until `later`, clamped to the range of a Go duration.
-    pub(crate) fn until(&self, later: &Self) -> i64 {
+    pub fn until(&self, later: &Self) -> i64 {
         let nanos = (i128::from(later.unix) - i128::from(self.unix)) * 1_000_000_000
             + i128::from(later.nanos)
             - i128::from(self.nanos);
         nanos.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64
     }
 
-    fn civil(&self) -> Civil {
+    /// Returns the local date and time.
+    pub fn civil(&self) -> Civil {
         let local = self.unix.saturating_add(i64::from(self.offset));
         let (days, seconds) = (local.div_euclid(DAY), local.rem_euclid(DAY));
         let (year, month, day) = civil_from_days(days);
@@ -148,69 +137,6 @@ impl Time {
             year_day: (days - days_from_civil(year, 1, 1) + 1) as u16,
         }
     }
-
-    pub(crate) fn from_value(value: &Value) -> Option<Self> {
-        let Value::Object(entries) = value else { return None };
-        let number = |key| match entries.get(key) {
-            Some(Value::Number(number)) => number.as_i64(),
-            _ => None,
-        };
-        Some(Self {
-            unix: number(UNIX_KEY)?,
-            nanos: u32::try_from(number(NANOS_KEY)?).ok()?,
-            offset: i32::try_from(number(OFFSET_KEY)?).ok()?,
-            abbreviation: entries.get(ABBREVIATION_KEY).map(value::text)?,
-        })
-    }
-
-    /// Converts to a template value that has Go's zero-argument methods as fields.
-    pub(crate) fn into_value(self) -> Value {
-        let civil = self.civil();
-        let text = self.format("2006-01-02 15:04:05.999999999 -0700 MST");
-        let nanos = i64::from(self.nanos);
-        value::object(
-            TYPE,
-            text.clone(),
-            [
-                (UNIX_KEY, int64(self.unix)),
-                (NANOS_KEY, int64(nanos)),
-                (OFFSET_KEY, int64(i64::from(self.offset))),
-                (ABBREVIATION_KEY, self.abbreviation.into()),
-                ("Year", int(civil.year)),
-                ("Month", MONTHS[usize::from(civil.month) - 1].into()),
-                ("Day", int(i64::from(civil.day))),
-                ("Hour", int(i64::from(civil.hour))),
-                ("Minute", int(i64::from(civil.minute))),
-                ("Second", int(i64::from(civil.second))),
-                ("Nanosecond", int(nanos)),
-                ("Weekday", WEEKDAYS[civil.weekday].into()),
-                ("YearDay", int(i64::from(civil.year_day))),
-                ("Unix", int64(self.unix)),
-                (
-                    "UnixMilli",
-                    int64(self.unix.saturating_mul(1000).saturating_add(nanos / 1_000_000)),
-                ),
-                ("UnixNano", int64(self.unix.saturating_mul(1_000_000_000).saturating_add(nanos))),
-                ("String", text.into()),
-                ("UTC", Value::from(in_utc as gtmpl_ng::Func)),
-                ("Local", Value::from(in_local as gtmpl_ng::Func)),
-            ],
-        )
-    }
-}
-
-fn in_utc(receiver: &[Value]) -> Result<Value, FuncError> {
-    within(receiver, &Zone::Utc)
-}
-
-fn in_local(receiver: &[Value]) -> Result<Value, FuncError> {
-    within(receiver, &Zone::local())
-}
-
-fn within(receiver: &[Value], zone: &Zone) -> Result<Value, FuncError> {
-    let time = receiver.first().and_then(Time::from_value);
-    let time = time.ok_or_else(|| FuncError::Generic("not a time".to_owned()))?;
-    Ok(time.within(zone).into_value())
 }
 
 /// Returns the days since the Unix epoch. `month` must be 1 to 12.

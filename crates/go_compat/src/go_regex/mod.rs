@@ -17,12 +17,10 @@ use std::sync::Arc;
 
 use regex::{CaptureLocations, Match, Regex, RegexBuilder};
 
-pub use translate::translate;
-
 pub use expand::{PrefixRewrite, ReplacementTemplate};
-pub use pattern_shape::SimplifiedRegex;
-
 use one_pass::{Groups, OnePass};
+pub use pattern_shape::SimplifiedRegex;
+pub use translate::translate;
 
 /// A compiled Go regex with its source pattern.
 ///

@@ -1,0 +1,8 @@
+//! The parts of Go's standard library whose behavior Traefik configurations rely on.
+//!
+//! Syntax, results and error texts follow Go. This crate knows neither the configuration model nor
+//! requests.
+
+pub mod go_expression;
+pub mod go_regex;
+pub mod go_time;
