@@ -1,15 +1,15 @@
 //! Fuzzes configuration file edits. They must not panic, and peak memory must be proportional to the input.
 //!
-//! The first line is the JSON `[path, value]`, and the rest is the file. crates/config/src/edit/limits/tests.rs checks the same
+//! The first line is the JSON `[path, value]`, and the rest is the file. crates/config_edit/src/limits/tests.rs checks the same
 //! bound on every test run.
 #![no_main]
 
 use std::sync::LazyLock;
 
-use config::edit::{
+use config::parse::FileFormat;
+use config_edit::{
     KeyPathSegment, OPTIONS, ValueEdit, check_shape, concealed, concealed_lines, edit, revealed,
 };
-use config::parse::FileFormat;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &str| {

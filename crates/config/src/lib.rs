@@ -15,18 +15,17 @@ pub mod diagnostic;
 pub mod diagnostic_codes;
 pub mod duration;
 pub mod dynamic;
-pub mod edit;
+mod editable_name;
 pub mod env;
-pub mod excerpt;
 pub mod flags;
 mod flat_keys;
 pub mod keyword_enums;
 pub mod labels;
-mod line_nesting;
+pub mod line_nesting;
 pub mod load_static;
 pub mod located_tree;
 pub mod parse;
-mod redact;
+pub mod redact;
 pub mod secret_resource_refs;
 pub mod source_span;
 pub mod static_config;
@@ -34,6 +33,7 @@ pub mod suggest;
 
 pub use diagnostic::{Diagnostic, Severity, SourceLocation};
 pub use duration::Duration;
+pub use editable_name::editable;
 pub use redact::{is_private_content, is_secret, redacted_url};
 
 /// The `User-Agent` of requests that Ferrovia originates. Bot protection and some APIs reject

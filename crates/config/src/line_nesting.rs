@@ -1,7 +1,7 @@
 //! The nesting of a file's lines, inferred from indentation.
 
 /// A YAML, TOML or JSON text with the parent of each line.
-pub(crate) struct IndentedText {
+pub struct IndentedText {
     text: String,
     lines: Vec<Line>,
 }
@@ -14,7 +14,7 @@ struct Line {
 
 impl IndentedText {
     /// Builds the outline in one pass.
-    pub(crate) fn new(text: String) -> Self {
+    pub fn new(text: String) -> Self {
         let mut lines = Vec::new();
         let mut start = 0;
         // Candidate parents of the next line, with their ranks.
@@ -34,12 +34,12 @@ impl IndentedText {
     }
 
     /// Returns a line by its zero-based number.
-    pub(crate) fn line(&self, number: usize) -> Option<&str> {
+    pub fn line(&self, number: usize) -> Option<&str> {
         self.text[self.lines.get(number)?.start..].lines().next()
     }
 
     /// Returns the lines of the enclosing keys, innermost first.
-    pub(crate) fn parents(&self, number: usize) -> impl Iterator<Item = &str> {
+    pub fn parents(&self, number: usize) -> impl Iterator<Item = &str> {
         let parent = |number: &usize| self.lines.get(*number)?.parent;
         std::iter::successors(parent(&number), parent).filter_map(|number| self.line(number))
     }

@@ -7,13 +7,13 @@ mod typed;
 
 use std::borrow::Cow;
 
-pub use self::typed::is_private_content;
-pub(crate) use self::typed::{SchemaPosition, names_secret_header, redacted};
+pub(crate) use self::typed::redacted;
+pub use self::typed::{SchemaPosition, is_private_content, names_secret_header};
 use crate::line_nesting::IndentedText;
 use crate::suggest;
 
 /// Applies [`conceal`] to each line of `text`.
-pub(crate) fn conceal_lines(text: &str) -> String {
+pub fn conceal_lines(text: &str) -> String {
     let outline = IndentedText::new(text.to_owned());
     let line = |(number, line): (usize, &str)| {
         let content = line.trim_end_matches(['\n', '\r']);
@@ -25,7 +25,7 @@ pub(crate) fn conceal_lines(text: &str) -> String {
 /// Redacts one line of a file; `parents` are the lines of its ancestor keys. Masks the values of
 /// keys such as `password`, everything nested under them, hashes, and URL user information. Errs on
 /// the side of masking too much.
-pub(crate) fn conceal<'a>(parents: impl Iterator<Item = &'a str>, line: &str) -> String {
+pub fn conceal<'a>(parents: impl Iterator<Item = &'a str>, line: &str) -> String {
     let content = line.trim_start();
     let (margin, _) = line.split_at(line.len() - content.len());
     let has_marker = HASHES.iter().chain(&["-----BEGIN"]).any(|it| content.contains(it));
@@ -142,7 +142,7 @@ fn without_secret_parameters(line: &str) -> String {
     text
 }
 
-pub(crate) const HIDDEN: &str = "***";
+pub const HIDDEN: &str = "***";
 /// Prefixes of `htpasswd` hashes.
 const HASHES: [&str; 5] = ["$2a$", "$2b$", "$2y$", "$apr1$", "{SHA}"];
 /// The maximum nesting depth of a file.

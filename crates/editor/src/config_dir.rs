@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use config::edit::{check_text, editable};
+use config::editable;
+use config_edit::check_text;
 use serde::{Deserialize, Serialize};
 use storage::file_watch;
 

@@ -175,8 +175,8 @@ const COMPARISONS_MAX: usize = 100_000_000;
 mod tests {
     use config::decode::schema::{self, OptionTree};
     use config::dynamic::Configuration;
-    use config::edit::{KeyPathSegment, ValueEdit, edit};
     use config::parse::{FileFormat, parse};
+    use config_edit::{KeyPathSegment, ValueEdit, edit};
 
     use super::*;
     use crate::drafts::changed_paths;

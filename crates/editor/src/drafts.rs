@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::edit::{self, EditBudget, KeyPathSegment, OPTIONS, check_text};
 use config::located_tree::ConfigTreeNode;
 use config::parse::{FileFormat, parse};
+use config_edit::{EditBudget, KeyPathSegment, OPTIONS, check_text};
 use control::ControlPlaneState;
 use serde_json::{Value, json};
 
@@ -156,21 +156,23 @@ impl Draft {
             (Some(text), _) => {
                 check_text(text, name).map_err(decline)?;
                 budget.charge(text.len() + old.len(), RESTORE_PARSES).map_err(decline)?;
-                edit::check_shape(text, name, format).map_err(decline)?;
-                edit::revealed(text, &old, name, format, &OPTIONS).map_err(decline)?
+                config_edit::check_shape(text, name, format).map_err(decline)?;
+                config_edit::revealed(text, &old, name, format, &OPTIONS).map_err(decline)?
             }
             (None, path) => {
                 let has_mask =
                     change.value.as_ref().is_some_and(|it| it.to_string().contains("***"));
-                let changes = [edit::ValueEdit {
+                let changes = [config_edit::ValueEdit {
                     path: path.clone().unwrap_or_default(),
                     value: change.value.clone(),
                 }];
-                let text = edit::edit_within(&self.text, name, format, &OPTIONS, &changes, budget)
-                    .map_err(decline)?;
+                let text =
+                    config_edit::edit_within(&self.text, name, format, &OPTIONS, &changes, budget)
+                        .map_err(decline)?;
                 if has_mask {
                     budget.charge(text.len() + old.len(), RESTORE_PARSES).map_err(decline)?;
-                    edit::revealed_values(&text, &old, name, format, &OPTIONS).map_err(decline)?
+                    config_edit::revealed_values(&text, &old, name, format, &OPTIONS)
+                        .map_err(decline)?
                 } else {
                     text
                 }
@@ -232,7 +234,9 @@ impl Draft {
             FileFormat::of_file(name).unwrap_or(FileFormat::Yaml),
         );
         check_text(&self.text, name)
-            .and_then(|()| edit::check_still_concealed(&self.text, &old, name, format, &OPTIONS))
+            .and_then(|()| {
+                config_edit::check_still_concealed(&self.text, &old, name, format, &OPTIONS)
+            })
             .map_err(|declined| EditorError::declined(declined, name))?;
         self.check_new_names()
     }
@@ -302,13 +306,13 @@ pub(crate) fn changed_paths(file: &str, old: &str, new: &str) -> BTreeSet<String
 
 /// Returns file contents with secrets redacted.
 pub(crate) fn shown(file: &str, text: &str) -> String {
-    edit::concealed(text, FileFormat::of_file(file).unwrap_or(FileFormat::Yaml), &OPTIONS)
+    config_edit::concealed(text, FileFormat::of_file(file).unwrap_or(FileFormat::Yaml), &OPTIONS)
 }
 
 /// As [`shown`], but a text that does not parse stays readable. Only for users who may change every
 /// file.
 pub(crate) fn shown_for_repair(file: &str, text: &str) -> String {
-    edit::concealed_for_repair(
+    config_edit::concealed_for_repair(
         text,
         FileFormat::of_file(file).unwrap_or(FileFormat::Yaml),
         &OPTIONS,
@@ -317,7 +321,11 @@ pub(crate) fn shown_for_repair(file: &str, text: &str) -> String {
 
 /// The lines of a text, redacted for a diff.
 pub(crate) fn shown_lines(file: &str, text: &str) -> Vec<String> {
-    edit::concealed_lines(text, FileFormat::of_file(file).unwrap_or(FileFormat::Yaml), &OPTIONS)
+    config_edit::concealed_lines(
+        text,
+        FileFormat::of_file(file).unwrap_or(FileFormat::Yaml),
+        &OPTIONS,
+    )
 }
 
 /// Converts file contents to JSON for forms. Numbers and booleans are strings. Returns `null` if

@@ -1,6 +1,6 @@
 //! The request body of an edit, and the checks that need no file.
 
-use config::edit::KeyPathSegment;
+use config_edit::KeyPathSegment;
 use serde::Deserialize;
 use serde_json::Value;
 

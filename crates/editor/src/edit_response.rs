@@ -1,7 +1,7 @@
 //! The JSON response to an edit.
 
 use config::Diagnostic;
-use config::excerpt::SourceExcerpts;
+use config_edit::excerpt::SourceExcerpts;
 use serde_json::{Value, json};
 
 use crate::config_dir::FileReplacement;

@@ -2,7 +2,7 @@
 
 use api_http::response::ApiResponse;
 use config::SourceLocation;
-use config::edit::EditError;
+use config_edit::EditError;
 use http::StatusCode;
 use replication::WriteError;
 use serde_json::{Map, Value, json};

@@ -4,7 +4,7 @@ mod shared;
 
 use std::collections::BTreeSet;
 
-use config::edit::skeleton;
+use config_edit::skeleton;
 use replication::ReplicatedStore;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

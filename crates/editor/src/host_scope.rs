@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Router;
-use config::edit::KeyPathSegment;
 use config::static_config::StaticConfiguration;
+use config_edit::KeyPathSegment;
 use provider_api::MergedProviderConfig;
 use routing::rule::{Rule, RuleSyntax};
 use routing::{provider_of, split_name};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use config::excerpt::SourceExcerpts;
 use config::{Diagnostic, Severity, diagnostic_codes};
+use config_edit::excerpt::SourceExcerpts;
 
 /// Renders diagnostics with source excerpts, sorted by location. Each starts on a new line with
 /// `error: ` or `warning: `.

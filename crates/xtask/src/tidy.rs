@@ -75,7 +75,7 @@ fn layer(name: &str) -> Option<usize> {
 const LAYERS: [&[&str]; 9] = [
     &["go_compat", "header_list", "replication", "system", "waf"],
     &["codec", "config", "telemetry", "testkit"],
-    &["balance", "cache", "exchange", "provider_api", "storage", "template", "tls"],
+    &["balance", "cache", "config_edit", "exchange", "provider_api", "storage", "template", "tls"],
     &["api_http", "clients", "nginx", "static_files", "waf_findings"],
     &["cluster", "exporters", "import", "kubernetes", "auth", "plugins", "request_log", "routing"],
     &["control", "middleware", "providers", "proxy"],
@@ -256,10 +256,11 @@ fn source_file(path: &Path, text: &str, problems: &mut Vec<String>) {
 
 const FILE_LINES_LIMIT: usize = 500;
 /// Crates without sockets, threads, clock reads, locks and runtime.
-const PURE_CRATES: [&str; 6] = [
+const PURE_CRATES: [&str; 7] = [
     "/crates/balance/src/",
     "/crates/codec/src/",
     "/crates/config/src/",
+    "/crates/config_edit/src/",
     "/crates/exchange/src/",
     "/crates/header_list/src/",
     "/crates/waf/src/",

@@ -1,7 +1,7 @@
 //! Views of configuration diagnostics, with file excerpts.
 
-use config::excerpt::{RenderedDiagnostic, SourceExcerpts};
 use config::{Diagnostic, diagnostic_codes};
+use config_edit::excerpt::{RenderedDiagnostic, SourceExcerpts};
 use serde::Serialize;
 
 use crate::list_query::{ListPage, ListQuery};

@@ -41,7 +41,7 @@ pub struct ParseError {
 
 impl ParseError {
     /// Returns `true` if the text is well-formed but its aliases exceed the limit.
-    pub(crate) fn is_expansion(&self) -> bool {
+    pub fn is_expansion(&self) -> bool {
         self.message == EXPANSION_PROBLEM
     }
 }
@@ -109,14 +109,14 @@ pub fn parse_documents(text: &str, file: &str) -> Result<Vec<ConfigTreeNode>, Pa
 }
 
 /// A tree, with the facts needed to parse parts of its text again.
-pub(crate) struct ParsedDocument {
-    pub(crate) root: ConfigTreeNode,
+pub struct ParsedDocument {
+    pub root: ConfigTreeNode,
     /// Whether parts of the text may refer to other parts.
-    pub(crate) has_anchors: bool,
+    pub has_anchors: bool,
 }
 
 /// Parses a text without a byte order mark.
-pub(crate) fn parse_whole(
+pub fn parse_whole(
     text: &str,
     file: Arc<str>,
     format: FileFormat,
@@ -157,7 +157,7 @@ fn naming_confusables<T>(
 }
 
 /// Like [`parse_whole`], with a lower memory limit for expanding anchors and aliases.
-pub(crate) fn parse_bounded(
+pub fn parse_bounded(
     text: &str,
     file: Arc<str>,
     format: FileFormat,
@@ -181,12 +181,12 @@ pub(crate) fn parse_yaml_lines(
 }
 
 /// Returns `true` if YAML parses the unquoted `text` as a string.
-pub(crate) fn is_plain_text(text: &str) -> bool {
+pub fn is_plain_text(text: &str) -> bool {
     yaml::is_plain_text(text)
 }
 
 /// Strips the byte order mark.
-pub(crate) fn without_mark(text: &str) -> &str {
+pub fn without_mark(text: &str) -> &str {
     text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 

@@ -43,7 +43,7 @@ fn redact(value: &mut Value, position: SchemaPosition<'_>) -> bool {
 
 /// A position in the option schema.
 #[derive(Clone, Copy)]
-pub(crate) struct SchemaPosition<'a> {
+pub struct SchemaPosition<'a> {
     /// `None` if the position is not in the schema.
     options: Option<&'a OptionTree>,
     /// The type that applies to everything at and below this position, whatever its shape.
@@ -55,7 +55,7 @@ pub(crate) struct SchemaPosition<'a> {
 }
 
 impl<'a> SchemaPosition<'a> {
-    pub(crate) fn root(options: &'a OptionTree) -> Self {
+    pub fn root(options: &'a OptionTree) -> Self {
         Self {
             options: Some(options),
             inherited: None,
@@ -64,17 +64,17 @@ impl<'a> SchemaPosition<'a> {
         }
     }
 
-    pub(crate) fn with_secret_header(self) -> Self {
+    pub fn with_secret_header(self) -> Self {
         Self { is_secret_header: true, ..self }
     }
 
     /// The position of a list's items.
-    pub(crate) fn item(self) -> Self {
+    pub fn item(self) -> Self {
         Self { options: self.options.map(OptionTree::item), inherited: self.secret_role(), ..self }
     }
 
     /// The position of a mapping's value.
-    pub(crate) fn entry(self, key: &str) -> Self {
+    pub fn entry(self, key: &str) -> Self {
         let is_map = self.options.is_some_and(|it| it.kind == Some(OptionKind::Map));
         let is_list = self.options.is_some_and(|it| it.kind == Some(OptionKind::List));
         if is_list && crate::located_tree::is_index(key) {
@@ -93,7 +93,7 @@ impl<'a> SchemaPosition<'a> {
     }
 
     /// Returns the mask for a scalar, or `None` if it is not secret.
-    pub(crate) fn mask(self, text: &str) -> Option<String> {
+    pub fn mask(self, text: &str) -> Option<String> {
         let role =
             self.secret_role().or(self.options.map(|it| it.role)).unwrap_or(StringOptionKind::Free);
         let is_secret = match role {
@@ -130,7 +130,7 @@ impl<'a> SchemaPosition<'a> {
 }
 
 /// Returns `true` for the first entry of `{name: Authorization, value: …}`.
-pub(crate) fn names_secret_header(key: &str, text: &str) -> bool {
+pub fn names_secret_header(key: &str, text: &str) -> bool {
     ["name", "header"].iter().any(|it| key.eq_ignore_ascii_case(it)) && is_secret_header(text)
 }
 

@@ -7,7 +7,7 @@ use super::{
     Acme, Editor, EntryPoint, Http2, Http3, OtlpGrpc, PROVIDER_KINDS, StaticConfiguration,
 };
 use crate::diagnostic::Diagnostic;
-use crate::edit::editable;
+use crate::editable_name::editable;
 use crate::keyword_enums::{ClientIpSelection, HeadersStrategy, LogFormat, LogLevel};
 use crate::located_tree::ConfigTreeNode;
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use config::edit::check_text;
 use config::static_config::Editor as Settings;
+use config_edit::check_text;
 use serde_json::json;
 use storage::store::{Store, WriteCondition};
 

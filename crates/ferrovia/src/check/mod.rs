@@ -11,9 +11,9 @@ use std::time::SystemTime;
 
 use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
-use config::excerpt::{RenderedDiagnostic, SourceExcerpts};
 use config::load_static::LoadedStaticConfig;
 use config::static_config::{EntryPoint, StaticConfiguration};
+use config_edit::excerpt::{RenderedDiagnostic, SourceExcerpts};
 use control::condensed;
 use routing::compile::RuntimeStatus;
 use serde::Serialize;

@@ -3,9 +3,11 @@
 //! A change is planned as steps ([`plan_steps`]), and each step replaces a few bytes: [`yaml`] and
 //! [`toml`] locate the value and match the style of its siblings. The new text is then parsed and
 //! must equal the old tree with exactly this change applied ([`expected_tree`]). Otherwise the edit
-//! is rejected with the location of the obstacle, so a bug here cannot corrupt a file. This module
-//! does no file I/O and does not interpret options.
+//! is rejected with the location of the obstacle, so a bug here cannot corrupt a file. This crate
+//! writes no files and does not interpret options. The same byte ranges serve to redact secrets in
+//! displayed files and in source excerpts.
 
+pub mod excerpt;
 mod expected_tree;
 mod limits;
 mod line_offsets;
@@ -21,13 +23,13 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
+use config::decode::schema;
+use config::decode::schema::OptionTree;
+use config::diagnostic::SourceLocation;
+use config::dynamic::Configuration;
+use config::located_tree::ConfigTreeValue;
+use config::parse::{FileFormat, ParseError, ParsedDocument, parse_whole, without_mark};
 use serde_json::Value as Json;
-
-use crate::decode::schema::{self, OptionTree};
-use crate::diagnostic::SourceLocation;
-use crate::dynamic::Configuration;
-use crate::located_tree::ConfigTreeValue;
-use crate::parse::{FileFormat, ParseError, ParsedDocument, parse_whole, without_mark};
 
 pub use self::limits::{EditBudget, check_shape};
 pub use self::path::{KeyPathSegment, dotted};
@@ -157,28 +159,6 @@ pub fn check_text(text: &str, file: &str) -> Result<(), EditError> {
             let place = Some(line_offsets::place(text, at, file));
             Err(EditError { reason: EditErrorKind::Template, message, place })
         }
-    }
-}
-
-/// Validates a `/`-separated file name relative to the edited directory.
-///
-/// # Errors
-/// Returns the problem as a predicate to put after the name.
-pub fn editable(file: &str) -> Result<(), &'static str> {
-    let is_hidden = |part: &str| part.starts_with('.');
-    let is_strange = |character: char| character.is_control() || "\\:*?\"<>|".contains(character);
-    if file.split('/').any(|part| part.is_empty() || part == "." || part == "..") {
-        return Err("is outside the directory");
-    }
-    if file.split('/').any(is_hidden) {
-        return Err("is hidden");
-    }
-    if file.contains(is_strange) || file.len() > NAME_BYTES_MAX {
-        return Err("is not a valid file name");
-    }
-    match file.rsplit_once('.').map(|(_, ending)| ending) {
-        Some("yml" | "yaml" | "toml") => Ok(()),
-        _ => Err("does not end with .yml, .yaml or .toml"),
     }
 }
 
@@ -330,8 +310,6 @@ fn spliced(text: &str, mut splices: Vec<Splice>) -> String {
 
 /// Larger files are generated, not written by hand.
 const BYTES_MAX: usize = 10 << 20;
-/// The name length that file systems accept.
-const NAME_BYTES_MAX: usize = 250;
 
 #[cfg(test)]
 mod tests;

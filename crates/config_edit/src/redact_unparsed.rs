@@ -1,7 +1,7 @@
 //! Redacts text that has no parsed tree. Option types are unknown there, so everything is hidden
 //! unless it is allowlisted.
 
-use crate::redact::HIDDEN;
+use config::redact::HIDDEN;
 
 /// Keeps line breaks, indentation, keys without a value, and the values of a few options that are
 /// never secret.

@@ -5,14 +5,14 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use config::diagnostic::{Diagnostic, SourceLocation};
+use config::diagnostic_codes;
+use config::line_nesting::IndentedText;
+use config::parse::FileFormat;
+use config::redact::conceal;
 use serde::Serialize;
 
-use crate::diagnostic::{Diagnostic, SourceLocation};
-use crate::diagnostic_codes;
-use crate::edit::{OPTIONS, concealed_in_place, skeleton};
-use crate::line_nesting::IndentedText;
-use crate::parse::FileFormat;
-use crate::redact::conceal;
+use crate::{OPTIONS, concealed_in_place, skeleton};
 
 /// Renders the current source line for a location. Reads each file once.
 #[derive(Default)]

@@ -1,9 +1,9 @@
 //! Plans the minimal steps for a change, so that unchanged values keep their comments and quoting.
 
+use config::located_tree::{ConfigTreeNode, ConfigTreeValue};
 use serde_json::{Map, Value as Json};
 
 use super::path::{KeyPathSegment, descend};
-use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 
 /// An edit at one location of the text.
 #[derive(Debug, PartialEq)]
@@ -116,7 +116,7 @@ fn become_value(
                 }
             }
             let gone = entries.iter().filter(|(key, _)| !wanted.contains_key(&key.text));
-            let remove = |(key, _): &(crate::located_tree::MappingKey, ConfigTreeNode)| {
+            let remove = |(key, _): &(config::located_tree::MappingKey, ConfigTreeNode)| {
                 Step::Remove { path: below(path, KeyPathSegment::Name(key.text.clone())) }
             };
             steps.extend(gone.map(remove));

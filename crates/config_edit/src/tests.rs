@@ -1,3 +1,4 @@
+use config::editable;
 use serde_json::json;
 
 use super::*;

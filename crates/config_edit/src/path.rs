@@ -1,12 +1,12 @@
 //! Key paths, and their resolution against the keys of a text.
 
+use config::decode::schema::{OptionKind, OptionTree};
+use config::diagnostic::SourceLocation;
+use config::located_tree::{ConfigTreeNode, ConfigTreeValue};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
 use super::StepError;
-use crate::decode::schema::{OptionKind, OptionTree};
-use crate::diagnostic::SourceLocation;
-use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 
 /// One segment of a path.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -137,7 +137,7 @@ fn adopted(node: &ConfigTreeNode, options: Option<&OptionTree>, value: &Json) ->
         // Options are parsed from their text, but a plugin may treat a string differently from a
         // number.
         (Json::Number(_) | Json::Bool(_), ConfigTreeValue::Scalar(scalar))
-            if scalar.kind == crate::located_tree::ScalarKind::Text
+            if scalar.kind == config::located_tree::ScalarKind::Text
                 && options.is_some_and(|options| !is_free(options)) =>
         {
             Json::String(value.to_string())
@@ -147,7 +147,7 @@ fn adopted(node: &ConfigTreeNode, options: Option<&OptionTree>, value: &Json) ->
 }
 
 fn is_free(options: &OptionTree) -> bool {
-    options.role == crate::secret_resource_refs::StringOptionKind::Free
+    options.role == config::secret_resource_refs::StringOptionKind::Free
 }
 
 /// Returns the child whose key matches exactly.

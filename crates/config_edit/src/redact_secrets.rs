@@ -8,13 +8,14 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use config::decode::schema::OptionTree;
+use config::located_tree::{ConfigTreeNode, ConfigTreeValue, ScalarKind};
+use config::parse::{FileFormat, parse_whole, without_mark};
+use config::redact::{HIDDEN, SchemaPosition, conceal_lines, names_secret_header};
+
 use super::path::KeyPathSegment;
 use super::redact_unparsed::skeleton;
 use super::{Splice, spliced, toml, yaml};
-use crate::decode::schema::OptionTree;
-use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, ScalarKind};
-use crate::parse::{FileFormat, parse_whole, without_mark};
-use crate::redact::{HIDDEN, SchemaPosition, conceal_lines, names_secret_header};
 
 /// Returns the text with its secrets masked as `***`. A text that does not parse is reduced to its
 /// skeleton.

@@ -1,5 +1,5 @@
 use super::*;
-use crate::edit::{OPTIONS, check_still_concealed, revealed, revealed_values};
+use crate::{OPTIONS, check_still_concealed, revealed, revealed_values};
 
 /// Expects that no view of a text has `s3cret`, and that the shown text comes back with the same meaning.
 #[track_caller]
@@ -11,8 +11,8 @@ fn check(text: &str, format: FileFormat) {
     assert_eq!(lines.len(), text.lines().count());
     let back = revealed(&shown, text, "a", format, &OPTIONS).expect("the secrets");
     let [one, other] =
-        [text, &back].map(|it| crate::parse::parse(it, "a", format).expect("a tree"));
-    assert!(crate::edit::expected_tree::is_same(&one, &other), "{back}");
+        [text, &back].map(|it| config::parse::parse(it, "a", format).expect("a tree"));
+    assert!(crate::expected_tree::is_same(&one, &other), "{back}");
     assert_eq!(back.matches("s3cret").count(), text.matches("s3cret").count(), "{back}");
 }
 

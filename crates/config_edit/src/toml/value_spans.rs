@@ -7,8 +7,8 @@ use toml_parser::Source;
 use toml_parser::decoder::Encoding;
 use toml_parser::parser::{Event, EventKind, parse_document};
 
-use crate::edit::StepError;
-use crate::edit::path::KeyPathSegment;
+use crate::StepError;
+use crate::path::KeyPathSegment;
 
 /// `[a.b]`, `[[a.b]]` or `a.b = 1`.
 pub(super) struct Statement {

@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use config::decode::schema::OptionTree;
+use config::diagnostic::SourceLocation;
+use config::located_tree::ConfigTreeNode;
+use config::parse::{FileFormat, parse_whole, without_mark};
+use config::redact::HIDDEN;
+
 use super::path::KeyPathSegment;
 use super::redact_secrets::{
     HIDDEN_COMMENT, Layout, Secrets, Source, concealed, masks, quoted, visit,
 };
 use super::redact_unparsed::skeleton;
 use super::{EditError, EditErrorKind, Splice, line_offsets, spliced};
-use crate::decode::schema::OptionTree;
-use crate::diagnostic::SourceLocation;
-use crate::located_tree::ConfigTreeNode;
-use crate::parse::{FileFormat, parse_whole, without_mark};
-use crate::redact::HIDDEN;
 
 /// Restores the secrets of `old` in a whole text that a user sent: in values, comments and later
 /// YAML documents.

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use config::decode::schema::{self, OptionTree};
 use config::dynamic::Configuration;
-use config::edit::{EditErrorKind, KeyPathSegment, ValueEdit, edit};
 use config::located_tree::{ConfigTreeNode, ConfigTreeValue};
 use config::parse::{FileFormat, parse};
+use config_edit::{EditErrorKind, KeyPathSegment, ValueEdit, edit};
 use serde_json::{Value as Json, json};
 
 #[test]

@@ -1,11 +1,11 @@
 //! Computes the tree that a text must parse to after a change.
 
+use config::diagnostic::SourceLocation;
+use config::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey as NodeKey};
 use serde_json::Value as Json;
 
 use super::StepError;
 use super::path::KeyPathSegment;
-use crate::diagnostic::SourceLocation;
-use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey as NodeKey};
 
 /// Applies a change to the tree.
 pub(super) fn apply(

@@ -1,9 +1,8 @@
 //! YAML serialization of values.
 
+use config::parse::is_plain_text;
 use granit_parser::ScalarStyle;
 use serde_json::Value as Json;
-
-use crate::parse::is_plain_text;
 
 /// Writes a value on one line. With `is_inner`, the result is valid inside a flow collection.
 pub(super) fn inline(value: &Json, is_inner: bool) -> String {

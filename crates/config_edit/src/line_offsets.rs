@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use config::diagnostic::SourceLocation;
+
 use super::Splice;
-use crate::diagnostic::SourceLocation;
 
 /// Returns the start of the line that contains `at`.
 pub(super) fn start(text: &str, at: usize) -> usize {

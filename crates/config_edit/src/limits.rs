@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use config::located_tree::{ConfigTreeNode, ConfigTreeValue};
+use config::parse::{FileFormat, parse_bounded, without_mark};
 use serde_json::Value as Json;
 
 use super::path::KeyPathSegment;
 use super::restore_secrets::with_quotes;
 use super::{EditError, EditErrorKind};
-use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
-use crate::parse::{FileFormat, parse_bounded, without_mark};
 
 /// The remaining work budget for the changes of one request.
 #[derive(Debug)]

@@ -2,8 +2,8 @@
 
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag, options};
 
-use crate::edit::StepError;
-use crate::edit::line_offsets::is_blank;
+use crate::StepError;
+use crate::line_offsets::is_blank;
 
 /// The first document of a text.
 pub(super) struct Document {
@@ -165,7 +165,7 @@ impl<'a> Reader<'a> {
                 // The span starts at the first content line, and may end in the indentation of the
                 // next key.
                 let start = self.significant();
-                let header = &self.text[start..crate::edit::line_offsets::end(self.text, start)];
+                let header = &self.text[start..crate::line_offsets::end(self.text, start)];
                 let header = header.trim_end();
                 let content = &self.text[start..range.end.max(start)];
                 let keeps = header.split('#').next().is_some_and(|header| header.contains('+'));
@@ -263,7 +263,7 @@ impl<'a> Reader<'a> {
         let mut at = self.position;
         while let Some(byte) = bytes.get(at) {
             match byte {
-                b'#' => at = crate::edit::line_offsets::end(self.text, at),
+                b'#' => at = crate::line_offsets::end(self.text, at),
                 byte if is_blank(*byte) || matches!(byte, b'\r' | b'\n') => at += 1,
                 _ => break,
             }

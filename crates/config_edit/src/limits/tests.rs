@@ -3,7 +3,7 @@ use std::sync::LazyLock;
 use serde_json::json;
 
 use super::*;
-use crate::edit::{OPTIONS, ValueEdit, concealed, concealed_lines, edit, revealed};
+use crate::{OPTIONS, ValueEdit, concealed, concealed_lines, edit, revealed};
 
 /// Does what the editor does with a text and a change, and checks the peak memory. `.fuzz` has the same bound.
 fn check_peak(text: &str, format: FileFormat, change: &ValueEdit) -> Result<(), EditErrorKind> {
@@ -72,7 +72,7 @@ fn texts_that_expand_are_rejected() {
 fn files_on_disk_cannot_expand_without_limit_either() {
     let text = aliases(2, 600, &"x".repeat(1 << 20));
     assert!(
-        crate::parse::parse(&text, "a", FileFormat::Yaml).is_err_and(|error| error.is_expansion())
+        config::parse::parse(&text, "a", FileFormat::Yaml).is_err_and(|error| error.is_expansion())
     );
 }
 
