@@ -6,11 +6,9 @@ use clients::{BufferedHttpResponse, HttpClientOptions, OutboundHttpClient, form_
 use cluster::{NodeInfo, NodeStatus, SOCKET};
 use config::load_static::StaticConfigSource;
 use config::static_config::StaticConfiguration;
+use config_check::{load_config, of_the_container};
 use http::Request;
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::check::of_the_container;
-use crate::load_config;
 
 /// Runs `ferrovia cluster <subcommand>`.
 pub(crate) fn run(args: &[String]) -> ExitCode {
@@ -101,7 +99,7 @@ pub(crate) fn reload(args: &[String]) -> ExitCode {
     // An invalid configuration does not reveal its data directory, and another instance may use the
     // default one.
     if loaded.configuration.is_none() && std::env::var_os("STATE_DIRECTORY").is_none() {
-        return load_config::or_explain(loaded).err().unwrap_or(ExitCode::FAILURE);
+        return crate::or_explain(loaded).err().unwrap_or(ExitCode::FAILURE);
     }
     // Otherwise the running process rejects an invalid configuration itself, and also logs why.
     if loaded.source == StaticConfigSource::Defaults {
@@ -112,7 +110,7 @@ pub(crate) fn reload(args: &[String]) -> ExitCode {
     let answer = match running.answer(Request::post("/reload")) {
         Ok(answer) => answer,
         Err(error) => {
-            if let Err(code) = load_config::or_explain(loaded) {
+            if let Err(code) = crate::or_explain(loaded) {
                 return code;
             }
             // systemd provides the PID. Without a data directory, only a signal can reach the
@@ -144,7 +142,7 @@ fn token(rest: &[String]) -> ExitCode {
         return crate::complain(usage);
     }
     let loaded = load_config::load_needed(&flags, &["cluster"]);
-    let configuration: StaticConfiguration = match load_config::or_explain(loaded) {
+    let configuration: StaticConfiguration = match crate::or_explain(loaded) {
         Ok(configuration) => configuration,
         Err(code) => return code,
     };
@@ -175,7 +173,7 @@ impl LocalNode {
             loaded = load_config::load_needed(&arguments, &["dataDir"]);
         }
         let source = loaded.source.clone();
-        Ok(Self::with(&load_config::or_explain(loaded)?, source))
+        Ok(Self::with(&crate::or_explain(loaded)?, source))
     }
 
     fn with(configuration: &StaticConfiguration, source: StaticConfigSource) -> Self {

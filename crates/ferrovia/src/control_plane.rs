@@ -8,10 +8,8 @@ use control::{ControlPlaneState, SnapshotPublisher};
 use node::DurableState;
 use proxy::DataPlane;
 use routing::RoutingSnapshot;
-use routing::compile::{ObjectStatus, RuntimeStatus};
+use routing::compile::RuntimeStatus;
 use tokio::sync::watch;
-
-use crate::diagnostic_output::count;
 
 /// Passes snapshots to the data plane. Neither plane depends on the other.
 pub(crate) struct DataPlanePublisher {
@@ -52,57 +50,5 @@ pub(crate) async fn is_applied(
     tokio::time::timeout(TIMEOUT, in_force).await.is_ok()
 }
 
-/// Summarizes the user-defined objects:
-/// `2 routers, 1 service, no middlewares (1 of them disabled)`.
-pub(crate) fn facts(runtime: &RuntimeStatus) -> String {
-    let is_users = |name: &String| !name.ends_with("@internal");
-    let routers = runtime.routers.iter().filter(|(name, _)| is_users(name));
-    let services = runtime.services.iter().filter(|(name, _)| is_users(name));
-    let middlewares = runtime.middlewares.iter().filter(|(name, _)| is_users(name));
-    let statuses: Vec<ObjectStatus> = (routers.clone().map(|(_, info)| info.status))
-        .chain(services.clone().map(|(_, info)| info.status))
-        .chain(middlewares.clone().map(|(_, info)| info.status))
-        .collect();
-    let disabled = statuses.iter().filter(|status| **status == ObjectStatus::Disabled).count();
-    let mut text = format!(
-        "{}, {}, {}",
-        count(routers.count(), "router"),
-        count(services.count(), "service"),
-        count(middlewares.count(), "middleware"),
-    );
-    if disabled > 0 {
-        text.push_str(&format!(" ({disabled} of them disabled)"));
-    }
-    text
-}
-
 /// Longer than the control plane waits for providers and DNS.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-#[cfg(test)]
-mod tests {
-    use routing::compile::{RouterInfo, ServiceInfo};
-
-    use super::*;
-
-    fn check_facts(runtime: &RuntimeStatus, expected: &str) {
-        assert_eq!(facts(runtime), expected);
-    }
-
-    #[test]
-    fn the_users_objects_are_counted() {
-        check_facts(&RuntimeStatus::default(), "no routers, no services, no middlewares");
-        let bad = RouterInfo { status: ObjectStatus::Disabled, ..RouterInfo::default() };
-        let runtime = RuntimeStatus {
-            routers: [
-                ("a@file".to_owned(), RouterInfo::default()),
-                ("b@file".to_owned(), bad),
-                ("api@internal".to_owned(), RouterInfo::default()),
-            ]
-            .into(),
-            services: [("a@file".to_owned(), ServiceInfo::default())].into(),
-            ..RuntimeStatus::default()
-        };
-        check_facts(&runtime, "2 routers, 1 service, no middlewares (1 of them disabled)");
-    }
-}

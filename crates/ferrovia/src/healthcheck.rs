@@ -13,9 +13,10 @@ use std::time::Duration;
 use api::PingCondition;
 use clients::{HttpClientOptions, HttpRequestError, OutboundHttpClient, tls_config};
 use config::static_config::{ClientTls, StaticConfiguration};
+use config_check::load_config;
 use http::{Request, StatusCode};
 
-use crate::{cli_options, load_config};
+use crate::cli_options;
 
 /// Runs the command. The messages match Traefik's.
 pub(crate) fn run(args: &[String]) -> ExitCode {
@@ -28,7 +29,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     let container = args.is_empty().then(arguments_of_container).flatten();
     let needed = ["ping", "entryPoints"];
     let loaded = load_config::load_needed(container.as_ref().unwrap_or(&args), &needed);
-    let configuration = match load_config::or_explain(loaded) {
+    let configuration = match crate::or_explain(loaded) {
         Ok(configuration) => configuration,
         Err(code) => return code,
     };

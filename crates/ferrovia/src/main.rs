@@ -5,59 +5,43 @@
 //! both.
 
 mod admin_socket_commands;
-mod binary_upgrade;
 mod check;
 mod cli_options;
 mod command;
 mod command_line_provider;
 mod control_plane;
-mod diagnostic_output;
 mod diff;
-mod edit_validator;
 mod editor_nodes;
-mod entry_point_settings;
 mod explain_command;
 mod hash_password;
 mod healthcheck;
 mod help;
 mod import_command;
-mod lifecycle_hooks;
-mod load_config;
-mod logging;
 mod logs_command;
-mod metrics_collection;
-mod monitoring;
-mod offline_evaluation;
-mod pending_signals;
-mod permission_hint;
 mod proxy_command;
 mod quickstart;
-mod run_as_service;
 mod server;
-mod signals;
-mod socket_passing;
 mod startup;
 mod state_and_builtins;
-mod state_channel;
-mod supervisor;
-mod systemd;
-mod systemd_environment;
-mod timestamp;
-mod upgrade_features;
 mod version;
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
+use config::load_static::LoadedStaticConfig;
+use config::static_config::StaticConfiguration;
+use config_check::diagnostic_output;
+use lifecycle::{supervisor, upgrade_features};
+use monitoring::logging::journal;
+
 use crate::command::Subcommand;
-use crate::logging::journal;
 use crate::startup::StartupPlan;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(code) = supervisor::supervise().or_else(upgrade_features::print_if_asked) {
+    if let Some(code) = supervisor::supervise().or_else(|| upgrade_features::requested().map(say)) {
         return code;
     }
     let args: Vec<String> =
@@ -105,4 +89,10 @@ fn complain(text: &str) -> ExitCode {
         false => writeln!(std::io::stderr(), "{text}"),
     };
     ExitCode::FAILURE
+}
+
+/// Returns the loaded configuration, or prints the errors to standard error.
+fn or_explain(loaded: LoadedStaticConfig) -> Result<StaticConfiguration, ExitCode> {
+    let LoadedStaticConfig { configuration, diagnostics, .. } = loaded;
+    configuration.ok_or_else(|| complain(diagnostic_output::render(&diagnostics).trim_end()))
 }

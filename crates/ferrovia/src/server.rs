@@ -1,7 +1,6 @@
 //! The running server: the data plane, the control plane and their wiring.
 
 mod cluster_tasks;
-mod grace_period;
 mod reconcile_entry_points;
 
 use std::collections::BTreeMap;
@@ -16,26 +15,28 @@ use acme::{AcmeProvider, OcspProvider, TailscaleProvider};
 use anyhow::{Context, anyhow};
 use cluster::ReloadRequest;
 use config::static_config::StaticConfiguration;
+use config_check::object_counts::facts;
 use control::{ControlPlane, ControlPlaneState, with_entry_points};
+use lifecycle::binary_upgrade::{InheritedState, UpgradableServer};
+use lifecycle::grace_period::{GracePeriod, RetirementPhase};
+use lifecycle::lifecycle_hooks::HookState;
+use lifecycle::socket_passing::NamedSocket;
+use lifecycle::systemd::SystemdPort;
+use lifecycle::{lifecycle_hooks, socket_passing, systemd};
+use monitoring::observers::RequestObservers;
 use node::handover::{self, Handover};
 use provider_api::{EntryPointsByName, Provider};
 use providers::RestProvider;
 use proxy::{
     DataPlane, EntryPointSettings, Http3SocketHandover, ListenError, ListenerProtocol, OnDemandTls,
+    entry_point_config,
 };
 use rustix::net::getsockname;
 use tokio::sync::{mpsc, watch};
 
-use self::grace_period::GracePeriod;
-pub(crate) use self::grace_period::RetirementPhase;
-use crate::binary_upgrade::InheritedState;
-use crate::control_plane::{DataPlanePublisher, facts, is_applied};
-use crate::lifecycle_hooks::HookState;
-use crate::monitoring::RequestObservers;
-use crate::socket_passing::{self, NamedSocket};
+use crate::control_plane::{DataPlanePublisher, is_applied};
+use crate::state_and_builtins;
 use crate::state_and_builtins::ProcessState;
-use crate::systemd::SystemdPort;
-use crate::{entry_point_settings, lifecycle_hooks, state_and_builtins, systemd};
 
 /// All running components.
 pub(crate) struct ProxyServer {
@@ -85,7 +86,7 @@ impl ProxyServer {
         let workers = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         lasting.keep_records(&configuration);
         lasting.let_edit(&configuration).await;
-        let mut monitoring = RequestObservers::new(&configuration, &lasting);
+        let mut monitoring = RequestObservers::new(&configuration, &lasting.monitored());
         let data_plane = DataPlane::start_observed(workers, |_| monitoring.of_worker())
             .context("failed to start the data plane")?;
         let data_plane = Arc::new(data_plane);
@@ -105,7 +106,10 @@ impl ProxyServer {
             // The handover is newer than the disk, so it must be applied last.
             lasting.durable.flush().await;
             taken_over.check_last_good(&lasting.last_good)?;
-            taken_over.import_state(&lasting).await;
+            let state = Arc::clone(&lasting.state.borrow());
+            taken_over
+                .import_state(state, lasting.cluster.clone(), Arc::clone(&lasting.traffic))
+                .await;
         }
         if goes_on {
             lasting.cluster.follow_previous_process().await;
@@ -156,27 +160,6 @@ impl ProxyServer {
         addresses
     }
 
-    /// Returns the active configuration and provider status.
-    pub(crate) fn state(&self) -> Arc<ControlPlaneState> {
-        Arc::clone(&self.lasting.state.borrow())
-    }
-
-    pub(crate) fn last_good(&self) -> Arc<control::LastGoodStore> {
-        Arc::clone(&self.lasting.last_good)
-    }
-
-    /// Returns a blocking function that exports the runtime state as it is when called.
-    pub(crate) fn state_exporter(&self) -> impl FnOnce() -> Handover + Send + use<> {
-        let (state, cluster) = (self.lasting.state.subscribe(), self.lasting.cluster.clone());
-        let (traffic, data_plane) =
-            (self.lasting.traffic_store.clone(), Arc::clone(&self.data_plane));
-        move || {
-            let archive = tokio::runtime::Handle::current().block_on(traffic.collect(&data_plane));
-            let state = Arc::clone(&state.borrow());
-            handover::export(&state, &cluster, archive)
-        }
-    }
-
     /// Runs the `onReady` hook, unless the node is drained.
     pub(crate) async fn announce(&self) {
         if !self.lasting.terminating.drained().load(Ordering::Relaxed) {
@@ -206,7 +189,7 @@ impl ProxyServer {
         let refused =
             self.reload_entry_points(&with_entry_points(&configuration, &self.asked)).await;
         self.lasting.keep_records(&configuration);
-        self.monitoring.change(&configuration, &self.lasting, &self.data_plane).await;
+        self.monitoring.change(&configuration, &self.lasting.monitored(), &self.data_plane).await;
         self.lasting.let_edit(&configuration).await;
         self.control.apply(control_settings(
             &configuration,
@@ -277,11 +260,6 @@ impl ProxyServer {
         self.with_http3(self.data_plane.http3_sockets()?)
     }
 
-    /// Like [`Self::sockets`], for the new process of a binary upgrade.
-    pub(crate) fn sockets_for_next(&self) -> io::Result<Vec<NamedSocket>> {
-        self.with_http3(self.data_plane.http3_sockets_for_next()?)
-    }
-
     fn with_http3(
         &self,
         http3: Vec<(Arc<str>, Http3SocketHandover)>,
@@ -292,10 +270,33 @@ impl ProxyServer {
             http3.into_iter().flat_map(|(it, sockets)| socket_passing::name_http3(&it, sockets));
         Ok(sockets.chain(http3).collect())
     }
+}
 
-    /// Drains in-flight requests after another process has taken over. A shutdown limits that to
-    /// the grace period.
-    pub(crate) async fn retire(mut self, phase: watch::Receiver<RetirementPhase>) {
+impl UpgradableServer for ProxyServer {
+    fn state(&self) -> Arc<ControlPlaneState> {
+        Arc::clone(&self.lasting.state.borrow())
+    }
+
+    fn last_good(&self) -> Arc<control::LastGoodStore> {
+        Arc::clone(&self.lasting.last_good)
+    }
+
+    fn state_exporter(&self) -> Box<dyn FnOnce() -> Handover + Send> {
+        let (state, cluster) = (self.lasting.state.subscribe(), self.lasting.cluster.clone());
+        let (traffic, data_plane) =
+            (self.lasting.traffic_store.clone(), Arc::clone(&self.data_plane));
+        Box::new(move || {
+            let archive = tokio::runtime::Handle::current().block_on(traffic.collect(&data_plane));
+            let state = Arc::clone(&state.borrow());
+            handover::export(&state, &cluster, archive)
+        })
+    }
+
+    fn sockets_for_next(&self) -> io::Result<Vec<NamedSocket>> {
+        self.with_http3(self.data_plane.http3_sockets_for_next()?)
+    }
+
+    async fn retire(mut self, phase: watch::Receiver<RetirementPhase>) {
         self.lasting.cluster.leave();
         self.lasting.stop_editing();
         self.lasting.journal.close();
@@ -371,14 +372,14 @@ fn wanted(
     lasting: &ProcessState,
 ) -> impl Iterator<Item = (String, Result<EntryPointSettings, String>)> {
     configuration.entry_points.iter().map(|(name, entry_point)| {
-        let mut settings = entry_point_settings::settings(name, entry_point, &configuration.global);
+        let mut settings = entry_point_config::settings(name, entry_point, &configuration.global);
         if let Ok(settings) = &mut settings
-            && entry_point_settings::has_challenges(name, configuration)
+            && entry_point_config::has_challenges(name, configuration)
         {
             settings.http.challenges = Some(Arc::clone(&lasting.challenges));
         }
         if let Ok(settings) = &mut settings
-            && entry_point_settings::has_on_demand(configuration)
+            && entry_point_config::has_on_demand(configuration)
         {
             settings.on_demand = Some(OnDemandTls(lasting.on_demand.clone()));
         }

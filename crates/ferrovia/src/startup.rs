@@ -11,15 +11,17 @@ use std::time::Duration;
 use anyhow::Context;
 use config::load_static::{LoadedStaticConfig, StaticConfigSource};
 use config::static_config::StaticConfiguration;
+use config_check::{diagnostic_output, load_config};
 use exporters::ExporterTasks;
+use lifecycle::binary_upgrade::{Executable, InheritedState};
+use lifecycle::signals::{SignalEvent, SignalListener};
+use lifecycle::supervisor::SupervisorChannel;
+use lifecycle::{binary_upgrade, systemd};
+use monitoring::logging::LogHandle;
 use provider_api::Provider;
 
-use crate::binary_upgrade::{self, Executable, InheritedState};
-use crate::logging::LogHandle;
 use crate::server::ProxyServer;
-use crate::signals::{SignalEvent, SignalListener};
-use crate::supervisor::SupervisorChannel;
-use crate::{diagnostic_output, load_config, systemd};
+use crate::version::VERSION;
 
 /// A description of what to run.
 pub(crate) struct StartupPlan {
@@ -100,12 +102,12 @@ pub(crate) fn run(plan: StartupPlan) -> ExitCode {
             (diagnostic_output::render(&diagnostics), diagnostic_output::summary(&diagnostics));
         return crate::complain(&format!("{findings}ferrovia: failed to start: {summary}"));
     };
-    let (logging, collected) = match LogHandle::start(configuration.log.as_ref()) {
+    let (logging, collected) = match LogHandle::start(configuration.log.as_ref(), VERSION) {
         Ok(started) => started,
         Err(error) => return crate::complain(&format!("ferrovia: failed to start: {error}")),
     };
     if matches!(plan.origin, ConfigOrigin::Arguments(_)) {
-        tracing::info!("Ferrovia {}, configured by {source}", crate::version::VERSION);
+        tracing::info!("Ferrovia {VERSION}, configured by {source}");
     }
     for diagnostic in &diagnostics {
         diagnostic_output::log(diagnostic);
@@ -194,7 +196,7 @@ async fn serve(
         None => server.log_facts(),
     }
     if !is_first {
-        supervisor_channel.tell(&server);
+        supervisor_channel.tell(server.sockets());
         InheritedState::serves();
     }
     if is_new {
@@ -214,7 +216,7 @@ async fn serve(
             }
             () = server.others_asked() => {
                 server.open_asked().await;
-                supervisor_channel.tell(&server);
+                supervisor_channel.tell(server.sockets());
                 continue;
             }
         };
@@ -254,7 +256,7 @@ async fn serve(
                 systemd::reloading();
                 supervisor_channel.release();
                 let outcome = reload(&origin, &mut server, logging).await;
-                supervisor_channel.tell(&server);
+                supervisor_channel.tell(server.sockets());
                 systemd::ready();
                 if let Some(wish) = wish {
                     let _ = wish.send(outcome);

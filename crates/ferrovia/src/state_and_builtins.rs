@@ -13,14 +13,16 @@ use api::{
 use cluster::{Cluster, NodeStatus};
 use config::Diagnostic;
 use config::static_config::StaticConfiguration;
+use config_check::edit_validator::ActiveConfigValidator;
 use control::{
     BuiltInServices, ControlPlaneState, ExportedProviderConfig, LastGoodStore,
     ManagedCertificateStatus,
 };
-use editor::Editor;
-use exchange::{AcmeHttpChallenges, Exchange, InternalService, LocalFuture, Response, ready};
+use editor::{ControlNodes, Editor};
+use exchange::{AcmeHttpChallenges, InternalService};
 use explain::{ExplainableConfig, RecentlyRemovedRouter};
-use http::StatusCode;
+use monitoring::MonitoredProcess;
+use monitoring::metrics_collection::MetricsHub;
 use node::{DurableState, ServerOverrides, TrafficStore};
 use proxy::DataPlane;
 use registry::MiddlewareAndServiceFactory;
@@ -31,8 +33,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::editor_nodes::EditorNodes;
-use crate::metrics_collection::MetricsHub;
-use crate::{edit_validator, version};
+use crate::version;
 
 /// State that lives as long as the process and survives reloads.
 pub(crate) struct ProcessState {
@@ -123,8 +124,7 @@ impl ProcessState {
         let Some(settings) = configuration.api.as_ref().and_then(|api| api.editor.as_ref()) else {
             return self.stop_editing();
         };
-        let create =
-            || edit_validator::editor(configuration, &self.state, self.editor_nodes.clone());
+        let create = || create_editor(configuration, &self.state, self.editor_nodes.clone());
         let editor = self.editor.get_or_init(create);
         editor.configure(Some(settings));
         if self.outside_changes.is_empty() {
@@ -139,6 +139,20 @@ impl ProcessState {
     pub(crate) fn stop_editing(&mut self) {
         self.outside_changes = JoinSet::new();
         self.editor.get().inspect(|editor| editor.configure(None));
+    }
+
+    /// Returns the dependencies of request observers and metrics.
+    pub(crate) fn monitored(&self) -> MonitoredProcess {
+        MonitoredProcess {
+            version: version::VERSION,
+            started: self.started,
+            state: self.state.subscribe(),
+            cluster: self.cluster.clone(),
+            on_demand: Arc::clone(&self.on_demand),
+            certificates: self.certificates.subscribe(),
+            traffic: Arc::clone(&self.traffic),
+            request_log: self.request_log.clone(),
+        }
     }
 
     /// Returns the dependencies of the ACME provider.
@@ -275,32 +289,6 @@ fn explainer(data_plane: &Arc<DataPlane>, lasting: &ProcessState) -> ExplainHand
     })
 }
 
-/// Returns stubs of the enabled internal services, for offline evaluation.
-pub(crate) fn stand_ins(configuration: &StaticConfiguration) -> BuiltInServices {
-    let api = configuration.api.as_ref();
-    let metrics = configuration.metrics.as_ref();
-    let has_page = metrics.is_some_and(|metrics| metrics.prometheus.is_some());
-    let names = [
-        (api.is_some(), "api@internal"),
-        (api.is_some_and(|api| api.dashboard), "dashboard@internal"),
-        (configuration.ping.is_some(), "ping@internal"),
-        (has_page, "prometheus@internal"),
-        (configuration.providers.rest.is_some(), "rest@internal"),
-    ];
-    let stand_in: Arc<dyn InternalService> = Arc::new(StubService);
-    let wanted = names.into_iter().filter(|(is_on, _)| *is_on);
-    let services = wanted.map(|(_, name)| (name.to_owned(), Arc::clone(&stand_in)));
-    BuiltInServices::new(services.collect(), Arc::new(MiddlewareAndServiceFactory))
-}
-
-struct StubService;
-
-impl InternalService for StubService {
-    fn respond<'a>(&'a self, _: &'a mut Exchange) -> LocalFuture<'a, Response> {
-        ready(Response::new(StatusCode::NOT_FOUND))
-    }
-}
-
 fn cluster_links(cluster: Cluster) -> CertReplicationHandles {
     let [nodes, among_alive, asking, answering] = [(); 4].map(|()| cluster.clone());
     let alive = move || {
@@ -319,4 +307,20 @@ fn cluster_links(cluster: Cluster) -> CertReplicationHandles {
         answer: Arc::new(move |answers| answering.answer(answers)),
         alive: Arc::new(alive),
     }
+}
+
+/// Creates the configuration editor of this process.
+fn create_editor(
+    configuration: &StaticConfiguration,
+    state: &watch::Sender<Arc<ControlPlaneState>>,
+    nodes: Option<Arc<EditorNodes>>,
+) -> Arc<Editor> {
+    let state_directory = std::env::var("STATE_DIRECTORY").ok();
+    let data_dir = configuration.effective_data_dir(state_directory.as_deref());
+    let judge = Arc::new(ActiveConfigValidator { state: state.subscribe() });
+    let shared = nodes.clone().map(|nodes| nodes as Arc<dyn ControlNodes>);
+    let editor =
+        Arc::new(Editor::new(state.subscribe(), judge, data_dir, shared, Handle::current()));
+    nodes.inspect(|nodes| nodes.serve(&editor));
+    editor
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::timestamp;
+use monitoring::timestamp;
 
 /// The release, plus the commit for a non-release build; see `scripts/version`.
 pub(crate) const VERSION: &str = env!("FERROVIA_BUILD_VERSION");

@@ -11,6 +11,7 @@ mod data_plane;
 mod deadline;
 mod descriptor_shortage;
 pub mod dry_run;
+pub mod entry_point_config;
 mod entry_point_settings;
 mod future_pool;
 mod header_pool;

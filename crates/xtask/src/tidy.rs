@@ -72,7 +72,7 @@ fn layer(name: &str) -> Option<usize> {
     LAYERS.iter().position(|crates| crates.contains(&name))
 }
 
-const LAYERS: [&[&str]; 9] = [
+const LAYERS: [&[&str]; 12] = [
     &["go_compat", "header_list", "replication", "system", "waf"],
     &["codec", "config", "telemetry", "testkit"],
     &["balance", "cache", "config_edit", "exchange", "provider_api", "storage", "template", "tls"],
@@ -81,18 +81,21 @@ const LAYERS: [&[&str]; 9] = [
     &["control", "middleware", "providers", "proxy"],
     &["acme", "editor", "explain", "registry"],
     &["api", "import_verify", "node"],
+    &["lifecycle"],
+    &["monitoring"],
+    &["config_check"],
     &["ferrovia", "xtask"],
 ];
 
 /// Leaf crates and their only allowed dependents, which limits what a change recompiles.
 const LEAVES: [(&str, &[&str]); 7] = [
-    ("cluster", &["node", "ferrovia"]),
-    ("registry", &["ferrovia"]),
-    ("kubernetes", &["providers", "ferrovia"]),
+    ("cluster", &["node", "lifecycle", "monitoring", "ferrovia"]),
+    ("registry", &["config_check", "ferrovia"]),
+    ("kubernetes", &["providers", "config_check"]),
     ("auth", &["editor", "middleware", "node", "ferrovia"]),
     ("middleware", &["registry"]),
     ("plugins", &["registry"]),
-    ("providers", &["ferrovia"]),
+    ("providers", &["config_check", "ferrovia"]),
 ];
 
 /// Checks how many lines a change to a middleware or plugin recompiles.
@@ -346,8 +349,18 @@ mod tests {
 
     #[test]
     fn middlewares_and_plug_ins_do_not_compile_each_other() {
-        assert!(reached_from("middleware").into_iter().eq(["ferrovia", "middleware", "registry"]));
-        assert!(reached_from("plugins").into_iter().eq(["ferrovia", "plugins", "registry"]));
+        assert!(reached_from("middleware").into_iter().eq([
+            "config_check",
+            "ferrovia",
+            "middleware",
+            "registry"
+        ]));
+        assert!(reached_from("plugins").into_iter().eq([
+            "config_check",
+            "ferrovia",
+            "plugins",
+            "registry"
+        ]));
     }
 
     #[test]

@@ -51,6 +51,13 @@ pub struct ConfigDiff {
     pub is_partial: bool,
 }
 
+impl ConfigDiff {
+    /// Returns the JSON form that `ferrovia diff` and the editor report.
+    pub fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({"changes": self.changes, "withoutEffect": self.without_effect})
+    }
+}
+
 /// Compares two configurations.
 pub fn compare(old: &DiffInput<'_>, new: &DiffInput<'_>) -> ConfigDiff {
     compare_until(old, new, None)

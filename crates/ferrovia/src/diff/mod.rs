@@ -9,12 +9,10 @@ use std::process::ExitCode;
 use config::Diagnostic;
 use config::load_static::LoadedStaticConfig;
 use config::static_config::{FileProvider, StaticConfiguration};
+use config_check::{diagnostic_output, load_config, offline_evaluation};
 use control::EvaluatedConfig;
 use explain::ExplainableConfig;
 use explain::diff::{ConfigDiff, DiffInput, compare};
-use serde_json::json;
-
-use crate::{diagnostic_output, load_config, offline_evaluation};
 
 /// Runs the command. Exits with 0 if nothing differs, 1 if something does or may, and 2 if a
 /// configuration fails to load.
@@ -161,13 +159,7 @@ fn load(flags: &[String]) -> Result<StaticConfiguration, String> {
 }
 
 fn as_json(comparison: &ConfigDiff) -> String {
-    serde_json::to_string_pretty(&as_value(comparison)).expect("the comparison should serialize")
-}
-
-/// Returns the JSON form of a comparison.
-pub(crate) fn as_value(comparison: &ConfigDiff) -> serde_json::Value {
-    let ConfigDiff { changes, without_effect, .. } = comparison;
-    json!({"changes": changes, "withoutEffect": without_effect})
+    serde_json::to_string_pretty(&comparison.to_json()).expect("the comparison should serialize")
 }
 
 fn refuse(problem: &str) -> ExitCode {

@@ -2,9 +2,8 @@
 
 use std::fmt::Write;
 
+use config_check::diagnostic_output::count;
 use explain::diff::{ChangeKind, ConfigDiff, RoutingChange};
-
-use crate::diagnostic_output::count;
 
 /// Renders the comparison, without a trailing newline.
 pub(super) fn text(comparison: &ConfigDiff) -> String {

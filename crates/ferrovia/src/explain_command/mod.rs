@@ -6,10 +6,11 @@ use std::process::ExitCode;
 
 use config::static_config::StaticConfiguration;
 use config::static_config::effective::INTERNAL_ENTRY_POINT;
+use config_check::{load_config, offline_evaluation, run_as_service};
 use explain::{ExplainRequest, Explanation, OutputStyle};
 
 use self::api_client::{ApiClientCredentials, ApiClientOptions};
-use crate::{cli_options, load_config, offline_evaluation, run_as_service};
+use crate::cli_options;
 
 /// The parsed arguments.
 #[derive(Debug, Default, PartialEq)]
@@ -43,7 +44,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         ExplainSource::Url(url) => api_client::ask(url, &wish.access, &wish.question),
         of => {
             run_as_service::stand_in(&wish.own(args), &wish.others);
-            let configuration = match load_config::load_or_explain(&wish.others) {
+            let configuration = match crate::or_explain(load_config::load(&wish.others)) {
                 Ok(configuration) => configuration,
                 Err(code) => return code,
             };

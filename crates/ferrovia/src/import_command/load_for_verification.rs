@@ -3,10 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use config_check::{load_config, offline_evaluation};
 use explain::diff::{DiffInput, compare_until};
 use import_verify::LoadedImportedConfig;
-
-use crate::{load_config, offline_evaluation};
 
 /// Evaluates the static configuration in `file`, whose paths are relative to `root`.
 pub(super) fn site(file: &Path, root: &Path) -> Result<LoadedImportedConfig, String> {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use config_check::diagnostic_output::count;
 use import::{LineOutcome, ReportLine, Verdict};
 use import_verify::VerificationReport;
 
 use super::{ImportOutput, validate};
-use crate::diagnostic_output::count;
 
 /// Renders the outcome for each source line, most severe first.
 pub(super) fn text(
@@ -54,7 +54,7 @@ pub(super) fn text(
         let _ = writeln!(text, "Review {hint}");
     }
     if let Some(proof) = proof {
-        let requests = crate::diagnostic_output::count(proof.asked, "request");
+        let requests = config_check::diagnostic_output::count(proof.asked, "request");
         text.push_str(&format!("Compared: {requests}\n{}", proof.table()));
     }
     if written.is_empty() {

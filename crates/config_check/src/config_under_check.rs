@@ -1,0 +1,265 @@
+//! The check target: the proxy's configuration, and input files that replace its provider sources.
+
+use std::fs;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use config::Diagnostic;
+use config::load_static::{self, LoadedStaticConfig, StaticConfigSource};
+use config::parse::text_of;
+use config::static_config::{StaticConfiguration, Swarm};
+use kubernetes::Manifests;
+use provider_api::Provider;
+use providers::{
+    ComposeProject, ComposeProvider, ConsulDefinitionsProvider, FileProvider, ProxyInvocation,
+};
+use proxy::entry_point_config;
+
+use crate::external_ref_placeholders::UnavailableSources;
+use crate::input_files::{self, InputFiles};
+use crate::load_config;
+
+/// The configuration and files to check.
+pub(crate) struct CheckTarget {
+    named: InputFiles,
+    compose: Option<ComposeProject>,
+    manifests: Option<Manifests>,
+    /// The parts of the deployment that the check cannot see.
+    pub(crate) elsewhere: UnavailableSources,
+    /// The display name of the configuration's source.
+    pub(crate) source: String,
+    /// A hint in case this is not the intended configuration.
+    pub(crate) advice: Option<&'static str>,
+}
+
+impl CheckTarget {
+    /// Loads the input files and the static configuration. That comes from `args`, else from the
+    /// proxy service in the Compose files, else from the usual startup locations.
+    pub(crate) fn load(named: InputFiles, mut args: Vec<String>) -> (Self, LoadedStaticConfig) {
+        let file = named.configurations.last();
+        args.extend(file.map(|file| format!("--configFile={}", file.display())));
+        let mut compose = (!named.compose.is_empty())
+            .then(|| ComposeProject::read(&named.compose, &load_config::environment()));
+        let proxy = compose.as_ref().and_then(ComposeProject::proxy).filter(|_| args.is_empty());
+        let mut loaded = match &proxy {
+            Some(proxy) => load_static::load_of_another(&proxy.arguments, &proxy.environment),
+            None => load_config::load(&args),
+        };
+        let has_errors = loaded.diagnostics.iter().any(Diagnostic::is_error);
+        let is_guess = has_errors && proxy.as_ref().is_some_and(|proxy| proxy.has_gaps);
+        // A Compose file may be named after its service, such as traefik.yml.
+        let is_other = |source: &StaticConfigSource| matches!(source, StaticConfigSource::File(path) if input_files::is_compose(path));
+        if is_guess || !named.compose.is_empty() && args.is_empty() && is_other(&loaded.source) {
+            loaded = load_static::load_of_another(&[], &[]);
+        }
+        let is_default = loaded.source == StaticConfigSource::Defaults;
+        let mut source = loaded.source.to_string();
+        let mut elsewhere = UnavailableSources::default();
+        let mut advice = None;
+        if let Some(proxy) = &proxy {
+            let configuration = loaded.configuration.as_ref().filter(|_| !proxy.is_elsewhere);
+            let found = compose.as_ref().zip(configuration);
+            let found =
+                found.map(|(compose, configuration)| compose.check_container(configuration));
+            loaded.diagnostics.extend(found.unwrap_or_default());
+            source = "the proxy in the Compose file".to_owned();
+            elsewhere = lead_here(&mut loaded, proxy);
+            loaded.detect_combined_file();
+            elsewhere.proxy |= is_guess;
+            let providers = loaded.configuration.as_ref().map(|it| &it.providers);
+            elsewhere.other_projects = compose.as_ref().is_some_and(ComposeProject::shares_proxy)
+                && providers.is_some_and(|it| it.docker.is_some() || it.swarm.is_some());
+        } else if is_default && named.is_any() {
+            elsewhere.proxy = true;
+        } else if is_default && let Some(arguments) = of_the_container() {
+            loaded = load_config::load(&arguments);
+            source = format!("the running Ferrovia, configured by {}", loaded.source);
+        } else if is_default {
+            advice = Some(NOTHING_HERE);
+        }
+        if let Some(compose) = &compose {
+            loaded.diagnostics.extend(compose.diagnostics.iter().cloned());
+        }
+        let manifests = (!named.manifests.is_empty()).then(|| read_manifests(&named.manifests));
+        if let Some(manifests) = &manifests {
+            loaded.diagnostics.extend(manifests.diagnostics.iter().cloned());
+        }
+        // Other containers, files and services are not inspected.
+        if named.is_any() && proxy.is_none() {
+            let others =
+                ["docker", "swarm", "rancher", "consulcatalog", "kubernetes", "kubernetescrd"];
+            elsewhere.sources.extend(others.map(Arc::from));
+        }
+        if elsewhere.proxy {
+            source = format!("{}, without the proxy's static configuration", named.listed());
+            // Labels name files of the proxy's container.
+            elsewhere.machine |= compose.is_some();
+            compose.iter_mut().for_each(|compose| compose.takes_labelled_only = true);
+        }
+        (Self { named, compose, manifests, elsewhere, source, advice }, loaded)
+    }
+
+    /// Returns the configured providers, with the input files replacing their sources.
+    pub(crate) fn providers(
+        &mut self,
+        configuration: &StaticConfiguration,
+    ) -> Vec<Arc<dyn Provider>> {
+        let mut providers = providers::from_static(configuration);
+        if !self.named.definitions.is_empty() {
+            providers.retain(|provider| !provider.name().starts_with("consulcatalog"));
+            let settings = configuration.providers.consul_catalog.clone().unwrap_or_default();
+            providers
+                .push(Arc::new(ConsulDefinitionsProvider::new(&self.named.definitions, &settings)));
+        }
+        let settings = configuration.providers.file.as_ref();
+        let known = settings.and_then(FileProvider::new);
+        let is_known = |file: &PathBuf| known.as_ref().is_some_and(|it| it.reads(file));
+        if !self.named.dynamic.iter().all(is_known) {
+            providers.retain(|provider| &*provider.name() != "file");
+            providers.push(Arc::new(FileProvider::of_files(self.named.dynamic.clone())));
+            self.elsewhere.sources.insert("file".into());
+        }
+        if let Some(manifests) = &self.manifests {
+            providers.retain(|provider| !provider.name().starts_with("kubernetes"));
+            providers.extend(manifests.providers(configuration));
+        }
+        if let Some(compose) = &self.compose {
+            let of_containers = ["docker", "swarm", "rancher"];
+            providers.retain(|provider| !of_containers.contains(&&*provider.name()));
+            providers.push(Arc::new(in_place_of_docker(compose.clone(), configuration)));
+        }
+        providers
+    }
+
+    /// Reports entry points whose HTTP/3 port the proxy's container does not publish.
+    pub(crate) fn check_http3(&self, configuration: &StaticConfiguration) -> Vec<Diagnostic> {
+        let Some(compose) = &self.compose else { return Vec::new() };
+        let entry_points = configuration.entry_points.iter();
+        let found = entry_points.filter_map(|(name, entry_point)| {
+            let settings =
+                entry_point_config::settings(name, entry_point, &configuration.global).ok()?;
+            settings.http3?;
+            compose.check_http3(name, settings.address.port())
+        });
+        found.collect()
+    }
+
+    /// Maps findings to lines in the input files, and drops those that depend on unavailable parts.
+    pub(crate) fn settle(&self, diagnostics: &mut Vec<Diagnostic>) {
+        diagnostics.retain(|finding| self.elsewhere.is_certain(finding));
+        if let Some(compose) = &self.compose {
+            compose.settle(diagnostics);
+        }
+    }
+}
+
+fn read_manifests(files: &[PathBuf]) -> Manifests {
+    let mut manifests = Manifests::default();
+    for path in files {
+        let read = match path.to_str() {
+            Some("-") => {
+                let mut bytes = Vec::new();
+                std::io::stdin().lock().read_to_end(&mut bytes).map(|_| bytes)
+            }
+            _ => fs::read(path),
+        };
+        let name = path.display().to_string();
+        match read.map(text_of) {
+            Ok(Ok(text)) => manifests.add(&text, &name),
+            Ok(Err(_)) => {
+                let found = Diagnostic::error("syntax", format!("{name}: not a text file"));
+                manifests.diagnostics.push(found);
+            }
+            Err(error) => {
+                let found = Diagnostic::error("unreadable-file", format!("{name}: {error}"));
+                manifests.diagnostics.push(found);
+            }
+        }
+    }
+    manifests
+}
+
+fn in_place_of_docker(
+    compose: ComposeProject,
+    configuration: &StaticConfiguration,
+) -> ComposeProvider {
+    let docker = configuration.providers.docker.clone();
+    let rancher = configuration.providers.rancher.clone();
+    match &configuration.providers.swarm {
+        _ if rancher.is_some() || compose.is_for_rancher() => {
+            ComposeProvider::rancher(compose, rancher.unwrap_or_default())
+        }
+        Some(swarm) if docker.is_none() => ComposeProvider::swarm(compose, swarm.clone()),
+        None if docker.is_none() && compose.is_stack() => {
+            ComposeProvider::swarm(compose, Swarm::default())
+        }
+        _ => ComposeProvider::docker(compose, docker.unwrap_or_default()),
+    }
+}
+
+/// Maps container paths in the proxy's settings to host paths. Returns what is unavailable on this
+/// machine.
+fn lead_here(loaded: &mut LoadedStaticConfig, proxy: &ProxyInvocation) -> UnavailableSources {
+    let mut elsewhere = UnavailableSources {
+        proxy: proxy.is_elsewhere,
+        machine: true,
+        ..UnavailableSources::default()
+    };
+    let Some(configuration) = &mut loaded.configuration else { return elsewhere };
+    let here = |inside: &str| {
+        let here = proxy.here(Path::new(inside)).filter(|here| !inside.is_empty() && here.exists());
+        here.map(|path| path.display().to_string()).unwrap_or_default()
+    };
+    if let Some(files) = &mut configuration.providers.file {
+        files.directory = here(&files.directory);
+        files.filename = here(&files.filename);
+        if files.directory.is_empty() && files.filename.is_empty() {
+            configuration.providers.file = None;
+            elsewhere.sources.insert("file".into());
+        }
+    }
+    let resolvers = configuration.certificates_resolvers.values_mut();
+    for acme in resolvers.filter_map(|resolver| resolver.acme.as_mut()) {
+        acme.storage = here(&acme.storage);
+    }
+    elsewhere
+}
+
+/// Returns the arguments of the Ferrovia that runs as PID 1 of this container, if any.
+pub fn of_the_container() -> Option<Vec<String>> {
+    if std::process::id() == 1 {
+        return None;
+    }
+    arguments_of(&system::arguments_of_first_process()?).map(crate::load_config::or_image_defaults)
+}
+
+/// Returns the arguments if the command line starts the proxy.
+fn arguments_of(line: &[String]) -> Option<Vec<String>> {
+    let (program, arguments) = line.split_first()?;
+    let (name, arguments) = (Path::new(program).file_name()?, arguments.to_vec());
+    (name == "ferrovia" && arguments.iter().all(|it| it.starts_with('-'))).then_some(arguments)
+}
+
+const NOTHING_HERE: &str = "\
+no configuration file, flags or environment variables found; pass --configFile=<path>, the flags that the proxy is
+started with, or a Compose file";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_says_how_its_ferrovia_was_started() {
+        let check = |line: &str, expected: Option<&[&str]>| {
+            let expected = expected.map(|words| words.iter().map(ToString::to_string).collect());
+            let line: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+            assert_eq!(arguments_of(&line), expected, "{line:?}");
+        };
+        check("/usr/bin/ferrovia --api --ping", Some(&["--api", "--ping"]));
+        check("ferrovia", Some(&[]));
+        check("ferrovia check", None);
+        check("/sbin/init", None);
+        check("", None);
+    }
+}

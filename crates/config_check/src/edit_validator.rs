@@ -1,0 +1,239 @@
+//! Validates changes made through the editor API, with the logic of `ferrovia check` and
+//! `ferrovia diff`.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant, SystemTime};
+
+use config::Diagnostic;
+use config::dynamic::{AccessRestriction, Middleware};
+use config::secret_resource_refs::StringOptionKind;
+use config::static_config::StaticConfiguration;
+use control::{ApiRoute, ControlPlaneState, EvaluatedConfig};
+use editor::{CallerRoute, ConfigValidator, ValidationReport};
+use exchange::MiddlewareFactory;
+use explain::diff::{ChangeKind, ConfigDiff, DiffInput, RoutingChange, compare_until};
+use explain::{ExplainRequest, ExplainableConfig};
+use provider_api::MergedProviderConfig;
+use providers::FileProvider;
+use registry::MiddlewareAndServiceFactory;
+use tokio::sync::watch;
+
+use crate::offline_evaluation;
+
+/// Validates changes against the active configuration.
+pub struct ActiveConfigValidator {
+    pub state: watch::Receiver<Arc<ControlPlaneState>>,
+}
+
+impl ActiveConfigValidator {
+    fn provider(&self) -> Option<FileProvider> {
+        let state = self.state.borrow();
+        FileProvider::new(state.static_configuration.providers.file.as_ref()?)
+    }
+}
+
+impl ConfigValidator for ActiveConfigValidator {
+    fn decode(&self, texts: &BTreeMap<PathBuf, Arc<str>>) -> Vec<MergedProviderConfig> {
+        let state = Arc::clone(&self.state.borrow());
+        let others = state.updates.iter().filter(|update| *update.provider != *"file");
+        let files = self.provider().map(|provider| provider.with_texts(texts));
+        others.map(|update| MergedProviderConfig::clone(update)).chain(files).collect()
+    }
+
+    fn built_in(&self, middleware: &Middleware) -> Option<Arc<Middleware>> {
+        let configuration = Arc::clone(&self.state.borrow().static_configuration);
+        let plugin =
+            MiddlewareAndServiceFactory.plugin(middleware, configuration.experimental.as_ref());
+        Some(plugin.ok()??.settings)
+    }
+
+    fn judge(
+        &self,
+        old: &[MergedProviderConfig],
+        new: &[MergedProviderConfig],
+        way: &CallerRoute,
+    ) -> ValidationReport {
+        let configuration = Arc::clone(&self.state.borrow().static_configuration);
+        let configuration = &*configuration;
+        let [(old, was), (new, is)] = [old, new].map(|updates| evaluate(configuration, updates));
+        let [before, now] =
+            [&old, &new].map(|evaluated| offline_evaluation::site(configuration, evaluated));
+        let sides = (side(configuration, &before, &old), side(configuration, &now, &new));
+        let comparison = compare_until(&sides.0, &sides.1, Some(Instant::now() + COMPARISON_TIME));
+        let logins = middlewares_to_api(&before, way);
+        let closes_way = logins.is_some_and(|logins| {
+            let is_lost = |name: &String| loses_user(name, &old, &new, &way.names);
+            middlewares_to_api(&now, way).is_none() || logins.iter().any(is_lost)
+        });
+        ValidationReport {
+            findings: added(&was, is),
+            routes: comparison.to_json(),
+            summary: summary(&comparison),
+            closes_way,
+            opens_api: routers_to_api(
+                &new.api_routes(configuration) - &old.api_routes(configuration),
+            ),
+        }
+    }
+
+    fn reads(&self, file: &Path) -> bool {
+        let folder = file.ancestors().skip(1).find(|folder| folder.exists());
+        let Some(provider) = self.provider() else { return false };
+        provider.reads(file)
+            || !file.exists() && folder.is_some_and(|folder| provider.reads(folder))
+    }
+}
+
+fn side<'a>(
+    configuration: &'a StaticConfiguration,
+    site: &'a ExplainableConfig,
+    evaluated: &'a EvaluatedConfig,
+) -> DiffInput<'a> {
+    DiffInput {
+        site,
+        configuration: evaluated.configuration(),
+        default_transport: &configuration.servers_transport,
+    }
+}
+
+/// Evaluates updates as `ferrovia check` does. Also returns all findings.
+fn evaluate(
+    configuration: &StaticConfiguration,
+    updates: &[MergedProviderConfig],
+) -> (EvaluatedConfig, Vec<Diagnostic>) {
+    let evaluated = offline_evaluation::evaluate_updates(configuration, updates);
+    let given: Vec<&MergedProviderConfig> = updates.iter().collect();
+    let advice = evaluated.advise(configuration, &given, SystemTime::now());
+    let findings = evaluated.diagnostics.iter().cloned().chain(advice).collect();
+    (evaluated, findings)
+}
+
+/// Returns the new findings, ignoring changes of location.
+fn added(before: &[Diagnostic], now: Vec<Diagnostic>) -> Vec<Diagnostic> {
+    let key = |found: &Diagnostic| {
+        (found.code, found.severity, found.object.clone(), found.message.clone())
+    };
+    let mut known: HashMap<_, usize> = HashMap::new();
+    before.iter().for_each(|found| *known.entry(key(found)).or_default() += 1);
+    let is_new = |found: &Diagnostic| match known.get_mut(&key(found)).filter(|count| **count > 0) {
+        Some(count) => {
+            *count -= 1;
+            false
+        }
+        None => true,
+    };
+    let mut is_new = is_new;
+    now.into_iter().filter(|found| is_new(found)).collect()
+}
+
+/// Returns the routers of the routes that reach the API. A route whose upstream is not resolved in
+/// time counts as one.
+fn routers_to_api(mut routes: BTreeSet<ApiRoute>) -> BTreeSet<String> {
+    routes.retain(|route| route.needs_dns() || route.reaches_api());
+    let unresolved: Vec<_> = routes.iter().filter(|route| route.needs_dns()).cloned().collect();
+    if !unresolved.is_empty() {
+        let deadline = Instant::now() + DNS_TIMEOUT;
+        let (sender, harmless) = mpsc::channel();
+        // The system's resolver cannot be canceled.
+        let _ = std::thread::Builder::new().spawn(move || {
+            let in_time = unresolved.into_iter().take_while(|_| Instant::now() < deadline);
+            in_time.filter(|route| !route.reaches_api()).all(|route| sender.send(route).is_ok())
+        });
+        while let Ok(route) = harmless.recv_timeout(deadline.duration_since(Instant::now())) {
+            routes.remove(&route);
+        }
+    }
+    routes.into_iter().map(|route| route.router).collect()
+}
+
+/// Returns the middlewares that a request on this access path passes before the API, or `None` if
+/// it does not reach the API.
+fn middlewares_to_api(site: &ExplainableConfig, way: &CallerRoute) -> Option<Vec<String>> {
+    let question = ExplainRequest {
+        method: None,
+        url: way.url.clone(),
+        headers: way.headers.clone(),
+        from: Some(way.from.clone()),
+        entry_point: Some(way.entry_point.clone()),
+    };
+    let explanation = explain::explain(site, &question).ok().filter(|_| !way.url.is_empty())?;
+    let service = explanation.services.last()?;
+    let is_there = explanation.answer.is_none() && service.name == "api@internal";
+    is_there.then(|| explanation.middlewares.into_iter().map(|it| it.name).collect())
+}
+
+/// Returns `true` if an authentication middleware may no longer accept the user. `explain` does not
+/// check passwords.
+fn loses_user(login: &str, old: &EvaluatedConfig, new: &EvaluatedConfig, names: &[String]) -> bool {
+    let settings =
+        |side: &EvaluatedConfig| side.configuration().http.middlewares.get(login).cloned();
+    let (Some(was), is) = (settings(old), settings(new)) else { return false };
+    if is.as_ref() == Some(&was)
+        || was.admits() != AccessRestriction::Known
+        || was.kind() == "ipAllowList"
+    {
+        return false;
+    }
+    let (Some(is), "basicAuth" | "digestAuth") = (is, was.kind()) else { return true };
+    let users = |middleware: &Middleware| -> Vec<String> {
+        let mut users = Vec::new();
+        middleware.references(&mut |reference| {
+            let name = reference.text.split(':').next().unwrap_or_default();
+            if reference.role == StringOptionKind::Account
+                && names.iter().any(|known| known == name)
+            {
+                users.push(reference.text.clone());
+            }
+        });
+        users
+    };
+    let now = users(&is);
+    was.kind() != is.kind() || users(&was).iter().any(|user| !now.contains(user))
+}
+
+/// Summarizes the affected routes in one sentence.
+fn summary(comparison: &ConfigDiff) -> String {
+    let subject = |change: &RoutingChange| {
+        let (scheme, url) = change.request.url.split_once("://").unwrap_or_default();
+        let (host, path) = url.split_at(url.find('/').unwrap_or(url.len()));
+        // HTTP requests are identified by hostname, other connections also by port.
+        let host = match scheme {
+            "http" | "https" => host.rsplit_once(':').map_or(host, |(name, _)| name),
+            _ => host,
+        };
+        format!("`{host}{}`", path.strip_suffix('/').unwrap_or(path))
+    };
+    let sentence = |change: &RoutingChange| {
+        let what = match change.kind {
+            ChangeKind::NowServed => "new",
+            ChangeKind::NoLongerServed => "no longer served",
+            ChangeKind::OtherService => "service changed",
+            ChangeKind::OtherMiddlewares => "middlewares changed",
+            ChangeKind::OtherAnswer => "response changed",
+            ChangeKind::OtherTls => "certificate or TLS options changed",
+            ChangeKind::EntryPoint | ChangeKind::OtherSettings => "settings changed",
+        };
+        format!("{} → {what}", subject(change))
+    };
+    let told: BTreeSet<String> = comparison.changes.iter().map(sentence).collect();
+    let mut text = told.iter().take(TOLD_MAX).cloned().collect::<Vec<_>>().join(", ");
+    match told.len().saturating_sub(TOLD_MAX) {
+        _ if comparison.is_partial => {
+            let separator = if text.is_empty() { "" } else { "; " };
+            format!("{text}{separator}the comparison timed out, so more routes may be affected")
+        }
+        0 if told.is_empty() => "no routes are affected".to_owned(),
+        0 => text + "; no other routes are affected",
+        more => {
+            text.push_str(&format!(", and {more} more"));
+            text
+        }
+    }
+}
+
+const DNS_TIMEOUT: Duration = Duration::from_secs(3);
+const TOLD_MAX: usize = 4;
+/// The search for affected requests grows with the product of all rules.
+const COMPARISON_TIME: Duration = Duration::from_secs(5);

@@ -1,0 +1,284 @@
+//! Classifies the files given on the command line.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use config::located_tree::ConfigTreeNode;
+use config::parse::{self, FileFormat};
+use kubernetes::Manifests;
+
+/// Input files, grouped by kind.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct InputFiles {
+    /// Compose and stack files.
+    pub(crate) compose: Vec<PathBuf>,
+    /// Dynamic configuration for the `file` provider.
+    pub(crate) dynamic: Vec<PathBuf>,
+    /// Consul service definitions.
+    pub(crate) definitions: Vec<PathBuf>,
+    /// Kubernetes manifests; `-` is standard input.
+    pub(crate) manifests: Vec<PathBuf>,
+    /// Static configurations.
+    pub configurations: Vec<PathBuf>,
+}
+
+impl InputFiles {
+    /// Separates file arguments from the other arguments.
+    pub fn taken_out(args: &[String]) -> (Self, Vec<String>) {
+        let (mut named, mut others) = (Self::default(), Vec::new());
+        for argument in args {
+            let is_flag = |names: &[&str]| {
+                others.last().is_some_and(|flag: &String| {
+                    let flag = flag.trim_start_matches('-');
+                    names.iter().any(|name| flag.eq_ignore_ascii_case(name))
+                })
+            };
+            if argument == "-" {
+                named.manifests.push(PathBuf::from(argument));
+                continue;
+            }
+            let folder = Path::new(argument);
+            let inside = if folder.is_dir() { manifests_in(folder) } else { Vec::new() };
+            if !inside.is_empty() && !is_flag(&["configFile"]) {
+                named.manifests.extend(inside);
+                continue;
+            }
+            // A directory after a flag may be that flag's value.
+            let is_value = others.last().is_some_and(|flag: &String| {
+                flag.starts_with('-') && !flag.contains('=') && !is_flag(&["strict"])
+            });
+            let inside = if is_value { Vec::new() } else { dynamic_files_in(folder) };
+            if !inside.is_empty() {
+                named.dynamic.extend(inside);
+                continue;
+            }
+            let name = argument.to_lowercase();
+            let is_file = !name.starts_with('-') && ENDS.iter().any(|end| name.ends_with(end));
+            if !is_file || is_flag(&["configFile"]) {
+                others.push(argument.clone());
+                continue;
+            }
+            // Accept `-f`, as `docker compose` does.
+            if is_flag(&["f", "file"]) {
+                others.pop();
+            }
+            let path = PathBuf::from(argument);
+            if is_manifest(&path) {
+                named.manifests.push(path);
+                continue;
+            }
+            if name.ends_with(".json") {
+                named.definitions.push(path);
+                continue;
+            }
+            match Kind::of(&path) {
+                Kind::Compose => named.compose.push(path),
+                Kind::Dynamic => named.dynamic.push(path),
+                Kind::Static => named.configurations.push(path),
+            }
+        }
+        (named, others)
+    }
+
+    /// Returns `true` if any file replaces a provider's input.
+    pub fn is_any(&self) -> bool {
+        !(self.compose.is_empty()
+            && self.dynamic.is_empty()
+            && self.definitions.is_empty()
+            && self.manifests.is_empty())
+    }
+
+    /// Formats those files for display.
+    pub(crate) fn listed(&self) -> String {
+        let files = self.compose.iter().chain(&self.dynamic).chain(&self.definitions);
+        let name = |file: &PathBuf| match file.to_str() {
+            Some("-") => "standard input".to_owned(),
+            _ => file.display().to_string(),
+        };
+        let names: Vec<String> = files.chain(&self.manifests).map(name).collect();
+        match &names[..] {
+            [_, _, _, _, ..] => format!("{} files", names.len()),
+            _ => names.join(", "),
+        }
+    }
+}
+
+/// Returns `true` for a Compose file.
+pub(crate) fn is_compose(path: &Path) -> bool {
+    Kind::of(path) == Kind::Compose
+}
+
+fn is_manifest(path: &Path) -> bool {
+    let text = fs::read(path).ok().and_then(|bytes| parse::text_of(bytes).ok());
+    text.is_some_and(|text| Manifests::are_in(&text))
+}
+
+/// Returns all manifests below a directory, sorted by name.
+fn manifests_in(folder: &Path) -> Vec<PathBuf> {
+    let mut found = files_in(folder, &["yml", "yaml", "json"]);
+    found.retain(|path| is_manifest(path));
+    found
+}
+
+/// Returns the dynamic configuration files below a directory, or none if it also holds other kinds
+/// of configuration.
+fn dynamic_files_in(folder: &Path) -> Vec<PathBuf> {
+    let found =
+        if folder.is_dir() { files_in(folder, &["yml", "yaml", "toml"]) } else { Vec::new() };
+    let are_dynamic = found.iter().all(|path| Kind::of(path) == Kind::Dynamic);
+    if are_dynamic { found } else { Vec::new() }
+}
+
+/// Returns the files with these extensions below a directory, sorted by name.
+fn files_in(folder: &Path, ends: &[&str]) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    let mut folders = vec![folder.to_owned()];
+    while let Some(folder) = folders.pop() {
+        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        for entry in entries {
+            let path = entry.path();
+            let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
+            match entry.file_type() {
+                Ok(kind) if kind.is_dir() && !is_hidden => folders.push(path),
+                // A symlink could form a loop.
+                Ok(kind) if kind.is_symlink() && path.is_dir() => {}
+                _ => found.push(path),
+            }
+        }
+    }
+    found.retain(|path| {
+        let end = path.extension().and_then(|end| end.to_str()).unwrap_or_default();
+        ends.contains(&end.to_lowercase().as_str())
+    });
+    found.sort();
+    found
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Compose,
+    Dynamic,
+    Static,
+}
+
+impl Kind {
+    fn of(path: &Path) -> Self {
+        let name = path.display().to_string();
+        let format = FileFormat::of_file(&name).unwrap_or(FileFormat::Yaml);
+        let otherwise = if format == FileFormat::Toml { Self::Dynamic } else { Self::Compose };
+        let Ok(bytes) = fs::read(path) else { return otherwise };
+        let is_called_compose = name.to_lowercase().contains("compose");
+        let text = parse::text_of(bytes).unwrap_or_default();
+        let keys: Vec<String> = match parse::parse(&text, &name, format) {
+            Ok(root) if root.entries().iter().any(|(_, node)| is_service(node)) => {
+                return Self::Compose;
+            }
+            Ok(root) => root.entries().iter().map(|(key, _)| key.text.clone()).collect(),
+            // A template is not valid YAML until it is rendered.
+            Err(_) => text.lines().filter_map(first_key).map(str::to_owned).collect(),
+        };
+        let has = |names: &[&str]| {
+            keys.iter().any(|key| names.iter().any(|name| key.eq_ignore_ascii_case(name)))
+        };
+        match () {
+            () if has(&["services", "include"]) => Self::Compose,
+            () if has(&STATIC) => Self::Static,
+            () if has(&["http", "tcp", "udp", "tls"]) => Self::Dynamic,
+            // The `file` provider accepts files that contain only comments.
+            () if keys.is_empty() && !is_called_compose => Self::Dynamic,
+            () => otherwise,
+        }
+    }
+}
+
+/// Returns `true` if a node is a service in the Compose v1 format.
+fn is_service(node: &ConfigTreeNode) -> bool {
+    node.child("image").is_some() || node.child("build").is_some()
+}
+
+/// Returns the top-level key that starts a line: `http:` or `[http.routers]`.
+fn first_key(line: &str) -> Option<&str> {
+    let line = line.trim_start_matches('[');
+    let end = line.find(|letter: char| !letter.is_alphanumeric())?;
+    Some(&line[..end]).filter(|key| !key.is_empty())
+}
+
+/// The recognized file extensions.
+const ENDS: [&str; 4] = [".yml", ".yaml", ".toml", ".json"];
+/// Sections that occur only in static configurations.
+const STATIC: [&str; 11] = [
+    "entryPoints",
+    "providers",
+    "certificatesResolvers",
+    "api",
+    "log",
+    "accessLog",
+    "metrics",
+    "tracing",
+    "ping",
+    "serversTransport",
+    "global",
+];
+
+#[cfg(test)]
+mod tests {
+    use testkit::temp_dir::TempDir;
+
+    use super::*;
+
+    fn check(args: &[&str], files: &[&str], others: &[&str]) {
+        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
+        let (named, rest) = InputFiles::taken_out(&args);
+        assert_eq!(named.compose, files.iter().map(PathBuf::from).collect::<Vec<_>>(), "{args:?}");
+        assert_eq!(rest, others, "{args:?}");
+    }
+
+    #[test]
+    fn files_are_told_from_the_values_of_flags() {
+        check(&["a.yml", "b.yaml"], &["a.yml", "b.yaml"], &[]);
+        check(&["-f", "a.yml", "--file", "b.yaml"], &["a.yml", "b.yaml"], &[]);
+        check(&["--strict", "a.yml"], &["a.yml"], &["--strict"]);
+        check(&["--configFile", "t.yml", "a.yml"], &["a.yml"], &["--configFile", "t.yml"]);
+        check(&["--format", "json", "a.yml"], &["a.yml"], &["--format", "json"]);
+        check(&["--ping=true", "stack"], &[], &["--ping=true", "stack"]);
+    }
+
+    #[test]
+    fn files_are_known_by_what_they_have() {
+        let folder = TempDir::create("named").expect("a folder");
+        let check = |name: &str, text: &str, expected: Kind| {
+            let path = folder.0.join(name);
+            fs::write(&path, text).expect("a file");
+            assert_eq!(Kind::of(&path), expected, "{text}");
+        };
+        check("a.yml", "services: {http: {image: a}}", Kind::Compose);
+        check("a.yml", "http:\n  image: a\n", Kind::Compose);
+        check("a.yml", "include: [b.yml]", Kind::Compose);
+        check("a.yml", "http: {routers: {}}", Kind::Dynamic);
+        check("a.yml", "http:\n{{ range $i := .x }}\n  a: {{ $i }}\n{{ end }}\n", Kind::Dynamic);
+        check("a.toml", "[[tls.certificates]]\ncertFile = 'a'\n", Kind::Dynamic);
+        check("a.yml", "", Kind::Dynamic);
+        check("a.yml", "# http:\n#   routers: {}\n", Kind::Dynamic);
+        check("compose.yml", "# services:\n", Kind::Compose);
+        check("a.yml", "entryPoints: {}\nhttp: {}\n", Kind::Static);
+        check("a.toml", "[providers.file]\ndirectory = 'a'\n", Kind::Static);
+    }
+
+    #[test]
+    fn a_folder_stands_for_its_dynamic_files() {
+        let folder = TempDir::create("named-folder").expect("a folder");
+        let write = |name: &str, text: &str| fs::write(folder.0.join(name), text).expect("a file");
+        write("b.yml", "http: {}");
+        write("a.toml", "[http]");
+        write("notes.txt", "");
+        let path = folder.0.display().to_string();
+        let (named, others) = InputFiles::taken_out(&["--strict".to_owned(), path.clone()]);
+        assert_eq!(named.dynamic, [folder.0.join("a.toml"), folder.0.join("b.yml")]);
+        assert_eq!(others, ["--strict"]);
+        let value = ["--providers.file.directory".to_owned(), path.clone()];
+        assert_eq!(InputFiles::taken_out(&value).1, value);
+        // Nobody knows which of them is meant.
+        write("compose.yml", "services: {}");
+        assert_eq!(InputFiles::taken_out(std::slice::from_ref(&path)).1, [path]);
+    }
+}

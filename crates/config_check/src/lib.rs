@@ -1,0 +1,21 @@
+//! Loads and validates a configuration without serving it.
+//!
+//! `ferrovia check`, `diff`, `explain` and the editor share this code, so that they judge a
+//! configuration as the running proxy would.
+
+mod config_under_check;
+pub mod diagnostic_output;
+pub mod edit_validator;
+mod external_ref_placeholders;
+mod input_files;
+pub mod load_config;
+pub mod object_counts;
+pub mod offline_evaluation;
+mod report;
+pub mod run_as_service;
+mod sarif;
+mod telemetry_settings;
+
+pub use self::config_under_check::of_the_container;
+pub use self::input_files::InputFiles;
+pub use self::report::CheckReport;

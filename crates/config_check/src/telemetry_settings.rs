@@ -1,0 +1,109 @@
+//! Validates log, metrics and tracing settings that startup would report and then ignore.
+
+use std::path::Path;
+
+use clients::Url;
+use config::Diagnostic;
+use config::static_config::{OtlpGrpc, OtlpHttp, OtlpLog, StaticConfiguration};
+use exporters::{BatchExporter, LogLine};
+use monitoring::observers;
+
+/// Reports invalid settings, without creating files or using the network.
+pub(crate) fn check(configuration: &StaticConfiguration, are_files_here: bool) -> Vec<Diagnostic> {
+    let StaticConfiguration { log, access_log, metrics, tracing, .. } = configuration;
+    let mut problems = Vec::new();
+    let mut add = |option: &str, problem: Option<String>| {
+        problems.extend(problem.map(|problem| format!("{option}: {problem}")));
+    };
+    let file = |path: &str| file_problem(path).filter(|_| are_files_here);
+    if let Some(log) = log {
+        add("log.filePath", file(&log.file_path));
+        if let Some(OtlpLog { grpc, http, .. }) = &log.otlp {
+            add("log.otlp", otlp_problem(grpc.as_ref(), http.as_ref()));
+        }
+    }
+    if let Some(log) = access_log {
+        add("accessLog.filePath", file(&log.file_path));
+        let filters = log.filters.iter();
+        let problem = filters.filter_map(|it| observers::statuses(&it.status_codes).err()).next();
+        add("accessLog.filters.statusCodes", problem);
+        if let Some(OtlpLog { grpc, http, .. }) = &log.otlp {
+            add("accessLog.otlp", otlp_problem(grpc.as_ref(), http.as_ref()));
+        }
+    }
+    if let Some(otlp) = tracing.as_ref().and_then(|tracing| tracing.otlp.as_ref()) {
+        add("tracing.otlp", otlp_problem(otlp.grpc.as_ref(), otlp.http.as_ref()));
+    }
+    if let Some(metrics) = metrics {
+        if let Some(otlp) = &metrics.otlp {
+            add("metrics.otlp", otlp_problem(otlp.grpc.as_ref(), otlp.http.as_ref()));
+        }
+        if let Some(influxdb2) = &metrics.influxdb2 {
+            let problem = influxdb2.address.parse::<Url>().err();
+            add("metrics.influxDB2.address", problem.map(|problem| problem.to_string()));
+        }
+        let statsd = metrics.statsd.as_ref().map(|it| ("metrics.statsD.address", &it.address));
+        let datadog = metrics.datadog.as_ref().map(|it| ("metrics.datadog.address", &it.address));
+        for (option, address) in statsd.into_iter().chain(datadog) {
+            add(option, datagram_problem(address));
+        }
+    }
+    problems.into_iter().map(|problem| Diagnostic::warning("unusable-telemetry", problem)).collect()
+}
+
+/// Returns the reason if a log file evidently cannot be created.
+fn file_problem(path: &str) -> Option<String> {
+    let path = Path::new(path);
+    if path.is_dir() {
+        return Some(format!("{:?} is a directory", path.display()));
+    }
+    // Missing directories are created at startup.
+    let found = path.ancestors().skip(1).find(|folder| folder.exists())?;
+    let metadata = found.metadata().ok()?;
+    let why = match () {
+        () if path.exists() => return None,
+        () if !metadata.is_dir() => "is not a directory",
+        () if metadata.permissions().readonly() => "is read-only",
+        () => return None,
+    };
+    Some(format!("{:?} cannot be created: {:?} {why}", path.display(), found.display()))
+}
+
+fn otlp_problem(grpc: Option<&OtlpGrpc>, http: Option<&OtlpHttp>) -> Option<String> {
+    let (grpc, http) = (grpc.cloned(), http.cloned());
+    let settings = OtlpLog { grpc, http, ..OtlpLog::default() };
+    BatchExporter::<LogLine>::logs("", &settings, "").err().map(|problem| problem.to_string())
+}
+
+/// Validates a datagram address. An empty one means the default.
+fn datagram_problem(address: &str) -> Option<String> {
+    let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
+    let is_good = address.is_empty() || address.starts_with("unix") || matches!(port, Some(Ok(_)));
+    (!is_good).then(|| format!("{address:?} is not host:port"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_files_that_cannot_be_created_are_told_of() {
+        let here = env!("CARGO_MANIFEST_DIR");
+        assert_eq!(file_problem(""), None);
+        assert_eq!(file_problem("access.log"), None);
+        assert_eq!(file_problem(&format!("{here}/new/access.log")), None);
+        assert_eq!(file_problem(&format!("{here}/Cargo.toml")), None);
+        assert!(file_problem(here).is_some_and(|it| it.ends_with("is a directory")));
+        let below_a_file = file_problem(&format!("{here}/Cargo.toml/access.log"));
+        assert!(below_a_file.is_some_and(|it| it.ends_with("is not a directory")));
+    }
+
+    #[test]
+    fn addresses_for_datagrams_have_a_port() {
+        for address in ["", ":8125", "localhost:8125", "[::1]:8125", "unix:///run/dsd.sock"] {
+            assert_eq!(datagram_problem(address), None);
+        }
+        let told = Some("\"http://a\" is not host:port".to_owned());
+        assert_eq!(datagram_problem("http://a"), told);
+    }
+}

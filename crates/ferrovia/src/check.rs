@@ -1,0 +1,76 @@
+//! `ferrovia check`: validates the whole configuration without starting the proxy.
+
+use std::process::ExitCode;
+
+use config_check::{CheckReport, InputFiles, run_as_service};
+
+use crate::{cli_options, version};
+
+/// Runs the command.
+pub(crate) fn run(args: &[String]) -> ExitCode {
+    let (named, args) = InputFiles::taken_out(args);
+    let (own, rest) = cli_options::taken_out(&args, &["format", "strict"]);
+    let own_words = own.iter().map(|(name, value)| match value {
+        Some(value) => format!("--{name}={value}"),
+        None => format!("--{name}"),
+    });
+    let own_words: Vec<String> = std::iter::once("check".to_owned()).chain(own_words).collect();
+    let options = match Options::parse(own) {
+        Ok(options) => options,
+        Err(problem) => return cli_options::refuse("check", &problem),
+    };
+    if !named.is_any() {
+        let file = named.configurations.last();
+        let file = file.map(|file| format!("--configFile={}", file.display()));
+        run_as_service::stand_in(&own_words, &file.map_or_else(|| rest.clone(), |file| vec![file]));
+    }
+    let report = CheckReport::new(named, rest);
+    crate::say(&match options.format {
+        Format::Text => report.text(),
+        Format::Json => report.json(),
+        Format::Sarif => report.sarif(&version::semantic()),
+    });
+    if report.diagnostics.iter().any(|diagnostic| diagnostic.is_error() || options.is_strict) {
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+/// The options of this command.
+#[derive(Default)]
+struct Options {
+    format: Format,
+    /// Whether warnings also cause exit code 1.
+    is_strict: bool,
+}
+
+#[derive(Default)]
+enum Format {
+    #[default]
+    Text,
+    Json,
+    Sarif,
+}
+
+impl Options {
+    fn parse(own: Vec<(&'static str, Option<String>)>) -> Result<Self, String> {
+        let mut options = Self::default();
+        for (name, value) in own {
+            let value = value.unwrap_or_default();
+            match (name, value.as_str()) {
+                ("format", "text") => options.format = Format::Text,
+                ("format", "json") => options.format = Format::Json,
+                ("format", "sarif") => options.format = Format::Sarif,
+                ("format", _) => {
+                    return Err(format!(
+                        "--format: invalid value {value:?}; use text, json or sarif"
+                    ));
+                }
+                (_, "" | "true") => options.is_strict = true,
+                (_, "false") => options.is_strict = false,
+                _ => return Err(format!("--strict: invalid value {value:?}; use true or false")),
+            }
+        }
+        Ok(options)
+    }
+}

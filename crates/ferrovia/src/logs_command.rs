@@ -1,0 +1,187 @@
+//! `ferrovia logs`: shows and filters an access log, in color.
+
+use std::fs::File;
+use std::io::{self, BufRead, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use config_check::load_config;
+use monitoring::log_reader::entry::AccessLogEntry;
+use monitoring::log_reader::filter::{self, AccessLogFilter};
+use monitoring::log_reader::follow::{self, FileFollower};
+use monitoring::log_reader::render;
+use telemetry::log_file::read_lines;
+
+use crate::cli_options;
+
+/// The parsed arguments.
+#[derive(Debug, Default, PartialEq)]
+struct LogsArgs {
+    file: Option<String>,
+    /// The configuration that specifies the log file if none is given.
+    configuration: Option<String>,
+    follows: bool,
+    filter: AccessLogFilter,
+}
+
+/// Runs the command.
+pub(crate) fn run(args: &[String]) -> ExitCode {
+    let wish = match wish(args) {
+        Ok(wish) => wish,
+        Err(problem) => return cli_options::refuse("logs", &problem),
+    };
+    match show(&wish) {
+        Ok(()) => ExitCode::SUCCESS,
+        // The reader, such as `head`, closed the pipe.
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        Err(error) => crate::complain(&format!("ferrovia logs: {error}")),
+    }
+}
+
+fn wish(args: &[String]) -> Result<LogsArgs, String> {
+    let mut wish = LogsArgs::default();
+    let mut rest = args.iter();
+    while let Some(argument) = rest.next() {
+        let Some(flag) = argument.strip_prefix('-').filter(|_| argument != "-") else {
+            if wish.file.replace(argument.clone()).is_some() {
+                return Err("only one file can be shown".to_owned());
+            }
+            continue;
+        };
+        let flag = flag.strip_prefix('-').unwrap_or(flag);
+        if matches!(flag, "follow" | "f") {
+            wish.follows = true;
+            continue;
+        }
+        let (name, value) = match flag.split_once('=') {
+            Some((name, value)) => (name, Some(value)),
+            None => (flag, None),
+        };
+        let is_configuration = name.eq_ignore_ascii_case("configFile");
+        if !is_configuration && !filter::NAMES.contains(&name) {
+            let known = filter::NAMES.map(|name| format!("--{name}")).join(", ");
+            return Err(format!(
+                "unknown flag --{name} (valid flags: --follow, --configFile, {known})"
+            ));
+        }
+        let value = value.or_else(|| rest.next().map(String::as_str));
+        let value = value.ok_or_else(|| format!("--{name} needs a value"))?;
+        match is_configuration {
+            true => wish.configuration = Some(format!("--configFile={value}")),
+            false => wish.filter.set(name, value)?,
+        }
+    }
+    Ok(wish)
+}
+
+fn show(wish: &LogsArgs) -> io::Result<()> {
+    let mut screen = Printer::new(&wish.filter);
+    if wish.file.as_deref() == Some("-") {
+        return screen.show_all(&mut io::stdin().lock());
+    }
+    let path = match &wish.file {
+        Some(file) => PathBuf::from(file),
+        None => configured(wish).ok_or_else(|| {
+            io::Error::other(
+                "no access log found; pass a file, or a configuration that sets accessLog.filePath",
+            )
+        })?,
+    };
+    let named =
+        |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+    if !wish.follows && wish.file.is_some() {
+        return screen.show_all(&mut read_lines(File::open(&path).map_err(named)?)?);
+    }
+    let (file, backups) = follow::open_with_backups(&path).map_err(named)?;
+    if !wish.follows {
+        let older = backups.partition_point(|it| Some(it.rotated_at()) < wish.filter.since);
+        follow::read_backups(&backups[older..], &mut |line| screen.show(line))?;
+        return screen.show_all(&mut read_lines(file)?);
+    }
+    let mut follower = FileFollower::open(&path, file, backups.last().cloned())?;
+    loop {
+        follower.read(|line| screen.show(line))?;
+        screen.out.flush()?;
+        follower.wait();
+    }
+}
+
+/// Returns the access log path from the static configuration.
+fn configured(wish: &LogsArgs) -> Option<PathBuf> {
+    let loaded = load_config::load_needed(wish.configuration.as_slice(), &["accessLog.filePath"]);
+    let path = loaded.configuration?.access_log?.file_path;
+    (!path.is_empty()).then(|| PathBuf::from(path))
+}
+
+/// Filters lines and writes them to standard output.
+struct Printer<'a> {
+    filter: &'a AccessLogFilter,
+    has_colors: bool,
+    out: io::BufWriter<io::Stdout>,
+}
+
+impl<'a> Printer<'a> {
+    fn new(filter: &'a AccessLogFilter) -> Self {
+        Self { filter, has_colors: crate::has_colours(), out: io::BufWriter::new(io::stdout()) }
+    }
+
+    fn show_all(&mut self, lines: &mut impl BufRead) -> io::Result<()> {
+        let mut line = Vec::new();
+        while lines.read_until(b'\n', &mut line)? > 0 {
+            self.show(&line)?;
+            line.clear();
+        }
+        self.out.flush()
+    }
+
+    fn show(&mut self, line: &[u8]) -> io::Result<()> {
+        let text = String::from_utf8_lossy(line);
+        let text = text.trim_end();
+        match AccessLogEntry::read(text) {
+            Some(entry) if self.filter.takes(&entry) => {
+                writeln!(self.out, "{}", render::line(&entry, self.has_colors))
+            }
+            // A line that is not an access log entry cannot match a filter.
+            None if self.filter.is_empty() && !text.is_empty() => {
+                writeln!(self.out, "{}", render::unread(text, self.has_colors))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(args: &[&str], expected: Result<LogsArgs, &str>) {
+        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
+        assert_eq!(wish(&args), expected.map_err(str::to_owned), "{args:?}");
+    }
+
+    #[test]
+    fn a_file_and_filters_are_asked_for() {
+        let mut filter = AccessLogFilter::default();
+        filter.set("status", "5xx,404").expect("statuses");
+        filter.set("min-duration", "1s").expect("a duration");
+        check(
+            &["-f", "a.log", "--status=5xx,404", "--min-duration", "1s"],
+            Ok(LogsArgs {
+                file: Some("a.log".to_owned()),
+                follows: true,
+                filter,
+                ..LogsArgs::default()
+            }),
+        );
+        check(&["-"], Ok(LogsArgs { file: Some("-".to_owned()), ..LogsArgs::default() }));
+        let configuration = Some("--configFile=a.yml".to_owned());
+        check(&["--configFile=a.yml"], Ok(LogsArgs { configuration, ..LogsArgs::default() }));
+        check(&["--status"], Err("--status needs a value"));
+        check(&["a", "b"], Err("only one file can be shown"));
+        check(
+            &["--colour"],
+            Err("unknown flag --colour (valid flags: --follow, --configFile, --since, --host, \
+                 --status, --router, --service, --path, --reason, --min-duration, --request-id)"),
+        );
+    }
+}

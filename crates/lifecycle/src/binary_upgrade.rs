@@ -1,0 +1,462 @@
+//! Zero-downtime binary upgrade (SIGUSR2).
+//!
+//! The binary now at this executable's path starts as a child and receives the listening sockets.
+//! Before it accepts connections, it imports the runtime state through a [`StateChannel`].
+//! Once it is serving, this process stops accepting and drains its in-flight requests. The original
+//! process keeps its PID and remains as the supervisor for as long as the service runs
+//! ([`supervisor_channel`](crate::supervisor)).
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use cluster::Cluster;
+use control::{ControlPlaneState, LastGoodStore};
+use node::handover::Handover;
+use routing::compile::RuntimeStatus;
+use routing::provider_of;
+use rustix::net::{RecvFlags, SendFlags};
+use rustix::process::{Pid, getpid, getppid};
+use telemetry::traffic::TrafficStats;
+use tokio::sync::watch;
+
+use crate::grace_period::RetirementPhase;
+use crate::pending_signals::PendingSignals;
+use crate::signals::{SignalEvent, SignalListener};
+use crate::socket_passing::{self, NamedSocket};
+use crate::state_channel::StateChannel;
+use crate::supervisor::{
+    LOOK_PAUSE, SUPERVISES, ServingProcess, SocketQueue, SupervisorChannel, forwarded,
+};
+use crate::upgrade_features;
+
+/// What a binary upgrade needs from the running server.
+pub trait UpgradableServer {
+    /// Returns the active configuration and provider status.
+    fn state(&self) -> Arc<ControlPlaneState>;
+
+    fn last_good(&self) -> Arc<LastGoodStore>;
+
+    /// Returns a blocking function that exports the runtime state as it is when called.
+    fn state_exporter(&self) -> Box<dyn FnOnce() -> Handover + Send>;
+
+    /// Returns the listening sockets, named for the new process.
+    fn sockets_for_next(&self) -> std::io::Result<Vec<NamedSocket>>;
+
+    /// Drains in-flight requests after another process has taken over. A shutdown limits that to
+    /// the grace period.
+    fn retire(self, phase: watch::Receiver<RetirementPhase>) -> impl Future<Output = ()>;
+}
+
+/// The executable path and arguments of this process.
+pub struct Executable {
+    path: PathBuf,
+    arguments: Vec<OsString>,
+}
+
+impl Executable {
+    /// Must be called before the executable is replaced.
+    pub fn current() -> Option<Self> {
+        let path = std::env::current_exe().ok()?;
+        Some(Self { path, arguments: std::env::args_os().skip(1).collect() })
+    }
+
+    fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        command.args(&self.arguments);
+        // Keep LISTEN_FDNAMES: it identifies the sockets that came from systemd.
+        for name in ["LISTEN_FDS", "LISTEN_PID", TAKES_OVER, AWAITS, LAST_GOOD, SUPERVISES] {
+            command.env_remove(name);
+        }
+        command
+    }
+
+    /// Returns the command for a process that takes over from this one.
+    pub(crate) fn next(&self) -> Command {
+        let mut command = self.command();
+        command.env(TAKES_OVER, getpid().as_raw_nonzero().to_string());
+        command
+    }
+
+    /// Starts the command with these sockets and the supervisor channel. The child writes a byte to
+    /// the returned stream once it is serving.
+    pub(crate) fn start(
+        &self,
+        mut command: Command,
+        mut sockets: Vec<NamedSocket>,
+        supervisor_channel: OwnedFd,
+    ) -> anyhow::Result<(Child, UnixStream)> {
+        // Become a subreaper, so that orphaned descendants are reparented to this process.
+        system::adopt_children().context("failed to become a subreaper")?;
+        let (own, others) = UnixStream::pair()?;
+        sockets.push((SUPERVISOR_SOCKET.to_owned(), supervisor_channel));
+        socket_passing::send(&own, &sockets, SendFlags::empty())?;
+        command.stdin(OwnedFd::from(others));
+        let child = command.spawn().with_context(|| self.path.display().to_string())?;
+        Ok((child, own))
+    }
+
+    /// Starts the new process, and waits until it serves the routes of these providers.
+    async fn start_next(
+        &self,
+        providers: &BTreeSet<&str>,
+        last_good: Option<PathBuf>,
+        sockets: Vec<NamedSocket>,
+        supervisor_channel: OwnedFd,
+    ) -> anyhow::Result<Child> {
+        let mut command = self.next();
+        command.env(AWAITS, Vec::from_iter(providers.iter().copied()).join(","));
+        command.envs(last_good.map(|directory| (LAST_GOOD, directory)));
+        let (child, stream) = self.start(command, sockets, supervisor_channel)?;
+        let mut starting = ChildGuard(Some(child));
+        tokio::task::spawn_blocking(move || serves(&stream)).await??;
+        starting.0.take().context("missing child process")
+    }
+}
+
+/// A child that is not serving yet. It is killed on drop.
+struct ChildGuard(Option<Child>);
+
+impl Drop for ChildGuard {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.0.take() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+/// Waits for the child's readiness byte.
+fn serves(child: &UnixStream) -> anyhow::Result<()> {
+    child.set_read_timeout(Some(START_TIME))?;
+    let mut word = [0];
+    match std::io::Read::read(&mut &*child, &mut word) {
+        Ok(1) => Ok(()),
+        Ok(_) => bail!("the new process exited; see its last log lines for the cause"),
+        Err(error) => Err(error).context("the new process did not become ready"),
+    }
+}
+
+/// The state inherited from the previous process.
+pub struct InheritedState {
+    /// Empty on the first start.
+    pub sockets: Vec<NamedSocket>,
+    pub supervisor_channel: SupervisorChannel,
+    /// The providers whose routes the previous process serves. Empty after a crash.
+    awaited: Vec<String>,
+    /// Where the previous process stored its last known good versions, if any is active.
+    last_good: Option<PathBuf>,
+    /// `None` after a crash, or if the previous release hands over no state.
+    state_channel: Option<StateChannel>,
+}
+
+impl InheritedState {
+    /// Receives the state, if this process was started to take over from its parent.
+    pub fn find() -> Option<Self> {
+        let parent: i32 = std::env::var(TAKES_OVER).ok()?.parse().ok()?;
+        if getppid().is_none_or(|own| own.as_raw_nonzero().get() != parent) {
+            return None;
+        }
+        let mut received = socket_passing::receive(std::io::stdin(), RecvFlags::empty())?;
+        let state_channel = StateChannel::take(&mut received);
+        let (keepers, sockets): (Vec<NamedSocket>, _) =
+            received.into_iter().partition(|(name, _)| name == SUPERVISOR_SOCKET);
+        let supervisor_channel = keepers.into_iter().next().map(|(_, channel)| channel);
+        let awaited = std::env::var(AWAITS).unwrap_or_default();
+        let awaited =
+            awaited.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        let supervisor_channel = SupervisorChannel(supervisor_channel);
+        let last_good = std::env::var_os(LAST_GOOD).map(PathBuf::from);
+        Some(Self { sockets, supervisor_channel, awaited, last_good, state_channel })
+    }
+
+    /// Waits until all providers that the previous process serves have loaded. On error, which
+    /// names the missing ones, the previous process keeps serving.
+    pub async fn await_routes(
+        &self,
+        state: watch::Receiver<Arc<ControlPlaneState>>,
+    ) -> anyhow::Result<()> {
+        await_providers(&self.awaited, state, PROVIDERS_TIME).await
+    }
+
+    /// Fails unless this process has the last known good versions that the previous one serves.
+    pub fn check_last_good(&self, store: &LastGoodStore) -> anyhow::Result<()> {
+        match self.last_good.as_deref() {
+            Some(directory) if store.restored_from() != Some(directory) => bail!(
+                "the last known good version would be lost, because it was not restored from {}",
+                directory.display()
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Imports the previous process's runtime state. Must be the last slow step before accepting.
+    pub async fn import_state(
+        &mut self,
+        state: Arc<ControlPlaneState>,
+        cluster: Cluster,
+        traffic: Arc<TrafficStats>,
+    ) {
+        if let Some(channel) = self.state_channel.take() {
+            channel.import(state, cluster, traffic).await;
+        }
+    }
+
+    /// Signals readiness to the previous process.
+    pub fn serves() {
+        let _ = rustix::io::write(std::io::stdin(), b"!");
+    }
+}
+
+async fn await_providers(
+    awaited: &[String],
+    mut state: watch::Receiver<Arc<ControlPlaneState>>,
+    limit: Duration,
+) -> anyhow::Result<()> {
+    if awaited.is_empty() {
+        return Ok(());
+    }
+    // The new configuration may have different providers.
+    let missing = |state: &ControlPlaneState| {
+        let silent = state.providers.iter().filter(|provider| provider.updated.is_none());
+        let names = silent.map(|provider| provider.name.to_string());
+        names.filter(|name| awaited.contains(name)).collect::<Vec<_>>()
+    };
+    let all = state.wait_for(|state| state.generation > 0 && missing(state).is_empty());
+    if tokio::time::timeout(limit, all).await.is_ok() {
+        return Ok(());
+    }
+    let missing = missing(&state.borrow()).join(", ");
+    ensure!(!missing.is_empty(), "no configuration is active yet");
+    bail!("routes would be missing, because these providers sent no configuration: {missing}")
+}
+
+/// Returns the providers that define routers, services or middlewares.
+fn providers_of(runtime: &RuntimeStatus) -> BTreeSet<&str> {
+    let http = runtime.routers.keys().chain(runtime.services.keys());
+    let http = http.chain(runtime.middlewares.keys());
+    let tcp = runtime.tcp_routers.keys().chain(runtime.tcp_services.keys());
+    let tcp = tcp.chain(runtime.tcp_middlewares.keys());
+    let udp = runtime.udp_routers.keys().chain(runtime.udp_services.keys());
+    http.chain(tcp).chain(udp).map(|name| provider_of(name)).collect()
+}
+
+/// The new process, and its socket channel if this process becomes its supervisor.
+pub struct NewProcess {
+    child: Child,
+    queue: Option<SocketQueue>,
+}
+
+/// Hands over to a new process. On error, this process keeps serving.
+pub async fn hand_over(
+    program: &Executable,
+    server: &impl UpgradableServer,
+    supervisor_channel: &SupervisorChannel,
+) -> anyhow::Result<NewProcess> {
+    ensure!(
+        system::ADOPTS_CHILDREN,
+        "binary upgrades are not supported on this system, because its service manager would \
+         lose the process; restart the service instead"
+    );
+    let last_good = store_last_good(program, server).await.map_err(|reason| {
+        anyhow!(
+            "the configuration has errors, and the new process would lose the last known good \
+             version ({reason}); run `ferrovia check`"
+        )
+    })?;
+    let (queue, channel) = match &supervisor_channel.0 {
+        Some(channel) => (None, channel.try_clone()?),
+        None => {
+            let queue = SocketQueue::new()?;
+            let channel = queue.channel()?;
+            (Some(queue), channel)
+        }
+    };
+    let (state, mut sockets) = (server.state(), server.sockets_for_next()?);
+    // The task ends when the new process closes the channel.
+    tokio::spawn(StateChannel::offer(&mut sockets)?.send(server.state_exporter()));
+    let child =
+        program.start_next(&providers_of(&state.runtime), last_good, sockets, channel).await?;
+    Ok(NewProcess { child, queue })
+}
+
+/// If a last known good version is active, stores it and returns its directory. The error says why
+/// the new process would not have it.
+async fn store_last_good(
+    program: &Executable,
+    server: &impl UpgradableServer,
+) -> Result<Option<PathBuf>, String> {
+    if !server.state().has_last_good {
+        return Ok(None);
+    }
+    if !upgrade_features::reads_last_good(&program.path).await {
+        return Err("the new binary cannot read it".to_owned());
+    }
+    server.last_good().prepare_upgrade(server.state()).await.map(Some)
+}
+
+/// Drains in-flight requests while forwarding signals to the new process. Unless a supervisor
+/// already exists, returns the command to exec to become one.
+pub async fn retire(
+    program: &Executable,
+    server: impl UpgradableServer,
+    mut next: NewProcess,
+    events: &mut SignalListener,
+    is_first: bool,
+) -> anyhow::Result<Option<Command>> {
+    tracing::info!(
+        "process {} serves now; draining in-flight requests in this one",
+        next.child.id()
+    );
+    let mut successor = ServingProcess::new(Pid::from_child(&next.child));
+    let ended = drain(server, &mut successor, &mut next.queue, events).await;
+    let ended = match ended {
+        None if is_first && !successor.shall_end => {
+            let late =
+                PendingSignals::record().context("failed to record signals for the supervisor")?;
+            let ended = pass_on_last_signals(&mut successor, events, &late).await;
+            if ended.is_none() && !successor.shall_end {
+                return Ok(Some(supervisor_command(program, &successor, next.queue, &late)));
+            }
+            ended
+        }
+        ended => ended,
+    };
+    drop(next.queue);
+    match ended {
+        Some(is_well) => ensure!(is_well, "the serving process failed"),
+        // If this process exited now, its predecessor would resend the signal, and a second signal
+        // cuts connections.
+        None if successor.shall_end => successor.await_end(events).await,
+        None => {}
+    }
+    Ok(None)
+}
+
+/// Forwards signals until this process has drained, its grace period is over, a second termination
+/// signal arrives, or the successor crashes. Returns the result of [`ServingProcess::ended`].
+async fn drain(
+    server: impl UpgradableServer,
+    successor: &mut ServingProcess,
+    queue: &mut Option<SocketQueue>,
+    events: &mut SignalListener,
+) -> Option<bool> {
+    let phase = watch::Sender::new(RetirementPhase::Draining);
+    let mut draining = std::pin::pin!(server.retire(phase.subscribe()));
+    let mut ended = None;
+    loop {
+        tokio::select! {
+            () = &mut draining => return ended,
+            event = events.next() => {
+                if ended.is_none() {
+                    successor.send(event);
+                }
+                if event == SignalEvent::Abort {
+                    return ended;
+                }
+            }
+            () = tokio::time::sleep(LOOK_PAUSE), if ended.is_none() => {
+                queue.iter_mut().for_each(SocketQueue::look);
+                ended = successor.ended();
+            }
+        }
+        let current = match ended {
+            // The service is restarted only once this process has exited.
+            Some(false) if !successor.shall_end => return ended,
+            Some(_) => RetirementPhase::SuccessorExited,
+            None if successor.shall_end => RetirementPhase::ShuttingDown,
+            None => continue,
+        };
+        // Refuse new connections instead of leaving them in the backlog.
+        *queue = None;
+        phase.send_replace(current);
+    }
+}
+
+/// Forwards last-moment signals until their delivery is certain. Returns the result of
+/// [`ServingProcess::ended`].
+async fn pass_on_last_signals(
+    successor: &mut ServingProcess,
+    events: &mut SignalListener,
+    late: &PendingSignals,
+) -> Option<bool> {
+    loop {
+        while let Ok(event) = tokio::time::timeout(LAST_MOMENT, events.next()).await {
+            late.forget(event.signal());
+            successor.send(event);
+        }
+        let ended = successor.ended();
+        if ended.is_some() || successor.shall_end || successor.doubtful().is_none() {
+            return ended;
+        }
+    }
+}
+
+/// Returns the command that turns this process into the supervisor, which forwards all later
+/// signals.
+fn supervisor_command(
+    program: &Executable,
+    successor: &ServingProcess,
+    queue: Option<SocketQueue>,
+    late: &PendingSignals,
+) -> Command {
+    let mut command = program.command();
+    command.env(SUPERVISES, successor.process.as_raw_nonzero().to_string());
+    if let Some(queue) = queue {
+        command.stdin(queue.into_channel(late));
+    }
+    let _ = forwarded().thread_block();
+    command
+}
+
+/// The environment variable that holds the previous process's PID.
+const TAKES_OVER: &str = "FERROVIA_TAKES_OVER";
+/// The environment variable that lists the previous process's providers, separated by commas.
+const AWAITS: &str = "FERROVIA_AWAITS";
+/// The environment variable that names the directory from which the new process must restore the
+/// last known good configuration.
+const LAST_GOOD: &str = "FERROVIA_LAST_GOOD";
+/// The name of the supervisor channel in the socket list. No entry point can have it.
+const SUPERVISOR_SOCKET: &str = "";
+/// The time within which the new process must be serving.
+const START_TIME: Duration = Duration::from_secs(60);
+/// The part of that time in which the new process waits for its providers.
+const PROVIDERS_TIME: Duration = Duration::from_secs(30);
+/// Longer than the signal debounce time.
+const LAST_MOMENT: Duration = Duration::from_millis(150);
+
+#[cfg(test)]
+mod tests {
+    use provider_api::{ProviderHealth, ProviderStatusReport};
+
+    use super::*;
+
+    async fn check(awaited: &str, expected: Result<(), &str>) {
+        let provider = |name: &str, updated| ProviderStatusReport {
+            name: name.into(),
+            activity: ProviderHealth::Delivering,
+            updated,
+        };
+        let there = Some(std::time::SystemTime::UNIX_EPOCH);
+        let providers = vec![provider("file", there), provider("consul", None)];
+        let state = ControlPlaneState { generation: 1, providers, ..ControlPlaneState::default() };
+        let (_sender, state) = watch::channel(Arc::new(state));
+        let found = await_providers(&[awaited.to_owned()], state, Duration::ZERO).await;
+        assert_eq!(found.map_err(|error| error.to_string()), expected.map_err(str::to_owned));
+    }
+
+    #[tokio::test]
+    async fn only_providers_with_routes_are_awaited() {
+        check("file", Ok(())).await;
+        check("gone", Ok(())).await;
+        let missing =
+            "routes would be missing, because these providers sent no configuration: consul";
+        check("consul", Err(missing)).await;
+    }
+}

@@ -1,0 +1,153 @@
+//! Passes named sockets to another process over a Unix socket (`SCM_RIGHTS`).
+
+use std::collections::BTreeMap;
+use std::io::{IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+
+use proxy::{Http3SocketHandover, ListenerId, ListenerProtocol};
+use rustix::net::sockopt::socket_type;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketType, recvmsg, sendmsg,
+};
+
+pub type NamedSocket = (String, OwnedFd);
+
+/// Returns the name of a listener's socket. Other releases depend on it: TCP and UDP sockets are
+/// named after their entry point.
+pub fn name(listener: &ListenerId) -> String {
+    match listener.transport {
+        ListenerProtocol::Tcp | ListenerProtocol::Udp => listener.entry_point.to_string(),
+    }
+}
+
+/// Returns the listener for a named socket, or `None` if this release does not know its type.
+pub fn listener(name: &str, socket: &OwnedFd) -> Option<ListenerId> {
+    let transport = match socket_type(socket).ok()? {
+        SocketType::STREAM => ListenerProtocol::Tcp,
+        SocketType::DGRAM => ListenerProtocol::Udp,
+        _ => return None,
+    };
+    Some(ListenerId { entry_point: name.into(), transport })
+}
+
+/// Names an entry point's HTTP/3 sockets. Releases without HTTP/3 treat them as sockets of an
+/// unknown entry point.
+pub fn name_http3(entry_point: &str, http3: Http3SocketHandover) -> Vec<NamedSocket> {
+    let Http3SocketHandover { generation, sockets, ways_back } = http3;
+    let named =
+        |what: &'static str| move |socket| (format!("{entry_point}/{what}/{generation}"), socket);
+    let sockets = sockets.into_iter().map(named(HTTP3));
+    sockets.chain(ways_back.into_iter().map(named(HTTP3_BACK))).collect()
+}
+
+/// Removes the HTTP/3 sockets from the list, and groups them by entry point.
+pub fn take_http3(sockets: &mut Vec<NamedSocket>) -> BTreeMap<String, Http3SocketHandover> {
+    let mut found = BTreeMap::<String, Http3SocketHandover>::new();
+    let mut others = Vec::new();
+    for (name, socket) in sockets.drain(..) {
+        let mut parts = name.rsplitn(3, '/');
+        let parts = (parts.next().and_then(|it| it.parse().ok()), parts.next(), parts.next());
+        let (Some(generation), Some(what @ (HTTP3 | HTTP3_BACK)), Some(entry_point)) = parts else {
+            others.push((name, socket));
+            continue;
+        };
+        let group = found.entry(entry_point.to_owned()).or_default();
+        group.generation = generation;
+        match what {
+            HTTP3 => group.sockets.push(socket),
+            _ => group.ways_back.push(socket),
+        }
+    }
+    *sockets = others;
+    found
+}
+
+/// Sends duplicates of the sockets.
+pub(crate) fn send(to: impl AsFd, sockets: &[NamedSocket], flags: SendFlags) -> anyhow::Result<()> {
+    anyhow::ensure!(sockets.len() <= SOCKETS_MAX, "cannot pass more than {SOCKETS_MAX} sockets");
+    let names: Vec<&str> = sockets.iter().map(|(name, _)| name.as_str()).collect();
+    let names = serde_json::to_vec(&names)?;
+    let descriptors: Vec<BorrowedFd<'_>> = sockets.iter().map(|(_, it)| it.as_fd()).collect();
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS_MAX))];
+    let mut ancillary = SendAncillaryBuffer::new(&mut space);
+    ancillary.push(SendAncillaryMessage::ScmRights(&descriptors));
+    sendmsg(to, &[IoSlice::new(&names)], &mut ancillary, flags | system::NO_SIGNAL)?;
+    Ok(())
+}
+
+/// Receives the next set of sockets. Returns `None` if the channel is closed or the message is
+/// invalid.
+pub(crate) fn receive(from: impl AsFd, flags: RecvFlags) -> Option<Vec<NamedSocket>> {
+    let mut names = vec![0; NAMES_BYTES_MAX];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS_MAX))];
+    let mut ancillary = RecvAncillaryBuffer::new(&mut space);
+    let into = &mut [IoSliceMut::new(&mut names)];
+    let flags = flags | system::RECEIVED_NOT_INHERITED;
+    let length = recvmsg(from, into, &mut ancillary, flags).ok()?.bytes;
+    let names: Vec<String> = serde_json::from_slice(&names[..length]).ok()?;
+    let descriptors = ancillary.drain().filter_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors),
+        _ => None,
+    });
+    Some(names.into_iter().zip(descriptors.flatten()).collect())
+}
+
+/// The middle part of an HTTP/3 socket's name, between the entry point and the generation.
+const HTTP3: &str = "http3";
+const HTTP3_BACK: &str = "http3-back";
+/// The kernel's limit is 253.
+const SOCKETS_MAX: usize = 200;
+const NAMES_BYTES_MAX: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, UdpSocket};
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+
+    #[test]
+    fn sockets_are_called_as_their_entry_points_on_the_way() {
+        let tcp = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let udp = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+        let listeners = [(ListenerProtocol::Tcp, tcp.into()), (ListenerProtocol::Udp, udp.into())]
+            .map(|(transport, socket)| {
+                (ListenerId { entry_point: "dns".into(), transport }, socket)
+            });
+        let (from, to) = UnixStream::pair().expect("a way");
+        let names = listeners.each_ref().map(|(listener, _)| name(listener));
+        assert_eq!(names, ["dns", "dns"]);
+        let sent = listeners.map(|(listener, socket)| (name(&listener), socket));
+        send(&from, &sent, SendFlags::empty()).expect("sockets that are sent");
+        let received = receive(&to, RecvFlags::empty()).expect("sockets");
+        let received = received.iter().map(|(name, socket)| listener(name, socket));
+        let transports: Vec<_> = received.map(|it| it.map(|it| it.transport)).collect();
+        assert_eq!(transports, [Some(ListenerProtocol::Tcp), Some(ListenerProtocol::Udp)]);
+    }
+    #[test]
+    fn sockets_for_http3_keep_their_order_and_their_generation() {
+        let sockets: Vec<OwnedFd> =
+            (0..4).map(|_| UdpSocket::bind("127.0.0.1:0").expect("a free port").into()).collect();
+        let ports = |sockets: &[OwnedFd]| -> Vec<u16> {
+            let address = |it: &OwnedFd| {
+                let copy = UdpSocket::from(it.try_clone().expect("a copy"));
+                copy.local_addr().expect("an address").port()
+            };
+            sockets.iter().map(address).collect()
+        };
+        let expected = ports(&sockets);
+        let mut sockets = sockets.into_iter();
+        let ways_back = sockets.by_ref().take(2).collect();
+        let http3 = Http3SocketHandover { generation: 7, sockets: sockets.collect(), ways_back };
+        let tcp = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let mut named = name_http3("a/b", http3);
+        named.insert(1, ("a/b".to_owned(), tcp.into()));
+        let found = take_http3(&mut named);
+        assert_eq!((named.len(), &*named[0].0), (1, "a/b"));
+        let Http3SocketHandover { generation, sockets, ways_back } = &found["a/b"];
+        assert_eq!((*generation, found.len()), (7, 1));
+        assert_eq!([ports(ways_back), ports(sockets)].concat(), expected);
+    }
+}

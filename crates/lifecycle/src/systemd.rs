@@ -1,0 +1,113 @@
+//! systemd integration: readiness notification (`Type=notify`) and socket activation.
+
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use sd_notify::NotifyState;
+
+use crate::socket_passing::NamedSocket;
+
+/// A port that systemd has bound for this service, whether or not it is used.
+pub struct SystemdPort {
+    /// The socket's `FileDescriptorName=`, or its unit name.
+    pub name: String,
+    pub port: u16,
+}
+
+impl SystemdPort {
+    /// Warns if no entry point uses the port. `entry_points` holds names and ports.
+    pub fn tell_if_idle(&self, entry_points: &[(&str, u16)]) {
+        if let Some(problem) = self.problem(entry_points) {
+            tracing::warn!("{problem} ({MOVE_PORTS})");
+        }
+    }
+
+    /// Returns a message if no entry point uses the port.
+    pub fn problem(&self, entry_points: &[(&str, u16)]) -> Option<String> {
+        let Self { name, port } = self;
+        let is_used = entry_points.iter().any(|(own, its)| own == name || its == port);
+        (!is_used).then(|| {
+            format!(
+                "systemd listens on port {port}, but no entry point uses it, so connections to \
+                 it hang"
+            )
+        })
+    }
+}
+
+/// The hint for an unused systemd port.
+pub const MOVE_PORTS: &str = "match the socket unit to the ports in ferrovia.yml: \
+     systemctl edit --full ferrovia.socket; then: systemctl restart ferrovia.socket ferrovia";
+
+/// Notifies systemd that the service is ready.
+pub fn ready() {
+    tell(&[NotifyState::Ready]);
+}
+
+/// Notifies systemd that a reload has begun; [`ready`] reports its completion.
+pub fn reloading() {
+    let mut states = vec![NotifyState::Reloading];
+    states.extend(NotifyState::monotonic_usec_now().ok());
+    tell(&states);
+}
+
+/// Notifies systemd that shutdown has begun.
+pub fn stopping() {
+    tell(&[NotifyState::Stopping]);
+}
+
+/// Pings the systemd watchdog at half its interval while the control runtime is alive.
+pub async fn watch() {
+    let Some(interval) = sd_notify::watchdog_enabled() else { return };
+    let mut ticks = tokio::time::interval((interval / 2).max(Duration::from_millis(1)));
+    loop {
+        ticks.tick().await;
+        tell(&[NotifyState::Watchdog]);
+    }
+}
+
+/// Takes the sockets passed by socket activation, named by `FileDescriptorName=`.
+pub fn sockets() -> Vec<NamedSocket> {
+    let names = names();
+    let mut names = names.split(':').map(str::to_owned);
+    let mut sockets = listenfd::ListenFd::from_env();
+    let sockets = (0..sockets.len()).filter_map(|index| {
+        let name = names.next().unwrap_or_default();
+        let socket = match sockets.take_udp_socket(index) {
+            Ok(socket) => Ok(socket.map(OwnedFd::from)),
+            Err(_) => sockets.take_tcp_listener(index).map(|socket| socket.map(OwnedFd::from)),
+        };
+        match socket {
+            Ok(socket) => Some((name, socket?)),
+            Err(error) => {
+                tracing::warn!(%error, "ignoring socket {name:?} from systemd");
+                None
+            }
+        }
+    });
+    sockets.collect()
+}
+
+/// Returns `true` if systemd passed a socket with this name to this process or a predecessor.
+pub fn has_opened(name: &str) -> bool {
+    names().split(':').any(|opened| opened == name)
+}
+
+fn names() -> String {
+    std::env::var("LISTEN_FDNAMES").unwrap_or_default()
+}
+
+fn tell(states: &[NotifyState<'_>]) {
+    let socket = std::env::var("NOTIFY_SOCKET").unwrap_or_default();
+    let told = match socket.strip_prefix('@') {
+        // An abstract socket address.
+        Some(name) => {
+            let text: String = states.iter().map(|state| format!("{state}\n")).collect();
+            system::send_to_abstract_name(name, text.as_bytes())
+        }
+        None => sd_notify::notify(states),
+    };
+    if let Err(error) = told {
+        tracing::debug!(%error, "failed to notify systemd");
+    }
+}

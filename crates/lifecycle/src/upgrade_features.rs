@@ -1,0 +1,29 @@
+//! Asks the binary of an upgrade what it supports, before it gets the listening sockets.
+//!
+//! With `FERROVIA_LIST_FEATURES` set, `ferrovia version` prints one feature per line. Earlier
+//! releases print their version instead.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::Command;
+
+/// Returns this release's features, if the process was started to print them.
+pub fn requested() -> Option<&'static str> {
+    std::env::var_os(VARIABLE).map(|_| LAST_GOOD)
+}
+
+/// Returns `true` if a binary reads the last known good configuration as this release stores it.
+pub(crate) async fn reads_last_good(binary: &Path) -> bool {
+    let mut command = Command::new(binary);
+    command.arg("version").env(VARIABLE, "1").stdin(Stdio::null()).kill_on_drop(true);
+    let Ok(Ok(output)) = tokio::time::timeout(TIMEOUT, command.output()).await else {
+        return false;
+    };
+    String::from_utf8_lossy(&output.stdout).lines().any(|line| line == LAST_GOOD)
+}
+
+const VARIABLE: &str = "FERROVIA_LIST_FEATURES";
+const LAST_GOOD: &str = "last-good/1";
+const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,0 +1,230 @@
+//! Metrics collection and export.
+//!
+//! The data plane counts requests. All other metrics are read from existing state at scrape time.
+
+mod gauges;
+mod layer4;
+mod process;
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::time::SystemTime;
+
+use acme::OnDemandCaches;
+use api::MetricsCollector;
+use cluster::Cluster;
+use config::static_config::{Metrics, StaticConfiguration};
+use control::{ControlPlaneState, ManagedCertificateStatus};
+use exporters::ExporterTasks;
+use http::HeaderName;
+use proxy::DataPlane;
+use telemetry::RequestObserver;
+use telemetry::metrics::{
+    BucketBounds, HeaderLabel, MetricFamilySnapshot, MetricSelection, MetricsObserver,
+    MetricsReader, MetricsRegistry, MetricsSettings, PrometheusExposition, SeriesOwner, fine,
+};
+use tokio::sync::watch;
+
+use crate::monitored_process::MonitoredProcess;
+
+/// Returns the number of access log lines or spans dropped since startup.
+pub(crate) type DropCounter = Box<dyn Fn() -> u64 + Send + Sync>;
+
+/// The metrics registry and all other metric sources.
+pub struct MetricsHub {
+    configuration: Metrics,
+    registry: Arc<MetricsRegistry>,
+    data_plane: OnceLock<Weak<DataPlane>>,
+    /// Counters of dropped access log lines and spans, if those are enabled.
+    lost: Mutex<[Option<DropCounter>; 2]>,
+    state: watch::Receiver<Arc<ControlPlaneState>>,
+    /// The last snapshot generation whose objects were passed to the registry.
+    known: Mutex<u64>,
+    /// The reader for Prometheus.
+    page_reader: Option<Arc<MetricsReader>>,
+    version: &'static str,
+    started: SystemTime,
+    cluster: Cluster,
+    /// On-demand TLS certificates.
+    on_demand: Arc<OnDemandCaches>,
+    /// The status of managed certificates.
+    orders: watch::Receiver<Vec<ManagedCertificateStatus>>,
+}
+
+impl MetricsHub {
+    /// Returns `None` if no metrics backend is enabled.
+    pub(crate) fn new(
+        configuration: &StaticConfiguration,
+        process: &MonitoredProcess,
+    ) -> Option<Arc<Self>> {
+        let metrics = configuration.metrics.as_ref()?;
+        let Metrics { prometheus, datadog, statsd, influxdb2, otlp, .. } = metrics;
+        let is_any = prometheus.is_some()
+            || datadog.is_some()
+            || statsd.is_some()
+            || influxdb2.is_some()
+            || otlp.is_some();
+        is_any.then(|| {
+            let registry = MetricsRegistry::new(settings(metrics));
+            let page_reader = prometheus.as_ref().map(|_| Arc::new(registry.reader()));
+            Arc::new(Self {
+                configuration: metrics.clone(),
+                registry,
+                page_reader,
+                data_plane: OnceLock::new(),
+                lost: Mutex::default(),
+                state: process.state.clone(),
+                known: Mutex::new(0),
+                version: process.version,
+                started: process.started,
+                cluster: process.cluster.clone(),
+                on_demand: Arc::clone(&process.on_demand),
+                orders: process.certificates.clone(),
+            })
+        })
+    }
+
+    /// Creates the observer for one worker.
+    pub(crate) fn observer(&self) -> Box<dyn RequestObserver + Send> {
+        let recorder = self.registry.recorder();
+        Box::new(MetricsObserver::new(recorder, self.configuration.add_internals))
+    }
+
+    /// Attaches the data plane, and the counters of dropped access log lines and spans.
+    pub(crate) fn watch(&self, data_plane: &Arc<DataPlane>, lost: [Option<DropCounter>; 2]) {
+        *self.lost.lock().unwrap_or_else(PoisonError::into_inner) = lost;
+        // A process has only one data plane.
+        let _ = self.data_plane.set(Arc::downgrade(data_plane));
+    }
+
+    /// Returns the function that renders the Prometheus page, if Prometheus is enabled.
+    pub fn page(self: &Arc<Self>) -> Option<MetricsCollector> {
+        let prometheus = self.configuration.prometheus.clone()?;
+        let selection = MetricSelection {
+            entry_points: prometheus.add_entry_points_labels,
+            routers: prometheus.add_routers_labels,
+            services: prometheus.add_services_labels,
+            servers: prometheus.add_servers_labels,
+            header_labels: true,
+        };
+        let fine = if prometheus.fine_buckets { fine(FINE_PER_DOUBLING) } else { Vec::new() };
+        let buckets = [&prometheus.buckets[..], &fine].concat();
+        let own_buckets = [&SERVER_BUCKETS[..], &fine].concat();
+        let reader = self.page_reader.clone()?;
+        let metering = Arc::clone(self);
+        Some(Arc::new(move || {
+            let mut families = metering.read(&reader, &selection);
+            process::add(&mut families, metering.started);
+            PrometheusExposition::new(families, &buckets, &own_buckets)
+        }))
+    }
+
+    /// Starts the push exporters.
+    pub(crate) fn export(self: &Arc<Self>) -> ExporterTasks {
+        let mut exporters = ExporterTasks::default();
+        exporters.push(&self.configuration, self.version, |selection| {
+            let (metering, reader) = (Arc::clone(self), self.registry.reader());
+            Arc::new(move || metering.read(&reader, &selection))
+        });
+        exporters
+    }
+
+    /// Collects the selected metrics for a reader.
+    fn read(
+        &self,
+        reader: &MetricsReader,
+        selection: &MetricSelection,
+    ) -> Vec<MetricFamilySnapshot> {
+        let state = Arc::clone(&self.state.borrow());
+        self.tell_live(&state);
+        let mut families = self.registry.read(reader, selection);
+        gauges::add(&mut families, self, &state, selection);
+        families
+    }
+
+    /// Passes the current set of objects to the registry, if the snapshot changed.
+    fn tell_live(&self, state: &ControlPlaneState) {
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if std::mem::replace(&mut *known, state.generation) == state.generation {
+            return;
+        }
+        let mut live = HashSet::new();
+        let entry_points = state.static_configuration.entry_points.keys().chain(state.asked.keys());
+        live.extend(entry_points.map(|name| SeriesOwner::EntryPoint(name.as_str().into())));
+        let routers = state.runtime.routers.keys();
+        live.extend(routers.map(|name| SeriesOwner::Router(name.as_str().into())));
+        for (name, info) in &state.runtime.services {
+            let name: Arc<str> = name.as_str().into();
+            let servers = info.servers().iter();
+            live.extend(
+                servers
+                    .map(|server| SeriesOwner::Server(Arc::clone(&name), Arc::clone(&server.url))),
+            );
+            live.insert(SeriesOwner::Service(name));
+        }
+        self.registry.replace_live(live);
+    }
+}
+
+/// Returns the registry settings: the union of what all backends need.
+fn settings(metrics: &Metrics) -> MetricsSettings {
+    let Metrics { prometheus, datadog, statsd, influxdb2, otlp, .. } = metrics;
+    let mut settings = MetricsSettings {
+        entry_points: false,
+        routers: false,
+        services: false,
+        servers: false,
+        borders: Arc::new(BucketBounds::of([])),
+        header_labels: Vec::new(),
+        series_max: metrics.series_max,
+    };
+    let mut borders: Vec<f64> = Vec::new();
+    let mut scopes = |entry_points: bool, routers: bool, services: bool| {
+        settings.entry_points |= entry_points;
+        settings.routers |= routers;
+        settings.services |= services;
+    };
+    if let Some(it) = prometheus {
+        scopes(it.add_entry_points_labels, it.add_routers_labels, it.add_services_labels);
+        borders.extend(&it.buckets);
+        borders.extend(SERVER_BUCKETS);
+        if it.fine_buckets || it.native_histograms {
+            borders.extend(fine(FINE_PER_DOUBLING));
+        }
+    }
+    if let Some(it) = otlp {
+        scopes(it.add_entry_points_labels, it.add_routers_labels, it.add_services_labels);
+        borders.extend(&it.explicit_boundaries);
+    }
+    if let Some(it) = datadog {
+        scopes(it.add_entry_points_labels, it.add_routers_labels, it.add_services_labels);
+    }
+    if let Some(it) = statsd {
+        scopes(it.add_entry_points_labels, it.add_routers_labels, it.add_services_labels);
+    }
+    if let Some(it) = influxdb2 {
+        scopes(it.add_entry_points_labels, it.add_routers_labels, it.add_services_labels);
+    }
+    if datadog.is_some() || statsd.is_some() || influxdb2.is_some() {
+        // These backends expect raw durations, which fine buckets approximate well enough.
+        borders.extend(fine(exporters::BUCKETS_PER_DOUBLING));
+    }
+    settings.borders = Arc::new(BucketBounds::of([&borders[..]]));
+    if let Some(it) = prometheus {
+        settings.servers = it.add_servers_labels;
+        let labels = it.header_labels.iter();
+        settings.header_labels = labels
+            .filter_map(|(label, header)| {
+                let header = HeaderName::try_from(header).ok()?;
+                Some(HeaderLabel { label: label.as_str().into(), header })
+            })
+            .collect();
+    }
+    settings
+}
+
+/// Buckets for upstream response times, in seconds: OpenTelemetry's, extended down to 1 ms.
+const SERVER_BUCKETS: [f64; 16] = [
+    0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0,
+];
+const FINE_PER_DOUBLING: u32 = 4;

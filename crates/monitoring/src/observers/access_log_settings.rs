@@ -1,0 +1,163 @@
+//! Converts the `accessLog` configuration into access log settings.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use config::keyword_enums::{AccessLogFormat, FieldMode};
+use config::static_config::{AccessLog, AccessLogFields, AccessLogFilters};
+use go_compat::go_time::Zone;
+use telemetry::access_log::{
+    AccessLogFieldSet, AccessLogOptions, HeaderLogMode, HeaderLogPolicy, LineFilters, LineFormat,
+    UtcOffsetFn,
+};
+
+/// Builds the access log settings.
+pub(super) fn log_settings(settings: &AccessLog) -> AccessLogOptions {
+    let format = match AccessLogFormat::from_word(&settings.format) {
+        Some(AccessLogFormat::Json) => LineFormat::Json,
+        Some(AccessLogFormat::GenericClf) => LineFormat::GenericClf,
+        Some(AccessLogFormat::Common) | None => LineFormat::Common,
+    };
+    let zone = Zone::local();
+    let local_offset: UtcOffsetFn = Arc::new(move |second| zone.at(second).0);
+    let wanted = settings.fields.as_ref();
+    let records = usize::try_from(settings.buffering_size).unwrap_or_default();
+    AccessLogOptions {
+        format,
+        filters: settings.filters.as_ref().map(filters).unwrap_or_default(),
+        fields: wanted.map_or(AccessLogFieldSet::new(true), fields),
+        headers: wanted.map_or(HeaderLogPolicy::new(HeaderLogMode::Drop), headers),
+        keeps_query: wanted
+            .and_then(|fields| fields.query_parameters.as_ref())
+            .is_none_or(|query| !is_dropped(&query.default_mode)),
+        adds_internals: settings.add_internals,
+        queue_bytes_max: records.saturating_mul(RECORD_BYTES).max(QUEUE_BYTES_MIN),
+        local_offset,
+    }
+}
+
+fn filters(settings: &AccessLogFilters) -> LineFilters {
+    let statuses = match statuses(&settings.status_codes) {
+        Ok(statuses) => statuses,
+        Err(problem) => {
+            // Traefik: one invalid range disables all of them.
+            tracing::error!(
+                "accessLog.filters.statusCodes: {problem}; the status filter is disabled"
+            );
+            Vec::new()
+        }
+    };
+    LineFilters {
+        statuses,
+        retry_attempts: settings.retry_attempts,
+        duration_min: settings.min_duration.as_std(),
+    }
+}
+
+/// Parses the status codes to log.
+pub fn statuses(texts: &[String]) -> Result<Vec<RangeInclusive<u16>>, String> {
+    texts.iter().map(|text| range(text)).collect()
+}
+
+/// Parses `404` or `500-599`.
+fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
+    let read = |text: &str| {
+        text.parse::<u16>().map_err(|_| format!("{text:?} is neither a status nor a range"))
+    };
+    match text.split_once('-') {
+        Some((first, last)) => Ok(read(first)?..=read(last)?),
+        None => read(text).map(|status| status..=status),
+    }
+}
+
+/// Traefik: any mode other than `keep` or `drop` means the default mode, which defaults to `keep`.
+fn fields(settings: &AccessLogFields) -> AccessLogFieldSet {
+    let keeps = !is_dropped(&settings.default_mode);
+    let mut fields = AccessLogFieldSet::new(keeps);
+    for (name, mode) in &settings.names {
+        fields.set(
+            name,
+            match FieldMode::from_word(mode) {
+                Some(FieldMode::Keep) => true,
+                Some(FieldMode::Drop) => false,
+                Some(FieldMode::Redact) | None => keeps,
+            },
+        );
+    }
+    fields
+}
+
+fn is_dropped(mode: &str) -> bool {
+    FieldMode::from_word(mode) == Some(FieldMode::Drop)
+}
+
+fn headers(settings: &AccessLogFields) -> HeaderLogPolicy {
+    let mode = |text: &str, default| match FieldMode::from_word(text) {
+        Some(FieldMode::Keep) => HeaderLogMode::Keep,
+        Some(FieldMode::Drop) => HeaderLogMode::Drop,
+        Some(FieldMode::Redact) => HeaderLogMode::Redact,
+        None => default,
+    };
+    let Some(settings) = &settings.headers else {
+        return HeaderLogPolicy::new(HeaderLogMode::Drop);
+    };
+    let default = mode(&settings.default_mode, HeaderLogMode::Keep);
+    let mut modes = HeaderLogPolicy::new(default);
+    for (name, text) in &settings.names {
+        modes.set(name, mode(text, default));
+    }
+    modes
+}
+
+/// The minimum size of the write queue in bytes, regardless of `bufferingSize`.
+const QUEUE_BYTES_MIN: usize = 16 << 20;
+/// The assumed size of one `bufferingSize` record, in bytes.
+const RECORD_BYTES: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use config::static_config::FieldHeaders;
+    use http::header::{AUTHORIZATION, HOST};
+    use telemetry::access_log::Field;
+
+    use super::*;
+
+    fn check_statuses(text: &str, expected: Option<RangeInclusive<u16>>) {
+        assert_eq!(range(text).ok(), expected, "{text}");
+    }
+
+    #[test]
+    fn statuses_are_numbers_and_ranges() {
+        check_statuses("404", Some(404..=404));
+        check_statuses("500-599", Some(500..=599));
+        check_statuses("abc", None);
+        check_statuses("500-", None);
+    }
+
+    #[test]
+    fn fields_have_modes_by_name_in_any_case() {
+        let settings = AccessLogFields {
+            default_mode: "drop".to_owned(),
+            names: [("requestpath".to_owned(), "keep".to_owned())].into(),
+            ..AccessLogFields::default()
+        };
+        let fields = fields(&settings);
+        assert!(fields.keeps(Field::RequestPath));
+        assert!(!fields.keeps(Field::Duration));
+    }
+
+    #[test]
+    fn headers_are_dropped_unless_told_otherwise() {
+        let mut settings = AccessLogFields::default();
+        assert!(!headers(&settings).keeps_any());
+        settings.headers = Some(FieldHeaders {
+            default_mode: "redact".to_owned(),
+            names: [("authorization".to_owned(), "drop".to_owned())].into(),
+        });
+        let modes = headers(&settings);
+        assert_eq!(
+            (modes.mode(&AUTHORIZATION), modes.mode(&HOST)),
+            (HeaderLogMode::Drop, HeaderLogMode::Redact)
+        );
+    }
+}

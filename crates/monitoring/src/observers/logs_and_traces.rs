@@ -1,0 +1,227 @@
+//! Starts the access log and tracing from the static configuration, and flushes them on shutdown.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{env, io};
+
+use config::static_config::{AccessLog as AccessLogSettings, StaticConfiguration, Tracing};
+use exporters::{BatchExporter, ExportQueue, ExporterTasks, TraceExporter};
+use telemetry::RequestObserver;
+use telemetry::access_log::{AccessLog, AccessLogExport, DroppedLines, ExportedAccessLogEntry};
+use telemetry::log_file::Rotation;
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::access_log_settings::log_settings;
+use crate::metrics_collection::DropCounter;
+use crate::permission_hint;
+
+/// The running access log and tracing.
+#[derive(Default)]
+pub(super) struct LogsAndTraces {
+    /// The active access log settings.
+    settings: Option<AccessLogSettings>,
+    access_log: Option<Arc<AccessLog>>,
+    /// The OTLP export of the access log, and its queue.
+    collected: Option<(AccessLogExport, ExportQueue<ExportedAccessLogEntry>)>,
+    /// The active tracing settings.
+    tracing: Option<Tracing>,
+    traces: Option<TraceExporter>,
+    /// The OTLP exporters.
+    exporters: ExporterTasks,
+    /// The task that reports dropped lines.
+    telling: JoinSet<()>,
+}
+
+impl LogsAndTraces {
+    /// Starts what the static configuration enables. A component that fails to start is logged and
+    /// skipped. Must be called within a tokio runtime.
+    pub(super) fn start(configuration: &StaticConfiguration, version: &'static str) -> Self {
+        let access_log = configuration.access_log.as_ref().and_then(|settings| {
+            // Traefik also continues without it.
+            let told = |error| {
+                tracing::error!("access log disabled: {error}{}", permission_hint::hint(&error));
+            };
+            start(settings).map_err(told).ok().flatten()
+        });
+        Self::new(configuration, version, access_log)
+    }
+
+    /// Applies a new configuration and returns the previous instance. Returns `None` if nothing
+    /// changed, or if the new access log fails to start, which is logged.
+    pub(super) fn change(
+        &mut self,
+        configuration: &StaticConfiguration,
+        version: &'static str,
+    ) -> Option<Self> {
+        let has_same_log = self.settings == configuration.access_log;
+        if has_same_log && self.tracing == configuration.tracing {
+            return None;
+        }
+        match configuration.access_log.as_ref().map(start).transpose() {
+            Ok(access_log) => {
+                let new = Self::new(configuration, version, access_log.flatten());
+                Some(std::mem::replace(self, new))
+            }
+            Err(error) => {
+                let hint = permission_hint::hint(&error);
+                tracing::error!(
+                    "failed to apply the access log settings; keeping the previous ones: \
+                     {error}{hint}"
+                );
+                None
+            }
+        }
+    }
+
+    fn new(
+        configuration: &StaticConfiguration,
+        version: &'static str,
+        access_log: Option<Arc<AccessLog>>,
+    ) -> Self {
+        let mut telling = JoinSet::new();
+        if let Some(log) = access_log.clone() {
+            telling.spawn(tell_losses(log));
+        }
+        let mut exporters = ExporterTasks::default();
+        let collected = configuration
+            .access_log
+            .as_ref()
+            .and_then(|log| collected(log, version, &mut exporters));
+        let traces =
+            configuration.tracing.as_ref().and_then(|it| traces(it, version, &mut exporters));
+        let is_any = access_log.is_some() || collected.is_some();
+        Self {
+            settings: configuration.access_log.clone().filter(|_| is_any),
+            access_log,
+            collected,
+            tracing: configuration.tracing.clone().filter(|_| traces.is_some()),
+            traces,
+            exporters,
+            telling,
+        }
+    }
+
+    /// Creates the observers for one worker.
+    pub(super) fn of_worker(&self) -> Vec<Box<dyn RequestObserver + Send>> {
+        let access_log = self.access_log.iter().map(|log| log.observer());
+        let collected = self.collected.iter().map(|(entries, _)| entries.observer());
+        access_log.chain(collected).chain(self.traces.iter().map(TraceExporter::observer)).collect()
+    }
+
+    /// Reopens rotated files.
+    pub(super) fn reopen(&self) {
+        if let Some(log) = &self.access_log {
+            log.reopen();
+        }
+    }
+
+    /// Returns the counter of dropped lines, if the access log is enabled.
+    pub(super) fn lost_lines(&self) -> Option<DropCounter> {
+        let (log, collected) = (self.access_log.clone(), self.collected.clone());
+        (log.is_some() || collected.is_some()).then(|| -> DropCounter {
+            Box::new(move || {
+                let written = log.as_ref().map_or(0, |log| log.losses().lines);
+                written + collected.as_ref().map_or(0, |(_, queue)| queue.lost())
+            })
+        })
+    }
+
+    /// Returns the counter of dropped spans, if tracing is enabled.
+    pub(super) fn lost_spans(&self) -> Option<DropCounter> {
+        let traces = self.traces.clone()?;
+        Some(Box::new(move || traces.lost()))
+    }
+
+    /// Waits until everything is sent and written.
+    pub(super) async fn settle(self) {
+        let Self { access_log, exporters, mut telling, .. } = self;
+        telling.abort_all();
+        exporters.stop().await;
+        let Some(log) = access_log else { return };
+        let written = spawn_blocking(move || {
+            log.settle(SETTLE_WAIT);
+            tell(&log.losses(), &mut DroppedLines::default());
+        });
+        let _ = written.await;
+    }
+}
+
+/// Starts tracing.
+fn traces(
+    settings: &Tracing,
+    version: &'static str,
+    exporters: &mut ExporterTasks,
+) -> Option<TraceExporter> {
+    let propagators = env::var("OTEL_PROPAGATORS").unwrap_or_default();
+    match TraceExporter::new(settings, &propagators, version) {
+        Ok((traces, sending)) => {
+            exporters.send(sending);
+            Some(traces)
+        }
+        Err(error) => {
+            tracing::error!(%error, "failed to set up tracing; requests are not traced");
+            None
+        }
+    }
+}
+
+/// Starts the OTLP export of the access log, if configured.
+fn collected(
+    settings: &AccessLogSettings,
+    version: &'static str,
+    exporters: &mut ExporterTasks,
+) -> Option<(AccessLogExport, ExportQueue<ExportedAccessLogEntry>)> {
+    let otlp = settings.otlp.as_ref()?;
+    match BatchExporter::logs("access log records", otlp, version) {
+        Ok((queue, sending)) => {
+            exporters.send(sending);
+            let taking = queue.clone();
+            let entries =
+                AccessLogExport::new(log_settings(settings), move |entries| taking.offer(entries));
+            Some((entries, queue))
+        }
+        Err(error) => {
+            tracing::error!(%error, "failed to set up OpenTelemetry export of the access log");
+            None
+        }
+    }
+}
+
+/// Starts the access log. Returns `None` if it goes to a collector only.
+fn start(settings: &AccessLogSettings) -> io::Result<Option<Arc<AccessLog>>> {
+    if settings.otlp.is_some() && !settings.dual_output {
+        return Ok(None);
+    }
+    let path = Some(&settings.file_path).filter(|path| !path.is_empty());
+    let rotation =
+        Rotation::new(settings.max_size, settings.max_age, settings.max_backups, settings.compress);
+    let log = AccessLog::start(path.map(PathBuf::from), rotation, log_settings(settings))?;
+    tracing::info!("writing the access log to {}", path.map_or("standard output", String::as_str));
+    Ok(Some(Arc::new(log)))
+}
+
+/// Reports dropped lines periodically.
+async fn tell_losses(log: Arc<AccessLog>) {
+    let mut told = DroppedLines::default();
+    loop {
+        tokio::time::sleep(LOSSES_TOLD_EVERY).await;
+        tell(&log.losses(), &mut told);
+    }
+}
+
+/// Logs the lines dropped since the last report.
+fn tell(losses: &DroppedLines, told: &mut DroppedLines) {
+    if losses == told {
+        return;
+    }
+    let lines = losses.lines - told.lines;
+    let reason = losses.error.as_deref().unwrap_or("the disk is too slow");
+    tracing::error!(lines, total = losses.lines, "dropped access log lines: {reason}");
+    told.clone_from(losses);
+}
+
+/// The interval between reports of dropped lines.
+const LOSSES_TOLD_EVERY: Duration = Duration::from_secs(10);
+/// How long shutdown waits for the access log to flush.
+const SETTLE_WAIT: Duration = Duration::from_secs(2);
