@@ -59,7 +59,9 @@ pub use self::redis::{RedisHandle, RedisScript, RedisScriptError};
 pub use self::reloadable::{
     BuildTimeFileContent, Reloadable, ReloadableSource, RuntimeDiagnostics,
 };
-pub use self::request::{AuthType, Authority, RawRequestHead, Request, RequestExtensions};
+pub use self::request::{
+    AuthType, Authority, ClientTarget, RawRequestHead, Request, RequestExtensions,
+};
 pub use self::request_target::{InvalidTargetError, RequestTarget};
 pub use self::response::{Response, UpgradedConnection};
 pub use self::shared_bans::{BanList, BanListener, SharedBans};

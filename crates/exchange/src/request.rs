@@ -77,8 +77,12 @@ pub struct RequestExtensions {
     pub asked: Option<RequestTarget>,
     /// The key for source-based load balancing, in place of the client address.
     pub source: Option<Box<[u8]>>,
-    /// State that a middleware passes to later middlewares of the same kind.
-    pub kept: Option<Rc<dyn Any>>,
+    /// The client's spelling of the target, if normalization has changed it.
+    pub client_target: Option<Rc<ClientTarget>>,
+    /// What a cache must add to its key, because the request no longer shows it.
+    pub cache_variant: Option<Bytes>,
+    /// See [`Request::share_state`].
+    pub shared_states: Vec<Rc<dyn Any>>,
     /// The target that rules match, if the entry point resolves paths for routing but forwards the
     /// client's original.
     pub resolved: Option<RequestTarget>,
@@ -90,6 +94,13 @@ pub struct RequestExtensions {
     pub original_path: Option<Box<str>>,
     /// The path that a middleware replaced with the name of a script.
     pub replaced_path: Option<Box<str>>,
+}
+
+/// A target before and after the entry point has normalized it.
+#[derive(Debug)]
+pub struct ClientTarget {
+    pub sent: Bytes,
+    pub normalized: RequestTarget,
 }
 
 /// A request head before normalization.
@@ -130,6 +141,24 @@ impl Request {
     /// Returns the client's original target if a middleware recorded it, or else the current one.
     pub fn asked(&self) -> &RequestTarget {
         self.notes.as_ref().and_then(|notes| notes.asked.as_ref()).unwrap_or(&self.target)
+    }
+
+    /// Returns the bytes that the client sent, if normalization has turned them into `target`.
+    #[inline]
+    pub fn client_spelling(&self, target: &RequestTarget) -> Option<&Bytes> {
+        let client = self.notes.as_ref()?.client_target.as_ref()?;
+        (client.normalized == *target).then_some(&client.sent)
+    }
+
+    /// Passes a middleware's state to later middlewares. It never replaces earlier state.
+    pub fn share_state<T: Any>(&mut self, state: Rc<T>) {
+        self.notes.get_or_insert_default().shared_states.push(state);
+    }
+
+    /// Returns the shared states of one type, oldest first.
+    pub fn shared_states<T: Any>(&self) -> impl DoubleEndedIterator<Item = Rc<T>> {
+        let states = self.notes.iter().flat_map(|notes| &notes.shared_states);
+        states.filter_map(|state| Rc::clone(state).downcast().ok())
     }
 
     /// Returns the key for source-based load balancing, if it is not the client address.

@@ -22,5 +22,5 @@ pub use self::analysis::{
 };
 pub use self::compile::{SnippetSource, Support, analyze, support};
 pub use self::media_types::standard_types;
-pub use self::run::{CacheVariant, ClientTarget, Host, PassPurpose, SnippetRun, complete_now};
+pub use self::run::{Host, PassPurpose, SnippetRun, complete_now};
 pub use self::tree::Server;

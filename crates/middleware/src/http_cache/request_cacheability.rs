@@ -50,9 +50,8 @@ impl<'a> RequestInfo<'a> {
                 has_cookies: false,
             },
         };
-        let kept = request.notes.as_ref().and_then(|notes| notes.kept.as_ref());
-        if let Some(variant) = kept.and_then(|it| it.downcast_ref::<nginx::CacheVariant>()) {
-            asked.add_other("nginx", &variant.0);
+        if let Some(variant) = request.notes.as_ref().and_then(|it| it.cache_variant.as_ref()) {
+            asked.add_other("nginx", variant);
         }
         for (name, value) in &request.headers {
             match *name {

@@ -168,8 +168,15 @@ impl VariableValues {
                 .map_while(|number| run.capture(number).map(go_path_escaping::escape))
                 .collect(),
             set: run.variables().map(|(name, value)| (name.to_owned(), text(value))).collect(),
-            request_id: OnceCell::new(),
+            ..Self::with_request_id(run)
         }
+    }
+
+    /// Takes only the request ID of a snippet, if it has read one.
+    pub(super) fn with_request_id(run: &nginx::SnippetRun) -> Self {
+        let id = run.variables().find(|(name, _)| matches!(*name, "req_id" | "request_id"));
+        let id = id.map(|(_, id)| OnceCell::from(String::from_utf8_lossy(id).into_owned()));
+        Self { request_id: id.unwrap_or_default(), ..Self::default() }
     }
 
     /// Matches a regex and stores its capture groups on success.

@@ -17,6 +17,4 @@ mod upstream_response;
 mod variables;
 
 pub use self::host::{Host, PassPurpose, complete_now};
-pub use self::pass::CacheVariant;
-pub use self::phases::ClientTarget;
 pub use self::snippet::SnippetRun;

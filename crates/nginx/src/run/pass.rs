@@ -1,6 +1,5 @@
 //! Builds the upstream request of a `*_pass` directive.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
@@ -18,10 +17,6 @@ use crate::settings::{Protocol, UpstreamSettings};
 use crate::template::Variable;
 use crate::tree::{Pass, Upstream};
 use crate::uri;
-
-/// What a cache must add to its key, because the upstream request may no longer show it: the
-/// client's scheme, host and target, and `*_cache_key`. It travels in the request's notes.
-pub struct CacheVariant(pub Bytes);
 
 impl<'a> Run<'a> {
     pub(super) async fn pass(&mut self, pass: &Pass, host: &mut impl Host) -> Flow {
@@ -41,8 +36,8 @@ impl<'a> Run<'a> {
         }
         let mut request = self.upstream_request(pass, upstream, uri)?;
         if host.may_cache(upstream.service) {
-            request.notes.get_or_insert_default().kept =
-                Some(Rc::new(self.cache_variant(settings)));
+            request.notes.get_or_insert_default().cache_variant =
+                Some(self.cache_variant(settings));
         }
         self.check_limits()?;
         let original = &mut self.exchange.request;
@@ -163,15 +158,16 @@ impl<'a> Run<'a> {
         Ok(request)
     }
 
-    fn cache_variant(&mut self, settings: &UpstreamSettings) -> CacheVariant {
-        CacheVariant(self.build(|run, out| {
+    /// Returns the client's scheme, host and target, and `*_cache_key`.
+    fn cache_variant(&mut self, settings: &UpstreamSettings) -> Bytes {
+        self.build(|run, out| {
             for variable in [Variable::Scheme, Variable::HttpHost, Variable::RequestUri] {
                 run.write_variable(&variable, out);
                 out.put_u8(b'\n');
             }
             run.write(&settings.cache_key, out);
             out.put_u8(b'\n');
-        }))
+        })
     }
 
     /// Applies `proxy_set_header` and `proxy_method`.

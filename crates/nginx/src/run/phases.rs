@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use exchange::{Exchange, RequestTarget, Response};
+use exchange::{Exchange, Response};
 use http::StatusCode;
 use telemetry::ReasonCode;
 
@@ -14,13 +14,6 @@ use super::state::{
 };
 use crate::tree::{BlockId, Server};
 use crate::uri;
-
-/// A target that the entry point has normalized. Conditions are written for the client's bytes, so
-/// these travel in the request's notes.
-pub struct ClientTarget {
-    pub sent: Bytes,
-    pub normalized: RequestTarget,
-}
 
 impl Server {
     /// Sets the response to the exchange's request.
@@ -85,17 +78,13 @@ impl Run<'_> {
     /// Undoes the entry point's normalization, unless a middleware has changed the target since.
     fn restore_client_target(&mut self) -> Flow {
         let request = &self.exchange.request;
-        let kept = request.notes.as_ref().and_then(|notes| notes.kept.as_ref());
-        let client = kept.and_then(|it| it.downcast_ref::<ClientTarget>());
-        let Some(client) = client.filter(|it| it.normalized == request.target) else {
-            return Ok(());
-        };
+        let Some(sent) = request.client_spelling(&request.target) else { return Ok(()) };
         // The block must not serve another path than the one that the router has matched.
-        let (path, _) = uri::split_query(client.sent.clone());
+        let (path, _) = uri::split_query(sent.clone());
         if uri::normalize(&path, true) != uri::normalize(request.path().as_bytes(), true) {
             return Err(Jump::Abort(StatusCode::BAD_REQUEST));
         }
-        self.state.request_uri = client.sent.clone();
+        self.state.request_uri = sent.clone();
         self.state.has_client_target = true;
         Ok(())
     }

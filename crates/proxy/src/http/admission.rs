@@ -14,7 +14,8 @@ use exchange::header_names::{
     X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PORT, X_FORWARDED_PROTO, remove_claims,
 };
 use exchange::{
-    Authority, Body, ClientConnectionInfo, RawRequestHead, Request, RequestExtensions, Response,
+    Authority, Body, ClientConnectionInfo, ClientTarget, RawRequestHead, Request,
+    RequestExtensions, Response,
 };
 use header_list::HeaderList;
 use http::header::{CONNECTION, COOKIE, HeaderName, HeaderValue, TE, UPGRADE, USER_AGENT};
@@ -132,15 +133,15 @@ pub(crate) fn admit(
     Ok(request)
 }
 
-/// Records the client's spelling for `nginx` services.
+/// Records the client's spelling for `nginx` services and snippets.
 #[cold]
 fn keep_client_target(raw: &Bytes, request: &mut Request) {
     if let Some((_, sent)) = normalize_target::split_absolute(raw)
         && sent != request.target.as_str()
     {
         // Allocates: only if normalization has changed the target.
-        let client = nginx::ClientTarget { sent, normalized: request.target.clone() };
-        request.notes.get_or_insert_default().kept = Some(Rc::new(client));
+        let client = ClientTarget { sent, normalized: request.target.clone() };
+        request.notes.get_or_insert_default().client_target = Some(Rc::new(client));
     }
 }
 

@@ -54,7 +54,8 @@ impl Snippet {
 
     /// Runs the rewrite and access phases. Returns the finished response if the request ends here.
     fn begin(&self, exchange: &mut Exchange) -> Result<SharedRun, Response> {
-        let (location, values) = (&self.location, &VariableValues::default());
+        let earlier = shared(exchange).map(|run| VariableValues::with_request_id(&run.borrow()));
+        let (location, values) = (&self.location, &earlier.unwrap_or_default());
         let mut run = self.program.start(VariableScope { exchange, location, values });
         if let Err(response) = self.admit(&mut run, exchange) {
             exchange.response = response;
@@ -62,7 +63,7 @@ impl Snippet {
             return Err(with_type(std::mem::take(&mut exchange.response)));
         }
         let shared = Rc::new(RefCell::new(run));
-        exchange.request.notes.get_or_insert_default().kept = Some(Rc::clone(&shared) as _);
+        exchange.request.share_state(Rc::clone(&shared));
         Ok(shared)
     }
 
@@ -168,10 +169,16 @@ impl AsyncMiddleware for AuthRequest {
 
 /// Applies the snippets' upstream directives to the request.
 pub(super) fn change_upstream(exchange: &mut Exchange) -> Result<(), Response> {
-    let Some(run) = shared(exchange) else { return Ok(()) };
-    let (mut run, mut request) = (run.borrow_mut(), exchange.request.clone_head());
-    follow_target(&mut run, &request);
-    run.change_upstream(exchange, &mut request)?;
+    let runs: Vec<SharedRun> = exchange.request.shared_states().collect();
+    if runs.is_empty() {
+        return Ok(());
+    }
+    let mut request = exchange.request.clone_head();
+    for run in runs {
+        let mut run = run.borrow_mut();
+        follow_target(&mut run, &request);
+        run.change_upstream(exchange, &mut request)?;
+    }
     exchange.request.replace_head(request);
     Ok(())
 }
@@ -181,9 +188,9 @@ pub(super) fn body_bytes_max(exchange: &Exchange, of_ingress: Option<u64>) -> Op
     shared(exchange).map_or(of_ingress, |run| run.borrow().body_bytes_max(of_ingress))
 }
 
+/// Returns the latest run. The provider's own snippet precedes those of the Ingress.
 fn shared(exchange: &Exchange) -> Option<SharedRun> {
-    let kept = exchange.request.notes.as_ref()?.kept.clone()?;
-    kept.downcast().ok()
+    exchange.request.shared_states().next_back()
 }
 
 /// Sets a default content type on a snippet's response body.

@@ -303,3 +303,19 @@ fn directives_of_the_host_count_for_the_question_too() {
     assert_eq!(status("http://h/a", "guest", true), "403");
     assert_eq!(status("http://h/a", "staff", true), "GET /b");
 }
+
+fn of_path(text: &str) -> NginxSnippet {
+    NginxSnippet { configuration: text.to_owned(), ..Default::default() }
+}
+
+#[test]
+fn a_second_snippet_keeps_the_headers_and_request_id_of_the_first() {
+    let first = of_path("proxy_set_header X-Id $req_id; proxy_set_header X-Scheme $scheme;");
+    let mut exchange = fixture::exchange("GET", "http://h/");
+    exchange.request.headers = fixture::headers(&[("X-Scheme", "forged")]);
+    assert!(fixture::request_phase(&snippet(&first).expect("valid"), &mut exchange).is_none());
+    run(&of_path("proxy_set_header X-Own $request_id;"), &mut exchange).expect("it passes");
+    let header = |name: &'static str| exchange.request.headers.get(name).expect("a header");
+    assert_eq!(header("x-scheme"), "http");
+    assert_eq!(header("x-id"), header("x-own"));
+}
