@@ -21,6 +21,7 @@ pub(crate) enum FieldAction {
 pub(crate) struct FramingInfo {
     pub(crate) content_length: Option<u64>,
     pub(crate) is_chunked: bool,
+    pub(crate) plain_connection: &'static str,
     pub(crate) connection_close: bool,
     pub(crate) connection_keep_alive: bool,
     pub(crate) connection_upgrade: bool,
@@ -49,6 +50,7 @@ impl FramingInfo {
                 self.note_expect(value);
                 Ok(FieldAction::Yes)
             }
+            10 if spells(name, b"connection") => Ok(self.note_request_connection(value)),
             13 if spells(name, b"authorization") => {
                 self.logs_connection_in |= is_connection_login(value);
                 Ok(FieldAction::Yes)
@@ -164,6 +166,22 @@ impl FramingInfo {
             _ => return self.note_connection_options(value),
         }
         FieldAction::No
+    }
+
+    /// Keeps the field unless `plain_connection` can hold its exact value.
+    fn note_request_connection(&mut self, value: &[u8]) -> FieldAction {
+        self.note_connection(value);
+        let mut usual = ["keep-alive", "close", "Keep-Alive", "Close"].into_iter();
+        match usual.find(|it| it.as_bytes() == value) {
+            Some(plain) if self.plain_connection.is_empty() => {
+                self.plain_connection = plain;
+                FieldAction::No
+            }
+            _ => {
+                self.has_hop_fields = true;
+                FieldAction::Yes
+            }
+        }
     }
 
     fn note_connection_options(&mut self, value: &[u8]) -> FieldAction {

@@ -58,9 +58,10 @@ pub struct RequestHead {
     /// The value of the Host field; always present in HTTP/1.1.
     pub host: Option<HeaderValue>,
     /// The other fields, in order of first occurrence. Omits those that the head represents
-    /// separately: Content-Length, Transfer-Encoding, and a Connection that is only `close` or
-    /// `keep-alive`.
+    /// separately: Content-Length, Transfer-Encoding, and `plain_connection`.
     pub headers: HeaderList,
+    /// A Connection that is only `close` or `keep-alive` in a usual spelling. Otherwise empty.
+    pub plain_connection: &'static str,
     /// Whether `headers` has hop-by-hop (RFC 9110, 7.6.1) or proxy fields: Connection, Keep-Alive,
     /// Proxy-Authenticate, Proxy-Authorization, Proxy-Connection, TE, Trailer, Upgrade.
     pub has_hop_fields: bool,

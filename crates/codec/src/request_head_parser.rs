@@ -44,6 +44,7 @@ pub(crate) fn parse(
         version: line.version,
         host,
         headers,
+        plain_connection: facts.plain_connection,
         has_hop_fields: facts.has_hop_fields,
         body,
         keep_alive: facts.keeps_alive(line.version),

@@ -25,6 +25,9 @@ pub struct Request {
     pub body: Body,
     /// The protocol of an `Upgrade` request, such as `websocket`, as the client wrote it.
     pub upgrade: Option<HeaderValue>,
+    /// The client's `Connection` if it is only `close` or `keep-alive`. Other values are in
+    /// [`RequestExtensions::connection_headers`].
+    pub plain_connection: &'static str,
     /// Whether the client waits for `100 Continue` before it sends the body.
     pub expects_continue: bool,
     /// Whether the request uses connection-based authentication (NTLM or Negotiate).
@@ -79,6 +82,8 @@ pub struct RequestExtensions {
     pub source: Option<Box<[u8]>>,
     /// The client's spelling of the target, if normalization has changed it.
     pub client_target: Option<Rc<ClientTarget>>,
+    /// The `Connection` and `Upgrade` headers that the entry point has removed.
+    pub connection_headers: HeaderList,
     /// What a cache must add to its key, because the request no longer shows it.
     pub cache_variant: Option<Bytes>,
     /// See [`Request::share_state`].
@@ -127,6 +132,7 @@ impl Request {
             headers: HeaderList::new(),
             body: Body::Empty,
             upgrade: None,
+            plain_connection: "",
             expects_continue: false,
             logs_connection_in: false,
             is_personal: false,
@@ -278,6 +284,7 @@ impl Request {
             headers: self.headers.clone(),
             body: Body::Empty,
             upgrade: self.upgrade.clone(),
+            plain_connection: self.plain_connection,
             expects_continue: self.expects_continue,
             logs_connection_in: self.logs_connection_in,
             is_personal: self.is_personal,

@@ -52,7 +52,8 @@ pub(super) fn tell(exchange: &Exchange, transaction: &mut Transaction) {
     if sent.is_chunked {
         transaction.request_header("Transfer-Encoding", b"chunked");
     }
-    if sent.closes {
+    let is_listed = sent.headers.contains_key("connection") && request.plain_connection.is_empty();
+    if sent.closes && !is_listed {
         transaction.request_header("Connection", b"close");
     }
 }

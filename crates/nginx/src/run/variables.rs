@@ -6,9 +6,10 @@ use std::time::UNIX_EPOCH;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use bytes::{BufMut, Bytes, BytesMut};
+use exchange::Request;
 use exchange::header_names::X_FORWARDED_FOR;
 use header_list::HeaderList;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, SET_COOKIE};
+use http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, COOKIE, SET_COOKIE};
 use http::{HeaderName, HeaderValue, Version};
 use telemetry::RequestId;
 
@@ -87,6 +88,8 @@ impl Run<'_> {
         match variable {
             Variable::Defined(index) => self.write_defined(*index, out),
             Variable::Header(name) => self.write_request_header(name, out),
+            Variable::Upgrade => write_upgrade(request, out),
+            Variable::Connection => write_connection(request, out),
             Variable::SentHeader(name) => join(self.exchange.response.headers.iter(), name, out),
             Variable::UpstreamHeader(name) => join(current.upstream_headers.iter(), name, out),
             Variable::RequestLine => {
@@ -188,8 +191,6 @@ impl Run<'_> {
             Variable::HttpHost => request.authority.text().as_bytes(),
             Variable::RequestPort => request.authority.port()?.as_bytes(),
             Variable::IsRequestPort if request.authority.port().is_some() => b":",
-            Variable::Upgrade => request.upgrade.as_ref()?.as_bytes(),
-            Variable::Connection if request.upgrade.is_some() => b"Upgrade",
             Variable::TransferEncoding if self.state.body == BodyState::Chunked => b"chunked",
             Variable::ContentType => request.headers.get(CONTENT_TYPE)?.as_bytes(),
             Variable::RemoteAddress => connection.peer_ip.as_bytes(),
@@ -256,6 +257,27 @@ impl Run<'_> {
 pub(super) fn put_display(out: &mut BytesMut, value: impl Display) {
     // The buffer grows as needed.
     let _ = write!(out, "{value}");
+}
+
+/// Includes offers that the entry point ignores, such as `h2c`.
+fn write_upgrade(request: &Request, out: &mut BytesMut) {
+    match request.notes.as_ref().filter(|notes| !notes.connection_headers.is_empty()) {
+        Some(notes) => join(notes.connection_headers.iter(), "upgrade", out),
+        None => out.put_slice(request.upgrade.as_ref().map_or(b"", HeaderValue::as_bytes)),
+    }
+}
+
+fn write_connection(request: &Request, out: &mut BytesMut) {
+    let start = out.len();
+    out.put_slice(request.plain_connection.as_bytes());
+    for value in request.notes.iter().flat_map(|it| it.connection_headers.get_all(CONNECTION)) {
+        out.put_slice(if out.len() > start { b", " } else { b"" });
+        out.put_slice(value.as_bytes());
+    }
+    // A WebSocket over HTTP/2 or HTTP/3 has no such header, but its HTTP/1.1 equivalent does.
+    if out.len() == start && request.upgrade.is_some() {
+        out.put_slice(b"Upgrade");
+    }
 }
 
 /// Writes all values of a header. Underscores in its name count as hyphens.

@@ -103,7 +103,9 @@ pub(crate) fn admit(
     };
     let upgrade = if upgrade { take_upgrade(&headers) } else { None };
     let accepts_trailers = has_hop_fields && contains_token(&headers, &TE, b"trailers");
+    let mut notes = None;
     if has_hop_fields {
+        notes = connection_notes(&headers);
         strip_connection(context, &mut headers);
     }
     // Go treats an empty User-Agent as an instruction to send none.
@@ -115,13 +117,15 @@ pub(crate) fn admit(
     request.headers = headers;
     request.body = body;
     request.upgrade = upgrade;
+    request.plain_connection = head.plain_connection;
     request.expects_continue = expects_continue;
     request.accepts_trailers = accepts_trailers;
     request.logs_connection_in = logs_connection_in;
-    // Allocates: where paths are resolved for rules, and only for one that is not plain.
-    request.notes = resolved.map(|target| {
-        Box::new(RequestExtensions { resolved: Some(target), ..RequestExtensions::default() })
-    });
+    request.notes = notes;
+    if resolved.is_some() {
+        // Allocates: where paths are resolved for rules, and only for one that is not plain.
+        request.notes.get_or_insert_default().resolved = resolved;
+    }
     if sent.is_some() {
         request.notes.get_or_insert_default().sent = sent;
     }
@@ -131,6 +135,15 @@ pub(crate) fn admit(
     }
     forwarded(context, &mut request);
     Ok(request)
+}
+
+/// Records `Connection` and `Upgrade` for nginx's variables. Allocates only if one is present.
+fn connection_notes(headers: &HeaderList) -> Option<Box<RequestExtensions>> {
+    let mut notes: Option<Box<RequestExtensions>> = None;
+    for (name, value) in headers.iter().filter(|(name, _)| matches!(**name, CONNECTION | UPGRADE)) {
+        notes.get_or_insert_default().connection_headers.append(name, value.clone());
+    }
+    notes
 }
 
 /// Records the client's spelling for `nginx` services and snippets.

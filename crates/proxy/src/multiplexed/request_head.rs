@@ -66,6 +66,7 @@ pub(crate) fn read(
         target,
         version,
         host: Some(host),
+        plain_connection: "",
         has_hop_fields: has_hop_fields(&headers),
         logs_connection_in: brings_login(&headers),
         headers,
