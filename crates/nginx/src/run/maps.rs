@@ -46,7 +46,13 @@ impl Run<'_> {
         self.value(found.unwrap_or(&map.default))
     }
 
-    pub(super) fn is_valid_referer(&mut self) -> bool {
+    /// As in nginx, the first result also holds in later locations and in subrequests.
+    pub(super) fn has_valid_referer(&mut self) -> bool {
+        let is_valid = self.state.has_valid_referer.unwrap_or_else(|| self.check_referer());
+        *self.state.has_valid_referer.insert(is_valid)
+    }
+
+    fn check_referer(&mut self) -> bool {
         let (server, rules) = (self.server, &self.settings().referers);
         let referer = self.exchange.request.headers.get(REFERER).cloned();
         let url = ["http://", "https://"].iter().find_map(|scheme| {

@@ -34,6 +34,7 @@ pub(super) struct State {
     pub(super) buffer: BytesMut,
     pub(super) clock: fn() -> SystemTime,
     pub(super) trusts_peer: bool,
+    pub(super) has_valid_referer: Option<bool>,
     pub(super) is_limited: [bool; 2],
     /// Blocks of a snippet whose `allow` and `deny` still apply after the request has left them.
     pub(super) guards: Vec<BlockId>,
@@ -135,6 +136,7 @@ impl State {
             buffer: BytesMut::new(),
             clock,
             trusts_peer: true,
+            has_valid_referer: None,
             is_limited: [false; 2],
             guards: Vec::new(),
             subrequests: 0,

@@ -131,7 +131,7 @@ impl Run<'_> {
                 out.put_slice(connection.peer_ip.as_bytes());
             }
             Variable::InvalidReferer => {
-                out.put_slice(if self.is_valid_referer() { b"" } else { b"1" })
+                out.put_slice(if self.has_valid_referer() { b"" } else { b"1" })
             }
             Variable::RequestId => {
                 let id = self.exchange.record.request_id.get_or_insert_with(RequestId::random);
