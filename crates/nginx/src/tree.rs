@@ -24,6 +24,8 @@ pub struct Server {
     pub(crate) patterns: Vec<Pattern>,
     pub(crate) variables: Vec<Definition>,
     pub(crate) variable_names: HashMap<String, usize>,
+    /// The variables that a snippet takes from earlier snippets.
+    pub(crate) inherited_variables: Vec<(String, usize)>,
     pub(crate) names: Vec<String>,
     pub(crate) name_patterns: Vec<PatternId>,
     pub(crate) problems: Vec<Problem>,

@@ -9,7 +9,8 @@ use super::scope::{ReadResult, Scope, choose, header_name, require, status};
 use super::table::substitute;
 use crate::parse::Directive;
 use crate::settings::{AddedHeader, Expiry, HeaderEdit, Inheritance};
-use crate::template::{HeaderTemplate, Template};
+use crate::template::{HeaderTemplate, Template, Variable};
+use crate::tree::Definition;
 use crate::uri::header_value;
 
 pub(super) fn add_header(scope: &mut Scope<'_, '_>, line: &Directive) -> ReadResult {
@@ -45,6 +46,12 @@ pub(super) fn value(
     })
 }
 
+/// Rejects stand-ins in a header that can decide: `Host`, or one that later conditions read.
+pub(super) fn require_known_variables(scope: &mut Scope<'_, '_>, text: &str) -> ReadResult {
+    let exact = |name: &str| substitute(name).filter(|it| it.0 != Variable::Constant(""));
+    scope.compiler.template_or(text, |_, name| exact(name).map(|it| it.0)).map(drop)
+}
+
 /// Parses a value that is passed on and decides nothing here.
 pub(super) fn passed_template(
     scope: &mut Scope<'_, '_>,
@@ -52,8 +59,14 @@ pub(super) fn passed_template(
     text: &str,
 ) -> ReadResult<Template> {
     let mut warnings = Vec::new();
-    let template = scope.compiler.template_or(text, |name| {
-        let (variable, content) = substitute(name)?;
+    let template = scope.compiler.template_or(text, |compiler, name| {
+        let empty = Variable::Constant("");
+        if let Some(inherited) = compiler.inherit(name, Definition::Unset(empty.clone())) {
+            return Some(inherited);
+        }
+        // The ConfigMap of ingress-nginx can define any variable.
+        let unknown = compiler.is_snippet().then_some((empty, "empty"));
+        let (variable, content) = substitute(name).or(unknown)?;
         warnings.push(format!("${name} is always {content}"));
         Some(variable)
     })?;
@@ -105,7 +118,11 @@ pub(super) fn edit(scope: &mut Scope<'_, '_>, line: &Directive) -> ReadResult {
                     continue;
                 }
                 require(!is_input || name != "host", "Host cannot be changed")?;
-                let value = value(scope, line, if clears { "" } else { text })?;
+                let text = if clears { "" } else { text };
+                if is_input {
+                    require_known_variables(scope, text)?;
+                }
+                let value = value(scope, line, text)?;
                 edit.headers.extend((!is_framing(&name)).then_some((name, value)));
             }
         }

@@ -60,8 +60,12 @@ impl Server {
 enum Purpose<'a> {
     Service(&'a NginxServer),
     Analysis,
-    /// With the caller's variables, and the snippet of the path.
-    Snippet(&'a [&'a str], &'a Directive),
+    /// See [`SnippetSource`].
+    Snippet {
+        supplied: &'a [&'a str],
+        inherits: bool,
+        location: &'a Directive,
+    },
 }
 
 struct Compiler<'a> {
@@ -82,8 +86,8 @@ impl<'a> Compiler<'a> {
             Self { purpose, continuation: None, server, analysis, reported, assignments };
         // Stands in for a `server` that is rejected.
         compiler.server.blocks.push(Block { is_denied: true, ..Block::default() });
-        if let Purpose::Snippet(names, location) = purpose {
-            names.iter().for_each(|name| compiler.declare(name));
+        if let Purpose::Snippet { supplied, location, .. } = purpose {
+            supplied.iter().for_each(|name| compiler.declare(name));
             compiler.declare_all(location.lines());
             compiler.continuation = Some(location);
         }
@@ -100,7 +104,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn is_snippet(&self) -> bool {
-        matches!(self.purpose, Purpose::Snippet(..))
+        matches!(self.purpose, Purpose::Snippet { .. })
     }
 
     /// Adds a problem. Messages do not quote values, which may be credentials.

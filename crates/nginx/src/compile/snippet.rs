@@ -8,7 +8,8 @@ use super::variables::leading_name;
 use super::{Compiler, Purpose};
 use crate::analysis::{ProblemEffect, SnippetError};
 use crate::parse::{Directive, parse};
-use crate::tree::Server;
+use crate::template::Variable;
+use crate::tree::{Definition, Server};
 
 /// The snippets for one path. Each is a name for error messages, and a text.
 #[derive(Clone, Copy, Default)]
@@ -19,15 +20,18 @@ pub struct SnippetSource<'a> {
     pub location: (&'a str, &'a str),
     /// Shorter prefix locations of `server` do not apply.
     pub path: &'a str,
-    /// Built-in variables that the caller supplies. It may also supply all that are not built in.
-    pub overridden: &'a [&'a str],
+    /// The variables that the caller always supplies. They replace built-in ones.
+    pub supplied: &'a [&'a str],
+    /// Whether other variables may come from snippets that ran earlier. If one that can decide
+    /// does not, the request fails.
+    pub inherits_variables: bool,
 }
 
 impl Server {
     /// Compiles snippets for a [`SnippetRun`](crate::SnippetRun).
     ///
     /// # Errors
-    /// If a snippet has a syntax error or an unsupported directive.
+    /// If a snippet has a syntax error or an unsupported directive or variable.
     pub fn snippet(source: SnippetSource<'_>) -> Result<Self, SnippetError> {
         let (server, location) =
             (block("server", source.server)?, block("location", source.location)?);
@@ -36,12 +40,12 @@ impl Server {
         }
         let text = format!("{} {}", source.server.1, source.location.1).to_ascii_lowercase();
         let names = text.split('$').skip(1).map(|it| leading_name(it.trim_start_matches('{')));
-        let variables: Vec<&str> = names
-            .filter(|it| source.overridden.contains(it) || table::variable(it).is_none())
-            .collect();
+        let variables: Vec<&str> = names.filter(|it| source.supplied.contains(it)).collect();
         let mut http = parse(&server.span.file, DEFAULTS, &mut Vec::new());
         http.push(server);
-        let mut compiled = Compiler::run(&http, Purpose::Snippet(&variables, &location)).finish();
+        let inherits = source.inherits_variables;
+        let purpose = Purpose::Snippet { supplied: &variables, inherits, location: &location };
+        let mut compiled = Compiler::run(&http, purpose).finish();
         if let Some(problem) =
             compiled.problems.iter().find(|it| it.effect == ProblemEffect::Denies)
         {
@@ -53,6 +57,19 @@ impl Server {
         let prefixes = &mut compiled.blocks[compiled.top].locations.prefixes;
         prefixes.retain(|it| it.prefix.len() >= source.path.len());
         Ok(compiled)
+    }
+}
+
+impl Compiler<'_> {
+    /// Declares a variable that an earlier snippet may have set. Otherwise `fallback` applies.
+    pub(super) fn inherit(&mut self, name: &str, fallback: Definition) -> Option<Variable> {
+        let inherits = matches!(self.purpose, Purpose::Snippet { inherits: true, .. });
+        (inherits && table::substitute(name).is_none()).then(|| {
+            let index = self.server.variables.len();
+            self.server.variables.push(fallback);
+            self.server.inherited_variables.push((name.to_owned(), index));
+            Variable::Defined(index)
+        })
     }
 }
 

@@ -33,8 +33,7 @@ fn anything_outside_the_table_denies_its_block() {
 #[test]
 fn snippets_reach_no_files_or_services() {
     for line in ["root /;", "try_files a b;", "proxy_pass http://a;", "if (-f /a) { }", "ssi on;"] {
-        let source =
-            SnippetSource { server: ("a", ""), location: ("b", line), path: "/", overridden: &[] };
+        let source = SnippetSource { location: ("b", line), ..SnippetSource::default() };
         let error = Server::snippet(source).err().expect("an error");
         assert!(error.to_string().ends_with("not supported in snippets"), "{line}");
     }

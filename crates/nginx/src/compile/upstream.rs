@@ -28,6 +28,9 @@ pub(super) fn set_header(scope: &mut Scope<'_, '_>, line: &Directive) -> ReadRes
         scope.upstream(line).headers.drop_inherited(depth);
         return Ok(());
     }
+    if name == "host" {
+        headers::require_known_variables(scope, line.word(2))?;
+    }
     let value = headers::value(scope, line, line.word(2))?;
     scope.upstream(line).headers.push(depth, (name, value));
     Ok(())

@@ -45,14 +45,14 @@ impl Compiler<'_> {
     }
 
     pub(super) fn template(&mut self, text: &str) -> ReadResult<Template> {
-        self.template_or(text, |_| None)
+        self.template_or(text, |compiler, name| compiler.inherit(name, Definition::Unsupported))
     }
 
     /// Parses a template. `substitute` may stand in for unsupported variables.
     pub(super) fn template_or(
         &mut self,
         mut text: &str,
-        mut substitute: impl FnMut(&str) -> Option<Variable>,
+        mut substitute: impl FnMut(&mut Self, &str) -> Option<Variable>,
     ) -> ReadResult<Template> {
         let literal = |text: &str| (!text.is_empty()).then(|| Part::Text(bytes(text)));
         let mut parts = Vec::new();
@@ -69,7 +69,8 @@ impl Compiler<'_> {
             };
             require(!name.is_empty() && name == leading_name(name), "invalid variable name")?;
             let name = name.to_ascii_lowercase();
-            let variable = self.variable(&name).or_else(|cause| substitute(&name).ok_or(cause))?;
+            let variable =
+                self.variable(&name).or_else(|cause| substitute(self, &name).ok_or(cause))?;
             parts.push(Part::Variable(variable));
             text = after;
         }

@@ -13,7 +13,8 @@ use http::header::LOCATION;
 use super::host::{Host, PassPurpose, complete_now};
 use super::state::{FAILED, Flow, Jump, NOT_FOUND, Run, State};
 use crate::settings::Protocol;
-use crate::tree::{BlockId, Server};
+use crate::template::Variable;
+use crate::tree::{BlockId, Definition, Server};
 use crate::uri;
 
 /// One request to a [`Server::snippet`]. An `Err` is the response that ends the request.
@@ -32,7 +33,8 @@ impl SnippetRun {
         clock: fn() -> SystemTime,
     ) -> Self {
         let mut variables = vec![None; server.variables.len()];
-        for (name, index) in &server.variable_names {
+        let inherited = server.inherited_variables.iter().map(|(name, index)| (name, index));
+        for (name, index) in server.variable_names.iter().chain(inherited) {
             variables[*index] = supply(name).map(Bytes::from);
         }
         let state = State {
@@ -101,10 +103,15 @@ impl SnippetRun {
         if settings.has_body_size { settings.body_bytes_max } else { default }
     }
 
-    /// Returns the variables that have a value.
+    /// Returns the variables that the snippets define or the caller has supplied.
     pub fn variables(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        let names = self.server.variable_names.iter();
-        names.filter_map(|(name, at)| Some((name.as_str(), self.state.variables[*at].as_deref()?)))
+        self.server.variable_names.iter().filter_map(|(name, at)| {
+            let unset = match self.server.variables[*at] {
+                Definition::Unset(Variable::Constant(text)) => Some(text.as_bytes()),
+                _ => None,
+            };
+            Some((name.as_str(), self.state.variables[*at].as_deref().or(unset)?))
+        })
     }
 
     /// Returns a group of the last regex that has matched.

@@ -67,7 +67,7 @@ impl Auth {
         };
         let compile = |server: &str, own: &str| {
             let is_empty = server.is_empty() && own.is_empty();
-            (!is_empty).then(|| SnippetProgram::new(server, ("auth-snippet", own), "")).transpose()
+            (!is_empty).then(|| SnippetProgram::for_auth(server, own)).transpose()
         };
         Ok(Self {
             authority: ForwardAuth::new(name, &server, context)?,
@@ -86,11 +86,11 @@ impl Auth {
     fn ask_host(
         &self,
         location: &NginxIngressPath,
+        values: &VariableValues,
         exchange: &mut Exchange,
     ) -> Result<(), Response> {
         let Some(server) = &self.server else { return Ok(()) };
-        let mut run =
-            server.start(VariableScope { exchange, location, values: &VariableValues::default() });
+        let mut run = server.start(VariableScope { exchange, location, values });
         run.set_target(QUESTION.to_owned(), "");
         match run.rewrite_server(exchange).map_err(|response| response.status) {
             Ok(()) => Ok(()),
@@ -117,7 +117,7 @@ impl Auth {
             None => target,
         };
         let target = target.try_into().map_err(|_| wrong())?;
-        self.ask_host(location, exchange)?;
+        self.ask_host(location, values, exchange)?;
         let mut question = self.authority.question(exchange, self.method.clone(), target);
         // Drop client headers that could spoof the original request or an identity, including
         // underscore aliases.

@@ -44,10 +44,9 @@ impl Snippet {
         location: &NginxIngressPath,
         settings: &NginxSnippet,
     ) -> Result<Self, String> {
-        let configuration = ("configuration-snippet", settings.configuration.as_str());
         Ok(Self {
             location: location.clone(),
-            program: SnippetProgram::new(&settings.server, configuration, &settings.plain_path)?,
+            program: SnippetProgram::for_path(settings)?,
             others: settings.others.iter().map(|it| GoRegex::new(it)).collect::<Result<_, _>>()?,
         })
     }

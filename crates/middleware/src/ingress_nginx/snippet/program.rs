@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use config::dynamic::NginxSnippet;
 use exchange::Request;
-use nginx::{Server, SnippetRun, SnippetSource};
+use nginx::{Problem, Server, SnippetRun, SnippetSource};
 
 use crate::ingress_nginx::variables::{VariableScope, client, uri};
 
@@ -12,15 +13,34 @@ use crate::ingress_nginx::variables::{VariableScope, client, uri};
 pub(super) struct SnippetProgram(Arc<Server>);
 
 impl SnippetProgram {
-    /// `location` is an annotation and its text. The error names the annotation and the directive.
-    pub(super) fn new(server: &str, location: (&str, &str), path: &str) -> Result<Self, String> {
-        let source = SnippetSource {
+    /// The error names the annotation and the directive.
+    pub(super) fn for_path(settings: &NginxSnippet) -> Result<Self, String> {
+        Self::compile(SnippetSource {
+            server: ("server-snippet", &settings.server),
+            location: ("configuration-snippet", &settings.configuration),
+            path: &settings.plain_path,
+            supplied: &SUPPLIED,
+            inherits_variables: false,
+        })
+    }
+
+    /// Compiles snippets for the auth request, which sees the variables of the client's request.
+    pub(super) fn for_auth(server: &str, auth: &str) -> Result<Self, String> {
+        Self::compile(SnippetSource {
             server: ("server-snippet", server),
-            location,
-            path,
-            overridden: &OVERRIDDEN,
-        };
-        Server::snippet(source).map(|it| Self(Arc::new(it))).map_err(|error| error.to_string())
+            location: ("auth-snippet", auth),
+            path: "",
+            supplied: &SUPPLIED,
+            inherits_variables: true,
+        })
+    }
+
+    fn compile(source: SnippetSource<'_>) -> Result<Self, String> {
+        let server = Server::snippet(source).map_err(|error| error.to_string())?;
+        for Problem { span, message, .. } in server.problems() {
+            tracing::warn!(annotation = &*span.file, line = span.line, "{message}");
+        }
+        Ok(Self(Arc::new(server)))
     }
 
     pub(super) fn start(&self, scope: VariableScope<'_>) -> SnippetRun {
@@ -42,14 +62,25 @@ pub(super) fn follow_target(run: &mut SnippetRun, request: &Request) {
     run.set_target(uri(request.path()), request.query().unwrap_or_default());
 }
 
-/// nginx's variables whose values depend on the Ingress and the provider's options.
-const OVERRIDDEN: [&str; 8] = [
+/// The variables of ingress-nginx, and those of nginx that depend on the Ingress or the provider.
+pub(super) const SUPPLIED: [&str; 19] = [
+    "best_http_host",
+    "escaped_request_uri",
     "hostname",
+    "ingress_name",
+    "location_path",
+    "namespace",
+    "pass_access_scheme",
+    "pass_server_port",
     "proxy_add_x_forwarded_for",
     "realip_remote_addr",
     "remote_addr",
+    "req_id",
     "request_id",
     "server_name",
     "server_port",
+    "service_name",
+    "service_port",
     "ssl_client_s_dn",
+    "the_real_ip",
 ];

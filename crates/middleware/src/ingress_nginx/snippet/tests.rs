@@ -128,7 +128,7 @@ fn what_is_not_served_is_named() {
         let error = snippet(&settings).err().unwrap_or_default();
         assert!(error.starts_with(expected), "{error}");
     };
-    check("if ($a) { sub_filter a b; }", "server-snippet: line 1: sub_filter: not");
+    check("if ($arg_a) { sub_filter a b; }", "server-snippet: line 1: sub_filter: not");
     check("if (-f $a) { return 403; }", "server-snippet: line 1: if: file tests are not supported");
     check("\nreturn 403", "server-snippet: line 2: missing ; after the directive \"return\"");
     check("return 99;", "server-snippet: line 1: return: invalid status");
@@ -318,4 +318,44 @@ fn a_second_snippet_keeps_the_headers_and_request_id_of_the_first() {
     let header = |name: &'static str| exchange.request.headers.get(name).expect("a header");
     assert_eq!(header("x-scheme"), "http");
     assert_eq!(header("x-id"), header("x-own"));
+}
+
+#[test]
+fn an_unknown_variable_is_rejected_wherever_it_can_decide() {
+    for text in [
+        "if ($geoip_country_code = CN) { return 403; }",
+        "if ($host = ${From_Map}) { return 403; }",
+        "set $a x$from_map; if ($a = x1) { return 403; }",
+        "auth_request_set $a $ssl_client_verify;",
+        "rewrite ^ /$tenant$uri break;",
+        "return 302 https://$portal/;",
+        "if ($http_te) { return 403; }",
+        "more_set_input_headers 'X-Country: $geoip_country_code';",
+        "proxy_set_header Host $tenant;",
+    ] {
+        let error = snippet(&of_path(text)).err().unwrap_or_default();
+        assert!(error.contains("unsupported variable $"), "{text}: {error}");
+    }
+}
+
+#[test]
+fn every_supplied_variable_has_a_value() {
+    let (exchange, location) = (&fixture::exchange("GET", "http://h/"), &Default::default());
+    let scope = VariableScope { exchange, location, values: &VariableValues::default() };
+    assert_eq!(program::SUPPLIED.iter().find(|name| scope.named(name).is_none()), None);
+}
+
+#[test]
+fn an_auth_snippet_decides_only_by_variables_that_a_snippet_defines() {
+    let status = |configuration: &str| {
+        let snippet = "if ($blocked) { return 403; } proxy_set_header X-A $other;".to_owned();
+        let auth = NginxExternalAuth { snippet, ..auth().1 };
+        let mut exchange = fixture::exchange("GET", "http://h/");
+        FakeUpstreams::install(&mut exchange, [Ok(fixture::response(200, &[], ""))]);
+        let denial = run_with(&of_path(configuration), Some(&auth), &mut exchange).err();
+        denial.map(|text| text[..3].to_owned())
+    };
+    assert_eq!(status("set $blocked 1;").as_deref(), Some("403"));
+    assert_eq!(status("if ($arg_a) { set $blocked 1; }"), None);
+    assert_eq!(status("").as_deref(), Some("500"));
 }
