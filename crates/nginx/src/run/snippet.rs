@@ -54,12 +54,30 @@ impl SnippetRun {
         (current.uri, current.args) = (path.into(), Bytes::copy_from_slice(query.as_bytes()));
     }
 
+    /// Sets `$request_uri` and `$args` to the bytes that the client sent.
+    pub fn use_client_spelling(&mut self, request: &Request) {
+        let Some(sent) = request.client_spelling(request.asked()) else { return };
+        let (path, args) = uri::split_query(sent.clone());
+        self.state.request_uri = sent.clone();
+        self.state.current.has_escapes = memchr::memchr2(b'%', b'+', &path).is_some();
+        if request.target == *request.asked() {
+            self.state.current.args = args;
+        }
+    }
+
+    /// Returns `true` if both runs have reached the same block, path and variables.
+    pub fn agrees_with(&self, other: &Self) -> bool {
+        let (own, theirs) = (&self.state.current, &other.state.current);
+        (own.block, &own.uri, own.is_rewritten) == (theirs.block, &theirs.uri, theirs.is_rewritten)
+            && self.state.variables == other.state.variables
+    }
+
     /// Runs only the script of the server snippet, as nginx does for a subrequest.
     pub fn rewrite_server(&mut self, exchange: &mut Exchange) -> Result<(), Response> {
         self.attempt(exchange, |run| run.script_now().map(drop))
     }
 
-    /// Runs the scripts of both snippets once, and edits the request headers. Returns `true` if
+    /// Runs the scripts of both snippets once, without changing the request. Returns `true` if
     /// nginx would choose a location for a new path.
     pub fn rewrite(&mut self, exchange: &mut Exchange) -> Result<bool, Response> {
         self.attempt(exchange, |run| {
@@ -70,9 +88,15 @@ impl SnippetRun {
             }
             run.run_snippet(run.server.top)?;
             let has_moved = run.state.current.uri != path;
-            let has_moved = run.run_snippet(run.block().continuation.ok_or(FAILED)?)? || has_moved;
+            Ok(run.run_snippet(run.block().continuation.ok_or(FAILED)?)? || has_moved)
+        })
+    }
+
+    /// Applies `more_set_input_headers` and `more_clear_input_headers`.
+    pub fn edit_request_headers(&mut self, exchange: &mut Exchange) -> Result<(), Response> {
+        self.attempt(exchange, |run| {
             run.edit_request_headers();
-            Ok(has_moved)
+            Ok(())
         })
     }
 

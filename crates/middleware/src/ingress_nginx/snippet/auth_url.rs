@@ -90,16 +90,19 @@ impl Auth {
         exchange: &mut Exchange,
     ) -> Result<(), Response> {
         let Some(server) = &self.server else { return Ok(()) };
-        let mut run = server.start(VariableScope { exchange, location, values });
-        run.set_target(QUESTION.to_owned(), "");
-        match run.rewrite_server(exchange).map_err(|response| response.status) {
-            Ok(()) => Ok(()),
-            Err(status) if status.is_success() => Ok(()),
-            Err(status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)) => {
-                Err(Response::status_only(status))
+        let scope = VariableScope { exchange, location, values };
+        for mut run in server.start_as_sent(scope).into_iter().chain([server.start(scope)]) {
+            run.set_target(QUESTION.to_owned(), "");
+            match run.rewrite_server(exchange).map_err(|response| response.status) {
+                Ok(()) => {}
+                Err(status) if status.is_success() => {}
+                Err(status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)) => {
+                    return Err(Response::status_only(status));
+                }
+                Err(_) => return Err(Response::status_only(StatusCode::INTERNAL_SERVER_ERROR)),
             }
-            Err(_) => Err(Response::status_only(StatusCode::INTERNAL_SERVER_ERROR)),
         }
+        Ok(())
     }
 
     /// Sends the auth request. Returns the headers of its response, or the denial for the client.
@@ -146,11 +149,13 @@ impl Auth {
             }
         }
         if let Some(snippet) = &self.snippet {
-            apply_snippet(
-                snippet.start(VariableScope { exchange, location, values }),
-                exchange,
-                &mut question,
-            )?;
+            let scope = VariableScope { exchange, location, values };
+            let (sent, normalized) = (snippet.start_as_sent(scope), snippet.start(scope));
+            if let Some(run) = sent {
+                // It can only deny: the auth server must see the target that the upstream gets.
+                apply_snippet(run, exchange, &mut question.clone_head())?;
+            }
+            apply_snippet(normalized, exchange, &mut question)?;
         }
         match (self.authority.decide(exchange, question).await, &self.signin) {
             (Ok(headers), _) => Ok(headers),
@@ -173,7 +178,7 @@ fn apply_snippet(
 ) -> Result<(), Response> {
     // `more_set_input_headers` must edit the auth request, not the client's.
     std::mem::swap(&mut exchange.request.headers, &mut request.headers);
-    let result = run.rewrite(exchange);
+    let result = run.rewrite(exchange).and_then(|_| run.edit_request_headers(exchange));
     std::mem::swap(&mut exchange.request.headers, &mut request.headers);
     result?;
     run.change_upstream(exchange, request)?;

@@ -55,28 +55,49 @@ impl Snippet {
     fn begin(&self, exchange: &mut Exchange) -> Result<SharedRun, Response> {
         let earlier = shared(exchange).map(|run| VariableValues::with_request_id(&run.borrow()));
         let (location, values) = (&self.location, &earlier.unwrap_or_default());
-        let mut run = self.program.start(VariableScope { exchange, location, values });
-        if let Err(response) = self.admit(&mut run, exchange) {
-            exchange.response = response;
-            run.finish(exchange);
-            return Err(with_type(std::mem::take(&mut exchange.response)));
-        }
+        let scope = VariableScope { exchange, location, values };
+        let (sent, normalized) = (self.program.start_as_sent(scope), self.program.start(scope));
+        let sent = sent.map(|run| decide(run, exchange)).transpose()?;
+        let normalized = decide(normalized, exchange)?;
+        // If the runs disagree, the one that describes the upstream's target continues.
+        let (mut run, has_moved) = sent
+            .filter(|(run, _)| run.rewritten_target().is_some() || run.agrees_with(&normalized.0))
+            .unwrap_or(normalized);
+        let applied = apply(&mut run, exchange).and_then(|()| {
+            let is_other = |path: &GoRegex| path.is_match(&uri(exchange.request.path()));
+            match has_moved && self.others.iter().any(is_other) {
+                true => Err(Response::status_only(StatusCode::FORBIDDEN)),
+                false => Ok(()),
+            }
+        });
+        applied.map_err(|response| finished(&mut run, exchange, response))?;
         let shared = Rc::new(RefCell::new(run));
         exchange.request.share_state(Rc::clone(&shared));
         Ok(shared)
     }
+}
 
-    fn admit(&self, run: &mut SnippetRun, exchange: &mut Exchange) -> Result<(), Response> {
-        let has_moved = run.rewrite(exchange)?;
-        if let Some(target) = run.rewritten_target() {
-            // The question mark keeps the client's query from being appended again.
-            rewrite(&mut exchange.request, format!("{target}?"))?;
-        }
-        if has_moved && self.others.iter().any(|it| it.is_match(&uri(exchange.request.path()))) {
-            return Err(Response::status_only(StatusCode::FORBIDDEN));
-        }
-        run.check_access(exchange)
+/// Runs the scripts and the address rules. Also returns whether the path needs a new location.
+fn decide(mut run: SnippetRun, exchange: &mut Exchange) -> Result<(SnippetRun, bool), Response> {
+    match run.rewrite(exchange).and_then(|moved| run.check_access(exchange).map(|()| moved)) {
+        Ok(has_moved) => Ok((run, has_moved)),
+        Err(response) => Err(finished(&mut run, exchange, response)),
     }
+}
+
+/// Changes the request as the scripts have decided.
+fn apply(run: &mut SnippetRun, exchange: &mut Exchange) -> Result<(), Response> {
+    run.edit_request_headers(exchange)?;
+    let Some(target) = run.rewritten_target() else { return Ok(()) };
+    // The question mark keeps the client's query from being appended again.
+    rewrite(&mut exchange.request, format!("{target}?"))
+}
+
+/// Adds the snippets' headers to their own response.
+fn finished(run: &mut SnippetRun, exchange: &mut Exchange, response: Response) -> Response {
+    exchange.response = response;
+    run.finish(exchange);
+    with_type(std::mem::take(&mut exchange.response))
 }
 
 impl Middleware for Snippet {

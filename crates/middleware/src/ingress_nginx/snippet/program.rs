@@ -55,6 +55,19 @@ impl SnippetProgram {
         follow_target(&mut run, &scope.exchange.request);
         run
     }
+
+    /// Starts a run on the target as the client spelled it, if normalization has changed it.
+    ///
+    /// Conditions are written for the client's bytes, but the upstream gets the normalized target.
+    /// A request must therefore pass both runs: `/%2e/x` may be denied for its escape, and
+    /// `?a;debug=1` for the argument that it has after normalization.
+    pub(super) fn start_as_sent(&self, scope: VariableScope<'_>) -> Option<SnippetRun> {
+        let request = &scope.exchange.request;
+        request.client_spelling(request.asked())?;
+        let mut run = self.start(scope);
+        run.use_client_spelling(request);
+        Some(run)
+    }
 }
 
 /// Takes `$uri` and `$args` from a request, which other annotations may have rewritten.

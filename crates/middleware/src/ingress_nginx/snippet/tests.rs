@@ -359,3 +359,25 @@ fn an_auth_snippet_decides_only_by_variables_that_a_snippet_defines() {
     assert_eq!(status("if ($arg_a) { set $blocked 1; }"), None);
     assert_eq!(status("").as_deref(), Some("500"));
 }
+
+#[test]
+fn a_request_must_pass_as_sent_and_as_normalized() {
+    let check = |text: &str, expected: &str| {
+        let mut exchange = fixture::exchange("GET", "http://h/admin?a=1&b=2");
+        let (sent, normalized) =
+            ("/x/%2e%2e/admin?a=1;b=2".into(), exchange.request.target.clone());
+        let client = Rc::new(exchange::ClientTarget { sent, normalized });
+        exchange.request.notes.get_or_insert_default().client_target = Some(client);
+        let found = run(&of_path(text), &mut exchange).map_or_else(|denial| denial, |it| it.0);
+        assert!(found.ends_with(expected), "{text}: {found}");
+    };
+    check("if ($request_uri ~ %2e) { return 403; }", "Forbidden");
+    check("if ($args ~ ';') { deny all; }", "Forbidden");
+    check("if ($arg_b != 2) { return 403; }", "Forbidden");
+    check("if ($arg_b = 2) { return 403; }", "Forbidden");
+    check("if ($request_uri ~ ^/admin) { return 403; }", "Forbidden");
+    check("if ($request_uri ~ ^/admin) { rewrite ^ /denied? break; }", "GET /denied");
+    check("if ($request_uri ~ %2e) { rewrite ^ /denied? break; }", "GET /denied");
+    check("return 200 '$uri $arg_a';", "/admin 1;b=2");
+    check("proxy_set_header X-Uri $request_uri;", "x-uri: /x/%2e%2e/admin?a=1;b=2");
+}
