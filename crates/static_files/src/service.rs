@@ -26,6 +26,7 @@ use crate::response::{error, html};
 pub struct FileService {
     search: Arc<FileResolver>,
     began: Instant,
+    redirects_absolutely: bool,
     /// Limits this service's lookup threads, so that a hung disk does not affect other services.
     turns: Arc<Semaphore>,
 }
@@ -39,7 +40,12 @@ impl FileService {
     /// If the settings are invalid.
     pub fn new(settings: &Settings) -> Result<Self, String> {
         let search = Arc::new(FileResolver::new(settings)?);
-        Ok(Self { search, began: Instant::now(), turns: Arc::new(Semaphore::new(THREADS_MAX)) })
+        Ok(Self {
+            search,
+            began: Instant::now(),
+            redirects_absolutely: settings.absolute_redirects,
+            turns: Arc::new(Semaphore::new(THREADS_MAX)),
+        })
     }
 
     fn accepted(&self, request: &Request) -> AcceptedCodings {
@@ -73,6 +79,26 @@ impl FileService {
         })
     }
 
+    fn answer(
+        &self,
+        request: &Request,
+        accepted: AcceptedCodings,
+        outcome: LookupOutcome,
+    ) -> Response {
+        match outcome {
+            LookupOutcome::File(found, file) => found.choose(accepted).1.answer(request, file),
+            // A script is never served without an upstream to execute it.
+            LookupOutcome::Script(_) => error(StatusCode::NOT_FOUND),
+            LookupOutcome::Folder => {
+                let parent = original_parent(request).filter(|_| self.redirects_absolutely);
+                with_slash(request, parent.unwrap_or("."))
+            }
+            LookupOutcome::Page(page) => html(page),
+            LookupOutcome::Missing => error(StatusCode::NOT_FOUND),
+            LookupOutcome::Forbidden | LookupOutcome::Bare => error(StatusCode::FORBIDDEN),
+        }
+    }
+
     async fn look(&self, exchange: &mut Exchange) -> Response {
         let request = &exchange.request;
         let (search, path) = (Arc::clone(&self.search), asked(request).to_owned());
@@ -87,7 +113,7 @@ impl FileService {
         });
         match looking.await {
             Ok(LookupOutcome::Script(script)) => run(&mut exchange.request, &script),
-            Ok(outcome) => answer(request, accepted, outcome),
+            Ok(outcome) => self.answer(request, accepted, outcome),
             Err(_) => error(StatusCode::INTERNAL_SERVER_ERROR),
         }
     }
@@ -141,19 +167,7 @@ impl InternalService for FileService {
             LookupOutcome::Forbidden => format!("a file in {folder} is not readable"),
             LookupOutcome::Bare => format!("a directory in {folder} has no index file"),
         };
-        Some(Preview::answers(answer(&exchange.request, accepted, outcome), words))
-    }
-}
-
-fn answer(request: &Request, accepted: AcceptedCodings, outcome: LookupOutcome) -> Response {
-    match outcome {
-        LookupOutcome::File(found, file) => found.choose(accepted).1.answer(request, file),
-        // A script is never served without an upstream to execute it.
-        LookupOutcome::Script(_) => error(StatusCode::NOT_FOUND),
-        LookupOutcome::Folder => with_slash(request),
-        LookupOutcome::Page(page) => html(page),
-        LookupOutcome::Missing => error(StatusCode::NOT_FOUND),
-        LookupOutcome::Forbidden | LookupOutcome::Bare => error(StatusCode::FORBIDDEN),
+        Some(Preview::answers(self.answer(&exchange.request, accepted, outcome), words))
     }
 }
 
@@ -178,14 +192,20 @@ fn stripped(request: &Request) -> Option<&str> {
     prefixes.last().filter(|_| request.has_empty_path)?.to_str().ok()
 }
 
-/// Redirects to the path with a trailing slash. The location is relative, because middlewares may
-/// have changed the path prefix.
-fn with_slash(request: &Request) -> Response {
+/// Returns the client's path without its last segment, unless a browser would read it as a host.
+fn original_parent(request: &Request) -> Option<&str> {
+    let path = request.notes.as_ref()?.original_path.as_deref()?;
+    Some(path.rsplit_once('/')?.0).filter(|_| !path.starts_with("//"))
+}
+
+/// Redirects to the last segment with a trailing slash. Middlewares may have changed the segments
+/// before it, so `parent` replaces them.
+fn with_slash(request: &Request, parent: &str) -> Response {
     let path = stripped(request).unwrap_or_else(|| request.path());
     let name = path.rsplit('/').next().unwrap_or_default();
     let query = request.query().map(|query| format!("?{query}")).unwrap_or_default();
     let mut response = Response::status_only(StatusCode::MOVED_PERMANENTLY);
-    if let Ok(location) = HeaderValue::try_from(format!("./{name}/{query}")) {
+    if let Ok(location) = HeaderValue::try_from(format!("{parent}/{name}/{query}")) {
         response.headers.insert(LOCATION, location);
     }
     response

@@ -36,6 +36,10 @@ pub struct FileServer {
     /// Enables listings of directories without an index. Default: false. Not in Traefik.
     #[serde(skip_serializing_if = "is_false")]
     pub listing: bool,
+    /// Redirects to a directory with the client's whole path (`/a/news/`), as Caddy does, instead
+    /// of `./news/`. Default: false. Not in Traefik.
+    #[serde(skip_serializing_if = "is_false")]
+    pub absolute_redirects: bool,
     /// Encodings of precompressed files (`.br`, `.zst`, `.gz`) to serve to clients that accept
     /// them, in order of preference: `br`, `zstd`, `gzip`. Default: none. Not in Traefik. Example:
     /// `[br, gzip]`.
@@ -66,6 +70,7 @@ impl Default for FileServer {
             ends_at_folders: false,
             scripts: String::new(),
             listing: false,
+            absolute_redirects: false,
             precompressed: Vec::new(),
             allow_hidden: false,
             hide: Vec::new(),

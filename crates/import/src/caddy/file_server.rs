@@ -19,6 +19,7 @@ impl Reader<'_> {
             index: strings(["index.html", "index.txt"]),
             try_files: context.try_files.clone(),
             listing: line.word(1) == "browse",
+            absolute_redirects: true,
             ..Default::default()
         };
         let mut hidden = Vec::new();

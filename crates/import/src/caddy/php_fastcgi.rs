@@ -111,6 +111,7 @@ impl Reader<'_> {
                         try_files: tries.clone(),
                         scripts,
                         hide: hidden,
+                        absolute_redirects: true,
                         ..Default::default()
                     });
                     let desired_names = [format!("{}-files", context.site)];

@@ -83,7 +83,7 @@ pub(crate) async fn run(
 /// Records the path before middlewares change it.
 #[cold]
 fn keep_path(request: &mut Request) {
-    // Allocates: only if a service has `requestUri: original`.
+    // Allocates: only if a service has `requestUri: original` or `absoluteRedirects`.
     let path = request.path().into();
     request.notes.get_or_insert_default().original_path = Some(path);
 }

@@ -178,6 +178,7 @@ pub fn compile(
             keeps_sent: cached_middlewares.keeps_sent(),
             keeps_path: input.configuration.http.services.values().any(|service| {
                 service.load_balancer.as_ref().is_some_and(|it| it.needs_original_path())
+                    || service.files.as_ref().is_some_and(|it| it.absolute_redirects)
             }),
         }),
         runtime: Arc::new(runtime),

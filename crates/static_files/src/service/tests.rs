@@ -149,6 +149,21 @@ fn what_is_tried_comes_in_its_order() {
 }
 
 #[test]
+fn absolute_redirects_keep_the_path_of_the_client_and_stay_on_the_host() {
+    let site = Site::new("absolute", |settings| settings.absolute_redirects = true);
+    site.folder.write("news/index.html", "news");
+    let check = |original: &str, expected: &str| {
+        let mut exchange = site.exchange("GET", "/news?a", &[]);
+        exchange.request.notes.get_or_insert_default().original_path = Some(original.into());
+        let response = block_on(site.service.respond(&mut exchange));
+        assert_eq!(response.headers.get(LOCATION).expect("a redirect"), expected);
+    };
+    check("/news", "/news/?a");
+    check("/stripped/news", "/stripped/news/?a");
+    check("//other.test/../news", "./news/?a");
+}
+
+#[test]
 fn a_stripped_prefix_is_put_back() {
     let site = Site::new("stripped", |_| {});
     site.folder.write("index.html", "home");
