@@ -10,14 +10,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use codec::BodyLength;
 use codec::cgi::CgiVariableWriter;
-use exchange::header_names::{X_FORWARDED_PORT, X_FORWARDED_PROTO};
+use exchange::header_names::{X_FORWARDED_FOR, X_FORWARDED_PORT, X_FORWARDED_PROTO};
 use exchange::{CgiScript, ProxyError, Request};
 use http::Version;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName};
 use telemetry::ReasonCode;
 
 use crate::http::admission::join_lines;
-use crate::upstream::prepare_request::{host, strip_hop};
+use crate::upstream::prepare_request::{host, joined_forwarded_for, strip_hop};
 use crate::upstream::protocol_trait::ForwardContext;
 
 /// Up to this many headers are checked for duplicates pairwise; more are sorted.
@@ -143,7 +143,24 @@ fn write_derived(
     if is_free("REMOTE_PORT") {
         params.put_number("REMOTE_PORT", connection.peer.port().into());
     }
-    for (name, value) in request.headers.iter() {
+    write_headers(params, to, request, script);
+}
+
+/// Writes the request headers and the configured variables, which take precedence.
+fn write_headers(
+    params: &mut impl CgiVariableWriter,
+    to: &ForwardContext<'_>,
+    request: &Request,
+    script: &CgiScript,
+) {
+    let (own, forwarded_name) = (&script.variables, X_FORWARDED_FOR);
+    let received = request.headers.get(&forwarded_name);
+    let forwarded = match to.downstream.forwarded() {
+        Some(settings) => joined_forwarded_for(to.downstream.connection, settings, received),
+        None => received.cloned(),
+    };
+    let others = request.headers.iter().filter(|(name, _)| **name != forwarded_name);
+    for (name, value) in others.chain(forwarded.iter().map(|value| (&forwarded_name, value))) {
         if is_passed_on(name)
             && (own.is_empty() || !own.iter().any(|(own, _)| stands_for(own, name)))
         {

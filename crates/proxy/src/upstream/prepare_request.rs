@@ -2,6 +2,7 @@
 //!
 //! Version-independent changes to a request before it is forwarded.
 
+use bytes::Bytes;
 use exchange::{Authority, ClientConnectionInfo};
 use header_list::HeaderList;
 use http::header::HeaderValue;
@@ -52,6 +53,21 @@ pub(crate) fn forwarded_for<'a>(
         return [None, None];
     }
     [received, (!settings.not_append_for).then_some(&connection.peer_ip)]
+}
+
+/// Returns [`forwarded_for`] as one value. Allocates only behind a trusted proxy.
+pub(crate) fn joined_forwarded_for(
+    connection: &ClientConnectionInfo,
+    settings: &ForwardedSettings,
+    received: Option<&HeaderValue>,
+) -> Option<HeaderValue> {
+    match forwarded_for(connection, settings, received) {
+        [Some(received), Some(appended)] => {
+            let joined = [received.as_bytes(), b", ", appended.as_bytes()].concat();
+            HeaderValue::from_maybe_shared(Bytes::from(joined)).ok()
+        }
+        [received, appended] => received.or(appended).cloned(),
+    }
 }
 
 /// Joins two paths with exactly one slash between, as Go's `singleJoiningSlash`.

@@ -29,7 +29,7 @@ use crate::upstream::http2::request_body::{Http2Upload, Http2UploadError};
 use crate::upstream::http2::response_body::Http2ResponseBody;
 use crate::upstream::loop_detection::{self, HopCount};
 use crate::upstream::non_multiplexed;
-use crate::upstream::prepare_request::{forwarded_for, host, join_paths, strip_hop};
+use crate::upstream::prepare_request::{host, join_paths, joined_forwarded_for, strip_hop};
 use crate::upstream::{CONTINUE_TIMEOUT, is_interim};
 use crate::worker::Worker;
 
@@ -245,14 +245,9 @@ fn head(
     hop_by_hop::strip_framing(&mut headers);
     if let Some(settings) = downstream.forwarded() {
         let received = headers.remove(X_FORWARDED_FOR);
-        let value = match forwarded_for(downstream.connection, settings, received.as_ref()) {
-            [Some(received), Some(appended)] => {
-                let joined = [received.as_bytes(), b", ", appended.as_bytes()].concat();
-                HeaderValue::from_maybe_shared(Bytes::from(joined)).ok()
-            }
-            [received, appended] => received.or(appended).cloned(),
-        };
-        if let Some(value) = value {
+        if let Some(value) =
+            joined_forwarded_for(downstream.connection, settings, received.as_ref())
+        {
             headers.insert(X_FORWARDED_FOR, value);
         }
     }
