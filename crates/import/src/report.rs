@@ -149,6 +149,15 @@ impl ImportReport {
         self.missing(span, &format!("ignored: {name:?} is not supported"), "");
     }
 
+    /// Reports a line that serves files. It differs only if its directory has a dotfile.
+    pub(crate) fn hides_dotfiles(&mut self, span: &SourceSpan, example: Option<&str>) {
+        let effect = "return 404, unless you set allowHidden in the service";
+        match example {
+            Some(path) => self.close(span, &format!("dotfiles such as {path:?} {effect}")),
+            None => self.hint(format!("dotfiles, if you serve any: they {effect}")),
+        }
+    }
+
     /// Assigns an outcome to comment lines.
     pub(crate) fn comments(&mut self, files: &SourceFiles) {
         for (file, text) in files.texts() {

@@ -1,6 +1,6 @@
 //! Access to the source configuration files, and locations in them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -107,6 +107,27 @@ impl SourceFiles {
         paths.filter(|path| self.here(path).exists()).collect()
     }
 
+    /// Returns a dotfile or dot directory below a document root, which Ferrovia would not serve.
+    /// If the root has a variable, searches the directory before it.
+    pub(crate) fn dotfile_below(&self, root: &str) -> Option<String> {
+        let root = root.split_once('$').map_or(root, |(fixed, _)| folder_of(fixed));
+        let root = Some(root.trim_end_matches('/')).filter(|it| it.starts_with('/'))?;
+        let (mut pending, mut budget) = (VecDeque::from([root.to_owned()]), 0..SEARCHED_FILES_MAX);
+        while let Some(directory) = pending.pop_front() {
+            for entry in fs::read_dir(self.here(&directory)).into_iter().flatten().flatten() {
+                budget.next()?;
+                let name = entry.file_name().to_string_lossy().into_owned();
+                if name.starts_with('.') && name != ".well-known" {
+                    return Some(below(&directory, &name));
+                }
+                if entry.file_type().is_ok_and(|it| it.is_dir()) {
+                    pending.push_back(below(&directory, &name));
+                }
+            }
+        }
+        None
+    }
+
     fn here(&self, path: &str) -> PathBuf {
         match path.strip_prefix('/') {
             Some(below) => self.root.join(below),
@@ -114,6 +135,9 @@ impl SourceFiles {
         }
     }
 }
+
+/// Keeps the import quick if a document root is large.
+const SEARCHED_FILES_MAX: usize = 10_000;
 
 /// Resolves a relative path against a directory.
 pub(crate) fn below(folder: &str, path: &str) -> String {

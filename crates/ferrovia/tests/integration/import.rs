@@ -118,7 +118,12 @@ fn the_first_line_says_whether_the_site_will_work() {
         assert_eq!(serde_json::from_str::<Value>(&out).expect("JSON")["verdict"], verdict);
     };
     check("server { return 404; }", 0, "works", "The site will work.");
-    check("server { root /srv; }", 1, "works", "The site will work, with small differences");
+    check(
+        "server { listen 80 proxy_protocol; return 404; }",
+        1,
+        "works",
+        "The site will work, with small differences",
+    );
     check("server { limit_rate 1m; }", 1, "incomplete", "The site will probably work");
     check("server { auth_jwt a; }", 1, "broken", "The site will not work");
     check(

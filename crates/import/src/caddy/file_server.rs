@@ -41,10 +41,10 @@ impl Reader<'_> {
                 _ => self.approximate(inner, "the option has no equivalent"),
             }
         }
-        self.report.close(
-            span,
-            "dotfiles are not served, and redirects to directories have a relative Location",
-        );
+        let mut roots = own.iter().chain(&context.roots);
+        let dotfile = roots.find_map(|(_, root)| self.files.borrow().dotfile_below(root));
+        self.report.same(span, &["http.services.*.files"]);
+        self.report.hides_dotfiles(span, dotfile.as_deref());
         let mut items = Vec::new();
         for (condition, root) in own.iter().chain(&context.roots) {
             let is_known = !root.contains('{');

@@ -123,3 +123,13 @@ fn valid_files_are_not_refused() {
     }
     crate::check_refused("/a", &[("/a", "listen {{ port }};")], "/a:1:8: this file is a template");
 }
+
+#[test]
+fn a_root_differs_only_if_it_has_a_dotfile() {
+    let check = |file: &str, outcome| {
+        let files = [("/site.conf", "server {\nlisten 80;\nroot /srv;\n}"), (file, "")];
+        Translation::of("/site.conf", &files).expect("a valid file").line(3, outcome);
+    };
+    check("/srv/.well-known/a", LineOutcome::Same);
+    check("/srv/a/.env", LineOutcome::Close);
+}

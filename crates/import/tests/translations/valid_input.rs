@@ -121,6 +121,6 @@ fn a_stats_uri_with_a_query_leaves_its_path_to_the_servers() {
 
 #[test]
 fn a_file_server_needs_a_root_only_if_requests_reach_it() {
-    caddy("file_server").line(2, LineOutcome::Close);
+    caddy("file_server").line(2, LineOutcome::Same);
     caddy("handle /a {\n file_server\n }").line(3, LineOutcome::Missing);
 }

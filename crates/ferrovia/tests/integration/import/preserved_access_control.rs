@@ -136,7 +136,7 @@ fn upstreams_get_nothing_that_nginx_withheld() {
          location /body { proxy_set_body a; proxy_pass http://APP; }\n\
          location /none { proxy_pass_request_body off; proxy_pass http://APP; }\n\
          location /user { more_clear_input_headers X-U*; proxy_pass http://APP/$http_x_user; }",
-        1,
+        0,
     );
     for (path, expected) in [("/body", "/body 1"), ("/none", "/none 0"), ("/user", " / 3")] {
         let request = format!(
@@ -163,7 +163,7 @@ fn a_fastcgi_param_replaces_the_header_of_the_client() {
         php.socket.display()
     );
     let response =
-        Site::nginx(&server, 1).get_with("/a.php", "Host: a\r\nX-User: ann\r\nX_User: ann");
+        Site::nginx(&server, 0).get_with("/a.php", "Host: a\r\nX-User: ann\r\nX_User: ann");
     assert_eq!(response.body, "nobody");
 }
 
@@ -207,7 +207,7 @@ fn a_proxy_header_is_not_believed_on_another_bind() {
 fn uploads_keep_the_type_that_nginx_gave_them() {
     let site = Site::nginx(
         "location /uploads/ { types { image/png png; } default_type application/octet-stream; }",
-        1,
+        0,
     );
     assert_eq!(
         site.get("/uploads/page.html").head.field("Content-Type"),
@@ -223,7 +223,7 @@ fn pages_keep_the_headers_of_their_own_location() {
          location /uploads/ { error_page 404 /missing.html; }\n\
          location = /index.html { add_header X-Frame-Options DENY; }\n\
          location = /missing.html { internal; add_header X-Frame-Options SAMEORIGIN always; }",
-        1,
+        0,
     );
     for (path, status, body, expected) in [
         ("/", 200, "index.html", Some("DENY")),
@@ -248,7 +248,7 @@ fn only_the_scripts_that_nginx_passes_to_fastcgi_run() {
         let server = format!(
             "index index.php;\nlocation ~ ^/index\\.php$ {{ {pass} }}\n{others}\nlocation / {{ try_files $uri $uri/ {last}; }}"
         );
-        let site = Site::nginx(&server, 1);
+        let site = Site::nginx(&server, 0);
         // Each script prints its name.
         let get = |path| match site.get(path) {
             answer if answer.status == 200 => answer.body,

@@ -44,13 +44,13 @@ impl Reader<'_> {
             }
         }
         let bindings = self.bind(&analysis, &mut lines, scope, context);
+        let dotfile = (descendants(&lines).into_iter())
+            .filter(|line| is_listed("root alias", line.name()))
+            .find_map(|line| self.files.borrow().dotfile_below(line.word(1)));
         for line in descendants(&lines) {
             self.report.same(&line.span, &["http.services.*.nginx.config"]);
             if is_listed("root alias try_files", line.name()) {
-                self.report.close(
-                    &line.span,
-                    "dotfiles return 404, unless you set allowHidden in the service",
-                );
+                self.report.hides_dotfiles(&line.span, dotfile.as_deref());
             }
         }
         let options = NginxServer { config: print(&lines).into(), ..bindings };
