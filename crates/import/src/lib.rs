@@ -121,6 +121,9 @@ pub fn import(
         let reason = "ignored: the combined conditions would produce too many rules";
         report.missing(span, reason, "add a router for the requests that need it");
     }
+    if model.forwards_normalized_queries() {
+        report.hint("queries with a semicolon: routers forward it as &, or as %3B if you set the entry point's http.encodeQuerySemicolons");
+    }
     report.serves_nothing = model.rules.is_empty();
     report.comments(&files.borrow());
     Ok(ImportResult { format, report, files: writer::write(model, settings.main) })

@@ -150,6 +150,18 @@ pub(crate) enum ObjectKind {
 }
 
 impl ConfigModel {
+    /// Returns `true` if a router forwards HTTP requests other than through an `nginx` service,
+    /// which restores the client's query.
+    pub(crate) fn forwards_normalized_queries(&self) -> bool {
+        let used: HashSet<&str> = self.rules.iter().map(|rule| rule.service.as_str()).collect();
+        self.objects.iter().any(|object| {
+            object.kind == ObjectKind::Service(RuleProtocol::Http)
+                && used.contains(object.name.as_str())
+                && object.body.get("nginx").is_none()
+                && object.body.get("files").is_none_or(|files| files.get("scripts").is_some())
+        })
+    }
+
     /// Returns the listener for an address, creating it if necessary.
     pub(crate) fn listen_socket(
         &mut self,
