@@ -5,6 +5,7 @@
 //! requests, and becomes a [`Problem`]. The crate does no I/O: the interpreter reaches files,
 //! services and middlewares through a [`Host`].
 
+mod access_summary;
 mod analysis;
 mod compile;
 mod media_types;
@@ -17,6 +18,7 @@ mod tree;
 pub mod units;
 mod uri;
 
+pub use self::access_summary::AccessSummary;
 pub use self::analysis::{
     Analysis, LoadError, MiddlewareUse, Problem, ProblemEffect, SnippetError, UpstreamUse,
 };

@@ -42,6 +42,7 @@ const ACCESS = {
   forwardAuth: "Forward auth",
   ipAllowList: "IP allowlist",
   ipWhiteList: "IP allowlist",
+  nginxCondition: "nginx condition",
   respond: "Closed",
 };
 /** @type {Record<string, string>} */

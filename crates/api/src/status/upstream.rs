@@ -214,11 +214,24 @@ fn redundant(members: Vec<Arc<Verdict>>) -> Option<Arc<Verdict>> {
 
 /// Returns the load balancers whose responses reach the clients of a service.
 pub(crate) fn balancers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
+    leaves(service, |it| it.load_balancer().is_some())
+}
+
+/// Returns the services that first handle a service's requests: not those behind an nginx block.
+pub(crate) fn handlers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
+    leaves(service, |it| matches!(it.kind, ServiceKind::Nginx(_)) || children(it).is_empty())
+}
+
+/// Descends from a service until `is_leaf` holds.
+fn leaves(service: &Arc<Service>, is_leaf: fn(&Service) -> bool) -> Vec<&Arc<Service>> {
     let (mut found, mut pending, mut seen) = (Vec::new(), vec![service], HashSet::new());
     while let Some(service) = pending.pop() {
-        found.extend(service.load_balancer().map(|_| service));
-        let children = children(service).into_iter().rev();
-        pending.extend(children.filter(|child| seen.insert(Arc::as_ptr(child))));
+        if is_leaf(service) {
+            found.push(service);
+        } else {
+            let children = children(service).into_iter().rev();
+            pending.extend(children.filter(|child| seen.insert(Arc::as_ptr(child))));
+        }
     }
     found
 }

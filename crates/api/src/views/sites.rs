@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use config::dynamic::{AccessRestriction, Middleware};
 use config::redacted_url;
-use routing::{provider_of, qualify};
+use routing::{ServiceKind, provider_of, qualify};
 use serde::Serialize;
 
 use super::traffic::short;
 use crate::list_query::{ListPage, ListQuery};
 use crate::status::{
-    CertificateStatus, IndexedRouter, Site, State, StatusEvaluator, Verdict, balancers,
+    CertificateStatus, IndexedRouter, Site, State, StatusEvaluator, Verdict, balancers, handlers,
 };
 
 /// A site in `/api/sites`.
@@ -61,9 +61,9 @@ struct UpstreamView<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct AccessView<'a> {
-    /// The types of the middlewares that allow only known clients.
+    /// The types of the middlewares that allow only known clients, also in nginx blocks.
     restricted_by: Vec<&'a str>,
-    /// Whether only some routers have such a middleware.
+    /// Whether only some routers or locations have such a middleware.
     is_partial: bool,
 }
 
@@ -194,7 +194,17 @@ impl<'a> AccessView<'a> {
             let before = restricted_by.len();
             let all = middlewares(status, router).map(|(_, settings)| settings);
             restricted_by.extend(all.filter(|it| restricts_access(it)).map(type_of));
-            has_public |= restricted_by.len() == before && !router.is_redirect;
+            let is_open = restricted_by.len() == before && !router.is_redirect;
+            has_public |= is_open && router.service.is_none();
+            for service in router.service.iter().flat_map(handlers) {
+                let ServiceKind::Nginx(nginx) = &service.kind else {
+                    has_public |= is_open;
+                    continue;
+                };
+                let summary = nginx.server.access_summary();
+                has_public |= is_open && summary.has_public_location;
+                restricted_by.extend(summary.restrictions);
+            }
         }
         restricted_by.sort_unstable();
         restricted_by.dedup();

@@ -149,6 +149,17 @@ fn an_allowlist_of_every_address_is_public() {
 }
 
 #[test]
+fn access_control_in_an_nginx_block_is_shown() {
+    let fixture = Fixture::start();
+    let block = "    lvie: {nginx: {config: 'server { allow 10.0.0.1; deny all; }'}}\n";
+    fixture.proxy.replace("r.yml", &format!("{}{block}", fixture.routes));
+    let expected = json!({"restrictedBy": ["ipAllowList"], "isPartial": false});
+    eventually("the site is restricted", || {
+        fixture.read("sites/typo.localhost")["access"] == expected
+    });
+}
+
+#[test]
 fn a_site_that_rejects_every_request_is_not_verified() {
     let mut fixture = Fixture::start();
     let routes = "
