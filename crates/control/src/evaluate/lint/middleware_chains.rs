@@ -107,14 +107,15 @@ impl<'a> Linter<'a> {
         }
     }
 
+    pub(super) fn is_cache(&self, stage: &ChainMember<'_>) -> bool {
+        let plugin = self.evaluated.compiled.plugin(&stage.name);
+        let settings = plugin.map_or(stage.settings, |settings| settings);
+        settings.kinds().any(|kind| kind.is_cache)
+    }
+
     /// Reports caches that run before access control.
     fn caches(&mut self, name: &str, stages: &[ChainMember<'_>]) {
-        let is_cache = |stage: &ChainMember<'_>| {
-            let plugin = self.evaluated.compiled.plugin(&stage.name);
-            let settings = plugin.map_or(stage.settings, |settings| settings);
-            settings.kinds().any(|kind| kind.is_cache)
-        };
-        let Some(at) = stages.iter().position(is_cache) else { return };
+        let Some(at) = stages.iter().position(|stage| self.is_cache(stage)) else { return };
         let is_guard =
             |stage: &&ChainMember<'_>| stage.settings.admits() != AccessRestriction::AllClients;
         let Some(guard) = stages[at..].iter().find(is_guard) else { return };

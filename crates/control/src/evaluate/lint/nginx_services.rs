@@ -1,18 +1,23 @@
-//! Reports the directives that an `nginx` service does not support.
+//! Lints for `nginx` services: unsupported directives, and caches that bypass access control.
+
+use std::collections::BTreeSet;
 
 use config::decode_dynamic::ConfigObjectKind;
 use nginx::{Problem, ProblemEffect};
-use routing::ServiceKind;
+use routing::{ServiceKind, qualify};
 
-use super::Linter;
+use super::{Linter, router};
 use crate::aggregate::ObjectId;
 
 impl Linter<'_> {
     pub(super) fn nginx_services(&mut self) {
+        let mut guarded = BTreeSet::new();
         for (name, info) in &self.runtime.services {
             let Some(ServiceKind::Nginx(service)) = info.built.as_ref().map(|it| &it.0.kind) else {
                 continue;
             };
+            guarded
+                .extend(service.server.access_summary().depends_on_client.then_some(name.as_str()));
             let id = ObjectId::new(ConfigObjectKind::Service, name.as_str());
             for Problem { span, message, block, effect } in service.server.problems() {
                 let (code, result) = match effect {
@@ -25,5 +30,50 @@ impl Linter<'_> {
                 self.say(code, &id, "nginx.config", message, "correct or remove the directive");
             }
         }
+        if !guarded.is_empty() {
+            self.caches_before(&guarded);
+        }
+    }
+
+    /// Reports the caches of routers and services that lead to a block with access control.
+    fn caches_before(&mut self, guarded: &BTreeSet<&str>) {
+        let merged = self.merged;
+        let routers = self.runtime.routers.iter().map(|(name, info)| {
+            let id = router(merged.written_name(name));
+            (id, &**name, &info.router.middlewares, &*info.router.service)
+        });
+        let services = merged.configuration.http.services.iter().map(|(name, service)| {
+            let id = ObjectId::new(ConfigObjectKind::Service, &**name);
+            (id, &**name, &service.middlewares, &**name)
+        });
+        for (id, name, middlewares, service) in routers.chain(services) {
+            let stages = self.flattened(name, middlewares);
+            if let Some(cache) = stages.iter().find(|stage| self.is_cache(stage))
+                && let Some(block) = self.first_reached(&qualify(service, name), guarded)
+            {
+                let message = format!(
+                    "the cache {:?} serves responses before the nginx service {block:?} checks access",
+                    cache.name
+                );
+                let hint = "move the cache to a service under nginx.upstreams";
+                self.say("cache-before-login", &id, "middlewares", message, hint);
+            }
+        }
+    }
+
+    /// Returns one of the `wanted` services that is `start` or below it.
+    fn first_reached(&self, start: &str, wanted: &BTreeSet<&str>) -> Option<String> {
+        let (mut pending, mut seen) = (vec![start.to_owned()], BTreeSet::new());
+        while let Some(name) = pending.pop() {
+            if wanted.contains(name.as_str()) {
+                return Some(name);
+            }
+            let Some(service) = self.merged.configuration.http.services.get(&name) else {
+                continue;
+            };
+            let children = service.children().map(|child| qualify(child, &name).into_owned());
+            pending.extend(children.filter(|child| seen.insert(child.clone())));
+        }
+        None
     }
 }
