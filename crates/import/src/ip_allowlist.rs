@@ -9,7 +9,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 /// there are too many ranges.
 pub(crate) fn let_in(rules: &[(bool, IpNet)]) -> Option<Vec<String>> {
     let mut found = Vec::new();
-    everybody().into_iter().for_each(|range| split(range, rules, &mut found));
+    all_addresses().into_iter().for_each(|range| split(range, rules, &mut found));
     (found.len() <= RANGES_MAX).then(|| found.iter().map(ToString::to_string).collect())
 }
 
@@ -33,7 +33,7 @@ fn split(range: IpNet, rules: &[(bool, IpNet)], found: &mut Vec<IpNet>) {
     }
 }
 
-pub(crate) fn everybody() -> [IpNet; 2] {
+pub(crate) fn all_addresses() -> [IpNet; 2] {
     [Ipv4Net::default().into(), Ipv6Net::default().into()]
 }
 

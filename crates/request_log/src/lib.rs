@@ -2,7 +2,7 @@
 //!
 //! Each worker's [`RequestRecorder`] appends to its own buffers, and sends them as immutable
 //! batches. The [`RequestLog`] keeps and evicts whole batches. Parsing, matching and counting
-//! happen only in a [`Search`], so a request that nobody looks at costs one copy. The crate knows
+//! happen only in a [`Search`], so a request that is never viewed costs one copy. The crate knows
 //! neither the configuration nor the API's users.
 
 mod batch;

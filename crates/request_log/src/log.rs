@@ -18,7 +18,7 @@ pub struct RequestLog {
     state: Mutex<State>,
 }
 
-/// The content of the log at one moment. Searching it blocks nobody.
+/// The content of the log at one moment. Searching it blocks no worker.
 pub struct LogSnapshot {
     /// When recording began.
     pub started: SystemTime,

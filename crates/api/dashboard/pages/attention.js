@@ -24,7 +24,7 @@ export async function attend(place, query, signal) {
   const { http, isEmpty, providerStates = [] } = overview;
   const silent = providerStates.filter((one) => one.status !== "delivering");
   const editor = isEmpty && (await get(["version"], {}, signal)).editor;
-  // A new time alone must not replace text that somebody is selecting.
+  // A new time alone must not replace text that the user is selecting.
   const stable = alerts.items.map((one) => ({ ...one, time: one.time?.slice(0, 16) }));
   renew(place, [overview, errors, warnings, stable, alerts.total, unchecked.total], () => {
     const rest = query.has("alerts")

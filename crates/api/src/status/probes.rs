@@ -1,6 +1,6 @@
 //! Site checks, and the rechecks that clear an alert without traffic.
 //!
-//! Probes go only to configured hostnames and servers. Rechecks run only while somebody reads the
+//! Probes go only to configured hostnames and servers. Rechecks run only while a client reads the
 //! status, so an idle proxy sends none.
 
 use std::collections::{HashMap, HashSet};

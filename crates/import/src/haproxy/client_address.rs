@@ -11,7 +11,7 @@ use crate::haproxy::headers::changes_header;
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy_section::ProxySection;
 use crate::haproxy::sample::SampleExpression;
-use crate::ip_allowlist::{everybody, let_in, range};
+use crate::ip_allowlist::{all_addresses, let_in, range};
 use crate::yaml::YamlValue;
 
 /// The address that `src` refers to in a condition.
@@ -130,7 +130,7 @@ impl Reader<'_> {
             }
         }
         let is_for_all = entry.accepts_proxy
-            || everybody().iter().all(|range| wanted.contains(&range.to_string()));
+            || all_addresses().iter().all(|range| wanted.contains(&range.to_string()));
         if !is_for_all {
             if !wanted.is_empty() {
                 let settings = YamlValue::from_config(&ProxyProtocol {
@@ -244,7 +244,7 @@ fn together(claims: Vec<SetSrcRule>) -> Option<SetSrcRule> {
 /// Returns the addresses that a condition matches, or `None` if it also tests something else.
 fn addresses(condition: &Condition) -> Option<Vec<String>> {
     match condition {
-        Condition::Always => Some(everybody().map(|range| range.to_string()).to_vec()),
+        Condition::Always => Some(all_addresses().map(|range| range.to_string()).to_vec()),
         Condition::Is("ClientIP" | "PeerIP", arguments) => {
             range(&arguments[0]).map(|_| vec![arguments[0].clone()])
         }

@@ -20,7 +20,7 @@ pub(super) struct UpstreamAddress {
     pub(super) authority: String,
 }
 
-/// Whose hostname an upstream gets in `Host`.
+/// The hostname that an upstream gets in `Host`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum HostHeader {
     Request,

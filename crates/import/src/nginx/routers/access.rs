@@ -4,7 +4,7 @@ use config::dynamic::{IpAllowList, IpStrategy};
 use nginx::parse::Directive;
 
 use crate::condition::Condition;
-use crate::ip_allowlist::{everybody, let_in, range};
+use crate::ip_allowlist::{all_addresses, let_in, range};
 use crate::middleware_steps::MiddlewareStep;
 use crate::nginx::directive_inheritance::DirectiveScope;
 use crate::nginx::simple::hides_password;
@@ -150,7 +150,7 @@ fn allowed_ranges(rules: &[&Directive]) -> Option<Vec<String>> {
     for line in rules {
         let allows = line.name() == "allow";
         match line.word(1) {
-            "all" => ranges.extend(everybody().map(|range| (allows, range))),
+            "all" => ranges.extend(all_addresses().map(|range| (allows, range))),
             text => ranges.push((allows, range(text)?)),
         }
     }

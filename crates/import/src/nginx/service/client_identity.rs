@@ -1,7 +1,7 @@
 //! Fails closed where the entry point gives a service other client data than nginx had.
 //!
 //! An entry point replaces the `X-Forwarded` headers of untrusted peers, and has one real IP
-//! setting for all servers. A rule that denied by such a value would otherwise deny nobody.
+//! setting for all servers. A rule that denied by such a value would otherwise never match.
 
 use std::collections::BTreeSet;
 

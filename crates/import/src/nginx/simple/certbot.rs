@@ -8,7 +8,7 @@ pub(super) enum RenewalMethod {
     /// DNS-01 with this provider.
     Dns(&'static str),
     /// certbot did not issue the certificate, or uses an unsupported DNS provider.
-    Nobody,
+    Manual,
 }
 
 /// Returns the path of certbot's renewal file for the certificate at `path`, or `None` if it is not
@@ -29,7 +29,7 @@ pub(super) fn renewal(notes: Option<&str>) -> RenewalMethod {
     }
     let service = method.strip_prefix("dns-").unwrap_or(method);
     let known = SERVICES.iter().find(|(name, _)| *name == service);
-    known.map_or(RenewalMethod::Nobody, |(_, provider)| RenewalMethod::Dns(provider))
+    known.map_or(RenewalMethod::Manual, |(_, provider)| RenewalMethod::Dns(provider))
 }
 
 /// certbot's DNS plugins and Ferrovia's names for those providers.
@@ -85,7 +85,7 @@ mod tests {
         check(None, RenewalMethod::Http);
         check(Some("[renewalparams]\nauthenticator = webroot\n"), RenewalMethod::Http);
         check(Some("authenticator = dns-gandi\n"), RenewalMethod::Dns("gandiv5"));
-        check(Some("authenticator=dns-plesk\n"), RenewalMethod::Nobody);
+        check(Some("authenticator=dns-plesk\n"), RenewalMethod::Manual);
         let notes = notes_of("/etc/letsencrypt/live/npm-7/fullchain.pem");
         assert_eq!(notes.as_deref(), Some("/etc/letsencrypt/renewal/npm-7.conf"));
         assert_eq!(notes_of("/data/custom_ssl/npm-7/fullchain.pem"), None);

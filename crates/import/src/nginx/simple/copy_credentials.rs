@@ -34,7 +34,7 @@ impl Reader<'_> {
             let notes = notes_of(cert);
             let renewal = match &notes {
                 Some(notes) => renewal(self.files.borrow().beside(notes).as_deref()),
-                None => RenewalMethod::Nobody,
+                None => RenewalMethod::Manual,
             };
             let tree = match renewal {
                 RenewalMethod::Http if wildcards.is_empty() => {
@@ -53,7 +53,7 @@ impl Reader<'_> {
                     }
                 }
                 _ => {
-                    self.nobody_renews(span, is_kept);
+                    self.report_manual_renewal(span, is_kept);
                     RouterTls::default()
                 }
             };
@@ -73,7 +73,7 @@ impl Reader<'_> {
         self.model.secure(&settings);
     }
 
-    fn nobody_renews(&mut self, span: &SourceSpan, is_kept: bool) {
+    fn report_manual_renewal(&mut self, span: &SourceSpan, is_kept: bool) {
         let reason = match is_kept {
             true => {
                 "this certificate is not renewed: certbot did not issue it, or used a challenge that Ferrovia does not support"
