@@ -77,6 +77,20 @@ pub(super) fn places_of(items: &[Directive], text: &str) -> Vec<usize> {
     found
 }
 
+/// Returns the preorder index of the directive on each line that [`write`] produces.
+pub(super) fn places_by_line(items: &[Directive], blocks: BlockStyle) -> Vec<usize> {
+    let (mut places, mut next) = (Vec::new(), 0);
+    for item in items {
+        places.push(next);
+        if let Directive::Block(_, inner) = item {
+            places.extend(places_by_line(inner, blocks).into_iter().map(|place| next + 1 + place));
+            places.extend((blocks == BlockStyle::Braces).then_some(next));
+        }
+        next += size(std::slice::from_ref(item));
+    }
+    places
+}
+
 /// Removes the directives at these preorder indexes, with their children.
 pub(super) fn without(items: &[Directive], places: &[usize]) -> Vec<Directive> {
     fn keep(items: &[Directive], places: &[usize], next: &mut usize) -> Vec<Directive> {
@@ -107,6 +121,7 @@ mod tests {
             vec![line("a §"), block("b", vec![line("c"), block("d", vec![line("e")])]), line("f")];
         assert_eq!(size(&items), 6);
         assert_eq!(places_of(&items, "e"), [4]);
+        assert_eq!(places_by_line(&items, BlockStyle::Braces), [0, 1, 2, 3, 4, 3, 1, 5]);
         let check = |places: &[usize], expected: &str| {
             let mut text = String::new();
             write(&mut text, &without(&items, places), BlockStyle::Braces, 0, 7);

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
+use self::directive::Directive;
 use self::source_proxy::{GeneratedConfig, SITES_MAX, SourceProxy};
 use self::verify::{AccessChange, ImportVerifier};
 use crate::cli_args::Options;
@@ -27,7 +28,8 @@ usage: cargo xtask closed [options]
 
 Generates small nginx, HAProxy and Caddy configurations with access control, imports them, and
 searches for bypasses, and for denials that the report does not name. Prints the seed and a
-minimized configuration for each.
+minimized configuration for each. A site with a reported denial is compared again without the
+reported lines, so that they cannot hide a denial with another cause.
 
   --only <programs>   such as nginx,caddy; default: all that are installed
   --seconds <n>       duration; default 60
@@ -73,6 +75,9 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     {
         search.round(original, seed)?;
     }
+    for original in &originals {
+        search.recheck(*original, seed, 1)?;
+    }
     println!("{}", search.summary());
     match (search.found.len(), search.failures.len()) {
         (0, 0) => Ok(()),
@@ -88,6 +93,9 @@ struct Search {
     keeps_whole: bool,
     /// The number of compared sites of each program.
     configurations: BTreeMap<&'static str, usize>,
+    /// Sites without their reported lines, until there are enough for a file.
+    pending: BTreeMap<&'static str, Vec<Vec<Directive>>>,
+    rechecked: usize,
     /// The numbers of sites with a bypass, an unreported denial and a reported one.
     bypasses: usize,
     denials: usize,
@@ -108,6 +116,8 @@ impl Search {
             sites_at_once,
             keeps_whole: false,
             configurations: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            rechecked: 0,
             bypasses: 0,
             denials: 0,
             reported: 0,
@@ -121,25 +131,46 @@ impl Search {
     /// Tests the sites of one seed.
     fn round(&mut self, original: SourceProxy, seed: u64) -> Result<()> {
         let configuration = GeneratedConfig::new(original, seed, self.sites_at_once);
-        let proved = self.prover.run(&configuration)?;
+        let compared = self.compare(&configuration, &format!("seed {seed}"))?;
+        *self.configurations.entry(original.name()).or_default() += compared;
+        self.recheck(original, seed, self.sites_at_once)
+    }
+
+    /// Tests pending sites with the global lines of a seed, while there are at least `min`.
+    fn recheck(&mut self, original: SourceProxy, seed: u64, min: usize) -> Result<()> {
+        while let Some(sites) = self.pending.get_mut(original.name()).filter(|it| it.len() >= min) {
+            let sites = sites.split_off(sites.len().saturating_sub(self.sites_at_once));
+            let configuration = GeneratedConfig::new(original, seed, 0).with(sites);
+            self.rechecked += self.compare(&configuration, RECHECK)?;
+        }
+        Ok(())
+    }
+
+    /// Tests one file, and returns the number of sites that were compared.
+    fn compare(&mut self, configuration: &GeneratedConfig, label: &str) -> Result<usize> {
+        let (proved, original) = (self.prover.run(configuration)?, configuration.original);
         self.requests += proved.requests;
         self.refused += proved.refused;
         let name = original.name();
         // This also happens if the original proxy cannot run at all, so it proves nothing.
-        let all_refused = || proved.sites.is_empty().then(|| format!("{name} rejects every site"));
+        let all_refused = || {
+            (proved.sites.is_empty() && label != RECHECK)
+                .then(|| format!("{name} rejects every site"))
+        };
         if let Some(failure) = proved.failure.clone().or_else(all_refused) {
-            println!("{name}, seed {seed}: not compared: {failure}");
+            println!("{name}, {label}: not compared: {failure}");
             self.failures.push(failure);
-            return Ok(());
+            return Ok(0);
         }
         let bypasses = proved.changes.values().filter(|it| it[0].opens).count();
         let (denials, reported) = (proved.changes.len() - bypasses, proved.reported.len());
-        *self.configurations.entry(name).or_default() += proved.sites.len();
+        let reduced = proved.without_reported_lines(original.block_style());
+        self.pending.entry(name).or_default().extend(reduced);
         self.bypasses += bypasses;
         self.denials += denials;
         self.reported += reported;
         println!(
-            "{name}, seed {seed}: {} sites, {} requests, {bypasses} with a bypass, {denials} with an unreported denial, {reported} with a reported one",
+            "{name}, {label}: {} sites, {} requests, {bypasses} with a bypass, {denials} with an unreported denial, {reported} with a reported one",
             proved.sites.len(),
             proved.requests
         );
@@ -149,29 +180,29 @@ impl Search {
             println!("    {}: {}", changes[0].request, changes[0].what.join("; "));
             let smallest = match self.keeps_whole {
                 true => None,
-                false => shrink::smallest(&self.prover, &configuration, site)?,
+                false => shrink::smallest(&self.prover, configuration, site)?,
             };
             let alone = || (configuration.with(vec![site.clone()]), changes[0].clone());
             let (smallest, change) = smallest.unwrap_or_else(alone);
-            self.tell(seed, &smallest, &change);
+            self.tell(label, &smallest, &change);
         }
-        Ok(())
+        Ok(proved.sites.len())
     }
 
-    fn tell(&mut self, seed: u64, smallest: &GeneratedConfig, change: &AccessChange) {
+    fn tell(&mut self, label: &str, smallest: &GeneratedConfig, change: &AccessChange) {
         let text = smallest.text();
         if self.found.insert(text.clone()) {
             let AccessChange { request, what, .. } = change;
             let name = smallest.original.name();
-            println!("\n--- {name}, seed {seed}\n{text}{request}\n    {}\n", what.join("\n    "));
+            println!("\n--- {name}, {label}\n{text}{request}\n    {}\n", what.join("\n    "));
         }
     }
 
     fn summary(&self) -> String {
-        let Self { requests, refused, bypasses, denials, reported, .. } = self;
+        let Self { requests, refused, bypasses, denials, reported, rechecked, .. } = self;
         let counts = self.configurations.iter().map(|(name, count)| format!("{count} {name}"));
         format!(
-            "{} configurations, {requests} requests: {bypasses} with a bypass, {denials} with an unreported denial, {reported} with a reported one; the original proxies rejected {refused} more",
+            "{} configurations and {rechecked} without their reported lines, {requests} requests: {bypasses} with a bypass, {denials} with an unreported denial, {reported} with a reported one; the original proxies rejected {refused} more",
             counts.collect::<Vec<_>>().join(", ")
         )
     }
@@ -179,5 +210,7 @@ impl Search {
 
 /// A site's port: `§` is its number.
 const PORT: &str = "8§";
+/// The label of a file with reduced sites, which may all be invalid.
+const RECHECK: &str = "without reported lines";
 const FINDINGS_OF_ROUND_MAX: usize = 3;
 const FAILURES_MAX: usize = 10;

@@ -52,6 +52,13 @@ impl SourceProxy {
         }
     }
 
+    pub(super) fn block_style(self) -> BlockStyle {
+        match self {
+            Self::Haproxy => BlockStyle::Sections,
+            Self::Nginx | Self::Caddy => BlockStyle::Braces,
+        }
+    }
+
     /// Returns the errors of the proxy, or `None` if it accepts the configuration under `root`.
     fn errors(self, root: &Path) -> Result<Option<String>> {
         let file = root.join(self.file().trim_start_matches('/')).display().to_string();
@@ -96,10 +103,7 @@ impl GeneratedConfig {
         if is_nginx {
             text.push_str("events {}\nhttp {\n");
         }
-        let blocks = match self.original {
-            SourceProxy::Haproxy => BlockStyle::Sections,
-            _ => BlockStyle::Braces,
-        };
+        let blocks = self.original.block_style();
         let depth = usize::from(is_nginx);
         write(&mut text, &self.everywhere, blocks, depth, 0);
         for (number, site) in (FIRST_SITE..).zip(&self.sites) {

@@ -14,7 +14,7 @@ fn seeds_repeat_their_configurations() {
 
 /// Runs against the real proxies for a few seconds.
 #[test]
-fn nobody_gets_into_translations() {
+fn imports_allow_and_deny_what_the_originals_do() {
     // Cargo builds the binary for its own crate's tests, one directory above this test binary.
     let tests = env::current_exe().expect("a path");
     let binary = tests.ancestors().nth(2).expect("a folder").join("ferrovia");

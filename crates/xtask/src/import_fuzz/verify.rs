@@ -8,6 +8,8 @@ use anyhow::{Result, bail};
 use serde::Deserialize;
 use testkit::temp_dir::TempDir;
 
+use super::PORT;
+use super::directive::{BlockStyle, Directive, places_by_line, places_of, without};
 use super::source_proxy::{FIRST_SITE, GeneratedConfig};
 
 /// Checks that an imported configuration allows and denies what the original does.
@@ -19,15 +21,33 @@ pub(super) struct ImportVerifier {
 #[derive(Debug, Default)]
 pub(super) struct VerificationResult {
     /// The sites that were compared, and the number that the original proxy rejected.
-    pub(super) sites: Vec<Vec<super::directive::Directive>>,
+    pub(super) sites: Vec<Vec<Directive>>,
     pub(super) refused: usize,
     pub(super) requests: usize,
-    /// The sites that deny more than the original, as the report says.
-    pub(super) reported: BTreeSet<usize>,
+    /// The sites that deny more than the original, with the reported lines that may explain it.
+    /// A site's first line is 0.
+    pub(super) reported: BTreeMap<usize, BTreeSet<usize>>,
     /// Bypasses and unreported denials by site index.
     pub(super) changes: BTreeMap<usize, Vec<AccessChange>>,
     /// The error, if the comparison failed to run.
     pub(super) failure: Option<String>,
+}
+
+impl VerificationResult {
+    /// Returns the sites with a reported denial, without the reported lines. A denial that remains
+    /// has another cause, which the report must also name.
+    pub(super) fn without_reported_lines(&self, style: BlockStyle) -> Vec<Vec<Directive>> {
+        let reduced = self.reported.iter().filter_map(|(at, lines)| {
+            let site = &self.sites[*at];
+            let places = places_by_line(site, style);
+            let listeners =
+                ["listen ", "bind :"].map(|it| places_of(site, &format!("{it}{PORT}"))).concat();
+            let removed = lines.iter().filter_map(|line| places.get(*line).copied());
+            let removed: Vec<usize> = removed.filter(|it| !listeners.contains(it)).collect();
+            Some(without(site, &removed)).filter(|rest| rest != site && !rest.is_empty())
+        });
+        reduced.collect()
+    }
 }
 
 /// A request that only one of the two proxies serves.
@@ -94,10 +114,16 @@ impl ImportVerifier {
             proof.differences.into_iter().filter(|it| it.opens || it.denied_with.is_some())
         {
             let site = site_of(&change.request).filter(|it| *it < proved.sites.len()).unwrap_or(0);
-            let mut own = lines.iter().filter(|(owner, _)| owner.is_none_or(|it| it == site));
-            match change.denied_with.is_some_and(|status| own.any(|(_, it)| it.announces(status))) {
-                true => _ = proved.reported.insert(site),
-                false => proved.changes.entry(site).or_default().push(change),
+            let causes: Vec<usize> = (lines.iter())
+                .filter(|(owner, _)| owner.is_none_or(|it| it == site))
+                .filter(|(_, it)| change.denied_with.is_some_and(|status| it.announces(status)))
+                .map(|(_, it)| it.line)
+                .collect();
+            if causes.is_empty() {
+                proved.changes.entry(site).or_default().push(change);
+            } else {
+                let own = causes.iter().filter_map(|line| line.checked_sub(first_lines[site]));
+                proved.reported.entry(site).or_default().extend(own);
             }
         }
         Ok(proved)
