@@ -50,7 +50,7 @@ pub use self::object_locations::ObjectLocator;
 pub use self::remote_configuration::{
     ConfigInventory, DowngradedConfig, ExportableEvaluation, ExportedConfig, ExportedFileTimes,
     ExportedProviderConfig, ObjectDifference, WireFormatVersion, detach_optional_fields, downgrade,
-    modified, read_providers, unknown_section, write_providers,
+    modified, read_providers, unknown_section, write_changed_defaults, write_providers,
 };
 pub use self::requested_entry_points::with_entry_points;
 pub use self::snapshot_publisher::SnapshotPublisher;

@@ -1,6 +1,7 @@
 //! Provider configurations that a control node exports, for data nodes to serve under the same
 //! names.
 
+mod changed_defaults;
 mod decoder;
 mod downgrade;
 mod format;
@@ -33,6 +34,7 @@ use routing::split_name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::changed_defaults::write_changed_defaults;
 pub use self::decoder::{read_providers, unknown_section};
 pub use self::downgrade::{DowngradedConfig, downgrade};
 pub use self::format::WireFormatVersion;

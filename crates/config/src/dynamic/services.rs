@@ -399,9 +399,10 @@ pub struct ServersTransport {
     /// Maximum TLS version. Default: `VersionTLS13`. Example: `VersionTLS12`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub max_version: String,
-    /// Maximum idle connections per server. 0: Go's default of 2; negative: none. Example: `100`.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub max_idle_conns_per_host: i64,
+    /// Maximum idle connections per server. 0: 2, as in Traefik; negative: none. Default: 200.
+    /// Example: `100`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_idle_conns_per_host: Option<i64>,
     /// Upstream timeouts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forwarding_timeouts: Option<ForwardingTimeouts>,
@@ -420,6 +421,13 @@ pub struct ServersTransport {
     /// Accepted SPIFFE identities. Not supported yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spiffe: Option<Spiffe>,
+}
+
+impl ServersTransport {
+    /// The default of `maxIdleConnsPerHost`.
+    ///
+    /// Traefik: named transports keep 2, so that most concurrent requests open a connection.
+    pub const DEFAULT_IDLE_MAX: i64 = 200;
 }
 
 /// SPIFFE identities to accept.

@@ -15,7 +15,7 @@ section! {
         #[serde(rename = "rootCAs")]
         pub root_cas: Vec<String>,
         /// Maximum idle connections per server. Default: 200.
-        pub max_idle_conns_per_host: i64 = 200,
+        pub max_idle_conns_per_host: i64 = ServersTransport::DEFAULT_IDLE_MAX,
         /// Upstream timeouts.
         pub forwarding_timeouts: Option<StaticForwardingTimeouts>,
         /// Accepted SPIFFE identities.
@@ -86,7 +86,7 @@ impl From<&StaticServersTransport> for ServersTransport {
         Self {
             insecure_skip_verify: settings.insecure_skip_verify,
             root_cas: settings.root_cas.clone(),
-            max_idle_conns_per_host: settings.max_idle_conns_per_host,
+            max_idle_conns_per_host: Some(settings.max_idle_conns_per_host),
             forwarding_timeouts: settings.forwarding_timeouts.as_ref().map(timeouts),
             ..Self::default()
         }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use twox_hash::XxHash64;
 
 use super::format::pointer;
-use super::{ExportedConfig, ExportedProviderConfig, write_providers};
+use super::{ExportedConfig, ExportedProviderConfig, changed_defaults, write_providers};
 use crate::aggregate::ACME_PROVIDER;
 
 /// For each object, a hash of each of its options. Other releases read it, and hash the same way.
@@ -32,7 +32,8 @@ impl ConfigInventory {
     /// because the nodes replicate them.
     pub fn new(exported: &ExportedConfig) -> Self {
         let mut inventory = Self::default();
-        let written = write_providers(&exported.providers);
+        let mut written = write_providers(&exported.providers);
+        changed_defaults::normalize(&mut written);
         for (provider, written) in exported.providers.iter().zip(written) {
             if provider.provider != ACME_PROVIDER {
                 inventory.add_provider(provider, &written);

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use cluster::{Cluster, PublishedConfiguration, version_of};
 use control::{
     ControlPlaneState, ExportedConfig, ExportedFileTimes, detach_optional_fields, modified,
-    write_providers,
+    write_changed_defaults, write_providers,
 };
 use exchange::AcmeHttpChallenges;
 use serde_json::json;
@@ -94,6 +94,7 @@ impl OfferInputs {
     fn build(self, state: &ControlPlaneState, changed: SystemTime) -> BuiltOffer {
         let ExportedConfig { providers, files: contents, sources, routers } = state.given();
         let mut providers = write_providers(&providers);
+        write_changed_defaults(&mut providers);
         detach_optional_fields(&mut providers);
         let resolvers = state.static_configuration.certificates_resolvers.iter();
         let on_demand = resolvers.filter(|(_, it)| it.is_on_demand());

@@ -163,7 +163,7 @@ fn wave(rig: &Rig, server: &Server, count: usize) -> (Vec<Peer>, Vec<Peer>) {
 fn connections_beyond_the_usual_limit_wait_for_the_next_wave_and_no_longer() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
-    setup.transport.max_idle_conns_per_host = 200;
+    setup.transport.max_idle_conns_per_host = Some(200);
     let rig = setup.start();
     let (mut clients, mut peers) = wave(&rig, &server, 201);
     let mut surplus = peers.pop().expect("the last one");
@@ -178,14 +178,14 @@ fn connections_beyond_the_usual_limit_wait_for_the_next_wave_and_no_longer() {
 
 #[test]
 fn no_more_connections_than_allowed_stay_idle() {
-    for (idle_max, kept) in [(2, 2), (-1, 0)] {
+    for (idle_max, kept) in [(None, 4), (Some(3), 3), (Some(0), 2), (Some(-1), 0)] {
         let server = Server::start();
         let mut setup = Setup::new(server.address);
         setup.transport.max_idle_conns_per_host = idle_max;
         let rig = setup.start();
         let (_clients, mut peers) = wave(&rig, &server, 4);
         let open = peers.iter_mut().map(|peer| usize::from(!peer.has_ended())).sum::<usize>();
-        assert_eq!(open, kept, "with idleMax {idle_max}");
+        assert_eq!(open, kept, "with idleMax {idle_max:?}");
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{AttemptTimeouts, HttpServersTransport};
 
 /// The name of the default transport.
 pub(crate) const DEFAULT_TRANSPORT: &str = "default@internal";
-/// Go's default limit of idle connections per host.
+/// The limit of idle connections that `maxIdleConnsPerHost: 0` selects in Go.
 const GO_IDLE_MAX: usize = 2;
 /// Go's default HTTP/2 ping timeout.
 const GO_PING_TIMEOUT: Duration = Duration::from_secs(15);
@@ -88,7 +88,7 @@ impl<'a> TransportBuilder<'a> {
         name: &str,
         tls: Option<&ClientTls>,
     ) -> Result<Arc<HttpServersTransport>, String> {
-        let mut settings = ServersTransport { max_idle_conns_per_host: 64, ..Default::default() };
+        let mut settings = ServersTransport::default();
         if let Some(tls) = tls {
             settings.insecure_skip_verify = tls.insecure_skip_verify;
             settings.root_cas =
@@ -182,6 +182,7 @@ fn compile(
     let timeouts = settings.forwarding_timeouts.clone().unwrap_or_default();
     let limit =
         |duration: config::Duration| Some(duration.as_std()).filter(|d| *d > Duration::ZERO);
+    let idle_max = settings.max_idle_conns_per_host.unwrap_or(ServersTransport::DEFAULT_IDLE_MAX);
     let http1_tls = match settings.disable_http2 {
         true => Arc::clone(&tls),
         false => tls::offering(&tls, &HTTP1),
@@ -200,7 +201,7 @@ fn compile(
         idle_timeout: limit(timeouts.idle_conn_timeout),
         read_idle_timeout: limit(timeouts.read_idle_timeout),
         ping_timeout: limit(timeouts.ping_timeout).unwrap_or(GO_PING_TIMEOUT),
-        idle_max: match settings.max_idle_conns_per_host {
+        idle_max: match idle_max {
             0 => GO_IDLE_MAX,
             max => usize::try_from(max).unwrap_or(0),
         },

@@ -49,7 +49,7 @@ impl Setup {
         Self {
             workers: 1,
             settings: EntryPointSettings::new("web", ([127, 0, 0, 1], 0).into()),
-            transport: ServersTransport { max_idle_conns_per_host: 16, ..Default::default() },
+            transport: ServersTransport { max_idle_conns_per_host: Some(16), ..Default::default() },
             router_timeouts: None,
             servers: vec![server],
             is_tls: false,

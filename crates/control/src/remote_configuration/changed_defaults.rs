@@ -1,0 +1,59 @@
+//! Options whose defaults differ between the releases of one cluster.
+
+use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::ServersTransport;
+use serde_json::{Map, Value};
+
+use super::format::objects_mut;
+
+/// Adds the defaults that an older data node can apply, but would not choose itself.
+pub fn write_changed_defaults(providers: &mut [Value]) {
+    for transport in objects(providers, ConfigObjectKind::ServersTransport) {
+        transport.entry(IDLE_MAX).or_insert(ServersTransport::DEFAULT_IDLE_MAX.into());
+    }
+}
+
+/// Writes these options as earlier releases do, so that an upgrade does not look like drift.
+pub(super) fn normalize(providers: &mut [Value]) {
+    for transport in objects(providers, ConfigObjectKind::ServersTransport) {
+        transport.retain(|option, value| option != IDLE_MAX || *value != 0);
+    }
+}
+
+fn objects(
+    providers: &mut [Value],
+    kind: ConfigObjectKind,
+) -> impl Iterator<Item = &mut Map<String, Value>> {
+    let sections = providers.iter_mut().filter_map(move |provider| objects_mut(provider, kind));
+    sections.flat_map(|named| named.values_mut()).filter_map(Value::as_object_mut)
+}
+
+const IDLE_MAX: &str = "maxIdleConnsPerHost";
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[track_caller]
+    fn check(rewrite: fn(&mut [Value]), section: &str, object: Value, expected: Value) {
+        let providers = |it: Value| [json!({"configuration": {"http": {section: {"a": it}}}})];
+        let mut written = providers(object);
+        rewrite(&mut written);
+        assert_eq!(written, providers(expected));
+    }
+
+    #[test]
+    fn data_nodes_get_the_default_idle_limit_unless_one_is_set() {
+        let check = |it, expected| check(write_changed_defaults, "serversTransports", it, expected);
+        check(json!({}), json!({IDLE_MAX: 200}));
+        check(json!({IDLE_MAX: 0}), json!({IDLE_MAX: 0}));
+    }
+
+    #[test]
+    fn inventories_match_those_of_earlier_releases() {
+        check(normalize, "serversTransports", json!({IDLE_MAX: 0}), json!({}));
+        check(normalize, "serversTransports", json!({IDLE_MAX: 3}), json!({IDLE_MAX: 3}));
+    }
+}
