@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bcrypt::Version;
 
-use crate::functions::{Arguments, Outcome, random, scrypt, table};
+use crate::functions::{Arguments, Outcome, random, table};
 
 table! { pub(super) TABLE:
     "sha1sum", 1..=1 => |arguments| {
@@ -117,7 +117,10 @@ fn derive_password(arguments: &Arguments) -> Outcome {
         return Ok(format!("cannot find password template {kind}").into());
     };
     let salted = |text: &str| [SEED, &(text.len() as u32).to_be_bytes(), text.as_bytes()].concat();
-    let key = scrypt::derive(password.as_bytes(), &salted(user), 15, 8, 2);
+    let cost = scrypt::Params::new(15, 8, 2).map_err(|error| arguments.error(error))?;
+    let mut key = [0; 64];
+    scrypt::scrypt(password.as_bytes(), &salted(user), &cost, &mut key)
+        .map_err(|error| arguments.error(error))?;
     let message = [salted(site).as_slice(), &counter.to_be_bytes()].concat();
     let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &message);
     let seed = seed.as_ref();

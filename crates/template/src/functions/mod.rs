@@ -20,7 +20,6 @@ mod paths;
 mod random;
 mod reflection;
 mod regex;
-mod scrypt;
 mod semver;
 mod strings;
 
