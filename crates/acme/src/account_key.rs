@@ -10,6 +10,8 @@ use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_SHA256, RsaEncoding};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
+use x509_parser::prelude::FromDer;
+use x509_parser::public_key::RSAPublicKey;
 
 pub(crate) struct AccountKey {
     pair: KeyPair,
@@ -21,13 +23,13 @@ impl AccountKey {
     pub(crate) fn generate() -> Result<Self, &'static str> {
         let pair = KeyPair::generate(KeySize::Rsa2048).map_err(|_| "failed to generate a key")?;
         let pkcs8: Pkcs8V1Der<'_> = pair.as_der().map_err(|_| "failed to encode the key")?;
-        let pkcs1 = inside_pkcs8(pkcs8.as_ref()).ok_or("failed to encode the key")?.to_vec();
+        let pkcs1 = tls::unwrap_pkcs8(pkcs8.as_ref()).ok_or("failed to encode the key")?.to_vec();
         Ok(Self { pair, pkcs1 })
     }
 
     /// Parses a PKCS#1 or PKCS#8 key.
     pub(crate) fn read(der: &[u8]) -> Result<Self, &'static str> {
-        let pkcs1 = inside_pkcs8(der).unwrap_or(der).to_vec();
+        let pkcs1 = tls::unwrap_pkcs8(der).unwrap_or(der).to_vec();
         let pair =
             KeyPair::from_der(&pkcs1).map_err(|_| {
                 match tls::RsaSizeError::of_private_key(der) {
@@ -42,9 +44,10 @@ impl AccountKey {
 
     /// Parses a PEM key. Leading lines are ignored.
     pub(crate) fn of_pem(text: &str) -> Result<Self, &'static str> {
-        let (_, inside) = text.split_once("-----BEGIN").ok_or("no PEM key found")?;
-        let inside = inside.split("-----").nth(1).and_then(of_base64);
-        Self::read(&inside.ok_or("invalid PEM key")?)
+        let problem =
+            if text.contains("-----BEGIN") { "invalid PEM key" } else { "no PEM key found" };
+        let (_, der) = tls::decode_pem(text).next().ok_or(problem)?;
+        Self::read(&der)
     }
 
     pub(crate) fn pkcs1(&self) -> &[u8] {
@@ -91,10 +94,8 @@ impl AccountKey {
 
     fn numbers(&self) -> [String; 2] {
         let public = self.pair.public_key().as_ref();
-        let numbers = element(public).map_or(&[][..], |(_, inside, _)| inside);
-        let (_, modulus, rest) = element(numbers).unwrap_or_default();
-        let (_, exponent, _) = element(rest).unwrap_or_default();
-        [modulus, exponent].map(|number| {
+        let numbers = RSAPublicKey::from_der(public).map(|(_, key)| [key.modulus, key.exponent]);
+        numbers.unwrap_or_default().map(|number| {
             let zeros = number.iter().take_while(|byte| **byte == 0).count();
             encode(&number[zeros..])
         })
@@ -134,32 +135,6 @@ pub(crate) fn of_base64(text: &str) -> Option<Vec<u8>> {
     // Go skips line breaks too.
     let text: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
     STANDARD.decode(text).ok()
-}
-
-/// Extracts the PKCS#1 key from a PKCS#8 structure (RFC 5208): version, algorithm, key.
-fn inside_pkcs8(der: &[u8]) -> Option<&[u8]> {
-    const SEQUENCE: u8 = 0x30;
-    const OCTETS: u8 = 0x04;
-    let (_, inside, _) = element(der)?;
-    let (_, _, rest) = element(inside)?;
-    let (algorithm, _, rest) = element(rest)?;
-    let (key, content, _) = element(rest)?;
-    (algorithm == SEQUENCE && key == OCTETS).then_some(content)
-}
-
-/// Parses one DER element into its tag, its content and the remaining input.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&tag, rest) = der.split_first()?;
-    let (&first, rest) = rest.split_first()?;
-    let (length, rest) = match usize::from(first) {
-        short @ ..0x80 => (short, rest),
-        long => {
-            let (bytes, rest) = rest.split_at_checked((long - 0x80).min(8))?;
-            (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
-        }
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((tag, content, rest))
 }
 
 #[cfg(test)]

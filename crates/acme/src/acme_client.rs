@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tls::ClientSettings;
 use tokio::time::sleep;
 
-use crate::account_key::{AccountKey, external_binding, to_base64};
+use crate::account_key::{AccountKey, external_binding};
 
 /// An error from an ACME server or a DNS provider.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -334,10 +334,7 @@ fn tls(settings: &Acme) -> Result<Option<Arc<ClientConfig>>, AcmeError> {
     }
     if settings.ca_system_cert_pool || is_true(&variable("LEGO_CA_SYSTEM_CERT_POOL")) {
         let system = rustls_native_certs::load_native_certs().certs;
-        root_cas.extend(system.iter().map(|certificate| {
-            let text = to_base64(certificate);
-            format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
-        }));
+        root_cas.extend(system.iter().map(|der| tls::encode_pem("CERTIFICATE", der)));
     }
     let settings = ClientSettings { root_cas, ..ClientSettings::default() };
     let config = tls::client_config(&settings);

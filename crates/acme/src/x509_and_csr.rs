@@ -14,7 +14,7 @@ use rcgen::{
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::pem::Pem;
 
-use crate::account_key::{encode, to_base64};
+use crate::account_key::encode;
 
 /// The parsed fields of a certificate chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,11 +123,7 @@ pub(crate) fn new_key(kind: &str) -> Result<String, String> {
     let failed = |_| "failed to generate a key".to_owned();
     let pair = RsaKeyPair::generate(size).map_err(failed)?;
     let der: Pkcs8V1Der<'_> = pair.as_der().map_err(failed)?;
-    let text = to_base64(der.as_ref());
-    let lines: Vec<&str> =
-        text.as_bytes().chunks(64).filter_map(|line| std::str::from_utf8(line).ok()).collect();
-    let lines = lines.join("\n");
-    Ok(format!("-----BEGIN PRIVATE KEY-----\n{lines}\n-----END PRIVATE KEY-----\n"))
+    Ok(tls::encode_pem("PRIVATE KEY", der.as_ref()))
 }
 
 /// Builds a CSR (RFC 2986) in DER. The first name is the main domain. CAs reject CSRs that have an

@@ -1,4 +1,4 @@
-//! Minimal BER/DER codec (X.690) for LDAP messages and public keys. Supports definite lengths only.
+//! Minimal BER codec (X.690) for LDAP messages. Supports definite lengths only.
 
 /// Sequential reader of BER elements.
 #[derive(Clone, Copy, Debug)]
@@ -6,9 +6,7 @@ pub struct BerReader<'a>(&'a [u8]);
 
 pub const BOOLEAN: u8 = 0x01;
 pub const INTEGER: u8 = 0x02;
-pub const BIT_STRING: u8 = 0x03;
 pub const OCTET_STRING: u8 = 0x04;
-pub const OBJECT_IDENTIFIER: u8 = 0x06;
 pub const ENUMERATED: u8 = 0x0a;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
@@ -51,13 +49,6 @@ impl<'a> BerReader<'a> {
     /// Consumes a constructed element and returns a reader over its children.
     pub fn inside(&mut self, tag: u8) -> Option<BerReader<'a>> {
         self.take(tag).map(BerReader)
-    }
-
-    /// Consumes the next element if it has the given tag, and returns it including its header.
-    pub fn whole(&mut self, tag: u8) -> Option<&'a [u8]> {
-        let before = self.0;
-        self.take(tag)?;
-        before.get(..before.len() - self.0.len())
     }
 
     /// Consumes a non-negative integer.

@@ -9,11 +9,15 @@ use aws_lc_rs::signature::{
 };
 use aws_lc_rs::{digest, hmac};
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 use tls::RsaSizeError;
+use x509_parser::oid_registry::{
+    OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384, OID_NIST_EC_P521,
+    OID_PKCS1_RSAENCRYPTION, OID_PKCS1_RSASSAPSS, OID_SIG_ED25519,
+};
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
-use crate::ber::{self, BerReader};
 use crate::jwt::JwtError;
 
 /// An issuer's key set.
@@ -98,7 +102,7 @@ impl KeySet {
     /// Fails if there is no key or a key is unusable.
     pub fn from_pem(text: &str) -> Result<Self, KeySetError> {
         let mut keys = Vec::new();
-        for (label, content) in sections(text) {
+        for (label, content) in tls::decode_pem(text) {
             let material = match label {
                 "PUBLIC KEY" => Material::from_spki(&content),
                 "RSA PUBLIC KEY" => Material::public(RSA, content),
@@ -207,8 +211,14 @@ impl Key {
         }
         let material = match (text("kty")?, text("crv")) {
             ("RSA", _) => {
-                let number = |name| Some(ber::unsigned(ber::INTEGER, &bytes(name)?));
-                Material::public(RSA, ber::nested(ber::SEQUENCE, &[number("n")?, number("e")?]))
+                let (modulus, exponent) = (bytes("n")?, bytes("e")?);
+                let pkcs1 = yasna::construct_der(|writer| {
+                    writer.write_sequence(|key| {
+                        key.next().write_bigint_bytes(&modulus, true);
+                        key.next().write_bigint_bytes(&exponent, true);
+                    });
+                });
+                Material::public(RSA, pkcs1)
             }
             ("EC", Some(curve)) => {
                 let (algorithms, size) = match curve {
@@ -262,23 +272,18 @@ impl Material {
 
     /// Parses a `SubjectPublicKeyInfo` (RFC 5280, 4.1.2.7).
     fn from_spki(spki: &[u8]) -> Option<Self> {
-        let mut whole = BerReader::new(spki).inside(ber::SEQUENCE)?;
-        let mut kind = whole.inside(ber::SEQUENCE)?;
-        let key = whole.take(ber::BIT_STRING)?.strip_prefix(&[0])?.to_vec();
-        let algorithms = match kind.take(ber::OBJECT_IDENTIFIER)? {
-            // 1.2.840.113549.1.1.1 and .10
-            [42, 134, 72, 134, 247, 13, 1, 1, 1 | 10] => RSA,
-            // 1.2.840.10045.2.1
-            [42, 134, 72, 206, 61, 2, 1] => match kind.take(ber::OBJECT_IDENTIFIER)? {
-                [42, 134, 72, 206, 61, 3, 1, 7] => P256,
-                [43, 129, 4, 0, 34] => P384,
-                [43, 129, 4, 0, 35] => P521,
-                _ => return None,
-            },
-            [43, 101, 112] => EDWARDS,
+        let (_, spki) = SubjectPublicKeyInfo::from_der(spki).ok()?;
+        let curve = spki.algorithm.parameters.as_ref().and_then(|it| it.as_oid().ok());
+        let algorithms = match (&spki.algorithm.algorithm, curve) {
+            (kind, _) if [OID_PKCS1_RSAENCRYPTION, OID_PKCS1_RSASSAPSS].contains(kind) => RSA,
+            (kind, _) if *kind == OID_SIG_ED25519 => EDWARDS,
+            (kind, _) if *kind != OID_KEY_TYPE_EC_PUBLIC_KEY => return None,
+            (_, Some(curve)) if curve == OID_EC_P256 => P256,
+            (_, Some(curve)) if curve == OID_NIST_EC_P384 => P384,
+            (_, Some(curve)) if curve == OID_NIST_EC_P521 => P521,
             _ => return None,
         };
-        Self::public(algorithms, key)
+        Self::public(algorithms, spki.subject_public_key.data.to_vec())
     }
 }
 
@@ -292,30 +297,8 @@ fn fingerprint(text: &[u8]) -> Vec<u8> {
 
 /// Extracts the `SubjectPublicKeyInfo` from a certificate (RFC 5280, 4.1).
 fn spki_of(certificate: &[u8]) -> Option<&[u8]> {
-    const VERSION: u8 = 0xa0;
-    let mut signed = BerReader::new(certificate).inside(ber::SEQUENCE)?.inside(ber::SEQUENCE)?;
-    signed.take(VERSION);
-    signed.take(ber::INTEGER)?;
-    for _ in ["algorithm", "issuer", "validity", "subject"] {
-        signed.take(ber::SEQUENCE)?;
-    }
-    signed.whole(ber::SEQUENCE)
-}
-
-/// Returns the labels and decoded contents of all PEM blocks (RFC 7468).
-fn sections(text: &str) -> Vec<(&str, Vec<u8>)> {
-    let mut found = Vec::new();
-    let mut rest = text;
-    while let Some((_, after)) = rest.split_once("-----BEGIN ") {
-        let Some((label, after)) = after.split_once("-----") else { break };
-        let Some((body, after)) = after.split_once("-----END ") else { break };
-        let body: String = body.chars().filter(|letter| !letter.is_whitespace()).collect();
-        if let Ok(content) = STANDARD.decode(body) {
-            found.push((label, content));
-        }
-        rest = after;
-    }
-    found
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    Some(certificate.tbs_certificate.subject_pki.raw)
 }
 
 #[cfg(test)]

@@ -19,8 +19,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{fs, io};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use config::Diagnostic;
 use config::decode_dynamic::{ConfigObjectKind, RejectedObject};
@@ -408,10 +406,8 @@ impl<'a> FileEmbedder<'a> {
             return;
         }
         if let Ok(bytes) = self.read(file) {
-            *file = String::from_utf8(bytes).unwrap_or_else(|error| {
-                let text = STANDARD.encode(error.as_bytes());
-                format!("-----BEGIN {label}-----\n{text}\n-----END {label}-----\n")
-            });
+            *file = String::from_utf8(bytes)
+                .unwrap_or_else(|error| tls::encode_pem(label, error.as_bytes()));
         }
     }
 

@@ -23,6 +23,7 @@ mod deferred_client_auth;
 mod diagnostic;
 mod error;
 mod host_map;
+mod key_encoding;
 mod key_usage;
 mod ocsp;
 mod on_demand;
@@ -48,6 +49,7 @@ pub use cluster_auth::{ClusterTlsConfigs, data_tls, data_token, peer_tls, ticket
 pub use deferred_client_auth::ClientTrustStore;
 pub use diagnostic::{DiagnosticSubject, TlsDiagnostic};
 pub use error::{Error, INVALID_CERTIFICATE, handshake_error_text, rejection_cause};
+pub use key_encoding::{decode_pem, encode_pem, unwrap_pkcs8};
 pub use ocsp::{OcspResponse, OcspStatus};
 pub use on_demand::{OnDemandCertificates, OnDemandLookupOutcome};
 pub use rfc3339::{of_rfc3339, rfc3339};

@@ -8,6 +8,7 @@ use x509_parser::der_parser::der::parse_der;
 
 use crate::certificate::{KeyKind, parse};
 use crate::error::rejection;
+use crate::key_encoding::unwrap_pkcs8;
 
 /// An RSA key that is too short or too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,14 +23,7 @@ pub struct RsaSizeError {
 impl RsaSizeError {
     /// Returns the error for a PKCS#1 or PKCS#8 private key, if it is such an RSA key.
     pub fn of_private_key(der: &[u8]) -> Option<Self> {
-        let (_, outer) = parse_der(der).ok()?;
-        let pkcs1 = match outer.as_sequence().ok()?.as_slice() {
-            [_, algorithm, inner, ..] if algorithm.as_sequence().is_ok() => {
-                inner.as_slice().ok()?
-            }
-            _ => der,
-        };
-        let (_, key) = parse_der(pkcs1).ok()?;
+        let (_, key) = parse_der(unwrap_pkcs8(der).unwrap_or(der)).ok()?;
         // PKCS#1 has a version and eight integers (RFC 8017, A.1.2).
         let numbers = key.as_sequence().ok().filter(|numbers| numbers.len() >= 9)?;
         Self::of_modulus(numbers[1].as_slice().ok()?)

@@ -75,8 +75,8 @@ fn layer(name: &str) -> Option<usize> {
 const LAYERS: [&[&str]; 12] = [
     &["go_compat", "header_list", "replication", "system", "waf"],
     &["codec", "config", "telemetry", "testkit"],
-    &["balance", "cache", "config_edit", "exchange", "provider_api", "storage", "template", "tls"],
-    &["api_http", "clients", "nginx", "static_files", "waf_findings"],
+    &["balance", "cache", "config_edit", "exchange", "provider_api", "storage", "tls"],
+    &["api_http", "clients", "nginx", "static_files", "template", "waf_findings"],
     &["cluster", "exporters", "import", "kubernetes", "auth", "plugins", "request_log", "routing"],
     &["control", "middleware", "providers", "proxy"],
     &["acme", "editor", "explain", "registry"],

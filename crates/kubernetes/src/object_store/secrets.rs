@@ -50,9 +50,7 @@ pub(crate) fn revocation_list(secret: &Object) -> Result<Option<String>, String>
     let Some(encoded) = secret.data.get("ca.crl") else { return Ok(None) };
     pem(secret, "ca.crl").map(Some).or_else(|problem| match STANDARD.decode(encoded) {
         // DER starts with a sequence.
-        Ok(der) if der.first() == Some(&0x30) => {
-            Ok(Some(format!("-----BEGIN X509 CRL-----\n{encoded}\n-----END X509 CRL-----\n")))
-        }
+        Ok(der) if der.first() == Some(&0x30) => Ok(Some(tls::encode_pem("X509 CRL", &der))),
         _ => Err(problem),
     })
 }

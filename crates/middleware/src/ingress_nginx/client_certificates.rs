@@ -2,8 +2,6 @@
 
 use std::rc::Rc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use config::dynamic::{NginxClientCertPolicy, NginxIngressPath, NginxPassClientCert};
 use exchange::header_names::remove_claims;
 use exchange::{
@@ -58,7 +56,10 @@ impl ClientCertificate {
             (VERIFY, verify),
             (SUBJECT, subject),
             (ISSUER, tls::issuer(leaf).unwrap_or_default()),
-            (CERTIFICATE, query_escape(pem(leaf).as_bytes()).replace('+', "%20")),
+            (
+                CERTIFICATE,
+                query_escape(tls::encode_pem("CERTIFICATE", leaf).as_bytes()).replace('+', "%20"),
+            ),
         ];
         let told = fields.into_iter().filter(|(name, _)| self.passes || *name != CERTIFICATE);
         let fields = told.filter_map(|(name, value)| {
@@ -178,20 +179,6 @@ impl CertificatePolicy {
 fn authorities(pem: &str, crls: &[String]) -> Result<Option<ClientTrustStore>, String> {
     let read = (!pem.is_empty()).then(|| ClientTrustStore::new(pem, crls)).transpose();
     read.map_err(|error| error.to_string())
-}
-
-/// Encodes a certificate as PEM with 64-character lines.
-fn pem(der: &[u8]) -> String {
-    let encoded = STANDARD.encode(der);
-    let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
-    for (at, letter) in encoded.chars().enumerate() {
-        if at > 0 && at % 64 == 0 {
-            pem.push('\n');
-        }
-        pem.push(letter);
-    }
-    pem.push_str("\n-----END CERTIFICATE-----\n");
-    pem
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_RSA_SHA256,
     RsaKeySize, SanType, SerialNumber,
 };
+use tls::encode_pem;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
@@ -49,11 +50,11 @@ fn generate_private_key(arguments: &Arguments) -> Outcome {
         "ecdsa" => {
             let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).map_err(failed)?;
             let der: EcPrivateKeyRfc5915Der = key.private_key().as_der().map_err(failed)?;
-            pem("EC PRIVATE KEY", der.as_ref())
+            encode_pem("EC PRIVATE KEY", der.as_ref())
         }
         "ed25519" => {
             let key = Ed25519KeyPair::generate().map_err(failed)?;
-            pem("PRIVATE KEY", key.to_pkcs8v1().map_err(failed)?.as_ref())
+            encode_pem("PRIVATE KEY", key.to_pkcs8v1().map_err(failed)?.as_ref())
         }
         "dsa" => {
             let reason = UNSUPPORTED.first().map_or("", |(_, reason)| reason);
@@ -85,13 +86,13 @@ fn authority(arguments: &Arguments, key: Key) -> Outcome {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages.push(KeyUsagePurpose::KeyCertSign);
     let cert = params.self_signed(&key.pair).map_err(|error| not_created(arguments, &error))?;
-    Ok(certificate(pem("CERTIFICATE", cert.der()), key.pem))
+    Ok(certificate(encode_pem("CERTIFICATE", cert.der()), key.pem))
 }
 
 fn self_signed(arguments: &Arguments, key: Key) -> Outcome {
     let params = leaf_params(arguments)?;
     let cert = params.self_signed(&key.pair).map_err(|error| not_created(arguments, &error))?;
-    Ok(certificate(pem("CERTIFICATE", cert.der()), key.pem))
+    Ok(certificate(encode_pem("CERTIFICATE", cert.der()), key.pem))
 }
 
 fn signed(arguments: &Arguments, key: Key) -> Outcome {
@@ -111,7 +112,7 @@ fn signed(arguments: &Arguments, key: Key) -> Outcome {
     let issuer = Issuer::new(issuer_params(arguments, &authority)?, authority_key.pair);
     let cert =
         params.signed_by(&key.pair, &issuer).map_err(|error| not_created(arguments, &error))?;
-    Ok(certificate(pem("CERTIFICATE", cert.der()), key.pem))
+    Ok(certificate(encode_pem("CERTIFICATE", cert.der()), key.pem))
 }
 
 fn not_created(arguments: &Arguments, error: &rcgen::Error) -> FuncError {
@@ -259,7 +260,7 @@ impl Key {
             return Err(fail(format!("no private key data in PEM block of type {}", block.label)));
         }
         // Drop any text around the block.
-        let written = pem(block.label, &block.der);
+        let written = encode_pem(block.label, &block.der);
         let pair = KeyPair::from_pem(&written).map_err(|error| fail(error.to_string()))?;
         let is_rsa = pair.algorithm() == &PKCS_RSA_SHA256 && block.label == "PRIVATE KEY";
         let pem = if is_rsa { rsa_pem(&block.der) } else { None };
@@ -269,31 +270,7 @@ impl Key {
 
 /// Extracts the PKCS#1 key from a PKCS#8 one (RFC 5958 section 2), as PEM.
 fn rsa_pem(pkcs8: &[u8]) -> Option<String> {
-    const SEQUENCE: u8 = 0x30;
-    const INTEGER: u8 = 0x02;
-    const OCTET_STRING: u8 = 0x04;
-    let (body, _) = element(pkcs8, SEQUENCE)?;
-    let (_version, rest) = element(body, INTEGER)?;
-    let (_algorithm, rest) = element(rest, SEQUENCE)?;
-    let (pkcs1, _) = element(rest, OCTET_STRING)?;
-    Some(pem("RSA PRIVATE KEY", pkcs1))
-}
-
-/// Parses one DER element with the given tag. Returns its content and the rest.
-fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    let (&[found, short], rest) = der.split_first_chunk()?;
-    if found != tag {
-        return None;
-    }
-    let (length, rest) = match short {
-        0..=0x7f => (usize::from(short), rest),
-        0x81..=0x84 => {
-            let (digits, rest) = rest.split_at_checked(usize::from(short & 0x7f))?;
-            (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
-        }
-        _ => return None,
-    };
-    rest.split_at_checked(length)
+    Some(encode_pem("RSA PRIVATE KEY", tls::unwrap_pkcs8(pkcs8)?))
 }
 
 /// The first block of a PEM text (RFC 7468).
@@ -304,26 +281,8 @@ struct Pem<'a> {
 
 impl<'a> Pem<'a> {
     fn parse(text: &'a str) -> Option<Self> {
-        let (_, after) = text.split_once("-----BEGIN ")?;
-        let (label, after) = after.split_once("-----")?;
-        let (body, _) = after.split_once(&format!("-----END {label}-----"))?;
-        let encoded: String = body.split_ascii_whitespace().collect();
-        Some(Self { label, der: STANDARD.decode(encoded).ok()? })
+        tls::decode_pem(text).next().map(|(label, der)| Self { label, der })
     }
-}
-
-fn pem(label: &str, der: &[u8]) -> String {
-    let encoded = STANDARD.encode(der);
-    let mut text = format!("-----BEGIN {label}-----\n");
-    let mut rest = encoded.as_str();
-    while !rest.is_empty() {
-        let (line, remaining) = rest.split_at(rest.len().min(64));
-        text.push_str(line);
-        text.push('\n');
-        rest = remaining;
-    }
-    text.push_str(&format!("-----END {label}-----\n"));
-    text
 }
 
 #[cfg(test)]
