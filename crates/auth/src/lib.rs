@@ -26,6 +26,7 @@ pub mod revocations;
 mod session;
 mod session_codec;
 pub mod session_secrets;
+mod signature_fields;
 mod token_cache;
 mod verification_keys;
 

@@ -8,11 +8,12 @@ use std::ops::RangeInclusive;
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use crate::form_encoding::decoded;
+use crate::signature_fields::{FieldMember, members, offset, text};
 use crate::{KeySetError, SKEW};
 
 /// A crawler's published keys, indexed by JWK thumbprint (RFC 8037, appendix A.3).
@@ -46,7 +47,7 @@ struct Input<'a> {
     /// The raw member value, which is part of the signature base.
     written: &'a str,
     components: Vec<Component<'a>>,
-    parameters: Parameters<'a>,
+    list: FieldMember<'a>,
 }
 
 /// A covered component.
@@ -60,12 +61,8 @@ struct Component<'a> {
     key: Option<&'a str>,
 }
 
-type Parameters<'a> = Vec<(&'a str, &'a str)>;
-
 const AGENT: &str = "signature-agent";
 const QUERY_PARAM: &str = "@query-param";
-/// Maximum number of dictionary members, and therefore of signatures per request.
-const MEMBERS_MAX: usize = 8;
 const COMPONENTS_MAX: usize = 32;
 /// Maximum verifications per request. Each costs a worker as much as several requests.
 const TRIES_MAX: usize = 2;
@@ -93,11 +90,11 @@ pub fn is_signed(
     };
     let known = inputs.iter().filter_map(|(label, input)| {
         let input = Input::parse(input).filter(|input| input.counts(now))?;
-        let id = text(input.parameter("keyid")?)?;
+        let id = text(input.list.parameter("keyid")?)?;
         let key = input.agents(&agents).into_iter().find_map(|agent| key(agent, id))?;
         let (_, signature) = signatures.iter().find(|(other, _)| other == label)?;
-        let signature = signature.strip_prefix(':')?.strip_suffix(':')?;
-        Some((input, key, STANDARD.decode(signature).ok()?))
+        let signature = FieldMember::parse(signature)?.value?.as_byte_sequence()?.to_vec();
+        Some((input, key, signature))
     });
     known.take(TRIES_MAX).any(|(input, key, signature)| {
         let signed = input.signed(&part);
@@ -152,51 +149,43 @@ impl Key {
 impl<'a> SignatureAgent<'a> {
     /// Returns `None` for a member that is malformed or has an unsupported type.
     fn parse(member: &'a str) -> Option<Self> {
-        let (url, rest) = string(member)?;
-        let (parameters, "") = parameters(rest)? else { return None };
-        match parameters.iter().find(|(name, _)| *name == "type") {
-            None => Some(Self::Untyped(url)),
-            Some((_, "directory")) => Some(Self::Directory(url)),
-            Some((_, "jwks_uri")) => Some(Self::KeySet(url)),
-            Some(_) => None,
+        let member = FieldMember::parse(member)?;
+        let url = text(member.value.as_ref()?)?;
+        let Some(kind) = member.parameter("type") else { return Some(Self::Untyped(url)) };
+        match kind.as_token()?.as_str() {
+            "directory" => Some(Self::Directory(url)),
+            "jwks_uri" => Some(Self::KeySet(url)),
+            _ => None,
         }
     }
 }
 
 impl<'a> Input<'a> {
     fn parse(written: &'a str) -> Option<Self> {
-        let (mut rest, mut components) = (written.strip_prefix('(')?, Vec::new());
-        loop {
-            rest = rest.trim_start_matches(' ');
-            if let Some(after) = rest.strip_prefix(')') {
-                let (parameters, rest) = parameters(after)?;
-                return rest.is_empty().then_some(Self { written, components, parameters });
-            }
-            let (component, after) = Component::parse(rest)?;
+        let list = FieldMember::parse(written).filter(|it| it.value.is_none())?;
+        let mut components = Vec::new();
+        for item in &list.items {
+            let component = Component::new(item, written)?;
             // A component must not be listed twice (RFC 9421, 2).
             if components.contains(&component) || components.len() == COMPONENTS_MAX {
                 return None;
             }
             components.push(component);
-            rest = after;
         }
-    }
-
-    fn parameter(&self, name: &str) -> Option<&'a str> {
-        self.parameters.iter().find(|(own, _)| *own == name).map(|(_, value)| *value)
+        Some(Self { written, components, list })
     }
 
     /// Returns `true` if the signature is tagged `web-bot-auth`, covers the host and is valid at
     /// `now`.
     fn counts(&self, now: u64) -> bool {
-        let time = |name| self.parameter(name)?.parse::<u64>().ok();
+        let time = |name| u64::try_from(self.list.parameter(name)?.as_integer()?).ok();
         let (Some(created), Some(expires)) = (time("created"), time("expires")) else {
             return false;
         };
         let end = expires.min(created.saturating_add(LIFE_MAX)).saturating_add(SKEW);
         let has_host = |it: &Component<'_>| matches!(it.name, "@authority" | "@target-uri");
-        self.parameter("tag") == Some("\"web-bot-auth\"")
-            && self.parameter("alg").is_none_or(|algorithm| algorithm == "\"ed25519\"")
+        self.list.parameter("tag").and_then(text) == Some("web-bot-auth")
+            && self.list.parameter("alg").is_none_or(|it| text(it) == Some("ed25519"))
             && (created.saturating_sub(SKEW)..=end).contains(&now)
             && self.components.iter().any(has_host)
     }
@@ -234,19 +223,20 @@ impl<'a> Input<'a> {
 }
 
 impl<'a> Component<'a> {
-    fn parse(written: &'a str) -> Option<(Self, &'a str)> {
-        let (name, rest) = string(written)?;
-        let (parameters, rest) = parameters(rest)?;
+    fn new(item: &FieldMember<'a>, input: &'a str) -> Option<Self> {
+        let name = text(item.value.as_ref()?)?;
         let selector = if name == QUERY_PARAM { "name" } else { "key" };
-        let key = match *parameters {
+        let key = match item.parameters.as_slice() {
             [] => None,
-            [(parameter, key)] if parameter == selector => Some(text(key)?),
+            [(parameter, key)] if *parameter == selector => Some(text(key)?),
             // Other component parameters are not supported.
             _ => return None,
         };
-        let written = &written[..written.len() - rest.len()];
+        // From the first quote to the last.
+        let last = key.unwrap_or(name);
+        let written = input.get(offset(input, name) - 1..=offset(input, last) + last.len())?;
         let is_written_so = !name.bytes().any(|byte| byte.is_ascii_uppercase());
-        is_written_so.then_some((Self { written, name, key }, rest))
+        is_written_so.then_some(Self { written, name, key })
     }
 }
 
@@ -261,62 +251,6 @@ fn query_parameter(query: &str, name: &str) -> Option<String> {
     let mut found = pairs.filter(|(own, _)| canonical(own) == name);
     let (_, value) = found.next()?;
     found.next().is_none().then(|| canonical(value))
-}
-
-/// Splits a structured dictionary (RFC 9651, 3.2) into keys and raw values. Rejects duplicate keys,
-/// because another parser could choose a different one.
-fn members(field: &str) -> Option<Vec<(&str, &str)>> {
-    let (mut members, mut is_quoted): (Vec<(&str, &str)>, _) = (Vec::new(), false);
-    let at_commas = |letter: char| {
-        is_quoted ^= letter == '"';
-        letter == ',' && !is_quoted
-    };
-    for member in field.split(at_commas) {
-        let (name, value) = member.trim_matches([' ', '\t']).split_once('=')?;
-        let is_name = !name.is_empty() && name.bytes().all(is_name_byte);
-        let is_known = members.iter().any(|(known, _)| *known == name);
-        if !is_name || is_known || members.len() == MEMBERS_MAX {
-            return None;
-        }
-        members.push((name, value));
-    }
-    Some(members)
-}
-
-/// Parses leading parameters and returns the remaining input.
-fn parameters(mut rest: &str) -> Option<(Parameters<'_>, &str)> {
-    let mut parameters = Parameters::new();
-    while let Some(after) = rest.strip_prefix(';') {
-        let after = after.trim_start_matches(' ');
-        let end = after.bytes().position(|byte| !is_name_byte(byte)).unwrap_or(after.len());
-        let (name, after) = after.split_at(end);
-        let after = after.strip_prefix('=')?;
-        let left = match string(after) {
-            Some((_, left)) => left,
-            None => &after[after.find([';', ' ', ')']).unwrap_or(after.len())..],
-        };
-        if parameters.iter().any(|(known, _)| *known == name) {
-            return None;
-        }
-        parameters.push((name, &after[..after.len() - left.len()]));
-        rest = left;
-    }
-    Some((parameters, rest))
-}
-
-/// Parses a leading string. Strings with escapes are not needed here and are rejected.
-fn string(text: &str) -> Option<(&str, &str)> {
-    let (string, rest) = text.strip_prefix('"')?.split_once('"')?;
-    (!string.contains('\\')).then_some((string, rest))
-}
-
-/// Returns the contents of a string that has no trailing input.
-fn text(written: &str) -> Option<&str> {
-    string(written).filter(|(_, rest)| rest.is_empty()).map(|(text, _)| text)
-}
-
-fn is_name_byte(byte: u8) -> bool {
-    byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'_' | b'-' | b'.' | b'*')
 }
 
 #[cfg(test)]

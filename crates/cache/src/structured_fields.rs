@@ -1,4 +1,7 @@
-//! A strict parser for Structured Field dictionaries (RFC 8941, 3.2 and 4.2.2).
+//! Cache directives as a Structured Field dictionary (RFC 9213, 2.1; RFC 8941, 3.2).
+
+use sfv::visitor::{DictionaryVisitor, EntryVisitor, Ignored, InnerListVisitor, ItemVisitor};
+use sfv::{BareItemFromInput, KeyRef, Parser, Version};
 
 /// The value of a dictionary member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,144 +17,42 @@ pub(crate) enum Value {
 
 /// Parses a dictionary, which may be empty. Returns `None` if it is invalid.
 pub(crate) fn read(text: &[u8]) -> Option<Vec<(&str, Value)>> {
-    let mut reader = Reader(text);
-    let mut members = Vec::new();
-    reader.skip(b" ");
-    while !reader.0.is_empty() {
-        let key = reader.key()?;
-        let value = if reader.takes(b'=') { reader.value()? } else { Value::True };
-        reader.parameters()?;
-        members.push((key, value));
-        reader.skip(b" \t");
-        if reader.0.is_empty() {
-            break;
-        }
-        if !reader.takes(b',') {
-            return None;
-        }
-        reader.skip(b" \t");
-        if reader.0.is_empty() {
-            return None;
-        }
-    }
-    Some(members)
+    let parser = Parser::new(text).with_version(Version::Rfc8941);
+    parser.parse_dictionary_with_visitor(Members(Vec::new())).ok()
 }
 
-/// The remaining input.
-struct Reader<'a>(&'a [u8]);
+/// Keeps repeated keys, so that a later `no-cache="a"` does not lift an earlier `no-cache`.
+struct Members<'a>(Vec<(&'a str, Value)>);
 
-impl<'a> Reader<'a> {
-    fn skip(&mut self, bytes: &[u8]) {
-        self.take_while(|byte| bytes.contains(&byte));
+impl<'a> DictionaryVisitor<'a> for Members<'a> {
+    type Out = Vec<(&'a str, Value)>;
+
+    fn entry(&mut self, key: &'a KeyRef) -> impl EntryVisitor<'a> {
+        &mut self.0.push_mut((key.as_str(), Value::Other)).1
     }
 
-    fn takes(&mut self, wanted: u8) -> bool {
-        let Some(rest) = self.0.strip_prefix(&[wanted]) else { return false };
-        self.0 = rest;
-        true
+    fn finish(self) -> Self::Out {
+        self.0
     }
+}
 
-    fn take_while(&mut self, is_wanted: impl Fn(u8) -> bool) -> &'a [u8] {
-        let end = self.0.iter().position(|byte| !is_wanted(*byte)).unwrap_or(self.0.len());
-        let (taken, rest) = self.0.split_at(end);
-        self.0 = rest;
-        taken
-    }
-
-    fn key(&mut self) -> Option<&'a str> {
-        let is_first = |byte: &u8| byte.is_ascii_lowercase() || *byte == b'*';
-        self.0.first().filter(|byte| is_first(byte))?;
-        let key = self.take_while(|byte| {
-            byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-.*".contains(&byte)
-        });
-        std::str::from_utf8(key).ok()
-    }
-
-    fn value(&mut self) -> Option<Value> {
-        if !self.takes(b'(') {
-            return self.item();
-        }
-        loop {
-            self.skip(b" ");
-            if self.takes(b')') {
-                return Some(Value::Other);
-            }
-            self.item()?;
-            self.parameters()?;
-            if !matches!(self.0.first(), Some(b' ' | b')')) {
-                return None;
-            }
-        }
-    }
-
-    fn parameters(&mut self) -> Option<()> {
-        while self.takes(b';') {
-            self.skip(b" ");
-            self.key()?;
-            if self.takes(b'=') {
-                self.item()?;
-            }
-        }
-        Some(())
-    }
-
-    fn item(&mut self) -> Option<Value> {
-        match *self.0.first()? {
-            b'"' => self.text().map(Value::Text),
-            b'-' | b'0'..=b'9' => self.number(),
-            b'?' => {
-                self.0 = &self.0[1..];
-                match (self.takes(b'1'), self.takes(b'0')) {
-                    (true, false) => Some(Value::True),
-                    (false, true) => Some(Value::Other),
-                    _ => None,
+impl<'a> EntryVisitor<'a> for &mut Value {
+    fn item(self) -> impl ItemVisitor<'a> {
+        move |item: BareItemFromInput<'a>| {
+            *self = match item {
+                BareItemFromInput::Boolean(true) => Value::True,
+                BareItemFromInput::Integer(number) => {
+                    u64::try_from(number).map_or(Value::Other, Value::Number)
                 }
-            }
-            b':' => {
-                self.0 = &self.0[1..];
-                self.take_while(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte));
-                self.takes(b':').then_some(Value::Other)
-            }
-            first if first.is_ascii_alphabetic() || first == b'*' => {
-                self.take_while(|byte| is_of_token(byte) || b":/".contains(&byte));
-                Some(Value::Other)
-            }
-            _ => None,
+                BareItemFromInput::String(text) => Value::Text(text.as_str().to_owned()),
+                _ => Value::Other,
+            };
+            Ignored
         }
     }
 
-    fn text(&mut self) -> Option<String> {
-        self.0 = &self.0[1..];
-        let mut text = String::new();
-        loop {
-            let (first, rest) = self.0.split_first()?;
-            self.0 = rest;
-            match *first {
-                b'"' => return Some(text),
-                b'\\' => {
-                    let escaped = *self.0.first().filter(|byte| b"\"\\".contains(byte))?;
-                    self.0 = &self.0[1..];
-                    text.push(char::from(escaped));
-                }
-                b' '..=b'~' => text.push(char::from(*first)),
-                _ => return None,
-            }
-        }
-    }
-
-    fn number(&mut self) -> Option<Value> {
-        let is_negative = self.takes(b'-');
-        let digits = self.take_while(|byte| byte.is_ascii_digit());
-        if self.takes(b'.') {
-            let fraction = self.take_while(|byte| byte.is_ascii_digit());
-            let is_good = matches!(digits.len(), 1..=12) && matches!(fraction.len(), 1..=3);
-            return is_good.then_some(Value::Other);
-        }
-        if !matches!(digits.len(), 1..=15) {
-            return None;
-        }
-        let number = std::str::from_utf8(digits).ok()?.parse().ok()?;
-        Some(if is_negative { Value::Other } else { Value::Number(number) })
+    fn inner_list(self) -> impl InnerListVisitor<'a> {
+        Ignored
     }
 }
 
