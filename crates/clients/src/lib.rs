@@ -39,6 +39,7 @@ mod tests;
 mod token_bucket;
 mod url;
 mod write_first;
+pub mod xml;
 mod zone;
 
 pub use self::authorization_header::{basic, bearer, form_encoded};

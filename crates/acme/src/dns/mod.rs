@@ -46,7 +46,6 @@ mod route53;
 mod solver;
 mod tencentcloud;
 mod transip;
-mod xml;
 mod yandexcloud;
 
 use std::future::ready;

@@ -1,12 +1,12 @@
 //! Namecheap. Its API replaces all records of a zone, so two programs must not change a zone
 //! concurrently.
 
+use clients::xml::{attribute, elements, tags, unescape};
 use http::Method;
 use http::header::CONTENT_TYPE;
 use tokio::sync::Mutex;
 
 use super::api_client::{ApiClient, ProviderEnv};
-use super::xml::{attribute, elements, tags, unescape};
 use super::{DnsProvider, ZoneRecord, service};
 use crate::acme_client::AcmeError;
 
@@ -54,15 +54,14 @@ impl Namecheap {
         let headers = [(CONTENT_TYPE, "application/x-www-form-urlencoded")];
         let response = self.api.send(Method::POST, "/", &headers, form).await?;
         let text = String::from_utf8_lossy(&response.body).into_owned();
-        if text.contains("Status=\"OK\"") {
+        // The whole document must parse: `setHosts` deletes every record that was not read.
+        let status = tags(&text, "ApiResponse").first().and_then(|tag| attribute(tag, "Status"));
+        let status =
+            status.ok_or_else(|| AcmeError::unavailable("Namecheap: invalid XML response"))?;
+        if status == "OK" {
             return Ok(text);
         }
-        let errors = text
-            .split("<Error ")
-            .skip(1)
-            .filter_map(|error| Some(unescape(error.split_once('>')?.1.split_once('<')?.0)));
-        let errors: Vec<String> =
-            errors.chain(elements(&text, "Error").into_iter().map(unescape)).collect();
+        let errors: Vec<String> = elements(&text, "Error").into_iter().map(unescape).collect();
         Err(AcmeError::refused(format!("Namecheap: {}", errors.join("; "))))
     }
 

@@ -3,11 +3,11 @@
 use std::time::SystemTime;
 
 use clients::aws::{AwsCredentialProvider, SignableRequest, SigningScope};
+use clients::xml::{element_text, elements, escape, unescape};
 use http::{HeaderName, Method};
 
 use super::api_client::{ApiClient, ProviderEnv};
 use super::record_sets::{RecordSetAdapter, RecordSetProvider};
-use super::xml::{elements, escape, unescape};
 use super::{DnsProvider, ZoneRecord};
 use crate::acme_client::AcmeError;
 
@@ -66,10 +66,11 @@ impl Route53 {
         }
         let (path, query) = ("/2013-04-01/hostedzonesbyname", format!("dnsname={}.", entry.zone));
         let found = self.ask(Method::GET, path, &query, String::new()).await?;
-        let name = format!("<Name>{}.</Name>", entry.zone);
+        let name = format!("{}.", entry.zone);
         let mut zones = elements(&found, "HostedZone").into_iter();
-        let is_private = |zone: &str| zone.contains("<PrivateZone>true");
-        let zone = zones.find(|it| it.contains(&name) && is_private(it) == self.is_private);
+        let is_private = |zone: &str| element_text(zone, "PrivateZone") == "true";
+        let zone =
+            zones.find(|it| element_text(it, "Name") == name && is_private(it) == self.is_private);
         let id = zone.and_then(|zone| elements(zone, "Id").first().copied());
         let id = id.map(|id| id.trim_start_matches("/hostedzone/").to_owned());
         id.ok_or_else(|| {
@@ -88,9 +89,10 @@ impl RecordSetProvider for Route53 {
         let query = format!("maxitems=1&name={}.&type=TXT", entry.name);
         let found = self.ask(Method::GET, &path, &query, String::new()).await?;
         // The response has the first record set at or after the name.
-        let name = format!("<Name>{}.</Name>", entry.name);
+        let name = format!("{}.", entry.name);
         let sets = elements(&found, "ResourceRecordSet").into_iter();
-        let mut own = sets.filter(|set| set.contains(&name) && set.contains("<Type>TXT</Type>"));
+        let mut own = sets
+            .filter(|set| element_text(set, "Name") == name && element_text(set, "Type") == "TXT");
         let texts = own.next().map(|set| elements(set, "Value")).unwrap_or_default();
         Ok(texts.into_iter().map(unescape).collect())
     }

@@ -294,15 +294,12 @@ impl StsClient {
         }
         let response = asking(&self.endpoint)?.send(request.body("")?).await?.success()?;
         let text = String::from_utf8_lossy(&response.body).into_owned();
-        let element = |name: &str| {
-            let (_, after) = text.split_once(&format!("<{name}>"))?;
-            after.split_once('<').map(|(value, _)| value.to_owned())
-        };
+        let element = |name| crate::xml::element_text(&text, name);
         let answer = CredentialsResponse {
-            access_key_id: element("AccessKeyId").unwrap_or_default(),
-            secret_access_key: element("SecretAccessKey").unwrap_or_default(),
-            token: element("SessionToken").unwrap_or_default(),
-            expiration: element("Expiration").unwrap_or_default(),
+            access_key_id: element("AccessKeyId"),
+            secret_access_key: element("SecretAccessKey"),
+            token: element("SessionToken"),
+            expiration: element("Expiration"),
         };
         Ok(answer.credentials())
     }
