@@ -225,7 +225,7 @@ async fn ask_servers(resolver: &DnsResolverConfig, name: &str) -> LookupResult {
                     "{server} returned response code {}",
                     answer.code
                 )),
-                Err(error) => LookupResult::Silent(error),
+                Err(error) => LookupResult::Silent(error.to_string()),
             };
         }
         if last == LookupResult::Gone {

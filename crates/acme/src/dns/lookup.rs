@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use clients::dns::{self, DnsRecordData, DnsRecordType, DnsResponse, with_port};
+use clients::dns::{self, DnsError, DnsRecordData, DnsRecordType, DnsResponse, with_port};
 
 /// A DNS client for a list of recursive resolvers.
 pub(crate) struct DnsLookup {
@@ -73,7 +73,7 @@ impl DnsLookup {
                         return Ok(zone);
                     }
                 }
-                Err(error) => problem = error,
+                Err(error) => problem = error.to_string(),
             }
             let Some((_, rest)) = parent.split_once('.') else { break };
             parent = rest;
@@ -103,7 +103,7 @@ impl DnsLookup {
         value: &str,
         wanted: PropagationChecks,
     ) -> bool {
-        let has = |found: Result<DnsResponse, String>| {
+        let has = |found: Result<DnsResponse, DnsError>| {
             let text = DnsRecordData::Text(value.to_owned());
             found.is_ok_and(|found| found.records.iter().any(|(_, data)| *data == text))
         };
@@ -158,7 +158,7 @@ impl DnsLookup {
                 // REFUSED or SERVFAIL from one resolver says nothing about the name.
                 Ok(found) if matches!(found.code, 0 | 3) => return Ok(found),
                 Ok(found) => problem = format!("{server} responded with code {}", found.code),
-                Err(error) => problem = error,
+                Err(error) => problem = error.to_string(),
             }
         }
         Err(problem)
@@ -189,6 +189,6 @@ async fn ask(
     name: &str,
     kind: DnsRecordType,
     is_recursive: bool,
-) -> Result<DnsResponse, String> {
+) -> Result<DnsResponse, DnsError> {
     dns::ask(server, name, kind, is_recursive, (TIMEOUT, TRIES)).await
 }

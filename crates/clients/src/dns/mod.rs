@@ -17,6 +17,27 @@ pub use self::reverse_lookup::{proven_name, system_servers};
 
 use self::message::{answer, question};
 
+/// Why a DNS query failed.
+#[derive(Debug, thiserror::Error)]
+pub enum DnsError {
+    #[error("invalid DNS name {0:?}")]
+    InvalidName(String),
+    #[error("no DNS server is configured")]
+    NoServer,
+    #[error("DNS server {0} has no address")]
+    NoAddress(String),
+    #[error("DNS server {0}: {1}")]
+    Io(String, io::Error),
+    #[error("DNS server {0} did not respond")]
+    Timeout(String),
+    #[error("DNS server {0}: no response over TCP")]
+    TcpTimeout(String),
+    #[error("DNS server {0}: invalid response")]
+    InvalidResponse(String),
+    #[error("DNS server {0} returned error code {1}")]
+    ResponseCode(String, u8),
+}
+
 /// Appends port 53 to a server address that has no port.
 pub fn with_port(server: &str) -> String {
     match server.parse::<IpAddr>() {
@@ -31,19 +52,19 @@ pub fn with_port(server: &str) -> String {
 /// Queries one server over UDP, and retries over TCP if the response is truncated.
 ///
 /// # Errors
-/// Returns a description of why the query failed.
+/// Fails if no valid response arrives.
 pub async fn ask(
     server: &str,
     name: &str,
     kind: DnsRecordType,
     is_recursive: bool,
     (patience, tries): (Duration, u16),
-) -> Result<DnsResponse, String> {
+) -> Result<DnsResponse, DnsError> {
     let question = question(id(), name, kind, is_recursive);
-    let question = question.ok_or_else(|| format!("invalid DNS name {name:?}"))?;
-    let failed = |error: io::Error| format!("DNS server {server}: {error}");
+    let question = question.ok_or_else(|| DnsError::InvalidName(name.to_owned()))?;
+    let failed = |error| DnsError::Io(server.to_owned(), error);
     let address = lookup_host(server).await.map_err(failed)?.next();
-    let address = address.ok_or_else(|| format!("DNS server {server} has no address"))?;
+    let address = address.ok_or_else(|| DnsError::NoAddress(server.to_owned()))?;
     for _ in 0..tries.max(1) {
         let Ok(found) = timeout(patience, over_udp(address, &question)).await else { continue };
         let found = found.map_err(failed)?;
@@ -51,13 +72,13 @@ pub async fn ask(
             return Ok(found);
         }
         let whole = timeout(patience, over_tcp(address, &question)).await;
-        let whole = whole.map_err(|_| format!("DNS server {server}: no response over TCP"))?;
+        let whole = whole.map_err(|_| DnsError::TcpTimeout(server.to_owned()))?;
         let whole = whole.map_err(failed)?;
         return answer(&whole, &question)
             .filter(|found| !found.is_truncated)
-            .ok_or_else(|| format!("DNS server {server}: invalid response"));
+            .ok_or_else(|| DnsError::InvalidResponse(server.to_owned()));
     }
-    Err(format!("DNS server {server} did not respond"))
+    Err(DnsError::Timeout(server.to_owned()))
 }
 
 async fn over_udp(address: SocketAddr, question: &[u8]) -> io::Result<DnsResponse> {

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{DnsRecordData, DnsRecordType, ask, with_port};
+use super::{DnsError, DnsRecordData, DnsRecordType, ask, with_port};
 
 /// Returns the name servers in `/etc/resolv.conf`. Blocks while it reads the file.
 pub fn system_servers() -> Vec<String> {
@@ -25,7 +25,7 @@ pub async fn proven_name(
     servers: &[String],
     address: IpAddr,
     is_accepted: impl Fn(&str) -> bool,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, DnsError> {
     let pointer = pointer(address);
     let found = ask_any(servers, &pointer, DnsRecordType::Ptr).await?;
     let names = found.into_iter().filter_map(|(_, data)| match data {
@@ -47,15 +47,13 @@ async fn ask_any(
     servers: &[String],
     name: &str,
     kind: DnsRecordType,
-) -> Result<Vec<(String, DnsRecordData)>, String> {
-    let mut problem = "no DNS server is configured".to_owned();
+) -> Result<Vec<(String, DnsRecordData)>, DnsError> {
+    let mut problem = DnsError::NoServer;
     for server in servers {
         match ask(server, name, kind, true, (TIMEOUT, 1)).await {
             // NXDOMAIN is a valid response.
             Ok(answer) if matches!(answer.code, 0 | 3) => return Ok(answer.records),
-            Ok(answer) => {
-                problem = format!("DNS server {server} returned error code {}", answer.code)
-            }
+            Ok(answer) => problem = DnsError::ResponseCode(server.clone(), answer.code),
             Err(error) => problem = error,
         }
     }
