@@ -29,12 +29,11 @@ impl ClientTrustStore {
     /// Verifies a chain in DER, leaf first.
     ///
     /// # Errors
-    /// Returns a description of why the chain is invalid.
-    pub fn verify(&self, chain: &[Vec<u8>]) -> Result<(), String> {
+    /// Returns why the chain is invalid.
+    pub fn verify(&self, chain: &[Vec<u8>]) -> Result<(), rustls::Error> {
         let mut chain = chain.iter().map(|der| CertificateDer::from(der.as_slice()));
-        let leaf = chain.next().ok_or_else(|| "there is no certificate".to_owned())?;
+        let leaf = chain.next().ok_or(rustls::Error::NoCertificatesPresented)?;
         let intermediates: Vec<CertificateDer<'_>> = chain.collect();
-        let verified = self.0.verify(&leaf, &intermediates, UnixTime::now(), PeerRole::Client);
-        verified.map_err(|error| error.to_string())
+        self.0.verify(&leaf, &intermediates, UnixTime::now(), PeerRole::Client)
     }
 }

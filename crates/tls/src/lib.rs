@@ -50,7 +50,7 @@ pub use deferred_client_auth::ClientTrustStore;
 pub use diagnostic::{DiagnosticSubject, TlsDiagnostic};
 pub use error::{Error, INVALID_CERTIFICATE, handshake_error_text, rejection_cause};
 pub use key_encoding::{decode_pem, encode_pem, unwrap_pkcs8};
-pub use ocsp::{OcspResponse, OcspStatus};
+pub use ocsp::{OcspError, OcspResponse, OcspStatus};
 pub use on_demand::{OnDemandCertificates, OnDemandLookupOutcome};
 pub use rfc3339::{of_rfc3339, rfc3339};
 pub use rsa_size::RsaSizeError;

@@ -27,6 +27,23 @@ pub enum OcspStatus {
     Unknown,
 }
 
+/// Why an OCSP response cannot be stapled.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OcspError {
+    #[error("malformed response ({0:?})")]
+    Malformed(#[from] ASN1Error),
+    #[error("the responder {}", status_text(*.0))]
+    Unsuccessful(i64),
+    #[error("the issuer's certificate is missing")]
+    MissingIssuer,
+    #[error("{0}")]
+    InvalidChain(String),
+    #[error("it is not signed by the certificate's issuer or by a valid responder of it")]
+    UntrustedSigner,
+    #[error("it is about another certificate")]
+    OtherCertificate,
+}
+
 impl Certificate {
     /// Returns the URLs of the certificate's OCSP responders.
     pub fn ocsp_responders(&self) -> Vec<String> {
@@ -79,24 +96,31 @@ impl Certificate {
     ///
     /// # Errors
     /// Returns why the response is invalid.
-    pub fn read_ocsp(&self, answer: &[u8]) -> Result<OcspResponse, String> {
-        let unreadable = |error: ASN1Error| format!("malformed response ({error:?})");
-        let basic = yasna::parse_der(answer, basic).map_err(unreadable)??;
-        let signed = yasna::parse_der(&basic, SignedData::read).map_err(unreadable)?;
-        let issuer = self.chain().get(1).ok_or("the issuer's certificate is missing")?;
+    pub fn read_ocsp(&self, answer: &[u8]) -> Result<OcspResponse, OcspError> {
+        let basic = yasna::parse_der(answer, basic)??;
+        let signed = yasna::parse_der(&basic, SignedData::read)?;
+        let issuer = self.chain().get(1).ok_or(OcspError::MissingIssuer)?;
         let signer_expiry = match signed.is_by(issuer) {
             true => i64::MAX,
-            false => signed.delegate_expiry(issuer).ok_or(
-                "it is not signed by the certificate's issuer or by a valid responder of it",
-            )?,
+            false => signed.delegate_expiry(issuer).ok_or(OcspError::UntrustedSigner)?,
         };
-        let (leaf, issuer) = (parse(&self.chain()[0])?, parse(issuer)?);
-        let all = yasna::parse_der(&signed.content, answers).map_err(unreadable)?;
+        let leaf = parse(&self.chain()[0]).map_err(OcspError::InvalidChain)?;
+        let issuer = parse(issuer).map_err(OcspError::InvalidChain)?;
+        let all = yasna::parse_der(&signed.content, answers)?;
         let own = all.into_iter().find(|(id, _)| id.identifies(&leaf, &issuer));
-        let (_, answer) = own.ok_or("it is about another certificate")?;
+        let (_, answer) = own.ok_or(OcspError::OtherCertificate)?;
         // Clients reject a stapled response once the certificate of its signer has expired.
         let next_update = answer.next_update.map(|end| end.min(signer_expiry));
         Ok(OcspResponse { next_update, ..answer })
+    }
+}
+
+fn status_text(status: i64) -> &'static str {
+    match status {
+        1 => "returned malformedRequest",
+        2 => "returned internalError",
+        3 => "returned tryLater",
+        _ => "rejected the request",
     }
 }
 
@@ -185,7 +209,7 @@ impl CertId {
 }
 
 /// Extracts the `BasicOCSPResponse`, or the responder's error status.
-fn basic(reader: BERReader<'_, '_>) -> ASN1Result<Result<Vec<u8>, String>> {
+fn basic(reader: BERReader<'_, '_>) -> ASN1Result<Result<Vec<u8>, OcspError>> {
     reader.read_sequence(|reader| {
         let status = reader.next().read_enum()?;
         let answer = reader.read_optional(|reader| {
@@ -196,13 +220,7 @@ fn basic(reader: BERReader<'_, '_>) -> ASN1Result<Result<Vec<u8>, String>> {
                 })
             })
         })?;
-        let why = match status {
-            1 => "the responder returned malformedRequest",
-            2 => "the responder returned internalError",
-            3 => "the responder returned tryLater",
-            _ => "the responder rejected the request",
-        };
-        Ok(answer.filter(|_| status == 0).ok_or_else(|| why.to_owned()))
+        Ok(answer.filter(|_| status == 0).ok_or(OcspError::Unsuccessful(status)))
     })
 }
 
@@ -330,9 +348,9 @@ mod tests {
         let line = "V\t400101000000Z\t\t90010203\tunknown\t/CN=x\n";
         let answer = answered(&other, &stranger.ocsp_request().unwrap(), line);
         assert!(stranger.read_ocsp(&answer).is_ok());
-        let refused = certificate.read_ocsp(&answer).unwrap_err();
+        let refused = certificate.read_ocsp(&answer).unwrap_err().to_string();
         assert!(refused.contains("not signed by"), "{refused}");
-        let later = certificate.read_ocsp(&[0x30, 3, 0x0a, 1, 3]).unwrap_err();
+        let later = certificate.read_ocsp(&[0x30, 3, 0x0a, 1, 3]).unwrap_err().to_string();
         assert_eq!(later, "the responder returned tryLater");
     }
 
@@ -349,7 +367,7 @@ mod tests {
             let mut other = request.clone();
             other[position] ^= 1;
             let read = certificate.read_ocsp(&answered(&directory, &other, VALID));
-            assert_eq!(read, Err("it is about another certificate".to_owned()));
+            assert_eq!(read, Err(OcspError::OtherCertificate));
         }
     }
 
