@@ -38,7 +38,7 @@ impl ContentCoding {
         let coding = |name: &String| {
             let known = Self::ALL.into_iter().find(|coding| coding.name() == name);
             known.ok_or_else(|| {
-                let known = Compress::default().encodings.join(", ");
+                let known = Compress::ENCODINGS.join(", ");
                 format!("files.precompressed: unknown encoding {name:?}; expected one of {known}")
             })
         };

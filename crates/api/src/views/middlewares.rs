@@ -122,6 +122,7 @@ fn compare(
 }
 
 fn settings(middleware: Cow<'_, Middleware>) -> RedactedSettings<Cow<'_, Middleware>> {
+    let middleware = middleware.with_api_defaults().map_or(middleware, Cow::Owned);
     RedactedSettings::new(middleware.concealed(), middleware)
 }
 

@@ -1,7 +1,7 @@
 //! Options whose defaults differ between the releases of one cluster.
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::ServersTransport;
+use config::dynamic::{Compress, ServersTransport};
 use serde_json::{Map, Value};
 
 use super::format::objects_mut;
@@ -17,6 +17,11 @@ pub fn write_changed_defaults(providers: &mut [Value]) {
 pub(super) fn normalize(providers: &mut [Value]) {
     for transport in objects(providers, ConfigObjectKind::ServersTransport) {
         transport.retain(|option, value| option != IDLE_MAX || *value != 0);
+    }
+    for middleware in objects(providers, ConfigObjectKind::Middleware) {
+        if let Some(Value::Object(options)) = middleware.get_mut("compress") {
+            options.entry("encodings").or_insert_with(|| Value::from_iter(Compress::ENCODINGS));
+        }
     }
 }
 
@@ -55,5 +60,7 @@ mod tests {
     fn inventories_match_those_of_earlier_releases() {
         check(normalize, "serversTransports", json!({IDLE_MAX: 0}), json!({}));
         check(normalize, "serversTransports", json!({IDLE_MAX: 3}), json!({IDLE_MAX: 3}));
+        let listed = json!({"compress": {"encodings": ["gzip", "br", "zstd"]}});
+        check(normalize, "middlewares", json!({"compress": {}}), listed);
     }
 }

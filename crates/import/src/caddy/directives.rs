@@ -322,7 +322,7 @@ impl Reader<'_> {
             encodings = vec!["zstd", "gzip"];
         }
         let options = Compress {
-            encodings: strings(encodings),
+            encodings: Some(strings(encodings)),
             min_response_body_bytes: least,
             ..Default::default()
         };

@@ -153,7 +153,7 @@ impl Reader<'_> {
             .collect();
         lines().for_each(|line| self.report.same(&line.span, &["http.middlewares.*.compress"]));
         let options = Compress {
-            encodings: strings(["gzip"]),
+            encodings: Some(strings(["gzip"])),
             included_content_types: strings(types),
             min_response_body_bytes: 1,
             ..Default::default()

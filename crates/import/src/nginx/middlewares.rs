@@ -118,7 +118,7 @@ impl Reader<'_> {
         let types = content_types(scope, "gzip_types");
         let minimum = scope.word("gzip_min_length").and_then(crate::byte_size::bytes);
         let options = Compress {
-            encodings: strings(["gzip"]),
+            encodings: Some(strings(["gzip"])),
             min_response_body_bytes: minimum.unwrap_or(20).max(1),
             included_content_types: if types.contains(&"*") { Vec::new() } else { strings(types) },
             ..Compress::default()

@@ -1,56 +1,93 @@
-//! Streaming body compression.
+//! Compression of a body that is still arriving.
+//!
+//! The body is first buffered, because most end soon and one pass is cheaper. A streaming encoder
+//! takes over when the body outgrows the buffer, or when a flush is due.
 
-use std::io;
-use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use std::{io, mem};
 
 use bytes::Bytes;
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
 use header_list::HeaderList;
+use tokio::time::{Sleep, sleep};
 
-use super::encoder::Encoder;
+use super::encoder::{Encoder, Encoding};
+use super::one_pass;
 
 pub(super) struct EncodedBody {
     source: Body,
-    /// Source data that the encoder has not consumed yet.
+    encoding: Encoding,
+    /// Source data that is neither buffered nor encoded yet.
     pending: Bytes,
-    /// `None` once the encoding has ended.
-    encoder: Option<Encoder>,
-    /// Whether the encoder may hold unflushed input.
-    holds_back: bool,
-    /// Whether to flush as soon as the source is pending.
-    is_eager: bool,
-    flushed: Instant,
+    state: EncodingState,
+    has_unflushed_input: bool,
+    flush_policy: FlushPolicy,
+    flush_timer: Option<Pin<Box<Sleep>>>,
     trailers: Option<HeaderList>,
 }
 
-/// Bytes encoded per step, which takes about half a millisecond.
-const STEP_BYTES_MAX: usize = 32 << 10;
-/// Steps without output before yielding to the worker. A step produces output at the latest when
-/// the encoder's block is full.
-const SILENT_STEPS_MAX: usize = 4;
-/// Minimum output for a separate frame.
-const OUTPUT_BYTES_MIN: usize = 4 << 10;
-/// Flush interval for a stalled response of known length, as in Traefik.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
+/// When the client gets the data that preceded a pause of the source.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum FlushPolicy {
+    Immediate,
+    /// After [`FLUSH_DELAY`], because the rest is probably in transit.
+    Delayed,
+}
+
+enum EncodingState {
+    Buffering(Vec<u8>),
+    Streaming(Box<Encoder>),
+    Ended,
+}
 
 impl EncodedBody {
-    /// Compresses `source`. An eager body is flushed whenever its source is pending.
-    pub(super) fn wrap(source: Body, encoder: Encoder, is_eager: bool) -> Body {
+    pub(super) fn wrap(source: Body, encoding: Encoding, flush_policy: FlushPolicy) -> Body {
         Body::Stream(Box::new(Self {
             source,
+            encoding,
             pending: Bytes::new(),
-            encoder: Some(encoder),
-            holds_back: false,
-            is_eager,
-            flushed: Instant::now(),
+            state: EncodingState::Buffering(Vec::new()),
+            has_unflushed_input: false,
+            flush_policy,
+            flush_timer: None,
             trailers: None,
         }))
     }
 
+    /// Buffers `data` if the body may still fit. Otherwise leaves it for [`Self::step`].
+    fn accept(&mut self, data: Bytes) {
+        self.has_unflushed_input |= !data.is_empty();
+        let expected = self.source.length().unwrap_or(0).saturating_add(data.len() as u64);
+        match &mut self.state {
+            EncodingState::Buffering(buffer)
+                if expected <= (one_pass::BODY_BYTES_MAX - buffer.len()) as u64 =>
+            {
+                buffer.reserve(expected as usize);
+                buffer.extend_from_slice(&data);
+            }
+            _ => self.pending = data,
+        }
+    }
+
+    /// Returns the streaming encoder, which the first call starts with the buffered data.
+    fn encoder(&mut self) -> io::Result<&mut Encoder> {
+        if let EncodingState::Buffering(buffer) = &self.state {
+            let mut encoder = Box::new(Encoder::new(self.encoding, None)?);
+            encoder.write(buffer)?;
+            self.state = EncodingState::Streaming(encoder);
+        }
+        match &mut self.state {
+            EncodingState::Streaming(encoder) => Ok(encoder),
+            _ => Err(io::Error::other("the body has ended")),
+        }
+    }
+
     /// Encodes the next step of pending data.
-    fn step(encoder: &mut Encoder, pending: &mut Bytes) -> io::Result<Vec<u8>> {
-        let piece = pending.split_to(pending.len().min(STEP_BYTES_MAX));
+    fn step(&mut self) -> io::Result<Vec<u8>> {
+        let piece = self.pending.split_to(self.pending.len().min(STEP_BYTES_MAX));
+        let encoder = self.encoder()?;
         encoder.write(&piece)?;
         // Hold back small output, such as just a header, until more data, a flush or the end.
         if encoder.output_length() < OUTPUT_BYTES_MIN {
@@ -59,15 +96,30 @@ impl EncodedBody {
         Ok(encoder.take_output())
     }
 
-    fn flush(encoder: &mut Encoder) -> io::Result<Vec<u8>> {
+    /// Flushes once that is due. The source must be pending.
+    fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Vec<u8>>> {
+        if !self.has_unflushed_input {
+            return Poll::Pending;
+        }
+        if self.flush_policy == FlushPolicy::Delayed {
+            let timer = self.flush_timer.get_or_insert_with(|| Box::pin(sleep(FLUSH_DELAY)));
+            ready!(timer.as_mut().poll(context));
+            self.flush_timer = None;
+        }
+        self.has_unflushed_input = false;
+        let encoder = self.encoder()?;
         encoder.flush()?;
-        Ok(encoder.take_output())
+        Poll::Ready(Ok(encoder.take_output()))
     }
 
     /// Finishes the stream. Even an empty body produces output, because zero bytes are not valid in
     /// any encoding.
     fn end(&mut self) -> io::Result<Vec<u8>> {
-        self.encoder.take().map_or_else(|| Ok(Vec::new()), Encoder::finish)
+        match mem::replace(&mut self.state, EncodingState::Ended) {
+            EncodingState::Buffering(body) => one_pass::encode(self.encoding, &body),
+            EncodingState::Streaming(encoder) => encoder.finish(),
+            EncodingState::Ended => Ok(Vec::new()),
+        }
     }
 }
 
@@ -77,22 +129,18 @@ impl BodyStream for EncodedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<BodyFrame, BodyError>>> {
         let mut silent_steps = 0;
-        loop {
-            let Some(encoder) = &mut self.encoder else {
-                return Poll::Ready(self.trailers.take().map(|map| Ok(BodyFrame::Trailers(map))));
-            };
+        while !matches!(self.state, EncodingState::Ended) {
             let output = if !self.pending.is_empty() {
                 if silent_steps == SILENT_STEPS_MAX {
                     context.waker().wake_by_ref();
                     return Poll::Pending;
                 }
                 silent_steps += 1;
-                self.holds_back = true;
-                Self::step(encoder, &mut self.pending)
+                self.step()
             } else {
                 match self.source.poll_frame(context) {
                     Poll::Ready(Some(Ok(BodyFrame::Data(data)))) => {
-                        self.pending = data;
+                        self.accept(data);
                         continue;
                     }
                     Poll::Ready(Some(Ok(BodyFrame::Trailers(trailers)))) => {
@@ -100,34 +148,23 @@ impl BodyStream for EncodedBody {
                         self.end()
                     }
                     Poll::Ready(Some(Err(error))) => {
-                        self.encoder = None;
+                        self.state = EncodingState::Ended;
                         return Poll::Ready(Some(Err(error)));
                     }
                     Poll::Ready(None) => self.end(),
-                    Poll::Pending => {
-                        let is_due = self.is_eager || self.flushed.elapsed() >= FLUSH_INTERVAL;
-                        if !self.holds_back || !is_due {
-                            return Poll::Pending;
-                        }
-                        self.holds_back = false;
-                        self.flushed = Instant::now();
-                        let flushed = Self::flush(encoder);
-                        if matches!(&flushed, Ok(output) if output.is_empty()) {
-                            return Poll::Pending;
-                        }
-                        flushed
-                    }
+                    Poll::Pending => ready!(self.poll_flush(context)),
                 }
             };
             match output {
                 Ok(output) if output.is_empty() => {}
                 Ok(output) => return Poll::Ready(Some(Ok(BodyFrame::Data(output.into())))),
                 Err(_) => {
-                    self.encoder = None;
+                    self.state = EncodingState::Ended;
                     return Poll::Ready(Some(Err(BodyError::Transform)));
                 }
             }
         }
+        Poll::Ready(self.trailers.take().map(|map| Ok(BodyFrame::Trailers(map))))
     }
 
     fn remaining(&self) -> Option<u64> {
@@ -138,3 +175,13 @@ impl BodyStream for EncodedBody {
         self.source.poll_upload(context);
     }
 }
+
+/// Bytes encoded per step, which takes about half a millisecond.
+const STEP_BYTES_MAX: usize = 32 << 10;
+/// Steps without output before yielding to the worker. A step produces output at the latest when
+/// the encoder's block is full.
+const SILENT_STEPS_MAX: usize = 4;
+/// Minimum output for a separate frame.
+const OUTPUT_BYTES_MIN: usize = 4 << 10;
+/// Covers a few round trips to a nearby upstream. Traefik flushes after 100 ms.
+const FLUSH_DELAY: Duration = Duration::from_millis(20);

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 
 use brotli::CompressorWriter;
 use brotli::enc::BrotliEncoderParams;
-use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use zstd::zstd_safe::CParameter;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
@@ -29,8 +29,8 @@ impl Encoding {
     }
 }
 
-/// A streaming encoder. The window size bounds its memory: a few hundred KiB for gzip, about 1 MiB
-/// for the others.
+/// A streaming encoder. The window size bounds its memory: about 400 KiB for gzip and zstd, and 1
+/// MiB for brotli.
 pub(super) enum Encoder {
     Gzip(GzEncoder<Vec<u8>>),
     Brotli(Box<CompressorWriter<Vec<u8>>>),
@@ -40,8 +40,16 @@ pub(super) enum Encoder {
 const GZIP_LEVEL: u32 = 5;
 const BROTLI_QUALITY: i32 = 4;
 /// 256 KiB. A larger window costs memory per response and does not help web pages.
-const WINDOW_BITS: u8 = 18;
-const ZSTD_LEVEL: i32 = 3;
+const BROTLI_WINDOW_BITS: u8 = 18;
+pub(super) const ZSTD_LEVEL: i32 = 3;
+/// These shrink a stream's context from 1,785 to 373 KiB, for 1 to 2% more output. Browsers accept
+/// windows up to 8 MiB (RFC 9659).
+const ZSTD_STREAM_LIMITS: [CParameter; 4] = [
+    CParameter::WindowLog(17),
+    CParameter::HashLog(14),
+    CParameter::ChainLog(14),
+    CParameter::MaxBlockSize(16 << 10),
+];
 const BROTLI_BUFFER_LENGTH: usize = 4096;
 
 impl Encoder {
@@ -52,7 +60,7 @@ impl Encoder {
             Encoding::Brotli => {
                 let parameters = BrotliEncoderParams {
                     quality: BROTLI_QUALITY,
-                    lgwin: i32::from(WINDOW_BITS),
+                    lgwin: i32::from(BROTLI_WINDOW_BITS),
                     size_hint: length.unwrap_or(0),
                     ..BrotliEncoderParams::default()
                 };
@@ -62,18 +70,13 @@ impl Encoder {
             }
             Encoding::Zstd => {
                 let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
-                encoder.window_log(u32::from(WINDOW_BITS))?;
+                for limit in ZSTD_STREAM_LIMITS {
+                    encoder.set_parameter(limit)?;
+                }
                 encoder.set_pledged_src_size(length.map(|length| length as u64))?;
                 Self::Zstd(encoder)
             }
         })
-    }
-
-    /// Encodes a complete body. Returns `None` if the encoder fails.
-    pub(super) fn encode(encoding: Encoding, bytes: &[u8]) -> Option<Bytes> {
-        let mut encoder = Self::new(encoding, Some(bytes.len())).ok()?;
-        encoder.write(bytes).ok()?;
-        encoder.finish().ok().map(Bytes::from)
     }
 
     /// Writes input. Output accumulates until [`Self::take_output`] or the end of the stream.

@@ -1,12 +1,13 @@
 //! `compress`: response compression.
 //!
-//! Small in-memory bodies are compressed in one pass and keep a `Content-Length`. All others are
-//! compressed as a stream with bounded memory, and flushed so that events do not stall.
+//! A small body that arrives without a pause is compressed in one pass. All others are compressed
+//! as a stream with bounded memory, and flushed so that events do not stall.
 
 mod accept_encoding;
 mod encoded_body;
 mod encoder;
 mod media_type;
+mod one_pass;
 
 use config::dynamic::Compress as Settings;
 use exchange::{Body, Exchange, Middleware, MiddlewareFlow, Preview, Response, StageState};
@@ -18,13 +19,15 @@ use http::header::{
 };
 
 use self::accept_encoding::Negotiation;
-use self::encoded_body::EncodedBody;
-use self::encoder::{Encoder, Encoding};
+use self::encoded_body::{EncodedBody, FlushPolicy};
+use self::encoder::Encoding;
 use crate::shared::fixed_headers::FixedHeaders;
 use crate::shared::implicit_vary;
 
 pub(crate) struct Compress {
     negotiation: Negotiation,
+    /// Finds the clients that rate zstd as high as any encoding. `None` if `encodings` is set.
+    zstd_first: Option<Negotiation>,
     body_bytes_min: u64,
     types: ContentTypeFilter,
     /// The `Vary: Accept-Encoding` header.
@@ -37,15 +40,21 @@ enum ContentTypeFilter {
     Only(Vec<String>),
 }
 
-/// Negotiation result, passed to the response phase.
+/// Negotiation result.
 #[derive(Clone, Copy)]
 struct EncodingChoice {
     /// `None` if `Vary` must be set but the response is not compressed.
     encoding: Option<Encoding>,
 }
 
-/// Largest body that is compressed in one pass, which takes a worker about a millisecond.
-const ONE_GO_BYTES_MAX: usize = 64 << 10;
+/// The state that the request phase passes to the response phase.
+struct CompressionPlan {
+    /// Decides which responses are compressed, because Traefik's rules differ by encoding.
+    negotiated: Option<Encoding>,
+    /// A cheaper encoding to send instead.
+    substitute: Option<Encoding>,
+}
+
 const ACCEPT_ENCODING_VARIES: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 /// gRPC compresses its own messages.
 const GRPC: &str = "application/grpc";
@@ -68,8 +77,13 @@ impl Compress {
         } else {
             ContentTypeFilter::Only(media_type::read_list(included, "included")?)
         };
+        let all = Settings::ENCODINGS.map(str::to_owned);
+        let encodings = settings.encodings.as_deref().unwrap_or(&all);
+        // Traefik: prefers gzip, which takes twice the CPU time. `*` does not select zstd here.
+        let zstd_first = || Negotiation::new(&["zstd", "gzip", "br"].map(str::to_owned), "gzip");
         Ok(Self {
-            negotiation: Negotiation::new(&settings.encodings, &settings.default_encoding)?,
+            negotiation: Negotiation::new(encodings, &settings.default_encoding)?,
+            zstd_first: settings.encodings.is_none().then(zstd_first).transpose()?,
             body_bytes_min: match u64::try_from(settings.min_response_body_bytes) {
                 Ok(0) | Err(_) => 1024,
                 Ok(bytes) => bytes,
@@ -128,40 +142,6 @@ impl Compress {
             headers.append(VARY, other);
         }
     }
-
-    fn encode(&self, response: &mut Response, encoding: Encoding) {
-        let body = match response.body.take() {
-            // Event streams always use the streaming encoder, even when complete.
-            Body::Full(bytes)
-                if bytes.len() <= ONE_GO_BYTES_MAX && !is_event_stream(&response.headers) =>
-            {
-                match Encoder::encode(encoding, &bytes) {
-                    Some(encoded) => Body::Full(encoded),
-                    None => {
-                        response.body = Body::Full(bytes);
-                        return;
-                    }
-                }
-            }
-            body => {
-                let is_eager = body.length().is_none() || is_event_stream(&response.headers);
-                match Encoder::new(encoding, None) {
-                    Ok(encoder) => EncodedBody::wrap(body, encoder, is_eager),
-                    Err(error) => {
-                        tracing::error!(%error, "failed to start compressing a response");
-                        response.body = body;
-                        return;
-                    }
-                }
-            }
-        };
-        response.body = body;
-        response.headers.remove(CONTENT_LENGTH);
-        if encoding == Encoding::Gzip {
-            response.headers.remove(ACCEPT_RANGES);
-        }
-        response.headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoding.name()));
-    }
 }
 
 impl Middleware for Compress {
@@ -184,14 +164,17 @@ impl Middleware for Compress {
         }
         let choice = self.negotiation.choose(&request.headers);
         if let Some(chosen) = choice {
-            // Allocates one byte, and only if the response may change.
-            *state = Some(Box::new(chosen));
+            let cheapest =
+                self.zstd_first.as_ref().and_then(|it| it.choose(&request.headers)?.encoding);
+            let substitute = cheapest.filter(|encoding| *encoding == Encoding::Zstd);
+            // Allocates two bytes, and only if the response may change.
+            *state = Some(Box::new(CompressionPlan { negotiated: chosen.encoding, substitute }));
         }
         MiddlewareFlow::Continue
     }
 
     fn on_response(&self, exchange: &mut Exchange, state: &mut StageState) -> MiddlewareFlow {
-        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<EncodingChoice>());
+        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<CompressionPlan>());
         let response = &mut exchange.response;
         if response.upgrade.is_some() {
             return MiddlewareFlow::Continue;
@@ -203,13 +186,16 @@ impl Middleware for Compress {
         };
         self.tell_caches(&mut response.headers);
         // Check the length first, which skips the header checks for most small responses.
-        if let Some(encoding) = chosen.encoding
+        if let Some(encoding) = chosen.negotiated
             // The request ID is appended to such a page later.
             && !(response.is_error_page && exchange.record.request_id.is_some())
             && self.is_large_enough(response, encoding)
             && self.accepts(&response.headers, encoding)
         {
-            self.encode(response, encoding);
+            encode(response, chosen.substitute.unwrap_or(encoding));
+            if encoding == Encoding::Gzip {
+                response.headers.remove(ACCEPT_RANGES);
+            }
         }
         response.headers.remove(NO_GZIP);
         MiddlewareFlow::Continue
@@ -218,8 +204,8 @@ impl Middleware for Compress {
     fn preview(&self, scratch: &mut Exchange) -> Preview {
         let mut state = None;
         self.on_request(scratch, &mut state);
-        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<EncodingChoice>());
-        match chosen.and_then(|chosen| chosen.encoding) {
+        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<CompressionPlan>());
+        match chosen.and_then(|plan| plan.negotiated.map(|it| plan.substitute.unwrap_or(it))) {
             None => Preview::passes("does not compress, because the client does not request it"),
             Some(encoding) => {
                 let (name, bytes) = (encoding.name(), self.body_bytes_min);
@@ -229,6 +215,28 @@ impl Middleware for Compress {
             }
         }
     }
+}
+
+fn encode(response: &mut Response, encoding: Encoding) {
+    let has_events = is_event_stream(&response.headers);
+    response.body = match response.body.take() {
+        // An event stream announces no length, even when it is complete.
+        Body::Full(bytes) if bytes.len() <= one_pass::BODY_BYTES_MAX && !has_events => {
+            match one_pass::encode(encoding, &bytes) {
+                Ok(encoded) => Body::Full(encoded.into()),
+                Err(_) => {
+                    response.body = Body::Full(bytes);
+                    return;
+                }
+            }
+        }
+        body if has_events || body.length().is_none() => {
+            EncodedBody::wrap(body, encoding, FlushPolicy::Immediate)
+        }
+        body => EncodedBody::wrap(body, encoding, FlushPolicy::Delayed),
+    };
+    response.headers.remove(CONTENT_LENGTH);
+    response.headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoding.name()));
 }
 
 fn is_event_stream(headers: &HeaderList) -> bool {

@@ -1,8 +1,8 @@
 use std::future::poll_fn;
 use std::io::Read;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
-use exchange::{BodyError, BodyFrame};
+use exchange::{BodyError, BodyFrame, BodyStream};
 
 use super::*;
 use crate::fixture::{self, ScriptedBody, ScriptedBodyStep};
@@ -289,4 +289,92 @@ fn broken_settings_are_refused_with_traefiks_words() {
         "parsing excluded media type: mime: expected slash after first token"
     );
     assert_eq!(error(&[], &[""]), "parsing included media type: mime: no media type");
+}
+
+#[track_caller]
+fn check_choice(encodings: Option<&[&str]>, accepted: &str, expected: &str) {
+    let encodings = encodings.map(|names| names.iter().map(|name| (*name).to_owned()).collect());
+    let (settings, request) =
+        (Settings { encodings, ..settings() }, [("Accept-Encoding", accepted)]);
+    let sent = run(&settings, "GET", &request, fixture::response(200, &[], BIG));
+    assert_eq!(sent.headers.get(CONTENT_ENCODING).map(|v| v.as_bytes()), Some(expected.as_bytes()));
+    assert_eq!(decode(expected, &fixture::read(sent.body)), BIG);
+}
+
+const BROWSER: &str = "gzip, deflate, br, zstd";
+
+#[test]
+fn zstd_wins_a_tie_unless_an_order_is_set() {
+    check_choice(None, BROWSER, "zstd");
+    check_choice(None, "br, zstd", "zstd");
+    check_choice(None, "br, gzip", "gzip");
+    check_choice(None, "gzip, zstd;q=0.9", "gzip");
+    check_choice(None, "br, zstd;q=0.9, gzip;q=0.9", "br");
+    check_choice(None, "gzip, *", "gzip");
+    check_choice(None, "gzip, zstd;q=0, *", "gzip");
+    check_choice(Some(&["gzip", "br", "zstd"]), BROWSER, "gzip");
+}
+
+#[test]
+fn zstd_in_place_of_gzip_follows_the_rules_of_gzip() {
+    let response = |header| fixture::response(200, &[header], BIG);
+    check_plain(BROWSER, response(("No-Gzip-Compression", "1")), &[VARY_LINE]);
+    let sent = accept(response(("Accept-Ranges", "bytes")), BROWSER);
+    assert_eq!(fixture::lines(&sent.headers), ["content-encoding: zstd", VARY_LINE]);
+}
+
+#[test]
+fn output_does_not_depend_on_earlier_responses() {
+    for encoding in [Encoding::Gzip, Encoding::Zstd] {
+        let encode = |text: &str| one_pass::encode(encoding, text.as_bytes()).expect("output");
+        let first = encode(&BIG[..3000]);
+        encode(BIG);
+        assert_eq!(encode(&BIG[..3000]), first);
+    }
+}
+
+#[test]
+fn any_split_of_a_body_decodes_to_the_same_text() {
+    let mut random = fastrand::Rng::with_seed(1);
+    for encoding in ["gzip", "br", "zstd"].repeat(8) {
+        let (mut text, mut steps) = (String::new(), Vec::new());
+        for _ in 0..random.usize(8..50) {
+            let piece = &BIG[..random.usize(..BIG.len())];
+            text.push_str(piece);
+            steps.push(ScriptedBodyStep::Data(piece));
+            steps.extend((random.u8(..40) == 0).then_some(ScriptedBodyStep::Pending));
+        }
+        let mut response = fixture::response(200, &[], "");
+        response.body = ScriptedBody::body(random.bool().then_some(text.len() as u64), steps);
+        check_encoded(encoding, response, &text);
+    }
+}
+
+/// A body of known length whose upstream stalls after the first piece.
+struct StalledBody(Option<&'static str>);
+
+impl BodyStream for StalledBody {
+    fn poll_frame(&mut self, _: &mut Context<'_>) -> Poll<Option<Result<BodyFrame, BodyError>>> {
+        self.0.take().map_or(Poll::Pending, |it| Poll::Ready(Some(Ok(BodyFrame::Data(it.into())))))
+    }
+
+    fn remaining(&self) -> Option<u64> {
+        Some(5000)
+    }
+
+    fn poll_upload(&mut self, _: &mut Context<'_>) {}
+}
+
+#[test]
+fn a_stalled_body_of_known_length_is_flushed() {
+    let mut response = fixture::response(200, &[], "");
+    response.body = Body::Stream(Box::new(StalledBody(Some("<head>"))));
+    let mut body = accept(response, "gzip").body;
+    let first = fixture::block_on_without_waiting(async move {
+        tokio::time::timeout(std::time::Duration::from_secs(1), body.frame()).await
+    });
+    let Ok(Some(Ok(BodyFrame::Data(first)))) = first else { panic!("no data: {first:?}") };
+    let mut text = [0; 6];
+    flate2::read::GzDecoder::new(&first[..]).read_exact(&mut text).expect("the first piece");
+    assert_eq!(&text, b"<head>");
 }

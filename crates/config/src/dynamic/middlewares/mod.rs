@@ -324,7 +324,7 @@ pub struct RedirectScheme {
 }
 
 /// Compresses responses.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Compress {
     /// Content types not to compress. Conflicts with `includedContentTypes`. Default: none.
@@ -337,23 +337,32 @@ pub struct Compress {
     /// Minimum body size to compress, in bytes. Default: 1024. Example: `512`.
     #[serde(skip_serializing_if = "is_zero")]
     pub min_response_body_bytes: i64,
-    /// Encodings in order of preference: `gzip`, `br`, `zstd`. Example: `[zstd, br]`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub encodings: Vec<String>,
+    /// Encodings in order of preference: `gzip`, `br`, `zstd`. Default: zstd if the client names
+    /// it, then gzip, then br. Example: `[zstd, br]`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encodings: Option<Vec<String>>,
     /// Encoding for clients without Accept-Encoding. Default: none. Example: `gzip`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub default_encoding: String,
 }
 
-impl Default for Compress {
-    fn default() -> Self {
-        Self {
-            excluded_content_types: Vec::new(),
-            included_content_types: Vec::new(),
-            min_response_body_bytes: 0,
-            encodings: ["gzip", "br", "zstd"].map(str::to_owned).to_vec(),
-            default_encoding: String::new(),
-        }
+impl Compress {
+    /// All encodings, in Traefik's default order.
+    pub const ENCODINGS: [&str; 3] = ["gzip", "br", "zstd"];
+}
+
+impl Middleware {
+    /// Returns the settings as Traefik's API lists them, if that differs from how they are written.
+    pub fn with_api_defaults(&self) -> Option<Self> {
+        let compress = self.compress.as_ref()?;
+        let encodings = match compress.encodings.as_deref() {
+            None => Some(Compress::ENCODINGS.map(str::to_owned).to_vec()),
+            Some([]) => None,
+            Some(_) => return None,
+        };
+        let mut listed = self.clone();
+        listed.compress.as_mut()?.encodings = encodings;
+        Some(listed)
     }
 }
 
