@@ -12,7 +12,7 @@ use telemetry::{
 };
 
 use crate::entry_point_settings::EntryPointSettings;
-use crate::observe::TransferStats;
+use crate::observe::transfer_stats::TransferStats;
 use crate::worker::Worker;
 
 /// Collects the log record of one connection or session.

@@ -16,13 +16,14 @@ use telemetry::metrics::LiveGauge;
 use tokio::sync::watch;
 
 use crate::entry_point_settings::EntryPointSettings;
-use crate::listener::{EntryPoint, ListenerId, ListenerJob, ListenerProtocol};
+use crate::listener::{EntryPoint, ListenerJob};
+use crate::listener_id::{ListenerId, ListenerProtocol};
 use crate::multiplexed::AbuseCounts;
-use crate::net;
-use crate::quic::{GroupRegistry, Http3SocketHandover, OpenedGroup, SocketGroup};
+use crate::quic::socket_group::SocketGroup;
+use crate::quic::{GroupRegistry, Http3SocketHandover, OpenedGroup};
 use crate::upstream::loop_detection;
-use crate::worker::WorkerCommand;
-use crate::worker_pool::WorkerPool;
+use crate::worker_pool::{WorkerCommand, WorkerPool};
+use crate::{net, worker_thread};
 
 /// How often a drain checks for remaining connections.
 const DRAIN_POLL: Duration = Duration::from_millis(20);
@@ -110,7 +111,7 @@ impl DataPlane {
         workers: NonZeroUsize,
         observers: impl FnMut(usize) -> Vec<Box<dyn RequestObserver + Send>>,
     ) -> io::Result<Self> {
-        let workers = WorkerPool::start(workers, observers)?;
+        let workers = worker_thread::start_all(workers, observers)?;
         let (listeners, inherited, http3, groups) = Default::default();
         Ok(Self { workers, listeners, inherited, http3, groups })
     }

@@ -10,8 +10,7 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::listener::EntryPoint;
 use crate::net;
-use crate::worker::WorkerCommand;
-use crate::worker_pool::WorkerPool;
+use crate::worker_pool::{WorkerCommand, WorkerPool};
 
 /// One listener's handling of descriptor shortages.
 pub(crate) struct DescriptorShortage<'a> {

@@ -1,5 +1,6 @@
 //! Validated entry point settings.
 
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +12,7 @@ use http::{HeaderName, HeaderValue};
 use ipnet::IpNet;
 use telemetry::EnabledObservers;
 
-use crate::http::request_id::RequestIdSettings;
-use crate::listener::{ListenerId, ListenerProtocol};
-use crate::on_demand_tls::OnDemandTls;
+use crate::listener_id::{ListenerId, ListenerProtocol};
 
 /// The listener and HTTP settings of an entry point.
 #[derive(Clone, Debug, PartialEq)]
@@ -246,4 +245,29 @@ impl HttpSettings {
             ..ParseLimits::default()
         }
     }
+}
+
+/// A handle to the source of on-demand certificates.
+#[derive(Clone)]
+pub struct OnDemandTls(pub Arc<dyn tls::OnDemandCertificates>);
+
+/// Compares by identity.
+impl PartialEq for OnDemandTls {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl fmt::Debug for OnDemandTls {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("OnDemand")
+    }
+}
+
+/// The request ID settings of an entry point.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RequestIdSettings {
+    pub(crate) header: HeaderName,
+    /// The peers whose incoming ID is kept.
+    pub(crate) trusted: TrustedIps,
 }

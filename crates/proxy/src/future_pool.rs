@@ -5,6 +5,7 @@
 //! An exchange future takes several KiB. An idle connection should not hold one, and a new stream
 //! should not allocate and copy one. Both borrow a runner for the duration of the exchange.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -20,6 +21,23 @@ pub(crate) trait Job: 'static {
 
     /// Does the work.
     async fn run(self) -> Self::Output;
+}
+
+/// A worker's runners for all kinds of jobs.
+#[derive(Default)]
+pub(crate) struct RunnerPools(RefCell<Vec<Rc<dyn Any>>>);
+
+impl RunnerPools {
+    /// Returns the pool for one kind of job. A connection looks it up once, not per request.
+    pub(crate) fn of<J: Job>(&self) -> Rc<RunnerPool<J>> {
+        let mut pools = self.0.borrow_mut();
+        let known = pools.iter().find_map(|pool| Rc::clone(pool).downcast().ok());
+        known.unwrap_or_else(|| {
+            let pool = Rc::<RunnerPool<J>>::default();
+            pools.push(pool.clone());
+            pool
+        })
+    }
 }
 
 /// A worker's runners for one kind of job.
@@ -122,6 +140,12 @@ mod tests {
             let polled = run.as_mut().poll(&mut context);
             assert_eq!(polled, expected.map_or(Poll::Pending, Poll::Ready));
         }
+    }
+
+    #[test]
+    fn connections_share_the_pool_of_a_job_type() {
+        let pools = RunnerPools::default();
+        assert!(Rc::ptr_eq(&pools.of::<Count>(), &pools.of()));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! Request handling takes no locks, resolves no names and reads no files.
 
 mod accept;
+mod accept_loop;
 mod coarse_clock;
 mod connection_log;
 mod data_plane;
@@ -20,10 +21,12 @@ mod http1;
 mod http2;
 mod http3;
 mod listener;
+mod listener_id;
 mod multiplexed;
 mod net;
 mod observe;
 mod on_demand_tls;
+mod protocol_detection;
 mod proxy_protocol;
 mod quic;
 mod redis;
@@ -35,15 +38,14 @@ mod udp;
 mod upstream;
 mod worker;
 mod worker_pool;
+mod worker_thread;
 
 pub use self::data_plane::{DataPlane, EntryPointConnections, ListenError};
 pub use self::entry_point_settings::{
     AmbiguousHeaderPolicy, ClientIpSettings, EntryPointProtocol, EntryPointSettings,
-    ForwardedSettings, Http2Settings, Http3Settings, HttpSettings, ProxyProtocolSettings,
-    TrustedIps,
+    ForwardedSettings, Http2Settings, Http3Settings, HttpSettings, OnDemandTls,
+    ProxyProtocolSettings, RequestIdSettings, TrustedIps,
 };
-pub use self::http::request_id::RequestIdSettings;
-pub use self::listener::{ListenerId, ListenerProtocol};
+pub use self::listener_id::{ListenerId, ListenerProtocol};
 pub use self::multiplexed::AbuseCounts;
-pub use self::on_demand_tls::OnDemandTls;
 pub use self::quic::Http3SocketHandover;

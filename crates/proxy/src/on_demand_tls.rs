@@ -1,6 +1,5 @@
 //! On-demand TLS: holds a handshake until a certificate for an unlisted hostname is available.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,14 +9,10 @@ use ::exchange::{ClientConnectionInfo, Request};
 use routing::{EntryPointRoutes, RoutingSnapshot};
 use tls::{Certificate, OnDemandLookupOutcome};
 
-use crate::accept::ClientHello;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::net::{BufferedSocket, ReadSize};
+use crate::protocol_detection::ClientHello;
 use crate::worker::Worker;
-
-/// A handle to the source of on-demand certificates.
-#[derive(Clone)]
-pub struct OnDemandTls(pub Arc<dyn tls::OnDemandCertificates>);
 
 /// The result of an on-demand lookup for a server name.
 pub(crate) enum OnDemandOutcome {
@@ -130,19 +125,6 @@ fn of_resolver(
         return OnDemandLookupOutcome::Usual;
     }
     routes.resolver_of(&name).map_or(OnDemandLookupOutcome::Usual, |resolver| find(resolver, &name))
-}
-
-/// Compares by identity.
-impl PartialEq for OnDemandTls {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl fmt::Debug for OnDemandTls {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("OnDemand")
-    }
 }
 
 /// The ALPN protocol of TLS-ALPN-01 challenges (RFC 8737).

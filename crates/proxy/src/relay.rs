@@ -11,7 +11,7 @@ use bytes::Buf;
 
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
 use crate::net::{BufferedSocket, Pipe, PipePool, ReadSize};
-use crate::observe::TransferStats;
+use crate::observe::transfer_stats::TransferStats;
 
 /// One direction's progress.
 #[derive(Clone, Copy, PartialEq, Eq)]

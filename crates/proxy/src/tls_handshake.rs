@@ -11,10 +11,10 @@ use tokio::io::AsyncWriteExt;
 use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
 
-use crate::accept::ClientHello;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::net::{BufferedSocket, PrefixedStream, Socket};
 use crate::observe::certificate_rejection_log::note_tls_failure;
+use crate::protocol_detection::ClientHello;
 use crate::worker::Worker;
 
 /// A connection after its TLS handshake.

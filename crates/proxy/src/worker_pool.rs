@@ -1,9 +1,7 @@
-//! The worker pool: spawns the threads, sends them commands and assigns connections.
+//! The worker pool: the state that workers share, their load and their commands.
 
-use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,17 +9,14 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use routing::RoutingSnapshot;
 use telemetry::RequestObserver;
-use telemetry::metrics::LiveGauge;
-use tokio::net::TcpStream;
-use tokio::runtime::{Builder, LocalOptions};
+use telemetry::metrics::{GaugeGuard, LiveGauge};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-use crate::listener::EntryPoint;
-use crate::multiplexed::AbuseCounters;
-use crate::net;
+use crate::listener::{EntryPoint, ListenerJob};
+use crate::multiplexed::flood::AbuseCounters;
 use crate::observe::FailureLog;
-use crate::worker::{self, LoadGuard, Worker, WorkerCommand};
+use crate::quic::socket_group::SocketJob;
 
 /// All workers, and the state that they share.
 pub(crate) struct WorkerPool {
@@ -44,12 +39,8 @@ struct Handle {
 }
 
 impl WorkerPool {
-    /// Starts the workers with an empty snapshot. `observers` creates each worker's observers from
-    /// its index.
-    pub(crate) fn start(
-        count: NonZeroUsize,
-        mut observers: impl FnMut(usize) -> Vec<Box<dyn RequestObserver + Send>>,
-    ) -> io::Result<Arc<Self>> {
+    /// Creates the pool with an empty snapshot. Also returns the command queue of each worker.
+    pub(crate) fn new(count: NonZeroUsize) -> (Arc<Self>, Vec<UnboundedReceiver<WorkerCommand>>) {
         let channels = (0..count.get()).map(|_| {
             let (commands, received) = unbounded_channel();
             (Handle { commands, load: Arc::default(), usage: AtomicU32::new(0) }, received)
@@ -64,10 +55,7 @@ impl WorkerPool {
             is_draining: AtomicBool::new(false),
             handles,
         });
-        for (number, commands) in received.into_iter().enumerate() {
-            spawn(number, Arc::clone(&workers), commands, observers(number))?;
-        }
-        Ok(workers)
+        (workers, received)
     }
 
     /// Counts the workers.
@@ -140,52 +128,52 @@ impl WorkerPool {
     pub(crate) fn guard(&self, number: usize, entry_point: &EntryPoint) -> LoadGuard {
         LoadGuard::new(Arc::clone(&self.handles[number].load), &entry_point.connections)
     }
+}
 
-    /// Assigns a connection to the worker with the fewest. `worker` is the one that accepted it.
-    pub(crate) fn hand_over(
-        &self,
-        worker: &Rc<Worker>,
-        stream: TcpStream,
+/// A command for a worker.
+pub(crate) enum WorkerCommand {
+    /// Serve this connection.
+    Serve {
+        stream: std::net::TcpStream,
         peer: SocketAddr,
-        entry_point: &Arc<EntryPoint>,
-    ) {
-        if net::prepare_accepted(&stream).is_err() {
-            return;
-        }
-        let Some(number) = (0..self.count()).min_by_key(|number| self.load(*number)) else {
-            return;
-        };
-        // Count it now, so that the next one goes elsewhere and a drain waits for this one.
-        let guard = self.guard(number, entry_point);
-        if number == worker.number {
-            worker.serve(stream, peer, Arc::clone(entry_point), guard);
-            return;
-        }
-        match stream.into_std() {
-            Ok(stream) => {
-                let entry_point = Arc::clone(entry_point);
-                self.command(number, WorkerCommand::Serve { stream, peer, entry_point, guard });
-            }
-            Err(error) => tracing::debug!(%error, "failed to pass a connection to a worker"),
-        }
+        entry_point: Arc<EntryPoint>,
+        guard: LoadGuard,
+    },
+    /// Accept connections for all workers, or serve UDP sessions.
+    Listen(ListenerJob),
+    /// Serve the QUIC connections on this socket.
+    Quic(SocketJob),
+    /// Wake all connections, so that they notice the drain.
+    Drain,
+    /// Close some idle client connections, to free file descriptors.
+    EvictIdle,
+    /// Abort all connections, including in-flight requests.
+    Cut,
+    /// Flush the observers and acknowledge.
+    Flush(oneshot::Sender<()>),
+    /// Replace the observers and acknowledge.
+    Observe(Vec<Box<dyn RequestObserver + Send>>, oneshot::Sender<()>),
+    /// Drop everything and end the thread.
+    End,
+}
+
+/// Counts a connection as long as it lives.
+pub(crate) struct LoadGuard {
+    load: Arc<AtomicUsize>,
+    _of_entry_point: GaugeGuard,
+}
+
+impl LoadGuard {
+    pub(crate) fn new(load: Arc<AtomicUsize>, entry_point: &LiveGauge) -> Self {
+        load.fetch_add(1, Ordering::Relaxed);
+        Self { load, _of_entry_point: entry_point.enter() }
     }
 }
 
-/// Starts a worker's thread.
-fn spawn(
-    number: usize,
-    workers: Arc<WorkerPool>,
-    commands: UnboundedReceiver<WorkerCommand>,
-    observers: Vec<Box<dyn RequestObserver + Send>>,
-) -> io::Result<()> {
-    std::thread::Builder::new().name(format!("worker-{number}")).spawn(move || {
-        tls::ready_thread();
-        match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
-            Ok(runtime) => runtime.block_on(worker::run(number, workers, commands, observers)),
-            Err(error) => tracing::error!(%error, "failed to start a worker"),
-        }
-    })?;
-    Ok(())
+impl Drop for LoadGuard {
+    fn drop(&mut self) {
+        self.load.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// Timeout for workers to complete a command.

@@ -9,7 +9,8 @@ use ::exchange::ClientConnectionInfo;
 use crate::coarse_clock::DeadlineTimer;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::net::BufferedSocket;
-use crate::worker::{LoadGuard, Worker};
+use crate::worker::Worker;
+use crate::worker_pool::LoadGuard;
 
 /// Lingering close time: input is discarded this long, so that the client sees the response before
 /// the kernel resets the connection (RFC 9112, 9.6). Go's value.

@@ -13,18 +13,13 @@ use routing::{RouterTimeouts, TimeoutOverride};
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
 use crate::http::minimum_rate::MinimumRate;
 use crate::http::router_deadlines::RouterDeadlines;
-use crate::http1::ClientConnection;
-use crate::http2;
-use crate::http3;
-use crate::multiplexed::Stream;
+use crate::http1::connection_state::ClientConnection;
 
-/// The client that waits for a response. An enum rather than a trait object, so that HTTP/1.1 costs
-/// one comparison and no allocation.
+/// The client that waits for a response. An enum, so that the calls for HTTP/1.1 are inlined.
 #[derive(Clone, Copy)]
 pub(crate) enum ClientSide<'a> {
     Http1(&'a ClientConnection),
-    Http2(&'a Stream<http2::Session>),
-    Http3(&'a Stream<http3::Session>),
+    Stream(&'a dyn ClientStream),
 }
 
 impl<'a> ClientSide<'a> {
@@ -32,8 +27,7 @@ impl<'a> ClientSide<'a> {
     pub(crate) fn alarm(self) -> &'a DeadlineTimer {
         match self {
             Self::Http1(client) => &client.alarm,
-            Self::Http2(stream) => &stream.alarm,
-            Self::Http3(stream) => &stream.alarm,
+            Self::Stream(stream) => stream.alarm(),
         }
     }
 
@@ -41,16 +35,14 @@ impl<'a> ClientSide<'a> {
     pub(crate) fn deadlines(self) -> &'a RouterDeadlines {
         match self {
             Self::Http1(client) => &client.deadlines,
-            Self::Http2(stream) => &stream.deadlines,
-            Self::Http3(stream) => &stream.deadlines,
+            Self::Stream(stream) => stream.deadlines(),
         }
     }
 
     fn pace(self) -> &'a MinimumRate {
         match self {
             Self::Http1(client) => &client.pace,
-            Self::Http2(stream) => &stream.pace,
-            Self::Http3(stream) => &stream.pace,
+            Self::Stream(stream) => stream.pace(),
         }
     }
 
@@ -64,7 +56,7 @@ impl<'a> ClientSide<'a> {
             self.pace().end();
             self.alarm().set(None);
         }
-        if let Self::Http2(stream) = self
+        if let Self::Stream(stream) = self
             && timeouts.write != TimeoutOverride::Inherited
         {
             stream.suspend_connection_timeout();
@@ -75,8 +67,7 @@ impl<'a> ClientSide<'a> {
     pub(crate) fn has_unread_body(self) -> bool {
         match self {
             Self::Http1(client) => client.has_unread_body(),
-            Self::Http2(stream) => !stream.is_request_taken(),
-            Self::Http3(stream) => !stream.is_request_taken(),
+            Self::Stream(stream) => !stream.is_request_taken(),
         }
     }
 
@@ -84,8 +75,7 @@ impl<'a> ClientSide<'a> {
     pub(crate) fn is_late(self, context: &mut Context<'_>) -> bool {
         match self {
             Self::Http1(client) => client.is_late(context),
-            Self::Http2(stream) => stream.is_late(context),
-            Self::Http3(stream) => stream.is_late(context),
+            Self::Stream(stream) => stream.is_late(context),
         }
     }
 
@@ -94,8 +84,7 @@ impl<'a> ClientSide<'a> {
         match self {
             _ if self.alarm().is_cut() => Poll::Ready(()),
             Self::Http1(client) => client.poll_gone(context),
-            Self::Http2(stream) => stream.poll_gone(context),
-            Self::Http3(stream) => stream.poll_gone(context),
+            Self::Stream(stream) => stream.poll_gone(context),
         }
     }
 
@@ -104,8 +93,7 @@ impl<'a> ClientSide<'a> {
         match self {
             Self::Http1(client) if client.wire.borrow().is_drained() => Poll::Ready(Ok(())),
             Self::Http1(client) => client.poll_drain(context),
-            Self::Http2(stream) => stream.poll_writable(context).map(Ok),
-            Self::Http3(stream) => stream.poll_writable(context).map(Ok),
+            Self::Stream(stream) => stream.poll_writable(context).map(Ok),
         }
     }
 
@@ -113,8 +101,7 @@ impl<'a> ClientSide<'a> {
     pub(crate) fn owes_continue(self) -> bool {
         match self {
             Self::Http1(client) => client.owes_continue(),
-            Self::Http2(stream) => stream.owes_continue(),
-            Self::Http3(stream) => stream.owes_continue(),
+            Self::Stream(stream) => stream.owes_continue(),
         }
     }
 
@@ -122,8 +109,38 @@ impl<'a> ClientSide<'a> {
     pub(crate) fn queue_interim(self, version: Version, status: StatusCode, headers: HeaderList) {
         match self {
             Self::Http1(client) => client.queue_interim(version, status, &headers),
-            Self::Http2(stream) => stream.queue_interim(status, headers),
-            Self::Http3(stream) => stream.queue_interim(status, headers),
+            Self::Stream(stream) => stream.queue_interim(status, headers),
         }
     }
+}
+
+/// An HTTP/2 or HTTP/3 stream, as its exchange sees it.
+pub(crate) trait ClientStream {
+    fn alarm(&self) -> &DeadlineTimer;
+
+    fn deadlines(&self) -> &RouterDeadlines;
+
+    fn pace(&self) -> &MinimumRate;
+
+    /// Resolves when the client resets the stream or the connection closes.
+    fn poll_gone(&self, context: &Context<'_>) -> Poll<()>;
+
+    /// Ready while the client keeps reading.
+    fn poll_writable(&self, context: &mut Context<'_>) -> Poll<()>;
+
+    /// Returns `true` if the client is waiting for `100 Continue`.
+    fn owes_continue(&self) -> bool;
+
+    /// Queues an interim response: 100 to 199, but not 101.
+    fn queue_interim(&self, status: StatusCode, headers: HeaderList);
+
+    /// Returns `true` if the whole request was consumed.
+    fn is_request_taken(&self) -> bool;
+
+    /// Returns `true` if the body has timed out.
+    fn is_late(&self, context: &mut Context<'_>) -> bool;
+
+    /// Keeps the entry point's `writeTimeout` from closing a stalled connection while this stream
+    /// is in flight, because its router has replaced that timeout.
+    fn suspend_connection_timeout(&self);
 }

@@ -9,7 +9,7 @@ mod background_requests;
 pub(crate) mod chain;
 pub(crate) mod client_address;
 pub(crate) mod client_connection_state;
-mod exchange_client;
+pub(crate) mod exchange_client;
 pub(crate) mod exchange_loop;
 mod failover_and_mirroring;
 pub(crate) mod hop_by_hop;
@@ -25,5 +25,4 @@ pub(crate) mod serve;
 mod subrequest;
 mod upstream_attempts;
 
-pub(crate) use self::exchange_client::ClientSide;
 pub(crate) use self::subrequest::Subrequests;

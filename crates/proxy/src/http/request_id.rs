@@ -7,15 +7,7 @@ use header_list::HeaderList;
 use http::HeaderName;
 use telemetry::{AccessRecord, RequestId};
 
-use crate::entry_point_settings::{HttpSettings, TrustedIps};
-
-/// The request ID settings of an entry point.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RequestIdSettings {
-    header: HeaderName,
-    /// The peers whose incoming ID is kept.
-    trusted: TrustedIps,
-}
+use crate::entry_point_settings::{HttpSettings, RequestIdSettings, TrustedIps};
 
 impl RequestIdSettings {
     /// # Errors

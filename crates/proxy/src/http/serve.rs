@@ -15,13 +15,12 @@ use telemetry::{AccessRecord, ReasonCode, RequestId};
 
 use crate::deadline::Deadline;
 use crate::http::admission::{self, AdmissionContext, AdmissionError};
-use crate::http::client_address;
 use crate::http::client_connection_state::ClientContext;
 use crate::http::exchange_client::ClientSide;
-use crate::http::exchange_loop;
 use crate::http::local_responses::{advertise_http3, client_is_gone};
-use crate::http::request_id;
-use crate::observe::{TransferStats, set_reason_header, unread_reason};
+use crate::http::{client_address, exchange_loop, request_id};
+use crate::observe::transfer_stats::TransferStats;
+use crate::observe::{set_reason_header, unread_reason};
 use crate::upstream::pool::ConnectionLease;
 use crate::worker::Worker;
 

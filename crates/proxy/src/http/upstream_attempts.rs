@@ -14,7 +14,7 @@ use crate::http::local_responses::failure_response;
 use crate::observe::{ServiceCall, UpstreamTimer, spans};
 use crate::upstream::balancer_feedback::{self, RequestTracker};
 use crate::upstream::forward::forward;
-use crate::upstream::server_watch::forward_watched;
+use crate::upstream::watched_forward::forward_watched;
 use crate::upstream::{concurrency_queue, ntlm_pinning};
 
 impl<'s> ExchangeDriver<'s> {

@@ -20,7 +20,7 @@ use crate::http::minimum_rate::MinimumRate;
 use crate::http::router_deadlines::RouterDeadlines;
 use crate::http1::framing::BodyFraming;
 use crate::net::{BufferedSocket, Pipe, ReadSize};
-use crate::observe::TransferStats;
+use crate::observe::transfer_stats::TransferStats;
 
 /// Maximum pipelined bytes read ahead while a request is served.
 const READ_AHEAD_MAX: usize = 64 * 1024;

@@ -1,10 +1,9 @@
 //! The HTTP/1.1 server: sequential requests on a client connection.
 
-mod connection_state;
+pub(crate) mod connection_state;
 pub(crate) mod framing;
 mod request_loop;
 mod respond;
 mod splice;
 
-pub(crate) use self::connection_state::{ClientBody, ClientConnection};
-pub(crate) use self::request_loop::{RequestJob, Session};
+pub(crate) use self::request_loop::Session;

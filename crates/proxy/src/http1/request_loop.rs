@@ -17,8 +17,8 @@ use http::{StatusCode, Version};
 
 use crate::entry_point_settings::EntryPointSettings;
 use crate::future_pool::Job;
-use crate::http::ClientSide;
 use crate::http::client_connection_state::{ClientContext, LINGER, NewConnection, REFUSAL_TIMEOUT};
+use crate::http::exchange_client::ClientSide;
 use crate::http::local_responses::refusal;
 use crate::http::serve::{Responder, refuse, serve};
 use crate::http1::connection_state::{ClientBody, ClientConnection};
@@ -26,10 +26,11 @@ use crate::http1::framing::BodyFraming;
 use crate::http1::respond::{self, ConnectionAction, ResponseOptions};
 use crate::http2;
 use crate::net::ReadSize;
-use crate::observe::TransferStats;
+use crate::observe::transfer_stats::TransferStats;
 use crate::relay::{HalfCloseTimeout, relay};
 use crate::upstream::pool::ConnectionLease;
-use crate::worker::{LoadGuard, Worker};
+use crate::worker::Worker;
+use crate::worker_pool::LoadGuard;
 
 /// Idle time after which a connection frees its buffers.
 const TRIM_AFTER: Duration = Duration::from_secs(2);
@@ -69,7 +70,7 @@ enum HeadOutcome {
 }
 
 /// A parsed request, to be run by a runner.
-pub(crate) struct RequestJob {
+struct RequestJob {
     session: Rc<Session>,
     head: RequestHead,
     /// The request's 1-based number on the connection.
@@ -207,6 +208,7 @@ impl Session {
     /// Serves the connection until it closes or switches to HTTP/2.
     pub(crate) async fn run(self: Rc<Self>) {
         let mut reader = HeadReader::new(self.limits());
+        let runners = self.worker.runners.of::<RequestJob>();
         let mut requests = 0;
         loop {
             let head = match self.await_head(&mut reader, requests > 0).await {
@@ -235,8 +237,8 @@ impl Session {
             };
             requests += 1;
             let job = RequestJob { session: Rc::clone(&self), head, number: requests };
-            let runner = self.worker.requests.begin(job);
-            match self.worker.requests.finish(runner).await {
+            let runner = runners.begin(job);
+            match runners.finish(runner).await {
                 ConnectionAction::KeepAlive => {}
                 ConnectionAction::Close => return self.close().await,
                 ConnectionAction::Linger => return self.linger().await,

@@ -14,9 +14,12 @@ use codec::http2::{Http2AdvertisedSettings, Http2ErrorCode, Http2FrameEvent, Htt
 
 use crate::coarse_clock::DeadlineTimer;
 use crate::entry_point_settings::EntryPointSettings;
+use crate::future_pool::RunnerPool;
 use crate::http::client_connection_state::{LINGER, NewConnection, REFUSAL_TIMEOUT};
 use crate::http2::connection_io::Transport;
-use crate::multiplexed::{self, LeakyBucket, OpenStreams, count};
+use crate::multiplexed;
+use crate::multiplexed::flood::{LeakyBucket, count};
+use crate::multiplexed::{OpenStreams, StreamJob};
 use crate::worker::Worker;
 
 /// Initial stream window: half of Go's, and twice the bandwidth-delay product of 100 Mbit/s at 20
@@ -30,6 +33,7 @@ const TURN_BYTES: usize = 64 * 1024;
 
 /// The state that all streams of a connection share.
 pub(crate) struct Session {
+    pub(super) runners: Rc<RunnerPool<StreamJob<Self>>>,
     pub(crate) worker: Rc<Worker>,
     pub(crate) connection: Rc<ClientConnectionInfo>,
     pub(crate) settings: Arc<EntryPointSettings>,
@@ -44,6 +48,7 @@ pub(crate) async fn serve(connection: NewConnection) {
         connection;
     let now = worker.clock.now();
     let session = Rc::new(Session {
+        runners: worker.runners.of(),
         connection,
         trusts_peer,
         transport: Transport::new(wire, announced(&settings), &worker.clock),

@@ -8,4 +8,4 @@ mod connection_io;
 mod connection_task;
 mod stream_io;
 
-pub(crate) use self::connection_task::{Session, serve};
+pub(crate) use self::connection_task::serve;

@@ -13,12 +13,10 @@ use header_list::HeaderList;
 use http::{StatusCode, Version};
 
 use crate::future_pool::RunnerPool;
-use crate::http::ClientSide;
 use crate::http::client_connection_state::ClientContext;
 use crate::http2::connection_task::Session;
-use crate::multiplexed::{
-    AbortReason, AbuseCounters, OpenStreams, Stream, StreamJob, StreamProtocol,
-};
+use crate::multiplexed::flood::AbuseCounters;
+use crate::multiplexed::{AbortReason, OpenStreams, StreamJob, StreamProtocol};
 use crate::upstream::loop_detection;
 use crate::worker::Worker;
 
@@ -41,12 +39,8 @@ impl StreamProtocol for Session {
         worker.http2()
     }
 
-    fn runners(worker: &Worker) -> &RunnerPool<StreamJob<Self>> {
-        &worker.streams
-    }
-
-    fn client_side(stream: &Stream<Self>) -> ClientSide<'_> {
-        ClientSide::Http2(stream)
+    fn runners(&self) -> &Rc<RunnerPool<StreamJob<Self>>> {
+        &self.runners
     }
 
     /// On a connection from Ferrovia itself, the loop counter is per stream, not per connection.

@@ -21,9 +21,13 @@ use tls::quic::QuicHandshakeData;
 use super::control::ControlStreams;
 use super::stream::{ReadOutcome, Stream, number};
 use crate::entry_point_settings::EntryPointSettings;
+use crate::future_pool::RunnerPool;
 use crate::listener::EntryPoint;
-use crate::multiplexed::{self, AbuseCounters, LeakyBucket, OpenStreams, count};
-use crate::quic::{self, QuicConnection};
+use crate::multiplexed;
+use crate::multiplexed::flood::{AbuseCounters, LeakyBucket, count};
+use crate::multiplexed::{OpenStreams, StreamJob};
+use crate::quic::ready_list::QuicConnection;
+use crate::quic::transport_parameters::receive_window;
 use crate::worker::Worker;
 
 /// Timeout for the client's SETTINGS.
@@ -35,6 +39,7 @@ const REQUEST_MAX: u64 = (1 << 62) - 4;
 
 /// The state that all streams of a connection share.
 pub(crate) struct Session {
+    pub(super) runners: Rc<RunnerPool<StreamJob<Self>>>,
     pub(super) worker: Rc<Worker>,
     pub(super) connection: Rc<ClientConnectionInfo>,
     pub(super) settings: Arc<EntryPointSettings>,
@@ -93,6 +98,7 @@ impl Session {
         let local = (local.unwrap_or(settings.address.ip()), port).into();
         let now = worker.clock.now();
         let session = Rc::new(Self {
+            runners: worker.runners.of(),
             connection: Rc::new(ClientConnectionInfo::new(
                 peer,
                 local,
@@ -239,8 +245,8 @@ impl Session {
     /// Updates the number of streaming request bodies. The window always has room for one more, so
     /// that bodies which upstreams do not consume cannot block the heads of other requests.
     fn count_bodies(&self, now: u32) {
-        let window = quic::receive_window(now);
-        if window != quic::receive_window(self.bodies.replace(now)) {
+        let window = receive_window(now);
+        if window != receive_window(self.bodies.replace(now)) {
             self.link.with(|quic| quic.set_receive_window(window.into()));
         }
     }

@@ -10,7 +10,7 @@ use quinn_proto::{Dir, ReadError, StreamId, VarInt, WriteError};
 
 use super::connection_task::Session;
 use super::stream::number;
-use crate::multiplexed::count;
+use crate::multiplexed::flood::count;
 
 /// Maximum priority updates buffered for requests that have not arrived.
 const EARLY_PRIORITIES_MAX: usize = 32;

@@ -16,11 +16,9 @@ use quinn_proto::StreamId;
 use super::connection_task::{PRIORITY, Session};
 use super::stream::Stream as State;
 use crate::future_pool::RunnerPool;
-use crate::http::ClientSide;
 use crate::http::client_connection_state::ClientContext;
-use crate::multiplexed::{
-    AbortReason, AbuseCounters, OpenStreams, Stream, StreamJob, StreamProtocol, count,
-};
+use crate::multiplexed::flood::{AbuseCounters, count};
+use crate::multiplexed::{AbortReason, OpenStreams, StreamJob, StreamProtocol};
 use crate::worker::Worker;
 
 impl StreamProtocol for Session {
@@ -43,12 +41,8 @@ impl StreamProtocol for Session {
         worker.http3()
     }
 
-    fn runners(worker: &Worker) -> &RunnerPool<StreamJob<Self>> {
-        &worker.http3_streams
-    }
-
-    fn client_side(stream: &Stream<Self>) -> ClientSide<'_> {
-        ClientSide::Http3(stream)
+    fn runners(&self) -> &Rc<RunnerPool<StreamJob<Self>>> {
+        &self.runners
     }
 
     /// A migrating client keeps the address that its handshake validated. QUIC adopts a new address

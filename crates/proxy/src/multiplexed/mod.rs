@@ -5,7 +5,7 @@
 //! admission expects, `response.rs` writes the response, and `open_streams.rs` enforces
 //! per-connection limits.
 
-mod flood;
+pub(crate) mod flood;
 mod open_streams;
 mod protocol_trait;
 mod request_body;
@@ -16,7 +16,6 @@ mod start_request;
 mod tunnel;
 
 pub use self::flood::AbuseCounts;
-pub(crate) use self::flood::{AbuseCounters, LeakyBucket, count};
 pub(crate) use self::open_streams::OpenStreams;
 pub(crate) use self::protocol_trait::{AbortReason, StreamProtocol};
 pub(crate) use self::serve_stream::Stream;

@@ -10,10 +10,9 @@ use header_list::HeaderList;
 use http::{StatusCode, Version};
 
 use crate::future_pool::RunnerPool;
-use crate::http::ClientSide;
 use crate::http::client_connection_state::ClientContext;
 use crate::multiplexed::flood::AbuseCounters;
-use crate::multiplexed::{OpenStreams, Stream, StreamJob};
+use crate::multiplexed::{OpenStreams, StreamJob};
 use crate::worker::Worker;
 
 /// A multiplexed client connection, shared by all its streams.
@@ -33,10 +32,7 @@ pub(crate) trait StreamProtocol: Sized + 'static {
     /// Returns the abuse protection counters.
     fn counters(worker: &Worker) -> &AbuseCounters;
 
-    fn runners(worker: &Worker) -> &RunnerPool<StreamJob<Self>>;
-
-    /// A stream as an exchange sees it.
-    fn client_side(stream: &Stream<Self>) -> ClientSide<'_>;
+    fn runners(&self) -> &Rc<RunnerPool<StreamJob<Self>>>;
 
     /// Returns stream-specific connection metadata, if any.
     fn own_connection(&self, stream: Self::Id) -> Option<Rc<ClientConnectionInfo>>;

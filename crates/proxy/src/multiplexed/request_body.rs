@@ -11,6 +11,7 @@ use bytes::Bytes;
 use codec::StreamError;
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
 
+use crate::http::exchange_client::ClientStream;
 use crate::multiplexed::{Stream, StreamProtocol};
 
 /// Reads a request body from a stream.

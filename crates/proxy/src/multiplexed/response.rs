@@ -12,6 +12,7 @@ use http::StatusCode;
 use http::header::{CONTENT_LENGTH, DATE, HeaderValue};
 
 use crate::http::client_connection_state::ClientContext;
+use crate::http::exchange_client::ClientStream;
 use crate::http::hop_by_hop;
 use crate::multiplexed::{Stream, StreamProtocol};
 

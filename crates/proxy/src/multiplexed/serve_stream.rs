@@ -17,8 +17,8 @@ use http::header::SEC_WEBSOCKET_ACCEPT;
 use http::{Method, StatusCode};
 
 use crate::coarse_clock::DeadlineTimer;
-use crate::http::ClientSide;
 use crate::http::client_connection_state::ClientContext;
+use crate::http::exchange_client::{ClientSide, ClientStream};
 use crate::http::hop_by_hop;
 use crate::http::minimum_rate::MinimumRate;
 use crate::http::router_deadlines::RouterDeadlines;
@@ -28,7 +28,7 @@ use crate::multiplexed::request_head::StreamHead;
 use crate::multiplexed::response::{self, SendOutcome};
 use crate::multiplexed::tunnel::Tunnel;
 use crate::multiplexed::{AbortReason, StreamProtocol};
-use crate::observe::TransferStats;
+use crate::observe::transfer_stats::TransferStats;
 use crate::upstream::pool::ConnectionLease;
 use crate::worker::Worker;
 
@@ -59,6 +59,57 @@ pub(crate) enum StreamOutcome {
     Answered,
     /// The client reset the stream, provoked a reset, or closed the connection.
     Broken,
+}
+
+impl<C: StreamProtocol> ClientStream for Stream<C> {
+    fn alarm(&self) -> &DeadlineTimer {
+        &self.alarm
+    }
+
+    fn deadlines(&self) -> &RouterDeadlines {
+        &self.deadlines
+    }
+
+    fn pace(&self) -> &MinimumRate {
+        &self.pace
+    }
+
+    fn poll_gone(&self, context: &Context<'_>) -> Poll<()> {
+        self.session.poll_broken(self.id, context).map(|_| ())
+    }
+
+    fn poll_writable(&self, context: &mut Context<'_>) -> Poll<()> {
+        self.session.poll_writable(self.id, context)
+    }
+
+    fn owes_continue(&self) -> bool {
+        self.owes_continue.get()
+    }
+
+    fn queue_interim(&self, status: StatusCode, mut headers: HeaderList) {
+        if status == StatusCode::CONTINUE {
+            self.owes_continue.set(false);
+        }
+        hop_by_hop::strip_for_streams(&mut headers);
+        headers.remove(http::header::CONTENT_LENGTH);
+        // An error means that the stream is gone, which its task detects separately.
+        let _ = self.send_head(status, &headers, false);
+    }
+
+    fn is_request_taken(&self) -> bool {
+        self.session.is_request_taken(self.id)
+    }
+
+    fn is_late(&self, context: &mut Context<'_>) -> bool {
+        self.deadlines.is_read_over(context)
+            || self.pace.is_late(&self.alarm, self.transfer.received(), context)
+    }
+
+    fn suspend_connection_timeout(&self) {
+        if C::VERSION == http::Version::HTTP_2 && !self.suspends_connection_timeout.replace(true) {
+            self.session.in_flight().suspend_write_timeout();
+        }
+    }
 }
 
 impl<C: StreamProtocol> Stream<C> {
@@ -94,37 +145,11 @@ impl<C: StreamProtocol> Stream<C> {
         RequestBody::new(Rc::clone(self), length).into_body().await
     }
 
-    /// Resolves when the client resets the stream or the connection closes.
-    pub(crate) fn poll_gone(&self, context: &Context<'_>) -> Poll<()> {
-        self.session.poll_broken(self.id, context).map(|_| ())
-    }
-
-    /// Ready while the client keeps reading.
-    pub(crate) fn poll_writable(&self, context: &mut Context<'_>) -> Poll<()> {
-        self.session.poll_writable(self.id, context)
-    }
-
-    /// Returns `true` if the client is waiting for `100 Continue`.
-    pub(crate) fn owes_continue(&self) -> bool {
-        self.owes_continue.get()
-    }
-
     /// Sends `100 Continue` if the client is waiting for it.
     pub(crate) fn send_continue(&self) {
         if self.owes_continue.get() {
             self.queue_interim(StatusCode::CONTINUE, HeaderList::new());
         }
-    }
-
-    /// Queues an interim response: 100 to 199, but not 101.
-    pub(crate) fn queue_interim(&self, status: StatusCode, mut headers: HeaderList) {
-        if status == StatusCode::CONTINUE {
-            self.owes_continue.set(false);
-        }
-        hop_by_hop::strip_for_streams(&mut headers);
-        headers.remove(http::header::CONTENT_LENGTH);
-        // An error means that the stream is gone, which its task detects separately.
-        let _ = self.send_head(status, &headers, false);
     }
 
     /// Sends the response head. `is_whole` ends the stream.
@@ -174,25 +199,6 @@ impl<C: StreamProtocol> Stream<C> {
     /// Takes the trailers of a request whose data has ended.
     pub(crate) fn take_trailers(&self) -> Option<HeaderList> {
         self.session.take_trailers(self.id)
-    }
-
-    /// Returns `true` if the whole request was consumed.
-    pub(crate) fn is_request_taken(&self) -> bool {
-        self.session.is_request_taken(self.id)
-    }
-
-    /// Returns `true` if the body has timed out.
-    pub(crate) fn is_late(&self, context: &mut Context<'_>) -> bool {
-        self.deadlines.is_read_over(context)
-            || self.pace.is_late(&self.alarm, self.transfer.received(), context)
-    }
-
-    /// Keeps the entry point's `writeTimeout` from closing a stalled connection while this stream
-    /// is in flight, because its router has replaced that timeout.
-    pub(crate) fn suspend_connection_timeout(&self) {
-        if !self.suspends_connection_timeout.replace(true) {
-            self.session.in_flight().suspend_write_timeout();
-        }
     }
 
     /// Releases `length` bytes of flow control capacity.
@@ -305,7 +311,7 @@ impl<C: StreamProtocol> Responder for Reply<'_, C> {
     type End = StreamOutcome;
 
     fn client(&self) -> ClientSide<'_> {
-        C::client_side(self.stream)
+        ClientSide::Stream(self.stream)
     }
 
     fn transfer(&self) -> &TransferStats {

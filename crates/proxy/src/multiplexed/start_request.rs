@@ -102,9 +102,9 @@ pub(crate) fn begin<C: StreamProtocol>(
     if let BodyLength::Fixed(length) = head.request.body {
         session.expect_length(stream, length);
     }
-    let worker = Rc::clone(context.worker);
-    let runner = C::runners(&worker).begin(StreamJob { active, head });
-    tokio::task::spawn_local(async move { C::runners(&worker).finish(runner).await });
+    let runners = Rc::clone(session.runners());
+    let runner = runners.begin(StreamJob { active, head });
+    tokio::task::spawn_local(async move { runners.finish(runner).await });
 }
 
 /// Counts a stream that ended without its response.

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 
+use crate::http::exchange_client::ClientStream;
 use crate::multiplexed::{AbortReason, Stream, StreamProtocol};
 use crate::net::{BufferedSocket, ReadSize};
 

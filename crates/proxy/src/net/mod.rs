@@ -23,9 +23,6 @@ use socket2::{Domain, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
-use crate::entry_point_settings::EntryPointSettings;
-use crate::listener::ListenerProtocol;
-
 pub(crate) use self::buffered_socket::{BufferedSocket, ReadSize};
 pub(crate) use self::fd_limit::{
     is_among_the_last, is_exhaustion, is_out_of_descriptors, is_short_of_descriptors,
@@ -33,6 +30,8 @@ pub(crate) use self::fd_limit::{
 pub(crate) use self::maybe_tls_socket::Socket;
 pub(crate) use self::pipe_pool::{FLOWING_MIN, Pipe, PipePool, REST_MIN};
 pub(crate) use self::prefixed_stream::PrefixedStream;
+use crate::entry_point_settings::EntryPointSettings;
+use crate::listener_id::ListenerProtocol;
 
 /// TCP keep-alive interval, as in Traefik. It keeps idle tunnels open in middleboxes and detects
 /// dead peers.

@@ -10,12 +10,11 @@ mod local_response_reason;
 mod observers;
 mod secondary_service_calls;
 pub(crate) mod spans;
-mod transfer_stats;
+pub(crate) mod transfer_stats;
 mod upstream_failure_log;
 
 pub(crate) use self::access_record::{UpstreamTimer, note_child, note_request, note_route};
 pub(crate) use self::local_response_reason::{set_reason_header, unread_reason};
 pub(crate) use self::observers::Observers;
 pub(crate) use self::secondary_service_calls::ServiceCall;
-pub(crate) use self::transfer_stats::TransferStats;
 pub(crate) use self::upstream_failure_log::FailureLog;

@@ -20,9 +20,9 @@ use telemetry::{
     ReasonCode, RequestObserver, TlsRecord, WafRecord,
 };
 
-use super::TransferStats;
 use super::access_record::GRPC_STATUS;
 use super::spans::Tracer;
+use super::transfer_stats::TransferStats;
 use crate::coarse_clock::CoarseClock;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::header_pool::HeaderListPool;

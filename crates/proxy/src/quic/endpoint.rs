@@ -34,7 +34,8 @@ use crate::http3::Session;
 use crate::listener::EntryPoint;
 use crate::observe::certificate_rejection_log::note_quic_failure;
 use crate::on_demand_tls;
-use crate::worker::{LoadGuard, Worker};
+use crate::worker::Worker;
+use crate::worker_pool::LoadGuard;
 
 /// Handshake timeout.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);

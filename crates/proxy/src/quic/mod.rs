@@ -9,17 +9,14 @@
 mod connection_id;
 mod endpoint;
 mod liveness_probe;
-mod ready_list;
+pub(crate) mod ready_list;
 mod socket;
-mod socket_group;
+pub(crate) mod socket_group;
 mod socket_group_registry;
 mod timers;
-mod transport_parameters;
+pub(crate) mod transport_parameters;
 mod upgrade_forwarding;
 
 pub(crate) use self::endpoint::serve;
-pub(crate) use self::ready_list::QuicConnection;
 pub use self::socket_group::Http3SocketHandover;
-pub(crate) use self::socket_group::{SocketGroup, SocketJob};
 pub(crate) use self::socket_group_registry::{GroupRegistry, OpenedGroup};
-pub(crate) use self::transport_parameters::receive_window;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::SocketJob;
-use super::socket_group::{Http3SocketHandover, PortSharing, SocketGroup};
+use super::socket_group::{Http3SocketHandover, PortSharing, SocketGroup, SocketJob};
 use crate::listener::EntryPoint;
 
 /// Time allowed for clients to learn that their requests are canceled.

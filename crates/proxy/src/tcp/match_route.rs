@@ -11,9 +11,11 @@ use routing::layer4::{ConnectionRouteMatch, TcpRoute, TcpTlsMode};
 use routing::rule::TcpConnectionView;
 
 use super::postgres;
-use crate::accept::{CLIENT_HANDSHAKE_TIMEOUT, DetectedProtocol, TLS_HANDSHAKE, first_byte};
 use crate::coarse_clock::DeadlineTimer;
 use crate::net::{BufferedSocket, ReadSize};
+use crate::protocol_detection::{
+    CLIENT_HANDSHAKE_TIMEOUT, DetectedProtocol, TLS_HANDSHAKE, first_byte,
+};
 use crate::worker::Worker;
 
 /// The routing decision for a connection.

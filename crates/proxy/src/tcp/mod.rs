@@ -16,15 +16,16 @@ use telemetry::ReasonCode;
 use tls::ServerConfigSelection;
 
 pub(crate) use self::match_route::{RouteDecision, decide};
-use crate::accept::client_hello;
 use crate::coarse_clock::DeadlineTimer;
 use crate::connection_log::ConnectionLog;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::net::{BufferedSocket, Socket};
-use crate::observe::TransferStats;
+use crate::observe::transfer_stats::TransferStats;
+use crate::protocol_detection::client_hello;
 use crate::relay::{HalfCloseTimeout, relay};
 use crate::tls_handshake;
-use crate::worker::{LoadGuard, Worker};
+use crate::worker::Worker;
+use crate::worker_pool::LoadGuard;
 
 /// A client connection that matched a TCP router.
 pub(crate) struct TcpConnection {

@@ -23,7 +23,7 @@ use super::{TURN, UdpListener};
 use crate::coarse_clock::DeadlineTimer;
 use crate::connection_log::ConnectionLog;
 use crate::entry_point_settings::EntryPointProtocol;
-use crate::observe::TransferStats;
+use crate::observe::transfer_stats::TransferStats;
 use crate::upstream::connect::connect_failure;
 
 /// The state of one client's session.

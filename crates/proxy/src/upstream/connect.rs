@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use exchange::ProxyError;
-use routing::{Endpoint, HttpServersTransport, Server};
+use routing::{Endpoint, HttpServersTransport, Server, ServerUrlScheme};
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig};
 use telemetry::ReasonCode;
 use tokio::net::TcpStream;
 
 use crate::net::{self, ConnectMode, Socket};
+use crate::upstream::forward_proxy;
 use crate::upstream::loop_detection::{HopCount, PendingConnect, SelfConnection};
-use crate::upstream::{forward_proxy, http2, non_multiplexed};
+use crate::upstream::non_multiplexed::connection::Connection;
 
 /// Upstream TLS handshake timeout. Go's value.
 pub(crate) const SERVER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,7 +35,7 @@ pub(crate) async fn connect(
     server: &Server,
     transport: &HttpServersTransport,
     rounds: Option<&HopCount>,
-) -> Result<non_multiplexed::Connection, ProxyError> {
+) -> Result<Connection, ProxyError> {
     let connecting = PendingConnect::begin(&server.endpoint);
     let stream = dial(server, transport.dial_timeout).await?;
     // Register before the handshake, because routers on the path may not wait for more data.
@@ -42,8 +43,8 @@ pub(crate) async fn connect(
     drop(connecting);
     let address = server.endpoint.has_names().then(|| stream.peer_addr().ok()).flatten();
     let socket = secure(stream, server, transport, AlpnOffer::Http1).await?;
-    let mut connection = non_multiplexed::Connection::new(socket, server, returns);
-    connection.is_single_use = http2::may_be_spoken(server, transport);
+    let mut connection = Connection::new(socket, server, returns);
+    connection.is_single_use = may_speak_http2(server, transport);
     connection.address = address.map(|address| address.ip());
     Ok(connection)
 }
@@ -212,6 +213,15 @@ fn verify_detail(cause: &CertificateError) -> String {
         _ => "is invalid",
     };
     format!("the upstream's certificate {summary} ({cause})")
+}
+
+/// Returns `true` if a server may speak HTTP/2. With `https`, the server chooses through ALPN.
+pub(crate) fn may_speak_http2(server: &Server, transport: &HttpServersTransport) -> bool {
+    match server.scheme {
+        ServerUrlScheme::Http | ServerUrlScheme::FastCgi | ServerUrlScheme::Uwsgi => false,
+        ServerUrlScheme::H2c => true,
+        ServerUrlScheme::Https => !transport.is_http2_disabled,
+    }
 }
 
 #[cfg(test)]

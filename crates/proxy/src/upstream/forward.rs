@@ -12,7 +12,7 @@ use exchange::{Body, ProxyError, Request, Response};
 use routing::{LoadBalancer, Server};
 
 use crate::http::request_origin::Downstream;
-use crate::upstream::connect::connect;
+use crate::upstream::connect::{connect, may_speak_http2};
 use crate::upstream::http2;
 use crate::upstream::non_multiplexed::send;
 use crate::upstream::ntlm_pinning::PinOwner;
@@ -46,7 +46,7 @@ pub(crate) async fn forward(
             result => return result,
         }
     }
-    if request.upgrade.is_none() && http2::may_be_spoken(server, transport) {
+    if request.upgrade.is_none() && may_speak_http2(server, transport) {
         // Boxed, so that it does not enlarge every exchange future.
         return Box::pin(http2::forward(worker, downstream, balancer, server, request)).await;
     }

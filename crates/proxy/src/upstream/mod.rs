@@ -22,6 +22,7 @@ pub(crate) mod prepare_request;
 mod protocol_trait;
 pub(crate) mod server_watch;
 mod uwsgi;
+pub(crate) mod watched_forward;
 
 use std::time::Duration;
 

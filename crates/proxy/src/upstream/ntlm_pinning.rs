@@ -17,7 +17,7 @@ use http::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 use routing::{HttpServersTransport, LoadBalancer, PickContext, Server, StickyPick};
 
 use crate::upstream::idle_expiry::{IdleExpiry, NextSweep};
-use crate::upstream::non_multiplexed::Connection;
+use crate::upstream::non_multiplexed::connection::Connection;
 
 /// A client's idle pinned connections: one per server, including servers that middlewares call on
 /// its behalf.

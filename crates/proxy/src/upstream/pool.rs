@@ -16,7 +16,7 @@ use routing::{HttpServersTransport, InFlightGuard, Server};
 use crate::coarse_clock::CoarseClock;
 use crate::upstream::http2::pool::Http2Pool;
 use crate::upstream::idle_expiry::{IdleExpiry, NextSweep};
-use crate::upstream::non_multiplexed::Connection;
+use crate::upstream::non_multiplexed::connection::Connection;
 use crate::upstream::ntlm_pinning::{PinOwner, PinRegistry};
 
 /// Identifies a server and the transport it is reached by.

@@ -1,6 +1,7 @@
 //! The trait for upstream protocols.
 //!
-//! To add a protocol, implement [`UpstreamProtocol`] in a new file and add a line to [`of`].
+//! To add a protocol, implement [`UpstreamProtocol`] in a new file and add a line to
+//! `non_multiplexed/connection.rs`.
 //! Sockets, TLS, pooling, retries, limits, and waiting for the response and its body are shared.
 
 use bytes::BytesMut;
@@ -8,14 +9,10 @@ use codec::{BodyLength, ResponseHead};
 use exchange::{ProxyError, Request};
 use header_list::HeaderList;
 use http::Method;
-use routing::{LoadBalancer, Server, ServerUrlScheme};
+use routing::{LoadBalancer, Server};
 
 use crate::http::request_origin::Downstream;
 use crate::http1::framing::BodyFraming;
-use crate::upstream::fastcgi::FastCgi;
-use crate::upstream::http1::Http1;
-use crate::upstream::non_multiplexed::UploadFraming;
-use crate::upstream::uwsgi::Uwsgi;
 
 /// The protocol of a connection that carries one request at a time.
 pub(crate) trait UpstreamProtocol {
@@ -57,14 +54,13 @@ pub(crate) struct ForwardContext<'a> {
     pub(crate) server: &'a Server,
 }
 
-/// The protocol of a new connection to a server.
-pub(crate) fn of(server: &Server) -> Box<dyn UpstreamProtocol> {
-    match server.scheme {
-        // HTTP/2 servers also get HTTP/1.1 on these connections.
-        ServerUrlScheme::Http | ServerUrlScheme::Https | ServerUrlScheme::H2c => {
-            Box::new(Http1::new())
-        }
-        ServerUrlScheme::FastCgi => Box::new(FastCgi::new(server)),
-        ServerUrlScheme::Uwsgi => Box::new(Uwsgi::new()),
-    }
+/// The framing of a request body.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UploadFraming {
+    /// Unframed.
+    Plain,
+    /// In chunks (RFC 9112, 7.1).
+    Chunked,
+    /// In FastCGI records.
+    Records,
 }

@@ -14,8 +14,7 @@ use telemetry::ReasonCode;
 use crate::http1::framing::BodyFraming;
 use crate::upstream::cgi_variables;
 use crate::upstream::http1::Http1;
-use crate::upstream::non_multiplexed::UploadFraming;
-use crate::upstream::protocol_trait::{ForwardContext, UpstreamProtocol};
+use crate::upstream::protocol_trait::{ForwardContext, UploadFraming, UpstreamProtocol};
 
 /// The state of an in-flight uwsgi request.
 pub(crate) struct Uwsgi(Http1);

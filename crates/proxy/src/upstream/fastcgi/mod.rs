@@ -23,8 +23,7 @@ use self::response::{Body, ResponseDecoder, ResponsePart};
 use crate::http1::framing::BodyFraming;
 use crate::upstream::cgi_variables;
 use crate::upstream::http1::{RESPONSE_LIMITS, unreadable};
-use crate::upstream::non_multiplexed::UploadFraming;
-use crate::upstream::protocol_trait::{ForwardContext, UpstreamProtocol};
+use crate::upstream::protocol_trait::{ForwardContext, UploadFraming, UpstreamProtocol};
 
 /// The state of an in-flight FastCGI request.
 pub(crate) struct FastCgi {

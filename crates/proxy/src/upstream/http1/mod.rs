@@ -14,8 +14,7 @@ use telemetry::ReasonCode;
 
 use self::protocol_mismatch::other_protocol;
 use crate::http1::framing::BodyFraming;
-use crate::upstream::non_multiplexed::UploadFraming;
-use crate::upstream::protocol_trait::{ForwardContext, UpstreamProtocol};
+use crate::upstream::protocol_trait::{ForwardContext, UploadFraming, UpstreamProtocol};
 
 /// Limits for responses. Go's clients allow a 10 MiB head; this uses the same limit as for
 /// requests.

@@ -11,15 +11,4 @@ mod response_body;
 mod send;
 mod socket_io;
 
-use routing::{HttpServersTransport, Server, ServerUrlScheme};
-
 pub(crate) use self::send::forward;
-
-/// Returns `true` if a server may speak HTTP/2. With `https`, the server chooses through ALPN.
-pub(crate) fn may_be_spoken(server: &Server, transport: &HttpServersTransport) -> bool {
-    match server.scheme {
-        ServerUrlScheme::Http | ServerUrlScheme::FastCgi | ServerUrlScheme::Uwsgi => false,
-        ServerUrlScheme::H2c => true,
-        ServerUrlScheme::Https => !transport.is_http2_disabled,
-    }
-}

@@ -18,7 +18,7 @@ use crate::coarse_clock::CoarseClock;
 use crate::upstream::connect::{AlpnOffer, connect_socket};
 use crate::upstream::http2::connection::Connection;
 use crate::upstream::idle_expiry::{IdleExpiry, NextSweep};
-use crate::upstream::non_multiplexed;
+use crate::upstream::non_multiplexed::connection::Connection as Http1Connection;
 
 /// Maximum connections per server. Further requests wait for a free stream.
 const CONNECTIONS_MAX: usize = 1024;
@@ -52,12 +52,12 @@ pub(crate) struct Http2Pool {
 struct Dial {
     failure: RefCell<Option<ProxyError>>,
     /// The server chose HTTP/1.1: one of the waiting requests gets the connection.
-    http1: RefCell<Option<Box<non_multiplexed::Connection>>>,
+    http1: RefCell<Option<Box<Http1Connection>>>,
 }
 
 /// The connection that a request uses.
 pub(super) enum Checkout {
-    Http1(Box<non_multiplexed::Connection>),
+    Http1(Box<Http1Connection>),
     Http2(StreamSlot),
 }
 
@@ -231,7 +231,7 @@ impl Http2Pool {
 }
 
 enum DialOutcome {
-    Http1(Box<non_multiplexed::Connection>),
+    Http1(Box<Http1Connection>),
     Http2(Rc<Connection>),
 }
 
@@ -240,9 +240,9 @@ enum DialOutcome {
 pub(super) async fn connect_http1(
     server: &Server,
     transport: &HttpServersTransport,
-) -> Result<Box<non_multiplexed::Connection>, ProxyError> {
+) -> Result<Box<Http1Connection>, ProxyError> {
     let (socket, returns) = connect_socket(server, transport, AlpnOffer::Http1).await?;
-    Ok(Box::new(non_multiplexed::Connection::new(socket, server, returns)))
+    Ok(Box::new(Http1Connection::new(socket, server, returns)))
 }
 
 /// Opens a connection with the protocol that the URL scheme or ALPN selects.
@@ -256,5 +256,5 @@ async fn establish(
         let connection = Connection::start((socket, returns), server, transport, clock);
         return Ok(DialOutcome::Http2(connection.await?));
     }
-    Ok(DialOutcome::Http1(Box::new(non_multiplexed::Connection::new(socket, server, returns))))
+    Ok(DialOutcome::Http1(Box::new(Http1Connection::new(socket, server, returns))))
 }

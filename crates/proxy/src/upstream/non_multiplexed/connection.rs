@@ -9,12 +9,15 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use routing::Server;
+use routing::{Server, ServerUrlScheme};
 use telemetry::metrics::GaugeGuard;
 
 use crate::net::{BufferedSocket, ReadSize, Socket};
+use crate::upstream::fastcgi::FastCgi;
+use crate::upstream::http1::Http1;
 use crate::upstream::loop_detection::SelfConnection;
-use crate::upstream::protocol_trait::{self, UpstreamProtocol};
+use crate::upstream::protocol_trait::UpstreamProtocol;
+use crate::upstream::uwsgi::Uwsgi;
 
 /// A connection and its protocol state for the in-flight request.
 pub(crate) struct Connection {
@@ -39,7 +42,7 @@ impl Connection {
     ) -> Self {
         Self {
             wire: RefCell::new(BufferedSocket::new(socket, BytesMut::new())),
-            protocol: RefCell::new(protocol_trait::of(server)),
+            protocol: RefCell::new(protocol_of(server)),
             is_single_use: false,
             returns,
             address: None,
@@ -63,6 +66,18 @@ impl Connection {
             .await;
         };
         tokio::task::spawn_local(tokio::time::timeout(FINISH_TIMEOUT, ended));
+    }
+}
+
+/// The protocol of a new connection to a server.
+fn protocol_of(server: &Server) -> Box<dyn UpstreamProtocol> {
+    match server.scheme {
+        // HTTP/2 servers also get HTTP/1.1 on these connections.
+        ServerUrlScheme::Http | ServerUrlScheme::Https | ServerUrlScheme::H2c => {
+            Box::new(Http1::new())
+        }
+        ServerUrlScheme::FastCgi => Box::new(FastCgi::new(server)),
+        ServerUrlScheme::Uwsgi => Box::new(Uwsgi::new()),
     }
 }
 

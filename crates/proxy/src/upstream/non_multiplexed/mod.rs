@@ -3,12 +3,10 @@
 //! `send.rs` sends a request and waits for the response head; `upload.rs` and `response.rs` handle
 //! the bodies. The wire format is up to the protocol: [`crate::upstream::protocol_trait`].
 
-mod connection;
+pub(crate) mod connection;
 mod response;
 mod send;
 mod upload;
 
-pub(crate) use self::connection::Connection;
 pub(crate) use self::response::ResponseBody;
 pub(crate) use self::send::send;
-pub(crate) use self::upload::UploadFraming;

@@ -15,15 +15,12 @@ use telemetry::ReasonCode;
 use crate::http::request_origin::Downstream;
 use crate::net::ReadSize;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
-use crate::upstream::loop_detection;
 use crate::upstream::non_multiplexed::response::receive;
-use crate::upstream::non_multiplexed::upload::{
-    BodyUpload, UploadError, UploadFraming, blocked_at,
-};
+use crate::upstream::non_multiplexed::upload::{BodyUpload, UploadError, blocked_at};
 use crate::upstream::ntlm_pinning::{PinOwner, asks_for_login};
 use crate::upstream::pool::ConnectionLease;
-use crate::upstream::protocol_trait::ForwardContext;
-use crate::upstream::{CONTINUE_TIMEOUT, is_interim};
+use crate::upstream::protocol_trait::{ForwardContext, UploadFraming};
+use crate::upstream::{CONTINUE_TIMEOUT, is_interim, loop_detection};
 use crate::worker::Worker;
 
 /// Sends the request over one connection.

@@ -15,19 +15,9 @@ use exchange::{Body, BodyError, BodyFrame};
 use header_list::HeaderList;
 use tokio::time::Sleep;
 
-use crate::http1::ClientBody;
+use crate::http1::connection_state::ClientBody;
 use crate::net::{BufferedSocket, FLOWING_MIN, Pipe, PipePool, REST_MIN};
-
-/// The framing of a request body.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum UploadFraming {
-    /// Unframed.
-    Plain,
-    /// In chunks (RFC 9112, 7.1).
-    Chunked,
-    /// In FastCGI records.
-    Records,
-}
+use crate::upstream::protocol_trait::UploadFraming;
 
 /// Sends a body.
 pub(crate) struct BodyUpload {

@@ -1,0 +1,127 @@
+//! Accepts connections and assigns them to workers.
+
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::descriptor_shortage::DescriptorShortage;
+use crate::listener::{EntryPoint, ListenerJob};
+use crate::listener_id::ListenerProtocol;
+use crate::worker::Worker;
+use crate::worker_pool::{LoadGuard, WorkerCommand};
+use crate::{accept, net, udp};
+
+/// Serves a listener until it is stopped.
+pub(crate) async fn run(job: ListenerJob, worker: Rc<Worker>) {
+    let name = Arc::clone(&job.entry_point.settings.load().name);
+    let transport = job.transport;
+    let served = match transport {
+        ListenerProtocol::Tcp => accept(job, &worker).await,
+        ListenerProtocol::Udp => udp::receive(job, worker).await,
+    };
+    if let Err(error) = served {
+        tracing::error!(%error, "failed to serve entry point {name:?} over {transport}");
+    }
+}
+
+/// Accepts connections until it is stopped, then until the queue is empty.
+async fn accept(job: ListenerJob, worker: &Rc<Worker>) -> io::Result<()> {
+    let ListenerJob { socket, entry_point, mut stop, .. } = job;
+    let hand_over = |stream, peer| hand_over(worker, stream, peer, &entry_point);
+    let listener = TcpListener::from_std(socket.into())?;
+    let mut shortage = DescriptorShortage::new(&worker.workers, &entry_point);
+    loop {
+        // Check for a stop first, because connections may arrive faster than they are accepted.
+        let accepted = tokio::select! {
+            biased;
+            _ = stop.changed() => break,
+            accepted = net::accept(&listener) => accepted,
+        };
+        let must_wait = match accepted {
+            Ok((stream, peer)) => {
+                let is_short = net::is_among_the_last(&stream);
+                hand_over(stream, peer);
+                is_short && shortage.must_wait()
+            }
+            Err(error) if system::is_about_one_connection(&error) => false,
+            Err(error) if net::is_exhaustion(&error) && shortage.must_wait() => true,
+            Err(error) => {
+                tracing::warn!(%error, "failed to accept a connection; retrying");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                false
+            }
+        };
+        if must_wait {
+            tokio::select! {
+                biased;
+                _ = stop.changed() => break,
+                () = shortage.relieve() => {}
+            }
+        }
+    }
+    // Drain the backlog without tokio, which reports an empty queue before it has polled or once
+    // this task's budget is exhausted.
+    let listener = listener.into_std()?;
+    for _ in 0..=net::LISTEN_BACKLOG {
+        let (stream, peer) = match listener.accept() {
+            Ok(accepted) => accepted,
+            Err(error) if system::is_about_one_connection(&error) => continue,
+            Err(_) => break,
+        };
+        if stream.set_nonblocking(true).is_ok()
+            && let Ok(stream) = TcpStream::from_std(stream)
+        {
+            hand_over(stream, peer);
+        }
+    }
+    Ok(())
+}
+
+/// Assigns a connection to the worker with the fewest. `worker` is the one that accepted it.
+fn hand_over(
+    worker: &Rc<Worker>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    entry_point: &Arc<EntryPoint>,
+) {
+    if net::prepare_accepted(&stream).is_err() {
+        return;
+    }
+    let workers = &worker.workers;
+    let Some(number) = (0..workers.count()).min_by_key(|number| workers.load(*number)) else {
+        return;
+    };
+    // Count it now, so that the next one goes elsewhere and a drain waits for this one.
+    let guard = workers.guard(number, entry_point);
+    if number == worker.number {
+        serve(worker, stream, peer, Arc::clone(entry_point), guard);
+        return;
+    }
+    match stream.into_std() {
+        Ok(stream) => {
+            let entry_point = Arc::clone(entry_point);
+            workers.command(number, WorkerCommand::Serve { stream, peer, entry_point, guard });
+        }
+        Err(error) => tracing::debug!(%error, "failed to pass a connection to a worker"),
+    }
+}
+
+/// Serves a connection on this worker.
+pub(crate) fn serve(
+    worker: &Rc<Worker>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    entry_point: Arc<EntryPoint>,
+    guard: LoadGuard,
+) {
+    worker.rest.end(worker);
+    let worker = Rc::clone(worker);
+    tokio::task::spawn_local(accept::serve(worker, stream, peer, entry_point, guard));
+}
+
+/// Accept backoff after an error, such as a lack of memory.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,0 +1,80 @@
+//! Forwards a request that is aborted when its server is marked down.
+
+use std::any::Any;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use exchange::{Body, BodyError, BodyFrame, BodyStream, ProxyError, Request, Response};
+use routing::{LoadBalancer, Server};
+use telemetry::ReasonCode;
+
+use crate::http::request_origin::Downstream;
+use crate::upstream::forward::forward;
+use crate::upstream::server_watch::ServerWatch;
+use crate::worker::Worker;
+
+/// Forwards a request, and aborts it or its response body when the server is marked down.
+pub(crate) async fn forward_watched(
+    worker: &Worker,
+    downstream: &Downstream<'_>,
+    balancer: &LoadBalancer,
+    server: &Arc<Server>,
+    request: &mut Request,
+) -> Result<Response, ProxyError> {
+    let watch = worker.watches.watch(&server.endpoint);
+    let forwarding = pin!(forward(worker, downstream, balancer, server, request));
+    let Some(result) = watch.unless_down(forwarding).await else {
+        return Err(ProxyError::after_sending(ReasonCode::ServerMarkedDown));
+    };
+    let mut response = result?;
+    response.body = match response.body.take() {
+        Body::Stream(body) => Body::Stream(Box::new(WatchedBody { body: Some(body), watch })),
+        body => body,
+    };
+    Ok(response)
+}
+
+/// A streaming response body that fails when its server is marked down.
+struct WatchedBody {
+    /// `None` once the server is down. Dropping it closes the upstream connection or stream.
+    body: Option<Box<dyn BodyStream>>,
+    watch: ServerWatch,
+}
+
+impl WatchedBody {
+    fn close_if_down(&mut self, context: &Context<'_>) {
+        if self.watch.is_down(context) && self.body.take().is_some() {
+            // A reader that splices waits for the socket that has just been closed.
+            context.waker().wake_by_ref();
+        }
+    }
+}
+
+impl BodyStream for WatchedBody {
+    fn poll_frame(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<BodyFrame, BodyError>>> {
+        self.close_if_down(context);
+        match &mut self.body {
+            Some(body) => body.poll_frame(context),
+            None => Poll::Ready(Some(Err(BodyError::ServerDown))),
+        }
+    }
+
+    fn remaining(&self) -> Option<u64> {
+        self.body.as_ref()?.remaining()
+    }
+
+    fn unseen(&mut self) -> Option<&mut dyn Any> {
+        self.body.as_mut()?.unseen()
+    }
+
+    fn poll_upload(&mut self, context: &mut Context<'_>) {
+        self.close_if_down(context);
+        if let Some(body) = &mut self.body {
+            body.poll_upload(context);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! A worker's thread: its runtime and its command loop.
+
+use std::io;
+use std::num::NonZeroUsize;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use telemetry::RequestObserver;
+use tokio::net::TcpStream;
+use tokio::runtime::{Builder, LocalOptions};
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use crate::http::Subrequests;
+use crate::worker::Worker;
+use crate::worker_pool::{WorkerCommand, WorkerPool};
+use crate::{accept_loop, quic, tick_loop};
+
+/// Starts the workers. `observers` creates each worker's observers from its index.
+pub(crate) fn start_all(
+    count: NonZeroUsize,
+    mut observers: impl FnMut(usize) -> Vec<Box<dyn RequestObserver + Send>>,
+) -> io::Result<Arc<WorkerPool>> {
+    let (workers, received) = WorkerPool::new(count);
+    for (number, commands) in received.into_iter().enumerate() {
+        spawn(number, Arc::clone(&workers), commands, observers(number))?;
+    }
+    Ok(workers)
+}
+
+/// Starts a worker's thread.
+fn spawn(
+    number: usize,
+    workers: Arc<WorkerPool>,
+    commands: UnboundedReceiver<WorkerCommand>,
+    observers: Vec<Box<dyn RequestObserver + Send>>,
+) -> io::Result<()> {
+    std::thread::Builder::new().name(format!("worker-{number}")).spawn(move || {
+        tls::ready_thread();
+        match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
+            Ok(runtime) => runtime.block_on(run(number, workers, commands, observers)),
+            Err(error) => tracing::error!(%error, "failed to start a worker"),
+        }
+    })?;
+    Ok(())
+}
+
+/// Runs a worker until the plane is dropped.
+async fn run(
+    number: usize,
+    workers: Arc<WorkerPool>,
+    mut commands: UnboundedReceiver<WorkerCommand>,
+    observers: Vec<Box<dyn RequestObserver + Send>>,
+) {
+    let worker = Worker::new(number, workers, observers, |worker, is_quiet| {
+        Rc::new(Subrequests { worker, is_quiet, branch: None })
+    });
+    let ticking = Rc::clone(&worker);
+    tokio::task::spawn_local(async move { tick_loop::run(&ticking).await });
+    let observers = Rc::clone(&worker.observers);
+    tokio::task::spawn_local(async move { observers.run().await });
+    while let Some(command) = commands.recv().await {
+        match command {
+            WorkerCommand::Serve { stream, peer, entry_point, guard } => {
+                match TcpStream::from_std(stream) {
+                    Ok(stream) => accept_loop::serve(&worker, stream, peer, entry_point, guard),
+                    Err(error) => {
+                        tracing::debug!(%error, "failed to register a connection with the worker")
+                    }
+                }
+            }
+            WorkerCommand::Listen(job) => {
+                tokio::task::spawn_local(accept_loop::run(job, Rc::clone(&worker)));
+            }
+            WorkerCommand::Quic(job) => {
+                let worker = Rc::clone(&worker);
+                tokio::task::spawn_local(async move {
+                    if let Err(error) = quic::serve(job, worker).await {
+                        tracing::error!(%error, "failed to serve http/3");
+                    }
+                });
+            }
+            WorkerCommand::Drain => worker.clock.wake_all(),
+            WorkerCommand::EvictIdle => worker.clock.evict_idle(),
+            WorkerCommand::Cut => worker.clock.cut(),
+            WorkerCommand::Flush(flushed) => {
+                worker.observers.flush();
+                let _ = flushed.send(());
+            }
+            WorkerCommand::Observe(observers, replaced) => {
+                worker.observers.replace(observers);
+                let _ = replaced.send(());
+            }
+            WorkerCommand::End => {
+                worker.observers.close();
+                return;
+            }
+        }
+    }
+}
