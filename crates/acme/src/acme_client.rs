@@ -29,7 +29,37 @@ pub(crate) enum AcmeError {
     RateLimited { why: String, retry_after: Option<Duration> },
     /// The server rejected the request.
     #[error("{why}")]
-    Refused { kind: String, why: String },
+    Refused { kind: RejectionKind, why: String },
+}
+
+/// The cause of a rejection, as far as it decides about a retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RejectionKind {
+    BadNonce,
+    /// Let's Encrypt also responds with `badCSR` to a key that was reported as compromised.
+    BadKey,
+    UnknownAccount,
+    /// For a new order, the CA may have rejected only the `replaces` field.
+    BadRequest,
+    OtherCaProblem,
+    /// A DNS provider responded with 404.
+    NotFound,
+    /// Any other error without a problem document from the CA.
+    Other,
+}
+
+impl RejectionKind {
+    /// Classifies the last segment of a problem type (RFC 8555, 6.7).
+    pub(crate) fn of_problem(name: &str) -> Self {
+        match name {
+            "badNonce" => Self::BadNonce,
+            "badCSR" | "badPublicKey" => Self::BadKey,
+            "accountDoesNotExist" => Self::UnknownAccount,
+            "alreadyReplaced" | "conflict" | "malformed" | "unauthorized" => Self::BadRequest,
+            _ if name.starts_with(|it: char| it.is_ascii_alphabetic()) => Self::OtherCaProblem,
+            _ => Self::Other,
+        }
+    }
 }
 
 impl AcmeError {
@@ -49,24 +79,22 @@ impl AcmeError {
 
     /// Returns `true` if a service responded with 404.
     pub(crate) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Refused { kind, .. } if kind == "404")
+        matches!(self, Self::Refused { kind: RejectionKind::NotFound, .. })
     }
 
     /// Returns `true` if the CA itself rejected the request, which may count against its rate
-    /// limits. Errors of other services have a numeric or empty kind.
+    /// limits.
     pub(crate) fn is_counted(&self) -> bool {
-        let begins_with_letter = |kind: &str| kind.starts_with(|it: char| it.is_ascii_alphabetic());
-        matches!(self, Self::Refused { kind, .. } if begins_with_letter(kind))
+        matches!(self, Self::Refused { kind, .. } if !matches!(kind, RejectionKind::NotFound | RejectionKind::Other))
     }
 
-    /// Returns `true` if the CA may have rejected the certificate's key. Let's Encrypt responds with
-    /// `badCSR` to a key that was reported as compromised.
+    /// Returns `true` if the CA may have rejected the certificate's key.
     pub(crate) fn rejects_key(&self) -> bool {
-        matches!(self, Self::Refused { kind, .. } if kind == "badCSR" || kind == "badPublicKey")
+        matches!(self, Self::Refused { kind: RejectionKind::BadKey, .. })
     }
 
     pub(crate) fn refused(why: impl ToString) -> Self {
-        Self::Refused { kind: String::new(), why: why.to_string() }
+        Self::Refused { kind: RejectionKind::Other, why: why.to_string() }
     }
 }
 
@@ -239,7 +267,7 @@ impl AcmeClient {
             }
             let error = problem(&response);
             match &error {
-                AcmeError::Refused { kind, why } if kind == BAD_NONCE => {
+                AcmeError::Refused { kind: RejectionKind::BadNonce, why } => {
                     match nonces < BAD_NONCES_MAX {
                         true => nonces += 1,
                         // The CA has not processed the request, so the order is still valid.
@@ -382,7 +410,7 @@ fn problem(response: &BufferedHttpResponse) -> AcmeError {
         why.push_str(&format!("; {}: {detail}", identifier.value));
     }
     let retry_after = clients::retry_after(&response.headers);
-    let kind = problem.kind.rsplit(':').next().unwrap_or_default().to_owned();
+    let kind = problem.kind.rsplit(':').next().unwrap_or_default();
     if status == StatusCode::TOO_MANY_REQUESTS || kind == "rateLimited" {
         return AcmeError::RateLimited { why, retry_after };
     }
@@ -392,10 +420,9 @@ fn problem(response: &BufferedHttpResponse) -> AcmeError {
             retry_after,
         };
     }
-    AcmeError::Refused { kind, why }
+    AcmeError::Refused { kind: RejectionKind::of_problem(kind), why }
 }
 
-const BAD_NONCE: &str = "badNonce";
 /// Maximum number of immediate retries after `badNonce`.
 const BAD_NONCES_MAX: u32 = 20;
 /// Maximum number of cached nonces.

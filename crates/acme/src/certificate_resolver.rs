@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, Notify};
 
 use crate::account_contact::AccountContact;
 use crate::account_key::{AccountKey, encode};
-use crate::acme_client::{AcmeClient, AcmeError};
+use crate::acme_client::{AcmeClient, AcmeError, RejectionKind};
 use crate::challenge_solvers::{self, ChallengeSolver, TlsAlpnCertificates};
 use crate::http01_self_check;
 use crate::on_demand::{DomainPreflight, OnDemandIssuer};
@@ -384,7 +384,7 @@ pub(crate) async fn work(
         }
     };
     let outcome = match outcome {
-        Err(AcmeError::Refused { kind, why }) if kind == "accountDoesNotExist" => {
+        Err(AcmeError::Refused { kind: RejectionKind::UnknownAccount, why }) => {
             // The CA was reset. The old account's orders are gone too.
             resolver.authority.lock().await.take();
             resolver.has_lost_account.set(true);

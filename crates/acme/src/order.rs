@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::account_key::encode;
-use crate::acme_client::{AcmeClient, AcmeError, AcmeResponse};
+use crate::acme_client::{AcmeClient, AcmeError, AcmeResponse, RejectionKind};
 use crate::challenge_solvers::{ChallengeSolver, PendingChallenge};
 use crate::schedule::PendingOrder;
 use crate::storage::{IssuedCertificate, host};
@@ -33,8 +33,7 @@ pub(crate) async fn begin(
         order["replaces"] = replaces.into();
     }
     let mut reply = authority.new_order(&order).await;
-    if let Err(AcmeError::Refused { kind, .. }) = &reply
-        && OTHER_PREDECESSOR.contains(&&**kind)
+    if let Err(AcmeError::Refused { kind: RejectionKind::BadRequest, .. }) = &reply
         && order.get("replaces").is_some()
     {
         // Another client has renewed the certificate, or another account ordered it.
@@ -228,11 +227,9 @@ fn refusal(failed: &Value, name: Option<&str>) -> AcmeError {
         Some(name) => format!("{name}: {detail}"),
         None => detail.to_owned(),
     };
-    AcmeError::Refused { kind: kind.to_owned(), why }
+    AcmeError::Refused { kind: RejectionKind::of_problem(kind), why }
 }
 
-/// Error types that may reject only the `replaces` field, not the order.
-const OTHER_PREDECESSOR: &[&str] = &["alreadyReplaced", "conflict", "malformed", "unauthorized"];
 /// The CA may validate repeatedly and from several vantage points.
 const VALIDATION_MAX: Duration = Duration::from_secs(5 * 60);
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);

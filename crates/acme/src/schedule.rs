@@ -273,6 +273,7 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::acme_client::RejectionKind;
 
     const NOW: SystemTime = UNIX_EPOCH;
 
@@ -287,7 +288,7 @@ mod tests {
 
     /// What the authority has refused.
     fn counted() -> AcmeError {
-        AcmeError::Refused { kind: "unauthorized".to_owned(), why: String::new() }
+        AcmeError::Refused { kind: RejectionKind::of_problem("unauthorized"), why: String::new() }
     }
 
     #[test]
@@ -356,7 +357,8 @@ mod tests {
 
     #[test]
     fn a_rejected_key_is_replaced_once_without_backoff() {
-        let bad_key = AcmeError::Refused { kind: "badCSR".to_owned(), why: String::new() };
+        let bad_key =
+            AcmeError::Refused { kind: RejectionKind::of_problem("badCSR"), why: String::new() };
         assert_eq!(pauses(&bad_key, 2), [1, 3600]);
         let mut plan = OrderState { order: Some(PendingOrder::default()), ..OrderState::default() };
         plan.failed(&bad_key, NOW);

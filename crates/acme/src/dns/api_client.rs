@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::acme_client::{AcmeError, is_true};
+use crate::acme_client::{AcmeError, RejectionKind, is_true};
 use crate::schedule::seconds;
 
 /// A provider's environment variables, under Traefik's names.
@@ -195,7 +195,10 @@ impl ApiClient {
                     clients::HttpRequestError::Status { status, .. }
                         if status.is_client_error() =>
                     {
-                        let kind = status.as_u16().to_string();
+                        let kind = match *status {
+                            StatusCode::NOT_FOUND => RejectionKind::NotFound,
+                            _ => RejectionKind::Other,
+                        };
                         AcmeError::Refused { kind, why: error.to_string() }
                     }
                     _ => AcmeError::from(error),
