@@ -175,10 +175,11 @@ impl Reader<'_> {
         if (0xd800..0xdc00).contains(&first) && self.text[self.at..].starts_with(b"\\u") {
             self.at += 2;
             let second = self.code_unit()?;
-            return Ok(char::decode_utf16([first, second])
-                .next()
-                .and_then(Result::ok)
-                .unwrap_or(char::REPLACEMENT_CHARACTER));
+            if let Some(Ok(letter)) = char::decode_utf16([first, second]).next() {
+                return Ok(letter);
+            }
+            // Upstreams read the escape after a lone surrogate as a character of its own.
+            self.at -= r"\u0000".len();
         }
         Ok(char::from_u32(first.into()).unwrap_or(char::REPLACEMENT_CHARACTER))
     }

@@ -1,3 +1,4 @@
+mod json_differential;
 mod multipart;
 
 use super::{BodyCollector, BodyParseError, DEPTH_MAX, ParsedBody, RequestBodyProcessor};
