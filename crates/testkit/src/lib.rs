@@ -22,6 +22,7 @@ pub mod idle_usage;
 pub mod ingress_nginx_diff;
 pub mod known_differences;
 pub mod mock_kubernetes;
+pub mod mutation;
 pub mod otlp_collector;
 pub mod php;
 pub mod placeholders;

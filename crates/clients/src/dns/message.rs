@@ -76,7 +76,7 @@ pub fn is_response_to(message: &[u8], request: &[u8]) -> bool {
 
 /// Parses the response to `query`. Returns `None` if it is malformed or its question does not match
 /// (RFC 5452, 9.1).
-pub(super) fn answer(message: &[u8], query: &[u8]) -> Option<DnsResponse> {
+pub fn answer(message: &[u8], query: &[u8]) -> Option<DnsResponse> {
     let (queried, query_end) = name(query, HEADER_BYTES)?;
     let (echoed, end) = name(message, HEADER_BYTES)?;
     let is_same_question = number(message, 4)? == 1
@@ -121,7 +121,7 @@ fn records(message: &[u8], mut at: usize, count: usize) -> Option<Vec<Record>> {
             28 => {
                 DnsRecordData::Address(Ipv6Addr::from(<[u8; 16]>::try_from(content).ok()?).into())
             }
-            2 | 5 | 12 => DnsRecordData::Name(name(message, start)?.0),
+            2 | 5 | 12 => DnsRecordData::Name(name(message, start).filter(|it| it.1 == at)?.0),
             6 => DnsRecordData::Soa,
             16 => DnsRecordData::Text(texts(content)?),
             _ => DnsRecordData::Other,
@@ -235,6 +235,41 @@ mod tests {
     #[test]
     fn a_dot_in_a_label_separates_nothing() {
         assert_eq!(name(b"\x03a.b\x00", 0), Some(("a\\046b".to_owned(), 5)));
+    }
+
+    const QUERY: &[u8] = b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x01a\x04test\0\0\x10\0\x01";
+
+    /// `a.test` is an alias of `b.test`, which has a TXT record.
+    fn aliased_response() -> Vec<u8> {
+        let alias = [0xc0, 12, 0, 5, 0, 1, 0, 0, 0, 9, 0, 4, 1, b'b', 0xc0, 14];
+        let text = [0xc0, 36, 0, 16, 0, 1, 0, 0, 0, 9, 0, 3, 2, b'h', b'i'];
+        let mut message = [QUERY, &alias, &text].concat();
+        (message[2], message[7]) = (0x81, 2);
+        message
+    }
+
+    #[test]
+    fn a_name_must_fill_its_record() {
+        let mut message = aliased_response();
+        message[7] = 1;
+        let accepted = [0, 3, 4, 5].map(|length| {
+            message[35] = length;
+            answer(&message, QUERY).is_some()
+        });
+        assert_eq!(accepted, [false, false, true, false]);
+    }
+
+    #[test]
+    fn a_mutated_response_matches_the_query_or_is_rejected() {
+        let valid = aliased_response();
+        assert_eq!(answer(&valid, QUERY).expect("a response").records.len(), 1);
+        for message in testkit::mutation::mutants(&valid, 20_000) {
+            let Some(response) = answer(&message, QUERY) else { continue };
+            assert!(!valid.starts_with(&message), "truncated: {message:?}");
+            assert_eq!(message[..2], QUERY[..2]);
+            assert!(message[12..QUERY.len()].eq_ignore_ascii_case(&QUERY[12..]), "{message:?}");
+            assert!(response.records.iter().all(|it| matches!(it.1, DnsRecordData::Text(_))));
+        }
     }
 
     proptest! {

@@ -12,10 +12,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::timeout;
 
-pub use self::message::{DnsRecordData, DnsRecordType, DnsResponse, is_response_to, put_name};
+pub use self::message::{
+    DnsRecordData, DnsRecordType, DnsResponse, answer, is_response_to, put_name,
+};
 pub use self::reverse_lookup::{proven_name, system_servers};
 
-use self::message::{answer, question};
+use self::message::question;
 
 /// Why a DNS query failed.
 #[derive(Debug, thiserror::Error)]
