@@ -199,8 +199,8 @@ impl LdapEntry {
             let mut attribute = all.inside(ber::SEQUENCE)?;
             let name = text(attribute.take(ber::OCTET_STRING)?);
             let mut values = attribute.inside(ber::SET)?;
-            while let Some(value) = values.take(ber::OCTET_STRING) {
-                attributes.push((name.clone(), text(value)));
+            while !values.is_empty() {
+                attributes.push((name.clone(), text(values.take(ber::OCTET_STRING)?)));
             }
         }
         Some(Self { name, attributes })
@@ -223,6 +223,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::ldap::testing::bind_and_search;
 
     /// Lets a directory say these bytes to whoever binds.
     fn bind(said: Vec<u8>) -> Result<ResultCode, ConnectionError> {
@@ -249,6 +250,40 @@ mod tests {
         assert!(matches!(bind(answer(0, EXTENDED_ANSWER, 0)), Err(ConnectionError::Io(_))));
         assert!(matches!(bind(answer(1, BOUND, 0)[..9].to_vec()), Err(ConnectionError::Io(_))));
         assert!(matches!(bind(vec![0x30, 0x84, 0x7f, 0, 0, 0]), Err(ConnectionError::Malformed)));
+    }
+
+    /// The responses to a bind and a search: a referral, an entry with these values, and the result.
+    fn login_responses(bind_code: u8, values: &[Vec<u8>]) -> Vec<u8> {
+        let octets = |text: &str| element(ber::OCTET_STRING, text.as_bytes());
+        let message =
+            |content| nested(ber::SEQUENCE, &[ber::unsigned(ber::INTEGER, &[2]), content]);
+        let attribute = nested(ber::SEQUENCE, &[octets("memberOf"), nested(ber::SET, values)]);
+        let entry = nested(FOUND, &[octets("cn=ann"), nested(ber::SEQUENCE, &[attribute])]);
+        let referral = nested(REFERENCE, &[octets("ldap://b.test")]);
+        [answer(1, BOUND, bind_code), message(referral), message(entry), answer(2, SEARCHED, 0)]
+            .concat()
+    }
+
+    #[test]
+    fn a_malformed_value_does_not_hide_later_ones() {
+        let values = [element(ber::INTEGER, &[1]), element(ber::OCTET_STRING, b"banned")];
+        assert_eq!(bind_and_search(&login_responses(0, &values)), None);
+    }
+
+    #[test]
+    fn mutated_responses_succeed_only_with_two_success_codes() {
+        let values =
+            [element(ber::OCTET_STRING, b"staff"), element(ber::OCTET_STRING, &[b'a'; 130])];
+        for bind_code in [0, 49] {
+            let valid = login_responses(bind_code, &values);
+            let count = bind_and_search(&valid).map(|entries| entries[0].attributes.len());
+            assert_eq!(count, (bind_code == 0).then_some(2));
+            for bytes in testkit::mutation::mutants(&valid, 5000) {
+                let successes = bytes.windows(3).filter(|it| matches!(it, [ber::ENUMERATED, _, 0]));
+                let may_succeed = successes.count() >= 2 && !valid.starts_with(&bytes);
+                assert!(bind_and_search(&bytes).is_none() || may_succeed, "{bytes:?}");
+            }
+        }
     }
 
     proptest! {

@@ -2,6 +2,8 @@
 
 mod connection;
 pub mod filter;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod testing;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,0 +1,24 @@
+//! An LDAP connection to canned responses, for tests and fuzzing.
+
+use std::io::Cursor;
+
+use super::connection::{Connection, LdapEntry, LdapOperation, SUCCESS, SearchRequest};
+
+/// Binds, and searches for one entry. Returns the entries if both operations succeed.
+#[must_use]
+pub fn bind_and_search(responses: &[u8]) -> Option<Vec<LdapEntry>> {
+    let server = tokio::io::join(Cursor::new(responses.to_vec()), tokio::io::sink());
+    let search = SearchRequest {
+        base: "",
+        is_deep: true,
+        filter: Vec::new(),
+        attributes: &[],
+        entries_max: 1,
+    };
+    let operation =
+        LdapOperation { login: Some(("cn=ann", b"secret".as_slice())), search: Some(search) };
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    let (code, entries) =
+        runtime.block_on(Connection::new(Box::new(server)).ask(&operation)).ok()?;
+    (code == SUCCESS).then_some(entries)
+}
