@@ -134,10 +134,13 @@ pub fn is_for(claims: &Claims, audience: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
     use aws_lc_rs::rand::SystemRandom;
     use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
+    use aws_lc_rs::{rsa, signature};
     use proptest::prelude::*;
     use serde_json::json;
+    use testkit::mutation::mutants;
 
     use super::*;
 
@@ -241,6 +244,60 @@ mod tests {
         };
         assert!(is_for(json!("shop")) && is_for(json!(["a", "shop"])));
         assert!(!is_for(json!("shop2")) && !is_for(json!([])) && !is_for(json!({"shop": 1})));
+    }
+
+    /// The token must verify with the key as PEM, and no mutation of the token may.
+    fn check_mutants(
+        algorithm: &str,
+        key: &impl AsDer<PublicKeyX509Der<'static>>,
+        sign: impl Fn(&[u8]) -> Vec<u8>,
+    ) {
+        let read = |der: &[u8]| KeySet::from_pem(&tls::encode_pem("PUBLIC KEY", der));
+        let der = key.as_der().expect("a public key");
+        let keys = read(der.as_ref()).expect(algorithm);
+        let signed =
+            format!("{}.{}", encoded(&json!({"alg": algorithm})), encoded(&json!({"sub": "ann"})));
+        let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(sign(signed.as_bytes())));
+        assert!(verify(&token, &keys, NOW).is_ok(), "{token}");
+        for mutant in mutants(token.as_bytes(), 300) {
+            let mutant = String::from_utf8_lossy(&mutant);
+            assert!(verify(&mutant, &keys, NOW).is_err(), "{mutant}");
+        }
+        for mutant in mutants(der.as_ref(), 100) {
+            assert!(read(&mutant).is_err() || !der.as_ref().starts_with(&mutant), "{mutant:?}");
+        }
+    }
+
+    #[test]
+    fn no_public_key_algorithm_accepts_a_mutated_token() {
+        let random = SystemRandom::new();
+        for (name, algorithm) in [
+            ("ES256", &ECDSA_P256_SHA256_FIXED_SIGNING),
+            ("ES384", &signature::ECDSA_P384_SHA384_FIXED_SIGNING),
+            ("ES512", &signature::ECDSA_P521_SHA512_FIXED_SIGNING),
+        ] {
+            let pair = EcdsaKeyPair::generate(algorithm).expect("a key");
+            check_mutants(name, pair.public_key(), |text| {
+                pair.sign(&random, text).expect("a signature").as_ref().to_vec()
+            });
+        }
+        let pair = signature::Ed25519KeyPair::generate().expect("a key");
+        check_mutants("EdDSA", pair.public_key(), |text| pair.sign(text).as_ref().to_vec());
+        let pair = rsa::KeyPair::generate(rsa::KeySize::Rsa2048).expect("a key");
+        for (name, padding) in [
+            ("RS256", &signature::RSA_PKCS1_SHA256),
+            ("RS384", &signature::RSA_PKCS1_SHA384),
+            ("RS512", &signature::RSA_PKCS1_SHA512),
+            ("PS256", &signature::RSA_PSS_SHA256),
+            ("PS384", &signature::RSA_PSS_SHA384),
+            ("PS512", &signature::RSA_PSS_SHA512),
+        ] {
+            check_mutants(name, pair.public_key(), |text| {
+                let mut signature = vec![0; 256];
+                pair.sign(padding, &random, text, &mut signature).expect("a signature");
+                signature
+            });
+        }
     }
 
     proptest! {

@@ -418,4 +418,26 @@ mod tests {
             })
             .unwrap();
     }
+
+    #[test]
+    fn mutations_do_not_change_a_revocation() {
+        let directory = TempDirectory::new();
+        let certificate = example(&directory);
+        let line = "R\t400101000000Z\t260101000000Z\t90010203\tunknown\t/CN=x\n";
+        let valid = answered(&directory, &certificate.ocsp_request().unwrap(), line);
+        let expected = certificate.read_ocsp(&valid).unwrap();
+        for mutant in testkit::mutation::mutants(&valid, 1000) {
+            assert!(
+                certificate.read_ocsp(&mutant).ok().is_none_or(|it| it == expected),
+                "{mutant:?}"
+            );
+        }
+        // A faulty responder signs malformed content, so mutate that behind the signature check.
+        let signed = yasna::parse_der(&valid, basic).unwrap().unwrap();
+        let content = yasna::parse_der(&signed, SignedData::read).unwrap().content;
+        for mutant in testkit::mutation::mutants(&content, 10_000) {
+            let read = yasna::parse_der(&mutant, answers);
+            assert!(read.is_err() || !content.starts_with(&mutant), "{mutant:?}");
+        }
+    }
 }
