@@ -130,6 +130,8 @@ pub struct NginxService {
     pub files: Arc<static_files::FileSystem>,
     /// In the order of the option `upstreams`.
     pub upstreams: Vec<Arc<Service>>,
+    /// Whether each upstream may have a cache.
+    pub may_cache: Vec<bool>,
     /// The stages of each entry of the option `middlewares`.
     pub middlewares: Vec<Vec<Stage>>,
 }

@@ -199,12 +199,18 @@ pub(super) fn status(word: &str) -> ReadResult<StatusCode> {
 }
 
 pub(super) fn header_name(word: &str) -> ReadResult<HeaderName> {
-    Ok(word.parse().map_err(|_| "invalid header name")?)
+    // Cloning a static name needs no reference count, which all workers would share.
+    match FORWARDED_NAMES.split_whitespace().find(|it| it.eq_ignore_ascii_case(word)) {
+        Some(name) => Ok(HeaderName::from_static(name)),
+        None => Ok(word.parse().map_err(|_| "invalid header name")?),
+    }
 }
 
 pub(super) fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
+const FORWARDED_NAMES: &str = "x-forwarded-for x-forwarded-host x-forwarded-port x-forwarded-proto
+    x-forwarded-scheme x-forwarded-server x-real-ip";
 const CHARSET_TYPES: &str =
     "text/xml text/plain text/vnd.wap.wml application/javascript application/rss+xml";

@@ -8,6 +8,7 @@ mod host;
 mod maps;
 mod pass;
 mod phases;
+mod request_headers;
 mod response;
 mod script;
 mod snippet;

@@ -8,10 +8,11 @@ use exchange::{
 };
 use header_list::HeaderList;
 use http::header::{HOST, UPGRADE};
-use http::{HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode};
 
 use super::files::absolute;
 use super::host::{Host, PassPurpose};
+use super::request_headers::copy_client_headers;
 use super::state::{BodyState, Flow, Jump, NOT_FOUND, Run, SERVER_ERROR};
 use crate::settings::{Protocol, UpstreamSettings};
 use crate::template::Variable;
@@ -130,13 +131,8 @@ impl<'a> Run<'a> {
         let headers = std::mem::take(&mut self.exchange.request.headers);
         let mut request = self.exchange.request.clone_head();
         request.headers = HeaderList::with_capacity(headers.len() + settings.headers.iter().len());
-        let is_param =
-            |name: &HeaderName| settings.params.iter().any(|it| it.header.as_ref() == Some(name));
-        for (name, value) in headers.iter().filter(|_| !settings.omits_headers) {
-            if self.is_visible(name) && !is_param(name) {
-                request.headers.append(name, value.clone());
-            }
-        }
+        let own = (self.settings(), pass.protocol);
+        copy_client_headers(own, self.state.trusts_peer, &headers, &mut request.headers);
         self.exchange.request.headers = headers;
         (request.method, request.upgrade, request.expects_continue) = (self.method(), None, false);
         request.is_personal |= self.is_subrequest();
@@ -151,10 +147,9 @@ impl<'a> Run<'a> {
         if let Some(target) = self.upstream_target(pass, uri)? {
             request.replace_target(target);
         }
-        request.authority = Authority::new(upstream.host.clone());
         request.accepts_trailers &= pass.protocol == Protocol::Grpc;
         request.body = settings.body.as_ref().map_or(Body::Empty, |it| Body::Full(self.value(it)));
-        self.set_upstream_headers(settings, &mut request)?;
+        self.set_upstream_headers(settings, Some(&upstream.host), &mut request)?;
         Ok(request)
     }
 
@@ -170,23 +165,29 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// Applies `proxy_set_header` and `proxy_method`.
+    /// Applies `proxy_set_header` and `proxy_method`. The caller has removed the replaced headers.
     pub(super) fn set_upstream_headers(
         &mut self,
         settings: &UpstreamSettings,
+        default_host: Option<&HeaderValue>,
         request: &mut Request,
     ) -> Flow {
-        request.headers.retain(|name, _| settings.headers.iter().all(|(own, _)| own != name));
+        let mut host = None;
         for (name, value) in settings.headers.iter() {
             let value = self.header(value);
             if name == UPGRADE {
                 let is_passed = !value.is_empty() && !self.is_subrequest();
                 request.upgrade = self.exchange.request.upgrade.clone().filter(|_| is_passed);
             } else if name == HOST && !value.is_empty() {
-                request.authority = Authority::new(value);
+                host = Some(value);
             } else if !value.is_empty() {
                 request.headers.append(name, value);
             }
+        }
+        if let Some(host) = host.as_ref().or(default_host)
+            && host != request.authority.text()
+        {
+            request.authority = Authority::new(host.clone());
         }
         if let Some(method) = &settings.method {
             let method = Method::from_bytes(&self.value(method)).ok();

@@ -12,7 +12,7 @@ use super::maps::matches_hostname;
 use super::state::{
     BodyState, FAILED, Flow, Jump, NOT_FOUND, RequestState, Run, SERVER_ERROR, State,
 };
-use crate::tree::{BlockId, Server};
+use crate::tree::{BlockId, PatternId, Server};
 use crate::uri;
 
 impl Server {
@@ -27,18 +27,39 @@ impl Server {
         state.trusts_peer = host.trusts_peer();
         let mut run = Run { server: self, state: &mut state, exchange };
         let first = run.begin();
-        run.respond(first, host).await;
-        run.add_headers();
-        if run.state.has_failed {
-            host.trace(format_args!("a regex, a variable or a subrequest exceeds its limit"));
-            return run.abort(StatusCode::INTERNAL_SERVER_ERROR);
+        run.complete(first, host).await;
+    }
+
+    /// Returns the best location at or below `block`.
+    pub(super) fn search(
+        &self,
+        block: BlockId,
+        uri: &[u8],
+        is_match: &mut impl FnMut(PatternId) -> bool,
+    ) -> (BlockId, LocationMatch) {
+        let locations = &self.blocks[block].locations;
+        if let Some(block) = locations.exact.get(uri) {
+            return (*block, LocationMatch::Final);
         }
-        for &filter in &run.block().filters {
-            if let Some(response) = host.enter(filter, run.exchange).await {
-                run.exchange.response = response;
-                return;
+        let longest = locations.prefixes.iter().find(|it| uri.starts_with(&it.prefix));
+        if let Some(block) = locations.without_slash.get(uri)
+            && longest.is_none_or(|it| it.prefix.len() < uri.len())
+        {
+            return (*block, LocationMatch::LacksSlash);
+        }
+        let mut best = (block, LocationMatch::Provisional);
+        if let Some(location) = longest {
+            best = self.search(location.block, uri, is_match);
+            if best.1 != LocationMatch::Provisional || location.skips_regexes {
+                return best;
             }
         }
+        for &(pattern, block) in &locations.regexes {
+            if pattern.is_none_or(&mut *is_match) {
+                return (self.search(block, uri, is_match).0, LocationMatch::Final);
+            }
+        }
+        best
     }
 }
 
@@ -53,7 +74,7 @@ pub(super) enum LocationMatch {
 
 impl Run<'_> {
     /// Decodes the target, and sets the captures of `server_name`.
-    fn begin(&mut self) -> Jump {
+    pub(super) fn begin(&mut self) -> Jump {
         if let Err(jump) = self.restore_client_target() {
             return jump;
         }
@@ -87,6 +108,22 @@ impl Run<'_> {
         self.state.request_uri = sent.clone();
         self.state.has_client_target = true;
         Ok(())
+    }
+
+    /// Runs the phases from `first` on, and then the filters of the last location.
+    pub(super) async fn complete(&mut self, first: Jump, host: &mut impl Host) {
+        self.respond(first, host).await;
+        self.add_headers();
+        if self.state.has_failed {
+            host.trace(format_args!("a regex, a variable or a subrequest exceeds its limit"));
+            return self.abort(StatusCode::INTERNAL_SERVER_ERROR);
+        }
+        for &filter in &self.block().filters {
+            if let Some(response) = host.enter(filter, self.exchange).await {
+                self.exchange.response = response;
+                return;
+            }
+        }
     }
 
     /// Follows internal redirects until there is a response.
@@ -201,32 +238,10 @@ impl Run<'_> {
 
     /// Makes the best location at or below `block` the current one.
     pub(super) fn search(&mut self, block: BlockId, uri: &Bytes) -> LocationMatch {
+        let server = self.server;
+        let (block, found) = server.search(block, uri, &mut |pattern| self.capture(pattern, uri));
         self.state.current.block = block;
-        let locations = &self.block().locations;
-        if let Some(block) = locations.exact.get(uri) {
-            self.state.current.block = *block;
-            return LocationMatch::Final;
-        }
-        let longest = locations.prefixes.iter().find(|it| uri.starts_with(&it.prefix));
-        if let Some(block) = locations.without_slash.get(uri)
-            && longest.is_none_or(|it| it.prefix.len() < uri.len())
-        {
-            self.state.current.block = *block;
-            return LocationMatch::LacksSlash;
-        }
-        if let Some(location) = longest {
-            let found = self.search(location.block, uri);
-            if found != LocationMatch::Provisional || location.skips_regexes {
-                return found;
-            }
-        }
-        for &(pattern, block) in &locations.regexes {
-            if pattern.is_none_or(|pattern| self.capture(pattern, uri)) {
-                self.search(block, uri);
-                return LocationMatch::Final;
-            }
-        }
-        LocationMatch::Provisional
+        found
     }
 
     /// Runs a subrequest. `inspect` sees its variables before they are dropped.

@@ -157,7 +157,9 @@ impl SnippetRun {
         request: &mut Request,
     ) -> Result<(), Response> {
         self.attempt(exchange, |run| {
-            run.set_upstream_headers(&run.settings().upstream[Protocol::Http as usize], request)
+            let settings = &run.settings().upstream[Protocol::Http as usize];
+            request.headers.retain(|name, _| settings.headers.iter().all(|(own, _)| own != name));
+            run.set_upstream_headers(settings, None, request)
         })
     }
 

@@ -7,12 +7,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use bytes::{BufMut, Bytes, BytesMut};
 use exchange::Request;
-use exchange::header_names::X_FORWARDED_FOR;
 use header_list::HeaderList;
 use http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, COOKIE, SET_COOKIE};
 use http::{HeaderName, HeaderValue, Version};
 use telemetry::RequestId;
 
+use super::request_headers::{forwarded_value, is_visible};
 use super::state::{BodyState, Captures, Run};
 use crate::template::{HeaderTemplate, Part, Template, Variable};
 use crate::uri::header_value;
@@ -34,28 +34,9 @@ impl Run<'_> {
     pub(super) fn header(&mut self, template: &HeaderTemplate) -> HeaderValue {
         match template {
             HeaderTemplate::Constant(value) => value.clone(),
-            HeaderTemplate::Dynamic(template) => {
-                self.existing_header(template).unwrap_or_else(|| header_value(self.value(template)))
-            }
+            HeaderTemplate::Dynamic(template) => forwarded_value(template, self.exchange)
+                .unwrap_or_else(|| header_value(self.value(template))),
         }
-    }
-
-    /// Returns the usual forwarded values without copying or validating them.
-    fn existing_header(&self, template: &Template) -> Option<HeaderValue> {
-        let [Part::Variable(variable)] = &template.parts[..] else { return None };
-        let (request, connection) = (&self.exchange.request, &self.exchange.connection);
-        let host = request.authority.text();
-        Some(match variable {
-            Variable::HttpHost => host.clone(),
-            Variable::Host if !host.is_empty() && host == self.hostname() => host.clone(),
-            Variable::RemoteAddress => connection.peer_ip.clone(),
-            Variable::ForwardedFor if !request.headers.contains_key(X_FORWARDED_FOR) => {
-                connection.peer_ip.clone()
-            }
-            Variable::Scheme if connection.is_tls() => HeaderValue::from_static("https"),
-            Variable::Scheme => HeaderValue::from_static("http"),
-            _ => return None,
-        })
     }
 
     pub(super) fn write(&mut self, template: &Template, out: &mut BytesMut) {
@@ -218,25 +199,11 @@ impl Run<'_> {
 
     fn write_request_header(&self, name: &str, out: &mut BytesMut) {
         let headers = self.exchange.request.headers.iter();
-        let is_candidate = |it: &HeaderName| it.as_str().len() == name.len() && self.is_visible(it);
-        join(headers.filter(|(it, _)| is_candidate(it)), name, out);
-    }
-
-    /// Returns `false` for a request header that nginx would drop, or that the entry point added.
-    pub(super) fn is_visible(&self, name: &HeaderName) -> bool {
-        let settings = self.settings();
-        let is_valid = |byte: u8| {
-            byte.is_ascii_alphanumeric()
-                || byte == b'-'
-                || byte == b'_' && settings.allows_underscores
+        let is_candidate = |it: &HeaderName| {
+            it.as_str().len() == name.len()
+                && is_visible(it, self.settings(), self.state.trusts_peer)
         };
-        match name.as_str() {
-            "x-forwarded-server" => false,
-            "x-forwarded-host" | "x-forwarded-port" | "x-forwarded-proto" | "x-real-ip" => {
-                self.state.trusts_peer
-            }
-            name => settings.allows_invalid_headers || name.bytes().all(is_valid),
-        }
+        join(headers.filter(|(it, _)| is_candidate(it)), name, out);
     }
 
     /// Writes a group of `fastcgi_split_path_info`. Returns `false` if it does not match.

@@ -94,9 +94,7 @@ impl Host for NginxHost<'_> {
     }
 
     fn may_cache(&self, upstream: usize) -> bool {
-        let service = &self.service.upstreams[upstream];
-        let is_configured = |stage: &Stage| !stage.name().ends_with("@internal");
-        service.load_balancer().is_none() || service.stages.iter().any(is_configured)
+        self.service.may_cache[upstream]
     }
 
     async fn file_kind(&mut self, path: &str) -> FileKind {

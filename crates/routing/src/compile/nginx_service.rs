@@ -8,7 +8,7 @@ use static_files::FileSystem;
 use super::error::CompileError;
 use super::middlewares::{ChainOwner, MiddlewareBuilder};
 use super::services::{ServiceBuilder, invalid};
-use crate::{NginxService, ServiceKind, qualify};
+use crate::{NginxService, Service, ServiceKind, qualify};
 
 impl<'a> ServiceBuilder<'a> {
     /// `before` is the previous service, if it has the same settings.
@@ -41,6 +41,13 @@ impl<'a> ServiceBuilder<'a> {
                 stages.map_err(|it| it.at(format!("nginx.middlewares[{index}].middleware")))?,
             );
         }
-        Ok(NginxService { server, files, upstreams, middlewares })
+        let may_cache = upstreams.iter().map(|service| may_cache(service)).collect();
+        Ok(NginxService { server, files, upstreams, may_cache, middlewares })
     }
+}
+
+/// Any configured middleware or nested service may be a cache.
+fn may_cache(service: &Service) -> bool {
+    service.load_balancer().is_none()
+        || service.stages.iter().any(|stage| !stage.name().ends_with("@internal"))
 }
