@@ -32,6 +32,7 @@ pub struct Server {
     pub(crate) allows_hidden: bool,
     pub(crate) reads_upstream_headers: bool,
     pub(crate) reads_real_root: bool,
+    pub(crate) has_direct_locations: bool,
 }
 
 impl Server {
@@ -62,6 +63,9 @@ pub(crate) struct Block {
     pub(crate) try_files: Option<TryFiles>,
     pub(crate) sends_empty_gif: bool,
     pub(crate) pass: Option<Arc<Pass>>,
+    /// See `compile/direct_locations.rs`, which must know every new phase and filter.
+    pub(crate) passes_directly: bool,
+    pub(crate) edits_responses: bool,
     /// The addresses that `pass` may reach.
     pub(crate) upstreams: Vec<Upstream>,
     /// The middlewares of `limit_req` and of `limit_conn`, each with its status for a rejection.

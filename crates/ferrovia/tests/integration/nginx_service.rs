@@ -39,6 +39,11 @@ fn proxying_works_as_in_nginx() {
 }
 
 #[test]
+fn locations_that_skip_the_interpreter_work_as_in_nginx() {
+    compare("direct");
+}
+
+#[test]
 fn access_control_works_as_in_nginx() {
     compare("access");
 }

@@ -4,6 +4,7 @@
 mod access;
 mod bindings;
 mod content;
+mod direct_locations;
 mod headers;
 mod locations;
 mod maps;
@@ -51,7 +52,8 @@ impl Server {
         if count != 1 {
             return Err(LoadError::ServerCount(count));
         }
-        let server = Compiler::run(&directives, Purpose::Service(settings)).finish();
+        let mut server = Compiler::run(&directives, Purpose::Service(settings)).finish();
+        direct_locations::mark(&mut server);
         Ok(Self { allows_hidden: settings.allow_hidden, ..server })
     }
 }

@@ -2,6 +2,7 @@
 //! the state in [`state`].
 
 mod access;
+mod direct_pass;
 mod error_pages;
 mod files;
 mod host;
@@ -17,5 +18,6 @@ mod state;
 mod upstream_response;
 mod variables;
 
+pub use self::direct_pass::{DirectLocation, DirectPass, PendingResponse};
 pub use self::host::{Host, PassPurpose, complete_now};
 pub use self::snippet::SnippetRun;

@@ -159,7 +159,7 @@ fn split_attribute(text: &[u8]) -> (&[u8], &[u8]) {
     (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
 }
 
-fn is_hidden_by_default(name: &HeaderName) -> bool {
+pub(super) fn is_hidden_by_default(name: &HeaderName) -> bool {
     matches!(name.as_str(), "server" | "x-pad") || name.as_str().starts_with("x-accel-")
 }
 

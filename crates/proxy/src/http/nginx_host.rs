@@ -10,30 +10,63 @@ use ::exchange::{
     Exchange, FileKind, LocalFuture, MiddlewareFlow, MiddlewarePhases, ProxyError, Request,
     Response, ServiceHandle, Stage, StageState,
 };
-use nginx::{Host, PassPurpose};
+use nginx::{Host, PassPurpose, PendingResponse};
 use routing::NginxService;
 use smallvec::SmallVec;
 use static_files::FileAccess;
 
 use crate::http::chain::RouteHop;
 use crate::http::exchange_loop::ExchangeDriver;
-use crate::http::local_responses::{failure_response, note_middleware};
+use crate::http::local_responses::{failure_response, note_middleware, set_cookies};
 use crate::http::request_origin::Downstream;
 use crate::observe::ServiceCall;
 use crate::worker::Worker;
 
-impl ExchangeDriver<'_> {
+impl<'s> ExchangeDriver<'s> {
+    /// Forwards directly if neither the location nor its upstream has anything to run.
+    pub(super) async fn serve_nginx(&mut self, service: &'s NginxService, exchange: &mut Exchange) {
+        let mut pending = None;
+        if let Some(location) = service.server.direct_location(&exchange.request)
+            && let upstream = &service.upstreams[location.upstream()]
+            && let Some(balancer) = upstream.load_balancer()
+            && upstream.stages.is_empty()
+            && self.chain.cookies.is_empty()
+            && let Some(pass) =
+                location.begin(exchange, trusts_peer(&self.downstream), self.worker.spares.take())
+        {
+            // As in `NginxHost::forward`.
+            let saved = (self.downstream.settings.take(), self.chain.has_response_phase);
+            self.chain.has_response_phase |= exchange.record.interest.is_some();
+            self.ask_servers(upstream, balancer, exchange).await;
+            (self.downstream.settings, self.chain.has_response_phase) = saved;
+            let (headers, rest) = location.end(pass, exchange);
+            self.worker.spares.put(headers);
+            if rest.is_none() {
+                return;
+            }
+            // The block's cookie directives also apply to a sticky cookie.
+            set_cookies(&mut exchange.response, &mut self.chain.cookies);
+            pending = rest;
+        }
+        self.interpret(service, pending, exchange).await;
+    }
+
     /// Allocates, so that the interpreter's state does not enlarge every exchange future.
     #[inline(never)]
-    pub(super) fn serve_nginx<'a>(
+    fn interpret<'a>(
         &'a self,
         service: &'a NginxService,
+        pending: Option<PendingResponse>,
         exchange: &'a mut Exchange,
     ) -> LocalFuture<'a, ()> {
         Box::pin(async move {
             let (worker, downstream) = (self.worker, self.downstream);
             let mut host = NginxHost { worker, downstream, service, entered: SmallVec::new() };
-            service.server.serve(exchange, &mut host, SystemTime::now).await;
+            let (server, clock) = (&service.server, SystemTime::now);
+            match pending {
+                Some(pending) => server.resume(pending, exchange, &mut host, clock).await,
+                None => server.serve(exchange, &mut host, clock).await,
+            }
             host.leave_middlewares(exchange).await;
         })
     }
@@ -88,9 +121,7 @@ impl<'s> NginxHost<'s> {
 
 impl Host for NginxHost<'_> {
     fn trusts_peer(&self) -> bool {
-        let connection = self.downstream.connection;
-        connection.proxy.is_some()
-            || self.downstream.forwarded().is_none_or(|it| it.trusts(connection.sender()))
+        trusts_peer(&self.downstream)
     }
 
     fn may_cache(&self, upstream: usize) -> bool {
@@ -145,6 +176,12 @@ impl Host for NginxHost<'_> {
         }
         None
     }
+}
+
+fn trusts_peer(downstream: &Downstream<'_>) -> bool {
+    let connection = downstream.connection;
+    connection.proxy.is_some()
+        || downstream.forwarded().is_none_or(|it| it.trusts(connection.sender()))
 }
 
 fn response_of(

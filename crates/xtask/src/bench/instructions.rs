@@ -20,8 +20,8 @@ use crate::external_programs::{self, Executable, require};
 pub(crate) const USAGE: &str = "\
 usage: cargo xtask bench instructions [--row ROW] [--ferrovia PATH] [--requests N] [--request-log]
 
-  --row       http1, watched, tls, http2, grpc, routers10k, routers10k-hostpath or routers10k-path;
-              default http1
+  --row       http1, watched, tls, http2, grpc, nginx-service, routers10k, routers10k-hostpath or
+              routers10k-path; default http1
   --ferrovia  the binary to count; default: built here with the profile `release`
   --requests  requests to count; default 2000
   --request-log  enables the API, and compares api.requests.enabled off and on. The count includes
@@ -163,12 +163,13 @@ pub(super) fn total(profile: &str) -> Option<u64> {
 }
 
 /// Rows whose requests can be counted.
-const ROWS: [Workload; 8] = [
+const ROWS: [Workload; 9] = [
     Workload::Http1,
     Workload::Watched,
     Workload::Tls,
     Workload::Http2,
     Workload::Grpc,
+    Workload::NginxService,
     Workload::Routers10k,
     Workload::Routers10kHostpath,
     Workload::Routers10kPath,
