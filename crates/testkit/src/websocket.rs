@@ -8,6 +8,8 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::prelude::{BASE64_STANDARD as STANDARD, Engine};
 
+use crate::client::ClientStream;
+
 /// The frame type (RFC 6455 section 5.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WebSocketOpcode {
@@ -35,14 +37,19 @@ impl WebSocketFrame {
 }
 
 /// The client's side of an open WebSocket.
-pub struct WebSocketClient(TcpStream);
+pub struct WebSocketClient(ClientStream);
 
 impl WebSocketClient {
     /// Connects, performs the handshake and verifies `Sec-WebSocket-Accept`.
     pub fn open(address: SocketAddr, host: &str, path: &str) -> io::Result<Self> {
-        let mut stream = TcpStream::connect(address)?;
+        let stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
+        Self::handshake(ClientStream::Plain(stream), host, path)
+    }
+
+    /// Like [`Self::open`], on an existing connection.
+    pub fn handshake(mut stream: ClientStream, host: &str, path: &str) -> io::Result<Self> {
         write!(
             stream,
             "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: keep-alive, Upgrade\r\n\
@@ -67,7 +74,7 @@ impl WebSocketClient {
 
     /// Shuts down the TCP write side, without a close frame.
     pub fn half_close(&mut self) -> io::Result<()> {
-        self.0.shutdown(Shutdown::Write)
+        self.0.socket().shutdown(Shutdown::Write)
     }
 
     /// Reads until the server closes the connection.
@@ -134,7 +141,7 @@ fn echo(mut stream: TcpStream) -> io::Result<()> {
     }
 }
 
-fn head(stream: &mut TcpStream) -> io::Result<String> {
+fn head(stream: &mut impl Read) -> io::Result<String> {
     let mut head = Vec::new();
     let mut byte = [0];
     while !head.ends_with(b"\r\n\r\n") {
@@ -145,7 +152,7 @@ fn head(stream: &mut TcpStream) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&head).into_owned())
 }
 
-fn write(stream: &mut TcpStream, frame: &WebSocketFrame, mask: Option<[u8; 4]>) -> io::Result<()> {
+fn write(stream: &mut impl Write, frame: &WebSocketFrame, mask: Option<[u8; 4]>) -> io::Result<()> {
     let mut bytes = vec![u8::from(frame.is_final) << 7 | frame.opcode as u8];
     let masked = if mask.is_some() { 0x80 } else { 0 };
     let length = frame.payload.len();
@@ -166,7 +173,7 @@ fn write(stream: &mut TcpStream, frame: &WebSocketFrame, mask: Option<[u8; 4]>) 
     stream.write_all(&bytes)
 }
 
-fn read(stream: &mut TcpStream) -> io::Result<WebSocketFrame> {
+fn read(stream: &mut impl Read) -> io::Result<WebSocketFrame> {
     let mut start = [0; 2];
     stream.read_exact(&mut start)?;
     let mut length = u64::from(start[1] & 0x7f);

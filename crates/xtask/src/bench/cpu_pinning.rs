@@ -20,17 +20,25 @@ impl Cores {
         let &[proxy, load, ..] = allowed.as_slice() else {
             bail!("two CPU cores are required, but this process may use only {allowed:?}");
         };
-        let cores = Self { proxy, load };
-        // Use `taskset` instead of the system call, because this crate has no unsafe code.
-        let pinned = Command::new("taskset")
-            .args(["-a", "-p", "-c", &load.to_string(), &std::process::id().to_string()])
-            .output()
-            .context("taskset")?;
-        if !pinned.status.success() {
-            bail!("taskset: {}", String::from_utf8_lossy(&pinned.stderr).trim());
-        }
-        Ok(cores)
+        taskset(&["-a", "-p", "-c", &load.to_string(), &std::process::id().to_string()])?;
+        Ok(Self { proxy, load })
     }
+}
+
+/// Moves the calling thread to a core.
+pub(super) fn pin_thread(core: usize) -> anyhow::Result<()> {
+    let task = fs::read_link("/proc/thread-self").context("/proc/thread-self")?;
+    let id = task.file_name().context("a thread ID")?.to_string_lossy();
+    taskset(&["-p", "-c", &core.to_string(), &id])
+}
+
+/// Replaces the system call, because this crate has no unsafe code.
+fn taskset(arguments: &[&str]) -> anyhow::Result<()> {
+    let pinned = Command::new("taskset").args(arguments).output().context("taskset")?;
+    if !pinned.status.success() {
+        bail!("taskset: {}", String::from_utf8_lossy(&pinned.stderr).trim());
+    }
+    Ok(())
 }
 
 /// Returns a command that runs a load generator on one core. It is killed when this process exits

@@ -6,6 +6,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::config_churn::ConfigChurn;
 use super::cpu_pinning::busy_time;
+use super::everyday::rows::ClientProtocol;
+use super::everyday::{floor, websocket};
 use super::h2load::{self, H2loadMode};
 use super::load_stats::LoadStats;
 use super::options::Options;
@@ -35,6 +37,7 @@ pub(super) fn measure(
         let peer = installed.peer;
         let started = bench
             .serve(installed, routers)
+            .and_then(|serving| bench.check_row(&serving, row).map(|()| serving))
             .map(|serving| Contender::new(place, serving, peer, routers, row))
             .and_then(|contender| contender.run(bench, row, warm_up).map(|_| contender));
         match started {
@@ -56,6 +59,11 @@ pub(super) fn measure(
             }
             contender.rounds.push(run.ok());
         }
+        if let Workload::Everyday(everyday) = row
+            && let Some(bytes) = everyday.bulk_bytes()
+        {
+            results.floors.push((row, floor::measure(bench.cores.proxy, bytes).context("floor")?));
+        }
     }
     contenders.sort_by_key(|contender| contender.place);
     let measured = contenders.into_iter().filter_map(|contender| {
@@ -65,35 +73,14 @@ pub(super) fn measure(
     Ok(())
 }
 
-/// Returns the proxies of a row, each with its routing table. Rows with many routers need proxies
-/// that load Traefik's configuration, and file rows need a file server. Ferrovia also runs with one
-/// router, as its own baseline.
+/// Returns the proxies of a row, each with its routing table. In rows with many routers or with
+/// metrics, Ferrovia also runs without them, as its own baseline.
 fn line_up(peers: &[InstalledProxy], row: Workload) -> Vec<(&InstalledProxy, RoutingTable)> {
-    if row.routers() == RoutingTable::One {
-        return peers.iter().map(|peer| (peer, RoutingTable::One)).collect();
-    }
-    if row.routers() == RoutingTable::Files {
-        let peers = peers.iter().filter(|peer| peer.peer.serves_files());
-        return peers.map(|peer| (peer, RoutingTable::Files)).collect();
-    }
-    if row.routers() == RoutingTable::NginxService {
-        let peers =
-            peers.iter().filter(|it| matches!(it.peer, ProxyKind::Ferrovia | ProxyKind::Nginx));
-        return peers.map(|peer| (peer, RoutingTable::NginxService)).collect();
-    }
-    if row.routers() == RoutingTable::OneCached {
-        let peers = peers.iter().filter(|peer| peer.peer.has_cache());
-        return peers.map(|peer| (peer, RoutingTable::OneCached)).collect();
-    }
-    if row.routers() == RoutingTable::OneQuic {
-        let peers = peers.iter().filter(|peer| peer.peer.serves_http3());
-        return peers.map(|peer| (peer, RoutingTable::OneQuic)).collect();
-    }
     let mut line_up = Vec::new();
-    let is_for_all = row.routers() == RoutingTable::OneWatched;
-    for peer in peers.iter().filter(|peer| is_for_all || peer.peer.reads_traefik_files()) {
+    let has_baseline = row.routers() == RoutingTable::OneWatched || row.routers().count() > 1;
+    for peer in peers.iter().filter(|peer| row.includes(peer.peer)) {
         line_up.push((peer, row.routers()));
-        if peer.peer == ProxyKind::Ferrovia {
+        if has_baseline && peer.peer == ProxyKind::Ferrovia {
             line_up.push((peer, RoutingTable::One));
         }
     }
@@ -142,7 +129,13 @@ impl Contender {
         let most = 4 * clients.max(wrk::CONNECTIONS) as u64 + load.requests / 100;
         // The upstream closes the connection after it discards a body.
         let keeps_alive = row.has_uploads() || opened <= most;
-        ensure!(keeps_alive, "{opened} upstream connections for {} requests", load.requests);
+        // The everyday rows measure Ferrovia's defaults, so a pool that is too small must show.
+        let is_default = self.routers == RoutingTable::Everyday && self.peer == ProxyKind::Ferrovia;
+        ensure!(
+            keeps_alive || is_default,
+            "{opened} upstream connections for {} requests",
+            load.requests
+        );
         Ok(sample(row, &load, cpu, others))
     }
 
@@ -154,6 +147,10 @@ impl Contender {
             return http3::run(&self.serving, &bench.tls, (work, first), seconds);
         }
         match row {
+            Workload::Everyday(row) if row.protocol == ClientProtocol::WebSocket => {
+                websocket::run(&self.serving, &bench.tls, row, seconds)
+            }
+            Workload::Everyday(row) => h2load(H2loadMode::Everyday(row)),
             Workload::Handshake => handshake::run(&self.serving, &bench.tls, first, seconds),
             Workload::Http2 => h2load(H2loadMode::Get),
             Workload::Grpc => h2load(H2loadMode::Call),
@@ -197,6 +194,7 @@ fn sample(row: Workload, load: &LoadStats, cpu: Duration, others: Duration) -> S
     Sample {
         cpu_micros: cpu.as_secs_f64() * 1e6 / requests,
         requests_per_second: requests / elapsed,
+        response_bytes: load.bytes.unwrap_or(0) as f64 / requests,
         p50: load.p50,
         p99: load.p99,
         p999: load.p999,

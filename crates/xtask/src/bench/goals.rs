@@ -50,9 +50,10 @@ const GOALS: [Goal; 25] = [
     Goal { measure: Measure::RoutersMemory(ProxyKind::Traefik), at_most: 0.5 },
 ];
 
-/// Returns one line per goal: reached, missed or not measured.
-pub(super) fn lines(results: &Results) -> Vec<String> {
-    GOALS.iter().map(|goal| goal.line(results)).collect()
+/// Returns one line per goal of the selected rows: reached, missed or not measured.
+pub(super) fn lines(results: &Results, rows: &[Workload]) -> Vec<String> {
+    let selected = GOALS.iter().filter(|goal| rows.contains(&goal.measure.row()));
+    selected.map(|goal| goal.line(results)).collect()
 }
 
 impl Goal {
@@ -78,6 +79,13 @@ impl Goal {
 }
 
 impl Measure {
+    fn row(self) -> Workload {
+        match self {
+            Self::Cpu(row, _) | Self::ToPlain(row) => row,
+            Self::RoutersMemory(_) => Workload::Memory,
+        }
+    }
+
     fn name(self) -> String {
         match self {
             Self::Cpu(row, peer) => format!("{} to {}", row.name(), peer.name()),
@@ -121,7 +129,7 @@ mod tests {
             ],
             ..Results::default()
         };
-        let lines = lines(&results);
+        let lines = lines(&results, &Workload::all());
         assert!(lines.iter().any(|line| line == expected), "{lines:?}");
         assert_eq!(
             lines.iter().filter(|line| line.starts_with("not measured")).count(),

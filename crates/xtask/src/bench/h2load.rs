@@ -1,4 +1,4 @@
-//! Runs h2load, for the HTTP/2 rows (over TLS 1.3) and the fixed-rate rows.
+//! Runs h2load, for the everyday and HTTP/2 rows (over TLS 1.3) and the fixed-rate rows.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use super::everyday::rows::{ClientProtocol, EverydayRow, Payload};
 use super::load_stats::LoadStats;
 use super::{Bench, cpu_pinning};
 use crate::compared_proxies::{BenchRequest, RunningProxy};
@@ -23,6 +24,8 @@ pub(super) enum H2loadMode {
     Steady,
     /// Like `Steady`, over so many connections that each is mostly idle.
     SteadyOfMany,
+    /// The requests of an everyday row.
+    Everyday(&'static EverydayRow),
 }
 
 impl H2loadMode {
@@ -31,6 +34,13 @@ impl H2loadMode {
             Self::Get | Self::Call => vec![format!("-c{CLIENTS}"), format!("-m{STREAMS}")],
             Self::Steady => steady(CLIENTS_STEADY),
             Self::SteadyOfMany => steady(CLIENTS_MANY),
+            Self::Everyday(row) => {
+                let protocol = match row.protocol {
+                    ClientProtocol::Http2 { streams } => format!("-m{streams}"),
+                    ClientProtocol::Http1 | ClientProtocol::WebSocket => "--h1".to_owned(),
+                };
+                vec![format!("-c{}", row.connections), protocol]
+            }
         }
     }
 }
@@ -62,6 +72,7 @@ pub(super) fn run(
     ensure!(output.status.success(), "h2load: {}: {text}", output.status);
     let log = fs::read_to_string(&log).context("h2load.log")?;
     parse(&log, Duration::from_secs(seconds))
+        .map(|stats| LoadStats { bytes: body_bytes(&text), ..stats })
         .with_context(|| format!("h2load: {text} {}", String::from_utf8_lossy(&output.stderr)))
 }
 
@@ -105,6 +116,14 @@ fn command(
             .arg(format!("--data={}", message.display()))
             .args(["--header=content-type: application/grpc", "--header=te: trailers"]);
     }
+    if let H2loadMode::Everyday(row) = ask {
+        command.args(row.headers().iter().map(|header| format!("--header={header}")));
+        if let Payload::Upload(bytes) = row.payload {
+            let body = folder(bench)?.join("upload");
+            fs::write(&body, vec![b'u'; bytes]).context("upload")?;
+            command.arg(format!("--data={}", body.display()));
+        }
+    }
     let (scheme, address) = if matches!(ask, H2loadMode::Steady | H2loadMode::SteadyOfMany) {
         ("http", serving.plain)
     } else {
@@ -125,6 +144,11 @@ fn parse(log: &str, elapsed: Duration) -> Option<LoadStats> {
         errors += u64::from(!(200..400).contains(&status));
     }
     (latencies.count() > 0).then(|| LoadStats::of(&latencies, elapsed, errors))
+}
+
+/// Parses the body bytes from the summary, whose traffic line ends like `2.93KB (3000) data`.
+fn body_bytes(summary: &str) -> Option<u64> {
+    summary.split_once(") data")?.0.rsplit_once('(')?.1.parse().ok()
 }
 
 /// Low enough to leave a fast proxy partly idle.

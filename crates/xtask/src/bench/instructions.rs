@@ -21,7 +21,7 @@ pub(crate) const USAGE: &str = "\
 usage: cargo xtask bench instructions [--row ROW] [--ferrovia PATH] [--requests N] [--request-log]
 
   --row       http1, watched, tls, http2, grpc, nginx-service, routers10k, routers10k-hostpath or
-              routers10k-path; default http1
+              routers10k-path; default http1. Also the everyday rows over HTTP/2, such as api
   --ferrovia  the binary to count; default: built here with the profile `release`
   --requests  requests to count; default 2000
   --request-log  enables the API, and compares api.requests.enabled off and on. The count includes
@@ -33,7 +33,8 @@ The profile of the longer run is saved to target/bench-peers/callgrind.out (see 
 /// Prints the instructions that Ferrovia needs for one request.
 pub(crate) fn run(mut options: Options) -> Result<()> {
     let name = options.value("--row")?.unwrap_or_else(|| "http1".to_owned());
-    let row = ROWS.into_iter().find(|row| row.name() == name);
+    let row = Workload::all().into_iter().find(|row| row.name() == name);
+    let row = row.filter(|row| row.is_http2() || HTTP1_ROWS.contains(row));
     let row = row.with_context(|| format!("unknown row {name:?}\n{USAGE}"))?;
     let ferrovia = options.path("--ferrovia")?;
     let requests = options.number("--requests", 2000, 1_000_000)? as usize;
@@ -89,7 +90,11 @@ fn count(
     let list = row.requests(site.routers);
     if row.is_http2() {
         let request = list.first().context("a request")?;
-        let ask = if row == Workload::Grpc { H2loadMode::Call } else { H2loadMode::Get };
+        let ask = match row {
+            Workload::Everyday(row) => H2loadMode::Everyday(row),
+            Workload::Grpc => H2loadMode::Call,
+            _ => H2loadMode::Get,
+        };
         h2load::count(bench, &serving, (ask, request), (CONNECTIONS, requests))?;
     } else {
         one_by_one(bench, &serving, row, &list, requests)?;
@@ -162,13 +167,11 @@ pub(super) fn total(profile: &str) -> Option<u64> {
         .and_then(|rest| rest.split_whitespace().next()?.parse().ok())
 }
 
-/// Rows whose requests can be counted.
-const ROWS: [Workload; 9] = [
+/// The HTTP/1.1 rows whose requests can be counted.
+const HTTP1_ROWS: [Workload; 7] = [
     Workload::Http1,
     Workload::Watched,
     Workload::Tls,
-    Workload::Http2,
-    Workload::Grpc,
     Workload::NginxService,
     Workload::Routers10k,
     Workload::Routers10kHostpath,

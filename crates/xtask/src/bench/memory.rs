@@ -94,7 +94,7 @@ fn per_connection(
 }
 
 /// Returns the resident memory once it is stable, or after a few seconds.
-fn settled(serving: &RunningProxy) -> Result<u64> {
+pub(super) fn settled(serving: &RunningProxy) -> Result<u64> {
     let mut last = serving.running.resident_bytes()?;
     for _ in 0..8 {
         thread::sleep(Duration::from_millis(500));
@@ -108,7 +108,7 @@ fn settled(serving: &RunningProxy) -> Result<u64> {
 }
 
 /// Some proxies keep an idle connection's buffers for a moment.
-const REST: Duration = Duration::from_secs(3);
+pub(super) const REST: Duration = Duration::from_secs(3);
 const STARTS: usize = 3;
 const IDLE_CONNECTIONS: usize = 5_000;
 const WARM_UP_REQUESTS: usize = 640;

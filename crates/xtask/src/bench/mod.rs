@@ -8,6 +8,7 @@
 mod config_churn;
 mod cpu_pinning;
 mod cpu_time;
+mod everyday;
 mod goals;
 mod h2load;
 mod handshake;
@@ -40,12 +41,14 @@ use self::options::Options;
 pub(crate) use self::options::USAGE;
 use self::results::Results;
 use self::workload::Workload;
-use crate::compared_proxies::{self, BenchFixture, HOST, InstalledProxy, ProxyKind, RoutingTable};
+use crate::compared_proxies::{
+    self, BenchFixture, EverydayPorts, HOST, InstalledProxy, ProxyKind, RoutingTable,
+};
 use crate::external_programs::{raise_open_files, require};
 
 /// Runs the selected benchmarks and prints the tables.
 pub(crate) fn run(words: crate::cli_args::Options) -> Result<()> {
-    measure(Options::read(words, &Workload::ALL)?)
+    measure(Options::read(words, &Workload::all())?)
 }
 
 fn measure(options: Options) -> Result<()> {
@@ -65,10 +68,10 @@ fn measure(options: Options) -> Result<()> {
         results.versions.push((peer.peer, format!("{} ({})", peer.version, peer.origin)));
     }
     for &row in &options.rows {
-        if row.is_speed() {
-            cpu_time::measure(&bench, &options, &peers, row, &mut results)?;
-        } else {
-            memory::measure(&bench, &peers, &mut results)?;
+        match row {
+            Workload::Memory => memory::measure(&bench, &peers, &mut results)?,
+            Workload::TlsMemory => everyday::tls_memory::measure(&bench, &peers, &mut results),
+            _ => cpu_time::measure(&bench, &options, &peers, row, &mut results)?,
         }
     }
     print!("{}", report::render(&results, &options));
@@ -83,7 +86,8 @@ pub(crate) fn run_http3(words: crate::cli_args::Options) -> Result<()> {
 /// Finds the selected proxies. An unavailable proxy produces a note, not an error.
 fn find(options: &Options, notes: &mut Vec<String>) -> Vec<InstalledProxy> {
     let mut found = Vec::new();
-    for &peer in &options.peers {
+    let is_needed = |peer: &&ProxyKind| options.rows.iter().any(|row| row.includes(**peer));
+    for &peer in options.peers.iter().filter(is_needed) {
         let installed = match peer {
             ProxyKind::Ferrovia => InstalledProxy::ferrovia(options.ferrovia.as_deref(), "dist"),
             _ => InstalledProxy::find(peer),
@@ -110,6 +114,7 @@ struct Bench {
     // Fields drop in order: the upstream must exit before its directory is removed.
     upstream: upstream::Nginx,
     grpc: [MockUpstream; 2],
+    everyday_ports: EverydayPorts,
     tls: Arc<ClientConfig>,
     cores: Cores,
     dir: TempDir,
@@ -124,12 +129,20 @@ impl Bench {
         let upstream = upstream::Nginx::start(&nginx.program, &dir.0, cores.load)
             .context("the upstream servers")?;
         let grpc = [upstream::grpc()?, upstream::grpc()?];
-        Ok(Self { upstream, grpc, tls: handshake::client_config()?, cores, dir })
+        let everyday_ports = EverydayPorts {
+            tls: upstream.tls_port,
+            upload: everyday::upload_sink::start()?,
+            websocket: testkit::websocket::start_echo()?.port(),
+        };
+        Ok(Self { upstream, grpc, everyday_ports, tls: handshake::client_config()?, cores, dir })
     }
 
     fn site(&self, name: &str, routers: RoutingTable) -> Result<BenchFixture> {
         let grpc_ports = [0, 1].map(|index: usize| self.grpc[index].address().port());
-        BenchFixture::create(&self.dir.0, name, routers, (self.upstream.ports, grpc_ports))
+        let mut site =
+            BenchFixture::create(&self.dir.0, name, routers, (self.upstream.ports, grpc_ports))?;
+        site.everyday_ports = self.everyday_ports;
+        Ok(site)
     }
 
     /// Connects to a proxy over TLS.

@@ -15,8 +15,10 @@ usage: cargo xtask bench [--only row,row] [--peers a,b] [--ferrovia PATH] [--sec
        cargo xtask bench middlewares [--help]
        cargo xtask bench tcp [--help]
 
-  --only      rows to measure; default: all of http1, watched, watched-limit, tls, handshake, http2,
-              grpc, http3, http3-streams, http3-handshake, http3-body1m, http3-body100m,
+  --only      rows to measure; default: all. `everyday` selects api, api-tls-upstream, page-gzip,
+              page-browser, api-gzip, image, download-h2, download-h1, upload-h2, upload-h1,
+              websocket and tls-memory. The others: http1, watched, watched-limit, tls, handshake,
+              http2, grpc, http3, http3-streams, http3-handshake, http3-body1m, http3-body100m,
               http3-upload1m, body1m, upload1m, latency, cached, file1k, file100k, file1g,
               routers10k, routers10k-hostpath, routers10k-path, nginx-service, memory
   --peers     proxies to measure; default: ferrovia,haproxy,nginx,traefik,envoy,caddy
@@ -40,7 +42,7 @@ impl Options {
     /// Parses the options. `usual` is the default set of rows.
     pub(super) fn read(mut words: Words, usual: &[Workload]) -> Result<Self> {
         let options = Self {
-            rows: words.list("--only", "row", usual, |row, name| row.name() == name)?,
+            rows: words.list("--only", "row", usual, Workload::is_named)?,
             peers: words
                 .list("--peers", "proxy", &ProxyKind::ALL, |peer, name| peer.name() == name)?,
             ferrovia: words.path("--ferrovia")?,
@@ -61,14 +63,14 @@ mod tests {
         let expected =
             Options { rows: rows.into(), peers: peers.into(), ferrovia: None, seconds, rounds };
         assert_eq!(
-            Options::read(Words::new(&words, USAGE), &Workload::ALL).expect("options"),
+            Options::read(Words::new(&words, USAGE), &Workload::all()).expect("options"),
             expected
         );
     }
 
     #[test]
     fn measures_everything_by_default() {
-        check("", &Workload::ALL, &ProxyKind::ALL, 2, 7);
+        check("", &Workload::all(), &ProxyKind::ALL, 2, 7);
     }
 
     #[test]

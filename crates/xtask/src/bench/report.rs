@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::time::Duration;
 
+use super::everyday::summary;
 use super::goals;
 use super::options::Options;
 use super::results::{MemoryResult, Results, Sample, SpeedResult};
@@ -32,12 +33,13 @@ pub(super) fn render(results: &Results, options: &Options) -> String {
         }
         text.push('\n');
     }
+    text.push_str(&summary::render(results));
     if results.speed.iter().any(|speed| speed.median.others > OTHERS_MAX) {
         text.push_str(
             "Other processes were using the proxy's core. Repeat the run on an idle machine.\n\n",
         );
     }
-    for line in goals::lines(results) {
+    for line in goals::lines(results, &options.rows) {
         let _ = writeln!(text, "- {line}");
     }
     if !results.notes.is_empty() {

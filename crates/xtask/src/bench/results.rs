@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::everyday::floor::FloorSample;
 use super::workload::Workload;
 use crate::compared_proxies::{ProxyKind, RoutingTable};
 
@@ -12,6 +13,10 @@ pub(super) struct Results {
     pub(super) versions: Vec<(ProxyKind, String)>,
     pub(super) speed: Vec<SpeedResult>,
     pub(super) memory: Vec<MemoryResult>,
+    /// One sample per round of each bulk row.
+    pub(super) floors: Vec<(Workload, FloorSample)>,
+    /// Bytes per TLS connection, for each case of the row.
+    pub(super) tls_memory: Vec<(ProxyKind, Vec<f64>)>,
     /// Notes to print below the tables.
     pub(super) notes: Vec<String>,
 }
@@ -84,6 +89,8 @@ pub(super) struct Sample {
     /// CPU time per request, in microseconds.
     pub(super) cpu_micros: f64,
     pub(super) requests_per_second: f64,
+    /// Bytes received per request, or 0 if the load generator does not report them.
+    pub(super) response_bytes: f64,
     pub(super) p50: Duration,
     pub(super) p99: Duration,
     pub(super) p999: Duration,
@@ -100,6 +107,7 @@ impl Sample {
         Some(Self {
             cpu_micros: of(|sample| sample.cpu_micros)?,
             requests_per_second: of(|sample| sample.requests_per_second)?,
+            response_bytes: of(|sample| sample.response_bytes)?,
             p50: Duration::from_secs_f64(of(|sample| sample.p50.as_secs_f64())?),
             p99: Duration::from_secs_f64(of(|sample| sample.p99.as_secs_f64())?),
             p999: Duration::from_secs_f64(of(|sample| sample.p999.as_secs_f64())?),
@@ -143,6 +151,7 @@ pub(super) mod tests {
         let run = |&cpu_micros: &f64| Sample {
             cpu_micros,
             requests_per_second: 1.0,
+            response_bytes: 0.0,
             p50: Duration::ZERO,
             p99: Duration::ZERO,
             p999: Duration::ZERO,

@@ -7,9 +7,11 @@ use anyhow::{Context, Result, bail, ensure};
 use testkit::client::RawClientConnection;
 
 use super::Bench;
+use super::everyday::rows::{ClientProtocol, Payload};
 use super::upstream::{BODY_BYTES, REPORT_QUERY};
+use super::workload::Workload;
 use crate::compared_proxies::{
-    BODY_PATH, BenchRequest, InstalledProxy, RoutingTable, RunningProxy,
+    BODY_PATH, BenchRequest, HOST, InstalledProxy, RoutingTable, RunningProxy,
 };
 
 impl Bench {
@@ -31,6 +33,29 @@ impl Bench {
             answer.with_context(|| format!("{name} over TLS"))?;
         }
         Ok(serving)
+    }
+
+    /// Checks the response headers of an everyday row. The upload sink and the WebSocket client
+    /// check their rows themselves.
+    pub(super) fn check_row(&self, serving: &RunningProxy, row: Workload) -> Result<()> {
+        let Workload::Everyday(row) = row else { return Ok(()) };
+        if row.protocol == ClientProtocol::WebSocket || matches!(row.payload, Payload::Upload(_)) {
+            return Ok(());
+        }
+        let request = BenchRequest { host: HOST.to_owned(), path: row.path.to_owned() };
+        let lines = match row.payload {
+            Payload::Compressed(accepted) => format!("Accept-Encoding: {accepted}\r\n"),
+            _ => String::new(),
+        };
+        let head = request.send(&mut self.secure(serving.secure)?, &lines)?.head;
+        ensure!(head.field("Strict-Transport-Security").is_some(), "the response has no HSTS");
+        let encoding = head.field("Content-Encoding");
+        ensure!(encoding.is_none() == lines.is_empty(), "the response's encoding is {encoding:?}");
+        if let Payload::Download(bytes) = row.payload {
+            let length = head.field("Content-Length").unwrap_or_default();
+            ensure!(length.parse() == Ok(bytes), "the response's length is {length:?}");
+        }
+        Ok(())
     }
 }
 

@@ -1,5 +1,7 @@
-//! The upstreams, identical for every proxy: one nginx process with two ports, and two in-process
-//! gRPC servers, because nginx cannot serve gRPC itself. All run on the load generator's core.
+//! The upstreams, identical for every proxy: one nginx process with several ports, and two
+//! in-process gRPC servers, because nginx cannot serve gRPC itself.
+//!
+//! All run on the load generator's core.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -7,17 +9,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use testkit::certificates::{GeneratedCertificate, TestPki};
 use testkit::client::RawClientConnection;
 use testkit::ports::ReservedPort;
 use testkit::proxy_process::ProxyProcess;
 use testkit::upstream::{BodyFraming, MockReply, MockUpstream, RequestLog, UpstreamSpec};
 
-use crate::compared_proxies::BODY_PATH;
+use super::everyday::content;
+use crate::compared_proxies::{BODY_PATH, HOST};
 use crate::external_programs::Executable;
 
 /// The running nginx.
 pub(super) struct Nginx {
     pub(super) ports: [u16; 2],
+    pub(super) tls_port: u16,
     status: SocketAddr,
     _running: ProxyProcess,
 }
@@ -29,13 +34,17 @@ impl Nginx {
         fs::write(dir.join(&BODY_PATH[1..]), vec![b'x'; BODY_BYTES]).context("body file")?;
         let long = fs::File::create(dir.join(&LONG_BODY_PATH[1..]));
         long.and_then(|file| file.set_len(LONG_BODY_BYTES)).context("long body file")?;
+        for (name, bytes) in content::files() {
+            fs::write(dir.join(name), bytes).context(name)?;
+        }
         let port = || Ok::<_, anyhow::Error>(ReservedPort::claim()?.number());
-        let (ports, status) = ([port()?, port()?], port()?);
-        fs::write(dir.join("nginx.conf"), nginx_conf(&dir, ports, status)).context("nginx.conf")?;
+        let (ports, tls_port, status) = ([port()?, port()?], port()?, port()?);
+        let text = nginx_conf(&dir, ports, (tls_port, TestPki::new(&dir).issue(HOST)?), status);
+        fs::write(dir.join("nginx.conf"), text).context("nginx.conf")?;
         let mut running = program.start(("-p . -c nginx.conf", &[]), &dir, Some(core))?;
         let status = SocketAddr::from(([127, 0, 0, 1], status));
         running.await_ready(Duration::from_secs(10), || accepted(status).is_ok())?;
-        Ok(Self { ports, status, _running: running })
+        Ok(Self { ports, tls_port, status, _running: running })
     }
 
     /// Returns the connections accepted so far, to verify upstream keep-alive.
@@ -69,7 +78,13 @@ pub(super) fn grpc() -> Result<MockUpstream> {
     MockUpstream::plain(spec, &RequestLog::default())
 }
 
-fn nginx_conf(dir: &Path, [first, second]: [u16; 2], status: u16) -> String {
+fn nginx_conf(
+    dir: &Path,
+    [first, second]: [u16; 2],
+    (tls_port, issued): (u16, &GeneratedCertificate),
+    status: u16,
+) -> String {
+    let (certificate, key) = (issued.certificate_path.display(), issued.key_path.display());
     let dir = dir.display();
     format!(
         r#"daemon off;
@@ -84,6 +99,7 @@ http {{
   fastcgi_temp_path "{dir}/fastcgi";
   uwsgi_temp_path "{dir}/uwsgi";
   scgi_temp_path "{dir}/scgi";
+  types {{ text/html html; application/json json; image/jpeg jpg; application/octet-stream bin; }}
   default_type text/plain;
   sendfile on;
   open_file_cache max=8;
@@ -92,12 +108,20 @@ http {{
   server {{
     listen 127.0.0.1:{first};
     listen 127.0.0.1:{second};
+    listen 127.0.0.1:{tls_port} ssl;
+    ssl_certificate "{certificate}";
+    ssl_certificate_key "{key}";
     root "{dir}";
     if ($args = {REPORT_QUERY}) {{
       return 200 "upstream: $server_port\nhost: $http_host\nx-forwarded-for: $http_x_forwarded_for\nx-forwarded-host: $http_x_forwarded_host\nx-forwarded-port: $http_x_forwarded_port\nx-forwarded-proto: $http_x_forwarded_proto\nx-forwarded-server: $http_x_forwarded_server\nx-real-ip: $http_x_real_ip\n";
     }}
     location = {BODY_PATH} {{ }}
     location = {LONG_BODY_PATH} {{ }}
+    location = /api.json {{ }}
+    location = /image.jpg {{ }}
+    location = /download.bin {{ }}
+    location /tls/ {{ alias "{dir}/"; }}
+    location /compressed/ {{ alias "{dir}/"; }}
     location / {{ return 200 "hello from upstream\n"; }}
   }}
   server {{

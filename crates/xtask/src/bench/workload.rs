@@ -1,14 +1,19 @@
 //! The benchmark workloads, one per table row, and their requests.
 
+use super::everyday::rows::{ClientProtocol, DOWNLOAD, EverydayRow, Payload, ROWS};
 use super::http3::Http3Workload;
 use super::upstream::{LONG_BODY_BYTES, LONG_BODY_PATH};
 use crate::compared_proxies::{
-    BODY_PATH, BenchRequest, CALL_PREFIX, FILES_PREFIX, HOST, RoutingTable,
+    BODY_PATH, BenchRequest, CALL_PREFIX, FILES_PREFIX, HOST, ProxyKind, RoutingTable,
 };
 
 /// One benchmark workload, which is a row in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Workload {
+    /// TLS, a browser's headers, an access log and bodies of real size.
+    Everyday(&'static EverydayRow),
+    /// Resident memory per idle and per stalled connection to the everyday site.
+    TlsMemory,
     /// HTTP/1.1 with keep-alive, small responses.
     Http1,
     /// Like `Http1` at a fixed rate, with an access log file and, where supported, metrics.
@@ -63,7 +68,8 @@ pub(super) enum Workload {
 }
 
 impl Workload {
-    pub(super) const ALL: [Self; 25] = [
+    /// The rows that isolate one cost each.
+    const SYNTHETIC: [Self; 25] = [
         Self::Http1,
         Self::Watched,
         Self::WatchedLimit,
@@ -100,8 +106,19 @@ impl Workload {
         Self::Http3Upload1m,
     ];
 
+    pub(super) fn all() -> Vec<Self> {
+        ROWS.iter().map(Self::Everyday).chain([Self::TlsMemory]).chain(Self::SYNTHETIC).collect()
+    }
+
+    /// Returns `true` if `name` is the name of the row or of its group.
+    pub(super) fn is_named(self, name: &str) -> bool {
+        self.name() == name || (name == "everyday" && self.routers() == RoutingTable::Everyday)
+    }
+
     pub(super) fn name(self) -> &'static str {
         match self {
+            Self::Everyday(row) => row.name,
+            Self::TlsMemory => "tls-memory",
             Self::Http1 => "http1",
             Self::Watched => "watched",
             Self::WatchedLimit => "watched-limit",
@@ -130,9 +147,20 @@ impl Workload {
         }
     }
 
-    /// Returns `true` if the row measures CPU time per request, as all but `Memory` do.
-    pub(super) fn is_speed(self) -> bool {
-        self != Self::Memory
+    /// Returns `true` if the proxy runs this row.
+    pub(super) fn includes(self, proxy: ProxyKind) -> bool {
+        match (self, self.routers()) {
+            (Self::Everyday(row), _) => row.includes(proxy),
+            (Self::TlsMemory, _) => DOWNLOAD.includes(proxy),
+            (Self::Memory, _) | (_, RoutingTable::One | RoutingTable::OneWatched) => true,
+            (_, RoutingTable::Files) => proxy.serves_files(),
+            (_, RoutingTable::NginxService) => {
+                matches!(proxy, ProxyKind::Ferrovia | ProxyKind::Nginx)
+            }
+            (_, RoutingTable::OneCached) => proxy.has_cache(),
+            (_, RoutingTable::OneQuic) => proxy.serves_http3(),
+            _ => proxy.reads_traefik_files(),
+        }
     }
 
     /// Returns the client behavior of an HTTP/3 row.
@@ -157,6 +185,9 @@ impl Workload {
     /// Returns the response size, if it is so large that only a few responses fit in a run.
     pub(super) fn long_response(self) -> Option<u64> {
         match self {
+            Self::Everyday(EverydayRow { payload: Payload::Download(bytes), .. }) => {
+                Some(*bytes as u64)
+            }
             Self::File1g => Some(1 << 30),
             Self::Http3Body100m => Some(LONG_BODY_BYTES),
             _ => None,
@@ -170,17 +201,21 @@ impl Workload {
 
     /// Returns `true` if clients use HTTP/2.
     pub(super) fn is_http2(self) -> bool {
-        matches!(self, Self::Http2 | Self::Grpc)
+        match self {
+            Self::Everyday(row) => matches!(row.protocol, ClientProtocol::Http2 { .. }),
+            _ => matches!(self, Self::Http2 | Self::Grpc),
+        }
     }
 
-    /// Returns `true` if h2load generates the load: for HTTP/2 or a fixed rate.
+    /// Returns `true` if h2load generates the load: for HTTP/2, a fixed rate or the everyday rows.
     pub(super) fn needs_h2load(self) -> bool {
-        self.is_http2() || matches!(self, Self::Watched | Self::Latency)
+        self.is_http2() || matches!(self, Self::Watched | Self::Latency | Self::Everyday(_))
     }
 
     /// The routing table that the row needs.
     pub(super) fn routers(self) -> RoutingTable {
         match self {
+            Self::Everyday(_) | Self::TlsMemory => RoutingTable::Everyday,
             Self::Routers10k | Self::Memory => RoutingTable::Hosts,
             Self::Routers10kHostpath => RoutingTable::HostPaths,
             Self::Routers10kPath => RoutingTable::Paths,
@@ -208,6 +243,9 @@ impl Workload {
     /// Returns the requests that the load generator cycles through.
     pub(super) fn requests(self, routers: RoutingTable) -> Vec<BenchRequest> {
         match self {
+            Self::Everyday(row) => {
+                vec![BenchRequest { host: HOST.to_owned(), path: row.path.to_owned() }]
+            }
             Self::Body1m | Self::Http3Body1m => {
                 vec![BenchRequest { host: HOST.to_owned(), path: BODY_PATH.to_owned() }]
             }
@@ -234,7 +272,8 @@ impl Workload {
             | Self::Http3
             | Self::Http3Streams
             | Self::Http3Handshake
-            | Self::Http3Upload1m => vec![routers.request(0)],
+            | Self::Http3Upload1m
+            | Self::TlsMemory => vec![routers.request(0)],
             // The single router matches every path on its host. Send both tables the same requests,
             // because a longer path costs slightly more in either.
             Self::Routers10kPath => {

@@ -11,7 +11,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::routing_tables::{CALL_PREFIX, FILES, FILES_PREFIX, HOST, RoutingTable};
-use super::{BenchFixture, ProxyKind};
+use super::{BenchFixture, ProxyKind, everyday_site};
 use crate::external_programs::Invocation;
 
 impl ProxyKind {
@@ -26,21 +26,30 @@ impl ProxyKind {
                 File::create(folder.join(name)).and_then(|it| it.set_len(length)).context(name)?;
             }
         }
+        let is_everyday = site.routers == RoutingTable::Everyday;
+        // Writes next to the configuration would wake the proxies that watch it.
+        fs::create_dir_all(site.dir.join("logs")).context("log directory")?;
         Ok(match self {
             Self::Ferrovia | Self::Traefik => {
                 save(site, "static.yml", &traefik_static(site))?;
                 let is_cached = self == Self::Ferrovia && site.routers == RoutingTable::OneCached;
-                save(site, DYNAMIC_FILE, &traefik_dynamic(site, is_cached))?;
+                let routes = match is_everyday {
+                    true => everyday_site::traefik(site),
+                    false => traefik_dynamic(site, is_cached),
+                };
+                save(site, DYNAMIC_FILE, &routes)?;
                 ("--configFile=static.yml", &[("GOMAXPROCS", "1")])
             }
             Self::Haproxy => {
                 let both = fs::read_to_string(&site.certificate)? + &fs::read_to_string(&site.key)?;
                 save(site, "both.pem", &both)?;
-                save(site, "haproxy.cfg", &haproxy(site))?;
+                let text = if is_everyday { everyday_site::haproxy(site) } else { haproxy(site) };
+                save(site, "haproxy.cfg", &text)?;
                 ("-db -f haproxy.cfg", &[])
             }
             Self::Nginx => {
-                save(site, "nginx.conf", &nginx(site))?;
+                let text = if is_everyday { everyday_site::nginx(site) } else { nginx(site) };
+                save(site, "nginx.conf", &text)?;
                 ("-p . -c nginx.conf", &[])
             }
             Self::Envoy => {
@@ -48,7 +57,8 @@ impl ProxyKind {
                 ("-c envoy.yaml --concurrency 1 --disable-hot-restart -l error", &[])
             }
             Self::Caddy => {
-                save(site, "Caddyfile", &caddy(site))?;
+                let text = if is_everyday { everyday_site::caddy(site) } else { caddy(site) };
+                save(site, "Caddyfile", &text)?;
                 // Caddy's data directories, relative to the site's directory.
                 let env = &[
                     ("GOMAXPROCS", "1"),
@@ -83,13 +93,16 @@ fn with_files(site: &BenchFixture, text: String) -> String {
 fn traefik_static(site: &BenchFixture) -> String {
     let BenchFixture { plain_port, tls_port, .. } = site;
     let quic = with_quic(site, "\n    http3: {}");
-    let watched = watched(
-        site,
+    let watched = match site.routers {
         // Use manual routing, because the default metrics entry point may be on a port that is in
         // use.
-        "accessLog: {filePath: access.log, format: json}\n\
-         metrics: {prometheus: {manualRouting: true}}\n",
-    );
+        RoutingTable::OneWatched => {
+            "accessLog: {filePath: access.log, format: json}\n\
+             metrics: {prometheus: {manualRouting: true}}\n"
+        }
+        RoutingTable::Everyday => "accessLog: {filePath: logs/access.log}\n",
+        _ => "",
+    };
     format!(
         r#"global:
   checkNewVersion: false
@@ -324,7 +337,7 @@ fn nginx_service() -> String {
     format!("    block: {{nginx: {{config: {config:?}, upstreams: {upstreams}}}}}\n")
 }
 
-fn temp_paths(dir: &Path) -> String {
+pub(super) fn temp_paths(dir: &Path) -> String {
     let dir = dir.display();
     ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|kind| format!("  {kind}_temp_path \"{dir}/{kind}\";"))

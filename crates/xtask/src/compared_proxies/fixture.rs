@@ -23,9 +23,19 @@ pub(crate) struct BenchFixture {
     pub(crate) tls_port: u16,
     pub(crate) upstream_ports: [u16; 2],
     pub(crate) grpc_ports: [u16; 2],
+    /// Only [`RoutingTable::Everyday`] uses them.
+    pub(crate) everyday_ports: EverydayPorts,
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
     _reserved: [ReservedPort; 2],
+}
+
+/// The additional upstreams of the everyday site.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct EverydayPorts {
+    pub(crate) tls: u16,
+    pub(crate) upload: u16,
+    pub(crate) websocket: u16,
 }
 
 /// A running proxy.
@@ -69,6 +79,7 @@ impl BenchFixture {
             tls_port: reserved[1].number(),
             upstream_ports,
             grpc_ports,
+            everyday_ports: EverydayPorts::default(),
             certificate: issued.certificate_path.clone(),
             key: issued.key_path.clone(),
             dir,

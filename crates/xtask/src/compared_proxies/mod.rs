@@ -1,12 +1,13 @@
 //! The proxies under comparison, and an equivalent configuration for each.
 
 mod configuration;
+mod everyday_site;
 mod fixture;
 mod install;
 mod routing_tables;
 
 pub(crate) use self::configuration::DYNAMIC_FILE;
-pub(crate) use self::fixture::{BenchFixture, RunningProxy};
+pub(crate) use self::fixture::{BenchFixture, EverydayPorts, RunningProxy};
 pub(crate) use self::install::{InstalledProxy, directory};
 pub(crate) use self::routing_tables::{
     BODY_PATH, BenchRequest, CALL_PREFIX, FILES_PREFIX, HOST, RoutingTable,

@@ -19,6 +19,8 @@ pub(crate) enum RoutingTable {
     NginxService,
     /// One, plus a directory of static files.
     Files,
+    /// One site with an access log, HSTS, compression, uploads and WebSockets.
+    Everyday,
     Hosts,
     HostPaths,
     Paths,
@@ -33,6 +35,7 @@ impl RoutingTable {
             | Self::OneWatched
             | Self::OneQuic
             | Self::OneCached
+            | Self::Everyday
             | Self::NginxService
             | Self::Files => 1,
             Self::Hosts | Self::HostPaths | Self::Paths => MANY,
@@ -48,6 +51,7 @@ impl RoutingTable {
             | Self::OneWatched
             | Self::OneQuic
             | Self::OneCached
+            | Self::Everyday
             | Self::NginxService
             | Self::Files
             | Self::Hosts => {
@@ -65,6 +69,7 @@ impl RoutingTable {
             | Self::OneWatched
             | Self::OneQuic
             | Self::OneCached
+            | Self::Everyday
             | Self::NginxService
             | Self::Files => (HOST.to_owned(), "/".to_owned()),
             Self::Hosts => (format!("host-{index:05}.{HOST}"), "/".to_owned()),

@@ -1,0 +1,145 @@
+//! The definition and goal of each everyday row.
+
+use super::content::{DOWNLOAD_BYTES, IMAGE_BYTES};
+use crate::compared_proxies::ProxyKind;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct EverydayRow {
+    pub(crate) name: &'static str,
+    pub(crate) path: &'static str,
+    pub(crate) protocol: ClientProtocol,
+    pub(crate) connections: usize,
+    pub(crate) payload: Payload,
+    /// The most CPU time that Ferrovia should use, in percent of the best peer's.
+    pub(crate) goal_percent: Option<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClientProtocol {
+    Http1,
+    Http2 { streams: usize },
+    WebSocket,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Payload {
+    Small,
+    /// A response that the proxy compresses for this `Accept-Encoding`.
+    Compressed(&'static str),
+    /// A response of this many bytes.
+    Download(usize),
+    /// A request body of this many bytes.
+    Upload(usize),
+}
+
+impl EverydayRow {
+    /// Returns `true` if the proxy runs this row. Only those that can be the best peer do.
+    pub(crate) fn includes(&self, proxy: ProxyKind) -> bool {
+        let is_compressed = matches!(self.payload, Payload::Compressed(_));
+        match proxy {
+            ProxyKind::Ferrovia | ProxyKind::Nginx => true,
+            // Its gzip is a weaker one, so it would not do the same work.
+            ProxyKind::Haproxy => !is_compressed,
+            ProxyKind::Traefik | ProxyKind::Caddy => is_compressed,
+            ProxyKind::Envoy => false,
+        }
+    }
+
+    /// Returns the body size, if moving the body is most of the work.
+    pub(crate) fn bulk_bytes(&self) -> Option<usize> {
+        match self.payload {
+            Payload::Download(bytes) | Payload::Upload(bytes) => Some(bytes),
+            Payload::Small | Payload::Compressed(_) => None,
+        }
+    }
+
+    /// Returns the request headers, as `name: value`.
+    pub(crate) fn headers(&self) -> Vec<String> {
+        let mut headers = BROWSER_HEADERS.map(str::to_owned).to_vec();
+        if let Payload::Compressed(accepted) = self.payload {
+            headers.push(format!("accept-encoding: {accepted}"));
+        }
+        headers
+    }
+}
+
+pub(crate) static ROWS: [EverydayRow; 11] = [
+    API,
+    EverydayRow { name: "api-tls-upstream", path: "/tls/api.json", goal_percent: Some(60), ..API },
+    PAGE,
+    EverydayRow {
+        name: "page-browser",
+        payload: Payload::Compressed("gzip, deflate, br, zstd"),
+        goal_percent: Some(35),
+        ..PAGE
+    },
+    EverydayRow {
+        name: "api-gzip",
+        path: "/compressed/api.json",
+        payload: Payload::Compressed("gzip"),
+        goal_percent: Some(60),
+        ..API
+    },
+    EverydayRow {
+        name: "image",
+        path: "/image.jpg",
+        connections: 16,
+        payload: Payload::Download(IMAGE_BYTES),
+        goal_percent: Some(75),
+        ..API
+    },
+    DOWNLOAD,
+    EverydayRow { name: "download-h1", protocol: ClientProtocol::Http1, ..DOWNLOAD },
+    UPLOAD,
+    EverydayRow { name: "upload-h1", protocol: ClientProtocol::Http1, ..UPLOAD },
+    EverydayRow {
+        name: "websocket",
+        path: "/websocket",
+        protocol: ClientProtocol::WebSocket,
+        goal_percent: None,
+        ..API
+    },
+];
+
+pub(super) const API: EverydayRow = EverydayRow {
+    name: "api",
+    path: "/api.json",
+    protocol: ClientProtocol::Http2 { streams: 4 },
+    connections: 32,
+    payload: Payload::Small,
+    goal_percent: Some(55),
+};
+const PAGE: EverydayRow = EverydayRow {
+    name: "page-gzip",
+    path: "/compressed/page.html",
+    protocol: ClientProtocol::Http2 { streams: 2 },
+    connections: 16,
+    payload: Payload::Compressed("gzip"),
+    goal_percent: Some(60),
+};
+pub(crate) const DOWNLOAD: EverydayRow = EverydayRow {
+    name: "download-h2",
+    path: "/download.bin",
+    protocol: ClientProtocol::Http2 { streams: 1 },
+    connections: 4,
+    payload: Payload::Download(DOWNLOAD_BYTES),
+    goal_percent: Some(80),
+};
+const UPLOAD: EverydayRow = EverydayRow {
+    name: "upload-h2",
+    path: "/upload",
+    payload: Payload::Upload(1 << 20),
+    goal_percent: None,
+    ..DOWNLOAD
+};
+
+const BROWSER_HEADERS: [&str; 8] = [
+    "user-agent: Mozilla/5.0 (Windows NT 10.0; Win64; x64; rv:143.0) Gecko/20100101 Firefox/143.0",
+    "accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8",
+    "accept-language: en-GB,en;q=0.8,it;q=0.5",
+    "referer: https://bench.test/catalog?sort=price",
+    "sec-fetch-dest: document",
+    "sec-fetch-mode: navigate",
+    "sec-fetch-site: same-origin",
+    "cookie: sid=7c1e9b04d2a85f36e0b7c4a19d58f2e3; currency=EUR; consent=necessary.1767225600",
+];

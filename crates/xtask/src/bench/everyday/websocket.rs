@@ -1,0 +1,50 @@
+//! Load for the WebSocket row. One message and its echo count as a request.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use rustls::ClientConfig;
+use testkit::client::{ClientStream, connect};
+use testkit::websocket::{WebSocketClient, WebSocketFrame, WebSocketOpcode};
+
+use super::rows::EverydayRow;
+use crate::bench::load_stats::LoadStats;
+use crate::compared_proxies::{HOST, RunningProxy};
+use crate::load_generator::LoadGenerator;
+
+/// Exchanges messages over TLS for `seconds`.
+pub(in crate::bench) fn run(
+    serving: &RunningProxy,
+    config: &Arc<ClientConfig>,
+    row: &EverydayRow,
+    seconds: u64,
+) -> Result<LoadStats> {
+    let started = Instant::now();
+    let load = LoadGenerator::start(row.connections, Duration::ZERO, |_| {
+        let (address, config, path) = (serving.secure, Arc::clone(config), row.path);
+        let message = WebSocketFrame::new(WebSocketOpcode::Text, &[b'm'; MESSAGE_BYTES]);
+        let mut open: Option<WebSocketClient> = None;
+        move |_| {
+            let mut client = match open.take() {
+                Some(client) => client,
+                None => {
+                    let stream = ClientStream::tls(connect(address)?, &config, Some(HOST))?;
+                    WebSocketClient::handshake(stream, HOST, path)?
+                }
+            };
+            client.send(&message)?;
+            ensure!(client.receive()? == message, "the echo differs from the message");
+            open = Some(client);
+            Ok(())
+        }
+    });
+    thread::sleep(Duration::from_secs(seconds));
+    let [seen, ..] = load.stop();
+    ensure!(seen.failed == 0, "{} messages failed: {:?}", seen.failed, seen.failures);
+    let stats = LoadStats::of(&seen.latencies, started.elapsed(), 0);
+    Ok(LoadStats { bytes: Some(stats.requests * MESSAGE_BYTES as u64), ..stats })
+}
+
+const MESSAGE_BYTES: usize = 120;
