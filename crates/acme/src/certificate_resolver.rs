@@ -20,16 +20,15 @@ use crate::account_contact::AccountContact;
 use crate::account_key::{AccountKey, encode};
 use crate::acme_client::{AcmeClient, AcmeError, RejectionKind};
 use crate::challenge_solvers::{self, ChallengeSolver, TlsAlpnCertificates};
-use crate::http01_self_check;
+use crate::cluster_handles::CertReplicationHandles;
 use crate::on_demand::{DomainPreflight, OnDemandIssuer};
-use crate::order;
 use crate::order_store::{OrderKey, OrderStore};
 use crate::renewal_info::RenewalInfoCache;
-use crate::replication::CertReplicationHandles;
 use crate::required_domains::{self, RequestedDomains};
 use crate::schedule::{OrderState, PendingOrder, renewal, seconds, suggested_renewal};
 use crate::storage::{AcmeStorage, IssuedCertificate, StoredAccount, host};
 use crate::x509_and_csr::{CoveredNames, new_key};
+use crate::{http01_self_check, order};
 
 /// A certificate resolver.
 pub(crate) struct CertificateResolver {

@@ -8,7 +8,7 @@ use serde_json::json;
 use storage::store::{StoreEvent, StoredObject, WriteCondition};
 use tokio::time::{sleep, timeout};
 
-use crate::replication::CertReplicationHandles;
+use crate::cluster_handles::CertReplicationHandles;
 
 /// The challenges that a node can respond to.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

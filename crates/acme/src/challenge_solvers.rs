@@ -17,8 +17,8 @@ use tokio::time::{sleep, timeout};
 use crate::account_key::encode;
 use crate::acme_client::AcmeError;
 use crate::challenge_readiness::{self, ChallengeReadiness};
+use crate::cluster_handles::CertReplicationHandles;
 use crate::dns::{ChallengeRecord, DnsSolver};
-use crate::replication::CertReplicationHandles;
 
 /// A pending challenge for one identifier.
 #[derive(Clone, Debug)]

@@ -15,6 +15,7 @@ mod certificate_manager;
 mod certificate_resolver;
 mod challenge_readiness;
 mod challenge_solvers;
+mod cluster_handles;
 mod dns;
 mod due_order_scan;
 mod http01_self_check;
@@ -34,12 +35,12 @@ mod stored_certificates;
 mod tailscale;
 mod x509_and_csr;
 
+pub use self::cluster_handles::{CertReplicationHandles, PeerFetchHandler};
 pub use self::manual_renewal::RenewalRequests;
 pub use self::ocsp_stapling::OcspProvider;
 pub use self::on_demand::{
     DataNodeOnDemandCaches, FetchCertificateFn, OnDemandCaches, ask_applications,
 };
 pub use self::provider::{AcmeProcessHandles, AcmeProvider, check};
-pub use self::replication::{CertReplicationHandles, PeerFetchHandler};
 pub use self::stored_certificates::stored_certificates;
 pub use self::tailscale::TailscaleProvider;

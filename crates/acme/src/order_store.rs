@@ -13,7 +13,8 @@ use storage::store::{DirectoryStore, Store, WriteCondition};
 
 use crate::account_key::encode;
 use crate::challenge_readiness;
-use crate::replication::{CertReplicationHandles, SharedCertificate};
+use crate::cluster_handles::CertReplicationHandles;
+use crate::replication::SharedCertificate;
 use crate::schedule::{OrderState, seconds};
 use crate::storage::{IssuedCertificate, StoredAccount};
 

@@ -18,9 +18,9 @@ use tokio::sync::watch;
 
 use crate::certificate_manager::CertificateManager;
 use crate::challenge_solvers::{ChallengeSolver, TlsAlpnCertificates, missing_entry_point};
+use crate::cluster_handles::CertReplicationHandles;
 use crate::manual_renewal::RenewalRequests;
 use crate::on_demand::{OnDemandCaches, OnDemandIssuer};
-use crate::replication::CertReplicationHandles;
 use crate::required_domains;
 use crate::storage::AcmeStorage;
 

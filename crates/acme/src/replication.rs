@@ -8,57 +8,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use storage::BoxFuture;
-use storage::store::{Store, StoreEvent, StoredObject};
+use storage::store::{StoreEvent, StoredObject};
 use tokio::sync::mpsc;
 
 use crate::challenge_readiness::ChallengeReadiness;
+use crate::cluster_handles::CertReplicationHandles;
 use crate::on_demand::{OnDemandEvent, RecentOrders};
 use crate::order_store::OrderKey;
 use crate::schedule::seconds;
 use crate::storage::{IssuedCertificate, StoredAccount};
 use crate::x509_and_csr::ChainInfo;
-
-/// The provider's handles to the cluster.
-#[derive(Clone)]
-pub struct CertReplicationHandles {
-    /// The replicated object store.
-    pub store: Arc<dyn Store>,
-    /// The name of this node.
-    pub node: String,
-    /// Returns the number of nodes that rank before this one for a key.
-    pub rank: Arc<dyn Fn(&str) -> usize + Send + Sync>,
-    /// Like `rank`, among live nodes only.
-    pub rank_alive: Arc<dyn Fn(&str) -> usize + Send + Sync>,
-    /// Sends an RPC request to the other nodes and returns their responses.
-    pub ask: Arc<dyn Fn(String) -> BoxFuture<'static, Vec<Bytes>> + Send + Sync>,
-    /// Installs the handler for their RPC requests.
-    pub answer: Arc<dyn Fn(PeerFetchHandler) + Send + Sync>,
-    /// Returns the names of the live nodes, including this one.
-    pub alive: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
-}
-
-#[cfg(test)]
-impl CertReplicationHandles {
-    /// Creates handles with a store and no peers.
-    pub(crate) fn of_test(store: Arc<dyn Store>, rank: usize) -> Self {
-        Self {
-            store,
-            node: String::new(),
-            rank: Arc::new(move |_| rank),
-            rank_alive: Arc::new(move |_| rank),
-            ask: Arc::new(|_| Box::pin(async { Vec::new() })),
-            answer: Arc::new(drop),
-            alive: Arc::new(Vec::new),
-        }
-    }
-}
-
-/// Handles an RPC request from another node. Returns `None` if this node lacks the requested data.
-pub type PeerFetchHandler = Arc<dyn Fn(&str) -> Option<Vec<u8>> + Send + Sync>;
 
 /// This node's view of the ACME state in the cluster.
 pub(crate) struct CertificateReplicator {
@@ -317,6 +278,8 @@ const RANK_MAX: u32 = 16;
 #[cfg(test)]
 mod tests {
     use storage::store::MemoryStore;
+
+    use storage::store::Store;
 
     use super::*;
 

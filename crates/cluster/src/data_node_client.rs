@@ -18,7 +18,8 @@ use crate::data_node_server::{
 };
 use crate::heartbeats::{TIMEOUT, TRANSFER_TIMEOUT, client};
 use crate::membership::{NodeInfo, NodeStatus};
-use crate::rate_limit_sync::{PART_MAX, RateLimitUsageReport};
+use crate::rate_limit_sync::PART_MAX;
+use crate::rate_limit_usage::RateLimitUsageReport;
 use crate::state_file::StateFile;
 use crate::{Cluster, drain_key};
 

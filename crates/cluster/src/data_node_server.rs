@@ -13,8 +13,9 @@ use twox_hash::XxHash64;
 
 use crate::config_ordering::{ConfigRevision, RevisionMessage};
 use crate::membership::{NodeHello, NodeInfo, NodeStatus, PROTOCOL};
+use crate::peer_message::RelayedReport;
 use crate::published_config::{EncodedConfig, OfferState, PublishedConfiguration, TICK};
-use crate::rate_limit_sync::RateLimitUsageReport;
+use crate::rate_limit_usage::RateLimitUsageReport;
 use crate::state_file::StateFile;
 use crate::{Cluster, data_node_overrides, drain_key, peer_transport};
 
@@ -64,13 +65,6 @@ pub(crate) struct ControlNodeReply {
 /// Returns the version of a configuration or file, which is a hash of its content.
 pub fn version_of(content: &[u8]) -> String {
     format!("{:016x}", XxHash64::oneshot(0, content))
-}
-
-/// A data node's last report, as relayed by another control node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct RelayedReport {
-    node: NodeInfo,
-    milliseconds_ago: u64,
 }
 
 pub(crate) struct DataNodeRegistry {

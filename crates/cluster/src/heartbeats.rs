@@ -5,44 +5,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use clients::{HttpClientOptions, HttpRequestError, HttpVersionPolicy, OutboundHttpClient, Url};
-use http::{Request, StatusCode};
-use replication::{Record, Scope};
-use serde::{Deserialize, Serialize};
+use clients::{HttpClientOptions, HttpVersionPolicy, OutboundHttpClient, Url};
+use http::StatusCode;
+use replication::Scope;
 use tokio::task::AbortHandle;
 use tokio_rustls::rustls::ClientConfig;
 
-use crate::data_node_server::RelayedReport;
-use crate::membership::NodeHello;
+use crate::peer_message::{PeerMessage, send};
 use crate::peer_transport::PeerTransport;
-use crate::rate_limit_sync::RateLimitUsageReport;
 use crate::{Cluster, legacy};
-
-/// A request or response between two control nodes.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct PeerMessage {
-    pub(crate) hello: NodeHello,
-    /// What the sender's rate limits have admitted.
-    #[serde(default)]
-    pub(crate) counts: Vec<RateLimitUsageReport>,
-    /// The data nodes that report to the sender.
-    #[serde(default)]
-    pub(crate) data: Vec<RelayedReport>,
-    /// For earlier releases, a digest of the sender's records.
-    pub(crate) summary: u64,
-    /// Only to and from earlier releases.
-    pub(crate) records: Vec<Record>,
-    /// Whether the sender requests all records.
-    #[serde(default)]
-    pub(crate) wants_all: bool,
-}
-
-impl PeerMessage {
-    pub(crate) fn new(cluster: &Cluster) -> Self {
-        let (counts, data, records) = Default::default();
-        Self { hello: cluster.nodes.own(), counts, data, summary: 0, records, wants_all: false }
-    }
-}
 
 /// The connections to this node's peers.
 pub(crate) struct PeerConnections {
@@ -141,14 +112,6 @@ async fn send_heartbeats(cluster: Cluster, address: String, client: OutboundHttp
     }
 }
 
-pub(crate) async fn send(
-    client: &OutboundHttpClient,
-    message: &PeerMessage,
-) -> Result<PeerMessage, HttpRequestError> {
-    let body = serde_json::to_vec(message).unwrap_or_default();
-    client.send(Request::post(PATH).body(body)?).await?.success()?.json()
-}
-
 /// Handles another control node's heartbeat.
 pub(crate) async fn respond(cluster: &Cluster, body: &[u8]) -> (StatusCode, Bytes) {
     let Ok(message) = serde_json::from_slice::<PeerMessage>(body) else {
@@ -170,8 +133,6 @@ pub(crate) async fn respond(cluster: &Cluster, body: &[u8]) -> (StatusCode, Byte
     (StatusCode::OK, serde_json::to_vec(&reply).unwrap_or_default().into())
 }
 
-/// The path, which includes the protocol version.
-pub(crate) const PATH: &str = "/v1/exchange";
 pub(crate) const BYTES_MAX: usize = 64 << 20;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Heartbeat timeout.

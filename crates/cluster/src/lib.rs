@@ -20,9 +20,11 @@ mod membership;
 mod node_drain;
 mod node_http_server;
 mod object_store;
+mod peer_message;
 mod peer_transport;
 mod published_config;
 mod rate_limit_sync;
+mod rate_limit_usage;
 mod rpc;
 mod state_file;
 mod store_engine;
@@ -44,25 +46,25 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 pub use self::data_node_client::ConfigSnapshot;
-pub use self::data_node_overrides::OverrideSet;
-pub use self::data_node_server::{FORMAT, version_of};
-pub use self::lifecycle::StartError;
-pub use self::local_storage::Persistence;
-pub use self::membership::{ConfigDrift, NodeInfo, NodeStatus};
-pub use self::node_drain::DrainError;
-pub use self::published_config::{EncodedConfig, PublishedConfiguration};
-pub use self::rate_limit_sync::{RateLimitCounters, RateLimitUsageReport};
-pub use self::rpc::{CertificateFetchHandler, RpcError, RpcHandler};
-
 use self::data_node_client::DataNodeClient;
+pub use self::data_node_overrides::OverrideSet;
 use self::data_node_overrides::OverrideSource;
 use self::data_node_server::{DATA, DataNodeRegistry};
+pub use self::data_node_server::{FORMAT, version_of};
 use self::documents::Documents;
 use self::legacy::files::LegacyFiles;
+pub use self::lifecycle::StartError;
+pub use self::local_storage::Persistence;
 use self::membership::Membership;
+pub use self::membership::{ConfigDrift, NodeInfo, NodeStatus};
+pub use self::node_drain::DrainError;
 use self::object_store::ObjectStore;
+pub use self::published_config::{EncodedConfig, PublishedConfiguration};
 use self::rate_limit_sync::CountExchange;
+pub use self::rate_limit_sync::RateLimitCounters;
+pub use self::rate_limit_usage::RateLimitUsageReport;
 use self::rpc::PeerRpc;
+pub use self::rpc::{CertificateFetchHandler, RpcError, RpcHandler};
 
 /// The settings of a node.
 #[derive(Clone, Debug, Default)]

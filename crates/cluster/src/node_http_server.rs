@@ -96,7 +96,7 @@ async fn answer_peer(
         return cluster.documents.respond(topic);
     }
     match (method, path) {
-        (&Method::POST, heartbeats::PATH) => heartbeats::respond(cluster, &body).await,
+        (&Method::POST, crate::peer_message::PATH) => heartbeats::respond(cluster, &body).await,
         (&Method::POST, peer_transport::PATH) => {
             peer_transport::respond(cluster, &body, Scope::All).await
         }

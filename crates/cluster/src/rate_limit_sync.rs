@@ -9,23 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use replication::ReplicatedStore;
-use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
 
 use crate::legacy::revocations::LegacyRevocations;
 use crate::membership::PROTOCOL;
-
-/// The amount that a limit has admitted.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct RateLimitUsageReport {
-    /// Identifies the limit. The same on all nodes.
-    pub limit: String,
-    pub source: String,
-    pub passed: u64,
-    /// The node that admitted the requests.
-    #[serde(default)]
-    pub node: String,
-}
+use crate::rate_limit_usage::RateLimitUsageReport;
 
 /// The rate limit counters of this node.
 pub trait RateLimitCounters: Send + Sync {

@@ -243,7 +243,8 @@ async fn another_secret_gets_nothing() {
         ..clients::HttpClientOptions::default()
     };
     let url = format!("https://{one}").parse().expect("a URL");
-    let answer = clients::OutboundHttpClient::new(url, options).get(heartbeats::PATH).await;
+    let answer =
+        clients::OutboundHttpClient::new(url, options).get(crate::peer_message::PATH).await;
     assert!(answer.is_err(), "{answer:?}");
     assert_eq!(stranger.cluster.shared.value("a"), None);
     let down = |machine: &Machine| {

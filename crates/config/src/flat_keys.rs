@@ -2,6 +2,7 @@
 
 use crate::decode::schema::OptionTree;
 use crate::diagnostic::SourceLocation;
+use crate::key_indices::split_indices;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey};
 
 /// Sets the value at a dotted path such as `entrypoints.web.http.tls.domains[0].main`. A section
@@ -60,13 +61,4 @@ pub(crate) fn entry<'n, 'k>(
         });
         &mut entries[position].1
     })
-}
-
-/// Splits `domains[0]` into `domains` and `[0]`.
-pub(crate) fn split_indices(segment: &str) -> impl Iterator<Item = &str> {
-    let (name, indices) = match segment.find('[') {
-        Some(start) if start > 0 && segment.ends_with(']') => segment.split_at(start),
-        _ => (segment, ""),
-    };
-    std::iter::once(name).chain(indices.split_inclusive(']').filter(|index| !index.is_empty()))
 }

@@ -5,7 +5,7 @@
 
 use crate::confusables::Confusable;
 use crate::diagnostic::SourceLocation;
-use crate::flat_keys::split_indices;
+use crate::key_indices::{is_index, split_indices};
 
 /// A value and its source location.
 #[derive(Clone, Debug, PartialEq)]
@@ -165,10 +165,4 @@ impl ConfigTreeNode {
             ConfigTreeValue::Mapping(_) => "a mapping".to_owned(),
         }
     }
-}
-
-/// Returns `true` if a key is a list index: `0` or `[0]`.
-pub(crate) fn is_index(key: &str) -> bool {
-    let digits = key.strip_prefix('[').and_then(|key| key.strip_suffix(']')).unwrap_or(key);
-    !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -48,10 +48,11 @@ pub use self::last_good_store::LastGoodStore;
 pub use self::middleware_tasks::in_words;
 pub use self::object_locations::ObjectLocator;
 pub use self::remote_configuration::{
-    ConfigInventory, DowngradedConfig, ExportableEvaluation, ExportedConfig, ExportedFileTimes,
-    ExportedProviderConfig, ObjectDifference, WireFormatVersion, detach_optional_fields, downgrade,
-    modified, read_providers, unknown_section, write_changed_defaults, write_providers,
+    ConfigInventory, DowngradedConfig, ExportedConfig, ExportedFileTimes, ExportedProviderConfig,
+    ObjectDifference, WireFormatVersion, detach_optional_fields, downgrade, modified,
+    read_providers, unknown_section, write_changed_defaults, write_providers,
 };
 pub use self::requested_entry_points::with_entry_points;
 pub use self::snapshot_publisher::SnapshotPublisher;
 pub use self::state::ControlPlaneState;
+pub use self::state::ExportableEvaluation;

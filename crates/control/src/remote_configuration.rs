@@ -4,6 +4,7 @@
 mod changed_defaults;
 mod decoder;
 mod downgrade;
+mod export;
 mod format;
 mod inventory;
 mod legacy_fields;
@@ -14,21 +15,17 @@ mod strict_deserializer;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
-use std::{fs, io};
 
 use bytes::Bytes;
 use config::Diagnostic;
 use config::decode_dynamic::{ConfigObjectKind, RejectedObject};
-use config::dynamic::{Configuration, InlinableFile, Middleware, Named, RouterTls, TlsCertificate};
-use config::secret_resource_refs::{
-    Account, FilePath, LocalResource, SecretOrResourceOption, StringOptionKind, USUAL_DATABASE,
-};
-use exchange::{MiddlewareFactory, WatchedPath};
+use config::dynamic::{Configuration, Middleware};
+use config::secret_resource_refs::{LocalResource, SecretOrResourceOption, StringOptionKind};
 use provider_api::MergedProviderConfig;
-use routing::split_name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -39,9 +36,7 @@ pub use self::format::WireFormatVersion;
 pub(crate) use self::format::section;
 pub use self::inventory::{ConfigInventory, ObjectDifference};
 pub use self::optional_fields::detach_optional_fields;
-use crate::ControlPlaneState;
-use crate::aggregate::{DEFAULT, INTERNAL};
-use crate::evaluate::EvaluatedConfig;
+use crate::aggregate::DEFAULT;
 
 /// The configuration of a provider on a control node. Only [`read_providers`] decodes it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -176,103 +171,6 @@ impl ExportedProviderConfig {
     }
 }
 
-impl ControlPlaneState {
-    /// Exports the active configuration by provider, with the contents of referenced files. Last
-    /// known good versions replace broken objects. Blocks on file reads.
-    pub fn given(&self) -> ExportedConfig {
-        let resolvers = self.static_configuration.certificates_resolvers.iter();
-        let on_demand = resolvers.filter(|(_, resolver)| resolver.is_on_demand());
-        let on_demand = on_demand.map(|(name, _)| name.clone()).collect();
-        let Some(evaluated) = &self.evaluated.0 else { return ExportedConfig::default() };
-        let mut files = FileEmbedder { on_demand, ..FileEmbedder::new(&*evaluated.factory) };
-        let mut providers = by_provider(evaluated);
-        providers.values_mut().for_each(|given| files.embed(&mut given.configuration));
-        let FileEmbedder { sources, contents, .. } = files;
-        let routers =
-            router_access::list(evaluated, self.static_configuration.experimental.as_ref());
-        ExportedConfig {
-            providers: providers.into_values().collect(),
-            files: contents,
-            sources,
-            routers,
-        }
-    }
-}
-
-/// The last evaluation, kept for export to data nodes.
-#[derive(Clone, Default)]
-pub struct ExportableEvaluation(pub(crate) Option<Arc<EvaluatedConfig>>);
-
-impl std::fmt::Debug for ExportableEvaluation {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(if self.0.is_some() { "InForce" } else { "no active configuration" })
-    }
-}
-
-fn by_provider(evaluated: &EvaluatedConfig) -> BTreeMap<String, ExportedProviderConfig> {
-    let merged = evaluated.merged();
-    let Configuration { http, tcp, udp, tls } = &merged.configuration;
-    let mut all = BTreeMap::new();
-    // Export routers as configured, without entry point defaults.
-    spread(&mut all, &merged.routers, |it| &mut it.http.routers);
-    spread(&mut all, &http.services, |it| &mut it.http.services);
-    spread(&mut all, &http.middlewares, |it| &mut it.http.middlewares);
-    for (qualified, _) in http.middlewares.iter().filter(|(_, it)| it.plugin_name().is_some()) {
-        // A plugin section's meaning depends on this node's static configuration. So do Wasm
-        // modules, which the data node must have too.
-        let built = evaluated.compiled.plugin(qualified).filter(|it| !it.is_guest());
-        if let (Some(built), Some((name, provider))) = (built, qualified.rsplit_once('@'))
-            && let Some(given) = all.get_mut(provider)
-        {
-            given.configuration.http.middlewares.insert(name.to_owned(), Arc::clone(built));
-        }
-    }
-    spread(&mut all, &http.servers_transports, |it| &mut it.http.servers_transports);
-    spread(&mut all, &tcp.routers, |it| &mut it.tcp.routers);
-    spread(&mut all, &tcp.services, |it| &mut it.tcp.services);
-    spread(&mut all, &tcp.middlewares, |it| &mut it.tcp.middlewares);
-    spread(&mut all, &tcp.servers_transports, |it| &mut it.tcp.servers_transports);
-    spread(&mut all, &udp.routers, |it| &mut it.udp.routers);
-    spread(&mut all, &udp.services, |it| &mut it.udp.services);
-    spread(&mut all, &tls.options, |it| &mut it.tls.options);
-    spread(&mut all, &tls.stores, |it| &mut it.tls.stores);
-    for ((provider, _), certificate) in merged.certificate_origins.iter().zip(&tls.certificates) {
-        let given = all.entry(provider.to_string()).or_default();
-        given.configuration.tls.certificates.push(certificate.clone());
-    }
-    // The shared `default` objects have unqualified names, so any provider can carry them.
-    let shared = all.entry(SHARED.to_owned()).or_default();
-    let defaults = tls.options.get_key_value(DEFAULT);
-    shared.configuration.tls.options.extend(defaults.map(|(it, to)| (it.clone(), to.clone())));
-    let defaults = tls.stores.get_key_value(DEFAULT);
-    shared.configuration.tls.stores.extend(defaults.map(|(it, to)| (it.clone(), to.clone())));
-    for id in evaluated.broken() {
-        let (name, provider) = split_name(&id.name);
-        if let Some(given) = all.get_mut(provider) {
-            given.disabled.insert(id.kind, name);
-        }
-    }
-    for (provider, given) in &mut all {
-        given.reuses_addresses = merged.reuses_addresses(provider);
-        given.provider.clone_from(provider);
-    }
-    all
-}
-
-fn spread<T: Clone>(
-    all: &mut BTreeMap<String, ExportedProviderConfig>,
-    from: &Named<T>,
-    into: fn(&mut Configuration) -> &mut Named<T>,
-) {
-    for (qualified, object) in from {
-        let Some((name, provider)) = qualified.rsplit_once('@') else { continue };
-        if provider != INTERNAL {
-            let given = all.entry(provider.to_owned()).or_default();
-            into(&mut given.configuration).insert(name.to_owned(), object.clone());
-        }
-    }
-}
-
 /// Returns the key of a reference in [`ExportedConfig::files`], or `None` if its target is not
 /// exported.
 fn name_of(reference: &SecretOrResourceOption<'_>) -> Option<String> {
@@ -289,238 +187,10 @@ fn name_of(reference: &SecretOrResourceOption<'_>) -> Option<String> {
     }
 }
 
-/// Collects the contents of referenced files. Certificates and user lists are inlined.
-struct FileEmbedder<'a> {
-    factory: &'a dyn MiddlewareFactory,
-    sources: ExportedFileTimes,
-    contents: BTreeMap<String, Bytes>,
-    /// On-demand TLS resolvers, whose certificates a data node fetches when a client connects.
-    on_demand: BTreeSet<String>,
-}
-
-impl<'a> FileEmbedder<'a> {
-    fn new(factory: &'a dyn MiddlewareFactory) -> Self {
-        Self {
-            factory,
-            sources: ExportedFileTimes::new(),
-            contents: BTreeMap::new(),
-            on_demand: BTreeSet::new(),
-        }
-    }
-
-    fn embed(&mut self, configuration: &mut Configuration) {
-        let Configuration { http, tcp, udp: _, tls } = configuration;
-        for certificate in &mut tls.certificates {
-            self.pair(&mut certificate.cert_file, &mut certificate.key_file);
-        }
-        let defaults = tls.stores.values_mut().filter_map(|it| it.default_certificate.as_mut());
-        defaults.for_each(|pair| self.pair(&mut pair.cert_file, &mut pair.key_file));
-        let authorities = tls.options.values_mut().flat_map(|it| &mut it.client_auth.ca_files);
-        authorities.for_each(|file| self.pem(file, CERTIFICATE));
-        let lists = tls.options.values_mut().flat_map(|it| &mut it.client_auth.crl_files);
-        lists.for_each(|file| self.pem(file, REVOCATION_LIST));
-        for transport in http.servers_transports.values_mut() {
-            transport.root_cas.iter_mut().for_each(|file| self.pem(file, CERTIFICATE));
-            self.pairs(&mut transport.certificates);
-        }
-        for tls in tcp.servers_transports.values_mut().filter_map(|it| it.tls.as_mut()) {
-            tls.root_cas.iter_mut().for_each(|file| self.pem(file, CERTIFICATE));
-            self.pairs(&mut tls.certificates);
-        }
-        for middleware in http.middlewares.values_mut() {
-            self.middleware(middleware);
-        }
-        // Other resolvers order their certificates on the control node.
-        let is_elsewhere = |tls: &RouterTls| !self.on_demand.contains(&tls.cert_resolver);
-        let routers = http.routers.values_mut();
-        let routers = routers.filter(|it| it.tls.as_ref().is_some_and(is_elsewhere));
-        for tls in routers.filter_map(|router| Arc::make_mut(router).tls.as_mut()) {
-            tls.cert_resolver.clear();
-        }
-        for tls in tcp.routers.values_mut().filter_map(|router| router.tls.as_mut()) {
-            tls.cert_resolver.clear();
-        }
-    }
-
-    fn middleware(&mut self, middleware: &mut Arc<Middleware>) {
-        self.embed_in(middleware);
-        middleware.references(&mut |reference| {
-            let (Some(name), Some(outside)) = (name_of(&reference), reference.outside()) else {
-                return;
-            };
-            let content = match outside {
-                LocalResource::Variable(variable) => std::env::var(variable).ok().map(Bytes::from),
-                LocalResource::Database(file) if Path::new(file).is_dir() => {
-                    self.content(&Path::new(file).join(USUAL_DATABASE))
-                }
-                LocalResource::Rules(folder) => self.rules(folder),
-                _ => self.content(Path::new(&name)),
-            };
-            self.contents.extend(content.map(|content| (name, content)));
-        });
-    }
-
-    /// Bundles all files of a rules directory into one.
-    fn rules(&mut self, folder: &str) -> Option<Bytes> {
-        let files = WatchedPath::Folder(folder.into()).files();
-        self.sources.extend(files.into_iter().map(|file| {
-            let modified = modified(&file);
-            (file, modified)
-        }));
-        self.factory.bundled_rules(folder)
-    }
-
-    fn content(&mut self, file: &Path) -> Option<Bytes> {
-        self.sources.push((file.to_owned(), modified(file)));
-        WatchedPath::File(file.to_owned()).content().ok()
-    }
-
-    fn embed_in(&mut self, middleware: &mut Arc<Middleware>) {
-        if !middleware.has_embeddable() {
-            return;
-        }
-        Arc::make_mut(middleware).embeddable(&mut |option| {
-            let (text, label) = match option {
-                InlinableFile::Users { file, users } => return self.users(file, users),
-                InlinableFile::Certificate(text) => (text, CERTIFICATE),
-                InlinableFile::PrivateKey(text) => (text, PRIVATE_KEY),
-            };
-            let mut read = text.to_string();
-            self.pem(&mut read, label);
-            *text = read.into();
-        });
-    }
-
-    fn pairs(&mut self, pairs: &mut [TlsCertificate]) {
-        pairs.iter_mut().for_each(|pair| self.pair(&mut pair.cert_file, &mut pair.key_file));
-    }
-
-    fn pair(&mut self, certificate: &mut String, key: &mut String) {
-        self.pem(certificate, CERTIFICATE);
-        self.pem(key, PRIVATE_KEY);
-    }
-
-    /// Inlines a file as PEM. `label` is the PEM label for a DER file.
-    fn pem(&mut self, file: &mut String, label: &str) {
-        if file.is_empty() || file.contains("-----BEGIN") {
-            return;
-        }
-        if let Ok(bytes) = self.read(file) {
-            *file = String::from_utf8(bytes)
-                .unwrap_or_else(|error| tls::encode_pem(label, error.as_bytes()));
-        }
-    }
-
-    fn users(&mut self, file: &mut FilePath, users: &mut Vec<Account>) {
-        if file.is_empty() {
-            return;
-        }
-        if let Ok(bytes) = self.read(file) {
-            let text = String::from_utf8_lossy(&bytes);
-            let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-            let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-            users.extend(lines.map(Account::from));
-            *file = FilePath::default();
-        }
-    }
-
-    fn read(&mut self, file: &str) -> io::Result<Vec<u8>> {
-        self.sources.push((file.into(), modified(file.as_ref())));
-        fs::read(file)
-    }
-}
-
 /// Returns a file's modification time.
 pub fn modified(file: &std::path::Path) -> Option<SystemTime> {
     fs::metadata(file).and_then(|facts| facts.modified()).ok()
 }
 
-const CERTIFICATE: &str = "CERTIFICATE";
-const REVOCATION_LIST: &str = "X509 CRL";
-const PRIVATE_KEY: &str = "PRIVATE KEY";
 /// The provider that carries the shared `default` objects.
 const SHARED: &str = "file";
-
-#[cfg(test)]
-mod tests {
-    use config::dynamic::{BasicAuth, CertificateAndStores, TlsOptions};
-    use registry::MiddlewareAndServiceFactory;
-    use testkit::temp_dir::TempDir;
-
-    use super::*;
-    use crate::evaluate::evaluate_next;
-    use crate::testing::{built_in, static_configuration, update};
-
-    #[test]
-    fn the_contents_of_files_travel() {
-        let directory = TempDir::create("given").expect("a folder");
-        let file = |name: &str, text: &[u8]| {
-            let path = directory.0.join(name);
-            fs::write(&path, text).expect("a file");
-            path.display().to_string()
-        };
-        let mut configuration = Configuration::default();
-        configuration.tls.certificates.push(CertificateAndStores {
-            cert_file: file("a.pem", b"-----BEGIN CERTIFICATE-----\nAA==\n"),
-            key_file: file("a.key", &[0x30, 0x82, 0xff]),
-            stores: Vec::new(),
-        });
-        let users_file = file("users", b"\xef\xbb\xbf# staff\r\nann:x\r\n\r\n");
-        let users = vec!["bob:y".into()];
-        let auth = BasicAuth { users, users_file: users_file.into(), ..Default::default() };
-        let auth = Middleware { basic_auth: Some(auth), ..Middleware::default() };
-        configuration.http.middlewares.insert("auth".to_owned(), auth.into());
-        let mut files = FileEmbedder::new(&MiddlewareAndServiceFactory);
-        files.embed(&mut configuration);
-
-        let certificate = &configuration.tls.certificates[0];
-        assert!(certificate.cert_file.starts_with("-----BEGIN CERTIFICATE-----"));
-        assert_eq!(
-            certificate.key_file,
-            "-----BEGIN PRIVATE KEY-----\nMIL/\n-----END PRIVATE KEY-----\n"
-        );
-        let auth = configuration.http.middlewares["auth"].basic_auth.as_ref().expect("users");
-        assert_eq!(
-            (&auth.users[..], &*auth.users_file),
-            (&["bob:y", "ann:x"].map(Account::from)[..], "")
-        );
-        assert_eq!(files.sources.len(), 3);
-        // Nothing is lost on the way.
-        let given = ExportedProviderConfig {
-            provider: "file".to_owned(),
-            configuration,
-            ..ExportedProviderConfig::default()
-        };
-        let given = vec![given];
-        let read = read_providers(write_providers(&given).into(), WireFormatVersion::CURRENT, None);
-        assert_eq!(read, Ok(given));
-    }
-
-    #[test]
-    fn nothing_stands_for_default_tls_options_that_a_control_node_cannot_read() {
-        let static_configuration = static_configuration("entryPoints: {web: {address: ':80'}}");
-        let evaluate = |updates: &[MergedProviderConfig], before: Option<&EvaluatedConfig>| {
-            let updates: Vec<&MergedProviderConfig> = updates.iter().collect();
-            evaluate_next(&static_configuration, &updates, &built_in(), before, None, 1)
-        };
-        // What a data node has of a control node with this file.
-        let follow = |text: &str, before: Option<&EvaluatedConfig>| {
-            let given = by_provider(&evaluate(&[update("file", text)], None)).into_values();
-            let written = write_providers(&given.collect::<Vec<_>>());
-            let given =
-                read_providers(written.into(), WireFormatVersion::CURRENT, None).expect("the same");
-            let updates: Vec<MergedProviderConfig> =
-                given.iter().map(ExportedProviderConfig::update).collect();
-            evaluate(&updates, before)
-        };
-        let options = |evaluated: &EvaluatedConfig| {
-            evaluated.configuration().tls.options.get(DEFAULT).cloned()
-        };
-        let unreadable = "tls: {options: {default: {clientAuht: {}}}}";
-        assert_eq!(options(&follow("{}", None)), Some(TlsOptions::default()));
-        assert_eq!(options(&follow(unreadable, None)), None);
-        let good = follow("tls: {options: {default: {minVersion: VersionTLS13}}}", None);
-        assert!(options(&good).is_some_and(|options| options.min_version == "VersionTLS13"));
-        assert_eq!(options(&follow(unreadable, Some(&good))), options(&good));
-    }
-}

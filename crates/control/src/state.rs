@@ -11,7 +11,7 @@ use routing::compile::RuntimeStatus;
 use tokio::sync::Notify;
 
 use crate::ObjectLocator;
-use crate::remote_configuration::ExportableEvaluation;
+use crate::evaluate::EvaluatedConfig;
 
 /// The active configuration, with object statuses and diagnostics. Replaced as a whole on every
 /// change.
@@ -50,5 +50,15 @@ impl ControlPlaneState {
     pub fn handover_states(&self) -> Vec<(String, &dyn HandoverState)> {
         let evaluated = self.evaluated.0.as_ref();
         evaluated.map(|evaluated| evaluated.compiled.handover_states()).unwrap_or_default()
+    }
+}
+
+/// The last evaluation, kept for export to data nodes.
+#[derive(Clone, Default)]
+pub struct ExportableEvaluation(pub(crate) Option<Arc<EvaluatedConfig>>);
+
+impl std::fmt::Debug for ExportableEvaluation {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(if self.0.is_some() { "InForce" } else { "no active configuration" })
     }
 }

@@ -9,7 +9,7 @@ use tls::{Certificate, CertificateInfo, KeyKind};
 
 use crate::config_dir::hash;
 use crate::error::EditorError;
-use crate::history::written;
+use crate::written;
 
 /// PEM text as the user has it. Either field may hold the chain, the key or both.
 #[derive(Deserialize)]

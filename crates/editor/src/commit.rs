@@ -1,8 +1,7 @@
 //! Validates and commits changes atomically across files, records them in the history, and reverts
 //! them.
 
-use std::collections::btree_map;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,15 +14,16 @@ use serde_json::Value;
 use storage::store::{Store, WriteCondition};
 
 use crate::config_dir::{ConfigDir, FileReplacement, StagedFile, hash};
-use crate::drafts::{FileDrafts, changed, changed_paths, shown_lines};
+use crate::drafts::{FileDrafts, changed, changed_paths};
 use crate::edit_response::{findings, outcome};
 use crate::error::{Durability, EditorError};
-use crate::history::{ChangedFile, HistoryEntry, written};
+use crate::history::{ChangedFile, HistoryEntry};
 use crate::host_scope::{ChangeOrigin, HostScope};
 use crate::object_graph::ObjectGraph;
 use crate::validate::{CallerRoute, ValidationReport};
 use crate::{
     Author, Editor, PENDING, cost_limits, diff, editor_of, external_changes, host_scope, now,
+    written,
 };
 
 /// A change that is written on this node.
@@ -351,24 +351,6 @@ impl Editor {
     fn is_own(&self, entry: &HistoryEntry) -> bool {
         self.cluster.as_ref().is_none_or(|cluster| cluster.node() == entry.node)
     }
-}
-
-pub(crate) fn changed_file(
-    FileReplacement { place, before, text }: &FileReplacement,
-) -> ChangedFile {
-    ChangedFile {
-        file: place.name.clone(),
-        before: hash(before),
-        after: hash(text.as_bytes()),
-        paths: changed_paths(&place.name, &String::from_utf8_lossy(before), text),
-        hunks: diff::hunks(&String::from_utf8_lossy(before), text),
-    }
-}
-
-pub(crate) fn difference(FileReplacement { place, before, text }: &FileReplacement) -> String {
-    let before = String::from_utf8_lossy(before);
-    let shown = [&before, text.as_str()].map(|text| shown_lines(&place.name, text));
-    diff::unified(&place.name, (&before, text), (&shown[0], &shown[1]))
 }
 
 /// Restores the files after a partial replacement.

@@ -12,12 +12,12 @@ use storage::store::{DirectoryStore, Store, StoredObject, WriteCondition};
 use tokio::runtime::Handle;
 
 use self::shared::SharedHistory;
-use crate::commit::{changed_file, difference};
 use crate::config_dir::{FileReplacement, hash};
-use crate::diff::Hunk;
+use crate::diff::{self, Hunk};
+use crate::drafts::{changed_paths, shown_lines};
 use crate::error::EditorError;
-use crate::now;
 use crate::records::finish;
+use crate::{now, written};
 
 /// The history, stored in `dataDir` or shared by the control nodes of a cluster.
 pub(crate) struct EditHistory {
@@ -297,11 +297,6 @@ impl HistoryEntry {
     }
 }
 
-/// Formats a Unix time as RFC 3339.
-pub(crate) fn written(seconds: u64) -> String {
-    tls::rfc3339(i64::try_from(seconds).unwrap_or_default())
-}
-
 fn entry(object: StoredObject) -> Option<HistoryEntry> {
     let number = object.key.strip_prefix(CHANGES)?.parse().ok()?;
     let entry: HistoryEntry = serde_json::from_value(object.value).ok()?;
@@ -328,6 +323,24 @@ const SEEN: &str = "editor/seen/";
 const IMPORTED: &str = "editor/imported-history";
 /// Below the value size limit of every store.
 const ENTRY_BYTES_MAX: usize = 400 * 1024;
+
+pub(crate) fn changed_file(
+    FileReplacement { place, before, text }: &FileReplacement,
+) -> ChangedFile {
+    ChangedFile {
+        file: place.name.clone(),
+        before: hash(before),
+        after: hash(text.as_bytes()),
+        paths: changed_paths(&place.name, &String::from_utf8_lossy(before), text),
+        hunks: diff::hunks(&String::from_utf8_lossy(before), text),
+    }
+}
+
+pub(crate) fn difference(FileReplacement { place, before, text }: &FileReplacement) -> String {
+    let before = String::from_utf8_lossy(before);
+    let shown = [&before, text.as_str()].map(|text| shown_lines(&place.name, text));
+    diff::unified(&place.name, (&before, text), (&shown[0], &shown[1]))
+}
 
 #[cfg(test)]
 mod tests {

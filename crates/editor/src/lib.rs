@@ -9,6 +9,7 @@
 mod accounts;
 mod api_access;
 mod api_request;
+mod authentication;
 mod authorization;
 mod certificate_upload;
 mod cluster;
@@ -348,7 +349,7 @@ impl Editor {
         let judgement = self.judge(&replacements, &Author::of(person, asked, None))?.map(|it| it.0);
         let files = replacements.iter().map(|it| (it, hash(&it.before)));
         let mut outcome = outcome(files, judgement.as_ref());
-        outcome["lines"] = replacements.iter().map(commit::difference).collect::<String>().into();
+        outcome["lines"] = replacements.iter().map(history::difference).collect::<String>().into();
         if !edit.certificates.is_empty() {
             outcome["certificates"] = edit.certificates.into();
         }
@@ -468,3 +469,8 @@ const TEXT_BYTES_MAX: u64 = 24 << 20;
 const LIMITED_PARSED_BYTES_MAX: usize = 64 << 20;
 /// Body limit for all other calls, which carry only names and passwords.
 const BODY_BYTES_MAX: u64 = 64 << 10;
+
+/// Formats a Unix time as RFC 3339.
+pub(crate) fn written(seconds: u64) -> String {
+    tls::rfc3339(i64::try_from(seconds).unwrap_or_default())
+}

@@ -10,25 +10,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::static_config::OtlpLog;
-use prost::Message;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::Error;
-use crate::otlp::{CollectorClient, OtlpProcessIdentity, pack, resource};
+use crate::otlp::{CollectorClient, OtlpProcessIdentity, OtlpRecord, pack, resource};
 
 /// The log target of this module. The OTLP log exporter skips entries with this target.
 pub const SENDING: &str = module_path!();
-
-/// A record that can be exported to a collector in batches.
-pub trait OtlpRecord: Sized + Send + 'static {
-    /// Returns the approximate size in memory, in bytes.
-    fn bytes(&self) -> usize;
-
-    /// Builds the export request for a batch.
-    fn message(batch: Vec<Self>, source: &OtlpProcessIdentity) -> impl Message;
-}
 
 /// A bounded queue of records to export.
 pub struct ExportQueue<T> {

@@ -25,11 +25,12 @@ use telemetry::metrics::{MetricFamilySnapshot, MetricSelection};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 
-pub use self::batch_queue::{BatchExporter, ExportQueue, OtlpRecord, SENDING};
+pub use self::batch_queue::{BatchExporter, ExportQueue, SENDING};
 pub use self::error::Error;
 use self::influxdb2::InfluxDb2Exporter;
 pub use self::otlp::LogLine;
 use self::otlp::OtlpMetricsExporter;
+pub use self::otlp::OtlpRecord;
 use self::statsd::StatsdExporter;
 pub use self::traces::TraceExporter;
 

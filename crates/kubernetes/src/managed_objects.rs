@@ -46,7 +46,7 @@ impl ManagedObject {
     }
 
     fn key(&self) -> String {
-        crate::status::key(self.kind, &self.id)
+        crate::object_store::key(self.kind, &self.id)
     }
 
     /// Returns the action that reconciles the object, or `None` if it is up to date or Ferrovia

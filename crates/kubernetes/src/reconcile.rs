@@ -9,11 +9,9 @@ use config::Diagnostic;
 use provider_api::{DuplicateNamePolicy, ProviderContext, ProviderSignal, UnmergedProviderConfig};
 use tokio::time::{Instant, sleep_until};
 
-use crate::api::{
-    ApiServerSettings, InformerRegistry, ObjectChange, WatchQuery, WatchSubscription,
-};
+use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery, WatchSubscription};
 use crate::managed_objects::ObjectReconciler;
-use crate::object_store::ClusterState;
+use crate::object_store::{ClusterState, ObjectChange};
 use crate::status::StatusWriter;
 use crate::token_bucket::WriteRateLimiter;
 use crate::translator::{TranslationCache, Translator};

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
 use crate::api::ApiVersions;
-use crate::object_store::{ClusterState, Kind, Object, id_of};
+use crate::object_store::{ClusterState, Kind, Object, id_of, key};
 use crate::status_conditions;
 use crate::token_bucket::WriteRateLimiter;
 
@@ -65,10 +65,6 @@ impl StatusUpdate {
     pub(crate) fn key(&self) -> String {
         key(self.kind, &self.id)
     }
-}
-
-pub(crate) fn key(kind: Kind, id: &str) -> String {
-    format!("{} {id}", kind.name())
 }
 
 impl DesiredStatus {

@@ -246,7 +246,7 @@ mod tests {
     use serde_json::{Map, json};
 
     use super::*;
-    use crate::api::ObjectChange;
+    use crate::object_store::ObjectChange;
     use crate::object_store::{self, Object};
     use crate::status::DesiredStatus;
 

@@ -10,6 +10,7 @@ pub mod browser_check;
 pub mod log_file;
 pub mod metrics;
 mod observer;
+mod observer_interest;
 mod reason_codes;
 mod request_id;
 pub mod traces;
@@ -22,9 +23,8 @@ pub use self::access_log::{
     TlsRecord, WafRecord,
 };
 pub use self::browser_check::BrowserCheckOutcome;
-pub use self::observer::{
-    EnabledObservers, IntermediateCallRecord, ObserverInterest, RequestObserver,
-};
+pub use self::observer::{IntermediateCallRecord, RequestObserver};
+pub use self::observer_interest::{EnabledObservers, ObserverInterest};
 pub use self::reason_codes::ReasonCode;
 pub use self::request_id::RequestId;
 pub use self::url_redaction::shown_url;

@@ -6,21 +6,22 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{SHA256, digest};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::CertifiedKey;
+use webpki::RawPublicKeyEntity;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::{GeneralName, ParsedExtension};
+use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey;
 use x509_parser::signature_algorithm::SignatureAlgorithm;
 use x509_parser::x509::{AttributeTypeAndValue, SubjectPublicKeyInfo, X509Name};
 
+use crate::Error;
 use crate::algorithms::PROVIDER;
 use crate::host_map::canonical;
 use crate::pem_source::{PemSource, contains};
 use crate::rsa_size::{RsaSizeError, modulus_bits};
 use crate::subject::attribute_text;
-use crate::{Error, trust_store};
 
 /// A certificate chain with a matching private key.
 #[derive(Debug)]
@@ -140,8 +141,6 @@ impl<'a> PemPair<'a> {
     }
 }
 
-/// The OID of the `caIssuers` access method (RFC 5280, 4.2.2.1).
-const CA_ISSUERS: &str = "1.3.6.1.5.5.7.48.2";
 const PRIVATE_KEY: &[u8] = b"PRIVATE KEY-----";
 const CERTIFICATE: &[u8] = b"BEGIN CERTIFICATE-----";
 
@@ -213,22 +212,6 @@ impl Certificate {
     /// Returns the certificate's metadata.
     pub fn info(&self) -> &CertificateInfo {
         &self.info
-    }
-
-    /// Returns the issuer if an intermediate is missing from the chain: the system does not trust
-    /// the last issuer, and the certificate has a `caIssuers` URL.
-    pub fn missing_issuer(&self) -> Option<String> {
-        let last = parse(self.chain().last()?).ok()?;
-        let says_where = last.extensions().iter().any(|extension| {
-            let ParsedExtension::AuthorityInfoAccess(access) = extension.parsed_extension() else {
-                return false;
-            };
-            access.iter().any(|it| it.access_method.to_id_string() == CA_ISSUERS)
-        });
-        let issuer = last.issuer();
-        let is_own = issuer.as_raw() == last.subject().as_raw();
-        let is_missing = says_where && !is_own && !trust_store::is_of_system(issuer.as_raw());
-        is_missing.then(|| issuer.to_string())
     }
 
     /// Returns the chain in DER, leaf first.
@@ -398,4 +381,16 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
         .map(|bytes| Ipv4Addr::from(bytes).into())
         .or_else(|_| <[u8; 16]>::try_from(bytes).map(|bytes| Ipv6Addr::from(bytes).into()))
         .ok()
+}
+
+/// Returns `true` if the key of `signer` signed `message` with a supported algorithm.
+pub(crate) fn is_signature_of(
+    signer: &X509Certificate<'_>,
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    let key = SubjectPublicKeyInfoDer::from(signer.public_key().raw);
+    let Ok(key) = RawPublicKeyEntity::try_from(&key) else { return false };
+    let mut algorithms = PROVIDER.signature_verification_algorithms.all.iter();
+    algorithms.any(|it| key.verify_signature(*it, message, signature).is_ok())
 }

@@ -25,6 +25,7 @@ mod error;
 mod host_map;
 mod key_encoding;
 mod key_usage;
+mod missing_issuer;
 mod ocsp;
 mod on_demand;
 mod pem_source;

@@ -3,18 +3,18 @@
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
-use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, DistinguishedName, OtherError, RootCertStore};
-use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity, VerifiedPath};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 use x509_parser::certificate::X509Certificate;
 
-use crate::Error;
 use crate::algorithms::PROVIDER;
-use crate::certificate;
+use crate::certificate::is_signature_of;
 use crate::key_usage::{PeerRole, UsageConstraints};
 use crate::pem_source::PemSource;
 use crate::revocation::RevocationLists;
 use crate::rsa_size::{self, RsaSizeError};
+use crate::{Error, certificate};
 
 /// Trust anchors and, as in Go, leaf certificates that are trusted because they are listed.
 #[derive(Clone, Debug)]
@@ -222,18 +222,6 @@ impl TrustAnchors {
 fn is_signed_by(leaf: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     leaf.issuer().as_raw() == issuer.subject().as_raw()
         && is_signature_of(issuer, leaf.tbs_certificate.as_ref(), &leaf.signature_value.data)
-}
-
-/// Returns `true` if the key of `signer` signed `message` with a supported algorithm.
-pub(crate) fn is_signature_of(
-    signer: &X509Certificate<'_>,
-    message: &[u8],
-    signature: &[u8],
-) -> bool {
-    let key = SubjectPublicKeyInfoDer::from(signer.public_key().raw);
-    let Ok(key) = RawPublicKeyEntity::try_from(&key) else { return false };
-    let mut algorithms = PROVIDER.signature_verification_algorithms.all.iter();
-    algorithms.any(|it| key.verify_signature(*it, message, signature).is_ok())
 }
 
 /// Converts a webpki error to the rustls error that determines the alert.

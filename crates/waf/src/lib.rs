@@ -6,8 +6,10 @@
 
 mod body;
 mod collection_store;
+mod engine_mode;
 mod error;
 mod exclusion_scope;
+mod macro_string;
 mod memory_budget;
 mod operator;
 mod path_pattern;
@@ -19,12 +21,13 @@ mod transform;
 mod variable;
 
 pub use collection_store::{CollectionStore, SharedCollections};
+pub use engine_mode::EngineMode;
 pub use error::RuleDiagnostic;
 pub use exclusion_scope::ExclusionScope;
 pub use path_pattern::{PathPattern, Spelling};
 pub use rules::{
-    BodyLimit, BodyLimitAction, CompiledRules, EngineMode, RuleExclusion, RuleFileLoader,
-    RuleSelector, RuleSetOptions, RuleSource, TOO_MUCH,
+    BodyLimit, BodyLimitAction, CompiledRules, RuleExclusion, RuleFileLoader, RuleSelector,
+    RuleSetOptions, RuleSource, TOO_MUCH,
 };
 pub use transaction::{
     Environment, Intervention, NOT_INSPECTED, RuleMatch, Transaction, TransactionLimits,

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::OnDemandCache;
-use crate::replication::CertReplicationHandles;
+use crate::cluster_handles::CertReplicationHandles;
 use crate::schedule::seconds;
 use crate::storage::{CertificateFiles, DomainHash, hexadecimal};
 

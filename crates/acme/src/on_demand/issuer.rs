@@ -25,7 +25,7 @@ use super::{
     PermissionClient, PermissionDecision,
 };
 use crate::acme_client::AcmeError;
-use crate::replication::CertReplicationHandles;
+use crate::cluster_handles::CertReplicationHandles;
 use crate::required_domains::RequestedDomains;
 use crate::schedule::{OrderState, renewal, seconds};
 use crate::storage::{CertificateFiles, DomainHash, IssuedCertificate};

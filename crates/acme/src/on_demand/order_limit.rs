@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::store::WriteCondition;
 
-use crate::replication::CertReplicationHandles;
+use crate::cluster_handles::CertReplicationHandles;
 use crate::schedule::seconds;
 use crate::storage::hexadecimal;
 

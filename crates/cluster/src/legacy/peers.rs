@@ -6,7 +6,7 @@ use replication::kinds::is_legacy;
 use replication::{Record, ReplicatedStore, SyncReply, SyncRequest};
 
 use crate::Cluster;
-use crate::heartbeats::{self, PeerMessage};
+use crate::peer_message::{PeerMessage, send};
 
 pub(crate) fn records(store: &ReplicatedStore) -> Vec<Record> {
     store.list_where("", is_legacy)
@@ -25,11 +25,11 @@ pub(crate) async fn exchange(
     let is_pull = request.is_pull();
     let pushed = request.records.into_iter().filter(|record| is_legacy(&record.key)).collect();
     let message = PeerMessage { records: pushed, ..PeerMessage::new(cluster) };
-    let theirs = heartbeats::send(client, &message).await?.summary;
+    let theirs = send(client, &message).await?.summary;
     let ours = if is_pull { records(&cluster.shared) } else { Vec::new() };
     if !is_pull || digest(&ours) == theirs {
         return Ok(SyncReply::without_feed(Vec::new()));
     }
     let message = PeerMessage { records: ours, wants_all: true, ..PeerMessage::new(cluster) };
-    Ok(SyncReply::without_feed(heartbeats::send(client, &message).await?.records))
+    Ok(SyncReply::without_feed(send(client, &message).await?.records))
 }

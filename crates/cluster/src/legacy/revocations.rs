@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use replication::kinds::REVOCATIONS;
 use replication::{Event, Record, ReplicatedStore};
 
-use crate::rate_limit_sync::RateLimitUsageReport;
+use crate::rate_limit_usage::RateLimitUsageReport;
 
 #[derive(Clone)]
 pub(crate) struct LegacyRevocations {

@@ -13,8 +13,9 @@ use serde::de::{
 };
 
 use crate::decode::allow_empty;
-use crate::located_tree::is_index;
-use crate::secret_resource_refs::{StringOptionKind, has_texts_elsewhere};
+use crate::dynamic::{ApiKey, BrowserCheck, Hmac, Jwt, Ldap, OAuthIntrospection, Oidc};
+use crate::key_indices::is_index;
+use crate::secret_resource_refs::StringOptionKind;
 
 /// One option in the schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -401,3 +402,19 @@ impl<'de> MapAccess<'de> for Keys<'_> {
 }
 
 const FREE_KEY: [&str; 1] = ["<name>"];
+
+/// Returns `true` if any string of the named struct may be a reference: `file:/run/secrets/x` to a
+/// file's content, or `env:NAME` to an environment variable.
+fn has_texts_elsewhere(structure: &str) -> bool {
+    WITH_TEXTS_ELSEWHERE.contains(&structure)
+}
+
+macro_rules! with_texts_elsewhere {
+    ($($settings:ident),*) => {
+        // A renamed type fails to compile.
+        $(const _: Option<&$settings> = None;)*
+        const WITH_TEXTS_ELSEWHERE: &[&str] = &[$(stringify!($settings)),*];
+    };
+}
+
+with_texts_elsewhere!(Oidc, Jwt, OAuthIntrospection, Ldap, ApiKey, Hmac, BrowserCheck);

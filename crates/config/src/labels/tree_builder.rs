@@ -4,8 +4,9 @@ use super::Label;
 use crate::decode::scalar::parse_bool;
 use crate::decode::schema::{OptionKind, OptionTree};
 use crate::diagnostic::{Diagnostic, SourceLocation};
-use crate::flat_keys::{entry, split_indices};
-use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, is_index};
+use crate::flat_keys::entry;
+use crate::key_indices::{is_index, split_indices};
+use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 
 /// Builds a tree from labels sorted by name.
 pub(super) struct Reader<'a> {

@@ -77,7 +77,7 @@ impl<'a> SchemaPosition<'a> {
     pub fn entry(self, key: &str) -> Self {
         let is_map = self.options.is_some_and(|it| it.kind == Some(OptionKind::Map));
         let is_list = self.options.is_some_and(|it| it.kind == Some(OptionKind::List));
-        if is_list && crate::located_tree::is_index(key) {
+        if is_list && crate::key_indices::is_index(key) {
             return self.item();
         }
         let options = self.options.and_then(|it| it.child(key));

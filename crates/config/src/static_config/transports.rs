@@ -2,7 +2,7 @@
 
 use crate::Duration;
 use crate::dynamic::{
-    ForwardingTimeouts, ServersTransport, TcpServersTransport, TcpTlsClientConfig,
+    ClientTls, ForwardingTimeouts, ServersTransport, TcpServersTransport, TcpTlsClientConfig,
 };
 
 section! {
@@ -107,5 +107,12 @@ impl From<&StaticTcpServersTransport> for TcpServersTransport {
             }),
             ..Self::default()
         }
+    }
+}
+
+impl From<ClientTls> for super::ClientTls {
+    fn from(it: ClientTls) -> Self {
+        let ClientTls { ca, cert, key, insecure_skip_verify, ca_optional: _ } = it;
+        Self { ca: ca.into(), cert: cert.into(), key: key.into(), insecure_skip_verify }
     }
 }

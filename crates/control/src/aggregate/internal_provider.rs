@@ -1,7 +1,6 @@
 //! The `internal` provider: routers for the API, ping and redirects, derived from the static
 //! configuration.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use config::Diagnostic;
@@ -10,21 +9,11 @@ use config::dynamic::{
 };
 use config::static_config::effective::INTERNAL_ENTRY_POINT;
 use config::static_config::{EntryPoint, RedirectEntryPoint};
-use exchange::{Exchange, InternalService, LocalFuture, Response, ready};
-use http::StatusCode;
 
 use super::StaticInputs;
 
 /// The name of the internal provider.
 pub(crate) const INTERNAL: &str = "internal";
-
-/// Adds the services that always exist to the given ones.
-pub(crate) fn services(
-    mut given: HashMap<String, Arc<dyn InternalService>>,
-) -> HashMap<String, Arc<dyn InternalService>> {
-    given.entry("noop@internal".to_owned()).or_insert_with(|| Arc::new(Noop));
-    given
-}
 
 /// Builds the internal provider's configuration. Unavailable services are omitted along with their
 /// routers.
@@ -200,15 +189,6 @@ fn below(prefix: &str, service: &str, entry_point: &str, priority: i64) -> Route
 fn normalize(name: &str) -> String {
     let words = name.split(|character: char| !character.is_alphanumeric());
     words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-")
-}
-
-/// Responds with 418, as Traefik does, if no middleware has handled the request.
-struct Noop;
-
-impl InternalService for Noop {
-    fn respond<'a>(&'a self, _: &'a mut Exchange) -> LocalFuture<'a, Response> {
-        ready(Response::new(StatusCode::IM_A_TEAPOT))
-    }
 }
 
 /// The rule syntax that the API reports for generated rules.

@@ -9,7 +9,7 @@ use telemetry::access_log::ExportedAccessLogEntry;
 use super::messages::logs::{LogRecord, Request, ResourceLogs, ScopeLogs};
 use super::messages::{Any, KeyValue};
 use super::{OtlpProcessIdentity, nanoseconds};
-use crate::batch_queue::OtlpRecord;
+use crate::otlp::OtlpRecord;
 
 /// An entry of Ferrovia's own log.
 #[derive(Clone, Debug)]

@@ -12,12 +12,13 @@ mod start_times;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use prost::Message;
+
 pub(crate) use self::collector::{CollectorClient, pack};
 pub use self::logs::LogLine;
+use self::messages::{Resource, Scope};
 pub(crate) use self::metrics::OtlpMetricsExporter;
 pub(crate) use self::resource::resource;
-
-use self::messages::{Resource, Scope};
 
 /// The resource and version that identify this process in OTLP messages.
 pub struct OtlpProcessIdentity {
@@ -36,4 +37,13 @@ impl OtlpProcessIdentity {
 fn nanoseconds(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// A record that can be exported to a collector in batches.
+pub trait OtlpRecord: Sized + Send + 'static {
+    /// Returns the approximate size in memory, in bytes.
+    fn bytes(&self) -> usize;
+
+    /// Builds the export request for a batch.
+    fn message(batch: Vec<Self>, source: &OtlpProcessIdentity) -> impl Message;
 }

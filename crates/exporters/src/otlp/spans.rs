@@ -8,7 +8,7 @@ use telemetry::traces::{AttributeValue, Span, SpanContext, SpanKind, SpanString}
 use super::messages::traces::{Request, ResourceSpans, ScopeSpans, Status};
 use super::messages::{Any, ArrayValue, KeyValue, traces};
 use super::{OtlpProcessIdentity, nanoseconds};
-use crate::batch_queue::OtlpRecord;
+use crate::otlp::OtlpRecord;
 
 impl OtlpRecord for Span {
     fn bytes(&self) -> usize {

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 use super::watch::{WatchQuery, follow};
 use super::{ApiServerSettings, ApiVersions, errors};
-use crate::object_store::{Kind, Object};
+use crate::object_store::{Object, ObjectChange};
 
 /// The informers of each API server in use. Usually there is one server.
 #[derive(Default)]
@@ -62,22 +62,6 @@ struct State {
 struct ChangeQueue {
     changes: Mutex<Vec<ObjectChange>>,
     news: Notify,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) enum ObjectChange {
-    Set(Arc<Object>),
-    Gone(Kind, String),
-}
-
-impl ObjectChange {
-    /// Returns the key that identifies the object in status updates.
-    pub(crate) fn key(&self) -> String {
-        match self {
-            Self::Set(object) => crate::status::key(object.kind, &object.id),
-            Self::Gone(kind, id) => crate::status::key(*kind, id),
-        }
-    }
 }
 
 /// One provider's subscription to a set of watches.
@@ -305,6 +289,7 @@ mod tests {
     use http::StatusCode;
 
     use super::*;
+    use crate::object_store::Kind;
 
     #[test]
     fn a_kind_that_fails_is_awaited_and_one_that_is_refused_is_not() {

@@ -9,7 +9,7 @@ mod version_discovery;
 mod watch;
 
 pub(crate) use self::connection::ApiServerSettings;
-pub(crate) use self::informer::{InformerRegistry, ObjectChange, WatchSubscription};
+pub(crate) use self::informer::{InformerRegistry, WatchSubscription};
 pub(crate) use self::own_pod::siblings;
 pub(crate) use self::version_discovery::ApiVersions;
 pub(crate) use self::watch::WatchQuery;

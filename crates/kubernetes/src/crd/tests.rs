@@ -9,9 +9,8 @@ use provider_api::ConfigFragment;
 use serde_json::{Map, Value, json};
 
 use super::translation_units::CrdTranslator;
-use crate::api::ObjectChange;
 use crate::names::hash;
-use crate::object_store::{ClusterState, DependencySet, Kind, Object};
+use crate::object_store::{ClusterState, DependencySet, Kind, Object, ObjectChange};
 use crate::translator::TranslationCache;
 
 /// Makes an object in the namespace `shop`, or in another one.

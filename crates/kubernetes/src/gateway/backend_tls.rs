@@ -245,8 +245,8 @@ const ANCESTORS_MAX: usize = 16;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ObjectChange;
     use crate::object_store::ClusterState;
+    use crate::object_store::ObjectChange;
 
     /// An authority that nobody has the key of.
     const AUTHORITY: &str = "-----BEGIN CERTIFICATE-----\n\

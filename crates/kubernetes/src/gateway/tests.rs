@@ -8,8 +8,7 @@ use config::dynamic::Configuration;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::ObjectChange;
-use crate::object_store::{ClusterState, DependencySet};
+use crate::object_store::{ClusterState, DependencySet, ObjectChange};
 use crate::status::DesiredStatus;
 use crate::translator::TranslationCache;
 

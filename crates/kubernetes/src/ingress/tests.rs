@@ -3,8 +3,7 @@
 use config::dynamic::{HttpConfiguration, Router};
 
 use super::*;
-use crate::api::ObjectChange;
-use crate::object_store::{ClusterState, DependencySet};
+use crate::object_store::{ClusterState, DependencySet, ObjectChange};
 use crate::translator::{NOT_SERVED, TranslationCache};
 
 /// What becomes of some objects of the namespace `shop`, which has the Service `web` too.

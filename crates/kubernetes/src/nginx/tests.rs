@@ -3,8 +3,7 @@ use std::collections::HashSet;
 use config::dynamic::{Configuration, HttpConfiguration, NginxAnnotationAction};
 
 use super::*;
-use crate::api::ObjectChange;
-use crate::object_store::{ClusterState, DependencySet, Object};
+use crate::object_store::{ClusterState, DependencySet, Object, ObjectChange};
 use crate::translator::{NOT_SERVED, TranslationCache};
 
 /// A cluster with the service `web`, and what becomes of its Ingresses.

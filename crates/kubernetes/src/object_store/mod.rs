@@ -24,7 +24,6 @@ pub(crate) use self::secrets::{
     authority, certificate, pem, put_values, revocation_list, secret, value,
 };
 pub(crate) use self::service::{EndpointSlice, Service, ServicePort, ServicePortRef};
-use crate::api::ObjectChange;
 
 /// All objects of the kinds that a provider watches.
 #[derive(Default)]
@@ -179,5 +178,25 @@ impl<'a> ClusterView<'a> {
         let mut slices: Vec<_> = slices.into_iter().flat_map(BTreeMap::values).collect();
         slices.sort_by_key(|slice| &slice.created);
         slices.into_iter().filter_map(|slice| slice.slice()).collect()
+    }
+}
+
+pub(crate) fn key(kind: Kind, id: &str) -> String {
+    format!("{} {id}", kind.name())
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ObjectChange {
+    Set(Arc<Object>),
+    Gone(Kind, String),
+}
+
+impl ObjectChange {
+    /// Returns the key that identifies the object in status updates.
+    pub(crate) fn key(&self) -> String {
+        match self {
+            Self::Set(object) => key(object.kind, &object.id),
+            Self::Gone(kind, id) => key(*kind, id),
+        }
     }
 }

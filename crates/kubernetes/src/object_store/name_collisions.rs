@@ -113,8 +113,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::api::ObjectChange;
     use crate::object_store::ClusterState;
+    use crate::object_store::ObjectChange;
 
     #[test]
     fn the_older_object_keeps_its_name() {

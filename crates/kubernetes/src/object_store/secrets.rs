@@ -5,7 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use config::decode::schema::OptionTree;
 use config::dynamic::TlsCertificate;
 use config::located_tree::{ConfigTreeNode, ConfigTreeValue};
-use config::secret_resource_refs::{SECRET_NAME, StringOptionKind, mentions_secret, options};
+use config::secret_resource_refs::{SECRET_NAME, StringOptionKind, mentions_secret};
+use config::secret_visitor::options;
 use config::{Diagnostic, SourceLocation};
 
 use super::{ClusterView, Kind, Object, id_of};

@@ -270,7 +270,8 @@ impl Observers {
                 observer.observe(&client, &record);
             }
             if let Some(trace) = record.trace.take() {
-                self.keep_spans(trace.finish(&record.response, record.began + record.duration));
+                let (status, headers) = (record.response.status, record.response.headers.as_ref());
+                self.keep_spans(trace.finish(status, headers, record.began + record.duration));
             }
             self.take_back(record);
         }

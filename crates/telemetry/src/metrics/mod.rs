@@ -19,6 +19,7 @@ mod observer;
 mod recorder;
 mod registry;
 mod series;
+mod series_cache;
 
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,5 @@ pub use self::gauge::{GaugeGuard, LiveGauge};
 pub use self::labels::{MethodLabel, ProtocolLabel, grpc_code};
 pub use self::observer::MetricsObserver;
 pub use self::recorder::{MetricsRecorder, RequestMeasurement, RouteLabels, TlsLabels};
-pub use self::registry::{
-    HeaderLabel, MetricsReader, MetricsRegistry, MetricsSettings, SeriesOwner,
-};
+pub use self::registry::{HeaderLabel, MetricsReader, MetricsRegistry, MetricsSettings};
+pub use self::series::SeriesOwner;

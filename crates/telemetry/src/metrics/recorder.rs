@@ -14,23 +14,20 @@ use crate::metrics::registry::{MetricsRegistry, MetricsSettings};
 use crate::metrics::series::{
     BucketedDuration, Counts, ExchangeCounters, PackedLabels, Scope, Series, SeriesIdentity,
 };
-
-mod series_cache;
-
-pub use self::series_cache::RouteLabels;
-use self::series_cache::SeriesCache;
+pub use crate::metrics::series_cache::RouteLabels;
+use crate::metrics::series_cache::SeriesCache;
 
 /// Records one worker's metrics. Known names are looked up by pointer, so a request costs a lookup
 /// of a few machine words and no string comparison.
 pub struct MetricsRecorder {
-    registry: Arc<MetricsRegistry>,
+    pub(super) registry: Arc<MetricsRegistry>,
     made: Sender<Arc<Series>>,
-    bases: Vec<ObjectSeries>,
+    pub(super) bases: Vec<ObjectSeries>,
     by_address: HashMap<Address, PointerEntry>,
     /// The last hit in each scope. Most requests take the same route as a recent one.
     last: [Option<(Address, usize)>; Scope::COUNT],
     /// Series of recently seen routes.
-    ways: SeriesCache,
+    pub(super) ways: SeriesCache,
     by_name: HashMap<Name, usize>,
     /// Unused slots in `bases`.
     free: Vec<usize>,
@@ -39,9 +36,9 @@ pub struct MetricsRecorder {
     /// Number of series created for header labels.
     header_series: u64,
     /// The registry's epoch at the last check.
-    epoch: u64,
+    pub(super) epoch: u64,
     /// Reusable buffer for the key built from header values.
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
 }
 
 /// Measurements of one exchange or one service call.
@@ -82,14 +79,14 @@ struct PointerEntry {
 struct Name(Scope, Arc<str>, Arc<str>);
 
 /// An object and its series.
-struct ObjectSeries {
+pub(super) struct ObjectSeries {
     base: Arc<SeriesIdentity>,
     /// Labels of `exchanges`, in the same order. Scanned on every request.
-    labels: Vec<PackedLabels>,
-    exchanges: Vec<Arc<Series>>,
-    tls: Vec<(TlsLabels, Arc<Series>)>,
+    pub(super) labels: Vec<PackedLabels>,
+    pub(super) exchanges: Vec<Arc<Series>>,
+    pub(super) tls: Vec<(TlsLabels, Arc<Series>)>,
     headers: HashMap<Box<[u8]>, Arc<Series>>,
-    plain: Option<Arc<Series>>,
+    pub(super) plain: Option<Arc<Series>>,
     retries: Option<Arc<Series>>,
     reasons: Vec<(Arc<str>, Arc<Series>)>,
 }
@@ -190,7 +187,7 @@ impl MetricsRecorder {
         }
     }
 
-    fn exchange(
+    pub(super) fn exchange(
         &mut self,
         scope: Scope,
         first: &Arc<str>,
@@ -286,12 +283,17 @@ impl MetricsRecorder {
         }
     }
 
-    fn time(&self, duration: Duration) -> BucketedDuration {
+    pub(super) fn time(&self, duration: Duration) -> BucketedDuration {
         BucketedDuration::new(duration, &self.registry.settings().borders)
     }
 
     /// Looks up an object, inserting it if it is new.
-    fn find(&mut self, scope: Scope, first: &Arc<str>, second: Option<&Arc<str>>) -> usize {
+    pub(super) fn find(
+        &mut self,
+        scope: Scope,
+        first: &Arc<str>,
+        second: Option<&Arc<str>>,
+    ) -> usize {
         if self.registry.epoch() != self.epoch {
             self.forget();
         }
@@ -355,7 +357,7 @@ impl MetricsRecorder {
 
     /// Evicts addresses invalidated by a reload, and removed objects.
     #[cold]
-    fn forget(&mut self) {
+    pub(super) fn forget(&mut self) {
         self.epoch = self.registry.epoch();
         self.forget_addresses();
         let Self { by_name, bases, free, series, header_series, .. } = self;
@@ -391,7 +393,7 @@ impl MetricsRecorder {
 }
 
 impl RequestMeasurement<'_> {
-    fn labels(&self) -> PackedLabels {
+    pub(super) fn labels(&self) -> PackedLabels {
         PackedLabels::new(self.code, self.method.index(), self.protocol.index())
     }
 }

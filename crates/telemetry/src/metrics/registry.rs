@@ -11,7 +11,7 @@ use crate::metrics::aggregation::{AggregatedSeries, MetricSelection, families};
 use crate::metrics::buckets::BucketBounds;
 use crate::metrics::family::MetricFamilySnapshot;
 use crate::metrics::recorder::MetricsRecorder;
-use crate::metrics::series::Series;
+use crate::metrics::series::{Series, SeriesOwner};
 
 /// Tracks all series of all workers.
 pub struct MetricsRegistry {
@@ -43,16 +43,6 @@ pub struct MetricsSettings {
 pub struct HeaderLabel {
     pub label: Arc<str>,
     pub header: HeaderName,
-}
-
-/// A configuration object that series belong to.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum SeriesOwner {
-    EntryPoint(Arc<str>),
-    Router(Arc<str>),
-    Service(Arc<str>),
-    /// A service's server, by its URL.
-    Server(Arc<str>, Arc<str>),
 }
 
 /// Handle of a metrics consumer. Each reader sees the series of a removed object one last time.

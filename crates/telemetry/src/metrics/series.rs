@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use crate::metrics::buckets::BucketBounds;
 use crate::metrics::counter::LocalCounter;
-use crate::metrics::registry::SeriesOwner;
 
 /// The kind of object that a series belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -168,4 +167,14 @@ impl PackedLabels {
     pub(super) fn protocol(self) -> u8 {
         (self.0 >> 24) as u8
     }
+}
+
+/// A configuration object that series belong to.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum SeriesOwner {
+    EntryPoint(Arc<str>),
+    Router(Arc<str>),
+    Service(Arc<str>),
+    /// A service's server, by its URL.
+    Server(Arc<str>, Arc<str>),
 }

@@ -7,7 +7,6 @@ use header_list::HeaderList;
 use http::{HeaderValue, Method, StatusCode, Version};
 
 use super::*;
-use crate::ResponseRecord;
 
 /// What happens to a request, told to its trace.
 fn traced(tracing: TraceSettings, headers: &HeaderList, is_detailed: bool) -> Trace {
@@ -36,7 +35,7 @@ fn call(trace: &mut Trace, service: Option<&str>, status: u16) {
 
 fn finish(trace: Trace, status: u16) -> Vec<Span> {
     let status = StatusCode::from_u16(status).expect("a status");
-    trace.finish(&ResponseRecord { status, ..ResponseRecord::default() }, Instant::now())
+    trace.finish(status, None, Instant::now())
 }
 
 /// Expects spans, each with the way to it: `GET/Router/Service`, and `!` where it failed.

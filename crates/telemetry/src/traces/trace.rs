@@ -19,7 +19,6 @@ use super::{
     ClientSpanRequest, ServerSpanRequest, SpanContext, SpanId, TraceHeaderBackup, TraceId,
     TraceSettings,
 };
-use crate::ResponseRecord;
 
 /// The spans of one exchange or middleware subrequest.
 #[derive(Debug)]
@@ -237,14 +236,19 @@ impl Trace {
     }
 
     /// Ends the trace after the last response byte and returns its spans.
-    pub fn finish(mut self, response: &ResponseRecord, now: Instant) -> Vec<Span> {
+    pub fn finish(
+        mut self,
+        status: StatusCode,
+        headers: Option<&HeaderList>,
+        now: Instant,
+    ) -> Vec<Span> {
         if let Some(span) = self.spans.first_mut() {
             span.ended = now;
-            span.set(STATUS_CODE, i64::from(response.status.as_u16()));
-            if response.status.is_server_error() {
+            span.set(STATUS_CODE, i64::from(status.as_u16()));
+            if status.is_server_error() {
                 span.error = Some(SpanString::Static(""));
             }
-            if let Some(headers) = &response.headers {
+            if let Some(headers) = headers {
                 self.branch.tracing.capture_response(span, headers);
             }
         }

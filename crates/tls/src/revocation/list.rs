@@ -14,8 +14,8 @@ use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::x509::X509Name;
 
+use crate::certificate::is_signature_of;
 use crate::subject::written;
-use crate::trust_store::is_signature_of;
 
 pub(super) struct RevocationList {
     /// Its source, for messages.

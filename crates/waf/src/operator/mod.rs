@@ -9,7 +9,9 @@ pub(crate) use self::{
     addresses::AddressSet,
     verify::{NumberKind, NumberVerifier},
 };
-use crate::{rules::MacroString, scan::ByteSet, transform::hex_pair};
+use crate::macro_string::MacroString;
+use crate::scan::ByteSet;
+use crate::transform::hex_pair;
 
 /// The operator of a rule, which tests a value.
 #[derive(Debug)]

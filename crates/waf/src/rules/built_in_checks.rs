@@ -3,12 +3,11 @@
 //! Each has the ID of its counterpart in ModSecurity's recommended rules, and a placeholder among
 //! the parsed rules, so that directives, `ctl` and exclusions remove it like any rule.
 
-use crate::{
-    rules::parsed_rule::ParsedRule,
-    rules::{CompiledAction, CompiledRule, EngineMode, MatchOutcome, TargetExclusion},
-    seclang::DisruptiveAction,
-    variable::Variable,
-};
+use crate::engine_mode::EngineMode;
+use crate::rules::parsed_rule::ParsedRule;
+use crate::rules::{CompiledAction, CompiledRule, MatchOutcome, TargetExclusion};
+use crate::seclang::DisruptiveAction;
+use crate::variable::Variable;
 
 /// The rule ID for a malformed body, or for too many arguments.
 pub(crate) const BROKEN_BODY: u32 = 200_002;

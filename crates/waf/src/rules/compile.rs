@@ -3,24 +3,24 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
-    ExclusionScope, RuleSelector,
-    error::RuleDiagnostic,
-    operator::number,
-    rules::{
-        BROKEN_BODY, BuiltInCheck, ChainLink, CompiledAction, CompiledRule, CompiledRules,
-        EngineMode, MacroPart, MacroString, MatchOutcome, PersistentAction, RuleFileLoader,
-        RuleSettings, TargetExclusion, TargetList, TransformedTargets, TxName, TxNames,
-        dead_rules::DeadRuleAnalysis,
-        parsed_rule::{ParsedChainLink, ParsedRule},
-    },
-    scan::{ByteSet, LiteralScanner},
-    seclang::{
-        CtlAction, DisruptiveAction, KeySelector, MacroTemplate, RuleFilter, RuleTarget,
-        TemplatePiece, VariableAction, VariableOperation,
-    },
-    variable::{Variable, VariableSet},
+use crate::engine_mode::EngineMode;
+use crate::error::RuleDiagnostic;
+use crate::macro_string::{MacroPart, MacroString};
+use crate::operator::number;
+use crate::rules::dead_rules::DeadRuleAnalysis;
+use crate::rules::parsed_rule::{ParsedChainLink, ParsedRule};
+use crate::rules::{
+    BROKEN_BODY, BuiltInCheck, ChainLink, CompiledAction, CompiledRule, CompiledRules,
+    MatchOutcome, PersistentAction, RuleFileLoader, RuleSettings, TargetExclusion, TargetList,
+    TransformedTargets, TxName, TxNames,
 };
+use crate::scan::{ByteSet, LiteralScanner};
+use crate::seclang::{
+    CtlAction, DisruptiveAction, KeySelector, MacroTemplate, RuleFilter, RuleTarget, TemplatePiece,
+    VariableAction, VariableOperation,
+};
+use crate::variable::{Variable, VariableSet};
+use crate::{ExclusionScope, RuleSelector};
 
 /// A parsed rule set, before compilation.
 #[derive(Default)]

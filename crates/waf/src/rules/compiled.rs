@@ -3,6 +3,8 @@ use std::{
     sync::Arc,
 };
 
+use crate::engine_mode::EngineMode;
+use crate::macro_string::MacroString;
 use crate::{
     ExclusionScope, RuleSelector,
     error::RuleDiagnostic,
@@ -74,24 +76,6 @@ impl CompiledRules {
     /// Returns the `msg` of a rule.
     pub fn message(&self, id: u32) -> Option<&Arc<str>> {
         self.messages.get(&id)
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EngineMode {
-    On,
-    DetectionOnly,
-    Off,
-}
-
-impl EngineMode {
-    pub(crate) fn named(name: &str) -> Option<EngineMode> {
-        match name.to_ascii_lowercase().as_str() {
-            "on" => Some(Self::On),
-            "detectiononly" => Some(Self::DetectionOnly),
-            "off" => Some(Self::Off),
-            _ => None,
-        }
     }
 }
 
@@ -218,19 +202,4 @@ pub(crate) struct PersistentAction {
 pub(crate) enum TxName {
     Known(u32),
     Built(MacroString),
-}
-
-/// A compiled string with macros.
-#[derive(Debug)]
-pub(crate) enum MacroString {
-    Constant(Box<[u8]>, i64),
-    Tx(u32),
-    Parts(Box<[MacroPart]>),
-}
-
-#[derive(Debug)]
-pub(crate) enum MacroPart {
-    Text(Box<[u8]>),
-    Tx(u32),
-    Variable(Variable, Option<String>),
 }

@@ -1,6 +1,7 @@
 //! Tracks `SecRuleEngine` through rules that may fail to load, to decide whether to fail closed.
 
-use crate::{rules::EngineMode, seclang::DirectiveLine};
+use crate::engine_mode::EngineMode;
+use crate::seclang::DirectiveLine;
 
 #[derive(Default)]
 pub(super) struct EngineState {

@@ -1,19 +1,17 @@
 use std::collections::HashMap;
 
-use crate::{
-    ExclusionScope,
-    error::RuleDiagnostic,
-    rules::{
-        BuiltInCheck, CompiledRules, EngineMode, PathMatch,
-        compile::{ParsedRuleSet, compile},
-        default_actions::DefaultActions,
-        fail_closed_tracking::EngineState,
-        lint,
-        parsed_rule::ParsedRule,
-        rule_order::{assign_phases, keep_first_ip_record},
-        rule_overrides::RuleUpdate,
-    },
-    seclang::{DirectiveLine, DisruptiveAction, check_other, exclusions, is_directive, lines},
+use crate::ExclusionScope;
+use crate::engine_mode::EngineMode;
+use crate::error::RuleDiagnostic;
+use crate::rules::compile::{ParsedRuleSet, compile};
+use crate::rules::default_actions::DefaultActions;
+use crate::rules::fail_closed_tracking::EngineState;
+use crate::rules::parsed_rule::ParsedRule;
+use crate::rules::rule_order::{assign_phases, keep_first_ip_record};
+use crate::rules::rule_overrides::RuleUpdate;
+use crate::rules::{BuiltInCheck, CompiledRules, PathMatch, lint};
+use crate::seclang::{
+    DirectiveLine, DisruptiveAction, check_other, exclusions, is_directive, lines,
 };
 
 /// SecLang text, and its name for diagnostics.

@@ -12,7 +12,7 @@ mod operator_compile;
 mod parsed_rule;
 mod pcre_syntax;
 mod possessive;
-mod regex_compile;
+pub(crate) mod regex_compile;
 mod rule_order;
 mod rule_overrides;
 mod settings;
@@ -24,13 +24,12 @@ mod tests;
 
 pub use built_in_checks::TOO_MUCH;
 pub(crate) use built_in_checks::{AMBIGUOUS_BODY, BROKEN_BODY, BuiltInCheck};
+pub use compiled::CompiledRules;
 pub(crate) use compiled::{
-    ChainLink, CompiledAction, CompiledRule, MacroPart, MacroString, MatchOutcome, PathMatch,
-    PersistentAction, TargetExclusion, TargetList, TransformedTargets, TxName,
+    ChainLink, CompiledAction, CompiledRule, MatchOutcome, PathMatch, PersistentAction,
+    TargetExclusion, TargetList, TransformedTargets, TxName,
 };
-pub use compiled::{CompiledRules, EngineMode};
 pub use loader::{RuleExclusion, RuleFileLoader, RuleSelector, RuleSetOptions, RuleSource};
-pub(crate) use regex_compile::pattern;
 pub(crate) use settings::RuleSettings;
 pub use settings::{BodyLimit, BodyLimitAction};
 pub(crate) use tx_names::{CAPTURES, TxNames};

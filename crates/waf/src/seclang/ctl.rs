@@ -1,10 +1,8 @@
 //! The options of the `ctl` action.
 
-use crate::{
-    body::RequestBodyProcessor,
-    rules::EngineMode,
-    seclang::{RuleTarget, exclusions},
-};
+use crate::body::RequestBodyProcessor;
+use crate::engine_mode::EngineMode;
+use crate::seclang::{RuleTarget, exclusions};
 
 /// A change to the current transaction, applied when the whole rule has matched.
 #[derive(Clone, Debug)]

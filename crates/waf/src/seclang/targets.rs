@@ -1,9 +1,7 @@
 use regex::bytes::Regex;
 
-use crate::{
-    rules::pattern,
-    variable::{Variable, VariableShape},
-};
+use crate::rules::regex_compile::pattern;
+use crate::variable::{Variable, VariableShape};
 
 /// A variable that a rule inspects or excludes.
 #[derive(Clone, Debug)]

@@ -1,9 +1,8 @@
 //! The engine state of a transaction, which rules change with `ctl:ruleEngine`.
 
-use crate::{
-    rules::{CompiledRule, CompiledRules, EngineMode},
-    transaction::Transaction,
-};
+use crate::engine_mode::EngineMode;
+use crate::rules::{CompiledRule, CompiledRules};
+use crate::transaction::Transaction;
 
 impl Transaction {
     /// Disables blocking permanently: `ctl:ruleEngine=On` does not enable it.

@@ -1,22 +1,19 @@
 //! hot path
 
-use crate::{
-    ExclusionScope,
-    body::RequestBodyProcessor,
-    operator::{Operator, number},
-    rules::{
-        ChainLink, CompiledAction, CompiledRule, CompiledRules, MacroString, MatchOutcome,
-        PathMatch, TargetExclusion,
-    },
-    seclang::{KeySelector, RuleTarget},
-    transaction::{
-        Transaction,
-        target_cache::TargetRange,
-        transform_cache::ValueId,
-        variable_store::{TxValue, VariableLocation},
-    },
-    variable::Variable,
+use crate::ExclusionScope;
+use crate::body::RequestBodyProcessor;
+use crate::macro_string::MacroString;
+use crate::operator::{Operator, number};
+use crate::rules::{
+    ChainLink, CompiledAction, CompiledRule, CompiledRules, MatchOutcome, PathMatch,
+    TargetExclusion,
 };
+use crate::seclang::{KeySelector, RuleTarget};
+use crate::transaction::Transaction;
+use crate::transaction::target_cache::TargetRange;
+use crate::transaction::transform_cache::ValueId;
+use crate::transaction::variable_store::{TxValue, VariableLocation};
+use crate::variable::Variable;
 
 impl Transaction {
     /// Runs the rules of the current phase from `first`. Returns where a limit stopped it.

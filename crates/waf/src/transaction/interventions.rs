@@ -1,13 +1,10 @@
 //! Disruptive actions, and the built-in checks.
 
-use crate::{
-    rules::{BuiltInCheck, CompiledRule, MacroString, MatchOutcome, TOO_MUCH},
-    transaction::{
-        Intervention, NOT_INSPECTED, RuleMatch, Transaction,
-        variable_store::{CollectionKey, VariableLocation},
-    },
-    variable::Variable,
-};
+use crate::macro_string::MacroString;
+use crate::rules::{BuiltInCheck, CompiledRule, MatchOutcome, TOO_MUCH};
+use crate::transaction::variable_store::{CollectionKey, VariableLocation};
+use crate::transaction::{Intervention, NOT_INSPECTED, RuleMatch, Transaction};
+use crate::variable::Variable;
 
 impl Transaction {
     /// Records that the caller lacked the resources to pass some input to the rules.

@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 
-use crate::{
-    operator::number,
-    rules::{MacroPart, MacroString},
-    transaction::{Transaction, transform_cache::ValueId, variable_store::TxValue},
-    variable::{Variable, VariableShape},
-};
+use crate::macro_string::{MacroPart, MacroString};
+use crate::operator::number;
+use crate::transaction::Transaction;
+use crate::transaction::transform_cache::ValueId;
+use crate::transaction::variable_store::TxValue;
+use crate::variable::{Variable, VariableShape};
 
 impl Transaction {
     /// Expands the macros in a string.

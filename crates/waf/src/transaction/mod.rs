@@ -27,23 +27,19 @@ use std::{
     time::SystemTime,
 };
 
+use crate::body::RequestBodyProcessor;
+use crate::engine_mode::EngineMode;
+use crate::memory_budget::MemoryBudget;
+use crate::rules::{BodyLimit, CompiledRules, TOO_MUCH, TxName};
+use crate::seclang::RuleTarget;
+use crate::transaction::collections::OpenCollections;
+use crate::transaction::dynamic_variables::DynamicVariables;
+use crate::transaction::target_cache::TargetCache;
+use crate::transaction::transform_cache::{ValueArena, ValueId};
+use crate::transaction::variable_store::{TransactionVariables, TxValue, VariableLocation};
+use crate::variable::Variable;
 pub use derived_variables::Environment;
 pub use request_body::UNPARSED_BYTES_MAX;
-
-use crate::{
-    body::RequestBodyProcessor,
-    memory_budget::MemoryBudget,
-    rules::{BodyLimit, CompiledRules, EngineMode, TOO_MUCH, TxName},
-    seclang::RuleTarget,
-    transaction::{
-        collections::OpenCollections,
-        dynamic_variables::DynamicVariables,
-        target_cache::TargetCache,
-        transform_cache::{ValueArena, ValueId},
-        variable_store::{TransactionVariables, TxValue, VariableLocation},
-    },
-    variable::Variable,
-};
 
 /// Runs the rules of each phase on a request and its response.
 ///

@@ -128,7 +128,7 @@ fn secrets_and_files_have_types_of_their_own() {
     for (path, entry) in paths(&reference.parts[1]) {
         let Some(option) = path.strip_prefix("http.middlewares.<name>.") else { continue };
         let mut keys = option.split('.').flat_map(|key| key.split_inclusive("[n]"));
-        let found = keys.try_fold(config::secret_resource_refs::options(), |tree, key| {
+        let found = keys.try_fold(config::secret_visitor::options(), |tree, key| {
             let tree = tree.child(key.trim_end_matches("[n]"))?;
             Some(if key.ends_with("[n]") { tree.item() } else { tree })
         });

@@ -145,10 +145,3 @@ pub struct ClientTls {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_optional: Option<bool>,
 }
-
-impl From<ClientTls> for crate::static_config::ClientTls {
-    fn from(it: ClientTls) -> Self {
-        let ClientTls { ca, cert, key, insecure_skip_verify, ca_optional: _ } = it;
-        Self { ca: ca.into(), cert: cert.into(), key: key.into(), insecure_skip_verify }
-    }
-}

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{MetricsRecorder, RequestMeasurement};
+use crate::metrics::recorder::{MetricsRecorder, RequestMeasurement};
 use crate::metrics::series::{BucketedDuration, PackedLabels, Scope, Series};
 
 /// The names along an exchange's route.

@@ -1,0 +1,54 @@
+//! The message that control nodes exchange, for heartbeats and with earlier releases.
+
+use clients::{HttpRequestError, OutboundHttpClient};
+use http::Request;
+use replication::Record;
+use serde::{Deserialize, Serialize};
+
+use crate::Cluster;
+use crate::membership::{NodeHello, NodeInfo};
+use crate::rate_limit_usage::RateLimitUsageReport;
+
+/// A request or response between two control nodes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PeerMessage {
+    pub(crate) hello: NodeHello,
+    /// What the sender's rate limits have admitted.
+    #[serde(default)]
+    pub(crate) counts: Vec<RateLimitUsageReport>,
+    /// The data nodes that report to the sender.
+    #[serde(default)]
+    pub(crate) data: Vec<RelayedReport>,
+    /// For earlier releases, a digest of the sender's records.
+    pub(crate) summary: u64,
+    /// Only to and from earlier releases.
+    pub(crate) records: Vec<Record>,
+    /// Whether the sender requests all records.
+    #[serde(default)]
+    pub(crate) wants_all: bool,
+}
+
+impl PeerMessage {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        let (counts, data, records) = Default::default();
+        Self { hello: cluster.nodes.own(), counts, data, summary: 0, records, wants_all: false }
+    }
+}
+
+pub(crate) async fn send(
+    client: &OutboundHttpClient,
+    message: &PeerMessage,
+) -> Result<PeerMessage, HttpRequestError> {
+    let body = serde_json::to_vec(message).unwrap_or_default();
+    client.send(Request::post(PATH).body(body)?).await?.success()?.json()
+}
+
+/// The path, which includes the protocol version.
+pub(crate) const PATH: &str = "/v1/exchange";
+
+/// A data node's last report, as relayed by another control node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RelayedReport {
+    pub(crate) node: NodeInfo,
+    pub(crate) milliseconds_ago: u64,
+}

@@ -1,0 +1,257 @@
+//! Finds the secrets and local resources in middleware and service settings.
+
+use std::sync::LazyLock;
+
+use serde_json::Value;
+
+use crate::decode::schema;
+use crate::decode::schema::OptionTree;
+use crate::dynamic::{Middleware, Service, TcpService};
+use crate::redact::redacted;
+use crate::secret_resource_refs::{SecretOrResourceOption, StringOptionKind, mentions_secret};
+
+impl Middleware {
+    /// Visits every string that is secret or may name a local resource. Returns the new settings if
+    /// `visit` changed one. A plugin section has no schema here: visit the settings that it
+    /// resolves to.
+    pub fn references(&self, visit: &mut dyn FnMut(SecretOrResourceOption<'_>)) -> Option<Self> {
+        let mut settings = serde_json::to_value(self).ok()?;
+        let mut is_changed = false;
+        let mut visit = |reference: SecretOrResourceOption<'_>| {
+            let SecretOrResourceOption { option, role, may_stand_elsewhere, text } = reference;
+            let before = text.clone();
+            visit(SecretOrResourceOption { option, role, may_stand_elsewhere, text });
+            is_changed |= *text != before;
+        };
+        walk(&mut settings, options(), &mut String::new(), &mut visit);
+        if is_changed { serde_json::from_value(settings).ok() } else { None }
+    }
+
+    /// Returns the option that still references a Kubernetes Secret, if any. Only the provider can
+    /// resolve it; left unresolved, the reference itself would be accepted as the secret.
+    pub fn unresolved_secret(&self) -> Option<String> {
+        let text = serde_json::to_string(self).ok().filter(|text| mentions_secret(text))?;
+        let mut path = String::new();
+        find_secret_name(&serde_json::from_str(&text).ok()?, &mut path);
+        Some(path)
+    }
+
+    /// Returns the settings with secrets masked as `***`, or `None` if they have none.
+    pub fn concealed(&self) -> Option<Value> {
+        redacted(self, options())
+    }
+}
+
+impl Service {
+    /// Returns the settings with secrets masked as `***`, or `None` if they have none.
+    pub fn concealed(&self) -> Option<Value> {
+        static OPTIONS: LazyLock<OptionTree> =
+            LazyLock::new(|| OptionTree::new(&schema::options::<Service>()));
+        redacted(self, &OPTIONS)
+    }
+}
+
+impl TcpService {
+    /// Returns the settings with secrets masked as `***`, or `None` if they have none.
+    pub fn concealed(&self) -> Option<Value> {
+        static OPTIONS: LazyLock<OptionTree> =
+            LazyLock::new(|| OptionTree::new(&schema::options::<TcpService>()));
+        redacted(self, &OPTIONS)
+    }
+}
+
+/// Returns the option schema of middlewares.
+pub fn options() -> &'static OptionTree {
+    static OPTIONS: LazyLock<OptionTree> =
+        LazyLock::new(|| OptionTree::new(&schema::options::<Middleware>()));
+    &OPTIONS
+}
+
+/// Extends `path` to the first Secret reference.
+fn find_secret_name(value: &Value, path: &mut String) -> bool {
+    let length = path.len();
+    let mut look = |key: &str, value: &Value| {
+        path.push_str(key);
+        let is_here = mentions_secret(key) || find_secret_name(value, path);
+        if !is_here {
+            path.truncate(length);
+        }
+        is_here
+    };
+    match value {
+        Value::String(text) => mentions_secret(text),
+        Value::Array(items) => {
+            items.iter().enumerate().any(|(at, item)| look(&format!("[{at}]"), item))
+        }
+        Value::Object(fields) => {
+            let dot = if length == 0 { "" } else { "." };
+            fields.iter().any(|(key, field)| look(&format!("{dot}{key}"), field))
+        }
+        _ => false,
+    }
+}
+
+fn walk(
+    value: &mut Value,
+    tree: &OptionTree,
+    path: &mut String,
+    visit: &mut dyn FnMut(SecretOrResourceOption<'_>),
+) {
+    let length = path.len();
+    match value {
+        Value::String(text) => {
+            let (role, may_stand_elsewhere) = (tree.role, tree.may_stand_elsewhere);
+            if may_stand_elsewhere
+                || !matches!(
+                    role,
+                    StringOptionKind::None | StringOptionKind::Text | StringOptionKind::Free
+                )
+            {
+                visit(SecretOrResourceOption { option: path, role, may_stand_elsewhere, text });
+            }
+        }
+        Value::Array(items) => {
+            for (index, item) in items.iter_mut().enumerate() {
+                path.push_str(&format!("[{index}]"));
+                walk(item, tree.item(), path, visit);
+                path.truncate(length);
+            }
+        }
+        Value::Object(fields) => {
+            for (key, field) in fields {
+                let Some(tree) = tree.child(key) else { continue };
+                if length > 0 {
+                    path.push('.');
+                }
+                path.push_str(key);
+                walk(field, tree, path, visit);
+                path.truncate(length);
+            }
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::secret_resource_refs::{LocalResource, Secret};
+
+    fn middleware(settings: Value) -> Middleware {
+        serde_json::from_value(settings).expect("a middleware")
+    }
+
+    #[test]
+    fn texts_tell_what_they_name() {
+        let check = |settings: Value, expected: &[(&str, LocalResource<'_>)]| {
+            let mut found = Vec::new();
+            middleware(settings).references(&mut |reference| {
+                if let Some(outside) = reference.outside() {
+                    found.push(format!("{}: {outside:?}", reference.option));
+                }
+            });
+            let expected = expected.iter().map(|(option, it)| format!("{option}: {it:?}"));
+            assert_eq!(found, expected.collect::<Vec<_>>());
+        };
+        let tls = json!({"ca": "/ca.pem", "cert": "file:/a", "key": "-----BEGIN PRIVATE KEY-----"});
+        check(
+            json!({"oidc": {"clientSecret": "env:A", "clientConfig": {"tls": tls}}}),
+            &[
+                ("oidc.clientConfig.tls.ca", LocalResource::File("/ca.pem")),
+                ("oidc.clientConfig.tls.cert", LocalResource::File("/a")),
+                ("oidc.clientSecret", LocalResource::Variable("A")),
+            ],
+        );
+        // Every text of a login may stand elsewhere, and no other one.
+        check(
+            json!({"ldap": {"baseDN": "env:A"}}),
+            &[("ldap.baseDN", LocalResource::Variable("A"))],
+        );
+        check(json!({"addPrefix": {"prefix": "env:A"}}), &[]);
+        check(json!({"jwt": {"jwksFile": " {\"keys\": []}"}}), &[]);
+        check(
+            json!({"fail2ban": {"denylist": {"files": ["/a", "/b"]}}}),
+            &[
+                ("fail2ban.denylist.files[0]", LocalResource::File("/a")),
+                ("fail2ban.denylist.files[1]", LocalResource::File("/b")),
+            ],
+        );
+        check(
+            json!({"rateLimit": {"redis": {"tls": {"ca": "/a"}}}}),
+            &[("rateLimit.redis.tls.ca", LocalResource::File("/a"))],
+        );
+    }
+
+    #[test]
+    fn other_files_take_the_place_of_those_that_are_named() {
+        let check = |text: &str, expected: &str| {
+            let settings = middleware(json!({"jwt": {"jwksFile": text, "claims": "a"}}));
+            let changed = settings.references(&mut |mut it| {
+                if it.outside().is_some() {
+                    it.set_file("/b");
+                }
+            });
+            let changed = changed.expect("another file").jwt.expect("the same kind");
+            assert_eq!((&*changed.jwks_file, &*changed.claims), (expected, "a"));
+        };
+        check("/a", "/b");
+        check("file:/a", "file:/b");
+        check("env:A", "file:/b");
+    }
+
+    #[test]
+    fn people_see_no_secrets() {
+        let check = |settings: Value, expected: Option<Value>| {
+            assert_eq!(middleware(settings).concealed(), expected);
+        };
+        check(json!({"headers": {"customRequestHeaders": {"X-A": "b"}}}), None);
+        check(
+            json!({"headers": {"customRequestHeaders": {"X-A": "b", "Authorization": "c"}}}),
+            Some(
+                json!({"headers": {"customRequestHeaders": {"X-A": "b", "Authorization": "***"}}}),
+            ),
+        );
+        check(
+            json!({"basicAuth": {"users": ["ann:$apr1$x", "bob"]}}),
+            Some(json!({"basicAuth": {"users": ["ann:***", "***"]}})),
+        );
+        check(
+            json!({"forwardAuth": {"address": "http://a:b@c/", "maxBodySize": 1, "tls": {
+                "ca": "-----BEGIN CERTIFICATE-----", "key": "-----BEGIN PRIVATE KEY-----",
+            }}}),
+            Some(json!({"forwardAuth": {"address": "http://***@c/", "maxBodySize": 1, "tls": {
+                "ca": "-----BEGIN CERTIFICATE-----", "key": "***",
+            }}})),
+        );
+        check(
+            json!({"plugin": {"demo": {"apiKey": "a", "Headers": [{"Name": "Cookie", "Value": "b"}]}}}),
+            Some(json!({"plugin": {"demo": {
+                "apiKey": "***", "Headers": [{"Name": "Cookie", "Value": "***"}],
+            }}})),
+        );
+    }
+
+    #[test]
+    fn names_of_secrets_are_found_anywhere() {
+        let check = |settings: Value, expected: Option<&str>| {
+            assert_eq!(middleware(settings).unresolved_secret().as_deref(), expected);
+        };
+        check(json!({"geoblockFile": {"bypassHeaders": {"X-A": "b"}}}), None);
+        let name = "urn:k8s:secret:a:b";
+        let bypass = json!({"geoblockFile": {"bypassHeaders": {"X-A": name}}});
+        check(bypass, Some("geoblockFile.bypassHeaders.X-A"));
+        let respond = json!({"respond": {"body": "a URN:k8s:Secret:a:b"}});
+        check(respond, Some("respond.body"));
+        let list = json!({"ipAllowList": {"sourceRange": ["::1", name]}});
+        check(list, Some("ipAllowList.sourceRange[1]"));
+    }
+
+    #[test]
+    fn other_secrets_look_different_in_the_log() {
+        let shown = |text: &str| format!("{:?}", Secret::from(text));
+        assert!(shown("a") == shown("a") && shown("a") != shown("b"));
+        assert!(!shown("geheim").contains("geheim"));
+    }
+}

@@ -1,0 +1,48 @@
+//! Conditions in the context of the model: after middleware steps, and in object names.
+
+use super::{Condition, UnknownCondition};
+use crate::middleware_steps::{HeaderState, MiddlewareStep, header_behind};
+
+impl Condition {
+    /// Evaluates the condition against the headers that `steps` have already changed.
+    pub(crate) fn behind(&self, steps: &[MiddlewareStep]) -> Self {
+        match self {
+            Self::All(inner) => Self::all(inner.iter().map(|it| it.behind(steps))),
+            Self::Any(inner) => Self::any(inner.iter().map(|it| it.behind(steps))),
+            Self::Not(inner) => inner.behind(steps).negated(),
+            Self::Is(
+                matcher @ ("Header" | "HeaderRegexp" | "Host" | "HostRegexp" | "AuthorityRegexp"),
+                arguments,
+            ) => {
+                let host = ["Host".to_owned(), arguments[0].clone()];
+                let asked = if matcher.starts_with("Header") { &arguments[..] } else { &host[..] };
+                let [name, wanted] = asked else { return Self::Unknown(UnknownCondition::Other) };
+                let text = match header_behind(steps, name) {
+                    HeaderState::Untouched => return self.clone(),
+                    HeaderState::Nothing => return Self::Unknown(UnknownCondition::Other),
+                    HeaderState::Text(text) => text,
+                };
+                let is_met = |text: &String| match matcher.ends_with("Regexp") {
+                    true => go_compat::go_regex::GoRegex::new(wanted)
+                        .is_ok_and(|expression| expression.is_match(text)),
+                    false => text == wanted,
+                };
+                if text.is_some_and(|text| is_met(&text)) { Self::Always } else { Self::Never }
+            }
+            other => other.clone(),
+        }
+    }
+
+    /// Returns the path that the condition tests, for use in an object name.
+    pub(crate) fn path_text(&self) -> Option<String> {
+        match self {
+            Self::All(inner) => inner.iter().find_map(Self::path_text),
+            Self::Is(matcher, arguments) if matcher.starts_with("Path") => {
+                let text = arguments[0].trim_start_matches("(?i)").replace('\\', "");
+                let name = crate::model::plain(&text);
+                (name != "default").then_some(name)
+            }
+            _ => None,
+        }
+    }
+}
