@@ -8,6 +8,7 @@ use api_http::response::ApiResponse;
 use balance::AdminState;
 use config::redacted_url;
 use http::StatusCode;
+use replication::WriteError;
 use routing::LoadBalancer;
 use routing::compile::RuntimeStatus;
 use serde::Deserialize;
@@ -45,7 +46,7 @@ pub struct OverrideChange {
 
 /// Applies a change on all nodes. The future ends when it is durable.
 pub type OverrideWriter = Arc<
-    dyn Fn(OverrideChange) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>
+    dyn Fn(OverrideChange) -> Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>
         + Send
         + Sync,
 >;
@@ -122,7 +123,7 @@ async fn carry_out<'a>(
         let change = OverrideChange { service, server, state: duty, weight: order.weight };
         result = write(change).await.and(result);
     }
-    result.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error))?;
+    result.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
     let state = duty.map(AdminState::as_str);
     let server = &*redacted_url(url);
     tracing::info!(service, server, state, weight = ?order.weight, "server override applied through the API");

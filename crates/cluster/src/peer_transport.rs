@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use clients::{HttpRequestError, OutboundHttpClient};
 use http::{Request, StatusCode};
-use replication::{BoxFuture, Scope, SyncReply, SyncRequest, Transport};
+use replication::{BoxFuture, Scope, SyncReply, SyncRequest, Transport, TransportError};
 
 use crate::data_node_client::DataNodeClient;
 use crate::{Cluster, legacy};
@@ -20,22 +20,22 @@ pub(crate) struct PeerTransport {
 pub(crate) struct ControlNodeTransport(pub(crate) Arc<DataNodeClient>);
 
 impl Transport for PeerTransport {
-    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, String>> {
+    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, TransportError>> {
         let exchange = async move {
             match send(&self.client, &request).await? {
                 Some(reply) => Ok(reply),
                 None => legacy::peers::exchange(&self.cluster, &self.client, request).await,
             }
         };
-        Box::pin(async { exchange.await.map_err(|error: HttpRequestError| error.to_string()) })
+        Box::pin(async { exchange.await.map_err(TransportError::failed) })
     }
 }
 
 impl Transport for ControlNodeTransport {
-    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, String>> {
+    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, TransportError>> {
         Box::pin(async move {
             let client = self.0.current_client().await;
-            let reply = send(&client, &request).await.map_err(|error| error.to_string())?;
+            let reply = send(&client, &request).await.map_err(TransportError::failed)?;
             // An earlier release sends revocations with the rate limit counts.
             Ok(reply.unwrap_or_else(|| SyncReply::without_feed(Vec::new())))
         })

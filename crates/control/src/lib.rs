@@ -44,13 +44,13 @@ pub use self::issuance_status::{
     IssuanceStatus, ManagedCertificateStatus, OnDemandCertificateManager, OnDemandCounts,
     RenewalError,
 };
-pub use self::last_good_store::LastGoodStore;
+pub use self::last_good_store::{LastGoodError, LastGoodStore};
 pub use self::middleware_tasks::in_words;
 pub use self::object_locations::ObjectLocator;
 pub use self::remote_configuration::{
     ConfigInventory, DowngradedConfig, ExportedConfig, ExportedFileTimes, ExportedProviderConfig,
-    ObjectDifference, WireFormatVersion, detach_optional_fields, downgrade, modified,
-    read_providers, unknown_section, write_changed_defaults, write_providers,
+    ObjectDifference, ProviderListError, WireFormatVersion, detach_optional_fields, downgrade,
+    modified, read_providers, unknown_section, write_changed_defaults, write_providers,
 };
 pub use self::requested_entry_points::with_entry_points;
 pub use self::snapshot_publisher::SnapshotPublisher;

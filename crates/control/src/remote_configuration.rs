@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use self::changed_defaults::write_changed_defaults;
-pub use self::decoder::{read_providers, unknown_section};
+pub use self::decoder::{ProviderListError, read_providers, unknown_section};
 pub use self::downgrade::{DowngradedConfig, downgrade};
 pub use self::format::WireFormatVersion;
 pub(crate) use self::format::section;

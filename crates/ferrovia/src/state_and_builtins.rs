@@ -262,9 +262,7 @@ fn override_writer(overrides: &ServerOverrides) -> Option<OverrideWriter> {
     let overrides = overrides.is_writable().then(|| overrides.clone())?;
     Some(Arc::new(move |OverrideChange { service, server, state, weight }| {
         let overrides = overrides.clone();
-        Box::pin(async move {
-            overrides.change(&service, &server, state, weight).await.map_err(|it| it.to_string())
-        })
+        Box::pin(async move { overrides.change(&service, &server, state, weight).await })
     }))
 }
 

@@ -115,8 +115,27 @@ impl OriginalProxy {
     }
 }
 
-/// Runs the comparison. Fails with a message if a prerequisite is missing.
-pub fn run(options: &VerifyOptions<'_>) -> Result<VerificationReport, String> {
+/// Why the comparison did not finish.
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    #[error("missing command {tool}: install the package {package}")]
+    MissingTool { tool: &'static str, package: &'static str },
+    #[error("{0} is not installed; run this command on the machine where {0} runs")]
+    MissingProxy(&'static str),
+    #[error("{0}: {1}")]
+    File(std::path::PathBuf, std::io::Error),
+    #[error("{0}")]
+    OwnPath(std::io::Error),
+    #[error("failed to create the sandbox namespaces: {0}")]
+    Namespaces(String),
+    #[error("the process in the sandbox namespaces exited without a result")]
+    NoResult,
+    #[error("{0}")]
+    InSandbox(String),
+}
+
+/// Runs the comparison. Fails if a prerequisite is missing.
+pub fn run(options: &VerifyOptions<'_>) -> Result<VerificationReport, VerifyError> {
     let program = match options.import.format {
         SourceFormat::Haproxy => OriginalProxy::Haproxy,
         SourceFormat::Nginx => OriginalProxy::Nginx,
@@ -124,14 +143,11 @@ pub fn run(options: &VerifyOptions<'_>) -> Result<VerificationReport, String> {
     };
     for (tool, package) in [("unshare", "util-linux"), ("mount", "mount"), ("ip", "iproute2")] {
         if !is_installed(tool) {
-            return Err(format!("missing command {tool}: install the package {package}"));
+            return Err(VerifyError::MissingTool { tool, package });
         }
     }
     if !is_installed(program.name()) {
-        return Err(format!(
-            "{0} is not installed; run this command on the machine where {0} runs",
-            program.name()
-        ));
+        return Err(VerifyError::MissingProxy(program.name()));
     }
     let is_reported = |line: &&import::ReportLine| line.outcome >= LineOutcome::Close;
     let report = options.import.report.lines().filter(is_reported).map(|line| {
@@ -140,7 +156,7 @@ pub fn run(options: &VerifyOptions<'_>) -> Result<VerificationReport, String> {
     });
     let log = options
         .log
-        .map(|log| fs::read_to_string(log).map_err(|it| format!("{}: {it}", log.display())));
+        .map(|log| fs::read_to_string(log).map_err(|it| VerifyError::File(log.into(), it)));
     let files = options.import.files.iter().map(|file| (file.path.clone(), file.text.clone()));
     let job = SandboxJob {
         main: absolute(Path::new(options.main))?,
@@ -162,7 +178,7 @@ pub fn run(options: &VerifyOptions<'_>) -> Result<VerificationReport, String> {
     // An interrupted run may have left a directory with the same process ID.
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let folder = std::env::temp_dir().join(format!("ferrovia-proof-{}-{now}", std::process::id()));
-    let problem = |error: std::io::Error| format!("{}: {error}", folder.display());
+    let problem = |error| VerifyError::File(folder.clone(), error);
     // The job contains password hashes, so restrict it to the owner.
     fs::DirBuilder::new().mode(0o700).create(&folder).map_err(problem)?;
     let text = serde_json::to_string(&job).expect("strings always serialize");
@@ -172,33 +188,33 @@ pub fn run(options: &VerifyOptions<'_>) -> Result<VerificationReport, String> {
     found
 }
 
-fn absolute(path: &Path) -> Result<String, String> {
-    let path = std::path::absolute(path).map_err(|error| format!("{}: {error}", path.display()))?;
+fn absolute(path: &Path) -> Result<String, VerifyError> {
+    let path = std::path::absolute(path).map_err(|error| VerifyError::File(path.into(), error))?;
     Ok(path.display().to_string())
 }
 
 /// Re-executes this binary in new namespaces.
-fn inside(folder: &Path) -> Result<VerificationReport, String> {
-    let program = std::env::current_exe().map_err(|error| error.to_string())?;
+fn inside(folder: &Path) -> Result<VerificationReport, VerifyError> {
+    let program = std::env::current_exe().map_err(VerifyError::OwnPath)?;
     let mut command = Command::new("unshare");
     if !rustix::process::geteuid().is_root() {
         command.arg("--map-root-user");
     }
     command.args(["--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]);
     command.arg(program).args(["import", INSIDE]).arg(folder).stdin(Stdio::null());
-    let output = command.output().map_err(|error| format!("unshare: {error}"))?;
+    let output = command.output().map_err(|error| VerifyError::File("unshare".into(), error))?;
     let told = String::from_utf8_lossy(&output.stdout);
     let problem = || {
         let words = String::from_utf8_lossy(&output.stderr);
         let words = words.trim();
         match words.is_empty() {
-            true => "the process in the sandbox namespaces exited without a result".to_owned(),
-            false => format!("failed to create the sandbox namespaces: {words}"),
+            true => VerifyError::NoResult,
+            false => VerifyError::Namespaces(words.to_owned()),
         }
     };
     let result: Result<VerificationReport, String> =
         serde_json::from_str(&told).map_err(|_| problem())?;
-    result
+    result.map_err(VerifyError::InSandbox)
 }
 
 /// Runs the internal subcommands for which the binary re-executes itself. Returns `None` for other

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use cluster::Cluster;
-use control::{ControlPlaneState, LastGoodStore};
+use control::{ControlPlaneState, LastGoodError, LastGoodStore};
 use node::handover::Handover;
 use routing::compile::RuntimeStatus;
 use routing::provider_of;
@@ -291,12 +291,12 @@ pub async fn hand_over(
 async fn store_last_good(
     program: &Executable,
     server: &impl UpgradableServer,
-) -> Result<Option<PathBuf>, String> {
+) -> Result<Option<PathBuf>, LastGoodError> {
     if !server.state().has_last_good {
         return Ok(None);
     }
     if !upgrade_features::reads_last_good(&program.path).await {
-        return Err("the new binary cannot read it".to_owned());
+        return Err(LastGoodError::UnknownFormat);
     }
     server.last_good().prepare_upgrade(server.state()).await.map(Some)
 }

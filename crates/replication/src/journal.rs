@@ -56,12 +56,21 @@ impl JournalStatus {
     }
 }
 
+/// Why changes are not on the local disk.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum FlushError {
+    #[error("this process is shutting down")]
+    Stopped,
+    #[error("node {node}: {cause}")]
+    Disk { node: String, cause: String },
+}
+
 impl ReplicatedStore {
     /// Waits until all changes so far are on the local disk.
     ///
     /// # Errors
     /// Returns the error of a new attempt to write them.
-    pub async fn flush(&self) -> Result<(), String> {
+    pub async fn flush(&self) -> Result<(), FlushError> {
         if self.0.settings.disk.is_none() {
             return Ok(());
         }
@@ -72,9 +81,9 @@ impl ReplicatedStore {
         });
         let outcome = |status: &JournalStatus| match &status.failure {
             _ if status.durable >= head => Some(Ok(())),
-            _ if status.is_stopped => Some(Err("this process is shutting down".to_owned())),
+            _ if status.is_stopped => Some(Err(FlushError::Stopped)),
             Some((error, attempted)) if *attempted >= head && status.attempts > attempts => {
-                Some(Err(format!("node {}: {error}", self.node())))
+                Some(Err(FlushError::Disk { node: self.node().to_owned(), cause: error.clone() }))
             }
             _ => None,
         };

@@ -23,9 +23,9 @@ mod sync_protocol;
 mod write;
 
 pub use self::engine::{Engine, EngineContent, EngineEntry, EngineError, EngineListing};
-pub use self::journal::{Disk, LineVisitor, Pages};
+pub use self::journal::{Disk, FlushError, LineVisitor, Pages};
 pub use self::kinds::Scope;
-pub use self::link::Transport;
+pub use self::link::{Transport, TransportError};
 pub use self::record::{Conflict, Record};
 pub use self::segment_files::SegmentFiles;
 pub use self::store::{Clock, Event, Problems, ReplicatedStore, StoreSettings};

@@ -18,10 +18,25 @@ use crate::replica::{Cursor, Entry, PAGE_BYTES};
 use crate::store::ReplicatedStore;
 use crate::sync_protocol::{Pull, SyncReply, SyncRequest, differing};
 
+/// Why a request to a peer got no reply.
+#[derive(Debug, thiserror::Error)]
+pub enum TransportError {
+    #[error("{0}")]
+    Failed(Box<dyn std::error::Error + Send + Sync>),
+    #[error("no response within {0:?}")]
+    Timeout(Duration),
+}
+
+impl TransportError {
+    pub fn failed(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self::Failed(cause.into())
+    }
+}
+
 /// Carries requests to one peer, which passes them to [`ReplicatedStore::respond`].
 pub trait Transport: Send + Sync {
     /// The caller applies the timeouts.
-    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, String>>;
+    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, TransportError>>;
 }
 
 /// The peers and the engine that this node synchronizes with.
@@ -176,9 +191,13 @@ impl Link {
         });
     }
 
-    async fn exchange(&self, request: SyncRequest, limit: Duration) -> Result<SyncReply, String> {
+    async fn exchange(
+        &self,
+        request: SyncRequest,
+        limit: Duration,
+    ) -> Result<SyncReply, TransportError> {
         let reply = timeout(limit, self.transport.exchange(request)).await;
-        reply.unwrap_or_else(|_| Err(format!("no response within {limit:?}")))
+        reply.unwrap_or(Err(TransportError::Timeout(limit)))
     }
 
     /// Sends the waiting commits in batches.
@@ -214,7 +233,7 @@ impl Link {
         store: &ReplicatedStore,
         request: SyncRequest,
         limit: Duration,
-    ) -> Result<SyncReply, String> {
+    ) -> Result<SyncReply, TransportError> {
         let started = Instant::now();
         let mut reply = self.exchange(request.clone(), limit).await;
         // A binary upgrade of the peer closes the connection, and a new one succeeds.
@@ -260,7 +279,7 @@ impl Link {
         &self,
         store: &ReplicatedStore,
         session: &mut Session,
-    ) -> Result<(), String> {
+    ) -> Result<(), TransportError> {
         let mut reply = self.exchange(SyncRequest::default(), RESPONSE_TIMEOUT).await?;
         if reply.head.as_ref().is_some_and(|head| head.process == store.0.settings.process) {
             self.set_status(store, LinkStatus::Own);
@@ -284,7 +303,7 @@ impl Link {
         &self,
         store: &ReplicatedStore,
         session: &mut Session,
-    ) -> Result<SyncReply, String> {
+    ) -> Result<SyncReply, TransportError> {
         let mut pull = Pull { after: session.pulled.clone(), digests: Vec::new() };
         if is_scan(pull.after.as_ref()) {
             pull.digests = store.read(|replica| replica.bucket_digests(self.scope).to_vec());
@@ -302,7 +321,7 @@ impl Link {
         &self,
         store: &ReplicatedStore,
         session: &mut Session,
-    ) -> Result<(), String> {
+    ) -> Result<(), TransportError> {
         // Only a reply has the digests for a scan, so a scan's first request has no records.
         let mut digests = (!is_scan(session.pushed.as_ref())).then(Vec::new);
         loop {

@@ -85,7 +85,7 @@ impl ReplicatedStore {
             _ => {
                 let is_allowed = |it: &Record| scope == Scope::All || self.check_limits(it).is_ok();
                 self.merge(records.into_iter().filter(is_allowed));
-                self.flush().await.err()
+                self.flush().await.err().map(|error| error.to_string())
             }
         };
         // Read before the records: a node that becomes ready meanwhile has more of them.

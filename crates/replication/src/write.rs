@@ -117,7 +117,7 @@ impl ReplicatedStore {
         let links = self.0.sources.read(|sources| sources.links());
         let on_disk = async {
             match (self.0.settings.is_persistent)(key) {
-                true => self.flush().await,
+                true => self.flush().await.map_err(|error| error.to_string()),
                 false => Ok(()),
             }
         };

@@ -22,6 +22,19 @@ enum Status {
     Expression(Regex),
 }
 
+/// How a response fails its health check.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum UnhealthyResponseError {
+    #[error("received error status code: {0}")]
+    ErrorStatus(u16),
+    #[error("received error status code: {status} expected status code: {expected}")]
+    OtherStatus { status: u16, expected: String },
+    #[error("the body does not contain {0:?}")]
+    MissingText(String),
+    #[error("the body does not match {0:?}")]
+    NoMatch(String),
+}
+
 impl HealthCheck {
     /// Compiles the settings.
     ///
@@ -105,25 +118,24 @@ impl HealthCheck {
         self.body_text.is_some() || self.body_regex.is_some()
     }
 
-    /// Checks a response against the expectations. `body` is empty unless it is needed. The error
-    /// describes the mismatch.
-    pub fn judge(&self, status: u16, body: &[u8]) -> Result<(), String> {
+    /// Checks a response against the expectations. `body` is empty unless it is needed.
+    pub fn judge(&self, status: u16, body: &[u8]) -> Result<(), UnhealthyResponseError> {
         self.judge_status(status)?;
         if let Some(text) = &self.body_text
             && !body.windows(text.len()).any(|window| *window == **text)
         {
-            return Err(format!("the body does not contain {:?}", String::from_utf8_lossy(text)));
+            return Err(UnhealthyResponseError::MissingText(String::from_utf8_lossy(text).into()));
         }
         match &self.body_regex {
             Some(regex) if !regex.is_match(body) => {
-                Err(format!("the body does not match {:?}", regex.as_str()))
+                Err(UnhealthyResponseError::NoMatch(regex.as_str().to_owned()))
             }
             _ => Ok(()),
         }
     }
 
-    fn judge_status(&self, status: u16) -> Result<(), String> {
-        let received = format!("received error status code: {status}");
+    fn judge_status(&self, status: u16) -> Result<(), UnhealthyResponseError> {
+        let unexpected = |expected| UnhealthyResponseError::OtherStatus { status, expected };
         if !self.statuses.is_empty() {
             let code = status.to_string();
             let is_expected = self.statuses.iter().any(|expected| match expected {
@@ -133,17 +145,14 @@ impl HealthCheck {
             let expected = || self.settings.expect.as_ref().map(|expect| expect.status.join(", "));
             return match is_expected {
                 true => Ok(()),
-                false => Err(format!(
-                    "{received} expected status code: {}",
-                    expected().unwrap_or_default()
-                )),
+                false => Err(unexpected(expected().unwrap_or_default())),
             };
         }
         match self.settings.status {
             0 if (200..400).contains(&status) => Ok(()),
-            0 => Err(received),
+            0 => Err(UnhealthyResponseError::ErrorStatus(status)),
             expected if status == expected => Ok(()),
-            expected => Err(format!("{received} expected status code: {expected}")),
+            expected => Err(unexpected(expected.to_string())),
         }
     }
 }
@@ -221,7 +230,7 @@ mod tests {
         let check = HealthCheck::new(&settings).expect("valid settings");
         assert_eq!(check.judge(418, b""), Ok(()));
         let error = "received error status code: 200 expected status code: 418".to_owned();
-        assert_eq!(check.judge(200, b""), Err(error));
+        assert_eq!(check.judge(200, b"").map_err(|it| it.to_string()), Err(error));
     }
 
     #[test]
@@ -229,7 +238,7 @@ mod tests {
         let judge = |body, regex, answer: &[u8]| {
             let check = HealthCheck::new(&settings(&[], body, regex)).expect("valid settings");
             assert!(check.wants_body());
-            check.judge(200, answer)
+            check.judge(200, answer).map_err(|it| it.to_string())
         };
         assert_eq!(judge("ready", "", b"am ready\xff"), Ok(()));
         assert_eq!(

@@ -30,7 +30,7 @@ pub use self::balancing::EndpointBalancer;
 pub use self::concurrency_limits::{PreferredServer, RequestQueue, RequestQueueSettings};
 pub use self::endpoint::{Endpoint, HostnameResolver, InFlightGuard};
 pub use self::gateway_listener_hostnames::GatewayListenerHostnames;
-pub use self::health_check::HealthCheck;
+pub use self::health_check::{HealthCheck, UnhealthyResponseError};
 pub use self::index::RouterIndex;
 pub use self::last_failure::{LastFailure, ServerLastFailures};
 pub use self::qualified_names::{provider_of, qualify, split_name};

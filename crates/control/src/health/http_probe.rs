@@ -33,7 +33,7 @@ impl HttpProbe<'_> {
         }
         if self.server.scheme.is_for_applications() {
             let (status, body) = fastcgi_uwsgi::ask(self.check, self.server).await?;
-            return self.check.judge(status, &body);
+            return self.check.judge(status, &body).map_err(|error| error.to_string());
         }
         let options = self.options(HttpVersionPolicy::Http1);
         ask(self.check, &self.server.written_url, options).await
@@ -111,7 +111,7 @@ pub(super) async fn ask(
         body.extend_from_slice(&chunk);
     }
     body.truncate(BODY_BYTES_MAX);
-    check.judge(response.status.as_u16(), &body)
+    check.judge(response.status.as_u16(), &body).map_err(|error| error.to_string())
 }
 
 fn request(settings: &ServerHealthCheck, base: &str) -> Result<(Url, Request<Bytes>), String> {

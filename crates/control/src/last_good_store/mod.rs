@@ -40,6 +40,21 @@ pub(crate) struct RestoredConfig {
     pub(crate) objects: Option<RestoredObjects>,
 }
 
+/// Why the new process of an upgrade would lack a last known good version.
+#[derive(Debug, thiserror::Error)]
+pub enum LastGoodError {
+    #[error("only that of the file provider is stored")]
+    OtherProvider,
+    #[error("file {0:?} was deleted")]
+    FileDeleted(String),
+    #[error("failed to store it in dataDir: {0}")]
+    Io(io::Error),
+    #[error("storing it in dataDir did not finish")]
+    Timeout,
+    #[error("the new binary cannot read it")]
+    UnknownFormat,
+}
+
 impl LastGoodStore {
     /// Returns the directory that was read at startup, unless that failed in whole or in part.
     pub fn restored_from(&self) -> Option<&Path> {
@@ -53,29 +68,26 @@ impl LastGoodStore {
     pub async fn prepare_upgrade(
         self: Arc<Self>,
         state: Arc<ControlPlaneState>,
-    ) -> Result<PathBuf, String> {
+    ) -> Result<PathBuf, LastGoodError> {
         let prepare = move || {
-            let remote = "only that of the file provider is stored";
-            let (update, local) = local_update(&state).ok_or(remote)?;
+            let (update, local) = local_update(&state).ok_or(LastGoodError::OtherProvider)?;
             let mut updates = state.updates.iter();
             if updates.any(|it| it.has_last_good && it.local.is_none())
                 || state.evaluated.0.as_ref().is_none_or(|it| !it.is_restorable_from(update))
             {
-                return Err(remote.to_owned());
+                return Err(LastGoodError::OtherProvider);
             }
             let mut stale = local.sources.iter().filter(|source| source.is_stale);
             if let Some(source) = stale.find(|source| is_deleted(Path::new(&*source.name))) {
-                return Err(format!("file {:?} was deleted", source.name));
+                return Err(LastGoodError::FileDeleted(source.name.to_string()));
             }
             // Compare every record with the disk, which anything may have changed.
             *self.directory.lock().unwrap_or_else(PoisonError::into_inner) = None;
-            let saved =
-                self.save(&state).map_err(|it| format!("failed to store it in dataDir: {it}"));
-            saved?.ok_or_else(|| remote.to_owned())
+            self.save(&state).map_err(LastGoodError::Io)?.ok_or(LastGoodError::OtherProvider)
         };
         match tokio::time::timeout(UPGRADE_TIMEOUT, tokio::task::spawn_blocking(prepare)).await {
             Ok(Ok(outcome)) => outcome,
-            _ => Err("storing it in dataDir did not finish".to_owned()),
+            _ => Err(LastGoodError::Timeout),
         }
     }
 

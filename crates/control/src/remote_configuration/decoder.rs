@@ -30,13 +30,13 @@ pub fn read_providers(
     providers: Value,
     format: WireFormatVersion,
     required: Option<&str>,
-) -> Result<Vec<ExportedProviderConfig>, String> {
-    let Value::Array(providers) = providers else { return Err("providers: not a list".to_owned()) };
+) -> Result<Vec<ExportedProviderConfig>, ProviderListError> {
+    let Value::Array(providers) = providers else { return Err(ProviderListError::NotAList) };
     let mut reader = Reader { format, required, matchers: HashMap::new() };
     let all: Result<Vec<_>, _> = providers.into_iter().map(|it| reader.provider(it)).collect();
     let mut all = all?;
     if all.iter().map(|it| &it.provider).collect::<BTreeSet<_>>().len() < all.len() {
-        return Err("providers: duplicate name".to_owned());
+        return Err(ProviderListError::DuplicateName);
     }
     if format < WireFormatVersion::CURRENT {
         let disabled: Vec<_> = all.iter().map(|it| dangling_routers(it, &all)).collect();
@@ -55,6 +55,21 @@ pub fn unknown_section(path: &str) -> Diagnostic {
     Diagnostic::error("unknown-key", message).hint("it is ignored; upgrade this data node")
 }
 
+/// Why not even the routers of a message are known.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum ProviderListError {
+    #[error("providers: not a list")]
+    NotAList,
+    #[error("providers: duplicate name")]
+    DuplicateName,
+    #[error("{0}: not an object")]
+    NotAnObject(String),
+    #[error("{0}: invalid value")]
+    InvalidValue(String),
+    #[error("{OPTIONAL}: {0}")]
+    OptionalFields(String),
+}
+
 struct Reader<'a> {
     format: WireFormatVersion,
     required: Option<&'a str>,
@@ -63,7 +78,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn provider(&mut self, mut value: Value) -> Result<ExportedProviderConfig, String> {
+    fn provider(&mut self, mut value: Value) -> Result<ExportedProviderConfig, ProviderListError> {
         if self.format < WireFormatVersion::CURRENT {
             upgrade(&mut value, self.format);
         }
@@ -76,7 +91,8 @@ impl Reader<'_> {
         };
         let mut configuration = fields.remove("configuration").unwrap_or_default();
         let optional = fields.remove(OPTIONAL).map(serde_json::from_value::<Vec<_>>).transpose();
-        let optional = optional.map_err(|error| format!("{OPTIONAL}: {error}"))?;
+        let optional =
+            optional.map_err(|error| ProviderListError::OptionalFields(error.to_string()))?;
         let unknown = attach(&mut configuration, optional.unwrap_or_default());
         remote.diagnostics.extend(unknown.iter().map(|path| unknown_section(path)));
         remote.diagnostics.extend(fields.keys().map(|name| unknown_section(name)));
@@ -103,7 +119,7 @@ impl Reader<'_> {
         remote: &mut ExportedProviderConfig,
         kind: ConfigObjectKind,
         objects: Value,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProviderListError> {
         let objects: Vec<(String, Value)> = match objects {
             Value::Array(items) if kind == ConfigObjectKind::Certificate => {
                 items.into_iter().enumerate().map(|(index, it)| (index.to_string(), it)).collect()
@@ -279,16 +295,16 @@ fn dangling_routers(
 fn take<T: DeserializeOwned + Default>(
     fields: &mut Map<String, Value>,
     name: &str,
-) -> Result<T, String> {
+) -> Result<T, ProviderListError> {
     let Some(value) = fields.remove(name) else { return Ok(T::default()) };
-    serde_json::from_value(value).map_err(|_| format!("{name}: invalid value"))
+    serde_json::from_value(value).map_err(|_| ProviderListError::InvalidValue(name.to_owned()))
 }
 
-fn into_map(value: Value, what: &str) -> Result<Map<String, Value>, String> {
+fn into_map(value: Value, what: &str) -> Result<Map<String, Value>, ProviderListError> {
     match value {
         Value::Object(fields) => Ok(fields),
         Value::Null => Ok(Map::new()),
-        _ => Err(format!("{what}: not an object")),
+        _ => Err(ProviderListError::NotAnObject(what.to_owned())),
     }
 }
 

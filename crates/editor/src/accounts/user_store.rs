@@ -144,7 +144,7 @@ impl UserStore {
             return Ok(());
         }
         // The object may be the only copy on disk.
-        self.runtime.block_on(shared.flush()).map_err(EditorError::failed)?;
+        self.runtime.block_on(shared.flush()).map_err(|it| EditorError::failed(it.to_string()))?;
         self.put(USERS, users.clone())?;
         self.put(MIRRORED, users)
     }

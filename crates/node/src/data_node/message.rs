@@ -61,8 +61,7 @@ impl ConfigMessage {
         let providers = fields.remove("providers").unwrap_or_default();
         let envelope: ConfigEnvelope = serde_json::from_value(fields.into())?;
         let required = envelope.requires.first().map(String::as_str);
-        let providers = read_providers(providers, format, required);
-        let mut providers = providers.map_err(anyhow::Error::msg)?;
+        let mut providers = read_providers(providers, format, required)?;
         if let Some(first) = providers.first_mut() {
             let unknown = envelope.unknown.keys().map(|name| control::unknown_section(name));
             first.diagnostics.extend(unknown);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use replication::{
     BoxFuture, Disk, Engine, EngineContent, EngineEntry, EngineError, EngineListing, LineVisitor,
     Pages, Record, ReplicatedStore, Scope, StoreSettings, SyncReply, SyncRequest, Transport,
+    TransportError,
 };
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -186,17 +187,17 @@ fn over_the_wire<T: serde::Serialize + serde::de::DeserializeOwned>(message: &T)
 }
 
 impl Transport for Connection {
-    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, String>> {
+    fn exchange(&self, request: SyncRequest) -> BoxFuture<'_, Result<SyncReply, TransportError>> {
         Box::pin(async move {
-            self.travel(false).await?;
+            self.travel(false).await.map_err(TransportError::failed)?;
             let generation = || self.world.state().nodes[self.to].generation;
             let (before, store) = (generation(), self.world.store(self.to));
-            let store = store.ok_or("connection refused")?;
+            let store = store.ok_or_else(|| TransportError::failed("connection refused"))?;
             let reply = store.respond(over_the_wire(&request), self.world.scope(self.from)).await;
             if generation() != before {
-                return Err("connection reset".to_owned());
+                return Err(TransportError::failed("connection reset"));
             }
-            self.travel(true).await.map(|()| over_the_wire(&reply))
+            self.travel(true).await.map_err(TransportError::failed).map(|()| over_the_wire(&reply))
         })
     }
 }
