@@ -19,7 +19,6 @@ mod host_prerequisites;
 pub mod http1_reader;
 pub mod http2_frames;
 pub mod idle_usage;
-pub mod ingress_nginx_diff;
 pub mod known_differences;
 pub mod mock_kubernetes;
 pub mod mutation;

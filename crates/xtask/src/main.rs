@@ -4,7 +4,6 @@ mod bench;
 mod chaos;
 mod cli_args;
 mod client;
-mod compare_ingress_nginx;
 mod compared_proxies;
 mod conformance;
 mod doc_links;
@@ -12,6 +11,7 @@ mod external_programs;
 mod faults;
 mod idle_usage;
 mod import_fuzz;
+mod ingress_nginx_diff;
 mod kubernetes_manifests;
 mod latencies;
 mod list_traefik_differences;
@@ -69,7 +69,7 @@ const COMMANDS: [Command; 21] = [
     ("bench", bench::USAGE, bench::run),
     ("soak", soak::USAGE, soak::run),
     ("rest", idle_usage::USAGE, idle_usage::run),
-    ("ingresses", compare_ingress_nginx::USAGE, compare_ingress_nginx::run),
+    ("ingresses", ingress_nginx_diff::USAGE, ingress_nginx_diff::run),
     ("closed", import_fuzz::USAGE, import_fuzz::run),
     ("seclang", seclang_diff::USAGE, seclang_diff::run),
     ("faults", faults::USAGE, faults::run),

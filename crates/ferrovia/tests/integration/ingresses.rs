@@ -1,12 +1,11 @@
 //! Kubernetes Ingress, with an API server mocked from its documentation and real servers as pods.
 
-use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 use testkit::client::RawClientConnection;
@@ -269,14 +268,4 @@ fn nobody_asks_an_api_server_without_a_section() {
     let site = Site::start(&cluster, "providersThrottleDuration: 1ms");
     assert_eq!(site.get("a.test"), "404");
     assert_eq!(cluster.connections(), 0);
-}
-
-/// The real nginx is asked the same, with what ingress-nginx would write for it. `cargo xtask ingresses` does so for longer.
-#[test]
-fn whom_ingress_nginx_keeps_out_stays_out() {
-    let Some(nginx) = testkit::require("nginx") else { return };
-    let ferrovia = Path::new(env!("CARGO_BIN_EXE_ferrovia"));
-    let found =
-        testkit::ingress_nginx_diff::compare(ferrovia, &nginx, 1, 40).expect("both programs run");
-    assert!(found.open.is_empty(), "{}", found.open.join("\n\n"));
 }

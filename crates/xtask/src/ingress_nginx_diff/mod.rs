@@ -1,12 +1,16 @@
 //! Compares Ferrovia's access control with that of ingress-nginx (`cargo xtask ingresses`).
 
+mod comparison;
+mod generator;
+mod nginx_config;
+
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use testkit::ingress_nginx_diff::{self, IngressAccessDiff};
 
+use self::comparison::IngressAccessDiff;
 use crate::cli_args::Options;
 use crate::external_programs;
 
@@ -29,7 +33,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut all = IngressAccessDiff::default();
     for seed in first.. {
-        let mut found = ingress_nginx_diff::compare(&binary, &nginx, seed, SITES)?;
+        let mut found = comparison::compare(&binary, &nginx, seed, SITES)?;
         all.sites += found.sites;
         all.questions += found.questions;
         all.open.append(&mut found.open);
@@ -70,3 +74,21 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
 /// Sites per start of the proxies.
 const SITES: usize = 100;
 const SHOWN_MAX: usize = 12;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_that_ingress_nginx_denies_are_denied() {
+        let Some(nginx) = testkit::require("nginx") else { return };
+        // Cargo builds the binary for its own crate's tests, one directory above this test binary.
+        let tests = std::env::current_exe().expect("a path");
+        let binary = tests.ancestors().nth(2).expect("a directory").join("ferrovia");
+        if !testkit::require_that("the ferrovia binary", external_programs::is_program(&binary)) {
+            return;
+        }
+        let found = comparison::compare(&binary, &nginx, 1, 40).expect("both programs run");
+        assert!(found.open.is_empty(), "{}", found.open.join("\n\n"));
+    }
+}

@@ -2,48 +2,44 @@
 //! real nginx with the configuration that ingress-nginx would write, and sends bypass attempts to
 //! both proxies.
 
-mod generator;
-mod nginx_config;
-
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
+use testkit::mock_kubernetes::{MockKubernetes, TOKEN};
+use testkit::ports::ReservedPort;
+use testkit::proxy_process::ProxyProcess;
+use testkit::temp_dir::TempDir;
+use testkit::wait::wait_for;
 
-use self::generator::{PODS, ProbeRequest, Site};
-use self::nginx_config::NginxEndpoints;
-use crate::mock_kubernetes::{MockKubernetes, TOKEN};
-use crate::ports::ReservedPort;
-use crate::proxy_process::ProxyProcess;
-use crate::temp_dir::TempDir;
-use crate::wait::wait_for;
+use super::generator::{PODS, ProbeRequest, Site};
+use super::nginx_config::{self, NginxEndpoints};
 
 /// The result of a comparison.
 #[derive(Debug, Default)]
-pub struct IngressAccessDiff {
-    pub sites: usize,
-    pub questions: usize,
+pub(super) struct IngressAccessDiff {
+    pub(super) sites: usize,
+    pub(super) questions: usize,
     /// Requests that nginx denies and Ferrovia allows.
-    pub open: Vec<String>,
+    pub(super) open: Vec<String>,
     /// Requests with an ordinary path that nginx allows and Ferrovia denies.
-    pub lost: Vec<String>,
+    pub(super) lost: Vec<String>,
     /// Like `lost`, but with an ambiguous path, or where `satisfy` relaxes the checks.
-    pub closed: Vec<String>,
+    pub(super) closed: Vec<String>,
     /// Requests that reach a different pod.
-    pub elsewhere: Vec<String>,
+    pub(super) elsewhere: Vec<String>,
 }
 
 /// Compares both proxies on `count` random sites.
-pub fn compare(
+pub(super) fn compare(
     ferrovia: &Path,
     nginx: &Path,
     seed: u64,
