@@ -10,6 +10,7 @@ mod doc_links;
 mod external_programs;
 mod faults;
 mod idle_usage;
+mod import_cycles;
 mod import_fuzz;
 mod ingress_nginx_diff;
 mod kubernetes_manifests;

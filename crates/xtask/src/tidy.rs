@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use crate::cli_args::Options;
-use crate::doc_links;
 use crate::external_programs::repository;
+use crate::{doc_links, import_cycles};
 
 /// Checks crate dependencies, source files, recordings and documentation pages, and prints all
 /// problems.
@@ -20,6 +20,9 @@ pub(crate) fn run(options: Options) -> Result<()> {
     reach_of_middlewares(&root.join("crates"), &mut problems)?;
     source_files(&root.join("crates"), &mut problems)?;
     middleware_fields(&root.join("crates"), &mut problems)?;
+    for directory in listed(&root.join("crates"))?.iter().filter(|it| !it.ends_with("xtask")) {
+        import_cycles::check(directory, &mut problems)?;
+    }
     recordings(&root.join("scenarios"), &mut problems)?;
     doc_links::check(&root, &mut problems)?;
     for problem in &problems {
