@@ -264,6 +264,12 @@ async fn serve(
             }
         }
     }
+    shut_down(server, &mut events).await;
+    Ok(None)
+}
+
+/// Drains in-flight requests, unless a second signal arrives.
+async fn shut_down(server: ProxyServer, events: &mut SignalListener) {
     systemd::stopping();
     tracing::info!("shutting down: waiting for in-flight requests");
     tokio::select! {
@@ -273,7 +279,6 @@ async fn serve(
         },
         () = events.terminated() => tracing::warn!("second signal received: exiting immediately"),
     }
-    Ok(None)
 }
 
 /// Reloads the configuration. Invalid parts keep their previous settings, and the error lists them.

@@ -22,6 +22,7 @@ use crate::worker_pool::LoadGuard;
 use crate::{http2, proxy_protocol};
 
 /// Serves a connection until it closes or moves to its own task.
+#[expect(clippy::too_many_lines, reason = "nested futures would enlarge every connection")]
 pub(crate) async fn serve(
     worker: Rc<Worker>,
     stream: TcpStream,

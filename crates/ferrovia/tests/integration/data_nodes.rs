@@ -54,6 +54,7 @@ fn status(port: &ReservedPort, host: &str, login: &str) -> Option<u16> {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "each step needs the state that the last one left")]
 fn a_data_node_serves_what_control_nodes_have() {
     let directory = TempDir::create("data-nodes").expect("a folder");
     let (control, data) = (directory.0.join("control"), directory.0.join("data"));

@@ -11,6 +11,7 @@ use crate::string_template::{RequestVariable, StringTemplate};
 impl Reader<'_> {
     /// Translates `forward_auth`. Clients must not be able to spoof the identity headers that it
     /// copies.
+    #[expect(clippy::too_many_lines, reason = "one arm per subdirective")]
     pub(super) fn login(&mut self, line: &Directive) -> FlowEffect {
         let span = &line.span;
         let to = line.lines().iter().filter(|it| it.name() == "to");

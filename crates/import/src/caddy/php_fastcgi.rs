@@ -11,6 +11,7 @@ use crate::rule_flattening::{FlowEffect, FlowItem};
 use crate::typed_config::{strings, unless_default};
 
 impl Reader<'_> {
+    #[expect(clippy::too_many_lines, reason = "one arm per subdirective")]
     pub(super) fn php(
         &mut self,
         line: &Directive,

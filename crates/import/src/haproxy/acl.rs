@@ -229,6 +229,7 @@ impl<'a> AclContext<'a> {
         })
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm per sample fetch")]
     fn compared(&mut self, sample: &SampleExpression, test: &AclComparison) -> Option<Condition> {
         let each = |make: &dyn Fn(&str) -> Option<Condition>| {
             let all: Option<Vec<_>> = test.values.iter().map(|value| make(value)).collect();

@@ -25,6 +25,7 @@ use crate::string_template::StringTemplate;
 impl Reader<'_> {
     /// Translates a rule, or returns `None` if it has no effect at this address. Header middlewares
     /// are named after `owner`.
+    #[expect(clippy::too_many_lines, reason = "the order of these checks decides access")]
     pub(super) fn action(
         &mut self,
         line: &Line,
@@ -246,6 +247,7 @@ impl Reader<'_> {
         item(line, condition, FlowEffect::Steps(vec![step]))
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm per action")]
     fn request(
         &mut self,
         line: &Line,

@@ -51,6 +51,7 @@ pub(super) struct ResolvedGateway {
 }
 
 impl Inventory {
+    #[expect(clippy::too_many_lines, reason = "ordered passes over the same listener tables")]
     pub(super) fn take(gateways: &GatewayTranslator, view: &ClusterView<'_>) -> Self {
         let is_our_class = |class: &&Arc<Object>| {
             class.spec.get("controllerName").is_some_and(|name| name == CONTROLLER)

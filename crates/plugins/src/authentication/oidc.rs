@@ -6,11 +6,11 @@ use config::dynamic::{
     ClientTls, IdpClientConfig, LoginSession, Middleware, Named, Oidc, OidcUpstreamHeader,
     StateCookie, TokenSource,
 };
+use exchange::MiddlewareDiagnostic;
 use serde::Deserialize;
 
 use super::{escaped, function, text};
 use crate::config_section::PluginSection;
-use exchange::MiddlewareDiagnostic;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -109,6 +109,7 @@ struct Header {
 /// One week. The plugin's sessions last as long as their tokens can be refreshed.
 const EXPIRY: i64 = 7 * 86_400;
 
+#[expect(clippy::too_many_lines, reason = "maps the options one by one")]
 pub(crate) fn traefik_oidc_auth(
     section: &mut PluginSection,
 ) -> Result<Middleware, MiddlewareDiagnostic> {

@@ -93,6 +93,7 @@ pub(crate) struct SessionSettings {
 
 impl OidcSettings {
     /// Validates the `oidc` section.
+    #[expect(clippy::too_many_lines, reason = "names every option, so that none is forgotten")]
     pub(crate) fn new(
         settings: &config::dynamic::Oidc,
         context: &mut dyn MiddlewareBuildContext,
