@@ -74,26 +74,16 @@ fn text(request: &HeaderList) -> String {
 fn takes(request: &HeaderList, coding: &str) -> bool {
     let plain = |name: &str| name.strip_prefix("x-").unwrap_or(name).to_ascii_lowercase();
     let coding = plain(coding);
-    let named = accepted(request).filter(|(name, _)| plain(name) == coding).last();
-    let any = || accepted(request).filter(|(name, _)| *name == "*").last();
+    let named = request.accept_encodings().filter(|(name, _)| plain(name) == coding).last();
+    let any = || request.accept_encodings().filter(|(name, _)| *name == "*").last();
     named.or_else(any).is_some_and(|(_, is_wanted)| is_wanted)
 }
 
 /// Returns `true` if the client accepts any coding other than `identity`.
 fn takes_any(request: &HeaderList) -> bool {
-    accepted(request).any(|(name, is_wanted)| is_wanted && !name.eq_ignore_ascii_case(IDENTITY))
-}
-
-/// Returns the codings that the client lists and whether each is acceptable (not `q=0`).
-fn accepted(request: &HeaderList) -> impl Iterator<Item = (&str, bool)> {
-    let fields = request.get_all(ACCEPT_ENCODING).filter_map(|value| value.to_str().ok());
-    let items = fields.flat_map(|field| field.split(',')).map(str::trim);
-    items.filter(|item| !item.is_empty()).map(|item| {
-        let (name, parameters) = item.split_once(';').unwrap_or((item, ""));
-        let weight = parameters.trim().strip_prefix(['q', 'Q']).map(str::trim_start);
-        let weight = weight.and_then(|it| it.strip_prefix('=')?.trim().parse::<f32>().ok());
-        (name.trim_end(), weight != Some(0.0))
-    })
+    request
+        .accept_encodings()
+        .any(|(name, is_wanted)| is_wanted && !name.eq_ignore_ascii_case(IDENTITY))
 }
 
 const IDENTITY: &str = "identity";

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use http::header::{HeaderName, HeaderValue};
 
 mod convert;
+mod elements;
 mod name;
 mod pre_encoded;
 

@@ -2,7 +2,6 @@
 
 use config::dynamic::Compress;
 use header_list::HeaderList;
-use http::header::ACCEPT_ENCODING;
 
 /// A content coding of a precompressed file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,12 +56,7 @@ impl AcceptedCodings {
     pub(crate) fn new(headers: &HeaderList) -> Self {
         let mut named = [None; 3];
         let mut others = false;
-        let fields = headers.get_all(ACCEPT_ENCODING).filter_map(|field| field.to_str().ok());
-        for item in fields.flat_map(|field| field.split(',')) {
-            let (name, parameters) = item.split_once(';').unwrap_or((item, ""));
-            let weight = parameters.split(';').find_map(|it| it.trim().strip_prefix("q="));
-            let is_wanted = weight.is_none_or(|it| it.trim().parse().is_ok_and(|it: f32| it > 0.0));
-            let name = name.trim();
+        for (name, is_wanted) in headers.accept_encodings() {
             if name == "*" {
                 others = is_wanted;
             }
@@ -88,7 +82,7 @@ mod tests {
     use super::*;
 
     fn check(text: &'static str, expected: &str) {
-        let field = (ACCEPT_ENCODING, HeaderValue::from_static(text));
+        let field = (http::header::ACCEPT_ENCODING, HeaderValue::from_static(text));
         let accepted = AcceptedCodings::new(&HeaderList::from_iter([field]));
         let taken = ContentCoding::ALL.iter().filter(|coding| accepted.takes(**coding));
         let taken: Vec<&str> = taken.map(|coding| coding.name()).collect();

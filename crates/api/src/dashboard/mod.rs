@@ -12,9 +12,8 @@ use exchange::{Exchange, InternalService, LocalFuture, Request, Response, ready}
 use header_list::HeaderList;
 use http::StatusCode;
 use http::header::{
-    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
-    HeaderName, HeaderValue, IF_NONE_MATCH, LOCATION, REFERRER_POLICY, VARY,
-    X_CONTENT_TYPE_OPTIONS,
+    CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderValue,
+    IF_NONE_MATCH, LOCATION, REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use tokio::runtime::Handle;
 
@@ -91,11 +90,14 @@ fn respond(file: &Asset, headers: &HeaderList) -> Response {
         response.headers.insert(name, HeaderValue::from_static(value));
     }
     response.headers.insert(ETAG, file.tag.clone());
-    if lists(headers, &IF_NONE_MATCH, |tag| tag == "*" || tag.as_bytes() == file.tag.as_bytes()) {
+    if headers
+        .elements(IF_NONE_MATCH)
+        .any(|tag| tag == "*" || tag.as_bytes() == file.tag.as_bytes())
+    {
         response.status = StatusCode::NOT_MODIFIED;
         return response;
     }
-    response.body = if lists(headers, &ACCEPT_ENCODING, takes_gzip) {
+    response.body = if headers.accepts_encoding("gzip") {
         response.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         file.gzip.clone().into()
     } else {
@@ -126,18 +128,6 @@ fn forwarded_prefix(headers: &HeaderList) -> &str {
     headers.get(X_FORWARDED_PREFIX).and_then(|prefix| prefix.to_str().ok()).unwrap_or_default()
 }
 
-/// Returns `true` if any element of a comma-separated header satisfies `is_wanted`.
-fn lists(headers: &HeaderList, name: &HeaderName, is_wanted: impl Fn(&str) -> bool) -> bool {
-    let values = headers.get_all(name).filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).any(|member| is_wanted(member.trim()))
-}
-
-fn takes_gzip(coding: &str) -> bool {
-    let (name, quality) = coding.split_once(';').unwrap_or((coding, ""));
-    let is_refused = quality.trim().strip_prefix("q=").is_some_and(|q| q.parse() == Ok(0.0));
-    name.trim().eq_ignore_ascii_case("gzip") && !is_refused
-}
-
 /// Content-Security-Policy: allows only the dashboard's own assets, and prevents strings from
 /// becoming script or markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -158,7 +148,10 @@ mod tests {
 
     fn headers(fields: &[(&'static str, &str)]) -> HeaderList {
         let value = |text| HeaderValue::from_str(text).expect("a header's value");
-        fields.iter().map(|(name, text)| (HeaderName::from_static(name), value(text))).collect()
+        fields
+            .iter()
+            .map(|(name, text)| (http::HeaderName::from_static(name), value(text)))
+            .collect()
     }
 
     /// Expects a redirection (its location), a file (a piece of its text), or neither.

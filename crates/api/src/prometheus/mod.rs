@@ -17,8 +17,7 @@ use exchange::{
 };
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use header_list::HeaderList;
-use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use telemetry::metrics::PrometheusExposition;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -69,7 +68,7 @@ impl InternalService for PrometheusService {
             true => ExpositionFormat::Protobuf,
             false => ExpositionFormat::Text,
         };
-        Box::pin(self.answer(form, accepts_gzip(headers)))
+        Box::pin(self.answer(form, headers.accepts_encoding("gzip")))
     }
 }
 
@@ -201,19 +200,6 @@ impl BodyStream for ScrapeBody {
     fn poll_upload(&mut self, _context: &mut Context<'_>) {}
 }
 
-/// Returns `true` if the client accepts gzip. `gzip;q=0` rejects it.
-fn accepts_gzip(headers: &HeaderList) -> bool {
-    let values = headers.get_all(ACCEPT_ENCODING).filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).any(|item| {
-        let (coding, weight) = item.split_once(';').unwrap_or((item, ""));
-        let is_refused = weight
-            .trim()
-            .strip_prefix("q=")
-            .is_some_and(|weight| weight.trim().parse::<f32>().is_ok_and(|weight| weight <= 0.0));
-        coding.trim().eq_ignore_ascii_case("gzip") && !is_refused
-    })
-}
-
 /// Traefik's `Content-Type`.
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
 const PIECE_BYTES: usize = 256 * 1024;
@@ -266,19 +252,5 @@ mod tests {
         check(2, true, 1);
         check(50_000, false, 4);
         check(120_000, true, 2);
-    }
-
-    fn check_accepts(value: &'static str, expected: bool) {
-        let mut headers = HeaderList::new();
-        headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(value));
-        assert_eq!(accepts_gzip(&headers), expected, "{value}");
-    }
-
-    #[test]
-    fn gzip_is_for_those_who_take_it() {
-        check_accepts("gzip", true);
-        check_accepts("br, GZIP;q=0.5", true);
-        check_accepts("gzip;q=0", false);
-        check_accepts("identity", false);
     }
 }

@@ -90,14 +90,10 @@ impl Negotiation {
 
     fn best(&self, headers: &HeaderList) -> Option<Coding> {
         let mut best: Option<(f64, usize, Coding)> = None;
-        let items = headers.get_all(ACCEPT_ENCODING).filter_map(|value| value.to_str().ok());
-        for item in items.flat_map(|text| text.split(',')) {
-            let (name, parameter) = match item.split_once(';') {
-                Some((name, parameter)) => (name.trim(), parameter.trim()),
-                None => (item.trim(), ""),
-            };
-            let Some((rank, coding)) = self.rank(name) else { continue };
-            let weight = match parameter.strip_prefix("q=") {
+        for item in headers.elements(ACCEPT_ENCODING) {
+            let (name, parameter) = item.split_once(';').unwrap_or((item, ""));
+            let Some((rank, coding)) = self.rank(name.trim_end()) else { continue };
+            let weight = match parameter.trim_start().strip_prefix("q=") {
                 None => 1.0,
                 // An unparsable q-value counts as zero: not acceptable.
                 Some(weight) => weight.trim().parse().unwrap_or(0.0),

@@ -1,0 +1,75 @@
+//! hot path: headers whose value is a comma-separated list (RFC 9110, 5.6.1).
+
+use http::header::ACCEPT_ENCODING;
+
+use crate::{AsHeaderName, HeaderList};
+
+impl HeaderList {
+    /// Returns the trimmed elements of all values for a name, including empty ones. The list must
+    /// not allow quoted commas.
+    ///
+    /// An element that is not UTF-8 becomes U+FFFD. It does not hide the others, which a trusted
+    /// proxy may have appended to the client's line.
+    #[inline]
+    pub fn elements<N: AsHeaderName>(
+        &self,
+        name: N,
+    ) -> impl DoubleEndedIterator<Item = &str> + use<'_, N> {
+        let fields = self.fields.iter().chain(self.prepared());
+        fields
+            .filter(move |field| name.is(&field.name))
+            .flat_map(|field| field.value.as_bytes().split(|byte| *byte == b','))
+            .map(|element| std::str::from_utf8(element.trim_ascii()).unwrap_or("\u{fffd}"))
+    }
+
+    /// Returns the codings in `Accept-Encoding`, and whether each is acceptable (RFC 9110, 12.5.3).
+    /// An invalid weight counts as zero.
+    #[inline]
+    pub fn accept_encodings(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.elements(ACCEPT_ENCODING).filter(|element| !element.is_empty()).map(|element| {
+            let Some((coding, parameters)) = element.split_once(';') else {
+                return (element, true);
+            };
+            let mut parameters = parameters.split(';').filter_map(|it| it.split_once('='));
+            let weight = parameters.find(|(name, _)| matches!(name.trim(), "q" | "Q"));
+            let weight = weight.map_or(1.0_f32, |(_, text)| text.trim().parse().unwrap_or(0.0));
+            (coding.trim_end(), weight > 0.0)
+        })
+    }
+
+    /// Returns `true` if `Accept-Encoding` accepts a coding by name.
+    #[must_use]
+    pub fn accepts_encoding(&self, coding: &str) -> bool {
+        self.accept_encodings()
+            .any(|(name, is_accepted)| is_accepted && name.eq_ignore_ascii_case(coding))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn headers(values: &[&[u8]]) -> HeaderList {
+        let mut headers = HeaderList::new();
+        for value in values {
+            headers.append(ACCEPT_ENCODING, http::HeaderValue::from_bytes(value).expect("a value"));
+        }
+        headers
+    }
+
+    #[test]
+    fn an_invalid_element_hides_no_other() {
+        let headers = headers(&[b"a ,\xff, b", b",c"]);
+        assert_eq!(
+            headers.elements(ACCEPT_ENCODING).collect::<Vec<_>>(),
+            ["a", "\u{fffd}", "b", "", "c"]
+        );
+    }
+
+    #[test]
+    fn only_a_positive_weight_accepts_a_coding() {
+        let accepts = |value: &str| headers(&[value.as_bytes()]).accepts_encoding("gzip");
+        assert_eq!(["gzip", "br, GZIP ; q=0.5", "gzip;a=0"].map(accepts), [true; 3]);
+        assert_eq!(["*", "gzip;q=0", "gzip;a=1; Q = 0.0", "gzip;q=x"].map(accepts), [false; 4]);
+    }
+}
