@@ -26,9 +26,7 @@ impl ClientIpResolver {
     /// Returns the rightmost non-proxy address in the header, without checking the peer.
     pub(crate) fn named(&self, exchange: &Exchange) -> IpAddr {
         let mut client = peer(exchange);
-        let values: Vec<_> = exchange.request.headers.get_all(&self.header).collect();
-        let values = values.iter().rev().filter_map(|value| value.to_str().ok());
-        for text in values.flat_map(|value| value.rsplit(',')) {
+        for text in exchange.request.headers.elements(&self.header).rev() {
             let Some(address) = read_address(text) else { break };
             client = address;
             if !self.proxies.contains(client) {

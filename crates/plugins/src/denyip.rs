@@ -26,8 +26,7 @@ impl Denyip {
     /// Checks the peer address and all `X-Forwarded-For` entries. The entry point accepts that
     /// header only from trusted proxies.
     fn denies(&self, exchange: &Exchange) -> bool {
-        let named = exchange.request.headers.get_all(X_FORWARDED_FOR);
-        let named = named.filter_map(|value| value.to_str().ok()).flat_map(|it| it.split(','));
+        let named = exchange.request.headers.elements(X_FORWARDED_FOR);
         let mut all = named.filter_map(read_address).chain([peer(exchange)]);
         all.any(|address| self.denied.contains(address))
     }
@@ -71,6 +70,7 @@ mod tests {
         };
         check("203.0.113.9", "", true);
         check("10.0.0.1", "203.0.113.9", true);
+        check("10.0.0.1", "é, 203.0.113.9", true);
         check("10.0.0.1", "203.0.113.9:4711, 198.51.100.1", true);
         check("10.0.0.1", "198.51.100.1", false);
         assert!(Denyip::new(&settings::Denyip::default()).is_err(), "it would refuse nobody");

@@ -25,11 +25,12 @@ impl RealIp {
     /// proxies only.
     fn client(&self, exchange: &Exchange) -> Option<IpAddr> {
         let fields = &exchange.request.headers;
-        let forwarded = fields.get(X_FORWARDED_FOR).and_then(|value| value.to_str().ok());
-        let mut addresses = forwarded.into_iter().flat_map(|value| value.rsplit(','));
-        let found = addresses
+        let found = fields
+            .elements(X_FORWARDED_FOR)
+            .rev()
             .find_map(|text| read_address(text).filter(|address| !self.proxies.contains(*address)));
-        let is_behind_proxy = forwarded.is_some() || self.proxies.contains(peer(exchange));
+        let is_behind_proxy =
+            fields.contains_key(X_FORWARDED_FOR) || self.proxies.contains(peer(exchange));
         found.or_else(|| address_in(exchange, &CF_CONNECTING_IP).filter(|_| is_behind_proxy))
     }
 }

@@ -44,9 +44,8 @@ fn addresses(exchange: &Exchange, headers: &[HeaderName], proxies: &IpRanges) ->
     let mut found = Vec::new();
     let mut is_anybodys = false;
     for name in headers.iter().filter(|name| **name != X_REAL_IP) {
-        let values = fields.get_all(name).filter_map(|value| value.to_str().ok());
         let before = found.len();
-        found.extend(values.flat_map(|value| value.split(',')).filter_map(read_address));
+        found.extend(fields.elements(name).filter_map(read_address));
         is_anybodys |= *name != X_FORWARDED_FOR && found.len() > before;
     }
     // Without a proxy in front, this is the peer address.

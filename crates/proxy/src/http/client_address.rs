@@ -31,14 +31,11 @@ pub(crate) fn named(
 
 /// Finds the client address in all values of a header.
 fn address(settings: &ClientIpSettings, headers: &HeaderList, name: &HeaderName) -> Option<IpAddr> {
-    let values = headers.get_all(name).filter_map(|value| value.to_str().ok());
-    let entries = values.flat_map(|value| value.split(',')).map(read_address);
+    let mut entries = headers.elements(name).map(read_address);
     match settings.entry {
-        ClientIpSelection::Strict => {
-            entries.flatten().filter(|it| !settings.trusted.trusts(*it)).last()
-        }
+        ClientIpSelection::Strict => entries.flatten().rfind(|it| !settings.trusted.trusts(*it)),
         ClientIpSelection::First => entries.flatten().next(),
-        ClientIpSelection::Last => entries.last().flatten(),
+        ClientIpSelection::Last => entries.next_back().flatten(),
         // Entries before an invalid one cannot be trusted.
         ClientIpSelection::Untrusted => entries.fold(None, |client, entry| match entry {
             Some(address) if settings.trusted.trusts(address) => client.or(entry),
@@ -66,7 +63,7 @@ mod tests {
         };
         let mut headers = HeaderList::new();
         for value in values {
-            headers.append(FORWARDED_FOR, HeaderValue::from_static(value));
+            headers.append(FORWARDED_FOR, HeaderValue::from_str(value).expect("a value"));
         }
         let found = address(&settings, &headers, &FORWARDED_FOR).map(|it| it.to_string());
         assert_eq!(found.as_deref(), expected, "{entry:?} of {values:?}");
@@ -100,5 +97,13 @@ mod tests {
         check(ClientIpSelection::First, &["unknown, 1.1.1.1", "2.2.2.2"], Some("1.1.1.1"));
         check(ClientIpSelection::Last, &["1.1.1.1, [::1]:80"], Some("::1"));
         check(ClientIpSelection::Last, &["1.1.1.1, unknown"], None);
+    }
+
+    #[test]
+    fn a_client_cannot_hide_the_entry_that_a_proxy_appends() {
+        let values = ["192.0.2.1", "é, 203.0.113.9"];
+        check(ClientIpSelection::Strict, &values, Some("203.0.113.9"));
+        check(ClientIpSelection::Last, &values, Some("203.0.113.9"));
+        check(ClientIpSelection::Untrusted, &values, Some("203.0.113.9"));
     }
 }
