@@ -2,10 +2,11 @@
 #![no_main]
 
 use auth::ber::BerReader;
-use auth::cookies::{CookieSettings, SameSite, without};
+use auth::cookies::{CookieSettings, SameSite};
 use auth::hmac_signature::{DigestVerifier, HmacSignatureParams};
 use auth::{CookieCipher, KeyDerivationContext, KeySet, UserSession, jwt};
-use http::HeaderValue;
+use header_list::{HeaderList, cookie};
+use http::header::{COOKIE, HeaderValue};
 use libfuzzer_sys::fuzz_target;
 
 const NOW: u64 = 1_800_000_000;
@@ -37,7 +38,9 @@ fuzz_target!(|bytes: &[u8]| {
             is_secure: false,
         };
         let _ = settings.read(std::iter::once(&header), false);
-        let rest = without(std::iter::once(&header), |name| settings.is(name));
-        assert!(rest.is_none_or(|rest| !rest.starts_with(b"s=")));
+        let mut headers = HeaderList::default();
+        headers.append(COOKIE, header);
+        cookie::remove(&mut headers, |name| settings.is(name));
+        assert!(cookie::pairs(headers.get_all(COOKIE)).all(|pair| !pair.starts_with(b"s=")));
     }
 });

@@ -190,51 +190,11 @@ impl CookieSettings {
 /// Maximum number of same-named cookies to try.
 const CANDIDATES_MAX: usize = 3;
 
-/// Iterates over the names and values of all request cookies.
+/// Iterates over the names and values of all request cookies, without quotes.
 pub fn cookies<'h>(
     headers: impl Iterator<Item = &'h HeaderValue>,
 ) -> impl Iterator<Item = (&'h str, &'h str)> {
-    pairs(headers)
-        .filter_map(|pair| std::str::from_utf8(pair).ok()?.split_once('='))
-        .map(|(name, value)| (name.trim(), value.trim().trim_matches('"')))
-}
-
-/// Iterates over raw cookie pairs. Any page can set a non-UTF-8 cookie, which must not hide the
-/// others.
-fn pairs<'h>(headers: impl Iterator<Item = &'h HeaderValue>) -> impl Iterator<Item = &'h [u8]> {
-    headers.flat_map(|value| split(value.as_bytes())).map(<[u8]>::trim_ascii)
-}
-
-/// Splits at semicolons. Uses `memchr` because session cookies are long and scanned on every
-/// request.
-fn split(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = Some(bytes);
-    std::iter::from_fn(move || {
-        let bytes = rest?;
-        let end = memchr::memchr(b';', bytes);
-        rest = end.map(|end| &bytes[end + 1..]);
-        Some(&bytes[..end.unwrap_or(bytes.len())])
-    })
-}
-
-/// Returns the `Cookie` header without the unwanted cookies: `None` if unchanged, empty if no
-/// cookie remains.
-pub fn without<'h>(
-    headers: impl Iterator<Item = &'h HeaderValue>,
-    is_unwanted: impl Fn(&str) -> bool,
-) -> Option<Vec<u8>> {
-    let is_unwanted = |pair: &[u8]| {
-        let name = pair.split(|byte| *byte == b'=').next().unwrap_or_default();
-        std::str::from_utf8(name.trim_ascii()).is_ok_and(&is_unwanted)
-    };
-    let (mut kept, mut is_changed) = (Vec::new(), false);
-    for pair in pairs(headers).filter(|pair| !pair.is_empty()) {
-        match is_unwanted(pair) {
-            true => is_changed = true,
-            false => kept.push(pair),
-        }
-    }
-    is_changed.then(|| kept.join(&b"; "[..]))
+    header_list::cookie::parse(headers).map(|(name, value)| (name, value.trim_matches('"')))
 }
 
 fn part_name(name: &str, index: usize) -> String {
@@ -250,6 +210,19 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    /// Returns the header that the upstream gets, or `None` if it is unchanged.
+    fn without<'h>(
+        values: impl Iterator<Item = &'h HeaderValue>,
+        is_unwanted: impl Fn(&str) -> bool,
+    ) -> Option<Vec<u8>> {
+        let mut before = header_list::HeaderList::new();
+        before.extend(values.map(|value| (http::header::COOKIE, value.clone())));
+        let mut after = before.clone();
+        header_list::cookie::remove(&mut after, is_unwanted);
+        let rest = after.values().flat_map(HeaderValue::as_bytes).copied().collect();
+        after.values().ne(before.values()).then_some(rest)
+    }
 
     fn settings() -> CookieSettings {
         CookieSettings {

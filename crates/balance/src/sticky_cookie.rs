@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use aws_lc_rs::digest;
 use config::dynamic::StickyCookie;
 use config::keyword_enums::{CookieMode, SameSite};
-use header_list::HeaderList;
+use header_list::{HeaderList, cookie};
 use http::HeaderValue;
 use http::header::COOKIE;
 use twox_hash::XxHash64;
@@ -134,19 +134,12 @@ impl StickyCookies {
 
     /// Returns the server that the request's cookies refer to.
     pub fn find(&self, headers: &HeaderList, now: CoarseInstant) -> Option<StickyMatch> {
-        for header in headers.get_all(COOKIE) {
-            for pair in header.as_bytes().split(|byte| *byte == b';') {
-                let own = match &self.prefixes {
-                    Some(_) => written_value(&self.name, pair)
-                        .map(|value| split_prefix(value).map_or("", |(server, _)| server)),
-                    None => value_of(&self.name, pair),
-                };
-                if let Some(own) = own {
-                    return self.server_of(own, now);
-                }
-            }
-        }
-        None
+        let own = cookie::pairs(headers.get_all(COOKIE)).find_map(|pair| match &self.prefixes {
+            Some(_) => written_value(&self.name, pair)
+                .map(|value| split_prefix(value).map_or("", |(server, _)| server)),
+            None => value_of(&self.name, pair),
+        })?;
+        self.server_of(own, now)
     }
 
     fn server_of(&self, value: &str, now: CoarseInstant) -> Option<StickyMatch> {
@@ -190,9 +183,8 @@ fn value_of<'a>(name: &str, pair: &'a [u8]) -> Option<&'a str> {
 
 /// Returns a cookie's raw value, if the name matches.
 fn written_value<'a>(name: &str, pair: &'a [u8]) -> Option<&'a [u8]> {
-    let pair = pair.trim_ascii();
-    let equals = pair.iter().position(|byte| *byte == b'=')?;
-    (pair[..equals].trim_ascii() == name.as_bytes()).then(|| &pair[equals + 1..])
+    let (found, value) = cookie::split_pair(pair.trim_ascii_end())?;
+    (found == name.as_bytes()).then_some(value)
 }
 
 /// Splits a prefixed value into the server identifier and the application's arbitrary value.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use http::header::{HeaderName, HeaderValue};
 
 mod convert;
+pub mod cookie;
 mod elements;
 mod name;
 mod pre_encoded;

@@ -4,6 +4,7 @@ use auth::{cookies, form, parameter, without_parameter};
 use config::dynamic::TokenSource as Settings;
 use exchange::header_names::read_name;
 use exchange::{Exchange, RequestTarget};
+use header_list::cookie;
 use http::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue};
 
 #[derive(Debug)]
@@ -95,10 +96,11 @@ impl TokenSource {
         }
         let is_it = |name: &str| !self.cookie.is_empty() && name == self.cookie;
         let all = cookies::cookies(headers.get_all(COOKIE)).filter(|(name, _)| is_it(name));
-        let values: Vec<bool> = all.map(|(_, value)| value == token).collect();
-        if values.contains(&false) {
+        let verified = all.filter(|(_, value)| *value == token).count();
+        let names = cookie::pairs(headers.get_all(COOKIE)).map(cookie::lenient_name);
+        if names.filter(|name| is_it(name)).count() > verified {
             remove_cookies(exchange, is_it);
-            if values.contains(&true) {
+            if verified > 0 {
                 let headers = &mut exchange.request.headers;
                 let rest = headers.remove(COOKIE).map(|rest| [rest.as_bytes(), b"; "].concat());
                 let own = format!("{}={token}", self.cookie).into_bytes();
@@ -174,13 +176,7 @@ fn with_query(path: &str, query: &str) -> String {
 
 /// Strips matching cookies from the request.
 pub(super) fn remove_cookies(exchange: &mut Exchange, is_unwanted: impl Fn(&str) -> bool) {
-    let headers = &mut exchange.request.headers;
-    let known: Vec<&HeaderValue> = headers.get_all(COOKIE).collect();
-    let Some(rest) = cookies::without(known.into_iter(), is_unwanted) else { return };
-    headers.remove(COOKIE);
-    if !rest.is_empty() {
-        headers.extend(HeaderValue::from_bytes(&rest).ok().map(|rest| (COOKIE, rest)));
-    }
+    cookie::remove(&mut exchange.request.headers, is_unwanted);
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use config::dynamic::NginxIngressPath;
 use exchange::Exchange;
 use exchange::header_names::X_FORWARDED_FOR;
 use go_compat::go_regex::GoRegex;
-use header_list::HeaderList;
+use header_list::{HeaderList, cookie};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderName};
 
 use crate::shared::client_address::{self, IpStrategy};
@@ -307,14 +307,9 @@ fn argument(query: &str, name: &str) -> String {
 }
 
 fn cookie(headers: &HeaderList, name: &str) -> String {
-    for field in headers.get_all(COOKIE) {
-        let field = String::from_utf8_lossy(field.as_bytes());
-        let mut pairs = field.split(';').filter_map(|pair| pair.trim().split_once('='));
-        if let Some((_, value)) = pairs.find(|(key, _)| *key == name) {
-            return value.to_owned();
-        }
-    }
-    String::new()
+    let mut pairs = cookie::pairs(headers.get_all(COOKIE));
+    let value = pairs.find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="));
+    String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
 }
 
 #[cfg(test)]

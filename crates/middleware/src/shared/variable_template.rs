@@ -2,6 +2,7 @@
 
 use exchange::header_names::read_name;
 use exchange::{Exchange, Request};
+use header_list::cookie;
 use http::Version;
 use http::header::{COOKIE, HeaderName};
 
@@ -148,13 +149,12 @@ impl VariableTemplate {
                     connection.tls.as_ref().map_or(b"", |session| session.cipher.as_bytes())
                 }
                 Part::Cookie(name) => {
-                    let fields = request.headers.get_all(COOKIE);
-                    let mut values = fields.map(|field| first_of(field.as_bytes(), b';', name));
-                    values.find_map(|value| value).unwrap_or_default()
+                    first_of(cookie::pairs(request.headers.get_all(COOKIE)), name)
+                        .unwrap_or_default()
                 }
                 Part::Parameter(name) => {
                     let query = request.query().unwrap_or_default();
-                    first_of(query.as_bytes(), b'&', name).unwrap_or_default()
+                    first_of(query.as_bytes().split(|byte| *byte == b'&'), name).unwrap_or_default()
                 }
                 Part::RequestHeader(name) => header(request, name),
                 Part::ResponseHeader(name) => {
@@ -194,12 +194,11 @@ fn header<'a>(request: &'a Request, name: &HeaderName) -> &'a [u8] {
     }
 }
 
-/// Looks up a name in a list such as `a=1; b=2`.
-fn first_of<'a>(list: &'a [u8], end: u8, name: &str) -> Option<&'a [u8]> {
-    list.split(|byte| *byte == end).find_map(|pair| {
-        let pair = pair.trim_ascii();
-        let at = pair.iter().position(|byte| *byte == b'=')?;
-        pair[..at].eq_ignore_ascii_case(name.as_bytes()).then_some(&pair[at + 1..])
+/// Looks up a name among pairs such as `a=1`, ignoring case.
+fn first_of<'a>(mut pairs: impl Iterator<Item = &'a [u8]>, name: &str) -> Option<&'a [u8]> {
+    pairs.find_map(|pair| {
+        let (key, rest) = pair.split_at_checked(name.len())?;
+        rest.strip_prefix(b"=").filter(|_| key.eq_ignore_ascii_case(name.as_bytes()))
     })
 }
 

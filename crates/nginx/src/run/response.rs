@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes};
 use exchange::{Body, Exchange};
-use header_list::HeaderList;
+use header_list::{HeaderList, cookie};
 use http::header::{CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, ETAG, EXPIRES, LAST_MODIFIED};
 use http::{HeaderValue, StatusCode};
 
 use super::state::Run;
-use super::variables::{attributes, put_display};
+use super::variables::put_display;
 use crate::settings::{Expiry, HeaderEdit, List};
 use crate::uri::{find, header_value};
 
@@ -167,5 +167,5 @@ pub(super) fn is_listed(value: &HeaderValue, types: &List<String>) -> bool {
 }
 
 fn is_type(value: &HeaderValue, name: &str) -> bool {
-    attributes(value).next().is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+    cookie::split(value).next().is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()))
 }

@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 use exchange::FailureSide;
+use header_list::cookie;
 use http::header::{LOCATION, REFRESH, SET_COOKIE, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use telemetry::ReasonCode;
 
 use super::state::{Flow, Jump, NOT_FOUND, Run};
-use super::variables::attributes;
 use crate::settings::{List, Matcher, Replacement, UpstreamSettings};
 use crate::uri::{self, header_value};
 
@@ -123,7 +123,7 @@ impl Run<'_> {
     }
 
     fn rewrite_cookie(&mut self, settings: &UpstreamSettings, cookie: &HeaderValue) -> HeaderValue {
-        let mut parts: Vec<Vec<u8>> = attributes(cookie).map(Vec::from).collect();
+        let mut parts: Vec<Vec<u8>> = cookie::split(cookie).map(Vec::from).collect();
         for part in &mut parts[1..] {
             let (key, value) = split_attribute(part);
             let replaced = match &key.to_ascii_lowercase()[..] {

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use bytes::{BufMut, Bytes, BytesMut};
 use exchange::Request;
-use header_list::HeaderList;
+use header_list::{HeaderList, cookie};
 use http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, COOKIE, SET_COOKIE};
 use http::{HeaderName, HeaderValue, Version};
 use telemetry::RequestId;
@@ -148,11 +148,11 @@ impl Run<'_> {
             Variable::Constant(text) => text.as_bytes(),
             Variable::Argument(name) => pair(current.args.split(|byte| *byte == b'&'), name)?,
             Variable::Cookie(name) => {
-                pair(request.headers.get_all(COOKIE).flat_map(attributes), name)?
+                pair(request.headers.get_all(COOKIE).flat_map(cookie::split), name)?
             }
             Variable::UpstreamCookie(name) => {
                 let cookies = current.upstream_headers.get_all(SET_COOKIE);
-                pair(cookies.filter_map(|it| attributes(it).next()), name)?
+                pair(cookies.filter_map(|it| cookie::split(it).next()), name)?
             }
             Variable::Uri => &current.uri,
             Variable::Args => &current.args,
@@ -262,11 +262,6 @@ fn join<'h>(
         }
         out.put_slice(value.as_bytes());
     }
-}
-
-/// Splits a header at its semicolons.
-pub(super) fn attributes(value: &HeaderValue) -> impl Iterator<Item = &[u8]> {
-    value.as_bytes().split(|byte| *byte == b';').map(<[u8]>::trim_ascii)
 }
 
 /// Returns the value of the first `name=value`. As in nginx, the name is case-insensitive.

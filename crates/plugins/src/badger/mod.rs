@@ -14,7 +14,7 @@ use exchange::{
     AsyncMiddleware, Exchange, LocalFuture, MiddlewareBuildContext, MiddlewareFlow,
     MiddlewarePhases, Preview, Request, Response, StageState, ready,
 };
-use header_list::HeaderList;
+use header_list::{HeaderList, cookie};
 use http::header::{
     CONTENT_TYPE, COOKIE, HeaderName, HeaderValue, LOCATION, SET_COOKIE, WWW_AUTHENTICATE,
 };
@@ -233,7 +233,7 @@ impl Login {
             parameters.entry(name.clone()).or_insert_with(|| value.clone());
         }
         VerifyRequest {
-            sessions: cookies(&request.headers).filter_map(session).collect(),
+            sessions: cookie::parse(request.headers.get_all(COOKIE)).filter_map(session).collect(),
             // Pangolin adds a new token after login.
             original_request_url: url(exchange, &query.without(&[&self.session_parameter])),
             scheme: scheme(exchange),
@@ -278,18 +278,7 @@ impl Login {
         for name in &self.token_headers {
             request.headers.remove(name);
         }
-        let kept: Vec<String> = pairs(&request.headers)
-            .filter(|pair| {
-                !pair.split('=').next().unwrap_or_default().trim().starts_with(&self.cookie)
-            })
-            .map(str::to_owned)
-            .collect();
-        request.headers.remove(COOKIE);
-        if let Some(value) =
-            HeaderValue::from_bytes(kept.join("; ").as_bytes()).ok().filter(|it| !it.is_empty())
-        {
-            request.headers.insert(COOKIE, value);
-        }
+        cookie::remove(&mut request.headers, |name| name.starts_with(&self.cookie));
     }
 }
 
@@ -359,21 +348,6 @@ fn add(fields: &mut HeaderList, told: Option<&BTreeMap<String, String>>) {
             fields.append(name, value);
         }
     }
-}
-
-/// Iterates over the pairs in all `Cookie` headers.
-fn pairs(headers: &HeaderList) -> impl Iterator<Item = &str> {
-    // A non-UTF-8 cookie must not hide the others.
-    let pairs =
-        headers.get_all(COOKIE).flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
-    let texts = pairs.filter_map(|pair| std::str::from_utf8(pair).ok());
-    texts.map(str::trim).filter(|pair| !pair.is_empty())
-}
-
-fn cookies(headers: &HeaderList) -> impl Iterator<Item = (&str, &str)> {
-    pairs(headers)
-        .filter_map(|pair| pair.split_once('='))
-        .map(|(name, value)| (name.trim(), value.trim()))
 }
 
 /// Normalizes a path for Pangolin's rules: decodes it and removes any dot segments that escapes
