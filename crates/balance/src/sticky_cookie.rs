@@ -11,6 +11,7 @@ use header_list::{HeaderList, cookie};
 use http::HeaderValue;
 use http::header::COOKIE;
 use twox_hash::XxHash64;
+use util::hex;
 
 use crate::{CoarseInstant, SessionLifetime};
 
@@ -169,7 +170,7 @@ pub fn cookie_name(cookie: &StickyCookie, service: &str) -> String {
             &digest::SHA1_FOR_LEGACY_USE_ONLY,
             format!("_TRAEFIK_BACKEND_{service}").as_bytes(),
         );
-        return format!("_{}", &hex(hash.as_ref())[..5]);
+        return format!("_{}", &hex::encode(hash.as_ref())[..5]);
     }
     let is_token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
     cookie.name.chars().map(|c| if is_token(c) { c } else { '_' }).collect()
@@ -215,7 +216,7 @@ fn dynamic_value(key: &str, address: SocketAddr) -> String {
 }
 
 fn cookie_value(server: &str) -> String {
-    hex(digest::digest(&digest::SHA256, server.as_bytes()).as_ref())[..16].to_owned()
+    hex::encode(digest::digest(&digest::SHA256, server.as_bytes()).as_ref())[..16].to_owned()
 }
 
 /// Formats the cookie with Go's attribute order.
@@ -270,13 +271,6 @@ fn is_domain(text: &str) -> bool {
     text.len() <= 255
         && labels.split('.').all(is_label)
         && name.bytes().any(|byte| byte.is_ascii_alphabetic())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// FNV-1, 64 bits; not FNV-1a.

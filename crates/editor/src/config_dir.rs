@@ -10,6 +10,7 @@ use config::editable;
 use config_edit::check_text;
 use serde::{Deserialize, Serialize};
 use storage::file_watch;
+use util::hex;
 
 use crate::error::EditorError;
 
@@ -245,7 +246,7 @@ fn create_like(path: &Path, target: &Path, _text: &str) -> io::Result<File> {
 
 /// Returns the SHA-256 of a file, as used in `If-Match`.
 pub(crate) fn hash(bytes: &[u8]) -> String {
-    digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest(&SHA256, bytes).as_ref())
 }
 
 /// Name prefix of temporary files, which the file provider ignores.

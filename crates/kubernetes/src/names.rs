@@ -2,6 +2,7 @@
 //! references depend on these names.
 
 use aws_lc_rs::digest::{SHA256, digest};
+use util::hex;
 
 pub(crate) use go_compat::go_expression::go_string::quote;
 
@@ -13,8 +14,7 @@ pub(crate) fn normalized(words: &str) -> String {
 
 /// Returns the first 20 hex digits of the SHA-256 of a string.
 pub(crate) fn hash(text: &str) -> String {
-    let digest = digest(&SHA256, text.as_bytes());
-    digest.as_ref().iter().take(10).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..10])
 }
 
 /// Escapes regex metacharacters, and nothing else.

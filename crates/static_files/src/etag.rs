@@ -9,6 +9,7 @@ use std::os::unix::fs::FileExt;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use http::HeaderValue;
+use util::hex;
 
 /// Larger files are not hashed in full; the tag covers their date and `PLACES` samples.
 const WHOLE_MAX: u64 = 16 << 20;
@@ -46,9 +47,8 @@ pub(crate) fn tag(
         digest.update(&piece);
     }
     let digest = digest.finish();
-    let digits = digest.as_ref()[..12].iter().map(|byte| format!("{byte:02x}"));
-    HeaderValue::try_from(format!("\"{}{coding}\"", digits.collect::<String>()))
-        .map_err(io::Error::other)
+    let digits = hex::encode(&digest.as_ref()[..12]);
+    HeaderValue::try_from(format!("\"{digits}{coding}\"")).map_err(io::Error::other)
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! A certificate with its private key, and its metadata.
 
-use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -8,6 +7,7 @@ use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::CertifiedKey;
+use util::hex;
 use webpki::RawPublicKeyEntity;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -282,8 +282,8 @@ impl CertificateInfo {
             serial: parsed.tbs_certificate.serial.to_string(),
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
-            fingerprint: hexadecimal(&sha256(leaf)),
-            public_key_fingerprint: hexadecimal(&sha256(parsed.public_key().raw)),
+            fingerprint: hex::encode(&sha256(leaf)),
+            public_key_fingerprint: hex::encode(&sha256(parsed.public_key().raw)),
             key: KeyKind::of(parsed.public_key()),
             signature_algorithm: signature_algorithm(parsed),
         }
@@ -366,14 +366,6 @@ pub(crate) fn sha256(bytes: &[u8]) -> Digest {
     let mut output = Digest::default();
     output.copy_from_slice(digest(&SHA256, bytes).as_ref());
     output
-}
-
-pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {
-        // Writing to a String cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {

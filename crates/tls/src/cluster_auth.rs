@@ -16,6 +16,7 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, ServerConfig,
     SignatureScheme,
 };
+use util::hex;
 
 use crate::certificate;
 use crate::error::Error;
@@ -46,7 +47,7 @@ pub fn data_token(secret: &[u8]) -> Result<String, Error> {
     let key = public_key(&certificate);
     let control = key.get(key.len().saturating_sub(32)..).unwrap_or_default();
     let bytes = [&seed(secret, DATA)?[..], control].concat();
-    Ok(format!("{TOKEN}{}", certificate::hexadecimal(&bytes)))
+    Ok(format!("{TOKEN}{}", hex::encode(&bytes)))
 }
 
 /// Builds a data node's client configuration. `secrets` are tokens or cluster secrets. The first
@@ -63,10 +64,7 @@ pub fn data_tls(secrets: &[Vec<u8>]) -> Result<Arc<ClientConfig>, Error> {
             true => String::from_utf8_lossy(secret).into_owned(),
             false => data_token(secret)?,
         };
-        let digits = token.trim_start_matches(TOKEN).as_bytes();
-        let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-        let bytes: Option<Vec<u8>> = digits.chunks(2).map(byte).collect();
-        let bytes = bytes.filter(|bytes| bytes.len() == 64);
+        let bytes = hex::decode(token.trim_start_matches(TOKEN)).filter(|bytes| bytes.len() == 64);
         let bytes = bytes.ok_or_else(|| general("the token is incomplete"))?;
         keys.push([&KEY_HEAD[..], &bytes[32..]].concat());
         own.get_or_insert(bytes[..32].to_vec());

@@ -1,8 +1,8 @@
 //! Formats distinguished names like Go's `pkix.Name` (RFC 2253).
 
 use std::borrow::Cow;
-use std::fmt::Write;
 
+use util::hex;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
@@ -87,16 +87,12 @@ pub fn attribute_text<'a>(attribute: &'a AttributeTypeAndValue<'_>) -> Option<Co
 
 /// Formats an attribute without a short name as its OID and its DER value.
 fn unknown(attribute: &AttributeTypeAndValue<'_>) -> String {
-    let mut part = format!("{}=#", attribute.attr_type().to_id_string());
+    let part = format!("{}=#", attribute.attr_type().to_id_string());
     let value = attribute.attr_value();
     let mut der = vec![u8::try_from(value.tag().0).unwrap_or_default()];
     push_length(&mut der, value.data.len());
     der.extend_from_slice(value.data);
-    for byte in der {
-        // Writing to a String cannot fail.
-        let _ = write!(part, "{byte:02x}");
-    }
-    part
+    part + &hex::encode(&der)
 }
 
 /// Appends a DER length (X.690, 8.1.3).

@@ -75,8 +75,9 @@ fn layer(name: &str) -> Option<usize> {
     LAYERS.iter().position(|crates| crates.contains(&name))
 }
 
-const LAYERS: [&[&str]; 12] = [
-    &["go_compat", "header_list", "replication", "system", "waf"],
+const LAYERS: [&[&str]; 13] = [
+    &["system", "util"],
+    &["go_compat", "header_list", "replication", "waf"],
     &["codec", "config", "telemetry", "testkit"],
     &["balance", "cache", "config_edit", "exchange", "provider_api", "storage", "tls"],
     &["api_http", "clients", "nginx", "static_files", "template", "waf_findings"],
@@ -262,13 +263,14 @@ fn source_file(path: &Path, text: &str, problems: &mut Vec<String>) {
 
 const FILE_LINES_LIMIT: usize = 500;
 /// Crates without sockets, threads, clock reads, locks and runtime.
-const PURE_CRATES: [&str; 7] = [
+const PURE_CRATES: [&str; 8] = [
     "/crates/balance/src/",
     "/crates/codec/src/",
     "/crates/config/src/",
     "/crates/config_edit/src/",
     "/crates/exchange/src/",
     "/crates/header_list/src/",
+    "/crates/util/src/",
     "/crates/waf/src/",
 ];
 const PURE_CRATES_LACK: [&str; 8] = [

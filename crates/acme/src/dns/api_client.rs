@@ -256,10 +256,6 @@ pub(super) fn access_token(answer: &Value) -> Result<(String, u64), AcmeError> {
     Ok((token, number("expires_in").or_else(left).unwrap_or_default()))
 }
 
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Returns a number or a non-empty string, without quotes.
 pub(super) fn text(value: &Value) -> Option<String> {
     match value {

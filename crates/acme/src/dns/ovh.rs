@@ -7,8 +7,9 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderName, Method};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
+use util::hex;
 
-use super::api_client::{ApiClient, CachedToken, ProviderEnv, access_token, hex};
+use super::api_client::{ApiClient, CachedToken, ProviderEnv, access_token};
 use super::{DnsProvider, ZoneRecord, service};
 use crate::acme_client::AcmeError;
 use crate::schedule::seconds;
@@ -95,7 +96,7 @@ impl Ovh {
                 let (base, time) = (&self.base, (now + ahead.await).to_string());
                 let signed = format!("{secret}+{consumer}+{method}+{base}{path}+{body}+{time}");
                 let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, signed.as_bytes());
-                let signature = format!("$1${}", hex(digest.as_ref()));
+                let signature = format!("$1${}", hex::encode(digest.as_ref()));
                 let headers = [
                     json,
                     (HeaderName::from_static("x-ovh-application"), key.as_str()),

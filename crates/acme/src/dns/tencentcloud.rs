@@ -7,8 +7,9 @@ use aws_lc_rs::hmac;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderName, Method};
 use serde_json::{Value, json};
+use util::hex;
 
-use super::api_client::{ApiClient, ProviderEnv, hex, text};
+use super::api_client::{ApiClient, ProviderEnv, text};
 use super::{DnsProvider, ZoneRecord, service};
 use crate::acme_client::AcmeError;
 use crate::schedule::seconds;
@@ -54,7 +55,7 @@ impl Tencent {
 
     /// Signs a request (TC3-HMAC-SHA256).
     fn authorization(&self, body: &str, now: u64) -> String {
-        let hash = |text: &str| hex(digest(&SHA256, text.as_bytes()).as_ref());
+        let hash = |text: &str| hex::encode(digest(&SHA256, text.as_bytes()).as_ref());
         let names = "content-type;host";
         let fields = format!("content-type:application/json\nhost:{HOST}\n");
         let request = format!("POST\n/\n\n{fields}\n{names}\n{}", hash(body));
@@ -66,7 +67,7 @@ impl Tencent {
             let signing = hmac::Key::new(hmac::HMAC_SHA256, &key);
             key = hmac::sign(&signing, part.as_bytes()).as_ref().to_vec();
         }
-        let (id, signature) = (&self.id, hex(&key));
+        let (id, signature) = (&self.id, hex::encode(&key));
         format!(
             "TC3-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}"
         )

@@ -13,11 +13,12 @@ use serde_json::{Value, json};
 use storage::store::WriteCondition;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+use util::hex;
 
 use super::OnDemandCache;
 use crate::cluster_handles::CertReplicationHandles;
 use crate::schedule::seconds;
-use crate::storage::{CertificateFiles, DomainHash, hexadecimal};
+use crate::storage::{CertificateFiles, DomainHash};
 
 /// Replicates one resolver's on-demand certificates between nodes.
 pub(crate) struct OnDemandReplicator {
@@ -99,7 +100,7 @@ impl OnDemandReplicator {
         let place = self.place.get();
         self.place.set(place.wrapping_add(1));
         let node = self.links.node.replace('/', "-");
-        let key = format!("{NEWS}{}-{node}/{place}", hexadecimal(self.resolver.as_bytes()));
+        let key = format!("{NEWS}{}-{node}/{place}", hex::encode(self.resolver.as_bytes()));
         let put = self.links.store.put(&key, json!(news), WriteCondition::Any);
         tokio::spawn(async move {
             if let Err(error) = put.await {
@@ -119,7 +120,7 @@ impl OnDemandReplicator {
         // The file of an additional domain points to that of the main domain.
         for _ in 0..2 {
             let Some(spot) = next.take() else { return };
-            let path = format!("{}/{}", hexadecimal(self.resolver.as_bytes()), spot.hash());
+            let path = format!("{}/{}", hex::encode(self.resolver.as_bytes()), spot.hash());
             let found = timeout(TIMEOUT, (self.links.ask)(path)).await.unwrap_or_default();
             let disk = Arc::clone(disk);
             let taken = spawn_blocking(move || {
@@ -132,7 +133,7 @@ impl OnDemandReplicator {
 
     /// Fetches all certificates that this node lacks.
     pub(super) async fn catch_up(&self, disk: &Arc<CertificateFiles>) {
-        let path = format!("{}/{INDEX}", hexadecimal(self.resolver.as_bytes()));
+        let path = format!("{}/{INDEX}", hex::encode(self.resolver.as_bytes()));
         for index in (self.links.ask)(path).await {
             for spot in disk.index.lacks(&index) {
                 self.fetch(disk, spot).await;
@@ -148,7 +149,7 @@ pub(super) fn answer(
 ) -> Option<Vec<u8>> {
     let (resolver, what) = path.split_once('/')?;
     let (_, on_demand_cache) =
-        cert_caches.iter().find(|(name, _)| hexadecimal(name.as_bytes()) == resolver)?;
+        cert_caches.iter().find(|(name, _)| hex::encode(name.as_bytes()) == resolver)?;
     match what {
         INDEX => Some(on_demand_cache.disk.index.bytes()),
         hash => on_demand_cache.disk.bytes(&DomainHash::of_hash(hash)?),

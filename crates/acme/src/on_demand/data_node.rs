@@ -14,11 +14,12 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
+use util::hex;
 
 use super::cert_cache::IssuerCommand;
 use super::negative_cache::{DenialReason, NegativeCacheEntry};
 use super::{OnDemandCache, OnDemandCaches, orderable};
-use crate::storage::{CertificateFiles, DomainHash, hexadecimal};
+use crate::storage::{CertificateFiles, DomainHash};
 
 /// The on-demand caches of a data node, by resolver.
 pub struct DataNodeOnDemandCaches {
@@ -59,7 +60,7 @@ impl DataNodeOnDemandCaches {
     }
 
     fn open(&self, resolver: &str) -> Arc<OnDemandCache> {
-        let resolver = hexadecimal(resolver.as_bytes());
+        let resolver = hex::encode(resolver.as_bytes());
         let disk = Arc::new(CertificateFiles::open(&self.folder.join(&resolver)));
         let (on_demand_cache, wishes) = OnDemandCache::new(disk, WAIT);
         let (ask, places) = (Arc::clone(&self.ask), Semaphore::new(AT_ONCE_MAX));
@@ -170,7 +171,7 @@ impl OnDemandCaches {
     pub async fn hand_out(&self, question: &str) -> Option<Vec<u8>> {
         let (resolver, name) = question.split_once('/')?;
         let (_, on_demand_cache) =
-            self.all().into_iter().find(|(own, _)| hexadecimal(own.as_bytes()) == resolver)?;
+            self.all().into_iter().find(|(own, _)| hex::encode(own.as_bytes()) == resolver)?;
         let name = orderable(name)?;
         // The data node has already applied the per-client limit, so each domain counts as its own
         // client here.

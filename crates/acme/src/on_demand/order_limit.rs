@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::store::WriteCondition;
+use util::hex;
 
 use crate::cluster_handles::CertReplicationHandles;
 use crate::schedule::seconds;
-use crate::storage::hexadecimal;
 
 pub(crate) struct OrderRateLimiter {
     resolver: String,
@@ -100,7 +100,7 @@ impl OrderRateLimiter {
         own.push(seconds(now));
         let Some(links) = &self.links else { return };
         let place = node.replace('/', "-");
-        let key = format!("{BEGUN}{}-{place}", hexadecimal(self.resolver.as_bytes()));
+        let key = format!("{BEGUN}{}-{place}", hex::encode(self.resolver.as_bytes()));
         let told = RecentOrders { resolver: self.resolver.clone(), node, begun: own.clone() };
         let put = links.store.put(&key, json!(told), WriteCondition::Any);
         tokio::spawn(async move {

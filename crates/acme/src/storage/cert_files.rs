@@ -11,6 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use util::hex;
 
 use super::acme_json_schema::{StoredCertificate, with_letters_of_certificate};
 use super::index::{DAY, IndexEntry, NEVER, RenewalIndex};
@@ -52,17 +53,12 @@ impl DomainHash {
 
     /// Parses a hex-encoded hash.
     pub(crate) fn of_hash(hash: &str) -> Option<Self> {
-        let hash = Some(hash).filter(|hash| hash.len() == 64 && hash.is_ascii())?;
-        let mut bytes = [0; 32];
-        for (at, byte) in bytes.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(&hash[2 * at..2 * at + 2], 16).ok()?;
-        }
-        Some(Self(bytes))
+        hex::decode(hash)?.try_into().ok().map(Self)
     }
 
     /// Returns the hash in hexadecimal.
     pub(crate) fn hash(&self) -> String {
-        hexadecimal(&self.0)
+        hex::encode(&self.0)
     }
 
     /// Returns the hash as two integers.
@@ -286,11 +282,6 @@ impl CertificateFiles {
             _ => Ok(()),
         }
     }
-}
-
-/// Hex-encodes bytes, which makes them safe in any path.
-pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Creates a directory with mode 0700.

@@ -20,7 +20,7 @@ use config::Diagnostic;
 
 use self::acme_json::AcmeJson;
 pub(crate) use self::acme_json_schema::{StoredAccount, host};
-pub(crate) use self::cert_files::{CertificateFiles, DomainHash, hexadecimal};
+pub(crate) use self::cert_files::{CertificateFiles, DomainHash};
 use self::directory::DirectoryStorage;
 pub(crate) use self::index::RenewalIndex;
 use crate::x509_and_csr::ChainInfo;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::HeaderValue;
+use util::hex;
 
 /// An asset in plain and gzip form.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ impl Asset {
             Cow::Owned(text) => Bytes::from(text),
         };
         let hash = digest(&SHA256, &plain);
-        let hash: String = hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash: String = hex::encode(&hash.as_ref()[..8]);
         // The ETag is weak because it also covers the compressed form (RFC 9110 section 8.8.1).
         let tag = HeaderValue::from_str(&format!("W/\"{hash}\""))
             .expect("hex digits are a valid header value");

@@ -3,6 +3,8 @@
 
 use std::fmt::Write;
 
+use util::hex;
+
 use crate::ber::{self, element, nested};
 
 const AND: u8 = 0xa0;
@@ -183,8 +185,7 @@ fn unescape(text: &str) -> Option<Vec<u8>> {
             bytes.push(*first);
             continue;
         }
-        let digits = std::str::from_utf8(rest.get(..2)?).ok()?;
-        bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))?);
+        bytes.push(hex::decode_pair(*rest.first()?, *rest.get(1)?)?);
         rest = &rest[2..];
     }
     Some(bytes)

@@ -8,6 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
 use http::{HeaderName, HeaderValue};
+use util::hex;
 
 pub use self::credentials::{AwsCredentialProvider, AwsCredentials, region};
 
@@ -69,18 +70,18 @@ impl SignableRequest<'_> {
         let lines: String =
             fields.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
         let names = fields.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
-        let content = hex(digest(&SHA256, body).as_ref());
+        let content = hex::encode(digest(&SHA256, body).as_ref());
         let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{content}");
         let date = now.get(..8).unwrap_or_default();
         let scope = format!("{date}/{}/{}/aws4_request", scope.region, scope.service);
-        let digest = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
+        let digest = hex::encode(digest(&SHA256, canonical.as_bytes()).as_ref());
         let text = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{digest}");
         let mut key = format!("AWS4{}", credentials.secret).into_bytes();
         for part in scope.split('/').chain([text.as_str()]) {
             let signing = hmac::Key::new(hmac::HMAC_SHA256, &key);
             key = hmac::sign(&signing, part.as_bytes()).as_ref().to_vec();
         }
-        let (id, signature) = (&credentials.id, hex(&key));
+        let (id, signature) = (&credentials.id, hex::encode(&key));
         format!(
             "AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}"
         )
@@ -90,10 +91,6 @@ impl SignableRequest<'_> {
 /// Returns the DNS suffix of AWS endpoints in a region.
 pub fn domain(region: &str) -> &'static str {
     if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

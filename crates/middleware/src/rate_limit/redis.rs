@@ -13,6 +13,7 @@ use exchange::{
     RedisScript, RedisScriptError, Response, StageState, ready,
 };
 use http::StatusCode;
+use util::hex;
 
 use super::{RateLimit, refusal, token_bucket};
 use crate::shared::log_throttle::{LogThrottle, ReportOnlyLogger};
@@ -91,7 +92,7 @@ impl RedisRateLimiter {
             rate: limit.pace.is_some().then(|| Rate::new(settings)),
             limit,
             redis,
-            script: RedisScript { text: SCRIPT, sha1: hexadecimal(digest.as_ref()) },
+            script: RedisScript { text: SCRIPT, sha1: hex::encode(digest.as_ref()) },
             prefix: format!("rate:{name}:").into_bytes(),
             report,
             faults: LogThrottle::new(),
@@ -204,11 +205,7 @@ fn key(prefix: &[u8], source: &[u8]) -> Vec<u8> {
         return [prefix, source].concat();
     }
     let digest = digest::digest(&digest::SHA256, source);
-    [prefix, b"sha256:", hexadecimal(digest.as_ref()).as_bytes()].concat()
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    [prefix, b"sha256:", hex::encode(digest.as_ref()).as_bytes()].concat()
 }
 
 #[cfg(test)]

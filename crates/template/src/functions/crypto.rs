@@ -9,6 +9,7 @@ use aws_lc_rs::{digest, hmac};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bcrypt::Version;
+use util::hex;
 
 use crate::functions::{Arguments, Outcome, random, table};
 
@@ -36,7 +37,7 @@ table! { pub(super) TABLE:
 
 fn digest(algorithm: &'static digest::Algorithm, text: &str) -> String {
     let digest = digest::digest(algorithm, text.as_bytes());
-    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest.as_ref())
 }
 
 /// RFC 1950 section 8.2.

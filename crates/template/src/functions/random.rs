@@ -2,6 +2,7 @@
 
 use aws_lc_rs::rand;
 use gtmpl_ng::FuncError;
+use util::hex;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -68,7 +69,6 @@ fn uuid(arguments: &Arguments) -> Outcome {
     let mut bytes = bytes(arguments, 16)?;
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
-    let hex = |part: &[u8]| part.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let groups = [&bytes[..4], &bytes[4..6], &bytes[6..8], &bytes[8..10], &bytes[10..]];
-    Ok(groups.map(hex).join("-").into())
+    Ok(groups.map(hex::encode).join("-").into())
 }

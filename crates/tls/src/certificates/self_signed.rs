@@ -12,8 +12,9 @@ use rcgen::{
 use rustls::SignatureScheme;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
+use util::hex;
 
-use crate::certificate::{Certificate, Digest, KeyPairError, hexadecimal};
+use crate::certificate::{Certificate, Digest, KeyPairError};
 use crate::session_tickets::shared_ticket_seed;
 use crate::{Error, ready_thread};
 
@@ -82,7 +83,7 @@ fn self_signed(key: KeyPair) -> Result<Certificate, Error> {
     if let Some(seed) = shared_ticket_seed() {
         own.copy_from_slice(digest(&SHA256, &[&seed[..], NAME_LABEL].concat()).as_ref());
     }
-    let name = hexadecimal(&own);
+    let name = hex::encode(&own);
     let (first, second) = name.split_at(32);
 
     let mut params = CertificateParams::new(vec![format!("{first}.{second}{GENERATED}")])?;

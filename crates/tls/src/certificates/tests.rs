@@ -3,6 +3,7 @@ use std::time::Instant;
 
 use config::Severity;
 use config::dynamic::{CertificateAndStores, TlsDomain, TlsStore};
+use util::hex;
 
 use crate::testing::{TempDirectory, TestCa, TestCertificate, configured, key, params};
 use crate::{DiagnosticSubject, certificate};
@@ -365,7 +366,7 @@ fn ten_thousand_certificates_are_found_without_scanning_and_reused() {
 
 #[test]
 fn sha256_is_rendered_in_lower_case() {
-    let digest = certificate::hexadecimal(&certificate::sha256(b"abc"));
+    let digest = hex::encode(&certificate::sha256(b"abc"));
     assert!(digest.starts_with("ba7816bf8f01cfea"));
 }
 

@@ -8,9 +8,10 @@ use config::dynamic::TlsOptions;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
+use util::hex;
 
 use crate::algorithms::AlgorithmSettings;
-use crate::certificate::{Digest, hexadecimal, sha256};
+use crate::certificate::{Digest, sha256};
 use crate::revocation::{RevocationLists, RevocationSources};
 use crate::{
     CertificateStore, DiagnosticSubject, Error, TlsDiagnostic, session_tickets, trust_store,
@@ -259,7 +260,7 @@ fn ticket_terms(
 ) -> String {
     let digests =
         authorities.iter().map(|authority| sha256(authority)).chain(lists.iter().copied());
-    let digests = digests.map(|digest| hexadecimal(&digest));
+    let digests = digests.map(|digest| hex::encode(&digest));
     std::iter::once(format!("{options:?}")).chain(digests).collect::<Vec<_>>().join(" ")
 }
 

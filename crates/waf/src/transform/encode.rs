@@ -1,6 +1,7 @@
 use std::io::Write;
 
 use base64::{prelude::BASE64_STANDARD, write::EncoderWriter};
+use util::hex;
 
 pub(super) fn lowercase(input: &[u8], output: &mut Vec<u8>) {
     output.extend(input.iter().map(u8::to_ascii_lowercase));
@@ -15,9 +16,7 @@ pub(super) fn length(input: &[u8], output: &mut Vec<u8>) {
 }
 
 pub(super) fn hex(input: &[u8], output: &mut Vec<u8>) {
-    for byte in input {
-        let _ = write!(output, "{byte:02x}");
-    }
+    output.extend_from_slice(hex::encode(input).as_bytes());
 }
 
 pub(super) fn base64(input: &[u8], output: &mut Vec<u8>) {

@@ -26,6 +26,7 @@ use exchange::{
 };
 use http::Method;
 use http::header::{ACCEPT, HeaderName, HeaderValue, SET_COOKIE};
+use util::hex;
 
 use self::endpoint_urls::RequestOrigin;
 use self::sessions::{SessionManager, SharedRequirements};
@@ -370,7 +371,7 @@ impl Oidc {
 
 /// Returns a short hex prefix of a hash, for use in a cookie name.
 fn mark(tag: &TokenHash) -> String {
-    tag[..4].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&tag[..4])
 }
 
 /// Returns `true` for a browser navigation. Other clients cannot log in interactively.

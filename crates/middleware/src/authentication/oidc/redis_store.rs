@@ -2,6 +2,7 @@
 
 use aws_lc_rs::digest;
 use exchange::{Exchange, RedisHandle, RedisScript, RedisScriptError};
+use util::hex;
 
 use crate::shared::log_throttle::LogThrottle;
 
@@ -73,6 +74,6 @@ impl RedisSessionStore {
 
 fn script(text: &'static str) -> RedisScript {
     let hash = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes());
-    let sha1 = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let sha1 = hex::encode(hash.as_ref());
     RedisScript { text, sha1 }
 }

@@ -3,6 +3,7 @@
 use std::hash::{Hash, Hasher};
 
 use aws_lc_rs::digest;
+use util::hex;
 
 /// Stores a source inline, or its SHA-256 if it is too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,13 +33,11 @@ impl SourceKey {
     /// Encodes the key as hex, for other nodes.
     pub(crate) fn to_text(self) -> String {
         let written = self.bytes.get(..usize::from(self.length)).unwrap_or(&self.bytes);
-        [&[self.length], written].concat().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&[&[self.length], written].concat())
     }
 
     pub(crate) fn of_text(text: &str) -> Option<Self> {
-        let digits = text.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).ok());
-        let byte = |pair: Option<&str>| u8::from_str_radix(pair?, 16).ok();
-        let all: Vec<u8> = digits.map(byte).collect::<Option<_>>()?;
+        let all = hex::decode(text)?;
         let (length, written) = all.split_first()?;
         let mut bytes = [0; BYTES_MAX];
         bytes.get_mut(..written.len())?.copy_from_slice(written);

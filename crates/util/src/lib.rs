@@ -1,0 +1,6 @@
+//! Small utilities that several crates share.
+//!
+//! This crate has no I/O, reads no clock, and knows nothing about configuration. Header parsing
+//! belongs in `header_list`, and file writes in `system`.
+
+pub mod hex;
