@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 use std::num::{IntErrorKind, ParseIntError};
 
-use percent_encoding::percent_decode_str;
+use util::percent;
 
 /// An object and its name.
 pub(crate) type NamedItem<'a, T> = (&'a str, &'a T);
@@ -239,13 +239,7 @@ fn positive(name: &str, text: &str, default: usize) -> Result<usize, String> {
 
 /// Percent-decodes a query component. Returns `None` if a `%` is not followed by two hex digits.
 fn decode(text: &str) -> Option<String> {
-    let mut escapes = text.split('%').skip(1);
-    let is_escape =
-        |rest: &str| rest.len() >= 2 && rest.as_bytes()[..2].iter().all(u8::is_ascii_hexdigit);
-    if !escapes.all(is_escape) {
-        return None;
-    }
-    Some(percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned())
+    Some(String::from_utf8_lossy(&percent::decode_form_strict(text.as_bytes())?).into_owned())
 }
 
 const PER_PAGE: usize = 100;

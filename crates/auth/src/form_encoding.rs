@@ -1,7 +1,7 @@
 //! `application/x-www-form-urlencoded` encoding for query strings and form bodies.
 
 use clients::form_encoded;
-use percent_encoding::percent_decode_str;
+use util::percent;
 
 /// Encodes name-value pairs.
 pub fn form<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
@@ -15,20 +15,17 @@ pub fn form<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
 #[must_use]
 pub fn parameter(query: &str, name: &str) -> Option<String> {
     let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    let mut found = pairs.filter(|(found, _)| decoded(found) == name);
-    found.next().map(|(_, value)| decoded(value))
+    let mut found = pairs.filter(|(found, _)| percent::decode_form_lossy(found) == name);
+    found.next().map(|(_, value)| percent::decode_form_lossy(value).into_owned())
 }
 
 /// Removes all occurrences of a parameter and leaves the rest of the query unchanged.
 #[must_use]
 pub fn without_parameter(query: &str, name: &str) -> String {
-    let is_kept = |pair: &&str| decoded(pair.split('=').next().unwrap_or_default()) != name;
+    let is_kept = |pair: &&str| {
+        percent::decode_form_lossy(pair.split('=').next().unwrap_or_default()) != name
+    };
     query.split('&').filter(is_kept).collect::<Vec<_>>().join("&")
-}
-
-pub(crate) fn decoded(text: &str) -> String {
-    let text = text.replace('+', " ");
-    percent_decode_str(&text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

@@ -11,8 +11,8 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use util::percent;
 
-use crate::form_encoding::decoded;
 use crate::signature_fields::{FieldMember, members, offset, text};
 use crate::{KeySetError, SKEW};
 
@@ -245,7 +245,8 @@ impl<'a> Component<'a> {
 fn query_parameter(query: &str, name: &str) -> Option<String> {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'*').remove(b'-').remove(b'.').remove(b'_');
-    let canonical = |text: &str| utf8_percent_encode(&decoded(text), ESCAPED).to_string();
+    let canonical =
+        |text: &str| utf8_percent_encode(&percent::decode_form_lossy(text), ESCAPED).to_string();
     let pairs = query.strip_prefix('?')?.split('&').filter(|pair| !pair.is_empty());
     let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     let mut found = pairs.filter(|(own, _)| canonical(own) == name);

@@ -4,7 +4,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
+use util::percent;
 
 use crate::HttpRequestError;
 
@@ -18,8 +18,7 @@ pub fn basic(user: impl AsRef<[u8]>, password: impl AsRef<[u8]>) -> HeaderValue 
 /// Percent-encodes a form value, query value or path segment. Unreserved characters (RFC 3986, 2.3)
 /// are not escaped, as AWS and Alibaba signatures require.
 pub fn form_encoded(text: &str) -> String {
-    const ESCAPED: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    percent_encoding::utf8_percent_encode(text, &ESCAPED).to_string()
+    percent::encode(text)
 }
 
 pub fn bearer(token: &str) -> Result<HeaderValue, HttpRequestError> {

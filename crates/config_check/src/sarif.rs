@@ -5,6 +5,7 @@ use std::path::Path;
 use config::load_static::StaticConfigSource;
 use config::{Diagnostic, Severity, diagnostic_codes};
 use serde_json::{Value, json};
+use util::percent;
 
 /// Renders a SARIF log with one run.
 pub(crate) fn render(
@@ -108,19 +109,11 @@ fn artifact(file: &str) -> Value {
     let relative = path.strip_prefix(&here).unwrap_or(path);
     let relative = relative.strip_prefix(".").unwrap_or(relative);
     let text = relative.to_string_lossy();
-    let escaped: String = text.bytes().map(escape).collect();
+    let escaped = text.split('/').map(percent::encode).collect::<Vec<_>>().join("/");
     if relative.is_absolute() {
         json!({"uri": format!("file://{escaped}")})
     } else {
         json!({"uri": escaped, "uriBaseId": "%SRCROOT%"})
-    }
-}
-
-fn escape(byte: u8) -> String {
-    if byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte) {
-        char::from(byte).to_string()
-    } else {
-        format!("%{byte:02X}")
     }
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use exchange::Exchange;
 use http::header::{CONTENT_TYPE, COOKIE, HeaderName, IF_MATCH, ORIGIN};
 use http::{HeaderValue, Method};
+use util::percent;
 
 use crate::error::EditorError;
 
@@ -102,8 +103,7 @@ impl EditorRequest {
     pub(crate) fn parameter(&self, name: &str) -> Option<String> {
         let pairs = self.query.as_deref()?.split('&');
         let value = pairs.filter_map(|pair| pair.split_once('=')).find(|(key, _)| *key == name)?.1;
-        let value = value.replace('+', " ");
-        percent_encoding::percent_decode_str(&value).decode_utf8().ok().map(Into::into)
+        String::from_utf8(percent::decode_form(value.as_bytes()).into_owned()).ok()
     }
 }
 

@@ -2,10 +2,11 @@
 //! only a request for it shows whether the import serves it.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::fmt::Write;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+
+use util::percent;
 
 /// Returns the URL paths of files and directories, shallow ones first. A large directory
 /// contributes its first files and one of each further extension.
@@ -20,7 +21,7 @@ pub(crate) fn paths_below(root: &Path) -> Vec<String> {
         entries.sort_by_key(fs::DirEntry::file_name);
         let mut extensions = BTreeSet::new();
         for (index, entry) in entries.iter().enumerate() {
-            let path = format!("{prefix}{}", encoded(entry.file_name().as_bytes()));
+            let path = format!("{prefix}{}", percent::encode(entry.file_name().as_bytes()));
             if entry.file_type().is_ok_and(|it| it.is_dir()) {
                 directories.push_back((entry.path(), path + "/"));
             } else if extensions.insert(entry.path().extension().map(ToOwned::to_owned))
@@ -33,17 +34,6 @@ pub(crate) fn paths_below(root: &Path) -> Vec<String> {
     }
     paths.truncate(PATHS_MAX);
     paths
-}
-
-fn encoded(name: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in name {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(byte) {
-            true => text.push(char::from(*byte)),
-            false => _ = write!(text, "%{byte:02X}"),
-        }
-    }
-    text
 }
 
 const PATHS_MAX: usize = 500;

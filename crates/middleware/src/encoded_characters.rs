@@ -4,6 +4,7 @@ use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Response, StageState,
 };
 use http::StatusCode;
+use util::percent;
 
 pub(crate) struct EncodedCharacters {
     /// Characters whose percent-encoded form is rejected.
@@ -26,14 +27,7 @@ impl EncodedCharacters {
     }
 
     fn refuses(&self, path: &str) -> bool {
-        let mut pieces = path.split('%');
-        pieces.next();
-        pieces.any(|piece| {
-            let escape = piece.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-            // Request validation already rejects malformed escapes. If one gets here, reject it
-            // too.
-            escape.is_none_or(|byte| self.refused.contains(&byte))
-        })
+        percent::has_escape_of(path.as_bytes(), &self.refused)
     }
 }
 

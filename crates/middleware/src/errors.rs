@@ -17,6 +17,7 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 use telemetry::RequestId;
+use util::percent;
 
 use self::files::{Page, REQUEST_ID};
 use crate::shared::client_address::client_scheme;
@@ -78,11 +79,11 @@ impl Errors {
             .replace("{originalStatus}", original.as_str());
         if query.contains(REQUEST_ID) {
             let id = exchange.record.request_id.as_ref().map_or("", RequestId::as_str);
-            query = query.replace(REQUEST_ID, &go_path_escaping::query_escape(id.as_bytes()));
+            query = query.replace(REQUEST_ID, &percent::encode_form(id.as_bytes()));
         }
         if query.contains("{url}") {
             let url = requested_url(failed, client_scheme(failed, exchange.connection.is_tls()));
-            query = query.replace("{url}", &go_path_escaping::query_escape(&url));
+            query = query.replace("{url}", &percent::encode_form(&url));
         }
         let target = request_target(&query)?;
         let mut page = Request::new(Method::GET, target, failed.authority.clone());

@@ -7,6 +7,7 @@ use exchange::{ClientConnectionInfo, Request, Stage};
 use foldhash::HashMap;
 use http::Version;
 use telemetry::EnabledObservers;
+use util::percent;
 
 use crate::gateway_listener_hostnames::GatewayListenerHostnames;
 use crate::layer4::{ConnectionRouteMatch, TcpRoutes, UdpRoute};
@@ -171,21 +172,8 @@ pub struct DeniedEncodedPathCharacters(pub Box<[u8]>);
 impl DeniedEncodedPathCharacters {
     /// Returns `true` if an escaped path contains one of the characters.
     pub fn is_in(&self, path: &str) -> bool {
-        if self.0.is_empty() {
-            return false;
-        }
-        let bytes = path.as_bytes();
-        bytes.windows(3).any(|window| {
-            window[0] == b'%'
-                && hex(window[1])
-                    .zip(hex(window[2]))
-                    .is_some_and(|(high, low)| self.0.contains(&(high << 4 | low)))
-        })
+        !self.0.is_empty() && percent::has_escape_of(path.as_bytes(), &self.0)
     }
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).map(|value| value as u8)
 }
 
 #[cfg(test)]

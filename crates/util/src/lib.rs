@@ -4,3 +4,4 @@
 //! belongs in `header_list`, and file writes in `system`.
 
 pub mod hex;
+pub mod percent;

@@ -1,8 +1,7 @@
 //! The path patterns of the options `allow` and `bodyLimits`.
 
 use memchr::memmem;
-
-use crate::transform::percent_decoded;
+use util::percent;
 
 /// Matches decoded paths, segment by segment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -41,7 +40,7 @@ struct Segment {
 impl PathPattern {
     /// Matches a percent-encoded path and its subpaths.
     pub fn prefix(path: &str) -> Self {
-        let path = percent_decoded(path.as_bytes());
+        let path = percent::decode(path.as_bytes());
         let segments = path.strip_suffix(b"/").unwrap_or(&path).split(|byte| *byte == b'/');
         let segments = segments.map(|it| Segment { pieces: vec![it.to_vec()], is_id: false });
         Self { segments: segments.collect(), rest: Rest::Subpaths }
@@ -109,7 +108,7 @@ impl PathPattern {
 impl Segment {
     fn parse(text: &str) -> Option<Self> {
         let literal = |text: &str| {
-            (!text.contains(['*', '{', '}'])).then(|| percent_decoded(text.as_bytes()).to_vec())
+            (!text.contains(['*', '{', '}'])).then(|| percent::decode(text.as_bytes()).to_vec())
         };
         match text.split_once("{id}") {
             Some((start, end)) => {
@@ -166,7 +165,7 @@ mod tests {
         let pattern = PathPattern::parse(pattern).expect("a valid pattern");
         let all = covered.split(' ').chain(others.split(' '));
         let found: Vec<_> =
-            all.filter(|path| pattern.matches(&percent_decoded(path.as_bytes()))).collect();
+            all.filter(|path| pattern.matches(&percent::decode(path.as_bytes()))).collect();
         assert_eq!(found.join(" "), covered);
     }
 

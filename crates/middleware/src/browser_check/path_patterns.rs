@@ -1,5 +1,7 @@
 //! Path lists that cannot be bypassed by path confusion (encoding, dot segments, path parameters).
 
+use util::percent;
+
 use crate::shared::go_path_escaping::clean;
 
 /// A list of path prefixes and wildcard patterns.
@@ -83,28 +85,13 @@ fn readings(path: &str) -> Option<Vec<String>> {
         let segments = path.split(['/', '\\']);
         let segments = segments.map(|it| it.split(';').next().unwrap_or_default());
         readings.push(clean(&segments.collect::<Vec<_>>().join("/")).into_owned());
-        let decoded = decoded(&path);
+        let decoded = String::from_utf8_lossy(&percent::decode(path.as_bytes())).into_owned();
         if decoded == path {
             return Some(readings);
         }
         path = decoded;
     }
     None
-}
-
-/// Decodes valid percent-escapes and leaves invalid ones unchanged.
-fn decoded(path: &str) -> String {
-    let mut decoded = Vec::with_capacity(path.len());
-    let mut rest = path.as_bytes();
-    while let [first, after @ ..] = rest {
-        let digits = after.get(..2).filter(|it| it.iter().all(u8::is_ascii_hexdigit));
-        let byte = digits
-            .filter(|_| *first == b'%')
-            .and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
-        decoded.push(byte.unwrap_or(*first));
-        rest = &after[if byte.is_some() { 2 } else { 0 }..];
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
 }
 
 /// Maximum decoding rounds. Each server in a chain may decode the path once.

@@ -12,10 +12,10 @@ use go_compat::go_regex::GoRegex;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use tls::ClientTrustStore;
+use util::percent;
 
 use super::sent_to;
 use super::variables::{NginxTemplate, VariableScope, VariableValues};
-use crate::shared::go_path_escaping::query_escape;
 
 const CERTIFICATE: HeaderName = HeaderName::from_static("ssl-client-cert");
 const VERIFY: HeaderName = HeaderName::from_static("ssl-client-verify");
@@ -56,10 +56,7 @@ impl ClientCertificate {
             (VERIFY, verify),
             (SUBJECT, subject),
             (ISSUER, tls::issuer(leaf).unwrap_or_default()),
-            (
-                CERTIFICATE,
-                query_escape(tls::encode_pem("CERTIFICATE", leaf).as_bytes()).replace('+', "%20"),
-            ),
+            (CERTIFICATE, percent::encode(&tls::encode_pem("CERTIFICATE", leaf))),
         ];
         let told = fields.into_iter().filter(|(name, _)| self.passes || *name != CERTIFICATE);
         let fields = told.filter_map(|(name, value)| {

@@ -10,6 +10,7 @@ use exchange::header_names::X_FORWARDED_FOR;
 use go_compat::go_regex::GoRegex;
 use header_list::{HeaderList, cookie};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderName};
+use util::percent;
 
 use crate::shared::client_address::{self, IpStrategy};
 use crate::shared::go_path_escaping;
@@ -237,9 +238,7 @@ impl VariableScope<'_> {
             }
             "hostname" => std::env::var("HOSTNAME").unwrap_or_default(),
             "request_uri" => request.asked().as_str().to_owned(),
-            "escaped_request_uri" => {
-                go_path_escaping::query_escape(request.asked().as_str().as_bytes())
-            }
+            "escaped_request_uri" => percent::encode_form(request.asked().as_str().as_bytes()),
             "uri" | "document_uri" => uri(request.path()),
             "args" | "query_string" => request.query().unwrap_or_default().to_owned(),
             "is_args" => {

@@ -11,9 +11,9 @@ use exchange::{
     ConnectionCacheKey, Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState,
 };
 use http::header::{HeaderName, HeaderValue};
+use util::percent;
 
 use self::info::CertificateInfoFormat;
-use crate::shared::go_path_escaping::query_escape;
 
 pub(crate) struct PassTlsClientCert {
     pem: bool,
@@ -45,7 +45,7 @@ impl PassTlsClientCert {
         let pem = || chain.iter().map(|der| STANDARD.encode(der)).collect::<Vec<_>>().join(",");
         let info = |info: &CertificateInfoFormat| {
             let told: Vec<String> = chain.iter().map(|der| info.of(der)).collect();
-            query_escape(told.join(",").as_bytes())
+            percent::encode_form(told.join(",").as_bytes())
         };
         // Both are encoded, so they are always valid header values.
         CertificateHeaders {

@@ -7,6 +7,7 @@ use config::dynamic::{
 };
 use exchange::ClientConnectionInfo;
 use rcgen::{CertificateParams, DnType, KeyPair, SanType, SerialNumber};
+use util::percent;
 
 use super::*;
 use crate::fixture;
@@ -52,7 +53,7 @@ fn ask(settings: &Settings, chain: &[Vec<u8>]) -> Vec<String> {
 
 fn check_info(info: TlsClientCertificateInfo, chain: &[Vec<u8>], expected: &str) {
     let lines = ask(&Settings { pem: false, info: Some(info) }, chain);
-    let escaped = query_escape(expected.as_bytes());
+    let escaped = percent::encode_form(expected.as_bytes());
     assert_eq!(lines[0], format!("x-forwarded-tls-client-cert-info: {escaped}"));
 }
 

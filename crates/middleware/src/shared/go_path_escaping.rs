@@ -8,6 +8,7 @@
 use std::borrow::Cow;
 
 use exchange::{Request, plain_path};
+use util::percent;
 
 /// Concatenates two path parts in a single allocation of the exact size.
 #[inline]
@@ -18,14 +19,9 @@ pub(crate) fn joined(first: &str, second: &str) -> String {
     joined
 }
 
-/// Returns `true` if a path contains percent-escapes.
-fn is_escaped(path: &str) -> bool {
-    path.as_bytes().contains(&b'%')
-}
-
 /// Returns `true` if the request's remaining path contains percent-escapes.
 pub(crate) fn has_escapes(request: &Request) -> bool {
-    !request.target.is_plain() && is_escaped(request.path_left())
+    !request.target.is_plain() && request.path_left().as_bytes().contains(&b'%')
 }
 
 /// Decodes percent-escapes.
@@ -33,66 +29,28 @@ pub(crate) fn has_escapes(request: &Request) -> bool {
 /// # Errors
 /// Returns Go's message for an invalid escape: `invalid URL escape "%zz"`.
 pub(crate) fn decode(escaped: &str) -> Result<Cow<'_, [u8]>, String> {
-    let bytes = escaped.as_bytes();
-    if !is_escaped(escaped) {
-        return Ok(Cow::Borrowed(bytes));
-    }
-    let mut decoded = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        if bytes[at] != b'%' {
-            decoded.push(bytes[at]);
-            at += 1;
-            continue;
-        }
-        let Some(byte) = escape_at(bytes, at) else {
-            let rest = &bytes[at..bytes.len().min(at + 3)];
-            return Err(format!("invalid URL escape {:?}", String::from_utf8_lossy(rest)));
-        };
-        decoded.push(byte);
-        at += 3;
-    }
-    Ok(Cow::Owned(decoded))
+    percent::decode_strict(escaped.as_bytes())
+        .map_err(|escape| format!("invalid URL escape {:?}", String::from_utf8_lossy(escape)))
 }
 
 /// Encodes a decoded path with Go's default encoding.
 pub(crate) fn escape(decoded: &[u8]) -> String {
-    let mut escaped = String::with_capacity(decoded.len() + 8);
-    for &byte in decoded {
-        push_byte(&mut escaped, byte, needs_escape(byte), b"0123456789ABCDEF");
-    }
-    escaped
-}
-
-/// Encodes a query value like Go's `url.QueryEscape`.
-pub(crate) fn query_escape(text: &[u8]) -> String {
-    let mut escaped = String::with_capacity(text.len() * 3 / 2);
-    for &byte in text {
-        match byte {
-            b' ' => escaped.push('+'),
-            _ => {
-                let plain = byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
-                push_byte(&mut escaped, byte, !plain, b"0123456789ABCDEF");
-            }
-        }
-    }
-    escaped
+    percent::encode_except(decoded, plain_path::is_plain_byte)
 }
 
 /// Escapes bytes that are invalid in a query, and keeps existing escapes.
 pub(crate) fn escape_query(query: &str) -> String {
-    let mut escaped = String::with_capacity(query.len() + 8);
-    for &byte in query.as_bytes() {
-        push_byte(&mut escaped, byte, !byte.is_ascii_graphic(), b"0123456789ABCDEF");
-    }
-    escaped
+    percent::encode_except(query.as_bytes(), |byte| byte.is_ascii_graphic())
 }
 
 /// Escapes only non-ASCII bytes, in lowercase hex, as Go does for `Location` headers.
 pub(crate) fn escape_non_ascii(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len() + 8);
     for &byte in text.as_bytes() {
-        push_byte(&mut escaped, byte, !byte.is_ascii(), b"0123456789abcdef");
+        match byte.is_ascii() {
+            true => escaped.push(char::from(byte)),
+            false => escaped += &percent::encode_byte(byte).to_ascii_lowercase(),
+        }
     }
     escaped
 }
@@ -115,7 +73,7 @@ pub(crate) fn is_canonical(escaped: &str) -> bool {
             continue;
         }
         let upper = |byte: Option<&u8>| byte.is_some_and(|byte| !byte.is_ascii_lowercase());
-        let escaped_byte = escape_at(bytes, at);
+        let escaped_byte = percent::decode_escape(&bytes[at..]);
         if !escaped_byte.is_some_and(needs_escape)
             || !upper(bytes.get(at + 1))
             || !upper(bytes.get(at + 2))
@@ -145,7 +103,7 @@ pub(crate) fn after_prefix<'a>(escaped: &'a str, prefix: &[u8]) -> Option<&'a st
     let mut at = 0;
     for &expected in prefix {
         let byte = *bytes.get(at)?;
-        let (byte, width) = match escape_at(bytes, at) {
+        let (byte, width) = match percent::decode_escape(&bytes[at..]) {
             Some(decoded) => (decoded, 3),
             None => (byte, 1),
         };
@@ -202,17 +160,6 @@ pub(crate) fn has_dot_segment(path: &str) -> bool {
     path.split('/').any(|segment| matches!(segment, "." | ".."))
 }
 
-/// Decodes the escape at `at`, if it is complete.
-fn escape_at(bytes: &[u8], at: usize) -> Option<u8> {
-    if bytes[at] != b'%' {
-        return None;
-    }
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let high = digit(*bytes.get(at + 1)?)?;
-    let low = digit(*bytes.get(at + 2)?)?;
-    u8::try_from(high * 16 + low).ok()
-}
-
 /// Returns `true` if Go escapes this byte of a decoded path.
 fn needs_escape(byte: u8) -> bool {
     !plain_path::is_plain_byte(byte)
@@ -229,16 +176,6 @@ const KEPT: [bool; 256] = {
     }
     kept
 };
-
-fn push_byte(text: &mut String, byte: u8, escaped: bool, digits: &[u8; 16]) {
-    if !escaped {
-        text.push(char::from(byte));
-        return;
-    }
-    text.push('%');
-    text.push(char::from(digits[usize::from(byte >> 4)]));
-    text.push(char::from(digits[usize::from(byte & 15)]));
-}
 
 #[cfg(test)]
 mod tests {
@@ -303,7 +240,7 @@ mod tests {
     #[test]
     fn query_values_escape_all_but_the_unreserved() {
         assert_eq!(
-            query_escape("http://h/a%2Fb?x=é y~".as_bytes()),
+            percent::encode_form("http://h/a%2Fb?x=é y~".as_bytes()),
             "http%3A%2F%2Fh%2Fa%252Fb%3Fx%3D%C3%A9+y~"
         );
         assert_eq!(escape_non_ascii("/é?a b"), "/%c3%a9?a b");

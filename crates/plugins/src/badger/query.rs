@@ -1,6 +1,6 @@
 //! Query string parsing.
 
-use percent_encoding::percent_decode_str;
+use util::percent;
 
 /// Query parameters in their original order.
 pub(super) struct Query<'a>(Vec<Parameter<'a>>);
@@ -14,9 +14,7 @@ pub(super) struct Parameter<'a> {
 
 impl<'a> Query<'a> {
     pub(super) fn new(query: Option<&'a str>) -> Self {
-        let decoded = |text: &str| {
-            percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
-        };
+        let decoded = |text: &str| percent::decode_form_lossy(text).into_owned();
         let parameter = |text: &'a str| {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
             Parameter { name: decoded(name), value: decoded(value), text }

@@ -8,8 +8,9 @@ use config::dynamic as settings;
 use exchange::{Body, BufferOutcome, Exchange, MiddlewareBuildContext, Reloadable, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use http::{Method, StatusCode};
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use util::percent;
 
 use super::local_api::LocalApi;
 use crate::external_service::ExternalService;
@@ -203,11 +204,7 @@ impl Captcha {
 
 /// Returns the decoded value of a form field.
 fn field(form: &[u8], name: &str) -> Option<Vec<u8>> {
-    let decoded = |text: &[u8]| {
-        let text: Vec<u8> =
-            text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
-        percent_decode(&text).collect::<Vec<u8>>()
-    };
+    let decoded = |text: &[u8]| percent::decode_form(text).into_owned();
     let mut fields = form.split(|byte| *byte == b'&').filter_map(|field| {
         let end = field.iter().position(|byte| *byte == b'=')?;
         Some((&field[..end], &field[end + 1..]))

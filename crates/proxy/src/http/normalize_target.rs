@@ -8,6 +8,7 @@ use bytestring::ByteString;
 use exchange::RequestTarget;
 use exchange::plain_path::is_plain;
 use http::HeaderValue;
+use util::{hex, percent};
 
 use crate::entry_point_settings::HttpSettings;
 
@@ -80,17 +81,17 @@ fn normalize(path: &[u8]) -> Option<String> {
         match byte {
             b'%' => {
                 let [high, low, tail @ ..] = tail else { return None };
-                let value = hex(*high)? << 4 | hex(*low)?;
+                let value = hex::decode_pair(*high, *low)?;
                 rest = tail;
                 if is_unreserved(value) {
                     text.push(char::from(value));
                 } else {
-                    push_escaped(&mut text, value);
+                    text.push_str(percent::encode_byte(value));
                 }
             }
             b'#' => return None,
             byte if is_path_byte(*byte) => text.push(char::from(*byte)),
-            byte => push_escaped(&mut text, *byte),
+            byte => text.push_str(percent::encode_byte(*byte)),
         }
     }
     Some(text)
@@ -123,7 +124,7 @@ fn clean(path: &str) -> String {
 /// before dot segments and double slashes are resolved. Returns `None` if the path escapes the root
 /// or contains NUL or a line feed, which upstreams and regexes may treat as a terminator.
 pub(crate) fn resolved(target: &RequestTarget) -> Option<RequestTarget> {
-    let decoded = decode(target.path().as_bytes())?;
+    let decoded = percent::decode_strict(target.path().as_bytes()).ok()?;
     if decoded.iter().any(|byte| matches!(byte, 0 | b'\n')) {
         return None;
     }
@@ -145,7 +146,7 @@ pub(crate) fn resolved(target: &RequestTarget) -> Option<RequestTarget> {
         for &byte in *segment {
             match is_path_byte(byte) {
                 true => text.push(char::from(byte)),
-                false => push_escaped(&mut text, byte),
+                false => text.push_str(percent::encode_byte(byte)),
             }
         }
     }
@@ -165,36 +166,9 @@ fn push_query(text: &mut String, query: &[u8], encode_semicolons: bool) {
             b';' if encode_semicolons => text.push_str("%3B"),
             b';' => text.push('&'),
             byte if is_query_byte(*byte) => text.push(char::from(*byte)),
-            byte => push_escaped(text, *byte),
+            byte => text.push_str(percent::encode_byte(*byte)),
         }
     }
-}
-
-/// Decodes all escapes. Returns `None` if one is invalid.
-fn decode(path: &[u8]) -> Option<Vec<u8>> {
-    let mut decoded = Vec::with_capacity(path.len());
-    let mut rest = path;
-    while let [byte, tail @ ..] = rest {
-        let (value, after) = match (byte, tail) {
-            (b'%', [high, low, after @ ..]) => (hex(*high)? << 4 | hex(*low)?, after),
-            (b'%', _) => return None,
-            _ => (*byte, tail),
-        };
-        decoded.push(value);
-        rest = after;
-    }
-    Some(decoded)
-}
-
-fn push_escaped(text: &mut String, byte: u8) {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    text.push('%');
-    text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-    text.push(char::from(DIGITS[usize::from(byte & 15)]));
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).map(|value| value as u8)
 }
 
 /// RFC 3986, 2.3.

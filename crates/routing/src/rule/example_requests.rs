@@ -13,6 +13,7 @@ use exchange::{Authority, ClientConnectionInfo, Request};
 use http::{HeaderName, HeaderValue, Method};
 use ipnet::IpNet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use util::percent;
 
 use crate::rule::matcher_tree::MatcherNode;
 use crate::rule::matchers::HttpMatcher;
@@ -174,7 +175,7 @@ impl ExampleRequestValues {
             let pick = |(choices, at): (&Choice<String, String>, &usize)| choices[*at].clone();
             let pairs = parameters.iter().zip(query).flat_map(|(choices, at)| &choices[*at]);
             let pair = |(name, value): &(Vec<u8>, Vec<u8>)| {
-                format!("{}={}", percent_encode(name, QUERY), percent_encode(value, QUERY))
+                format!("{}={}", percent::encode(name), percent::encode(value))
             };
             ExampleRequest {
                 host: hosts[chosen[0]].clone(),
@@ -342,4 +343,3 @@ const PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'@')
     .remove(b'[')
     .remove(b']');
-const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use exchange::{ClientConnectionInfo, Request};
 use http::HeaderName;
 use http::header::{CONNECTION, EXPECT, TE, UPGRADE};
+use util::percent;
 
 use crate::rule::go_text;
 
@@ -105,7 +106,7 @@ impl<'a> RequestView<'a> {
                 return RoutingPath::Same(escaped);
             }
             // Allocates: once for a request whose path has escapes.
-            match String::from_utf8(decode(escaped.as_bytes(), keeps)) {
+            match String::from_utf8(percent::decode_except(escaped.as_bytes(), keeps)) {
                 Ok(path) => RoutingPath::Decoded(path),
                 Err(error) => {
                     let bytes = error.into_bytes();
@@ -171,49 +172,9 @@ fn parse_query(query: &str) -> Vec<Parameter<'_>> {
                 Some(at) => (&part[..at], &part[at + 1..]),
                 None => (part, &b""[..]),
             };
-            Some((decode_parameter(key)?, decode_parameter(value)?))
+            Some((percent::decode_form_strict(key)?, percent::decode_form_strict(value)?))
         })
         .collect()
-}
-
-fn decode_parameter(text: &[u8]) -> Option<Cow<'_, [u8]>> {
-    if !text.iter().any(|byte| matches!(byte, b'%' | b'+')) {
-        return Some(Cow::Borrowed(text));
-    }
-    let is_valid =
-        text.iter().enumerate().all(|(at, byte)| *byte != b'%' || escape(text, at).is_some());
-    let spaced: Vec<u8> =
-        text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
-    is_valid.then(|| Cow::Owned(decode(&spaced, |_| false)))
-}
-
-/// Decodes percent escapes, except for the characters to keep. Invalid escapes are left unchanged.
-fn decode(text: &[u8], keeps: impl Fn(u8) -> bool) -> Vec<u8> {
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut at = 0;
-    while let Some(&byte) = text.get(at) {
-        match (byte == b'%').then(|| escape(text, at)).flatten() {
-            Some(value) if keeps(value) => {
-                decoded.extend(text[at..at + 3].iter().map(u8::to_ascii_uppercase));
-                at += 3;
-            }
-            Some(value) => {
-                decoded.push(value);
-                at += 3;
-            }
-            None => {
-                decoded.push(byte);
-                at += 1;
-            }
-        }
-    }
-    decoded
-}
-
-/// Decodes the escape that starts at a percent sign.
-fn escape(text: &[u8], at: usize) -> Option<u8> {
-    let digit = |at: usize| char::from(*text.get(at)?).to_digit(16);
-    Some((digit(at + 1)? << 4 | digit(at + 2)?) as u8)
 }
 
 /// RFC 3986 section 2.2, and the percent sign itself.

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use go_compat::go_regex::{GoRegex, SimplifiedRegex};
 use http::HeaderName;
 use ipnet::IpNet;
+use util::hex;
 
 use crate::rule::go_text::readable;
 
@@ -224,8 +225,7 @@ pub(crate) fn path_fault(path: &[u8]) -> Option<&'static str> {
         }
         // A prefix may end in the middle of an escape.
         let [high, low] = digits else { return None };
-        let digit = |byte: u8| char::from(byte).to_digit(16).unwrap_or_default();
-        let value = u8::try_from(digit(*high) << 4 | digit(*low)).unwrap_or_default();
+        let value = hex::decode_pair(*high, *low)?;
         if !super::request_view::is_reserved(value) {
             return Some("paths are compared after decoding; write the character itself");
         }

@@ -1,5 +1,7 @@
 //! Key validation, and the mapping between keys and file names.
 
+use util::percent;
+
 use super::StoreError;
 
 /// Leaves room for suffixes within the 255-byte name limit of most file systems.
@@ -33,19 +35,7 @@ pub(super) fn to_file_name(segment: &str) -> String {
 
 /// Decodes a file name. Returns `None` if the store cannot have written it.
 pub(super) fn of_file_name(name: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(name.len());
-    let mut rest = name.as_bytes();
-    while let [byte, after @ ..] = rest {
-        rest = after;
-        if *byte != b'%' {
-            bytes.push(*byte);
-            continue;
-        }
-        let (digits, after) = after.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
-        rest = after;
-    }
-    let segment = String::from_utf8(bytes).ok()?;
+    let segment = String::from_utf8(percent::decode(name.as_bytes()).into_owned()).ok()?;
     (to_file_name(&segment) == name).then_some(segment)
 }
 

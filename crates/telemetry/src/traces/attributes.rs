@@ -9,7 +9,8 @@ use std::sync::Arc;
 use header_list::HeaderList;
 use http::header::USER_AGENT;
 use http::{HeaderName, HeaderValue, Method, Version};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
+use util::percent;
 
 use super::TraceSettings;
 use super::span::{Span, SpanString};
@@ -139,7 +140,10 @@ fn safe_query(query: &str, safe: &[String]) -> String {
     let mut params: BTreeMap<Cow<'_, str>, Vec<Cow<'_, str>>> = BTreeMap::new();
     for part in query.split('&').filter(|part| !part.is_empty() && !part.contains(';')) {
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        params.entry(unescape(name)).or_default().push(unescape(value));
+        params
+            .entry(percent::decode_form_lossy(name))
+            .or_default()
+            .push(percent::decode_form_lossy(value));
     }
     let mut written = String::with_capacity(query.len());
     for (name, mut values) in params {
@@ -150,27 +154,12 @@ fn safe_query(query: &str, safe: &[String]) -> String {
             if !written.is_empty() {
                 written.push('&');
             }
-            escape(&mut written, &name);
+            written += &percent::encode_form(name.as_bytes());
             written.push('=');
-            escape(&mut written, &value);
+            written += &percent::encode_form(value.as_bytes());
         }
     }
     written
-}
-
-fn unescape(text: &str) -> Cow<'_, str> {
-    if !text.contains(['+', '%']) {
-        return text.into();
-    }
-    let spaced = text.replace('+', " ");
-    percent_decode_str(&spaced).decode_utf8_lossy().into_owned().into()
-}
-
-/// Escapes as Go's `QueryEscape`.
-fn escape(out: &mut String, text: &str) {
-    for piece in utf8_percent_encode(text, UNSAFE) {
-        out.push_str(if piece == "%20" { "+" } else { piece });
-    }
 }
 
 fn field(headers: &HeaderList, name: &HeaderName) -> String {
@@ -182,7 +171,6 @@ fn text(value: &HeaderValue) -> String {
 }
 
 const REDACTED: &str = "REDACTED";
-const UNSAFE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Disruptive actions, and the built-in checks.
 
+use util::percent;
+
 use crate::macro_string::MacroString;
 use crate::rules::{BuiltInCheck, CompiledRule, MatchOutcome, TOO_MUCH};
 use crate::transaction::variable_store::{CollectionKey, VariableLocation};
@@ -108,14 +110,10 @@ impl Transaction {
     /// are percent-encoded.
     fn location(&self, target: &MacroString) -> Option<String> {
         let target = self.expanded(target);
-        let mut location = String::new();
-        for byte in target.iter().take(LOCATION_BYTES_MAX + 1) {
-            match byte {
-                // Browsers read a backslash as a slash.
-                b'!'..=b'~' if *byte != b'\\' => location.push(char::from(*byte)),
-                _ => location += &format!("%{byte:02X}"),
-            }
-        }
+        let target = &target[..target.len().min(LOCATION_BYTES_MAX + 1)];
+        // Browsers read a backslash as a slash.
+        let location =
+            percent::encode_except(target, |byte| byte.is_ascii_graphic() && byte != b'\\');
         (1..=LOCATION_BYTES_MAX).contains(&location.len()).then_some(location)
     }
 }

@@ -1,12 +1,13 @@
 use std::collections::BTreeSet;
 
+use util::percent;
+
 use crate::{
     body::{NameValue, ParseLimits, RequestBodyProcessor, pairs},
     rules::BROKEN_BODY,
     transaction::{
         Intervention, Transaction, transform_cache::ValueArena, variable_store::CollectionItem,
     },
-    transform::percent_decoded,
     variable::Variable,
 };
 
@@ -24,7 +25,7 @@ impl Transaction {
         let uri = without_host(target);
         let end = uri.iter().position(|byte| *byte == b'?').unwrap_or(uri.len());
         let query = uri.get(end + 1..).unwrap_or_default();
-        let (path, suffix) = (percent_decoded(&uri[..end]), percent_decoded(&uri[end..]));
+        let (path, suffix) = (percent::decode(&uri[..end]), percent::decode(&uri[end..]));
         self.single(Variable::RequestUri, &[&path[..], &suffix[..]].concat());
         self.normalize_path(&path, &suffix);
         self.single(Variable::RequestFilename, &path);

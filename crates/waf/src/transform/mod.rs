@@ -7,8 +7,6 @@ mod encode;
 mod path;
 mod whitespace;
 
-use std::borrow::Cow;
-
 pub(crate) use self::{decode::hex_pair, path::resolve_dot_segments};
 use crate::scan::ByteSet;
 
@@ -90,21 +88,6 @@ impl Step {
         };
         input.len() + growth
     }
-}
-
-/// Decodes `%XX` escapes. Unlike `t:urlDecode`, it keeps plus signs.
-pub(crate) fn percent_decoded(text: &[u8]) -> Cow<'_, [u8]> {
-    if !text.contains(&b'%') {
-        return Cow::Borrowed(text);
-    }
-    let mut decoded = Vec::with_capacity(text.len());
-    for (part, index) in text.split(|byte| *byte == b'+').zip(0..) {
-        if index > 0 {
-            decoded.push(b'+');
-        }
-        Step::UrlDecode.apply(part, &mut decoded);
-    }
-    Cow::Owned(decoded)
 }
 
 const UPPER: ByteSet = ByteSet::between(b'A', b'Z');
