@@ -7,6 +7,7 @@ use std::str::FromStr;
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderValue, Uri};
 use percent_encoding::percent_decode_str;
+use util::url_path::{self, Slashes};
 
 use crate::{HttpRequestError, Ipv6Zone};
 
@@ -256,23 +257,7 @@ fn split_query(text: &str) -> (&str, Option<&str>) {
 
 /// RFC 3986, section 5.2.4.
 fn without_dots(path: &str) -> String {
-    let mut kept: Vec<&str> = Vec::new();
-    let mut segments = path.split('/').skip(1).peekable();
-    while let Some(segment) = segments.next() {
-        let is_last = segments.peek().is_none();
-        match segment {
-            "." if is_last => kept.push(""),
-            "." => {}
-            ".." => {
-                kept.pop();
-                if is_last {
-                    kept.push("");
-                }
-            }
-            _ => kept.push(segment),
-        }
-    }
-    format!("/{}", kept.join("/"))
+    String::from_utf8_lossy(&url_path::resolve(path.as_bytes(), Slashes::Keep).path).into_owned()
 }
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
+use util::percent;
+use util::url_path::{self, Slashes};
+
 use crate::request::{Listener, RequestPayload, TestRequest, is_untrusted};
 use crate::response_comparison::ObservedResponse;
 
@@ -185,28 +188,8 @@ fn plain(name: &str) -> String {
 
 /// Normalizes a path as a lenient upstream would: decoded, then without empty and dot segments.
 pub(crate) fn understood(target: &str) -> String {
-    let path = target.split('?').next().unwrap_or_default().as_bytes();
-    let mut bytes = Vec::new();
-    let mut at = 0;
-    while let Some(byte) = path.get(at) {
-        let code = path.get(at + 1..at + 3).and_then(|code| std::str::from_utf8(code).ok());
-        let code =
-            code.and_then(|code| u8::from_str_radix(code, 16).ok()).filter(|_| *byte == b'%');
-        bytes.push(code.unwrap_or(*byte));
-        at += if code.is_some() { 3 } else { 1 };
-    }
-    let text = String::from_utf8_lossy(&bytes).into_owned();
-    let mut segments: Vec<&str> = Vec::new();
-    for segment in text.split('/').filter(|segment| !["", "."].contains(segment)) {
-        match segment {
-            ".." => drop(segments.pop()),
-            _ => segments.push(segment),
-        }
-    }
-    // Trailing dot segments denote a directory (RFC 3986, 5.2.4).
-    let is_folder = ["/", "/.", "/.."].iter().any(|end| text.ends_with(end));
-    let end = if is_folder && !segments.is_empty() { "/" } else { "" };
-    format!("/{}{end}", segments.join("/"))
+    let path = percent::decode(target.split('?').next().unwrap_or_default().as_bytes());
+    String::from_utf8_lossy(&url_path::resolve(&path, Slashes::Merge).path).into_owned()
 }
 
 #[cfg(test)]

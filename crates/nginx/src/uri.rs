@@ -2,7 +2,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use http::HeaderValue;
-use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use util::percent;
+use util::url_path::{self, Slashes};
 
 /// Bytes that no request target may contain.
 pub(crate) const TARGET: &AsciiSet = &CONTROLS.add(b' ').add(b'#');
@@ -13,25 +15,10 @@ pub(crate) const ARGUMENT: &AsciiSet = &PATH.add(b'&').add(b'+').add(b';');
 
 /// Decodes a path and then resolves its dot segments. Returns `None` if it leaves the root.
 pub(crate) fn normalize(escaped: &[u8], merges_slashes: bool) -> Option<Bytes> {
-    let decoded = decode(escaped)?;
-    let mut kept = vec![&b""[..]];
-    let mut segments = segments(decoded.strip_prefix(b"/")?).peekable();
-    while let Some(segment) = segments.next() {
-        match segment {
-            b"" if merges_slashes => {}
-            b"." => {}
-            b".." if kept.len() == 1 => return None,
-            b".." => kept.truncate(kept.len() - 1),
-            name => {
-                kept.push(name);
-                continue;
-            }
-        }
-        if segments.peek().is_none() {
-            kept.push(b"");
-        }
-    }
-    Some(kept.join(&b'/').into())
+    let decoded = decode(escaped).filter(|path| path.starts_with(b"/"))?;
+    let slashes = if merges_slashes { Slashes::Merge } else { Slashes::Keep };
+    let resolved = url_path::resolve(&decoded, slashes);
+    (!resolved.leaves_root).then(|| resolved.path.into())
 }
 
 /// Decodes a path that an upstream or a document supplied. Returns `None` if it is unsafe.
@@ -42,7 +29,7 @@ pub(crate) fn decode_internal(escaped: &[u8]) -> Option<Bytes> {
 
 /// Rejects a line feed as well as NUL, because `.` and `$` in a regex would stop at it.
 fn decode(escaped: &[u8]) -> Option<Vec<u8>> {
-    let decoded: Vec<u8> = percent_decode(escaped).collect();
+    let decoded = percent::decode(escaped).into_owned();
     (!decoded.contains(&0) && !decoded.contains(&b'\n')).then_some(decoded)
 }
 
@@ -74,9 +61,9 @@ pub(crate) fn append_query(out: &mut BytesMut, separator: u8, query: &[u8]) {
 pub(crate) fn unescape_redirect(mut rest: &[u8]) -> BytesMut {
     let mut out = BytesMut::with_capacity(rest.len());
     while let (Some(first), false) = (rest.first(), out.ends_with(b"?")) {
-        let (byte, length) = match percent_decode(rest).next() {
+        let (byte, length) = match percent::decode_escape(rest) {
             // Browsers read a backslash as a slash, so `/%5Chost` would redirect to another site.
-            Some(byte @ b'&'..=b'~') if *first == b'%' && byte != b'\\' => (byte, 3),
+            Some(byte @ b'&'..=b'~') if byte != b'\\' => (byte, 3),
             _ => (*first, 1),
         };
         out.put_u8(byte);

@@ -5,3 +5,4 @@
 
 pub mod hex;
 pub mod percent;
+pub mod url_path;

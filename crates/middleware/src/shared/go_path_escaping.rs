@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 
 use exchange::{Request, plain_path};
-use util::percent;
+use util::{percent, url_path};
 
 /// Concatenates two path parts in a single allocation of the exact size.
 #[inline]
@@ -118,28 +118,7 @@ pub(crate) fn after_prefix<'a>(escaped: &'a str, prefix: &[u8]) -> Option<&'a st
 
 /// Removes `.`, `..` and empty segments from a path with a leading slash, keeping a trailing one.
 pub(crate) fn clean(path: &str) -> Cow<'_, str> {
-    if is_clean(path) {
-        return Cow::Borrowed(path);
-    }
-    let mut segments: Vec<&str> = Vec::new();
-    for segment in path.split('/') {
-        match segment {
-            "" | "." => {}
-            ".." => {
-                segments.pop();
-            }
-            _ => segments.push(segment),
-        }
-    }
-    let mut cleaned = String::with_capacity(path.len());
-    for segment in segments {
-        cleaned.push('/');
-        cleaned.push_str(segment);
-    }
-    if cleaned.is_empty() || path.ends_with('/') {
-        cleaned.push('/');
-    }
-    Cow::Owned(cleaned)
+    if is_clean(path) { path.into() } else { url_path::clean(path).into() }
 }
 
 /// Returns `true` if a path starts with a slash and `clean` would not change it.

@@ -8,6 +8,7 @@ use bytestring::ByteString;
 use exchange::RequestTarget;
 use exchange::plain_path::is_plain;
 use http::HeaderValue;
+use util::url_path::{self, Slashes};
 use util::{hex, percent};
 
 use crate::entry_point_settings::HttpSettings;
@@ -29,7 +30,7 @@ pub(crate) fn canonical(
     }
     let mut text = normalize(path)?;
     if settings.sanitize_path {
-        text = clean(&text);
+        text = url_path::clean(&text);
     }
     if let Some(query) = query {
         text.push('?');
@@ -97,29 +98,6 @@ fn normalize(path: &[u8]) -> Option<String> {
     Some(text)
 }
 
-/// Resolves `.`, `..` and empty segments as Go's `URL.JoinPath` does: a final slash stays.
-fn clean(path: &str) -> String {
-    let mut segments: Vec<&str> = Vec::new();
-    for segment in path.split('/') {
-        match segment {
-            "" | "." => {}
-            ".." => {
-                segments.pop();
-            }
-            segment => segments.push(segment),
-        }
-    }
-    let mut text = String::with_capacity(path.len());
-    for segment in &segments {
-        text.push('/');
-        text.push_str(segment);
-    }
-    if text.is_empty() || path.ends_with('/') {
-        text.push('/');
-    }
-    text
-}
-
 /// Resolves a canonical target's path for rule matching. As in nginx, all escapes are decoded
 /// before dot segments and double slashes are resolved. Returns `None` if the path escapes the root
 /// or contains NUL or a line feed, which upstreams and regexes may treat as a terminator.
@@ -128,31 +106,12 @@ pub(crate) fn resolved(target: &RequestTarget) -> Option<RequestTarget> {
     if decoded.iter().any(|byte| matches!(byte, 0 | b'\n')) {
         return None;
     }
-    let mut segments: Vec<&[u8]> = Vec::new();
-    let mut is_folder = true;
-    for segment in decoded.split(|byte| *byte == b'/') {
-        is_folder = matches!(segment, b"" | b"." | b"..");
-        match segment {
-            b"" | b"." => {}
-            b".." => {
-                segments.pop()?;
-            }
-            segment => segments.push(segment),
-        }
+    let resolved = url_path::resolve(&decoded, Slashes::Merge);
+    if resolved.leaves_root {
+        return None;
     }
-    let mut text = String::with_capacity(target.as_str().len());
-    for segment in &segments {
-        text.push('/');
-        for &byte in *segment {
-            match is_path_byte(byte) {
-                true => text.push(char::from(byte)),
-                false => text.push_str(percent::encode_byte(byte)),
-            }
-        }
-    }
-    if is_folder || segments.is_empty() {
-        text.push('/');
-    }
+    let mut text =
+        percent::encode_except(&resolved.path, |byte| byte == b'/' || is_path_byte(byte));
     if let Some(query) = target.query() {
         text.push('?');
         text.push_str(query);
