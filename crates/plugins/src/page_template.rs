@@ -8,6 +8,7 @@ use exchange::{MiddlewareBuildContext, Reloadable, Response, WatchedPath};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use template::{Template, TemplateData};
+use util::html;
 
 /// A prerendered page with placeholders.
 #[derive(Clone)]
@@ -100,7 +101,7 @@ impl PageTemplate {
     /// Escapes a value for the content type, to prevent injection of client input.
     fn escaped<'a>(&self, text: &'a str) -> Cow<'a, str> {
         if self.is_html {
-            return html(text);
+            return html::escape(text);
         }
         if self.content_type == "application/json" {
             let quoted = serde_json::Value::from(text).to_string();
@@ -108,25 +109,6 @@ impl PageTemplate {
         }
         Cow::Borrowed(text)
     }
-}
-
-/// Escapes a string for HTML.
-pub(crate) fn html(text: &str) -> Cow<'_, str> {
-    if !text.contains(['<', '>', '&', '"', '\'']) {
-        return Cow::Borrowed(text);
-    }
-    let mut escaped = String::with_capacity(text.len() + 16);
-    for letter in text.chars() {
-        match letter {
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '&' => escaped.push_str("&amp;"),
-            '"' => escaped.push_str("&#34;"),
-            '\'' => escaped.push_str("&#39;"),
-            letter => escaped.push(letter),
-        }
-    }
-    Cow::Owned(escaped)
 }
 
 /// Returns the marker for a placeholder during prerendering. It uses private-use characters, which
@@ -170,7 +152,7 @@ mod tests {
 
     #[test]
     fn pages_get_their_words_and_stay_what_they_are() {
-        check("a.html", "<b>{{ .IP }}</b> {{ .Reason }}", 1, "<b>&lt;&#34;x&#34;&gt;</b> two");
+        check("a.html", "<b>{{ .IP }}</b> {{ .Reason }}", 1, "<b>&lt;&quot;x&quot;&gt;</b> two");
         check("a.json", r#"{"ip": "{{ .IP }}"}"#, 0, r#"{"ip": "<\"x\">"}"#);
         check("a.txt", r#"{{ if eq .Reason "one" }}{{ .IP }}{{ end }}!"#, 0, "<\"x\">!");
         check("a.txt", r#"{{ if eq .Reason "one" }}{{ .IP }}{{ end }}!"#, 1, "!");

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use rustix::fs::Dir;
+use util::html;
 
 use crate::hidden::HideRules;
 use crate::root_dir::OpenRootDir;
@@ -68,7 +69,7 @@ pub(crate) fn titled_page(
 }
 
 fn written(path: &str, entries: &[Entry], has_more: bool) -> String {
-    let title = format!("/{}", escaped(path));
+    let title = format!("/{}", html::escape(path));
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width\">\n<title>{title}</title>\n\
@@ -84,7 +85,7 @@ fn written(path: &str, entries: &[Entry], has_more: bool) -> String {
         let bytes = if *is_folder { String::new() } else { bytes.to_string() };
         let changed = modified.and_then(crate::last_modified::written);
         let changed = changed.as_ref().and_then(|date| date.to_str().ok()).unwrap_or_default();
-        let name = escaped(name);
+        let name = html::escape(name);
         // Writing to a `String` cannot fail.
         let _ = writeln!(
             page,
@@ -96,11 +97,6 @@ fn written(path: &str, entries: &[Entry], has_more: bool) -> String {
         page.push_str("<p>There are more files.\n");
     }
     page
-}
-
-/// Escapes a string for HTML.
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 /// Characters that would end the name or the link in an `href`.

@@ -4,5 +4,6 @@
 //! belongs in `header_list`, and file writes in `system`.
 
 pub mod hex;
+pub mod html;
 pub mod percent;
 pub mod url_path;

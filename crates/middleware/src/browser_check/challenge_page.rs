@@ -4,6 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use exchange::{MiddlewareBuildContext, Reloadable, WatchedPath};
+use util::html;
 
 use super::challenge::WAIT;
 use super::solution_param::{PARAMETER, without_answer};
@@ -69,7 +70,7 @@ impl ChallengePage {
             true => {
                 let query = without_answer(query);
                 let and = if query.is_empty() { "" } else { "&" };
-                let later = escaped(&format!("?{query}{and}{PARAMETER}={seed}"));
+                let later = html::escape(&format!("?{query}{and}{PARAMETER}={seed}")).into_owned();
                 format!(
                     "If nothing happens, <a href=\"{later}\">continue after three seconds</a>. Without cookies, this page appears on every visit.<noscript><meta http-equiv=\"refresh\" content=\"{WAIT};url={later}\"></noscript>"
                 )
@@ -77,22 +78,6 @@ impl ChallengePage {
         };
         format!("{start}{seed} {effort}{middle}{help}{end}")
     }
-}
-
-/// Escapes a string for an HTML attribute.
-fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len() + 32);
-    for letter in text.chars() {
-        match letter {
-            '&' => escaped.push_str("&amp;"),
-            '"' => escaped.push_str("&quot;"),
-            '\'' => escaped.push_str("&#39;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            letter => escaped.push(letter),
-        }
-    }
-    escaped
 }
 
 #[cfg(test)]

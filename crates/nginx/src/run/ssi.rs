@@ -6,6 +6,7 @@ use http::HeaderValue;
 use http::header::{
     ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, LAST_MODIFIED,
 };
+use util::html;
 
 use super::host::Host;
 use super::response::is_listed;
@@ -85,14 +86,10 @@ impl Run<'_> {
                 out.put_slice(parameter("default").unwrap_or_default().as_bytes());
             }
             "none" => out.put_slice(&value),
-            "entity" => value.chunks(1).for_each(|byte| {
-                out.put_slice(match byte {
-                    b"<" => b"&lt;",
-                    b">" => b"&gt;",
-                    b"&" => b"&amp;",
-                    b"\"" => b"&quot;",
-                    other => other,
-                });
+            // nginx does not escape the apostrophe.
+            "entity" => value.iter().for_each(|&byte| match html::entity(byte) {
+                Some(entity) if byte != b'\'' => out.put_slice(entity.as_bytes()),
+                _ => out.put_u8(byte),
             }),
             _ => return None,
         }

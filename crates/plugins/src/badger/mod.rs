@@ -21,6 +21,7 @@ use http::header::{
 use http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
+use util::html;
 
 use self::messages::{
     ExchangeRequest, ExchangeResponse, ResponseEnvelope, VerifyRequest, VerifyResponse,
@@ -30,7 +31,6 @@ use crate::client_ip::peer;
 use crate::cloudflare_ranges::with_cloudflare;
 use crate::cloudflarewarp::{CF_CONNECTING_IP, believe};
 use crate::external_service::{BufferedResponse, ExternalService, ExternalServiceError};
-use crate::page_template::html;
 
 pub(crate) struct Badger {
     proxies: IpRanges,
@@ -306,7 +306,7 @@ fn refusal(verdict: VerifyResponse) -> Response {
             None => Response::error(StatusCode::UNAUTHORIZED, "Unauthorized"),
             // A user who cannot complete the challenge continues to the login page.
             Some(url) => {
-                let url = html(&url);
+                let url = html::escape(&url);
                 let page = format!(
                     "<!DOCTYPE html><html><head><meta charset=\"utf-8\"><title>Log in</title>\
                      <meta http-equiv=\"refresh\" content=\"0; url={url}\"></head>\

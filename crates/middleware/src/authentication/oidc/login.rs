@@ -6,6 +6,7 @@ use auth::{BrowserBinding, KeyDerivationContext, LoginAttempt, form, now, parame
 use exchange::{Exchange, Response};
 use http::header::{COOKIE, HeaderValue, LOCATION, SET_COOKIE};
 use http::{Method, StatusCode};
+use util::html;
 
 use super::endpoint_urls::{RequestOrigin, local};
 use super::{Oidc, is_page};
@@ -303,7 +304,7 @@ fn forward(location: &str, cookies: Vec<HeaderValue>) -> Response {
     let mut response = redirect(location, cookies);
     response.headers.remove(LOCATION);
     response.status = StatusCode::OK;
-    let location = location.replace('&', "&amp;").replace('"', "&quot;").replace('<', "&lt;");
+    let location = html::escape(location);
     let text = format!(
         "<!doctype html><meta http-equiv=\"refresh\" content=\"0;url={location}\"><a href=\"{location}\">Continue</a>"
     );

@@ -8,6 +8,7 @@ use auth::{KeyDerivationContext, UserSession, parameter};
 use exchange::{Body, Exchange, Response};
 use http::StatusCode;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, LOCATION};
+use util::html;
 
 use super::endpoint_urls::RequestOrigin;
 use super::login::{hide_query, page, redirect};
@@ -52,7 +53,7 @@ impl Oidc {
         let sealed = format!("{id} {wanted}").into_bytes();
         let sealed = self.sessions.seals.seal(self.another(site), sealed)?;
         let action = format!("{}?{FIELD}={sealed}", self.plan.callback.url(site));
-        let (text, action) = (escaped(text), escaped(&action));
+        let (text, action) = (html::escape(text), html::escape(&action));
         let page = format!(
             "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">\
              <meta name=\"viewport\" content=\"width=device-width\"><title>403 Forbidden</title><style>{STYLE}</style>\
@@ -111,12 +112,6 @@ fn get(mut response: Response) -> Response {
         response.status = StatusCode::SEE_OTHER;
     }
     response
-}
-
-/// Escapes a string for HTML.
-fn escaped(text: &str) -> String {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;");
-    text.replace('>', "&gt;").replace('"', "&quot;")
 }
 
 const STYLE: &str = "body{font:1.1em/1.5 system-ui,sans-serif;max-width:34em;margin:15vh auto;padding:0 1em}\
