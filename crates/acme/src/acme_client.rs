@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tls::ClientSettings;
 use tokio::time::sleep;
+use util::Backoff;
 
 use crate::account_key::{AccountKey, external_binding};
 
@@ -276,7 +277,8 @@ impl AcmeClient {
                 }
                 AcmeError::Unavailable { retry_after: None, .. } if accidents < ACCIDENTS_MAX => {
                     accidents += 1;
-                    sleep(Duration::from_secs(1 << accidents)).await;
+                    sleep(Backoff::new(Duration::from_secs(1), Duration::MAX).delay(accidents))
+                        .await;
                 }
                 _ => return Err(error),
             }

@@ -458,10 +458,9 @@ pub(crate) async fn await_reach(
 ) -> TaskOutcome {
     let time = until.duration_since(SystemTime::now()).unwrap_or_default();
     let begin = async {
-        let mut pause = http01_self_check::PAUSE_MIN;
+        let mut backoff = http01_self_check::BACKOFF;
         while !leads_here(&resolver, &subject).await {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(http01_self_check::PAUSE_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     };
     match tokio::time::timeout(time, begin).await {

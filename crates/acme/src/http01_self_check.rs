@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clients::{HttpClientOptions, OutboundHttpClient, Url};
 use exchange::AcmeHttpChallenges;
+use util::Backoff;
 
 use crate::challenge_solvers::{HTTP_PATH, in_force};
 
@@ -52,5 +53,4 @@ async fn responds(
 const TIMEOUT: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 1024;
 /// Bounds of the interval between self-checks.
-pub(crate) const PAUSE_MIN: Duration = Duration::from_secs(5);
-pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(60));

@@ -17,6 +17,7 @@ use provider_api::{
 };
 use tls::{Certificate, OcspResponse, OcspStatus};
 use tokio::sync::watch;
+use util::Backoff;
 
 /// Keeps the OCSP staples of served certificates up to date.
 pub struct OcspProvider {
@@ -135,7 +136,7 @@ impl StapleState {
             Err(problem) => {
                 self.problem = Some(problem);
                 self.failures += 1;
-                PAUSE_MIN * 2_u32.pow(self.failures.min(6) - 1)
+                Backoff::new(PAUSE_MIN, PAUSE_MIN * 32).delay(self.failures - 1)
             }
         };
         self.due = Some(now + pause);

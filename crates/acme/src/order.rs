@@ -5,6 +5,7 @@ use std::time::Duration;
 use config::static_config::Acme;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
+use util::Backoff;
 
 use crate::account_key::encode;
 use crate::acme_client::{AcmeClient, AcmeError, AcmeResponse, RejectionKind};
@@ -207,8 +208,8 @@ impl PollBackoff {
                 format!("the CA is processing the order, and asks to wait {}s", asked.as_secs());
             return Err(AcmeError::Unavailable { why, retry_after });
         }
+        let own = POLL_BACKOFF.delay(self.0);
         self.0 += 1;
-        let own = Duration::from_millis(25 << self.0.min(8));
         sleep(retry_after.map_or(own, |asked| asked.max(own.min(PAUSE_MIN)))).await;
         Ok(())
     }
@@ -236,3 +237,4 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A longer `Retry-After` ends the attempt, so that it does not delay other orders.
 const PAUSE_MAX: Duration = VALIDATION_MAX;
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(6400));

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
+use util::Backoff;
+
 use crate::acme_client::{AcmeError, RENEWAL_LOOK, RenewalSuggestion};
 use crate::certificate_resolver::{CertificateResolver, TaskOutcome};
 use crate::schedule::{seconds_rounded_up, suggested_renewal};
@@ -72,12 +74,12 @@ impl RenewalInfoCache {
                 // and wait six hours after a rejection (4.3.3).
                 let pause = match error {
                     AcmeError::Unavailable { .. } | AcmeError::RateLimited { .. } => {
-                        FAILURE_PAUSE * 2_u32.pow(known.failures.min(STEPS_MAX))
+                        Backoff::new(FAILURE_PAUSE, RENEWAL_LOOK).delay(known.failures)
                     }
                     AcmeError::Refused { .. } => RENEWAL_LOOK,
                 };
                 let asked = error.retry_after().unwrap_or_default();
-                known.again = now + pause.min(RENEWAL_LOOK).max(asked);
+                known.again = now + pause.max(asked);
                 known.failures = known.failures.saturating_add(1);
                 None
             }
@@ -162,7 +164,6 @@ impl CertificateResolver {
 
 const BATCH_FAILURE_PAUSE: Duration = Duration::from_secs(15 * 60);
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
-const STEPS_MAX: u32 = 10;
 
 #[cfg(test)]
 mod tests {

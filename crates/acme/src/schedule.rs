@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use control::RenewalError;
 use serde::{Deserialize, Serialize};
+use util::Backoff;
 
 use crate::acme_client::AcmeError;
 use crate::x509_and_csr::ChainInfo;
@@ -155,7 +156,7 @@ impl OrderState {
             }
             AcmeError::RateLimited { .. } => UNAVAILABLE_MAX,
             AcmeError::Unavailable { .. } => {
-                (UNAVAILABLE_PAUSE * 2_u32.pow(step)).min(UNAVAILABLE_MAX)
+                Backoff::new(UNAVAILABLE_PAUSE, UNAVAILABLE_MAX).delay(step)
             }
             AcmeError::Refused { .. } if error.rejects_key() && !self.needs_new_key => {
                 // The certificate may be revoked, so try a new key without delay.
@@ -168,7 +169,7 @@ impl OrderState {
                 REFUSED_PAUSES[step.min(REFUSED_PAUSES.len() as u32 - 1) as usize]
             }
             // The CA did not see this failure, so the order can resume.
-            AcmeError::Refused { .. } => (OWN_PAUSE * 2_u32.pow(step)).min(UNAVAILABLE_MAX),
+            AcmeError::Refused { .. } => Backoff::new(OWN_PAUSE, UNAVAILABLE_MAX).delay(step),
         };
         self.not_before = seconds_rounded_up(now + pause);
         self.retry_after = error.retry_after().map_or(0, |_| self.not_before);
@@ -192,7 +193,7 @@ impl OrderState {
             // The delay grows with each certificate, in case none was needed.
             count => {
                 let step = u32::try_from(count - 1).unwrap_or(STEPS_MAX).min(STEPS_MAX);
-                now + (ISSUED_PAUSE * 2_u32.pow(step)).min(lifetime / 4).as_secs()
+                now + Backoff::new(ISSUED_PAUSE, lifetime / 4).delay(step).as_secs()
             }
         };
     }

@@ -14,6 +14,7 @@ use clients::{BufferedHttpResponse, OutboundHttpClient};
 use http::header::CACHE_CONTROL;
 use http::{HeaderMap, Request};
 use tokio::sync::Mutex;
+use util::Backoff;
 
 use crate::ControlPlaneSpawner;
 
@@ -222,7 +223,7 @@ impl<T: Send + Sync + 'static> CachedRemoteDocument<T> {
             let pause = state.old.saturating_duration_since(Instant::now());
             return DocumentRefreshOutcome { pause: pause.max(PAUSE), away: None };
         }
-        let pause = PAUSE.saturating_mul(1 << state.failures.min(10)).min(PAUSE_MAX);
+        let pause = Backoff::new(PAUSE, PAUSE_MAX).delay(state.failures);
         DocumentRefreshOutcome { pause, away: Some(state.error.clone()) }
     }
 

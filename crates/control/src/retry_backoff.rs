@@ -3,19 +3,19 @@
 use std::time::{Duration, Instant};
 
 use provider_api::now;
+use util::Backoff;
 
 pub(crate) struct RetryBackoff {
     pub(crate) at: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl RetryBackoff {
     /// Returns the next retry. The delay doubles after each failure.
     pub(crate) fn after(last: Option<&Self>) -> Self {
-        let pause = last.map_or(PAUSE_MIN, |last| (last.pause * 2).min(PAUSE_MAX));
-        Self { at: now() + pause, pause }
+        let mut backoff = last.map_or(BACKOFF, |last| last.backoff);
+        Self { at: now() + backoff.next_delay(), backoff }
     }
 }
 
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));

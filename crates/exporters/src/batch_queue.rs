@@ -13,6 +13,7 @@ use config::static_config::OtlpLog;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use util::Backoff;
 
 use crate::Error;
 use crate::otlp::{CollectorClient, OtlpProcessIdentity, OtlpRecord, pack, resource};
@@ -192,13 +193,13 @@ impl<T: OtlpRecord> BatchExporter<T> {
     /// Sends the next batch, retrying with backoff until the collector accepts or permanently
     /// rejects it.
     async fn send_batch(&mut self) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         while let Err(error) = self.push().await {
             if !std::mem::replace(&mut self.is_failing, true) {
                 tracing::warn!(%error, "failed to export {} to the collector; retrying", self.what);
             }
+            let pause = backoff.next_delay();
             sleep(error.retry_after().unwrap_or_default().clamp(pause, RETRY_AFTER_MAX)).await;
-            pause = (pause * 2).min(PAUSE_MAX);
         }
         if std::mem::take(&mut self.is_failing) {
             tracing::info!("export of {} to the collector recovered", self.what);
@@ -270,8 +271,7 @@ const BATCH_BYTES: usize = 2 << 20;
 /// How long the first record of a batch waits for more.
 const BATCH_WAIT: Duration = Duration::from_secs(1);
 const PUSH_LIMIT: Duration = Duration::from_secs(10);
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
 /// Upper bound on a retry delay requested by the collector.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5 * 60);
 const LOSSES_TOLD_EVERY: Duration = Duration::from_secs(5);

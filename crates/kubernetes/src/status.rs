@@ -12,6 +12,7 @@ use time::format_description::well_known::Rfc3339;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
+use util::Backoff;
 
 use crate::api::ApiVersions;
 use crate::object_store::{ClusterState, Kind, Object, id_of, key};
@@ -238,7 +239,7 @@ async fn write_all(
     let (mut refused, mut unpatched) = (Vec::new(), Vec::new());
     // Failed writes to retry, by object.
     let mut failed = BTreeMap::<String, StatusWrite>::new();
-    let (mut pause, mut again) = (retry_pause, Instant::now());
+    let (mut retries, mut again) = (0, Instant::now());
     loop {
         let writes = tokio::select! {
             write = asked.recv() => match write {
@@ -246,7 +247,7 @@ async fn write_all(
                 None => return,
             },
             () = sleep_until(again), if !failed.is_empty() => {
-                pause = (pause * 2).min(RETRY_PAUSE_MAX);
+                retries += 1;
                 std::mem::take(&mut failed).into_values().collect()
             }
         };
@@ -260,7 +261,7 @@ async fn write_all(
                 continue;
             };
             if failed.is_empty() {
-                again = Instant::now() + pause;
+                again = Instant::now() + Backoff::new(retry_pause, RETRY_PAUSE_MAX).delay(retries);
             }
             failed.insert(key, write);
             if !refused.contains(&kind) {
@@ -274,7 +275,7 @@ async fn write_all(
             }
         }
         if failed.is_empty() {
-            pause = retry_pause;
+            retries = 0;
         }
     }
 }

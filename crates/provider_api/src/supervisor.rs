@@ -9,6 +9,7 @@ use config::Diagnostic;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
+use util::{Backoff, with_jitter};
 
 use crate::context::{ControlRequests, ReportMailbox};
 use crate::sources::SourceSet;
@@ -131,7 +132,7 @@ async fn supervise(
     mut context: ProviderContext,
     reports: Arc<ReportMailbox>,
 ) {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     loop {
         let ended = run(Arc::clone(&provider), context.for_next_run()).await;
         if context.is_stopped() {
@@ -144,14 +145,13 @@ async fn supervise(
             Err(panic) => fault(&panic),
         });
         if worked.is_some_and(|time| time >= PAUSE_MAX) {
-            pause = PAUSE_MIN;
+            backoff.reset();
         }
         let mut signals = context.for_next_run();
         tokio::select! {
-            () = tokio::time::sleep(with_jitter(pause)) => {}
+            () = tokio::time::sleep(with_jitter(backoff.next_delay())) => {}
             signal = signals.signal() => if signal == ProviderSignal::Stop { return },
         }
-        pause = (pause * 2).min(PAUSE_MAX);
     }
 }
 
@@ -191,11 +191,6 @@ async fn run(
 fn fault(what: &str) -> Diagnostic {
     let message = format!("the provider failed because of a bug in Ferrovia: {what}");
     Diagnostic::error("internal", message)
-}
-
-/// Returns between half and all of a delay, so that many instances do not retry at the same time.
-fn with_jitter(pause: Duration) -> Duration {
-    pause.mul_f64(fastrand::f64().midpoint(1.0))
 }
 
 /// The initial restart delay. It doubles each time, and resets after the provider has been healthy

@@ -3,7 +3,10 @@
 //! This crate has no I/O, reads no clock, and knows nothing about configuration. Header parsing
 //! belongs in `header_list`, and file writes in `system`.
 
+mod backoff;
 pub mod hex;
 pub mod html;
 pub mod percent;
 pub mod url_path;
+
+pub use backoff::{Backoff, with_jitter};

@@ -1,8 +1,11 @@
 //! Time-based one-time passwords (TOTP, RFC 6238) with six digits and a 30-second step.
 
+use std::time::Duration;
+
 use aws_lc_rs::{hmac, rand};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
+use util::Backoff;
 
 /// Exponential backoff after consecutive wrong codes (RFC 4226, 7.3). It is stored, so a restart
 /// does not reset it.
@@ -22,8 +25,7 @@ impl Lockout {
     pub(super) fn record_failure(&mut self, now: u64) {
         self.failures = self.failures.saturating_add(1);
         if let Some(doublings) = self.failures.checked_sub(FAILURES_BEFORE_LOCKOUT) {
-            let delay = LOCKOUT_SECONDS_MIN.saturating_mul(2_u64.saturating_pow(doublings));
-            self.until = now + delay.min(LOCKOUT_SECONDS_MAX);
+            self.until = now + LOCKOUT.delay(doublings).as_secs();
         }
     }
 }
@@ -91,8 +93,7 @@ fn from_base32(text: &str) -> Option<Vec<u8>> {
 const LETTERS: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 const SECONDS: u64 = 30;
 const FAILURES_BEFORE_LOCKOUT: u32 = 3;
-const LOCKOUT_SECONDS_MIN: u64 = 30;
-const LOCKOUT_SECONDS_MAX: u64 = 86_400;
+const LOCKOUT: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(86_400));
 /// RFC 4226, 4 requires 128 bits.
 const SECRET_BYTES_MIN: usize = 16;
 

@@ -9,6 +9,7 @@ use clients::{HttpRequestError, ResponseStream};
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
+use util::{Backoff, with_jitter};
 
 use super::informer::WatchCache;
 use super::version_discovery::{ApiVersions, elsewhere};
@@ -270,8 +271,7 @@ fn pause(error: &HttpRequestError, failures: u32) -> Duration {
 
 /// Returns an exponential backoff with jitter.
 fn backoff(times: u32) -> Duration {
-    let pause = PAUSE_MIN * 2_u32.pow(times.min(6));
-    pause.min(REFUSAL_PAUSE).mul_f64(fastrand::f64().midpoint(1.0))
+    with_jitter(Backoff::new(PAUSE_MIN, REFUSAL_PAUSE).delay(times))
 }
 
 /// The number of objects per list page.

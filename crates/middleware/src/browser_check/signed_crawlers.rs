@@ -9,6 +9,7 @@ use auth::{CachedRemoteDocument, ControlPlaneSpawner, DocumentOrRedirect, Retryi
 use clients::{BufferedHttpResponse, HttpClientOptions, OutboundHttpClient, Url};
 use exchange::{BackgroundTask, Exchange, ExternalServiceStatus, SharedMiddlewareState};
 use http::{HeaderName, StatusCode};
+use util::Backoff;
 
 use super::solution_param::{seen, with_query};
 use crate::MiddlewareBuildContext;
@@ -30,8 +31,7 @@ const WELL_KNOWN: &str = "/.well-known/http-message-signatures-directory";
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BYTES_MAX: usize = 64 << 10;
 /// Bounds of the exponential backoff while a key directory is unavailable.
-const PAUSE_MIN: Duration = Duration::from_secs(10);
-const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(60 * 60));
 
 impl SignedCrawlers {
     /// Starts fetching keys for each entry of `names` that is a URL.
@@ -126,21 +126,19 @@ impl KeyDirectory {
 impl SharedMiddlewareState for KeyDirectory {
     fn work(self: Arc<Self>) -> Option<BackgroundTask> {
         Some(Box::pin(async move {
-            let mut next = PAUSE_MIN;
+            let mut backoff = BACKOFF;
             loop {
                 let refreshed = self.keys.refresh_ahead().await;
                 let pause = match refreshed.away {
                     None => {
                         self.status.is_well();
-                        next = PAUSE_MIN;
+                        backoff.reset();
                         refreshed.pause
                     }
                     Some(_) => {
                         let what = format!("failed to fetch crawler keys from {}", self.url);
                         self.status.note(SystemTime::now(), what, HINT);
-                        let pause = next;
-                        next = (next * 2).min(PAUSE_MAX);
-                        pause
+                        backoff.next_delay()
                     }
                 };
                 tokio::time::sleep(pause).await;

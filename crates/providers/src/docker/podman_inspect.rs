@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
+use util::Backoff;
 
 use super::container::{Container, Health};
 use super::daemon::DockerClient;
@@ -75,7 +76,8 @@ impl PodmanInspector {
 
     /// Returns the backoff before failed inspections are repeated, if there are any.
     pub(super) fn retry_delay(&self) -> Option<Duration> {
-        self.failures.checked_sub(1).map(|step| Duration::from_secs(1 << step.min(6)))
+        let backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(64));
+        self.failures.checked_sub(1).map(|step| backoff.delay(step))
     }
 
     /// Completes the running containers. Without an inspection, a container's health is unknown,

@@ -8,6 +8,7 @@ use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use util::Backoff;
 
 /// A client for one AWS service in one region.
 pub(super) struct AwsServiceClient {
@@ -68,13 +69,13 @@ impl AwsServiceClient {
         fields: &[(&str, &str)],
         body: &str,
     ) -> Result<clients::BufferedHttpResponse, HttpRequestError> {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         for _ in 1..TRIES {
             match self.try_to_send(identity, fields, body).await {
                 Err(error) if may_pass(&error) => {
+                    let pause = backoff.next_delay();
                     tracing::debug!(%error, "retrying after {pause:?}");
                     tokio::time::sleep(pause.max(error.retry_after().unwrap_or_default())).await;
-                    pause = (pause * 2).min(PAUSE_MAX);
                 }
                 sent => return sent,
             }
@@ -114,5 +115,4 @@ fn may_pass(error: &HttpRequestError) -> bool {
 }
 
 const TRIES: u32 = 8;
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(20);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(20));

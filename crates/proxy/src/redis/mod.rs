@@ -16,6 +16,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use exchange::{RedisScript, RedisScriptError};
 use routing::{RedisConnections, RedisSettings};
+use util::Backoff;
 
 use self::node::Node;
 use self::run_script::{ScriptCommand, ScriptReply};
@@ -27,7 +28,7 @@ const NODES_MAX: usize = 1024;
 const STEPS_MAX: usize = 5;
 /// Base of the exponential backoff. The first delay, after the second lost connection, is twice
 /// this.
-const LOST_PAUSE: Duration = Duration::from_millis(4);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(4), Duration::from_millis(64));
 /// Slots of a cluster (Redis cluster specification).
 const SLOTS: usize = 16_384;
 /// A slot whose node is not known.
@@ -121,12 +122,12 @@ impl Nodes {
                     forget(slot);
                     failed = Some(RedisScriptError::Unreachable { address, reason: reason.into() });
                     if step > 0 {
-                        tokio::time::sleep(LOST_PAUSE * 2_u32.pow(step as u32)).await;
+                        tokio::time::sleep(BACKOFF.delay(step as u32)).await;
                     }
                 }
                 ScriptReply::Busy(reason) => {
                     failed = Some(RedisScriptError::Refused { address, reason });
-                    tokio::time::sleep(LOST_PAUSE * 2_u32.pow(step as u32)).await;
+                    tokio::time::sleep(BACKOFF.delay(step as u32)).await;
                 }
                 ScriptReply::TimedOut => {
                     // Drop the connection, so that the next command does not wait behind this one.
