@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use aws_lc_rs::digest::{Context, SHA256};
+use util::SetAssociativeTable;
 
 /// SHA-256 hash that identifies a token without revealing it.
 pub type TokenHash = [u8; 32];
@@ -21,17 +21,10 @@ pub fn tag(parts: &[&[u8]]) -> TokenHash {
     tag
 }
 
-/// A bounded set-associative cache with lock-free reads. Each set is copy-on-write, and a full set
-/// evicts its oldest entry.
+/// A bounded, lock-free cache.
 pub struct TokenCache<V> {
-    sets: Box<[ArcSwap<Vec<Entry<V>>>]>,
-}
-
-struct Entry<V> {
-    tag: TokenHash,
-    /// Expiry as Unix time in seconds.
-    until: u64,
-    value: Arc<V>,
+    /// Each token with its expiry, as Unix time in seconds, and its value.
+    table: SetAssociativeTable<(TokenHash, u64, Arc<V>), SETS, ENTRIES_MAX>,
 }
 
 const SETS: usize = 512;
@@ -39,39 +32,27 @@ const ENTRIES_MAX: usize = 8;
 
 impl<V> Default for TokenCache<V> {
     fn default() -> Self {
-        Self { sets: (0..SETS).map(|_| ArcSwap::from_pointee(Vec::new())).collect() }
+        Self { table: SetAssociativeTable::default() }
     }
 }
 
 impl<V> TokenCache<V> {
     pub fn get(&self, tag: &TokenHash, now: u64) -> Option<Arc<V>> {
-        let set = self.set(tag).load();
-        let entry = set.iter().find(|entry| entry.tag == *tag && now < entry.until)?;
-        Some(Arc::clone(&entry.value))
+        self.table.find_map(set_of(tag), |(own, until, value)| {
+            (own == tag && now < *until).then(|| Arc::clone(value))
+        })
     }
 
     /// Caches a value until the given time.
     pub fn insert(&self, tag: TokenHash, until: u64, value: Arc<V>, now: u64) {
-        self.set(&tag).rcu(|set| {
-            let kept = set.iter().filter(|entry| now < entry.until && entry.tag != tag);
-            let mut entries: Vec<Entry<V>> = kept.map(Entry::copy).collect();
-            if entries.len() >= ENTRIES_MAX {
-                entries.remove(0);
-            }
-            entries.push(Entry { tag, until, value: Arc::clone(&value) });
-            entries
-        });
-    }
-
-    fn set(&self, tag: &TokenHash) -> &ArcSwap<Vec<Entry<V>>> {
-        &self.sets[usize::from(u16::from_le_bytes([tag[0], tag[1]])) % SETS]
+        let new = Some((tag, until, value));
+        self.table.replace(set_of(&tag), |(own, until, _)| *own == tag || *until <= now, new);
     }
 }
 
-impl<V> Entry<V> {
-    fn copy(&self) -> Self {
-        Self { tag: self.tag, until: self.until, value: Arc::clone(&self.value) }
-    }
+#[inline]
+fn set_of(tag: &TokenHash) -> usize {
+    usize::from(u16::from_le_bytes([tag[0], tag[1]]))
 }
 
 #[cfg(test)]

@@ -1,38 +1,24 @@
 //! hot path
 //!
 //! A lock-free file cache shared by all workers.
-//!
-//! The table consists of many small copy-on-write sets. A full set evicts its oldest entry, so the
-//! table never needs a sweep.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use arc_swap::ArcSwapOption;
 use foldhash::quality::RandomState;
+use util::SetAssociativeTable;
 
 pub(crate) struct Cache<V> {
     /// Randomly seeded per table, so that attackers cannot target one set.
     hasher: RandomState,
-    sets: Box<[ArcSwapOption<Set<V>>]>,
+    table: SetAssociativeTable<Slot<V>, SETS, SET_LENGTH>,
     /// The next set to clear under memory pressure.
     next: AtomicUsize,
 }
 
-type Set<V> = Vec<Slot<V>>;
-
-struct Slot<V> {
-    hash: u64,
-    key: Box<str>,
-    value: Arc<V>,
-}
-
-impl<V> Clone for Slot<V> {
-    fn clone(&self) -> Self {
-        Self { hash: self.hash, key: self.key.clone(), value: Arc::clone(&self.value) }
-    }
-}
+/// A key's hash, the key and its value.
+type Slot<V> = (usize, Box<str>, Arc<V>);
 
 const SETS: usize = 512;
 const SET_LENGTH: usize = 16;
@@ -41,39 +27,28 @@ impl<V> Cache<V> {
     pub(crate) fn new() -> Self {
         Self {
             hasher: RandomState::default(),
-            sets: (0..SETS).map(|_| ArcSwapOption::empty()).collect(),
+            table: SetAssociativeTable::default(),
             next: AtomicUsize::new(0),
         }
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<Arc<V>> {
-        let hash = self.hasher.hash_one(key);
-        let set = self.sets[hash as usize % SETS].load();
-        let slot = set.as_ref()?.iter().find(|slot| slot.hash == hash && *slot.key == *key)?;
-        Some(Arc::clone(&slot.value))
+        let hash = self.hasher.hash_one(key) as usize;
+        self.table.find_map(hash, |(own_hash, own_key, value)| {
+            (*own_hash == hash && **own_key == *key).then(|| Arc::clone(value))
+        })
     }
 
     /// Sets the value of a key, or removes the key if `value` is `None`.
     pub(crate) fn set(&self, key: &str, value: Option<&Arc<V>>) {
-        let hash = self.hasher.hash_one(key);
-        self.sets[hash as usize % SETS].rcu(|set| {
-            let others = set.iter().flat_map(|set| set.iter());
-            let others = others.filter(|slot| slot.hash != hash || *slot.key != *key);
-            let mut copy: Set<V> = others.cloned().collect();
-            if let Some(value) = value {
-                if copy.len() >= SET_LENGTH {
-                    copy.remove(0);
-                }
-                copy.push(Slot { hash, key: key.into(), value: Arc::clone(value) });
-            }
-            (!copy.is_empty()).then(|| Arc::new(copy))
-        });
+        let hash = self.hasher.hash_one(key) as usize;
+        let new = value.map(|value| (hash, key.into(), Arc::clone(value)));
+        self.table.replace(hash, |(_, own_key, _)| **own_key == *key, new);
     }
 
     /// Evicts one set. Successive calls cycle through all sets.
     pub(crate) fn forget_some(&self) {
-        let next = self.next.fetch_add(1, Ordering::Relaxed) % SETS;
-        self.sets[next].store(None);
+        self.table.replace(self.next.fetch_add(1, Ordering::Relaxed), |_| true, None);
     }
 
     /// Number of calls to [`Self::forget_some`] that clear the whole cache.

@@ -7,6 +7,8 @@ mod backoff;
 pub mod hex;
 pub mod html;
 pub mod percent;
+mod set_associative;
 pub mod url_path;
 
 pub use backoff::{Backoff, with_jitter};
+pub use set_associative::SetAssociativeTable;

@@ -1,10 +1,8 @@
 //! Cache of verified credentials that does not store the credentials themselves.
 
-use std::collections::HashSet;
-
-use arc_swap::ArcSwap;
 use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
+use util::SetAssociativeTable;
 
 use super::BasicCredentials;
 
@@ -14,45 +12,30 @@ use super::BasicCredentials;
 /// set starts empty whenever the user list changes.
 pub(crate) struct CredentialCache {
     key: hmac::Key,
-    generations: ArcSwap<Generations>,
+    /// An evicted entry that is still in use costs one more password hash.
+    tags: SetAssociativeTable<[u8; 32], SETS, WAYS>,
 }
 
-/// Two-generation eviction: when the younger generation is full, the older one is dropped. An
-/// evicted entry that is still in use costs one more hash to re-enter.
-#[derive(Clone, Default)]
-struct Generations {
-    younger: HashSet<[u8; 32]>,
-    older: HashSet<[u8; 32]>,
-}
-
-/// Entries per generation. Two generations take about 128 KiB.
-const GENERATION_LENGTH_MAX: usize = 1024;
+/// Few sets, because every middleware has a table and most have few users.
+const SETS: usize = 32;
+const WAYS: usize = 64;
 
 impl CredentialCache {
     pub(crate) fn new() -> Result<Self, String> {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).map_err(|_| {
             "basicAuth: failed to generate a key for the credential cache".to_owned()
         })?;
-        Ok(Self { key, generations: ArcSwap::default() })
+        Ok(Self { key, tags: SetAssociativeTable::default() })
     }
 
     pub(crate) fn contains(&self, credentials: &BasicCredentials) -> bool {
         let tag = self.tag(credentials);
-        let generations = self.generations.load();
-        generations.younger.contains(&tag) || generations.older.contains(&tag)
+        self.tags.find_map(tag[0].into(), |own| (*own == tag).then_some(())).is_some()
     }
 
     pub(crate) fn insert(&self, credentials: &BasicCredentials) {
         let tag = self.tag(credentials);
-        // Copy-on-write keeps reads lock-free. The copy is cheap compared with the password hash.
-        self.generations.rcu(|generations| {
-            let mut generations = Generations::clone(generations);
-            if generations.younger.len() >= GENERATION_LENGTH_MAX {
-                generations.older = std::mem::take(&mut generations.younger);
-            }
-            generations.younger.insert(tag);
-            generations
-        });
+        self.tags.replace(tag[0].into(), |own| *own == tag, Some(tag));
     }
 
     fn tag(&self, credentials: &BasicCredentials) -> [u8; 32] {
@@ -86,12 +69,10 @@ mod tests {
     #[test]
     fn the_oldest_are_forgotten() {
         let proven = CredentialCache::new().expect("randomness");
-        for number in 0..=2 * GENERATION_LENGTH_MAX {
+        for number in 0..3 * SETS * WAYS {
             proven.insert(&credentials("user", &number.to_string()));
         }
         assert!(!proven.contains(&credentials("user", "0")));
-        assert!(proven.contains(&credentials("user", &GENERATION_LENGTH_MAX.to_string())));
-        let generations = proven.generations.load();
-        assert!(generations.younger.len() + generations.older.len() <= 2 * GENERATION_LENGTH_MAX);
+        assert!(proven.contains(&credentials("user", &(3 * SETS * WAYS - WAYS).to_string())));
     }
 }
