@@ -1,4 +1,4 @@
-//! A token bucket for loops that a remote peer drives.
+//! A token bucket for API calls, and for loops that a remote peer drives.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -16,6 +16,12 @@ pub struct TokenBucket {
 impl TokenBucket {
     pub fn new(burst: u32, interval: Duration) -> Self {
         Self { burst, interval, paid: Mutex::default() }
+    }
+
+    /// Creates a bucket from configured numbers. Returns `None` if the rate is no limit.
+    pub fn per_second(rate: i64, burst: i64) -> Option<Self> {
+        let interval = Duration::from_secs(1).checked_div(rate.try_into().ok()?)?;
+        Some(Self::new(burst.try_into().unwrap_or_default(), interval))
     }
 
     /// Waits for the next token.
@@ -46,5 +52,14 @@ mod tests {
         assert_eq!([pace.due(now), pace.due(now)], [after(1), after(2)]);
         assert_eq!([pace.due(after(9)), pace.due(after(9))], [after(9), after(9)]);
         assert_eq!(pace.due(after(9)), after(10));
+    }
+
+    #[test]
+    fn a_positive_rate_sets_the_interval() {
+        let (bucket, now) = (TokenBucket::per_second(10, 3).expect("a limit"), Instant::now());
+        assert_eq!([(); 5].map(|()| (bucket.due(now) - now).as_millis()), [0, 0, 0, 100, 200]);
+        assert!(
+            TokenBucket::per_second(-1, 100).is_none() && TokenBucket::per_second(0, 100).is_none()
+        );
     }
 }

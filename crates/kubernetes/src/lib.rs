@@ -20,7 +20,6 @@ mod published_addresses;
 mod reconcile;
 mod status;
 mod status_conditions;
-mod token_bucket;
 mod translator;
 
 use std::sync::Arc;

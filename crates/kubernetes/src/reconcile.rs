@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clients::TokenBucket;
 use config::Diagnostic;
 use provider_api::{DuplicateNamePolicy, ProviderContext, ProviderSignal, UnmergedProviderConfig};
 use tokio::time::{Instant, sleep_until};
@@ -13,7 +14,6 @@ use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery, WatchSubscript
 use crate::managed_objects::ObjectReconciler;
 use crate::object_store::{ClusterState, ObjectChange};
 use crate::status::StatusWriter;
-use crate::token_bucket::WriteRateLimiter;
 use crate::translator::{TranslationCache, Translator};
 
 /// A provider's connection settings, queries and throttle.
@@ -36,7 +36,7 @@ pub(crate) async fn follow(
 
 /// Like [`follow`], with a rate limit for writes to the API server.
 pub(crate) async fn follow_at(
-    pace: Option<WriteRateLimiter>,
+    pace: Option<TokenBucket>,
     hubs: &InformerRegistry,
     needs: WatchSettings,
     translator: impl Translator,

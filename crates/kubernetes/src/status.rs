@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use clients::TokenBucket;
 use clients::kubernetes::KubernetesClient;
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
@@ -17,7 +18,6 @@ use util::Backoff;
 use crate::api::ApiVersions;
 use crate::object_store::{ClusterState, Kind, Object, id_of, key};
 use crate::status_conditions;
-use crate::token_bucket::WriteRateLimiter;
 
 /// The desired status of an object.
 #[derive(Clone, Debug, PartialEq)]
@@ -166,7 +166,7 @@ impl StatusWriter {
     pub(crate) fn new(
         api: Arc<KubernetesClient>,
         versions: Arc<ApiVersions>,
-        pace: Option<WriteRateLimiter>,
+        pace: Option<TokenBucket>,
     ) -> Self {
         let (writes, asked) = mpsc::unbounded_channel();
         Self {
@@ -233,7 +233,7 @@ impl StatusWriter {
 async fn write_all(
     (api, versions): (Arc<KubernetesClient>, Arc<ApiVersions>),
     mut asked: mpsc::UnboundedReceiver<StatusWrite>,
-    mut pace: Option<WriteRateLimiter>,
+    pace: Option<TokenBucket>,
     retry_pause: Duration,
 ) {
     let (mut refused, mut unpatched) = (Vec::new(), Vec::new());
@@ -252,8 +252,8 @@ async fn write_all(
             }
         };
         for write in writes {
-            if let Some(pace) = &mut pace {
-                pace.wait().await;
+            if let Some(pace) = &pace {
+                pace.turn().await;
             }
             let (key, kind) = (write.status.key(), write.status.kind);
             let Err(error) = write_one((&api, &versions), &write, &mut unpatched).await else {

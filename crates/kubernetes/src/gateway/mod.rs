@@ -39,6 +39,7 @@ mod udp_routes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use clients::TokenBucket;
 use config::dynamic::{ServersTransport, TcpServersTransport};
 use config::static_config::{KubernetesCrd, KubernetesGateway as Settings, StaticConfiguration};
 use provider_api::{Provider, ProviderContext, ProviderFuture};
@@ -59,7 +60,6 @@ use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery, siblings};
 use crate::crd::names::NamingScheme;
 use crate::object_store::{ClusterView, Kind, Object, certificate};
 use crate::reconcile::{WatchSettings, follow_at};
-use crate::token_bucket::WriteRateLimiter;
 use crate::translator::{TranslationOutput, Translator};
 
 pub(crate) fn provider(
@@ -119,7 +119,7 @@ impl Provider for GatewayProvider {
             queries: queries(settings, self.gateways.crd.as_ref()),
             throttle: settings.throttle_duration.as_std(),
         };
-        let pace = WriteRateLimiter::new(settings.qps, settings.burst);
+        let pace = TokenBucket::per_second(settings.qps, settings.burst);
         Box::pin(async move {
             let mut needs = needs;
             let hub = self.hubs.open(&needs.access)?;
