@@ -37,6 +37,7 @@ mod response;
 #[cfg(test)]
 mod tests;
 mod token_bucket;
+pub mod totp;
 mod url;
 mod write_first;
 pub mod xml;

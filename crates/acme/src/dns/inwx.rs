@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use aws_lc_rs::hmac;
+use clients::totp;
 use http::Method;
 use http::header::{CONTENT_TYPE, COOKIE, SET_COOKIE};
 use serde_json::{Value, json};
@@ -82,15 +82,15 @@ impl Inwx {
         let (answer, cookie) = self.call("", "account.login", &login).await?;
         let account = result("account.login", answer)?;
         if account["tfa"].as_str().is_some_and(|factor| factor != "0") {
-            let secret = self.secret.as_deref().and_then(of_base32);
+            let secret = self.secret.as_deref().and_then(totp::decode_secret);
             let secret =
                 secret.ok_or_else(|| AcmeError::refused("INWX_SHARED_SECRET is not set"))?;
-            while seconds(SystemTime::now()) / CODE_SECONDS == session.code_time {
+            while seconds(SystemTime::now()) / totp::STEP_SECONDS == session.code_time {
                 sleep(CODE_PAUSE).await;
             }
             let now = seconds(SystemTime::now());
-            session.code_time = now / CODE_SECONDS;
-            let code = json!({"tan": code(&secret, now)});
+            session.code_time = now / totp::STEP_SECONDS;
+            let code = json!({"tan": totp::code(&secret, session.code_time)});
             let (answer, _) = self.call(&cookie, "account.unlock", &code).await?;
             result("account.unlock", answer)?;
         }
@@ -135,49 +135,4 @@ fn result(method: &str, mut answer: Value) -> Result<Value, AcmeError> {
 
 /// The result code for a call that requires a login.
 const NO_SESSION: u64 = 2200;
-/// The TOTP time step.
-const CODE_SECONDS: u64 = 30;
 const CODE_PAUSE: Duration = Duration::from_secs(1);
-
-fn of_base32(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let (mut bits, mut count) = (0_u32, 0);
-    for letter in text.bytes().filter(|letter| !matches!(letter, b'=' | b' ')) {
-        let value = match letter.to_ascii_uppercase() {
-            letter @ b'A'..=b'Z' => letter - b'A',
-            letter @ b'2'..=b'7' => letter - b'2' + 26,
-            _ => return None,
-        };
-        bits = bits << 5 | u32::from(value);
-        count += 5;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-            bits &= (1 << count) - 1;
-        }
-    }
-    Some(bytes)
-}
-
-/// Computes a TOTP code (RFC 6238).
-fn code(secret: &[u8], time: u64) -> String {
-    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret);
-    let tag = hmac::sign(&key, &(time / CODE_SECONDS).to_be_bytes());
-    let tag = tag.as_ref();
-    let start = usize::from(tag[tag.len() - 1] & 15);
-    let number = tag[start..start + 4].iter().fold(0_u32, |sum, byte| sum << 8 | u32::from(*byte));
-    format!("{:06}", (number & 0x7fff_ffff) % 1_000_000)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn codes_are_those_of_rfc_6238() {
-        let secret = of_base32("GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ").expect("base 32");
-        assert_eq!(secret, b"12345678901234567890");
-        assert_eq!(code(&secret, 59), "287082");
-        assert_eq!(code(&secret, 1_111_111_109), "081804");
-    }
-}

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use aws_lc_rs::{hmac, rand};
+use aws_lc_rs::rand;
+use clients::totp;
+use data_encoding::BASE32;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use util::Backoff;
@@ -34,7 +36,7 @@ impl Lockout {
 pub(super) fn new_secret() -> Option<String> {
     let mut secret = [0; 20];
     rand::fill(&mut secret).ok()?;
-    Some(base32(&secret))
+    Some(BASE32.encode(&secret))
 }
 
 /// Returns the `otpauth://` provisioning URI.
@@ -45,53 +47,15 @@ pub(super) fn uri(secret: &str, name: &str) -> String {
 
 /// Returns the time step that matches `code`, allowing one step of clock skew.
 pub(super) fn step(secret: &str, code: &str, now: u64) -> Option<u64> {
-    let secret = from_base32(secret).filter(|secret| secret.len() >= SECRET_BYTES_MIN)?;
+    let secret = totp::decode_secret(secret).filter(|secret| secret.len() >= SECRET_BYTES_MIN)?;
     // Authenticator apps show the code in two groups.
     let code: String = code.split_whitespace().collect();
-    let step = now / SECONDS;
+    let step = now / totp::STEP_SECONDS;
     (step.saturating_sub(1)..=step + 1).find(|step| {
-        api_http::authorization::is_same(code_at(&secret, *step).as_bytes(), code.as_bytes())
+        api_http::authorization::is_same(totp::code(&secret, *step).as_bytes(), code.as_bytes())
     })
 }
 
-fn code_at(secret: &[u8], step: u64) -> String {
-    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret);
-    let tag = hmac::sign(&key, &step.to_be_bytes());
-    let tag = tag.as_ref();
-    // RFC 4226, 5.3.
-    let at = usize::from(tag[tag.len() - 1] & 15);
-    let number = u32::from_be_bytes([tag[at] & 127, tag[at + 1], tag[at + 2], tag[at + 3]]);
-    format!("{:06}", number % 1_000_000)
-}
-
-fn base32(bytes: &[u8]) -> String {
-    let group = |group: &[u8]| {
-        let mut number = [0; 8];
-        number[3..3 + group.len()].copy_from_slice(group);
-        let number = u64::from_be_bytes(number);
-        (0..8).rev().map(move |at| char::from(LETTERS[(number >> (5 * at) & 31) as usize]))
-    };
-    // Secrets are a multiple of five bytes, so no padding is needed.
-    bytes.chunks(5).flat_map(group).collect()
-}
-
-fn from_base32(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let (mut number, mut bits) = (0_u32, 0);
-    for letter in text.bytes().map(|letter| letter.to_ascii_uppercase()) {
-        let value = LETTERS.iter().position(|it| *it == letter)?;
-        number = (number << 5 | u32::try_from(value).ok()?) & 0xfff;
-        bits += 5;
-        if bits >= 8 {
-            bits -= 8;
-            bytes.push((number >> bits & 255) as u8);
-        }
-    }
-    Some(bytes)
-}
-
-const LETTERS: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-const SECONDS: u64 = 30;
 const FAILURES_BEFORE_LOCKOUT: u32 = 3;
 const LOCKOUT: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(86_400));
 /// RFC 4226, 4 requires 128 bits.
@@ -104,7 +68,7 @@ mod tests {
     #[test]
     fn codes_are_those_of_the_rfc() {
         // RFC 6238, appendix B, with six digits.
-        let secret = base32(b"12345678901234567890");
+        let secret = BASE32.encode(b"12345678901234567890");
         assert_eq!(secret, "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ");
         for (time, code) in [(59, "287082"), (1_111_111_109, "081804"), (20_000_000_000, "353130")]
         {
@@ -119,7 +83,7 @@ mod tests {
     #[test]
     fn a_secret_can_be_read_again() {
         let secret = new_secret().expect("randomness");
-        assert_eq!(from_base32(&secret).map(|bytes| base32(&bytes)), Some(secret));
+        assert_eq!(totp::decode_secret(&secret).map(|bytes| BASE32.encode(&bytes)), Some(secret));
     }
 
     #[test]

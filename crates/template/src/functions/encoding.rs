@@ -11,7 +11,9 @@ table! { pub(super) TABLE:
         Ok(bytes) => arguments.utf8(bytes),
         Err(corrupt) => corrupt.outcome("base64"),
     };
-    "b32enc", 1..=1 => |arguments| Ok(base32_encode(arguments.text(0)?.as_bytes()).into());
+    "b32enc", 1..=1 => |arguments| {
+        Ok(data_encoding::BASE32.encode(arguments.text(0)?.as_bytes()).into())
+    };
     "b32dec", 1..=1 => |arguments| match BASE32.decode(arguments.text(0)?) {
         Ok(bytes) => arguments.utf8(bytes),
         Err(corrupt) => corrupt.outcome("base32"),
@@ -109,19 +111,4 @@ impl Decoder {
             None => Ok(()),
         }
     }
-}
-
-fn base32_encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(5) * 8);
-    for quantum in bytes.chunks(5) {
-        let mut padded = [0u8; 8];
-        padded[3..3 + quantum.len()].copy_from_slice(quantum);
-        let bits = u64::from_be_bytes(padded);
-        let used = (quantum.len() * 8).div_ceil(5);
-        for index in 0..8 {
-            let digit = (bits >> (35 - 5 * index)) as usize & 31;
-            text.push(if index < used { char::from(BASE32_ALPHABET[digit]) } else { '=' });
-        }
-    }
-    text
 }
