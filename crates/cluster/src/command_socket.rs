@@ -1,9 +1,9 @@
 //! The Unix socket for local commands, in the data directory. File permissions are its only access
 //! control.
 
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::{Cluster, SOCKET};
 /// Opens the command socket if the data directory exists. Cluster members create the directory.
 pub(crate) fn listen(cluster: &Cluster, data_dir: &Path) {
     if cluster.has_peers() || cluster.is_data {
-        let _ = DirBuilder::new().recursive(true).mode(0o700).create(data_dir);
+        let _ = system::create_private_directory(data_dir);
     }
     if !data_dir.is_dir() {
         return;

@@ -1,7 +1,7 @@
 //! Confines the editor to one directory and replaces its files atomically.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -134,12 +134,9 @@ impl FileReplacement {
         let folder = path.parent().unwrap_or(path);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let beside = folder.join(format!("{BESIDE}{name}.{:016x}", fastrand::u64(..)));
-        let written = (|| {
-            fs::create_dir_all(folder)?;
-            let mut file = create_like(&beside, path, &self.text)?;
-            file.write_all(self.text.as_bytes())?;
-            file.sync_all()
-        })();
+        let written = fs::create_dir_all(folder)
+            .and_then(|()| create_like(&beside, path, &self.text))
+            .and_then(|file| system::write_synced(file, self.text.as_bytes()));
         match written {
             Ok(()) => Ok(StagedFile { beside: Some(beside), path: path.clone() }),
             Err(error) => {
@@ -211,11 +208,10 @@ pub(crate) fn tidy(folder: &Path) {
 
 /// Syncs the parent directory to make a rename durable.
 fn sync_folder(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    path.parent().map_or(Ok(()), system::sync_directory)
 }
 
 /// Creates an empty file for `text`, with the owner and mode of `target`.
-#[cfg(unix)]
 fn create_like(path: &Path, target: &Path, text: &str) -> io::Result<File> {
     use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 
@@ -232,15 +228,6 @@ fn create_like(path: &Path, target: &Path, text: &str) -> io::Result<File> {
     // Changing the owner may clear mode bits.
     let allowed = if has_key { 0o7770 } else { 0o7777 };
     file.set_permissions(fs::Permissions::from_mode(old.mode() & allowed))?;
-    Ok(file)
-}
-
-#[cfg(not(unix))]
-fn create_like(path: &Path, target: &Path, _text: &str) -> io::Result<File> {
-    let file = OpenOptions::new().write(true).create_new(true).open(path)?;
-    if let Ok(old) = fs::metadata(target) {
-        file.set_permissions(old.permissions())?;
-    }
     Ok(file)
 }
 

@@ -1,9 +1,8 @@
 //! The first run: the setup link, and the ACME contact address that its page asks for.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 use config::static_config::{Api, Editor as Settings, StaticConfiguration};
@@ -111,9 +110,9 @@ fn origin(configuration: &StaticConfiguration, api: &Api) -> String {
 
 fn write_private(path: &Path, line: &str) -> io::Result<()> {
     if let Some(directory) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        system::create_private_directory(directory)?;
     }
-    writeln!(OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?, "{line}")
+    writeln!(system::private_file().create_new(true).open(path)?, "{line}")
 }
 
 /// Accepts one address that needs no escaping in a `mailto:` URL (RFC 8555, 7.3).

@@ -8,7 +8,7 @@ mod file_sync;
 mod message;
 mod publisher;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 pub use self::publisher::offer;
 
-use self::file_sync::{FileCopies, FileLocations, write_private};
+use self::file_sync::{FileCopies, FileLocations};
 use self::message::ConfigMessage;
 use crate::server_overrides::{ServerOverride, ServerOverrides};
 use crate::session_secret;
@@ -236,12 +236,13 @@ impl DataNode {
         }
         let (new, partial) = (self.folder.join(NEW), self.folder.join(PARTIAL));
         let parts = [received.version.as_bytes(), b"\n", &received.configuration];
-        write_private(&partial, &parts)?;
+        system::create_private_directory(&self.folder)?;
+        system::write_synced(system::private_file().open(&partial)?, &parts.concat())?;
         if new.exists() {
             fs::rename(&new, self.folder.join(BEFORE))?;
         }
         fs::rename(partial, new)?;
-        File::open(&self.folder)?.sync_all()
+        system::sync_directory(&self.folder)
     }
 }
 

@@ -5,9 +5,9 @@
 //! exited. Nothing is created before the first write.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind, Seek, SeekFrom};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -156,14 +156,13 @@ impl Segment {
     /// Creates a locked file with these contents. It gets its name once it is complete.
     fn create(directory: &Path, pages: impl Iterator<Item = Vec<u8>>) -> io::Result<Self> {
         if !directory.is_dir() {
-            DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-            sync_directory(&directory.join(".."))?;
+            system::create_private_directory(directory)?;
+            system::sync_directory(&directory.join(".."))?;
         }
         let path = directory.join(format!("{:016x}.{EXTENSION}", fastrand::u64(..)));
         let unfinished = path.with_extension(UNFINISHED);
         let create = || {
-            let mut options = OpenOptions::new();
-            let file = options.write(true).create_new(true).mode(0o600).open(&unfinished)?;
+            let file = system::private_file().create_new(true).open(&unfinished)?;
             file.lock()?;
             let mut length = 0;
             for page in pages {
@@ -172,7 +171,7 @@ impl Segment {
             }
             file.sync_data()?;
             fs::rename(&unfinished, &path)?;
-            sync_directory(directory)?;
+            system::sync_directory(directory)?;
             Ok(Self { path, file, length })
         };
         create().inspect_err(|_: &io::Error| drop(fs::remove_file(&unfinished)))
@@ -218,10 +217,6 @@ fn has_line(mut file: &File, offset: u64) -> bool {
     let found = file.seek(SeekFrom::Start(offset));
     found.and_then(|_| BufReader::new(file).read_until(b'\n', &mut line)).is_err()
         || line.ends_with(b"\n")
-}
-
-fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 /// Ends with the format version.
@@ -294,7 +289,7 @@ mod tests {
         assert!(read(&directory.open()).await.expect("no lines").is_empty());
         assert!(!directory.0.exists(), "reading creates nothing");
         append(&directory.open(), "a").await;
-        let file = OpenOptions::new().append(true).open(&directory.files()[0]);
+        let file = File::options().append(true).open(&directory.files()[0]);
         file.and_then(|mut file| file.write_all(b"cut")).expect("a write");
         let new = directory.open();
         assert_eq!(read(&new).await.expect("lines"), ["a"]);

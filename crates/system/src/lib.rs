@@ -5,6 +5,7 @@
 //! uses the fallback, so that tests cover it.
 
 mod datagrams;
+mod private_files;
 mod sockets;
 
 #[cfg(all(target_os = "linux", not(portable)))]
@@ -28,6 +29,9 @@ pub use own::streams::{
     ACCEPTED_HAVE_OPTIONS, LIMITS_UNSENT, MORE_FOLLOWS, NO_SIGNAL, RECEIVED_NOT_INHERITED,
     SOCKET_NOT_INHERITED, acknowledge_with_first_bytes, keep_alive_probes, limit_unsent,
     move_bytes, open_pipe, send_file, send_to_abstract_name,
+};
+pub use private_files::{
+    create_private_directory, private_file, replace_file, sync_directory, write_synced,
 };
 pub use sockets::{
     HAS_DUAL_STACK, SHARES_PORTS_SAFELY, allow_long_datagrams, enlarge_receive_buffer,

@@ -2,9 +2,8 @@
 //! SHA-256 of the domain, so other programs can find and write the files. The files of additional
 //! domains point to the main domain.
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -257,7 +256,8 @@ impl CertificateFiles {
                 (NEVER.into(), NEVER.into(), Some(DomainHash::of(&main)))
             }
         };
-        let written = make_folder(path.parent()?).and_then(|()| safe_write::put(&path, bytes));
+        let written = system::create_private_directory(path.parent()?)
+            .and_then(|()| safe_write::put(&path, bytes));
         if let Err(error) = written {
             tracing::error!(%error, "a certificate from another node cannot be stored");
             return None;
@@ -269,7 +269,7 @@ impl CertificateFiles {
     fn write(&self, name: &str, value: &Value, renewal: u64, until: u64) -> io::Result<()> {
         let spot = DomainHash::of(name);
         let path = spot.path(&self.root);
-        make_folder(path.parent().unwrap_or(&self.root))?;
+        system::create_private_directory(path.parent().unwrap_or(&self.root))?;
         safe_write::put(&path, serde_json::to_string_pretty(value)?.as_bytes())?;
         self.index.put(spot, IndexEntry::new(renewal, until, modified(&path)));
         Ok(())
@@ -282,11 +282,6 @@ impl CertificateFiles {
             _ => Ok(()),
         }
     }
-}
-
-/// Creates a directory with mode 0700.
-pub(super) fn make_folder(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
 /// Reads and parses one file.

@@ -13,7 +13,6 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::acme_json_schema::with_letters_of_account;
-use super::cert_files::make_folder;
 use super::{CertificateFiles, IssuedCertificate, StoredAccount, safe_write};
 
 pub(crate) struct DirectoryStorage {
@@ -74,7 +73,7 @@ impl DirectoryStorage {
         }
         let text = serde_json::to_string_pretty(&account)?;
         *self.account.borrow_mut() = Some(account);
-        make_folder(self.disk.root())?;
+        system::create_private_directory(self.disk.root())?;
         safe_write::put(&self.disk.root().join(ACCOUNT), text.as_bytes())
     }
 

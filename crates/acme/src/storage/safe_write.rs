@@ -4,9 +4,8 @@
 //! renamed over it. The new content is therefore written to a staging file first, and then over the
 //! old content.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::io::{self, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -66,25 +65,15 @@ pub(crate) fn write(path: &Path, content: &[u8]) -> io::Result<()> {
 pub(crate) fn put(path: &Path, content: &[u8]) -> io::Result<()> {
     // Use a random suffix, not the PID: containers that share a directory have the same PIDs.
     let new = path.with_extension(format!("{:016x}", fastrand::u64(..)));
-    let written = (|| {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        File::open(folder(path))?.sync_all()
-    })();
-    if written.is_err() {
-        let _ = fs::remove_file(&new);
-    }
-    written
+    system::replace_file(path, &new, system::private_file().create_new(true), content)?;
+    system::sync_directory(folder(path))
 }
 
 /// Overwrites a file in place. Appends the part that needs more disk space first, and rolls back if
 /// that fails.
 fn write_over(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut options = OpenOptions::new();
     // A symlink may point to a file that does not exist yet.
-    let mut file = options.write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let mut file = system::private_file().truncate(false).open(path)?;
     let before = file.metadata()?.len();
     let kept = content.len().min(usize::try_from(before).unwrap_or(usize::MAX));
     file.seek(SeekFrom::Start(before))?;
@@ -175,7 +164,7 @@ mod tests {
         let path = folder.0.join("acme.json");
         put(&beside(&path), b"left behind").expect("the next content");
         let old = std::time::SystemTime::now() - WRITTEN_AFTER * 2;
-        let left = File::options().write(true).open(beside(&path)).expect("a file");
+        let left = fs::File::options().write(true).open(beside(&path)).expect("a file");
         left.set_modified(old).expect("a time");
         fs::write(&path, b"by Traefik").expect("a file");
         assert_eq!(read(&path).expect("a file").bytes, b"by Traefik");

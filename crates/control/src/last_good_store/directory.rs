@@ -82,7 +82,7 @@ impl StoreDirectory {
     /// may have any age.
     pub(super) fn load(&self) -> io::Result<LoadedRecords> {
         let probe = self.path.join("probe");
-        match record_file::open_private(&probe) {
+        match system::private_file().open(&probe) {
             Err(error) if is_read_only(&error) => return Err(error),
             _ => drop(fs::remove_file(probe)),
         }
@@ -160,7 +160,7 @@ impl StoreDirectory {
                 outcome = outcome.and(self.write_file(name, source));
             }
         }
-        outcome.and(File::open(&self.path).and_then(|directory| directory.sync_all()))?;
+        outcome.and(system::sync_directory(&self.path))?;
         self.objects = objects;
         Ok(())
     }
@@ -204,8 +204,8 @@ impl StoreDirectory {
         if self.required.as_ref().is_some_and(|data_dir| !data_dir.is_dir()) {
             return Err(ErrorKind::NotFound.into());
         }
-        record_file::create_private_directory(&self.path)?;
-        let file = record_file::open_private(&self.path.join("lock"))?;
+        system::create_private_directory(&self.path)?;
+        let file = system::private_file().open(self.path.join("lock"))?;
         file.lock()?;
         Ok(file)
     }

@@ -3,9 +3,8 @@
 //! A file is a line `<format> <checksum>`, followed by JSON. Unlike an object of `storage`, it has
 //! no size limit, because a configuration file has none.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use serde::Serialize;
@@ -32,26 +31,8 @@ pub(super) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::read(path).is_ok_and(|stored| stored == bytes) {
         return Ok(());
     }
-    let new = path.with_extension("new");
-    let written = open_private(&new).and_then(|mut file| {
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    });
-    if written.is_err() {
-        let _ = (fs::remove_file(&new), fs::remove_file(path));
-    }
-    written
-}
-
-/// Creates or truncates a file that only its owner can read.
-pub(super) fn open_private(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
-}
-
-/// Creates a directory and its parents, which only their owner can enter.
-pub(super) fn create_private_directory(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
+    system::replace_file(path, &path.with_extension("new"), &system::private_file(), bytes)
+        .inspect_err(|_| drop(fs::remove_file(path)))
 }
 
 /// Returns `true` if a path is known not to exist.

@@ -1,9 +1,8 @@
 //! The files that middlewares read on a data node: its own, or copies of a control node's.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -89,9 +88,8 @@ impl FileCopies {
     }
 
     fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        let partial = self.folder.join(PARTIAL);
-        write_private(&partial, &[content])?;
-        fs::rename(partial, path)
+        system::create_private_directory(&self.folder)?;
+        system::replace_file(path, &self.folder.join(PARTIAL), &system::private_file(), content)
     }
 
     /// Removes the copies that are no longer referenced.
@@ -105,17 +103,6 @@ impl FileCopies {
             }
         }
     }
-}
-
-/// Writes a file with mode 0600, creating its directory with mode 0700.
-pub(super) fn write_private(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    }
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    parts.iter().try_for_each(|part| file.write_all(part))?;
-    file.sync_all()
 }
 
 /// The local paths of the files that came with a configuration, by configured name.

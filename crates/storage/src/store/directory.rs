@@ -5,7 +5,7 @@
 //! object or the new one. Processes that share the directory serialize writes with a lock on
 //! `.revision`, which also notifies watchers. Nothing is created before the first write.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -290,43 +290,22 @@ fn current(path: &Path, _lock: &Revision) -> Result<Option<ObjectFile>, StoreErr
 /// Replaces a file atomically: the new content is synced before the rename.
 fn write(path: &Path, stored: &ObjectFile) -> Result<(), StoreError> {
     let new = path.with_extension("new");
-    let written = (|| {
-        let mut text = serde_json::to_vec_pretty(stored)?;
-        text.push(b'\n');
-        let mut file =
-            private(OpenOptions::new().write(true).create(true).truncate(true)).open(&new)?;
-        file.write_all(&text)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    })();
-    if written.is_err() {
-        let _ = fs::remove_file(&new);
-    }
-    written.map_err(at(path))?;
+    let mut text = serde_json::to_vec_pretty(stored).map_err(io::Error::from).map_err(at(path))?;
+    text.push(b'\n');
+    system::replace_file(path, &new, &system::private_file(), &text).map_err(at(path))?;
     sync_directory(path.parent().unwrap_or(path))
 }
 
 /// Makes a rename or removal durable.
 fn sync_directory(directory: &Path) -> Result<(), StoreError> {
-    File::open(directory).and_then(|directory| directory.sync_all()).map_err(at(directory))
+    system::sync_directory(directory).map_err(at(directory))
 }
 
 fn create_directories(directory: &Path) -> Result<(), StoreError> {
     if directory.is_dir() {
         return Ok(());
     }
-    let mut builder = DirBuilder::new();
-    builder.recursive(true);
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.create(directory).map_err(at(directory))
-}
-
-/// Makes new files readable only by their owner.
-fn private(options: &mut OpenOptions) -> &mut OpenOptions {
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(options, 0o600);
-    options
+    system::create_private_directory(directory).map_err(at(directory))
 }
 
 /// The directory's write lock, and the last assigned version.
@@ -362,7 +341,7 @@ impl Revision {
 }
 
 fn open_locked_file(path: &Path) -> io::Result<File> {
-    private(OpenOptions::new().read(true).write(true).create(true).truncate(false)).open(path)
+    system::private_file().read(true).truncate(false).open(path)
 }
 
 fn overwrite(file: &mut File, text: &str) -> io::Result<()> {
