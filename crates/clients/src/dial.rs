@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use config::dynamic::TlsCertificate;
 use config::static_config::ClientTls;
 use http::Request;
 use http::header::{HOST, PROXY_AUTHORIZATION, USER_AGENT};
@@ -210,16 +209,7 @@ async fn secure(
 /// Builds a TLS client configuration. The default settings trust the system's CAs. Blocks on file
 /// reads.
 pub fn tls_config(settings: &ClientTls) -> Result<Arc<ClientConfig>, HttpRequestError> {
-    let ClientTls { ca, cert, key, insecure_skip_verify } = settings.clone();
-    let has_certificate = !cert.is_empty() || !key.is_empty();
-    let certificate = TlsCertificate { cert_file: cert, key_file: key };
-    let settings = tls::ClientSettings {
-        root_cas: Some(ca).filter(|ca| !ca.is_empty()).into_iter().collect(),
-        certificates: Some(certificate).filter(|_| has_certificate).into_iter().collect(),
-        insecure_skip_verify,
-        ..tls::ClientSettings::default()
-    };
-    let (config, warnings) = tls::client_config(&settings)?;
+    let (config, warnings) = tls::client_config(&settings.clone().into())?;
     for warning in warnings {
         tracing::warn!("TLS settings: {warning}");
     }

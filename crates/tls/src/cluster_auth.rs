@@ -7,19 +7,17 @@ use std::sync::Arc;
 
 use ::aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Salt};
 use rcgen::{CertificateParams, KeyPair, PKCS_ED25519};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls13_signature};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::version::TLS13;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, ServerConfig,
-    SignatureScheme,
-};
+use rustls::{CertificateError, ClientConfig, DistinguishedName, ServerConfig, SignatureScheme};
 use util::hex;
 
 use crate::certificate;
 use crate::error::Error;
+use crate::handshake_signatures::verify_handshake_signatures;
 
 /// A control node's TLS server and client configurations for cluster traffic.
 #[derive(Clone, Debug)]
@@ -72,7 +70,7 @@ pub fn data_tls(secrets: &[Vec<u8>]) -> Result<Arc<ClientConfig>, Error> {
     let own = own.ok_or_else(|| general("no cluster secret is configured"))?;
     let (certificate, key) = identity_of(&own)?;
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let verifier = Arc::new(SharedSecretVerifier { keys, provider: Arc::clone(&provider) });
+    let verifier = Arc::new(SharedSecretVerifier { keys });
     let client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
@@ -90,11 +88,8 @@ pub fn peer_tls(secrets: &[Vec<u8>]) -> Result<ClusterTlsConfigs, Error> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let keys: Vec<Vec<u8>> = own.iter().map(|(certificate, _)| public_key(certificate)).collect();
     let data = data.iter().map(|(certificate, _)| public_key(certificate));
-    let clients = SharedSecretVerifier {
-        keys: keys.iter().cloned().chain(data).collect(),
-        provider: Arc::clone(&provider),
-    };
-    let servers = SharedSecretVerifier { keys: keys.clone(), provider: Arc::clone(&provider) };
+    let clients = SharedSecretVerifier { keys: keys.iter().cloned().chain(data).collect() };
+    let servers = SharedSecretVerifier { keys: keys.clone() };
     let Some((certificate, key)) = own.into_iter().next() else {
         return Err(Error::from(rustls::Error::General(
             "no cluster secret is configured".to_owned(),
@@ -169,7 +164,6 @@ fn public_key(certificate: &CertificateDer<'_>) -> Vec<u8> {
 #[derive(Debug)]
 struct SharedSecretVerifier {
     keys: Vec<Vec<u8>>,
-    provider: Arc<CryptoProvider>,
 }
 
 impl SharedSecretVerifier {
@@ -179,16 +173,6 @@ impl SharedSecretVerifier {
             true => Ok(()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
         }
-    }
-
-    fn verify(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
     }
 }
 
@@ -204,23 +188,7 @@ impl ServerCertVerifier for SharedSecretVerifier {
         self.check(end_entity).map(|()| ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("cluster connections require TLS 1.3".to_owned()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verify(message, certificate, signature)
-    }
+    verify_handshake_signatures!();
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         vec![SignatureScheme::ED25519]
@@ -241,23 +209,7 @@ impl ClientCertVerifier for SharedSecretVerifier {
         self.check(end_entity).map(|()| ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("cluster connections require TLS 1.3".to_owned()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verify(message, certificate, signature)
-    }
+    verify_handshake_signatures!();
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         vec![SignatureScheme::ED25519]
@@ -288,10 +240,7 @@ mod tests {
         let taken = |secrets: &[&[u8]], shown: &[u8]| {
             let keys =
                 secrets.iter().map(|it| public_key(&identity(it, CONTROL).expect("a key").0));
-            let verifier = SharedSecretVerifier {
-                keys: keys.collect(),
-                provider: Arc::new(aws_lc_rs::default_provider()),
-            };
+            let verifier = SharedSecretVerifier { keys: keys.collect() };
             verifier.check(&identity(shown, CONTROL).expect("an identity").0).is_ok()
         };
         assert!(taken(&[b"one"], b"one") && taken(&[b"two", b"one"], b"one"));

@@ -22,6 +22,7 @@ mod crypto_provider;
 mod deferred_client_auth;
 mod diagnostic;
 mod error;
+mod handshake_signatures;
 mod host_map;
 mod key_encoding;
 mod key_usage;

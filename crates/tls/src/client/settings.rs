@@ -7,6 +7,7 @@ use std::sync::Arc;
 use config::dynamic::{
     ClientTls, PeerCertSan, ServersTransport, TcpTlsClientConfig, TlsCertificate,
 };
+use config::static_config;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 
@@ -131,17 +132,20 @@ impl TryFrom<&ClientTls> for ClientSettings {
         if tls.cert.is_empty() != tls.key.is_empty() {
             return Err(Error::CertificateWithoutKey);
         }
-        let pair =
-            TlsCertificate { cert_file: tls.cert.to_string(), key_file: tls.key.to_string() };
-        Ok(Self {
-            root_cas: Some(tls.ca.to_string()).filter(|ca| !ca.is_empty()).into_iter().collect(),
-            certificates: Some(pair)
-                .filter(|pair| !pair.cert_file.is_empty())
-                .into_iter()
-                .collect(),
+        Ok(static_config::ClientTls::from(tls.clone()).into())
+    }
+}
+
+impl From<static_config::ClientTls> for ClientSettings {
+    fn from(tls: static_config::ClientTls) -> Self {
+        let has_certificate = !tls.cert.is_empty() || !tls.key.is_empty();
+        let certificate = TlsCertificate { cert_file: tls.cert, key_file: tls.key };
+        Self {
+            root_cas: Some(tls.ca).filter(|ca| !ca.is_empty()).into_iter().collect(),
+            certificates: has_certificate.then_some(certificate).into_iter().collect(),
             insecure_skip_verify: tls.insecure_skip_verify,
             ..Self::default()
-        })
+        }
     }
 }
 

@@ -1,19 +1,18 @@
 //! Verification of server certificates.
 
 use config::dynamic::PeerCertSan;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
+use rustls::{CertificateError, SignatureScheme};
 use x509_parser::extensions::GeneralName;
 
 use crate::Error;
 use crate::algorithms::PROVIDER;
 use crate::certificate::parse;
+use crate::handshake_signatures::verify_handshake_signatures;
 use crate::key_usage::PeerRole;
-use crate::rsa_size;
 use crate::trust_store::TrustStore;
 
 use super::ClientSettings;
@@ -86,33 +85,7 @@ impl ServerCertVerifier for ServerVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        if self.takes_any_key() {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        let algorithms = &PROVIDER.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
-            .map_err(|error| rsa_size::explain(error, certificate))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        if self.takes_any_key() {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        let algorithms = &PROVIDER.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-            .map_err(|error| rsa_size::explain(error, certificate))
-    }
+    verify_handshake_signatures!(unless takes_any_key);
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         PROVIDER.signature_verification_algorithms.supported_schemes()
