@@ -172,7 +172,7 @@ pub fn cookie_name(cookie: &StickyCookie, service: &str) -> String {
         );
         return format!("_{}", &hex::encode(hash.as_ref())[..5]);
     }
-    let is_token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
+    let is_token = |c: char| u8::try_from(c).is_ok_and(util::is_token_byte);
     cookie.name.chars().map(|c| if is_token(c) { c } else { '_' }).collect()
 }
 

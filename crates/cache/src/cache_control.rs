@@ -6,7 +6,7 @@ use header_list::HeaderList;
 use http::HeaderName;
 use http::header::{CACHE_CONTROL, PRAGMA};
 
-use crate::structured_fields::{self, Value, is_of_token};
+use crate::structured_fields::{self, Value};
 
 /// The cache directives of a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -247,7 +247,7 @@ fn words(text: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn is_of_word(letter: char) -> bool {
-    u8::try_from(letter).is_ok_and(is_of_token)
+    u8::try_from(letter).is_ok_and(util::is_token_byte)
 }
 
 /// Returns the length of a leading quoted string, including both quotes.

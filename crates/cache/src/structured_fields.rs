@@ -56,11 +56,6 @@ impl<'a> EntryVisitor<'a> for &mut Value {
     }
 }
 
-/// Returns `true` if `byte` is a token character (RFC 9110, 5.6.2).
-pub(crate) fn is_of_token(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -92,9 +92,8 @@ impl ForwardProxySettings {
         let proxy = if is_tls { self.https.as_ref() } else { self.http.as_ref() }?;
         let host = host.trim().to_lowercase();
         let ip: Option<IpAddr> = host.parse().ok();
-        let is_own = host == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
         let is_excepted = self.exceptions.iter().any(|it| it.matches(&host, ip, port));
-        (!is_own && !is_excepted).then_some(proxy)
+        (!util::is_loopback_host(&host) && !is_excepted).then_some(proxy)
     }
 }
 

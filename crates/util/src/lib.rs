@@ -6,9 +6,11 @@
 mod backoff;
 pub mod hex;
 pub mod html;
+mod http_syntax;
 pub mod percent;
 mod set_associative;
 pub mod url_path;
 
 pub use backoff::{Backoff, with_jitter};
+pub use http_syntax::{is_loopback_host, is_token_byte};
 pub use set_associative::SetAssociativeTable;

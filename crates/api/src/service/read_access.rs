@@ -1,6 +1,5 @@
 //! `api.editor.requireLogin`: denies the API to anonymous clients from outside this machine.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,7 +57,7 @@ fn is_direct_loopback(exchange: &Exchange, configuration: &StaticConfiguration) 
         && *connection.entry_point == *INTERNAL_ENTRY_POINT
         && entry_point
             .and_then(|it| it.listen_address().ok())
-            .is_some_and(|it| is_loopback(&it.host));
+            .is_some_and(|it| util::is_loopback_host(&it.host));
     // Ferrovia recognizes its own connections only if both ends have the same IP address.
     let is_direct = connection.peer.ip().to_canonical().is_loopback()
         && connection.peer.ip() == connection.local.ip()
@@ -66,10 +65,5 @@ fn is_direct_loopback(exchange: &Exchange, configuration: &StaticConfiguration) 
         && connection.rounds.is_none();
     // Another hostname means a proxy in front, or DNS rebinding.
     let authority = Authority::try_from(exchange.request.authority.text().as_bytes());
-    listens_on_loopback && is_direct && authority.is_ok_and(|it| is_loopback(it.host()))
-}
-
-fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost")
-        || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    listens_on_loopback && is_direct && authority.is_ok_and(|it| util::is_loopback_host(it.host()))
 }

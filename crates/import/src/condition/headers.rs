@@ -34,14 +34,13 @@ fn outside_list(name: &str, pattern: &str) -> Option<Condition> {
         let is_present = Condition::Is("HeaderRegexp", vec![name.to_owned(), ".".to_owned()]);
         if is_meant { is_present } else { unknown.clone() }
     };
-    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     Some(match name.to_ascii_lowercase().as_str() {
         "host" => Condition::is("AuthorityRegexp", pattern),
         "connection" => only("upgrade"),
         "te" => only("trailers"),
         "expect" => only("continue"),
         name if is_listed(HOP_BY_HOP, name) => unknown,
-        name if name.is_empty() || !name.bytes().all(is_token) => unknown,
+        name if name.is_empty() || !name.bytes().all(util::is_token_byte) => unknown,
         _ => return None,
     })
 }

@@ -185,7 +185,7 @@ impl Reader<'_> {
             let idle = idle.iter().find_map(|name| proxy.timeout(name));
             settings.idle_timeout = idle.map(|idle| idle.to_string());
         }
-        let is_loopback = host.starts_with("127.") || host == "[::1]" || host == "localhost";
+        let is_loopback = util::is_loopback_host(host);
         let (port, is_tcp) = (port.to_owned(), proxy.is_tcp());
         BindAddress { listen_socket, port, is_tls, is_loopback, is_tcp, ..BindAddress::default() }
     }

@@ -97,8 +97,7 @@ fn quoted_length(text: &str) -> Option<usize> {
 }
 
 fn token_length(text: &str) -> usize {
-    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-    text.bytes().take_while(|byte| is_token(*byte)).count()
+    text.bytes().take_while(|byte| util::is_token_byte(*byte)).count()
 }
 
 #[cfg(test)]

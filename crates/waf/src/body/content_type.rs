@@ -1,6 +1,7 @@
 //! `Content-Type` and the parameters of headers, in the subset that all upstreams parse alike.
 
 use memchr::memmem;
+use util::is_token_byte;
 
 use crate::body::{BodyParseError, RequestBodyProcessor};
 
@@ -144,10 +145,6 @@ fn unquoted(text: &[u8]) -> Option<(&[u8], &[u8])> {
 /// RFC 9110, 5.6.2.
 pub(super) fn is_token(text: &[u8]) -> bool {
     !text.is_empty() && text.iter().copied().all(is_token_byte)
-}
-
-pub(super) fn is_token_byte(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
 pub(super) fn contains(text: &[u8], wanted: &[u8]) -> bool {

@@ -3,10 +3,12 @@
 //! The content of a file is not inspected, so a part counts as a file only if every upstream would
 //! agree.
 
+use util::is_token_byte;
+
 use crate::{
     body::{
         BodyCollector, BodyParseError, RequestBodyProcessor,
-        content_type::{self, Parameter, contains, is_token, is_token_byte},
+        content_type::{self, Parameter, contains, is_token},
     },
     operator::number,
     transform::Step,

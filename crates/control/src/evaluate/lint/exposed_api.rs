@@ -45,6 +45,5 @@ impl Linter<'_> {
 /// Returns `true` if the entry point listens on a non-loopback address.
 pub(super) fn is_public(entry_point: &EntryPoint) -> bool {
     let host = entry_point.listen_address().map(|address| address.host).unwrap_or_default();
-    let is_loopback = host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
-    !is_loopback && host != "localhost"
+    !util::is_loopback_host(&host)
 }

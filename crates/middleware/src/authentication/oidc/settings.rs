@@ -329,9 +329,7 @@ fn state_cookie_settings(settings: StateCookie) -> Result<CookieSettings, String
 /// Validates a cookie name, or returns the default. All middlewares share the default, because one
 /// may handle the callback of a login that another started.
 fn cookie_name(given: &str, usual: &str) -> Result<String, String> {
-    let is_part =
-        |letter: char| letter.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(letter);
-    match given.chars().all(is_part) {
+    match given.bytes().all(util::is_token_byte) {
         true if given.is_empty() => Ok(usual.to_owned()),
         true => Ok(given.to_owned()),
         false => Err(format!("invalid cookie name {given:?}")),
