@@ -16,6 +16,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use provider_api::{ConfigFragment, ProviderContext, ProviderSignal, UnmergedProviderConfig};
 use tokio::sync::Notify;
+use util::unix_seconds;
 
 use crate::acme_client::AcmeError;
 use crate::certificate_resolver::{CertificateResolver, OrderAttempt, TaskOutcome, await_reach};
@@ -25,7 +26,7 @@ use crate::on_demand::{DomainPreflight, IssuerCommand};
 use crate::order_store::{OrderKey, OrderStore};
 use crate::provider::{AcmeProcessHandles, AcmeProvider};
 use crate::replication::{CertificateReplicator, ClusterUpdate};
-use crate::schedule::{OrderState, seconds};
+use crate::schedule::OrderState;
 use crate::storage::{AcmeStorage, IssuedCertificate};
 
 /// The state shared by all resolvers.
@@ -277,7 +278,7 @@ impl CertificateManager {
         match outcome {
             Ok(issued) => {
                 plan.succeeded(now, issued.facts.lifetime());
-                let until = tls::rfc3339(seconds(issued.facts.not_after) as i64);
+                let until = tls::rfc3339(unix_seconds(issued.facts.not_after) as i64);
                 tracing::info!(
                     resolver = subject.0,
                     "obtained the certificate for {names}, valid until {until}"
@@ -338,7 +339,7 @@ impl CertificateManager {
                 // A new error is logged as a finding.
                 let pause = plan.due().duration_since(now).unwrap_or_default();
                 if demands.is_none() && is_same && pause >= LOGGED_PAUSE {
-                    let next_try = tls::rfc3339(seconds(plan.due()) as i64);
+                    let next_try = tls::rfc3339(unix_seconds(plan.due()) as i64);
                     let resolver = subject.0.as_str();
                     tracing::warn!(resolver, next_try, "still no certificate for {names}: {error}");
                 }

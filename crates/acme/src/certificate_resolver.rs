@@ -15,6 +15,7 @@ use exchange::AcmeHttpChallenges;
 use futures_util::future::{Either, select};
 use tls::CertificateInfo;
 use tokio::sync::{Mutex, Notify};
+use util::unix_seconds;
 
 use crate::account_contact::AccountContact;
 use crate::account_key::{AccountKey, encode};
@@ -25,7 +26,7 @@ use crate::on_demand::{DomainPreflight, OnDemandIssuer};
 use crate::order_store::{OrderKey, OrderStore};
 use crate::renewal_info::RenewalInfoCache;
 use crate::required_domains::{self, RequestedDomains};
-use crate::schedule::{OrderState, PendingOrder, renewal, seconds, suggested_renewal};
+use crate::schedule::{OrderState, PendingOrder, renewal, suggested_renewal};
 use crate::storage::{AcmeStorage, IssuedCertificate, StoredAccount, host};
 use crate::x509_and_csr::{CoveredNames, new_key};
 use crate::{http01_self_check, order};
@@ -154,7 +155,7 @@ impl CertificateResolver {
         let mut covered = CoveredNames::default();
         covered.extend(own.iter().flat_map(|issued| &issued.facts.names));
         let own_names = own.iter().flat_map(|issued| {
-            let not_after = seconds(issued.facts.not_after) as i64;
+            let not_after = unix_seconds(issued.facts.not_after) as i64;
             issued.facts.names.iter().map(move |name| (not_after, name))
         });
         let own_names: HashSet<(i64, &String)> = own_names.collect();
@@ -347,7 +348,7 @@ impl CertificateResolver {
 /// Returns `true` if the certificate has enough lifetime left that no other needs to be ordered.
 fn will_last(info: &CertificateInfo, now: SystemTime) -> bool {
     let life = u64::try_from(info.not_after - info.not_before).unwrap_or_default();
-    let left = u64::try_from(info.not_after).unwrap_or_default().saturating_sub(seconds(now));
+    let left = u64::try_from(info.not_after).unwrap_or_default().saturating_sub(unix_seconds(now));
     left > (life / 10).min(LEFT_MAX.as_secs())
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use config::Diagnostic;
 use control::{ControlPlaneState, IssuanceAdvice, IssuanceStatus, ManagedCertificateStatus};
 use exchange::AcmeHttpChallenges;
+use util::unix_seconds;
 
 use crate::certificate_manager::CertificateManager;
 use crate::certificate_resolver::{CertificateResolver, DueOrder, TaskOutcome, work};
@@ -16,7 +17,7 @@ use crate::order_store::OrderKey;
 use crate::provider::{not_orderable, unusable};
 use crate::renewal_info::{ask_ahead, ask_for_renewals};
 use crate::required_domains::{self, RequestedDomains};
-use crate::schedule::{OrderState, seconds};
+use crate::schedule::OrderState;
 use crate::storage::IssuedCertificate;
 
 /// The result of a scan.
@@ -175,7 +176,7 @@ impl CertificateManager {
             return;
         }
         // Keep reporting the last failure while the retry runs: it is not resolved yet.
-        let next_try = tls::rfc3339(seconds(earliest.max(plan.not_before())) as i64);
+        let next_try = tls::rfc3339(unix_seconds(earliest.max(plan.not_before())) as i64);
         // No findings for on-demand names: untrusted clients can request any number of them.
         if let Some(why) = why.as_ref().filter(|_| demands.is_none()) {
             let hint = retry_hint(plan, &next_try, look.now);
@@ -235,8 +236,8 @@ fn idle_status(
     match (good, why) {
         (_, Some(why)) => IssuanceStatus::Waiting { why, next_try },
         (Some(issued), None) => IssuanceStatus::Valid {
-            until: tls::rfc3339(seconds(issued.facts.not_after) as i64),
-            renewal: tls::rfc3339(seconds(at) as i64),
+            until: tls::rfc3339(unix_seconds(issued.facts.not_after) as i64),
+            renewal: tls::rfc3339(unix_seconds(at) as i64),
         },
         (None, None) => IssuanceStatus::Ordering,
     }

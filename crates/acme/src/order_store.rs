@@ -10,12 +10,13 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::json;
 use storage::store::{DirectoryStore, Store, WriteCondition};
+use util::unix_seconds;
 
 use crate::account_key::encode;
 use crate::challenge_readiness;
 use crate::cluster_handles::CertReplicationHandles;
 use crate::replication::SharedCertificate;
-use crate::schedule::{OrderState, seconds};
+use crate::schedule::OrderState;
 use crate::storage::{IssuedCertificate, StoredAccount};
 
 /// A resolver name and the domains of a certificate.
@@ -57,7 +58,7 @@ impl OrderStore {
     /// Shares an account with other nodes. An account that is already shared takes precedence.
     pub(crate) async fn share_account(&self, resolver: &str, account: Option<StoredAccount>) {
         let Some(account) = account.filter(|_| self.cluster.is_some()) else { return };
-        let created = seconds(SystemTime::now());
+        let created = unix_seconds(SystemTime::now());
         let value = json!({"created": created, "account": account});
         let key = format!("accounts/{resolver}");
         let _ = self.store.put(&key, value, WriteCondition::Absent).await;

@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::store::{StoreEvent, StoredObject};
 use tokio::sync::mpsc;
+use util::unix_seconds;
 
 use crate::challenge_readiness::ChallengeReadiness;
 use crate::cluster_handles::CertReplicationHandles;
 use crate::on_demand::{OnDemandEvent, RecentOrders};
 use crate::order_store::OrderKey;
-use crate::schedule::seconds;
 use crate::storage::{IssuedCertificate, StoredAccount};
 use crate::x509_and_csr::ChainInfo;
 
@@ -90,7 +90,7 @@ impl SharedCertificate {
             names: names.to_vec(),
             chain: issued.chain.clone(),
             key: issued.key.clone(),
-            not_after: seconds(issued.facts.not_after),
+            not_after: unix_seconds(issued.facts.not_after),
             authority: issued.authority.clone(),
             is_replacement: false,
         }
@@ -310,7 +310,7 @@ mod tests {
             let mut late = sharing(0);
             // This node is the last one for the resolver, and the first one for the name.
             late.links.rank = Arc::new(|matter| usize::from(matter == "le"));
-            let created = seconds(SystemTime::now()) - age;
+            let created = unix_seconds(SystemTime::now()) - age;
             let value = json!({"created": created, "account": StoredAccount::default()});
             late.links.store.put("accounts/le", value, ANY).await.expect("stored");
             while late.accounts.is_empty() {

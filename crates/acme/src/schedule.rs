@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use control::RenewalError;
 use serde::{Deserialize, Serialize};
-use util::Backoff;
+use util::{Backoff, unix_seconds};
 
 use crate::acme_client::AcmeError;
 use crate::x509_and_csr::ChainInfo;
@@ -68,7 +68,7 @@ impl OrderState {
 
     /// Returns `true` while a server's `Retry-After` delays the next attempt.
     pub(crate) fn awaits_server(&self, now: SystemTime) -> bool {
-        self.retry_after > seconds(now)
+        self.retry_after > unix_seconds(now)
     }
 
     /// Adopts the `Retry-After` that another node received for this order.
@@ -130,7 +130,7 @@ impl OrderState {
         let is_rejected = self.is_failing() && self.is_counted;
         self.due() > now
             || is_rejected && self.not_before() + FAILURES_KEPT > now
-            || self.issued.iter().any(|time| time + WEEK.as_secs() > seconds(now))
+            || self.issued.iter().any(|time| time + WEEK.as_secs() > unix_seconds(now))
     }
 
     /// Returns `true` if the next attempt creates a new order at the CA.
@@ -148,7 +148,7 @@ impl OrderState {
         self.failures = self.failures.saturating_add(1);
         self.why = error.to_string();
         (self.failed_at, self.is_counted, self.is_hurried) =
-            (seconds(now), error.is_counted(), false);
+            (unix_seconds(now), error.is_counted(), false);
         let pause = match error {
             AcmeError::Unavailable { retry_after: Some(pause), .. }
             | AcmeError::RateLimited { retry_after: Some(pause), .. } => {
@@ -177,7 +177,7 @@ impl OrderState {
 
     /// Records an issued certificate with its validity period.
     pub(crate) fn succeeded(&mut self, now: SystemTime, lifetime: Duration) {
-        let now = seconds(now);
+        let now = unix_seconds(now);
         self.issued.retain(|time| time + WEEK.as_secs() > now);
         self.issued.push(now);
         (self.failures, self.order, self.is_hurried) = (0, None, false);
@@ -236,13 +236,9 @@ pub(crate) fn suggested_renewal(facts: &ChainInfo, suggested: SystemTime) -> Sys
     suggested.min(facts.not_after - facts.lifetime() / 10)
 }
 
-pub(crate) fn seconds(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
-}
-
 /// Converts the end of a delay to Unix seconds without shortening the delay.
 pub(crate) fn seconds_rounded_up(time: SystemTime) -> u64 {
-    seconds(time + Duration::from_nanos(999_999_999))
+    unix_seconds(time + Duration::from_nanos(999_999_999))
 }
 
 /// Initial and maximum backoff while the CA is unavailable.
@@ -282,7 +278,7 @@ mod tests {
         let mut plan = OrderState::new(&["a.org".to_owned()]);
         let pause = |_| {
             plan.failed(error, NOW);
-            seconds(plan.due())
+            unix_seconds(plan.due())
         };
         (0..tries).map(pause).collect()
     }
@@ -462,7 +458,7 @@ mod tests {
         plan.restarted();
         let order = PendingOrder { url: "https://ca/order/1".to_owned(), key: "PEM".to_owned() };
         assert_eq!((plan.names.len(), plan.failures, &plan.why[..]), (2, 2, "refused"));
-        assert_eq!((seconds(plan.due()), plan.issued.len()), (1_790_000_000, 1));
+        assert_eq!((unix_seconds(plan.due()), plan.issued.len()), (1_790_000_000, 1));
         assert_eq!(plan.order, Some(order));
     }
 }

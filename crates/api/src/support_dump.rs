@@ -2,7 +2,7 @@
 //! redacted.
 
 use std::io::{self, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use api_http::json;
 use api_http::response::ApiResponse;
@@ -51,7 +51,7 @@ fn archive(
         ("static-config.json", json::encode(&configuration)?),
         ("runtime-config.json", json::encode(raw_data)?),
     ];
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = util::unix_seconds(SystemTime::now());
     let mut archive = GzEncoder::new(Vec::new(), Compression::default());
     for (name, content) in files {
         archive.write_all(&tar_header(name, content.len(), now))?;

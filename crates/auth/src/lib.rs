@@ -45,12 +45,12 @@ pub use self::session::UserSession;
 pub use self::token_cache::{TokenCache, TokenHash, tag};
 pub use self::verification_keys::{KeySet, KeySetError};
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 /// Returns the current Unix time in seconds.
 #[must_use]
 pub fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs())
+    util::unix_seconds(SystemTime::now())
 }
 
 /// Tolerated clock skew, in seconds.

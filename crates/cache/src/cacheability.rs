@@ -1,6 +1,6 @@
 //! Cacheability and freshness lifetime (RFC 9111, 3 and 4.2).
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use header_list::HeaderList;
 use http::header::{AGE, DATE, ETAG, EXPIRES, LAST_MODIFIED, SET_COOKIE};
@@ -193,7 +193,7 @@ const ACCEL_EXPIRES: HeaderName = HeaderName::from_static("x-accel-expires");
 fn is_over_for_nginx(headers: &HeaderList, now: SystemTime) -> bool {
     let text = headers.get(ACCEL_EXPIRES).and_then(|value| value.to_str().ok());
     let text = text.unwrap_or_default().trim();
-    let since_1970 = || now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let since_1970 = || util::unix_seconds(now);
     match text.strip_prefix('@') {
         Some(moment) => seconds(Some(moment)).is_some_and(|moment| moment <= since_1970()),
         None => seconds(Some(text)) == Some(0),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use twox_hash::XxHash64;
+use util::unix_seconds;
 
 /// A node's self-description, sent with every heartbeat.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -49,12 +50,8 @@ impl NodeHello {
 
     /// Returns by how many seconds the node's clock is ahead, if the message has just arrived.
     pub(crate) fn clock_offset(&self) -> Option<i64> {
-        Some(self.time?.wrapping_sub(unix_time()).cast_signed())
+        Some(self.time?.wrapping_sub(unix_seconds(SystemTime::now())).cast_signed())
     }
-}
-
-fn unix_time() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,7 +163,7 @@ impl Membership {
     }
 
     pub(crate) fn own(&self) -> NodeHello {
-        NodeHello { time: Some(unix_time()), ..self.known().own.clone() }
+        NodeHello { time: Some(unix_seconds(SystemTime::now())), ..self.known().own.clone() }
     }
 
     pub(crate) fn announce(&self, topic: &str, value: Value) {

@@ -1,7 +1,7 @@
 //! Lints the active configuration in the background, so that reloads do not wait for it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
 use config::Diagnostic;
 use config::static_config::StaticConfiguration;
@@ -100,7 +100,7 @@ impl LintInput {
 
     /// Returns how long the results stay valid if nothing changes.
     fn lasts(&self) -> Duration {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        let now = util::unix_seconds(SystemTime::now());
         let served = self.evaluated.runtime.certificates.iter();
         let ends = served.flat_map(|served| served.iter()).map(|it| it.info().not_after);
         until_next(ends, i64::try_from(now).unwrap_or(i64::MAX))

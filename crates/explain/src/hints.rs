@@ -1,7 +1,6 @@
 //! Troubleshooting hints for requests that are not routed as the user expects.
 
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Router;
@@ -96,7 +95,7 @@ impl HintContext<'_> {
                     .is_ok_and(|rule| rule.matches(&view))
         });
         let hints = would_take.map(|RecentlyRemovedRouter { name, time, .. }| {
-            let time = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            let time = util::unix_seconds(*time);
             let time = tls::rfc3339(i64::try_from(time).unwrap_or_default());
             let mut text =
                 format!("router {name:?} would match this request, but was removed at {time}");

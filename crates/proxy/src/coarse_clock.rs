@@ -136,7 +136,7 @@ impl CoarseClock {
         self.moment.set(CoarseInstant::of(self.now.get()));
         let wall = SystemTime::now();
         self.wall.set(wall);
-        let second = wall.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        let second = util::unix_seconds(wall);
         if self.date_second.replace(second) != second
             && let Ok(value) = HeaderValue::from_str(&httpdate::fmt_http_date(wall))
         {

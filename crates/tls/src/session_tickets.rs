@@ -3,11 +3,12 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use arc_swap::ArcSwapOption;
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::ProducesTickets;
+use util::unix_seconds;
 
 use crate::aead::{open, seal};
 use crate::cluster_auth::derived;
@@ -87,7 +88,10 @@ impl ProducesTickets for ClusterTicketer {
     }
 
     fn decrypt(&self, cipher: &[u8]) -> Option<Vec<u8>> {
-        if self.expiry.is_some_and(|end| u64::try_from(end).unwrap_or(0) <= unix_seconds()) {
+        if self
+            .expiry
+            .is_some_and(|end| u64::try_from(end).unwrap_or(0) <= unix_seconds(SystemTime::now()))
+        {
             return None;
         }
         match &*SEED.load() {
@@ -98,11 +102,7 @@ impl ProducesTickets for ClusterTicketer {
 }
 
 fn period() -> u32 {
-    u32::try_from(unix_seconds() / u64::from(PERIOD)).unwrap_or(u32::MAX)
-}
-
-fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    u32::try_from(unix_seconds(SystemTime::now()) / u64::from(PERIOD)).unwrap_or(u32::MAX)
 }
 
 /// The key rotation period, in seconds.

@@ -9,8 +9,10 @@ pub mod html;
 mod http_syntax;
 pub mod percent;
 mod set_associative;
+mod unix_time;
 pub mod url_path;
 
 pub use backoff::{Backoff, with_jitter};
 pub use http_syntax::{is_loopback_host, is_token_byte};
 pub use set_associative::SetAssociativeTable;
+pub use unix_time::unix_seconds;

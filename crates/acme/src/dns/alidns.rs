@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime};
 use aws_lc_rs::hmac;
 use http::{HeaderName, Method};
 use serde_json::Value;
+use util::unix_seconds;
 
 use super::api_client::{ApiClient, CachedToken, ProviderEnv, text};
 use super::{DnsProvider, ZoneRecord, service};
 use crate::account_key::to_base64;
 use crate::acme_client::AcmeError;
-use crate::schedule::seconds;
 
 struct AliDns {
     api: ApiClient,
@@ -84,7 +84,7 @@ impl AliDns {
 
     async fn ask(&self, action: &str, fields: &[(&str, &str)]) -> Result<Value, AcmeError> {
         let (id, secret, session) = self.keys().await?;
-        let now = tls::rfc3339(seconds(SystemTime::now()) as i64);
+        let now = tls::rfc3339(unix_seconds(SystemTime::now()) as i64);
         let nonce = format!("{:032x}", fastrand::u128(..));
         let mut all = vec![
             ("AccessKeyId", id.as_str()),

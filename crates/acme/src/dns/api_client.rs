@@ -10,9 +10,9 @@ use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
+use util::unix_seconds;
 
 use crate::acme_client::{AcmeError, RejectionKind, is_true};
-use crate::schedule::seconds;
 
 /// A provider's environment variables, under Traefik's names.
 pub(crate) struct ProviderEnv<'a> {
@@ -250,7 +250,7 @@ impl CachedToken {
 /// an expiry time instead.
 pub(super) fn access_token(answer: &Value) -> Result<(String, u64), AcmeError> {
     let number = |name: &str| text(&answer[name])?.parse::<u64>().ok();
-    let left = || Some(number("expires_on")?.saturating_sub(seconds(SystemTime::now())));
+    let left = || Some(number("expires_on")?.saturating_sub(unix_seconds(SystemTime::now())));
     let missing = || AcmeError::unavailable("missing access_token in the token response");
     let token = text(&answer["access_token"]).ok_or_else(missing)?;
     Ok((token, number("expires_in").or_else(left).unwrap_or_default()))

@@ -7,11 +7,11 @@ use aws_lc_rs::signature::RSA_PKCS1_SHA256;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderName, Method};
 use serde_json::{Value, json};
+use util::unix_seconds;
 
 use super::api_client::{ApiClient, CachedToken, ProviderEnv, access_token, text};
 use crate::account_key::AccountKey;
 use crate::acme_client::AcmeError;
-use crate::schedule::seconds;
 
 pub(super) struct GoogleCredentials {
     source: Source,
@@ -159,7 +159,7 @@ impl GoogleCredentials {
         let scope = if self.impersonated.is_some() { WIDE_SCOPE } else { SCOPE };
         let answer: Value = match &self.source {
             Source::Account { api, key, email, url } => {
-                let now = seconds(SystemTime::now());
+                let now = unix_seconds(SystemTime::now());
                 let claims =
                     json!({"iss": email, "scope": scope, "aud": url, "iat": now, "exp": now + 600});
                 let header = json!({"typ": "JWT", "alg": "RS256"});

@@ -8,11 +8,11 @@ use http::header::{CONTENT_TYPE, COOKIE, SET_COOKIE};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
+use util::unix_seconds;
 
 use super::api_client::{ApiClient, ProviderEnv};
 use super::{DnsProvider, ZoneRecord, service};
 use crate::acme_client::AcmeError;
-use crate::schedule::seconds;
 
 struct Inwx {
     api: ApiClient,
@@ -85,10 +85,10 @@ impl Inwx {
             let secret = self.secret.as_deref().and_then(totp::decode_secret);
             let secret =
                 secret.ok_or_else(|| AcmeError::refused("INWX_SHARED_SECRET is not set"))?;
-            while seconds(SystemTime::now()) / totp::STEP_SECONDS == session.code_time {
+            while unix_seconds(SystemTime::now()) / totp::STEP_SECONDS == session.code_time {
                 sleep(CODE_PAUSE).await;
             }
-            let now = seconds(SystemTime::now());
+            let now = unix_seconds(SystemTime::now());
             session.code_time = now / totp::STEP_SECONDS;
             let code = json!({"tan": totp::code(&secret, session.code_time)});
             let (answer, _) = self.call(&cookie, "account.unlock", &code).await?;

@@ -7,12 +7,11 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderName, Method};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
-use util::hex;
+use util::{hex, unix_seconds};
 
 use super::api_client::{ApiClient, CachedToken, ProviderEnv, access_token};
 use super::{DnsProvider, ZoneRecord, service};
 use crate::acme_client::AcmeError;
-use crate::schedule::seconds;
 
 struct Ovh {
     api: ApiClient,
@@ -88,7 +87,7 @@ impl Ovh {
         let json = (CONTENT_TYPE, "application/json");
         let token = match &self.login {
             OvhCredentials::Application { key, secret, consumer, ahead } => {
-                let now = seconds(SystemTime::now()) as i64;
+                let now = unix_seconds(SystemTime::now()) as i64;
                 let ahead = ahead.get_or_init(async || {
                     let time = self.api.get("/auth/time").await;
                     time.ok().and_then(|time| time.as_i64()).map_or(0, |time| time - now)

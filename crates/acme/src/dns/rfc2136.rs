@@ -6,13 +6,13 @@ use aws_lc_rs::hmac;
 use clients::dns::{is_response_to, over_tcp, put_name, with_port};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
+use util::unix_seconds;
 
 use super::api_client::ProviderEnv;
 use super::lookup::DnsLookup;
 use super::{DnsProvider, RecordNameForm, ZoneRecord, service};
 use crate::account_key::of_base64;
 use crate::acme_client::AcmeError;
-use crate::schedule::seconds;
 
 struct Rfc2136 {
     server: String,
@@ -98,7 +98,7 @@ impl Rfc2136 {
         let mut message = update(id, &zone, entry, is_added.then_some(entry.ttl))
             .ok_or_else(|| AcmeError::refused(format!("invalid DNS name {:?}", entry.name)))?;
         if let Some(key) = &self.key {
-            key.sign(&mut message, id, seconds(SystemTime::now()));
+            key.sign(&mut message, id, unix_seconds(SystemTime::now()));
         }
         let failed = |error: std::io::Error| {
             AcmeError::unavailable(format!("DNS server {}: {error}", self.server))

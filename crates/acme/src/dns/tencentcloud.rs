@@ -7,12 +7,11 @@ use aws_lc_rs::hmac;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderName, Method};
 use serde_json::{Value, json};
-use util::hex;
+use util::{hex, unix_seconds};
 
 use super::api_client::{ApiClient, ProviderEnv, text};
 use super::{DnsProvider, ZoneRecord, service};
 use crate::acme_client::AcmeError;
-use crate::schedule::seconds;
 
 struct Tencent {
     api: ApiClient,
@@ -36,7 +35,7 @@ pub(super) fn new(variables: &ProviderEnv<'_>) -> Result<Box<dyn DnsProvider>, S
 
 impl Tencent {
     async fn ask(&self, action: &str, body: &Value) -> Result<Value, AcmeError> {
-        let (body, now) = (body.to_string(), seconds(SystemTime::now()));
+        let (body, now) = (body.to_string(), unix_seconds(SystemTime::now()));
         let authorization = self.authorization(&body, now);
         let now = now.to_string();
         let headers = [

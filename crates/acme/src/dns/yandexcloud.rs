@@ -6,13 +6,13 @@ use aws_lc_rs::signature::RSA_PSS_SHA256;
 use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use serde_json::{Value, json};
+use util::unix_seconds;
 
 use super::api_client::{ApiClient, CachedToken, ProviderEnv, text};
 use super::record_sets::{RecordSetAdapter, RecordSetProvider};
 use super::{DnsProvider, ZoneRecord};
 use crate::account_key::{AccountKey, of_base64};
 use crate::acme_client::AcmeError;
-use crate::schedule::seconds;
 
 struct Yandex {
     api: ApiClient,
@@ -45,7 +45,7 @@ pub(super) fn new(variables: &ProviderEnv<'_>) -> Result<Box<dyn DnsProvider>, S
 
 impl Yandex {
     async fn login(&self) -> Result<(String, u64), AcmeError> {
-        let now = seconds(SystemTime::now());
+        let now = unix_seconds(SystemTime::now());
         let header = json!({"typ": "JWT", "alg": "PS256", "kid": self.key_id});
         let claims = json!({"aud": LOGIN, "iss": self.account, "iat": now, "exp": now + 3600});
         let jwt = self.key.token(&header, &claims, &RSA_PSS_SHA256);

@@ -6,10 +6,11 @@ use std::time::SystemTime;
 use control::{
     IssuanceStatus, ManagedCertificateStatus, OnDemandCertificateManager, OnDemandCounts,
 };
+use util::unix_seconds;
 
 use super::cert_cache::IssuerCommand;
 use super::{OnDemandCache, OnDemandCaches, orderable};
-use crate::schedule::{renewal, seconds};
+use crate::schedule::renewal;
 use crate::storage::IssuedCertificate;
 
 impl OnDemandCertificateManager for OnDemandCaches {
@@ -47,7 +48,7 @@ impl OnDemandCertificateManager for OnDemandCaches {
     }
 
     fn counts(&self, orders: &[ManagedCertificateStatus]) -> Vec<OnDemandCounts> {
-        let now = seconds(SystemTime::now());
+        let now = unix_seconds(SystemTime::now());
         let count = |(resolver, on_demand_cache): (String, Arc<OnDemandCache>)| {
             let mut counts = OnDemandCounts {
                 valid: on_demand_cache.disk.index.valid(now),
@@ -70,7 +71,7 @@ impl OnDemandCertificateManager for OnDemandCaches {
     }
 
     fn overdue(&self, most: usize) -> Vec<ManagedCertificateStatus> {
-        let now = seconds(SystemTime::now());
+        let now = unix_seconds(SystemTime::now());
         let mut overdue = Vec::new();
         for (resolver, on_demand_cache) in self.all() {
             let spots = on_demand_cache.disk.index.overdue(now.saturating_sub(OVERDUE), now, most);
@@ -120,7 +121,7 @@ impl OnDemandCertificateManager for OnDemandCaches {
 
 /// Converts a stored certificate to its API state.
 fn state(resolver: String, stored: IssuedCertificate) -> ManagedCertificateStatus {
-    let time = |time| tls::rfc3339(i64::try_from(seconds(time)).unwrap_or(i64::MAX));
+    let time = |time| tls::rfc3339(i64::try_from(unix_seconds(time)).unwrap_or(i64::MAX));
     let (until, renewal) = (time(stored.facts.not_after), time(renewal(&stored.facts)));
     let progress = IssuanceStatus::Valid { until, renewal };
     ManagedCertificateStatus { resolver, names: stored.facts.names, progress }

@@ -3,8 +3,9 @@
 
 use std::time::SystemTime;
 
+use util::unix_seconds;
+
 use crate::acme_client::RENEWAL_LOOK;
-use crate::schedule::seconds;
 use crate::storage::{DomainHash, RenewalIndex};
 
 /// Schedules rounds of one ARI request per certificate, in batches.
@@ -24,7 +25,7 @@ impl AriSchedule {
             return Vec::new();
         }
         if self.left.is_empty() && self.next_round <= Some(now) {
-            self.left = index.renewed_later(seconds(now));
+            self.left = index.renewed_later(unix_seconds(now));
             self.at_once = (self.left.len() / BATCHES).max(AT_ONCE_MIN);
             self.next_round = Some(now + RENEWAL_LOOK);
         }

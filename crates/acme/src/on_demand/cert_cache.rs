@@ -9,11 +9,11 @@ use tls::{Certificate, OnDemandLookupOutcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+use util::unix_seconds;
 
 use super::cluster_sync::OnDemandEvent;
 use super::lru::LruMap;
 use super::negative_cache::NegativeCacheEntry;
-use crate::schedule::seconds;
 use crate::storage::{CertificateFiles, IssuedCertificate};
 
 /// The on-demand cache of one resolver. Handshakes on all threads lock it briefly.
@@ -214,7 +214,7 @@ impl OnDemandCache {
 
     /// Returns the number of denied domains and the number that await a retry.
     pub(super) fn refused(&self) -> (usize, usize) {
-        let (state, now) = (self.state(), seconds(SystemTime::now()));
+        let (state, now) = (self.state(), unix_seconds(SystemTime::now()));
         let refusals = || state.refused.iter().filter(|(_, refusal)| refusal.until > now);
         let refused = refusals().filter(|(_, refusal)| refusal.is_final()).count();
         (refused, refusals().count() - refused)
@@ -222,7 +222,7 @@ impl OnDemandCache {
 
     /// Returns the unexpired entries of the negative cache.
     pub(super) fn refusals(&self) -> Vec<(Arc<str>, NegativeCacheEntry)> {
-        let (state, now) = (self.state(), seconds(SystemTime::now()));
+        let (state, now) = (self.state(), unix_seconds(SystemTime::now()));
         let refused = state.refused.iter().filter(|(_, refusal)| refusal.until > now);
         refused.map(|(name, refusal)| (Arc::clone(name), refusal.clone())).collect()
     }
@@ -250,7 +250,7 @@ impl OnDemandCache {
 
 impl State {
     fn refusal(&mut self, name: &str) -> Option<&NegativeCacheEntry> {
-        let is_over = self.refused.get(name)?.until <= seconds(SystemTime::now());
+        let is_over = self.refused.get(name)?.until <= unix_seconds(SystemTime::now());
         if is_over {
             self.refused.remove(name);
         }
@@ -301,7 +301,8 @@ pub(super) fn parsed(issued: &IssuedCertificate) -> Option<Arc<Certificate>> {
 
 /// Returns `true` if the certificate has expired.
 pub(super) fn is_over(certificate: &Certificate) -> bool {
-    u64::try_from(certificate.info().not_after).is_ok_and(|end| end <= seconds(SystemTime::now()))
+    u64::try_from(certificate.info().not_after)
+        .is_ok_and(|end| end <= unix_seconds(SystemTime::now()))
 }
 
 const CERTIFICATES_MAX: usize = 10_000;

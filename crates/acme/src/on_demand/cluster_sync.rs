@@ -13,11 +13,10 @@ use serde_json::{Value, json};
 use storage::store::WriteCondition;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use util::hex;
+use util::{hex, unix_seconds};
 
 use super::OnDemandCache;
 use crate::cluster_handles::CertReplicationHandles;
-use crate::schedule::seconds;
 use crate::storage::{CertificateFiles, DomainHash};
 
 /// Replicates one resolver's on-demand certificates between nodes.
@@ -57,7 +56,7 @@ impl OnDemandEvent {
     /// Parses an event. Returns `None` if it is stale or from this node.
     pub(crate) fn read(value: &Value, own_node: &str) -> Option<Self> {
         let news = Self::deserialize(value).ok()?;
-        let age = seconds(SystemTime::now()).abs_diff(news.time);
+        let age = unix_seconds(SystemTime::now()).abs_diff(news.time);
         (news.node != own_node && age < NEWS_TIME).then_some(news)
     }
 }
@@ -89,7 +88,7 @@ impl OnDemandReplicator {
         OnDemandEvent {
             resolver: self.resolver.clone(),
             node: self.links.node.clone(),
-            time: seconds(SystemTime::now()),
+            time: unix_seconds(SystemTime::now()),
             what,
             names: names.to_vec(),
             is_for_client: false,

@@ -14,6 +14,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+use util::unix_seconds;
 
 use super::ari::AriSchedule;
 use super::cert_cache::{IssuerCommand, parsed};
@@ -27,7 +28,7 @@ use super::{
 use crate::acme_client::AcmeError;
 use crate::cluster_handles::CertReplicationHandles;
 use crate::required_domains::RequestedDomains;
-use crate::schedule::{OrderState, renewal, seconds};
+use crate::schedule::{OrderState, renewal};
 use crate::storage::{CertificateFiles, DomainHash, IssuedCertificate};
 use crate::x509_and_csr::covers;
 
@@ -298,7 +299,8 @@ impl OnDemandIssuer {
     fn refuse_until(&self, names: &[String], why: &str, until: SystemTime) {
         for name in names {
             let why = DenialReason::Failed(why.into());
-            self.on_demand_cache.refuse(name, NegativeCacheEntry { why, until: seconds(until) });
+            self.on_demand_cache
+                .refuse(name, NegativeCacheEntry { why, until: unix_seconds(until) });
         }
     }
 
@@ -399,7 +401,7 @@ impl OnDemandIssuer {
         for (spot, issued) in due {
             self.renew(&spot, issued).await;
         }
-        let next = Duration::from_secs(next.saturating_sub(seconds(now)));
+        let next = Duration::from_secs(next.saturating_sub(unix_seconds(now)));
         tokio::time::sleep(CARE_PAUSE_MIN).await;
         let _ = timeout(next.min(CARE_PAUSE), self.stored.notified()).await;
         FinishedTask::Care

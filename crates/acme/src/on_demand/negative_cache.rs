@@ -4,8 +4,7 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use control::IssuanceStatus;
-
-use crate::schedule::seconds;
+use util::unix_seconds;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct NegativeCacheEntry {
@@ -34,7 +33,7 @@ impl NegativeCacheEntry {
             DenialReason::Silence => SILENCE_TIME,
             _ => REFUSED_TIME,
         };
-        Self { why, until: seconds(SystemTime::now() + pause) }
+        Self { why, until: unix_seconds(SystemTime::now() + pause) }
     }
 
     /// Returns `true` for a denial, and `false` for a temporary failure.

@@ -7,10 +7,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::store::WriteCondition;
-use util::hex;
+use util::{hex, unix_seconds};
 
 use crate::cluster_handles::CertReplicationHandles;
-use crate::schedule::seconds;
 
 pub(crate) struct OrderRateLimiter {
     resolver: String,
@@ -45,7 +44,7 @@ impl OrderRateLimiter {
 
     /// Returns when the limit lifts and a message, or `None` if another order is allowed now.
     pub(crate) fn crowd(&self, now: SystemTime) -> Option<(SystemTime, String)> {
-        let (most, since) = (self.most, seconds(now).saturating_sub(HOUR));
+        let (most, since) = (self.most, unix_seconds(now).saturating_sub(HOUR));
         let mut begun = self.begun.borrow_mut();
         begun.values_mut().for_each(|times| times.retain(|time| *time > since));
         let mut all: Vec<u64> = begun.values().flatten().copied().collect();
@@ -97,7 +96,7 @@ impl OrderRateLimiter {
         let node = self.links.as_ref().map(|links| links.node.clone()).unwrap_or_default();
         let mut begun = self.begun.borrow_mut();
         let own = begun.entry(node.clone()).or_default();
-        own.push(seconds(now));
+        own.push(unix_seconds(now));
         let Some(links) = &self.links else { return };
         let place = node.replace('/', "-");
         let key = format!("{BEGUN}{}-{place}", hex::encode(self.resolver.as_bytes()));
@@ -177,7 +176,7 @@ mod tests {
         }
         for pace in [&two, &restarted] {
             let (until, why) = pace.crowd(later(20)).expect("three are enough");
-            assert_eq!(seconds(until), seconds(later(3600)));
+            assert_eq!(unix_seconds(until), unix_seconds(later(3600)));
             assert!(why.starts_with("the limit of 3 certificates"), "{why}");
             assert_eq!(pace.crowd(later(3601)), None);
         }

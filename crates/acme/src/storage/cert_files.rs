@@ -10,13 +10,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use util::hex;
+use util::{hex, unix_seconds};
 
 use super::acme_json_schema::{StoredCertificate, with_letters_of_certificate};
 use super::index::{DAY, IndexEntry, NEVER, RenewalIndex};
 use super::{IssuedCertificate, safe_write};
 use crate::punycode;
-use crate::schedule::{renewal, seconds};
+use crate::schedule::renewal;
 use crate::x509_and_csr::covers;
 
 /// The certificate files in a directory. Any thread may read them, and one thread writes.
@@ -145,11 +145,11 @@ impl CertificateFiles {
     ) -> io::Result<()> {
         let names = if names.is_empty() { &issued.facts.names } else { names };
         let Some((main, others)) = names.split_first() else { return Ok(()) };
-        let until = seconds(issued.facts.not_after);
+        let until = unix_seconds(issued.facts.not_after);
         let mut certificate = json!(StoredCertificate::new(names, issued));
         // There is only one TLS store for all domains.
         certificate.as_object_mut().map(|fields| fields.remove("Store"));
-        self.write(main, &certificate, seconds(renewal(&issued.facts)), until)?;
+        self.write(main, &certificate, unix_seconds(renewal(&issued.facts)), until)?;
         for name in others {
             self.write(name, &json!({"main": main}), NEVER.into(), until)?;
         }
@@ -173,7 +173,7 @@ impl CertificateFiles {
             // A certificate is idle if no client has requested it for its whole lifetime.
             let lifetime = issued.facts.lifetime().as_secs().max(DAY.into());
             let is_idle = self.index.last_seen(&spot) + lifetime + u64::from(DAY) < now();
-            if is_idle || seconds(issued.facts.not_after) <= now() {
+            if is_idle || unix_seconds(issued.facts.not_after) <= now() {
                 self.index.let_end(&spot);
                 return None;
             }
@@ -186,7 +186,7 @@ impl CertificateFiles {
     pub(crate) fn remove_ended(&self) {
         for spot in self.index.ended_before(now().saturating_sub(KEPT_TIME)) {
             let issued = self.read_at(&spot);
-            if issued.as_ref().is_some_and(|issued| seconds(issued.facts.not_after) > now()) {
+            if issued.as_ref().is_some_and(|issued| unix_seconds(issued.facts.not_after) > now()) {
                 continue;
             }
             if let Err(error) = self.remove_with_names(&spot, issued) {
@@ -250,7 +250,7 @@ impl CertificateFiles {
                 return None;
             }
             CertificateFileContent::Certificate(issued) => {
-                (seconds(renewal(&issued.facts)), seconds(issued.facts.not_after), None)
+                (unix_seconds(renewal(&issued.facts)), unix_seconds(issued.facts.not_after), None)
             }
             CertificateFileContent::Elsewhere(main) => {
                 (NEVER.into(), NEVER.into(), Some(DomainHash::of(&main)))
@@ -304,7 +304,7 @@ fn stored_of(bytes: &[u8]) -> io::Result<CertificateFileContent> {
 /// Returns a file's modification time, in Unix seconds.
 pub(super) fn modified(path: &Path) -> u64 {
     let time = fs::metadata(path).and_then(|it| it.modified()).unwrap_or(UNIX_EPOCH);
-    seconds(time)
+    unix_seconds(time)
 }
 
 /// Returns the wildcard that covers `name`.
@@ -314,7 +314,7 @@ fn wildcard(name: &str) -> Option<String> {
 }
 
 pub(super) fn now() -> u64 {
-    seconds(SystemTime::now())
+    unix_seconds(SystemTime::now())
 }
 
 const ENDING: &str = ".json";

@@ -9,9 +9,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::UNIX_EPOCH;
 
+use util::unix_seconds;
+
 use super::cert_files::{CertificateFileContent, DomainHash, modified, now, read_file};
 use super::safe_write;
-use crate::schedule::{renewal, seconds};
+use crate::schedule::renewal;
 
 pub(crate) struct RenewalIndex {
     root: PathBuf,
@@ -205,8 +207,8 @@ impl RenewalIndex {
                 }
                 let entry = match read_file(&file.path()) {
                     Ok(CertificateFileContent::Certificate(issued)) => {
-                        let until = seconds(issued.facts.not_after);
-                        IndexEntry::new(seconds(renewal(&issued.facts)), until, written)
+                        let until = unix_seconds(issued.facts.not_after);
+                        IndexEntry::new(unix_seconds(renewal(&issued.facts)), until, written)
                     }
                     Ok(CertificateFileContent::Elsewhere(_)) => {
                         IndexEntry::new(NEVER.into(), NEVER.into(), written)

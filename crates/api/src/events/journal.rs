@@ -158,7 +158,7 @@ impl EventJournal {
         let ListPage { items, next, total } =
             wish.page(events.into_iter().filter(is_wanted).collect())?;
         let view = |Event { number, time, kind, data, .. }| {
-            let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            let seconds = util::unix_seconds(time);
             let time = tls::rfc3339(i64::try_from(seconds).unwrap_or_default());
             EventView { id: id(process, number), time, event: kind, data }
         };

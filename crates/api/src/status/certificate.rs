@@ -8,8 +8,9 @@ use std::time::SystemTime;
 use control::{ControlPlaneState, IssuanceAdvice, IssuanceStatus, ManagedCertificateStatus};
 use serde::Serialize;
 use tls::{Certificate, CertificateInfo};
+use util::unix_seconds;
 
-use super::verdict::{OrderRef, State, Verdict, sentence, unix_seconds};
+use super::verdict::{OrderRef, State, Verdict, sentence};
 
 /// The `certificate` field of a site.
 #[derive(Clone, Serialize)]
@@ -45,7 +46,12 @@ impl<'a> CertificateVerdicts<'a> {
             order.names.iter().map(move |name| (name.as_str(), order))
         };
         let orders = orders.iter().flat_map(by_name).collect();
-        Self { state, orders, now: unix_seconds(SystemTime::now()), known: RefCell::default() }
+        Self {
+            state,
+            orders,
+            now: unix_seconds(SystemTime::now()).cast_signed(),
+            known: RefCell::default(),
+        }
     }
 
     /// `resolver` is the router's `certResolver`, which may be empty.

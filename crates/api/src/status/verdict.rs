@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use serde::{Serialize, Serializer};
+use util::unix_seconds;
 
 /// A status, its cause, and what the operator can do about it.
 #[derive(Clone, Debug, Serialize)]
@@ -81,7 +82,7 @@ impl Verdict {
     }
 
     pub(crate) fn observed(self, time: SystemTime) -> Self {
-        Self { time: Some(tls::rfc3339(unix_seconds(time))), ..self }
+        Self { time: Some(tls::rfc3339(unix_seconds(time).cast_signed())), ..self }
     }
 
     /// Names the HTTP object that causes the status.
@@ -132,9 +133,4 @@ pub(super) fn sentence(message: &str) -> String {
         text.push('.');
     }
     text
-}
-
-pub(super) fn unix_seconds(time: SystemTime) -> i64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }

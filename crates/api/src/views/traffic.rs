@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use config::redacted_url;
 use config::static_config::StaticConfiguration;
@@ -14,6 +14,7 @@ use serde::Serialize;
 use telemetry::traffic::{
     Percentiles, STEP, TrafficDataPoint, TrafficRates, TrafficScope, TrafficStats,
 };
+use util::unix_seconds;
 
 use crate::list_query::{ListPage, ListQuery};
 
@@ -257,8 +258,7 @@ pub(super) fn short(number: f64) -> f64 {
 }
 
 pub(crate) fn time(time: SystemTime) -> String {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    tls::rfc3339(i64::try_from(since.as_secs()).unwrap_or_default())
+    tls::rfc3339(unix_seconds(time).cast_signed())
 }
 
 #[cfg(test)]

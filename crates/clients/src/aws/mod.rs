@@ -3,7 +3,7 @@
 mod credentials;
 mod profile;
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
@@ -42,7 +42,7 @@ impl SignableRequest<'_> {
         scope: SigningScope<'_>,
         now: SystemTime,
     ) -> Result<Vec<(HeaderName, HeaderValue)>, HttpRequestError> {
-        let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let seconds = util::unix_seconds(now);
         let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
         let now = tls::rfc3339(seconds).replace(['-', ':'], "");
         let session = credentials.session.as_deref();
@@ -115,7 +115,7 @@ mod tests {
             session: None,
             expires: None,
         };
-        let now = UNIX_EPOCH + Duration::from_secs(1_440_938_160);
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_440_938_160);
         let scope = SigningScope { service: "service", region: "us-east-1" };
         let headers = request.headers(&credentials, scope, now).expect("valid fields");
         let expected = "AWS4-HMAC-SHA256 \

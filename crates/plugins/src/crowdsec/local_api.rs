@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use balance::counter_table::{CounterTable, EvictionPolicy};
@@ -16,6 +16,7 @@ use exchange::{BackgroundTask, ExternalServiceStatus, Reloadable, SharedMiddlewa
 use http::{HeaderValue, Request, StatusCode};
 use serde_json::json;
 use tokio::sync::{Notify, watch};
+use util::unix_seconds;
 
 use super::central_api::CentralApi;
 use super::decision_stream_parser::{Decision, DecisionDelta, until};
@@ -326,7 +327,7 @@ impl LocalApi {
     /// Periodically reports the number of denied requests, if there was any traffic.
     async fn report(&self) {
         let DecisionSource::Local(client) = &self.source else { return };
-        let started = seconds_since_1970();
+        let started = unix_seconds(SystemTime::now());
         let mut changes = self.wants.changes();
         loop {
             let Some(interval) = self.wants.shortest(|want| want.report_interval) else {
@@ -396,13 +397,9 @@ fn report(refused: u64, processed: u64, started: u64, interval: Duration) -> Str
             "items": [item("dropped", refused), item("processed", processed)],
             "meta": {
                 "window_size_seconds": interval.as_secs(),
-                "utc_now_timestamp": seconds_since_1970(),
+                "utc_now_timestamp": unix_seconds(SystemTime::now()),
             },
         }],
     }]})
     .to_string()
-}
-
-fn seconds_since_1970() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use util::unix_seconds;
+
 use crate::traffic::archive_block::{ArchiveBlock, BLOCK_SECONDS, Counts};
 use crate::traffic::history::TrafficScope;
 use crate::traffic::observer::Batch;
@@ -43,7 +45,7 @@ impl TrafficArchive {
     /// Returns `true` if a block with this start is outside every series, also after a small step
     /// of the clock.
     pub fn is_expired(start: u64, now: SystemTime) -> bool {
-        start.abs_diff(seconds(now)) > Self::RETENTION.as_secs()
+        start.abs_diff(unix_seconds(now)) > Self::RETENTION.as_secs()
     }
 
     /// Sets the function to call whenever there is something new to store.
@@ -61,7 +63,7 @@ impl TrafficArchive {
         let has_minutes = object.is_none_or(|(scope, _)| scope == TrafficScope::EntryPoint);
         let step = if has_minutes && range <= MINUTES_RANGE_MAX { 60 } else { BLOCK_SECONDS };
         let length = range.min(Self::RETENTION).as_secs().div_ceil(step);
-        let end = (seconds(now) / step + 1) * step;
+        let end = (unix_seconds(now) / step + 1) * step;
         let start = end.saturating_sub(length * step);
         let mut sums = vec![Some(Counts::default()); length as usize];
         let state = self.lock();
@@ -111,14 +113,14 @@ impl TrafficArchive {
     }
 
     pub(super) fn add(&self, batch: &Batch, now: SystemTime) {
-        let (mut state, start) = (self.lock(), seconds(now) / BLOCK_SECONDS * BLOCK_SECONDS);
+        let (mut state, start) = (self.lock(), unix_seconds(now) / BLOCK_SECONDS * BLOCK_SECONDS);
         if let Some(ended) = state.open.take_if(|open| open.start != start) {
             state.closed.insert(id(&ended), Arc::new(ended.trimmed()));
             state.evict(now);
         }
         let State { open, unsaved, .. } = &mut *state;
         let open = open.get_or_insert_with(|| ArchiveBlock::new(start));
-        open.add(batch, seconds(now));
+        open.add(batch, unix_seconds(now));
         unsaved.insert(id(open));
         if let Some(listener) = self.listener.get() {
             listener();
@@ -149,10 +151,6 @@ impl State {
 
 fn id(block: &ArchiveBlock) -> BlockId {
     (block.start, block.writer)
-}
-
-fn seconds(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 const MINUTES_RANGE_MAX: Duration = Duration::from_hours(2);

@@ -1,7 +1,7 @@
 //! Private keys and certificates, in the forms sprig writes: PKCS#1 for RSA, SEC 1 for ECDSA.
 
 use std::net::IpAddr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::encoding::{AsDer, EcPrivateKeyRfc5915Der};
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, Ed25519KeyPair};
@@ -183,7 +183,7 @@ fn set_validity(
 ) -> Result<(), FuncError> {
     /// The end of the year 9999, which a certificate cannot exceed (RFC 5280 section 4.1.2.5).
     const LAST: u64 = 253_402_300_799;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = util::unix_seconds(SystemTime::now());
     let end = days_valid
         .checked_mul(86_400)
         .and_then(|seconds| now.checked_add_signed(seconds))

@@ -6,9 +6,10 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use rustls::SignatureScheme;
+use util::unix_seconds;
 
 use crate::Certificate;
 use crate::certificate::KeyKind;
@@ -125,6 +126,5 @@ fn is_valid(certificate: &Certificate, now: i64) -> bool {
 
 /// Returns the current time in Unix seconds.
 fn now() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
+    unix_seconds(SystemTime::now()).cast_signed()
 }

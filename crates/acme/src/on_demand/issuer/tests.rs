@@ -24,7 +24,7 @@ async fn an_order_that_outlasts_its_client_is_dropped() {
     assert!(!issuer.abandon(&names, now, None) && issuer.has(&names));
     assert!(issuer.abandon(&names, now + HOUR, Some("rate limited")) && !issuer.has(&names));
     let refusal = issuer.on_demand_cache.refusal(&names[0]).expect("a cached failure");
-    assert_eq!(refusal.until, seconds(now + HOUR));
+    assert_eq!(refusal.until, util::unix_seconds(now + HOUR));
     assert!(!issuer.on_demand_cache.is_awaited(&names[0]));
 }
 

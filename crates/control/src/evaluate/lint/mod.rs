@@ -65,7 +65,7 @@ impl EvaluatedConfig {
         updates: &'a [&'a MergedProviderConfig],
         now: SystemTime,
     ) -> Linter<'a> {
-        let now = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        let now = util::unix_seconds(now);
         Linter {
             static_configuration,
             evaluated: self,
