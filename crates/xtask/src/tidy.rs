@@ -247,6 +247,8 @@ fn source_file(path: &Path, text: &str, problems: &mut Vec<String>) {
     if code.len() > FILE_LINES_LIMIT {
         report(format!("{} lines", code.len()));
     }
+    let is_in = |name: &str| path.to_string_lossy().contains(&format!("/crates/{name}/"));
+    let uses_utilities = !["system", "testkit", "util", "xtask"].into_iter().any(is_in);
     let is_pure = PURE_CRATES.iter().any(|name| path.to_string_lossy().contains(name));
     let is_hot = code.iter().any(|line| line.starts_with("//! hot path"));
     let forbidden: &[&str] = match (is_pure, is_hot) {
@@ -258,10 +260,23 @@ fn source_file(path: &Path, text: &str, problems: &mut Vec<String>) {
         if let Some(word) = forbidden.iter().find(|word| line.contains(**word)) {
             report(format!("uses {word}, which ARCHITECTURE.md forbids here"));
         }
+        if let Some((_, utility)) =
+            UTILITY_COPIES.iter().find(|(text, _)| uses_utilities && line.contains(text))
+        {
+            report(format!("has a copy of {utility}"));
+        }
     }
 }
 
 const FILE_LINES_LIMIT: usize = 500;
+/// Code that only a copy of a shared utility contains, and that utility.
+const UTILITY_COPIES: [(&str, &str); 5] = [
+    ("\"{byte:02x}\"", "util::hex::encode"),
+    ("\"%{byte:02X}\"", "util::percent::encode_byte"),
+    ("replace('+', \" \")", "util::percent::decode_form"),
+    ("\"&lt;\"", "util::html::escape"),
+    ("recursive(true).mode(0o700)", "system::create_private_directory"),
+];
 /// Crates without sockets, threads, clock reads, locks and runtime.
 const PURE_CRATES: [&str; 8] = [
     "/crates/balance/src/",

@@ -12,6 +12,7 @@ use std::time::Instant;
 use routing::index::IndexedRouter;
 use routing::rule::ExampleRequest;
 use routing::{Route, RouterIndex};
+use util::percent;
 
 use super::RoutingChange;
 use super::changed_routers::changed;
@@ -243,7 +244,7 @@ impl RoutingDecision {
 fn escape_of_one(old: &Route, new: &Route) -> Option<String> {
     let (one, other) = (&old.denied_characters.0, &new.denied_characters.0);
     let only = |of: &[u8], not: &[u8]| of.iter().copied().find(|byte| !not.contains(byte));
-    only(one, other).or_else(|| only(other, one)).map(|byte| format!("%{byte:02X}"))
+    only(one, other).or_else(|| only(other, one)).map(|byte| percent::encode_byte(byte).to_owned())
 }
 
 impl PairProgress {
