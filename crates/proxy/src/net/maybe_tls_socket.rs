@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use smallvec::SmallVec;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::coop;
@@ -22,6 +23,12 @@ use crate::net::{PrefixedStream, UNSENT_MAX};
 const UNSENT_AHEAD_MAX: u32 = 2 * UNSENT_MAX;
 /// Bytes of a read that count as one operation of a task's budget.
 const BYTES_PER_OPERATION: usize = 16 * 1024;
+/// glibc copies longer slices with `rep movsb`. On Zen 3, that is twenty times slower if the target
+/// lies 1 to 31 bytes after the source, modulo the page size. rustls's copy from a page-aligned
+/// buffer to behind a 5-byte record header is exactly that case.
+const COPY_SLICE_MAX: usize = 2048;
+/// More slices than rustls accepts in one write.
+const SLICES_MAX: usize = 96;
 
 /// A byte stream to a client or a server.
 pub(crate) enum Socket {
@@ -82,13 +89,13 @@ impl Socket {
                 if stream.get_ref().1.wants_write() {
                     ready!(Pin::new(&mut *stream).poll_flush(context))?;
                 }
-                Pin::new(stream).poll_write_vectored(context, bytes)
+                poll_encrypted(stream, context, bytes)
             }
             Self::Connected(stream) => {
                 if stream.get_ref().1.wants_write() {
                     ready!(Pin::new(&mut *stream).poll_flush(context))?;
                 }
-                Pin::new(stream).poll_write_vectored(context, bytes)
+                poll_encrypted(stream, context, bytes)
             }
         }
     }
@@ -273,6 +280,21 @@ fn poll_decrypted(
     buffer: &mut BytesMut,
 ) -> Poll<io::Result<usize>> {
     pin!(stream.read_buf(buffer)).poll(context)
+}
+
+/// Passes plaintext to rustls in slices of at most [`COPY_SLICE_MAX`].
+fn poll_encrypted(
+    stream: &mut (impl AsyncWrite + Unpin),
+    context: &mut Context<'_>,
+    bytes: &[IoSlice<'_>],
+) -> Poll<io::Result<usize>> {
+    if bytes.iter().all(|part| part.len() <= COPY_SLICE_MAX) {
+        return Pin::new(stream).poll_write_vectored(context, bytes);
+    }
+    let mut slices = SmallVec::<[IoSlice<'_>; SLICES_MAX]>::new();
+    let parts = bytes.iter().flat_map(|part| part.chunks(COPY_SLICE_MAX));
+    slices.extend(parts.take(SLICES_MAX).map(IoSlice::new));
+    Pin::new(stream).poll_write_vectored(context, &slices)
 }
 
 /// Writes all pending records of a TLS session.
