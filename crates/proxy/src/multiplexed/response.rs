@@ -140,8 +140,10 @@ impl<C: StreamProtocol> BodySender<'_, C> {
     }
 
     fn poll_frames(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BodyError>> {
+        // The last chunk waits for one more poll, so that its frame can end the stream.
+        let mut expects_end = false;
         loop {
-            if !self.waiting.is_empty() {
+            if !std::mem::take(&mut expects_end) && !self.waiting.is_empty() {
                 ready!(self.poll_waiting(context))?;
                 if matches!(self.end, Some(End::Nothing)) {
                     return Poll::Ready(Ok(()));
@@ -174,6 +176,7 @@ impl<C: StreamProtocol> BodySender<'_, C> {
                     }
                     self.stream.transfer.add_sent(data.len());
                     self.take(data);
+                    expects_end = self.announced == Some(0);
                     continue;
                 }
                 Poll::Ready(Some(Ok(BodyFrame::Trailers(mut trailers)))) => {
@@ -186,13 +189,15 @@ impl<C: StreamProtocol> BodySender<'_, C> {
                 }
                 Poll::Ready(None) => self.end = Some(End::Nothing),
                 Poll::Ready(Some(Err(error))) => self.end = Some(End::Broken(error)),
-                Poll::Pending if self.gathered.is_empty() => {
+                Poll::Pending if self.gathered.is_empty() && self.waiting.is_empty() => {
                     return self.poll_gone(context);
                 }
                 Poll::Pending => {}
             }
             // Flush coalesced bytes without waiting for the next chunk.
-            self.waiting = self.gathered.split().freeze();
+            if !self.gathered.is_empty() {
+                self.waiting = self.gathered.split().freeze();
+            }
         }
     }
 
