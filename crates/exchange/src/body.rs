@@ -39,6 +39,10 @@ pub trait BodyStream {
         None
     }
 
+    /// Hints that the consumer can pass on `size` bytes at once, so the next read may be that large.
+    /// Wrapping streams that hold no data should delegate this.
+    fn allow_read(&mut self, _size: usize) {}
+
     /// Drives the request upload while the response body is not being polled. Wrapping streams must
     /// delegate this; streams that do not come from an upstream do nothing.
     fn poll_upload(&mut self, context: &mut Context<'_>);
@@ -100,6 +104,13 @@ impl Body {
         match self {
             Self::Stream(stream) => stream.unseen(),
             Self::Empty | Self::Full(_) => None,
+        }
+    }
+
+    /// Hints at the size of the next read; see [`BodyStream::allow_read`].
+    pub fn allow_read(&mut self, size: usize) {
+        if let Self::Stream(stream) = self {
+            stream.allow_read(size);
         }
     }
 

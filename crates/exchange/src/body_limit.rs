@@ -44,6 +44,10 @@ impl BodyStream for LimitedBody {
         None
     }
 
+    fn allow_read(&mut self, size: usize) {
+        self.body.allow_read(size);
+    }
+
     fn poll_upload(&mut self, context: &mut Context<'_>) {
         self.body.poll_upload(context);
     }

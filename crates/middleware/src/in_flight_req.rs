@@ -101,6 +101,10 @@ impl BodyStream for PermitBody {
         self.body.remaining()
     }
 
+    fn allow_read(&mut self, size: usize) {
+        self.body.allow_read(size);
+    }
+
     fn poll_upload(&mut self, context: &mut Context<'_>) {
         self.body.poll_upload(context);
     }

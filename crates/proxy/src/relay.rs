@@ -165,6 +165,7 @@ impl<'a> Direction<'a> {
             }
             if source.read.is_empty() {
                 let size = if self.is_busy { ReadSize::Large } else { ReadSize::Small };
+                source.allow_read(sink.chunk_size());
                 match source.poll_fill(context, size) {
                     Poll::Ready(Ok(0)) => self.flow = Flow::Ending,
                     Poll::Ready(Ok(_)) => {}

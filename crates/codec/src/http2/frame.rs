@@ -6,7 +6,7 @@ use bytes::BytesMut;
 pub(super) const HEAD_LENGTH: usize = 9;
 /// Maximum frame payload in both directions. All peers must accept this size (RFC 9113, 4.2), and
 /// larger frames would only delay other streams.
-pub(super) const PAYLOAD_MAX: usize = 16 * 1024;
+pub const PAYLOAD_MAX: usize = 16 * 1024;
 
 pub(super) const DATA: u8 = 0x0;
 pub(super) const HEADERS: u8 = 0x1;

@@ -19,4 +19,4 @@ mod tests;
 pub use self::connection::{
     Http2AdvertisedSettings, Http2FrameEvent, Http2RequestHead, Http2ServerConnection,
 };
-pub use self::frame::Http2ErrorCode;
+pub use self::frame::{Http2ErrorCode, PAYLOAD_MAX as FRAME_PAYLOAD_MAX};

@@ -98,8 +98,8 @@ impl Server {
     fn send(&mut self, stream: u32, length: usize) -> Option<usize> {
         let context = Context::from_waker(Waker::noop());
         let Poll::Ready(room) = self.http2.poll_room(stream, &context) else { return None };
-        let length = length.min(room.expect("the stream goes on"));
-        self.http2.send_data(stream, length, false, &mut self.out).expect("the stream goes on");
+        let length = length.min(room.expect("the stream goes on")).min(super::FRAME_PAYLOAD_MAX);
+        self.out.extend(self.http2.send_data(stream, length, false).expect("the stream goes on"));
         self.out.extend(std::iter::repeat_n(b'x', length));
         Some(length)
     }

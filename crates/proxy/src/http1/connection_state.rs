@@ -292,5 +292,11 @@ impl BodyStream for ClientBody {
         Some(self)
     }
 
+    fn allow_read(&mut self, size: usize) {
+        if let Some(framing) = &*self.client.body.borrow() {
+            framing.allow_read(&mut self.client.wire.borrow_mut(), size);
+        }
+    }
+
     fn poll_upload(&mut self, _context: &mut Context<'_>) {}
 }

@@ -55,6 +55,14 @@ impl BodyFraming {
         matches!(self, Self::Done)
     }
 
+    /// Raises the size of the next read. With other framings, a read holds several frames, and the
+    /// later ones could wait for a receiver that has stalled.
+    pub(crate) fn allow_read(&self, wire: &mut BufferedSocket, size: usize) {
+        if let Self::Fixed(rest) = self {
+            wire.allow_read(size.min(usize::try_from(*rest).unwrap_or(usize::MAX)));
+        }
+    }
+
     /// Reads the next frame. The last data and the end may come in one call, so check
     /// [`Self::is_done`] after each.
     pub(crate) fn poll_frame(

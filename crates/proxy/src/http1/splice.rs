@@ -83,6 +83,7 @@ impl ZeroCopyState {
                 Poll::Ready(None) => self.pipe = None,
             }
         }
+        body.allow_read(client.wire.borrow_mut().chunk_size());
         let frame = ready!(body.poll_frame(context));
         self.is_flowing =
             matches!(&frame, Some(Ok(BodyFrame::Data(data))) if data.len() >= FLOWING_MIN);

@@ -10,26 +10,29 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Instant;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use codec::StreamError;
 use codec::http2::{
-    Http2AdvertisedSettings, Http2ErrorCode, Http2FrameEvent, Http2ServerConnection,
+    FRAME_PAYLOAD_MAX, Http2AdvertisedSettings, Http2ErrorCode, Http2FrameEvent,
+    Http2ServerConnection,
 };
 use header_list::HeaderList;
+use smallvec::SmallVec;
 
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
-use crate::net::{BufferedSocket, ReadSize};
+use crate::net::{BufferedSocket, CHUNK_BULK, ReadSize};
 
 /// Queue size at which a stream writes without waiting for the connection task.
 const QUEUED_MAX: usize = 32 * 1024;
 /// Reading stops when this many bytes of replies are queued for a client that does not read.
 const UNREAD_MAX: usize = 64 * 1024;
+/// DATA frames in the largest chunk.
+const FRAMES_MAX: usize = CHUNK_BULK / FRAME_PAYLOAD_MAX;
 
 /// A connection's socket and protocol state.
 pub(crate) struct Transport(RefCell<State>);
 
 struct State {
-    /// Holds a large chunk only during a write, because nothing can be queued behind it.
     wire: BufferedSocket,
     http2: Http2ServerConnection,
     clock: Rc<CoarseClock>,
@@ -149,19 +152,42 @@ impl Transport {
         outcome
     }
 
-    /// Sends data that fits within the send window.
+    /// Polls for the number of bytes that a stream may send at once.
+    pub(crate) fn poll_room(
+        &self,
+        stream: u32,
+        context: &Context<'_>,
+    ) -> Poll<Result<usize, StreamError>> {
+        let State { http2, wire, .. } = &mut *self.0.borrow_mut();
+        http2.poll_room(stream, context).map_ok(|window| window.min(wire.chunk_size()))
+    }
+
+    /// Sends data that fits within [`Self::poll_room`]. All its frames share one write.
     pub(crate) fn send_data(
         &self,
         stream: u32,
-        data: Bytes,
+        data: &[u8],
         is_last: bool,
     ) -> Result<(), StreamError> {
         let state = &mut *self.0.borrow_mut();
-        state.http2.send_data(stream, data.len(), is_last, &mut state.wire.write)?;
-        state.wire.queue(data, b"");
-        match state.wire.is_short() {
-            true => state.wake(),
-            false => state.write_now(),
+        let mut frames = SmallVec::<[_; FRAMES_MAX]>::new();
+        let mut rest = data;
+        while frames.is_empty() || !rest.is_empty() {
+            let payload;
+            (payload, rest) = rest.split_at(rest.len().min(FRAME_PAYLOAD_MAX));
+            let header =
+                state.http2.send_data(stream, payload.len(), is_last && rest.is_empty())?;
+            frames.push((header, payload));
+        }
+        let mut parts = SmallVec::<[&[u8]; 2 * FRAMES_MAX]>::new();
+        for (header, payload) in &frames {
+            parts.push(header);
+            parts.push(payload);
+        }
+        let task = state.task.as_ref().unwrap_or(Waker::noop());
+        match state.wire.write_through(&mut Context::from_waker(task), &parts) {
+            true => state.write_now(),
+            false => state.wake(),
         }
         Ok(())
     }
@@ -238,10 +264,9 @@ impl State {
     fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let drained = self.wire.poll_drain(context);
         if drained.is_pending() {
-            // Force the data into the kernel, or copy it to release its source buffer.
+            // Force the data into the kernel, or copy it to a smaller buffer.
             self.wire.trim();
         }
-        self.wire.join_long();
         if let Poll::Ready(Err(error)) = drained {
             return Poll::Ready(Err(error));
         }

@@ -74,11 +74,11 @@ impl StreamProtocol for Session {
     }
 
     fn poll_room(&self, stream: u32, context: &Context<'_>) -> Poll<Result<usize, StreamError>> {
-        self.transport.with(|http2, _| http2.poll_room(stream, context))
+        self.transport.poll_room(stream, context)
     }
 
     fn send_data(&self, stream: u32, data: Bytes, is_last: bool) -> Result<(), StreamError> {
-        self.transport.send_data(stream, data, is_last)
+        self.transport.send_data(stream, &data, is_last)
     }
 
     /// Data is sent only within the window, so none is ever pending.

@@ -55,7 +55,7 @@ pub(crate) trait StreamProtocol: Sized + 'static {
         is_last: bool,
     ) -> Result<(), StreamError>;
 
-    /// Polls for send capacity: the number of bytes, at least one, that fit in the next frame.
+    /// Polls for send capacity: the number of bytes, at least one, that may be sent at once.
     fn poll_room(
         &self,
         stream: Self::Id,

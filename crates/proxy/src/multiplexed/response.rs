@@ -15,6 +15,7 @@ use crate::http::client_connection_state::ClientContext;
 use crate::http::exchange_client::ClientStream;
 use crate::http::hop_by_hop;
 use crate::multiplexed::{Stream, StreamProtocol};
+use crate::net::CHUNK_DEFAULT;
 
 /// Chunks shorter than this are coalesced into one DATA frame.
 const GATHER_BELOW: usize = 4 * 1024;
@@ -165,6 +166,7 @@ impl<C: StreamProtocol> BodySender<'_, C> {
             if self.gathered.is_empty() && self.stream.poll_writable(context).is_pending() {
                 return self.poll_gone(context);
             }
+            self.allow_read(context);
             match self.body.poll_frame(context) {
                 Poll::Ready(Some(Ok(BodyFrame::Data(data)))) => {
                     if let Some(rest) = &mut self.announced {
@@ -201,6 +203,16 @@ impl<C: StreamProtocol> BodySender<'_, C> {
         }
     }
 
+    /// Lets a long body read as much as the stream can send at once.
+    fn allow_read(&mut self, context: &Context<'_>) {
+        if self.announced > Some(CHUNK_DEFAULT as u64)
+            && self.gathered.is_empty()
+            && let Poll::Ready(Ok(room)) = self.stream.poll_room(context)
+        {
+            self.body.allow_read(room);
+        }
+    }
+
     fn take(&mut self, data: Bytes) {
         if self.gathered.is_empty() && data.len() >= GATHER_BELOW {
             self.waiting = data;
@@ -221,13 +233,7 @@ impl<C: StreamProtocol> BodySender<'_, C> {
             }
             match self.stream.poll_room(context) {
                 Poll::Ready(Ok(room)) => {
-                    // Send the short frame first. It is written together with the full one after
-                    // it, and no short remainder keeps the whole buffer alive.
-                    let next = match self.waiting.len() % C::FRAME_MAX {
-                        0 => C::FRAME_MAX,
-                        odd => odd,
-                    };
-                    let data = self.waiting.split_to(room.min(next));
+                    let data = self.waiting.split_to(room.min(self.waiting.len()));
                     let is_last = self.waiting.is_empty() && matches!(self.end, Some(End::Nothing));
                     self.frame(data, is_last)?;
                 }

@@ -172,7 +172,7 @@ impl<C: StreamProtocol> Stream<C> {
         self.session.send_head(self.id, status, headers, is_last)
     }
 
-    /// Polls for send capacity: the number of bytes, at least one, that fit in the next frame.
+    /// Polls for send capacity: the number of bytes, at least one, that may be sent at once.
     pub(crate) fn poll_room(&self, context: &Context<'_>) -> Poll<Result<usize, StreamError>> {
         self.session.poll_room(self.id, context)
     }

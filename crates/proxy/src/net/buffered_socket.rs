@@ -4,10 +4,13 @@
 
 use std::io::{self, IoSlice};
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use bytes::{Buf, Bytes, BytesMut};
+use smallvec::SmallVec;
 
-use crate::net::Socket;
+use crate::net::chunk_sizer::ChunkSizer;
+use crate::net::{CHUNK_BULK, CHUNK_DEFAULT, Socket};
 
 /// Read buffer size for a request head. The headers keep the buffer alive while the request is in
 /// flight, which can be long for slow clients; 8 KiB was a third of the cost of each. Most heads
@@ -15,15 +18,11 @@ use crate::net::Socket;
 const READ_HEAD: usize = 2 * 1024;
 /// Read buffer size for a response head, or for the rest of a large request head.
 const READ_SMALL: usize = 8 * 1024;
-/// Read buffer size for bodies. Time relative to HAProxy in the row `body1m` of
-/// `cargo xtask bench`: 0.66 with 24 KiB, 0.71 to 0.82 with 32 KiB, 0.97 with 16 KiB, and 1.0 with
-/// 64 and 128 KiB.
-const READ_LARGE: usize = 24 * 1024;
 /// Data up to this length is copied into the write buffer; longer data is written in place.
 const COPY_MAX: usize = 8 * 1024;
 
 /// The rest of a large chunk is copied to a smaller allocation up to this length.
-const TRIMMED_MAX: usize = READ_LARGE / 4 * 3;
+const TRIMMED_MAX: usize = CHUNK_DEFAULT / 4 * 3;
 /// A partial head up to this length is copied to a smaller allocation whenever the client stalls.
 const HEAD_TRIMMED_MAX: usize = READ_HEAD / 2;
 
@@ -46,6 +45,9 @@ pub(crate) struct BufferedSocket {
     is_trimmed: bool,
     /// The kernel is filled beyond its usual limit and will accept nothing for a while.
     is_ahead: bool,
+    chunk_sizer: ChunkSizer,
+    /// The size that the receiver of a body allows for the next read.
+    allowed_read: usize,
 }
 
 /// The buffer size for a read.
@@ -69,6 +71,8 @@ impl BufferedSocket {
             needs_flush: false,
             is_trimmed: true,
             is_ahead: false,
+            chunk_sizer: ChunkSizer::default(),
+            allowed_read: 0,
         }
     }
 
@@ -78,6 +82,7 @@ impl BufferedSocket {
         context: &mut Context<'_>,
         size: ReadSize,
     ) -> Poll<io::Result<usize>> {
+        let allowed = std::mem::take(&mut self.allowed_read);
         if self.is_read_closed {
             return Poll::Ready(Ok(0));
         }
@@ -89,7 +94,7 @@ impl BufferedSocket {
         let room = match size {
             ReadSize::Head if self.read.is_empty() => READ_HEAD,
             ReadSize::Head | ReadSize::Small => READ_SMALL,
-            ReadSize::Large => READ_LARGE,
+            ReadSize::Large => allowed.max(CHUNK_DEFAULT),
         };
         if self.read.capacity() - self.read.len() < room / 4 {
             self.read.reserve(room);
@@ -107,7 +112,24 @@ impl BufferedSocket {
         if !matches!(result, Ok(count) if count > 0) {
             self.is_read_closed = true;
         }
+        if room > CHUNK_DEFAULT && self.read.len() < room / 4 {
+            // A slow sender's few bytes must not keep a bulk buffer alive.
+            self.read = BytesMut::from(&self.read[..]);
+        }
         Poll::Ready(result)
+    }
+
+    /// Returns how many bytes of a body to read for the next write to this socket.
+    pub(crate) fn chunk_size(&mut self) -> usize {
+        let size = self.chunk_sizer.next_size(Instant::now);
+        self.socket.allow_bulk_writes(size == CHUNK_BULK);
+        size
+    }
+
+    /// Raises the size of the next read, if that is a body's, to the receiver's
+    /// [`Self::chunk_size`].
+    pub(crate) fn allow_read(&mut self, size: usize) {
+        self.allowed_read = size;
     }
 
     /// Discards input until EOF.
@@ -208,14 +230,32 @@ impl BufferedSocket {
         }
     }
 
-    /// Copies the rest of a large chunk into the write buffer, so that more can be queued.
-    pub(crate) fn join_long(&mut self) {
-        if !self.is_short() {
-            self.write.extend_from_slice(&self.long);
-            self.write.extend_from_slice(self.tail);
-            self.long = Bytes::new();
-            self.tail = b"";
+    /// Writes the write buffer and `parts` in one system call, and queues what does not fit. Short
+    /// parts are only queued. Returns `true` if it has tried to write; [`Self::poll_drain`] must then
+    /// follow, which also reports a broken connection.
+    pub(crate) fn write_through(&mut self, context: &mut Context<'_>, parts: &[&[u8]]) -> bool {
+        debug_assert!(self.is_short(), "nothing can follow a large chunk");
+        self.is_trimmed = false;
+        let is_long = parts.iter().any(|part| part.len() > COPY_MAX);
+        let mut written = 0;
+        if is_long && !self.is_ahead {
+            let mut slices = SmallVec::<[IoSlice<'_>; 20]>::new();
+            slices.push(IoSlice::new(&self.write));
+            slices.extend(parts.iter().map(|part| IoSlice::new(part)));
+            let result = self.socket.poll_write(context, &slices);
+            drop(slices);
+            if let Poll::Ready(Ok(count)) = result {
+                written = count.saturating_sub(self.write.len());
+                self.advance(count - written);
+                self.chunk_sizer.record_written(written);
+                self.needs_flush = !self.socket.is_plain();
+            }
         }
+        for part in parts {
+            self.write.extend_from_slice(part.get(written..).unwrap_or_default());
+            written = written.saturating_sub(part.len());
+        }
+        is_long
     }
 
     /// Returns `true` if no large chunk is queued, so more can be.
@@ -238,6 +278,15 @@ impl BufferedSocket {
         if self.is_drained() {
             return Poll::Ready(Ok(()));
         }
+        let drained = self.poll_write_queued(context);
+        if drained.is_pending() {
+            self.chunk_sizer.record_blocked(Instant::now);
+            self.socket.allow_bulk_writes(false);
+        }
+        drained
+    }
+
+    fn poll_write_queued(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // A TLS layer would encrypt what cannot be sent, and hold both.
         ready!(self.poll_writable(context))?;
         while !self.write.is_empty() || !self.long.is_empty() || !self.tail.is_empty() {
@@ -263,6 +312,7 @@ impl BufferedSocket {
     }
 
     fn advance(&mut self, count: usize) {
+        self.chunk_sizer.record_written(count);
         let from_write = count.min(self.write.len());
         if from_write == self.write.len() {
             self.write.clear();

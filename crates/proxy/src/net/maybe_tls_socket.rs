@@ -16,11 +16,15 @@ use tokio::net::TcpStream;
 use tokio::task::coop;
 use tokio_rustls::{client, server};
 
-use crate::net::{PrefixedStream, UNSENT_MAX};
+use crate::net::{CHUNK_BULK, PrefixedStream, UNSENT_MAX};
 
 /// The raised limit on unsent bytes in the kernel once a client stops reading
 /// ([`Socket::write_ahead`]).
 const UNSENT_AHEAD_MAX: u32 = 2 * UNSENT_MAX;
+/// Limits on the bytes that rustls encrypts for one write: its default, and room for a bulk chunk
+/// with the frames that are queued before it.
+const RECORDS_DEFAULT: usize = 64 * 1024;
+const RECORDS_BULK: usize = CHUNK_BULK + 40 * 1024;
 /// Bytes of a read that count as one operation of a task's budget.
 const BYTES_PER_OPERATION: usize = 16 * 1024;
 /// glibc copies longer slices with `rep movsb`. On Zen 3, that is twenty times slower if the target
@@ -100,6 +104,16 @@ impl Socket {
         }
     }
 
+    /// Sets whether the TLS layer takes a whole bulk chunk in one write.
+    pub(super) fn allow_bulk_writes(&mut self, is_allowed: bool) {
+        let limit = Some(if is_allowed { RECORDS_BULK } else { RECORDS_DEFAULT });
+        match self {
+            Self::Plain(_) => {}
+            Self::Accepted(stream) => stream.get_mut().1.set_buffer_limit(limit),
+            Self::Connected(stream) => stream.get_mut().1.set_buffer_limit(limit),
+        }
+    }
+
     /// Writes pending bytes to a client under a raised kernel limit. Otherwise data already read
     /// from an upstream, or already encrypted, would stay in memory as long as the client likes.
     /// Does not wait, and returns how many of `bytes` were written. Over TLS that is zero; only the
@@ -118,7 +132,9 @@ impl Socket {
         };
         // Bypass tokio, which considers the socket full and would not try.
         let socket = socket2::SockRef::from(socket);
-        system::limit_unsent(&socket, UNSENT_AHEAD_MAX)?;
+        // Records are already bounded, whereas plaintext may be a whole cached response.
+        let records = if session.is_some() { RECORDS_BULK as u32 } else { 0 };
+        system::limit_unsent(&socket, UNSENT_AHEAD_MAX + records)?;
         let written = match session {
             None => socket.send_vectored(bytes),
             Some(session) => write_records(session, &socket).map(|()| 0),

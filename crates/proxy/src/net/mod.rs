@@ -4,6 +4,7 @@
 //! could replace this module without affecting the rest.
 
 mod buffered_socket;
+mod chunk_sizer;
 mod fd_limit;
 mod maybe_tls_socket;
 mod pipe_pool;
@@ -24,6 +25,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
 pub(crate) use self::buffered_socket::{BufferedSocket, ReadSize};
+pub(crate) use self::chunk_sizer::{CHUNK_BULK, CHUNK_DEFAULT};
 pub(crate) use self::fd_limit::{
     is_among_the_last, is_exhaustion, is_out_of_descriptors, is_short_of_descriptors,
 };

@@ -175,6 +175,10 @@ impl BodyStream for CountingBody {
         self.stream.remaining()
     }
 
+    fn allow_read(&mut self, size: usize) {
+        self.stream.allow_read(size);
+    }
+
     fn poll_upload(&mut self, context: &mut Context<'_>) {
         self.stream.poll_upload(context);
     }

@@ -106,6 +106,10 @@ impl BodyStream for CallBody {
         self.stream.remaining()
     }
 
+    fn allow_read(&mut self, size: usize) {
+        self.stream.allow_read(size);
+    }
+
     fn poll_upload(&mut self, context: &mut Context<'_>) {
         self.stream.poll_upload(context);
     }

@@ -71,6 +71,12 @@ impl BodyStream for WatchedBody {
         self.body.as_mut()?.unseen()
     }
 
+    fn allow_read(&mut self, size: usize) {
+        if let Some(body) = &mut self.body {
+            body.allow_read(size);
+        }
+    }
+
     fn poll_upload(&mut self, context: &mut Context<'_>) {
         self.close_if_down(context);
         if let Some(body) = &mut self.body {

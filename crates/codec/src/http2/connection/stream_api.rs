@@ -114,7 +114,7 @@ impl Http2ServerConnection {
         Ok(())
     }
 
-    /// Polls for send capacity: the number of bytes, at least one, that fit in the next frame.
+    /// Polls for send capacity: the number of bytes, at least one, that the windows allow.
     ///
     /// # Errors
     /// The stream has already ended.
@@ -129,7 +129,7 @@ impl Http2ServerConnection {
             Err(broken) => return Poll::Ready(Err(broken)),
         };
         match usize::try_from(of_all.min(stream.outflow)) {
-            Ok(room @ 1..) => Poll::Ready(Ok(room.min(PAYLOAD_MAX))),
+            Ok(room @ 1..) => Poll::Ready(Ok(room)),
             _ => {
                 remember(&mut stream.writer, context);
                 Poll::Pending
@@ -137,8 +137,8 @@ impl Http2ServerConnection {
         }
     }
 
-    /// Writes a DATA frame header. The caller must append `length` bytes, within the available
-    /// capacity.
+    /// Returns the header of a DATA frame, which the caller must send next, with `length` bytes.
+    /// They must fit within the available capacity, and within one frame.
     ///
     /// # Errors
     /// The stream has already ended.
@@ -147,8 +147,8 @@ impl Http2ServerConnection {
         id: u32,
         length: usize,
         is_last: bool,
-        out: &mut BytesMut,
-    ) -> Result<(), StreamError> {
+    ) -> Result<[u8; HEAD_LENGTH], StreamError> {
+        debug_assert!(length <= PAYLOAD_MAX, "frame size exceeded");
         let stream = self.answered(id)?;
         stream.is_response_whole |= is_last;
         stream.outflow -= length as i64;
@@ -157,8 +157,7 @@ impl Http2ServerConnection {
         self.last_sender = id;
         self.sent += (HEAD_LENGTH + length) as u64;
         let flags = if is_last { END_STREAM } else { 0 };
-        FrameHead { length, kind: DATA, flags, stream: id }.put(out);
-        Ok(())
+        Ok(FrameHead { length, kind: DATA, flags, stream: id }.bytes())
     }
 
     /// Resets a stream.

@@ -234,6 +234,12 @@ impl BodyStream for ResponseBody {
         Some(self)
     }
 
+    fn allow_read(&mut self, size: usize) {
+        if let Some(lease) = &self.lease {
+            self.framing.allow_read(&mut lease.connection.wire.borrow_mut(), size);
+        }
+    }
+
     fn poll_upload(&mut self, context: &mut Context<'_>) {
         let Some(lease) = &self.lease else { return };
         // A client that stops reading must not keep the connection beyond the attempt's time.

@@ -109,6 +109,9 @@ impl BodyUpload {
                 ready!(moved)?;
                 continue;
             }
+            if self.is_flowing {
+                self.body.allow_read(wire.borrow_mut().chunk_size());
+            }
             match ready!(self.body.poll_frame(context)) {
                 Some(Ok(BodyFrame::Data(data))) => {
                     self.is_flowing = data.len() >= FLOWING_MIN;
