@@ -3,45 +3,19 @@
 /// Returns the candidate closest to `word`, ignoring case, if it is within the edit distance limit:
 /// one edit for short words, up to three for long ones.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let word: Vec<char> = word.to_lowercase().chars().collect();
-    if word.is_empty() || word.len() > WORD_LENGTH_MAX {
+    let word = word.to_lowercase();
+    let length = word.chars().count();
+    if length == 0 || length > WORD_LENGTH_MAX {
         return None;
     }
-    let threshold = (word.len() / 3).clamp(1, 3);
-    let mut best: Option<(usize, &str)> = None;
-    for candidate in candidates {
-        let letters: Vec<char> = candidate.to_lowercase().chars().collect();
-        if letters.len().abs_diff(word.len()) > threshold {
-            continue;
-        }
-        let edits = distance(&word, &letters);
-        // Reject a match that needs every letter changed.
-        let is_near = edits <= threshold && edits < word.len();
-        if is_near && best.is_none_or(|(fewest, _)| edits < fewest) {
-            best = Some((edits, candidate));
-        }
-    }
-    best.map(|(_, candidate)| candidate)
-}
-
-/// Returns the Damerau-Levenshtein distance (optimal string alignment): insertions, deletions,
-/// substitutions and adjacent transpositions.
-fn distance(left: &[char], right: &[char]) -> usize {
-    let mut before_previous = vec![0; right.len() + 1];
-    let mut previous: Vec<usize> = (0..=right.len()).collect();
-    for (i, &a) in left.iter().enumerate() {
-        let mut current = vec![i + 1; right.len() + 1];
-        for (j, &b) in right.iter().enumerate() {
-            let substitution = previous[j] + usize::from(a != b);
-            let mut edits = substitution.min(previous[j + 1] + 1).min(current[j] + 1);
-            if i > 0 && j > 0 && a == right[j - 1] && left[i - 1] == b {
-                edits = edits.min(before_previous[j - 1] + 1);
-            }
-            current[j + 1] = edits;
-        }
-        before_previous = std::mem::replace(&mut previous, current);
-    }
-    previous[right.len()]
+    // Reject a match that needs every letter changed.
+    let threshold = (length / 3).clamp(1, 3).min(length - 1);
+    let scored = candidates
+        .into_iter()
+        .map(|it| (it.to_lowercase(), it))
+        .filter(|(lower, _)| lower.chars().count().abs_diff(length) <= threshold)
+        .map(|(lower, it)| (strsim::osa_distance(&word, &lower), it));
+    scored.min_by_key(|(edits, _)| *edits).filter(|(edits, _)| *edits <= threshold).map(|it| it.1)
 }
 
 /// Longer words are not misspelled keys, and are expensive to compare.

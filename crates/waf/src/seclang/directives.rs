@@ -36,28 +36,13 @@ fn names() -> impl Iterator<Item = &'static str> {
 fn unknown(directive: &str) -> String {
     let written = directive.to_ascii_lowercase();
     let nearest = names()
-        .map(|known| (distance(&known.to_ascii_lowercase(), &written), known))
+        .map(|known| (strsim::levenshtein(&known.to_ascii_lowercase(), &written), known))
         .min_by_key(|(distance, _)| *distance)
         .filter(|(distance, known)| *distance <= 1 + known.len() / 4);
     match nearest {
         Some((_, nearest)) => format!("unknown directive {directive:?}, did you mean {nearest}?"),
         None => format!("unknown directive {directive:?}"),
     }
-}
-
-/// Returns the Levenshtein distance between two words.
-fn distance(from: &str, to: &str) -> usize {
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (at, letter) in from.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = at + 1;
-        for (index, other) in to.bytes().enumerate() {
-            let changed = diagonal + usize::from(letter != other);
-            diagonal = row[index + 1];
-            row[index + 1] = changed.min(row[index] + 1).min(diagonal + 1);
-        }
-    }
-    row[to.len()]
 }
 
 const IMPLEMENTED: &[&str] = &[
