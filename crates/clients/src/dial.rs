@@ -23,7 +23,6 @@ use tokio_rustls::client::TlsStream;
 
 use crate::command_transport::CommandStream;
 use crate::http_connection_pool::{AsyncStream, Connection};
-use crate::url::host_and_port;
 use crate::{HttpRequestError, HttpVersionPolicy, OutboundHttpClient, Scheme, Url};
 
 impl OutboundHttpClient {
@@ -174,7 +173,7 @@ impl OutboundHttpClient {
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
         tokio::spawn(connection.with_upgrades());
-        let address = host_and_port(&url.host, url.effective_port());
+        let address = util::join_host_port(&url.host, url.effective_port());
         let mut request = Request::connect(&address)
             .header(HOST, &address)
             .header(USER_AGENT, config::USER_AGENT);

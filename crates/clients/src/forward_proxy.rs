@@ -6,7 +6,6 @@ use std::sync::{Arc, LazyLock, Once};
 use http::HeaderValue;
 use ipnet::IpNet;
 
-use crate::url::host_and_port;
 use crate::{Scheme, Url};
 
 /// The forward proxies for outbound connections, and their exceptions.
@@ -71,7 +70,7 @@ pub fn proxy_before(is_tls: bool, host: &str, port: u16) -> Option<SelectedForwa
     Some(SelectedForwardProxy {
         host: proxy.host.clone(),
         port: proxy.effective_port(),
-        target: host_and_port(host, port),
+        target: util::join_host_port(host, port),
         authorization: proxy.authorization.clone(),
     })
 }

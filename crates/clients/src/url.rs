@@ -88,7 +88,7 @@ impl Url {
     /// Returns host and port in the form of a `Host` header.
     pub fn authority(&self) -> String {
         match self.port {
-            Some(port) => host_and_port(&self.host, port),
+            Some(port) => util::join_host_port(&self.host, port),
             None if self.host.contains(':') => format!("[{}]", self.host),
             None => self.host.clone(),
         }
@@ -239,13 +239,6 @@ pub fn is_relative(reference: &str) -> bool {
         scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && scheme.chars().all(is_allowed)
     });
     !has_scheme && !reference.starts_with("//")
-}
-
-pub(crate) fn host_and_port(host: &str, port: u16) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    }
 }
 
 fn split_query(text: &str) -> (&str, Option<&str>) {

@@ -165,8 +165,7 @@ impl AddressResolver for HostAndPort {
         if host.is_empty() {
             return Err("the instance was registered without an address".to_owned());
         }
-        let is_bare = host.contains(':') && !host.starts_with('[');
-        Ok(vec![if is_bare { format!("[{host}]:{port}") } else { format!("{host}:{port}") }])
+        Ok(vec![util::join_host_port(host, port)])
     }
 }
 

@@ -343,8 +343,7 @@ fn with_port(address: &str, port: &str) -> String {
         Some((host, number))
             if !number.is_empty() && number.bytes().all(|it| it.is_ascii_digit()) =>
         {
-            let is_bare = host.contains(':') && !host.starts_with('[');
-            if is_bare { format!("[{host}]:{number}") } else { address.to_owned() }
+            util::join_host_port(host, number)
         }
         _ => format!("{}:{port}", address.trim_end_matches(':')),
     }

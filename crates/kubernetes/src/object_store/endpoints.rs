@@ -190,9 +190,5 @@ fn no_port(id: &str, service: &Service, wanted: &ServicePortRef) -> String {
 }
 
 fn server(host: &str, port: u16) -> UpstreamAddress {
-    let address = match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    };
-    UpstreamAddress { address, is_leaving: false }
+    UpstreamAddress { address: util::join_host_port(host, port), is_leaving: false }
 }

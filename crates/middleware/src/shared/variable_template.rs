@@ -3,7 +3,6 @@
 use exchange::header_names::read_name;
 use exchange::{Exchange, Request};
 use header_list::cookie;
-use http::Version;
 use http::header::{COOKIE, HeaderName};
 
 use crate::shared::client_address::client_scheme;
@@ -141,7 +140,7 @@ impl VariableTemplate {
                 Part::Query => request.query().unwrap_or_default().as_bytes(),
                 Part::Scheme => client_scheme(request, connection.is_tls()).as_bytes(),
                 Part::Uri => request.target.as_str().as_bytes(),
-                Part::Protocol => protocol(request.version),
+                Part::Protocol => util::version_text(request.version).as_bytes(),
                 Part::TlsVersion => {
                     connection.tls.as_ref().map_or(b"", |session| session.version.as_bytes())
                 }
@@ -200,15 +199,6 @@ fn first_of<'a>(mut pairs: impl Iterator<Item = &'a [u8]>, name: &str) -> Option
         let (key, rest) = pair.split_at_checked(name.len())?;
         rest.strip_prefix(b"=").filter(|_| key.eq_ignore_ascii_case(name.as_bytes()))
     })
-}
-
-fn protocol(version: Version) -> &'static [u8] {
-    match version {
-        Version::HTTP_10 => b"HTTP/1.0",
-        Version::HTTP_2 => b"HTTP/2.0",
-        Version::HTTP_3 => b"HTTP/3.0",
-        _ => b"HTTP/1.1",
-    }
 }
 
 fn is_name(text: &str) -> bool {

@@ -1,7 +1,6 @@
 //! Passes the raw request to the WAF, because normalization could remove what the rules look for.
 
 use exchange::{Exchange, Request};
-use http::Version;
 use waf::Transaction;
 
 /// Returns the path as the client sent it.
@@ -16,12 +15,7 @@ pub(super) fn path(request: &Request) -> &[u8] {
 /// Feeds the request line and headers to a transaction.
 pub(super) fn tell(exchange: &Exchange, transaction: &mut Transaction) {
     let request = &exchange.request;
-    let protocol = match request.version {
-        Version::HTTP_10 => "HTTP/1.0",
-        Version::HTTP_2 => "HTTP/2.0",
-        Version::HTTP_3 => "HTTP/3.0",
-        _ => "HTTP/1.1",
-    };
+    let protocol = util::version_text(request.version);
     transaction.server_name(request.authority.name_bytes());
     let sent = request.notes.as_ref().and_then(|notes| notes.sent.as_deref());
     let Some(sent) = sent else {

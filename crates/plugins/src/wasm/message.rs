@@ -123,12 +123,7 @@ impl GuestExchange {
     }
 
     pub(super) fn protocol(&self) -> &'static str {
-        match self.version {
-            Version::HTTP_10 => "HTTP/1.0",
-            Version::HTTP_2 => "HTTP/2.0",
-            Version::HTTP_3 => "HTTP/3.0",
-            _ => "HTTP/1.1",
-        }
+        util::version_text(self.version)
     }
 
     /// Returns the headers of a kind. Trailers are not exposed.

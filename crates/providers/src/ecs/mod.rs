@@ -279,10 +279,7 @@ impl AddressResolver for Instance {
             Some(port) => ports.find(|(own, ..)| *own == port).map_or(port, |(_, at, _)| *at),
             None => ports.next().map(|(_, at, _)| *at).ok_or("it has no port")?,
         };
-        Ok(vec![match address.contains(':') {
-            true => format!("[{address}]:{reached}"),
-            false => format!("{address}:{reached}"),
-        }])
+        Ok(vec![util::join_host_port(address, reached)])
     }
 }
 

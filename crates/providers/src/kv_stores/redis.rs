@@ -113,7 +113,7 @@ impl<'a> RedisKvStore<'a> {
                     || !["down", "disconnected"].iter().any(|word| flags.contains(word))
             };
             let address = |replica: &HashMap<String, String>| {
-                Some(address(replica.get("ip")?, replica.get("port")?))
+                Some(util::join_host_port(replica.get("ip")?, replica.get("port")?))
             };
             found.extend(replicas.iter().filter(is_well).filter_map(address));
         }
@@ -123,7 +123,7 @@ impl<'a> RedisKvStore<'a> {
                 .arg(&sentinel.master_name)
                 .query_async(&mut commands)
                 .await?;
-            found.extend(master.map(|(host, port)| address(&host, &port)));
+            found.extend(master.map(|(host, port)| util::join_host_port(&host, &port)));
         }
         driver.abort();
         Ok(found)
@@ -292,10 +292,6 @@ fn login(username: &str, password: &str, database: i64) -> RedisConnectionInfo {
         login = login.set_password(password);
     }
     login
-}
-
-fn address(host: &str, port: &str) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Escapes a string for use in a glob pattern.

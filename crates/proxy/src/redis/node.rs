@@ -57,8 +57,7 @@ impl Node {
         workers: usize,
     ) -> Arc<Self> {
         let connections = settings.connections_max.unwrap_or(workers).min(workers).max(1);
-        let address =
-            if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let address = util::join_host_port(host, port);
         Arc::new(Self {
             host: host.to_owned(),
             port,

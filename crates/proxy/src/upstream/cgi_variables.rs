@@ -12,7 +12,6 @@ use codec::BodyLength;
 use codec::cgi::CgiVariableWriter;
 use exchange::header_names::{X_FORWARDED_FOR, X_FORWARDED_PORT, X_FORWARDED_PROTO};
 use exchange::{CgiScript, ProxyError, Request};
-use http::Version;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName};
 use telemetry::ReasonCode;
 
@@ -110,7 +109,7 @@ fn write_derived(
     put("QUERY_STRING", &[request.query().unwrap_or_default().as_bytes()]);
     put("GATEWAY_INTERFACE", &[b"CGI/1.1"]);
     put("SERVER_SOFTWARE", &[b"Ferrovia"]);
-    put("SERVER_PROTOCOL", &[protocol(request.version)]);
+    put("SERVER_PROTOCOL", &[util::version_text(request.version).as_bytes()]);
     put("REMOTE_ADDR", &[script.client_ip.as_ref().unwrap_or(&connection.peer_ip).as_bytes()]);
     if let Some((user, auth_type)) = request.user().filter(|(user, _)| is_username(user)) {
         put("REMOTE_USER", &[user.as_bytes()]);
@@ -208,13 +207,4 @@ fn stands_for(variable: &str, field: &HeaderName) -> bool {
             b'-' => own == b'_',
             byte => own == byte.to_ascii_uppercase(),
         })
-}
-
-fn protocol(version: Version) -> &'static [u8] {
-    match version {
-        Version::HTTP_10 => b"HTTP/1.0",
-        Version::HTTP_2 => b"HTTP/2.0",
-        Version::HTTP_3 => b"HTTP/3.0",
-        _ => b"HTTP/1.1",
-    }
 }

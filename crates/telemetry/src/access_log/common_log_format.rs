@@ -4,7 +4,6 @@
 
 use http::header::{HeaderName, REFERER, USER_AGENT};
 
-use super::field_format::protocol;
 use super::headers::REDACTED;
 use super::json_primitives;
 use super::timestamps::{Timestamp, TimestampFormatter};
@@ -49,7 +48,7 @@ pub(super) fn write(
     out.push(b' ');
     kept(Field::RequestPath, request.path(settings.keeps_query), out);
     out.push(b' ');
-    kept(Field::RequestProtocol, protocol(request.version), out);
+    kept(Field::RequestProtocol, util::version_text(request.version), out);
     out.extend_from_slice(b"\" ");
     let kept_number = |field, number: u64, out: &mut Vec<u8>| match keeps(field) {
         true => json_primitives::number(out, number),

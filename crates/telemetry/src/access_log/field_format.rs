@@ -4,8 +4,6 @@
 
 use std::io::Write;
 
-use http::Version;
-
 use super::json_primitives;
 use crate::{FailedAttempt, ReasonCode, shown_url};
 
@@ -26,16 +24,6 @@ pub(super) fn host_and_port(authority: &[u8]) -> (&[u8], &[u8]) {
     match host.iter().any(|byte| matches!(byte, b':' | b'[' | b']')) {
         true => (authority, NO_PORT),
         false => (host, port),
-    }
-}
-
-/// Returns the HTTP version as Go spells it.
-pub(super) fn protocol(version: Version) -> &'static str {
-    match version {
-        Version::HTTP_10 => "HTTP/1.0",
-        Version::HTTP_2 => "HTTP/2.0",
-        Version::HTTP_3 => "HTTP/3.0",
-        _ => "HTTP/1.1",
     }
 }
 

@@ -14,7 +14,7 @@ use bytestring::ByteString;
 use header_list::HeaderList;
 use http::{HeaderValue, Method, StatusCode, Version};
 
-use super::field_format::{authority, protocol};
+use super::field_format::authority;
 use super::json_fields::{JsonFieldWriter, fields};
 use super::timestamps::{Fraction, Timestamp, TimestampFormatter};
 use super::waf_record::WafRecord;
@@ -365,7 +365,7 @@ fields! {
         RequestPort: text(port),
     }
     fn route(client: &ClientRecord<'_>, record: &AccessRecord) {
-        RequestProtocol: word(protocol(record.request.version)),
+        RequestProtocol: word(util::version_text(record.request.version)),
         RequestScheme: word(if client.tls.is_some() { "https" } else { "http" }),
         RetryAttempts: number(record.retries),
         RouterName: routers(&record.route),
