@@ -56,6 +56,14 @@ impl MiddlewareFlow {
     }
 }
 
+/// Continues, or responds with the error.
+impl From<Result<(), Response>> for MiddlewareFlow {
+    #[inline]
+    fn from(result: Result<(), Response>) -> Self {
+        result.map_or_else(Self::respond, |()| Self::Continue)
+    }
+}
+
 /// The phases in which a stage runs. The exchange loop skips the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MiddlewarePhases {

@@ -127,12 +127,7 @@ impl AsyncMiddleware for ApiKey {
         match self.known.decide(&key) {
             Some(true) => ready(MiddlewareFlow::Continue),
             Some(false) => ready(MiddlewareFlow::respond(self.refusal())),
-            None => Box::pin(async move {
-                match self.compute(key).await {
-                    Ok(()) => MiddlewareFlow::Continue,
-                    Err(response) => MiddlewareFlow::respond(response),
-                }
-            }),
+            None => Box::pin(async move { MiddlewareFlow::from(self.compute(key).await) }),
         }
     }
 

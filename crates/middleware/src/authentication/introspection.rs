@@ -239,12 +239,7 @@ impl AsyncMiddleware for Introspection {
         exchange: &'a mut Exchange,
         _state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
-        Box::pin(async move {
-            match self.decide(exchange).await {
-                Ok(()) => MiddlewareFlow::Continue,
-                Err(response) => MiddlewareFlow::respond(response),
-            }
-        })
+        Box::pin(async move { MiddlewareFlow::from(self.decide(exchange).await) })
     }
 
     fn phases(&self) -> MiddlewarePhases {

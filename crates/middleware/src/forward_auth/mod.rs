@@ -395,12 +395,7 @@ impl AsyncMiddleware for ForwardAuth {
         exchange: &'a mut Exchange,
         state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
-        Box::pin(async move {
-            match self.ask(exchange, state).await {
-                Ok(()) => MiddlewareFlow::Continue,
-                Err(response) => MiddlewareFlow::respond(response),
-            }
-        })
+        Box::pin(async move { MiddlewareFlow::from(self.ask(exchange, state).await) })
     }
 
     fn on_response<'a>(

@@ -53,10 +53,7 @@ impl Middleware for RewriteTarget {
         if let Some(Ok(prefix)) = prefix.map(HeaderValue::try_from) {
             exchange.request.headers.insert(X_FORWARDED_PREFIX, prefix);
         }
-        match rewrite(&mut exchange.request, target) {
-            Ok(()) => MiddlewareFlow::Continue,
-            Err(response) => MiddlewareFlow::respond(response),
-        }
+        MiddlewareFlow::from(rewrite(&mut exchange.request, target))
     }
 
     fn phases(&self) -> MiddlewarePhases {
