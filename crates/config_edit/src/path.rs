@@ -178,3 +178,12 @@ pub(super) fn nearest_place(
     }
     Some(node.place.clone())
 }
+
+/// Returns a path without its list indices.
+pub(crate) fn names(path: &[KeyPathSegment]) -> Vec<String> {
+    let name = |key: &KeyPathSegment| match key {
+        KeyPathSegment::Name(name) => Some(name.clone()),
+        KeyPathSegment::Index(_) => None,
+    };
+    path.iter().filter_map(name).collect()
+}

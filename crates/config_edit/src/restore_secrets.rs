@@ -11,7 +11,7 @@ use config::located_tree::ConfigTreeNode;
 use config::parse::{FileFormat, parse_whole, without_mark};
 use config::redact::HIDDEN;
 
-use super::path::KeyPathSegment;
+use super::path::{KeyPathSegment, names};
 use super::redact_secrets::{
     HIDDEN_COMMENT, Layout, Secrets, Source, concealed, masks, quoted, visit,
 };
@@ -75,7 +75,7 @@ pub fn check_still_concealed(
     let mut secrets: HashMap<&str, HashSet<Vec<String>>> = HashMap::new();
     visit(&old, options, &mut |scalar| {
         if old_masks.contains_key(&scalar.source) {
-            secrets.entry(scalar.text).or_default().insert(option(scalar.path));
+            secrets.entry(scalar.text).or_default().insert(names(scalar.path));
         }
     });
     // A value that was visible at the same option before is not exposed by this change.
@@ -83,13 +83,13 @@ pub fn check_still_concealed(
         if !old_masks.contains_key(&scalar.source)
             && let Some(found) = secrets.get_mut(scalar.text)
         {
-            found.remove(&option(scalar.path));
+            found.remove(&names(scalar.path));
         }
     });
     let mut exposed = None;
     visit(&new, options, &mut |scalar| {
         if !new_masks.contains_key(&scalar.source)
-            && secrets.get(scalar.text).is_some_and(|it| it.contains(&option(scalar.path)))
+            && secrets.get(scalar.text).is_some_and(|it| it.contains(&names(scalar.path)))
         {
             exposed.get_or_insert(scalar.source);
         }
@@ -237,7 +237,7 @@ fn groups<'n>(
         let secret = secrets.and_then(|it| it.scalars.get(&scalar.source));
         let shown = secret.map_or(scalar.text, |secret| secret.mask.as_str());
         if shown.contains(HIDDEN) {
-            groups.entry((option(scalar.path), shown.to_owned())).or_default().push(MaskedScalar {
+            groups.entry((names(scalar.path), shown.to_owned())).or_default().push(MaskedScalar {
                 path: scalar.path.to_vec(),
                 lengths: scalar.lengths.to_vec(),
                 text: scalar.text,
@@ -264,15 +264,6 @@ fn origin<'k, 'n>(
     let has_same_items = same_path.lengths == masked.lengths
         && matches!(masked.path.last(), Some(KeyPathSegment::Name(_)));
     (count == known.len() || has_same_items).then_some(same_path)
-}
-
-/// A path without its list indices.
-fn option(path: &[KeyPathSegment]) -> Vec<String> {
-    let name = |key: &KeyPathSegment| match key {
-        KeyPathSegment::Name(name) => Some(name.clone()),
-        KeyPathSegment::Index(_) => None,
-    };
-    path.iter().filter_map(name).collect()
 }
 
 /// Quotes each bare `***`, which YAML would read as an alias.

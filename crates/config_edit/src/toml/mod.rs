@@ -8,7 +8,7 @@ use std::ops::Range;
 use serde_json::Value as Json;
 
 use self::value_spans::{Content, Entry, Kind, Statement, Value};
-use super::path::KeyPathSegment;
+use super::path::{KeyPathSegment, names};
 use super::plan_steps::Step;
 use super::{Splice, StepError, line_offsets, spliced};
 
@@ -427,13 +427,4 @@ fn parts(holder: &Value) -> Vec<Range<usize>> {
         }
         Content::Scalar(_) => Vec::new(),
     }
-}
-
-/// Returns the names in a path; table headers have no indices.
-fn names(path: &[KeyPathSegment]) -> Vec<String> {
-    let name = |key: &KeyPathSegment| match key {
-        KeyPathSegment::Name(name) => Some(name.clone()),
-        KeyPathSegment::Index(_) => None,
-    };
-    path.iter().filter_map(name).collect()
 }

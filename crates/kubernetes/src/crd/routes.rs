@@ -7,7 +7,7 @@ use config::dynamic::{
 use config::located_tree::ConfigTreeNode;
 use config::{Diagnostic, SourceLocation};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::services::ServiceNaming;
 use super::spec_to_nodes;
@@ -63,7 +63,7 @@ impl CrdTranslation<'_> {
         let mut spec = spec_to_nodes::spec(self.object);
         let routes = spec_to_nodes::items(spec_to_nodes::take(&mut spec, "routes"));
         let parents = spec_to_nodes::items(spec_to_nodes::take(&mut spec, "parentRefs"));
-        let frame = match self.frame(&mut spec) {
+        let frame = match self.frame::<IngressRouteSpec>(&mut spec) {
             Ok(frame) => frame,
             Err(refusal) => {
                 // A child route cannot fail closed: without its parent, the requests that it would
@@ -103,7 +103,10 @@ impl CrdTranslation<'_> {
     }
 
     /// Decodes the spec fields other than the routes.
-    fn frame(&mut self, spec: &mut ConfigTreeNode) -> Result<IngressRouteSpec, Diagnostic> {
+    pub(super) fn frame<T: DeserializeOwned>(
+        &mut self,
+        spec: &mut ConfigTreeNode,
+    ) -> Result<T, Diagnostic> {
         if let Some(tls) = spec.child_mut("tls") {
             self.name_references(tls, "options", Kind::TlsOption, &self.object.namespace)?;
         }

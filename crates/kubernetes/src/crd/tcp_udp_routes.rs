@@ -98,7 +98,7 @@ impl CrdTranslation<'_> {
     pub(super) fn ingress_route_tcp(&mut self) -> Result<(), Diagnostic> {
         let mut spec = spec_to_nodes::spec(self.object);
         let routes = spec_to_nodes::items(spec_to_nodes::take(&mut spec, "routes"));
-        let frame = match self.tcp_frame(&mut spec) {
+        let frame = match self.frame::<L4RouteSpec>(&mut spec) {
             Ok(frame) => frame,
             Err(refusal) => {
                 let common = TcpRouter {
@@ -125,14 +125,6 @@ impl CrdTranslation<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Decodes the spec fields other than the routes.
-    fn tcp_frame(&mut self, spec: &mut ConfigTreeNode) -> Result<L4RouteSpec, Diagnostic> {
-        if let Some(tls) = spec.child_mut("tls") {
-            self.name_references(tls, "options", Kind::TlsOption, &self.object.namespace)?;
-        }
-        self.read(spec)
     }
 
     fn tcp_route(
