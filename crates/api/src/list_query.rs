@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 use std::num::{IntErrorKind, ParseIntError};
 
+use config::dynamic::ObjectMap;
 use util::percent;
 
 /// An object and its name.
@@ -179,7 +180,7 @@ impl ListQuery {
     /// name.
     pub(crate) fn list<'a, T>(
         &self,
-        objects: &'a BTreeMap<String, T>,
+        objects: &'a ObjectMap<T>,
         keep: impl Fn(&str, &T) -> bool,
         compare: impl Fn(&str, NamedItem<'a, T>, NamedItem<'a, T>) -> Ordering,
     ) -> Result<ListPage<NamedItem<'a, T>>, String> {

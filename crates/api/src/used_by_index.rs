@@ -1,7 +1,8 @@
 //! Reverse index from services and middlewares to their routers, for `usedBy`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
+use config::dynamic::ObjectMap;
 use routing::compile::RuntimeStatus;
 use routing::qualify;
 
@@ -45,7 +46,7 @@ impl RoutersByObject {
     }
 
     /// Records a reference to an object, if the object exists.
-    fn add<T>(&mut self, object: &str, user: &str, objects: &BTreeMap<String, T>) {
+    fn add<T>(&mut self, object: &str, user: &str, objects: &ObjectMap<T>) {
         let object = qualify(object, user);
         if objects.contains_key(&*object) {
             let users = self.0.entry(object.into_owned()).or_default();

@@ -1,10 +1,11 @@
 //! Source locations of the objects in the active configuration.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::SourceLocation;
 use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::ObjectMap;
 use provider_api::{MergedProviderConfig, ObjectLocations};
 use routing::split_name;
 
@@ -13,16 +14,13 @@ use routing::split_name;
 pub struct ObjectLocator {
     by_provider: BTreeMap<Arc<str>, ObjectLocations>,
     /// Maps routers renamed by entry point models to their configured names.
-    renamed: Arc<HashMap<String, String>>,
+    renamed: Arc<ObjectMap<String>>,
 }
 
 impl ObjectLocator {
-    pub(crate) fn new(
-        updates: &[&MergedProviderConfig],
-        renamed: &Arc<HashMap<String, String>>,
-    ) -> Self {
+    pub(crate) fn new(updates: &[&MergedProviderConfig], renamed: &ObjectMap<String>) -> Self {
         let places = updates.iter().map(|update| (update.provider.clone(), update.places.clone()));
-        Self { by_provider: places.collect(), renamed: Arc::clone(renamed) }
+        Self { by_provider: places.collect(), renamed: Arc::new(renamed.clone()) }
     }
 
     /// Returns the location of an object's field, or of the object if the field is not set; see

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, RejectedObject};
-use config::dynamic::{Configuration, HttpConfiguration, Named};
+use config::dynamic::{Configuration, HttpConfiguration, ObjectMap};
 use config::{Diagnostic, SourceLocation};
 
 use crate::LocalSources;
@@ -73,11 +73,8 @@ impl MergedProviderConfig {
 }
 
 /// Compares objects, most of which share an allocation.
-fn are_same<T: PartialEq>(one: &Named<Arc<T>>, other: &Named<Arc<T>>) -> bool {
-    let is_same = |((name, one), (other_name, other)): ((&String, &Arc<T>), (_, &Arc<T>))| {
-        name == other_name && (Arc::ptr_eq(one, other) || one == other)
-    };
-    one.len() == other.len() && one.iter().zip(other).all(is_same)
+fn are_same<T: PartialEq>(one: &ObjectMap<Arc<T>>, other: &ObjectMap<Arc<T>>) -> bool {
+    one.diff(other, |one, other| Arc::ptr_eq(one, other) || one == other).is_empty()
 }
 
 /// The source locations of an update's objects, for diagnostics that are raised later.

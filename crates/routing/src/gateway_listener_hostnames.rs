@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use foldhash::HashSet;
 
 /// The hostnames of the listeners on an entry point.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct GatewayListenerHostnames {
     /// An empty name matches every host.
     exact: HashSet<Box<str>>,

@@ -250,7 +250,7 @@ tls: {options: {default: {}, strict@x: {minVersion: VersionTLS13}}}
     /// The same with two listeners of a Gateway beside each other, and one for all other hosts.
     fn check_listeners(version: Version, asked: &str, url: &str, expected: bool) {
         let mut configuration = configuration(LISTENERS);
-        for (name, router) in &mut configuration.http.routers {
+        for (name, router) in configuration.http.routers.iter_mut() {
             let hostname = match name.as_str() {
                 "one@x" => "one.org",
                 "below@x" => "*.below.org",

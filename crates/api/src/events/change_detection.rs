@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
 use config::Diagnostic;
+use config::dynamic::{ObjectChange, ObjectMap};
 use control::ControlPlaneState;
 use routing::Endpoint;
 use routing::compile::{Layer4ObjectInfo, ObjectStatus, RuntimeStatus};
@@ -189,8 +190,16 @@ impl ChangeDetector {
     /// Starts watching the servers of a runtime. Servers that were already watched keep their last
     /// status.
     fn watch_servers(&mut self, runtime: &RuntimeStatus) {
+        let changes = self.runtime.services.diff(&runtime.services, |old, new| {
+            let [old, new] = [old, new].map(|it| it.built.as_ref().map(|it| Arc::as_ptr(&it.0)));
+            old == new
+        });
+        let outdated = self.servers.extract_if(.., |server| {
+            server.protocol == "tcp"
+                || changes.binary_search_by_key(&&*server.service, |it| it.name.as_str()).is_ok()
+        });
         let known: HashMap<u64, &'static str> =
-            self.servers.iter().map(|known| (known.endpoint.id, known.status)).collect();
+            outdated.map(|known| (known.endpoint.id, known.status)).collect();
         let mut servers = Vec::new();
         let mut watch =
             |protocol, service: &Arc<str>, name: &Arc<str>, endpoint: &Arc<Endpoint>| {
@@ -203,7 +212,7 @@ impl ChangeDetector {
                     endpoint: Arc::clone(endpoint),
                 });
             };
-        for (name, info) in &runtime.services {
+        for (name, info) in changes.iter().filter_map(|it| Some((it.name, it.new?))) {
             if let Some(built) = &info.built
                 && let Some(balancer) = built.0.load_balancer()
             {
@@ -223,8 +232,8 @@ impl ChangeDetector {
                 watch("tcp", &service, &server.address, &server.endpoint);
             }
         }
-        self.servers = servers;
-        self.turns = None;
+        self.turns = self.turns.filter(|_| servers.is_empty());
+        self.servers.append(&mut servers);
     }
 
     fn health(&mut self, journal: &EventJournal) {
@@ -261,14 +270,15 @@ impl<'a> Changes<'a> {
     fn compare<T>(
         &mut self,
         kind: &'static str,
-        before: &'a BTreeMap<String, T>,
-        after: &'a BTreeMap<String, T>,
+        before: &'a ObjectMap<T>,
+        after: &'a ObjectMap<T>,
         is_same: impl Fn(&T, &T) -> bool,
         status: impl Fn(&T) -> ObjectStatus,
     ) {
-        for (name, info) in after {
-            let change = match before.get(name) {
-                Some(known) if is_same(known, info) => continue,
+        let changes = before.diff(after, is_same);
+        for &ObjectChange { name, old, new } in &changes {
+            let Some(info) = new else { continue };
+            let change = match old {
                 Some(_) => {
                     self.changed += 1;
                     "changed"
@@ -280,17 +290,17 @@ impl<'a> Changes<'a> {
             };
             self.name(kind, name, change, Some(status(info).as_str()));
         }
-        for name in before.keys().filter(|name| !after.contains_key(*name)) {
+        for change in changes.iter().filter(|change| change.new.is_none()) {
             self.removed += 1;
-            self.name(kind, name, "removed", None);
+            self.name(kind, change.name, "removed", None);
         }
     }
 
     fn compare_layer4<T: PartialEq>(
         &mut self,
         kind: &'static str,
-        before: &'a BTreeMap<String, Layer4ObjectInfo<T>>,
-        after: &'a BTreeMap<String, Layer4ObjectInfo<T>>,
+        before: &'a ObjectMap<Layer4ObjectInfo<T>>,
+        after: &'a ObjectMap<Layer4ObjectInfo<T>>,
     ) {
         let is_same = |a: &Layer4ObjectInfo<T>, b: &Layer4ObjectInfo<T>| {
             a.settings == b.settings && a.errors == b.errors

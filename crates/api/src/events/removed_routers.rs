@@ -20,11 +20,13 @@ impl RemovedRouters {
     /// Records the routers of `before` that `after` does not have.
     pub(super) fn note(&mut self, before: &RuntimeStatus, after: &RuntimeStatus, time: SystemTime) {
         self.0.retain(|removed| !after.routers.contains_key(&removed.name));
-        let is_gone = |name: &String, info: &RouterInfo| {
-            !info.using.is_empty() && !after.routers.contains_key(name)
-        };
-        for (name, info) in before.routers.iter().filter(|(name, info)| is_gone(name, info)) {
-            self.0.push_front(RemovedRouter { name: name.clone(), info: info.clone(), time });
+        for change in before.routers.diff(&after.routers, |_, _| true) {
+            let Some(info) = change.old.filter(|info| !info.using.is_empty()) else { continue };
+            self.0.push_front(RemovedRouter {
+                name: change.name.clone(),
+                info: info.clone(),
+                time,
+            });
         }
         self.0.truncate(ROUTERS_MAX);
     }

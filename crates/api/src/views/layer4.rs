@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use balance::CoarseInstant;
-use config::dynamic::{TcpMiddleware, TcpRouter, TcpService, UdpRouter, UdpService};
+use config::dynamic::{ObjectMap, TcpMiddleware, TcpRouter, TcpService, UdpRouter, UdpService};
 use routing::compile::{Layer4ObjectInfo, RuntimeStatus};
 use routing::provider_of;
 use serde::Serialize;
@@ -102,9 +102,7 @@ pub(crate) fn all_servers<'a>(
     Ok(ListPage { items: items.into_iter().map(view).collect(), next, total })
 }
 
-fn with_services<T>(
-    services: &BTreeMap<String, Layer4ObjectInfo<T>>,
-) -> Vec<(&str, ServerSubject<'_>)> {
+fn with_services<T>(services: &ObjectMap<Layer4ObjectInfo<T>>) -> Vec<(&str, ServerSubject<'_>)> {
     let services = services.iter();
     let servers = services.flat_map(|(name, info)| {
         ServerSubject::layer4(info).map(move |server| (name.as_str(), server))
@@ -279,7 +277,7 @@ pub(crate) fn udp_routers<'a>(
 
 /// Returns the services or middlewares that match the query.
 pub(crate) fn used<'a, T: Layer4SortKeys>(
-    objects: &'a BTreeMap<String, Layer4ObjectInfo<T>>,
+    objects: &'a ObjectMap<Layer4ObjectInfo<T>>,
     wish: &ListQuery,
 ) -> Result<ListPage<NamedItem<'a, Layer4ObjectInfo<T>>>, String> {
     let keep = |name: &str, info: &Layer4ObjectInfo<T>| {

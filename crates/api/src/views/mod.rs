@@ -18,8 +18,7 @@ pub(crate) mod traffic;
 pub(crate) mod traffic_history;
 pub(crate) mod waf;
 
-use std::collections::BTreeMap;
-
+use config::dynamic::ObjectMap;
 use routing::compile::{CompileError, RuntimeStatus};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
@@ -66,7 +65,7 @@ impl Serialize for RawData<'_> {
 fn section<'a, M: SerializeMap, T, V: Serialize>(
     map: &mut M,
     name: &'static str,
-    objects: &'a BTreeMap<String, T>,
+    objects: &'a ObjectMap<T>,
     view: impl Fn(&'a str, &'a T) -> V,
 ) -> Result<(), M::Error> {
     if objects.is_empty() {
@@ -77,7 +76,7 @@ fn section<'a, M: SerializeMap, T, V: Serialize>(
 
 /// A map of objects whose views are built lazily during serialization.
 struct Lazy<'a, T, F> {
-    objects: &'a BTreeMap<String, T>,
+    objects: &'a ObjectMap<T>,
     view: F,
 }
 

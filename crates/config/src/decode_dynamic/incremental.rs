@@ -6,7 +6,7 @@
 //! are reused, and their locations are shifted by the number of added or removed lines. Any other
 //! change, and any syntax error, falls back to a full decode.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::source_index::{Entry, Origin, SourceIndex};
 use super::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use crate::confusables;
 use crate::diagnostic::Diagnostic;
-use crate::dynamic::{Configuration, Named};
+use crate::dynamic::{Configuration, ObjectMap};
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 use crate::parse::{FileFormat, parse_whole, parse_yaml_lines, without_mark};
 
@@ -249,7 +249,8 @@ fn begins_like(root: &ConfigTreeNode, entry: &Entry) -> bool {
 
 /// Returns `true` if a new entry duplicates a key of its section.
 fn has_twins(new: &[Entry], old: &[Entry], touched: &Range<usize>) -> bool {
-    let names: HashSet<&str> = names(new).collect();
+    // Comparing with a few names is faster than hashing every old one.
+    let names: BTreeSet<&str> = names(new).collect();
     let is_twin = |entry: &Entry| entry.object().map(|(_, name)| names.contains(&**name));
     let above = old[..touched.start].iter().rev().map_while(is_twin);
     let below = old[touched.end..].iter().map_while(is_twin);
@@ -263,14 +264,14 @@ fn share(now: &mut Configuration, before: &Configuration) {
     share_all(&mut now.http.middlewares, &before.http.middlewares);
 }
 
-fn share_all<T: PartialEq>(now: &mut Named<Arc<T>>, before: &Named<Arc<T>>) {
-    for (name, object) in now {
+fn share_all<T: PartialEq>(now: &mut ObjectMap<Arc<T>>, before: &ObjectMap<Arc<T>>) {
+    for (name, object) in now.iter_mut() {
         share_named(name, object, before);
     }
 }
 
 fn share_one(kind: ConfigObjectKind, name: &str, now: &mut Configuration, before: &Configuration) {
-    fn one<T: PartialEq>(name: &str, now: &mut Named<Arc<T>>, before: &Named<Arc<T>>) {
+    fn one<T: PartialEq>(name: &str, now: &mut ObjectMap<Arc<T>>, before: &ObjectMap<Arc<T>>) {
         if let Some(object) = now.get_mut(name) {
             share_named(name, object, before);
         }
@@ -285,7 +286,7 @@ fn share_one(kind: ConfigObjectKind, name: &str, now: &mut Configuration, before
     }
 }
 
-fn share_named<T: PartialEq>(name: &str, object: &mut Arc<T>, before: &Named<Arc<T>>) {
+fn share_named<T: PartialEq>(name: &str, object: &mut Arc<T>, before: &ObjectMap<Arc<T>>) {
     if let Some(before) = before.get(name)
         && before == object
     {

@@ -7,7 +7,7 @@ use super::source_index::{Entry, EntryKind};
 use super::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use crate::decode;
 use crate::diagnostic::{Diagnostic, SourceLocation};
-use crate::dynamic::{Configuration, Named};
+use crate::dynamic::Configuration;
 use crate::load_static::is_convention;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey};
 use crate::suggest;
@@ -175,7 +175,7 @@ impl DecodedConfig {
         &mut self,
         node: &ConfigTreeNode,
         kind: ConfigObjectKind,
-        named: &mut Named<T>,
+        named: &mut impl Extend<(String, T)>,
     ) {
         let entries = match &node.value {
             ConfigTreeValue::Mapping(entries) => entries.as_slice(),
@@ -204,7 +204,7 @@ impl DecodedConfig {
             }
             let object = format!("{kind} {name:?}");
             match self.object(&object, node) {
-                Some(value) => drop(named.insert(name.clone(), value)),
+                Some(value) => named.extend([(name.clone(), value)]),
                 None => {
                     self.rejected.push(RejectedObject::with(kind, name, legible(kind, name, node)))
                 }

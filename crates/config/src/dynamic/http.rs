@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Middleware, Named, ServersTransport, Service, is_false, is_zero};
+use super::{Middleware, Named, ObjectMap, ServersTransport, Service, is_false, is_zero};
 use crate::Duration;
 
 /// The `http` section. Unchanged objects share their `Arc` across reloads.
@@ -12,14 +12,14 @@ use crate::Duration;
 #[serde(rename_all = "camelCase", default)]
 pub struct HttpConfiguration {
     /// Routes requests that match a rule to a service.
-    #[serde(skip_serializing_if = "Named::is_empty")]
-    pub routers: Named<Arc<Router>>,
+    #[serde(skip_serializing_if = "ObjectMap::is_empty")]
+    pub routers: ObjectMap<Arc<Router>>,
     /// The destination of requests. Set exactly one service type.
-    #[serde(skip_serializing_if = "Named::is_empty")]
-    pub services: Named<Arc<Service>>,
+    #[serde(skip_serializing_if = "ObjectMap::is_empty")]
+    pub services: ObjectMap<Arc<Service>>,
     /// Processes requests and responses. Set exactly one middleware type.
-    #[serde(skip_serializing_if = "Named::is_empty")]
-    pub middlewares: Named<Arc<Middleware>>,
+    #[serde(skip_serializing_if = "ObjectMap::is_empty")]
+    pub middlewares: ObjectMap<Arc<Middleware>>,
     /// Upstream connection settings, referenced by a service's `serversTransport`.
     #[serde(skip_serializing_if = "Named::is_empty")]
     pub servers_transports: Named<ServersTransport>,

@@ -7,6 +7,7 @@ mod http;
 mod middlewares;
 mod nginx_server;
 mod object_lookup;
+mod object_map;
 mod peer_cert_san;
 mod plugins;
 mod services;
@@ -26,6 +27,7 @@ pub use self::http::{
 };
 pub use self::middlewares::*;
 pub use self::nginx_server::{NginxMiddleware, NginxServer, NginxUpstream};
+pub use self::object_map::{ObjectChange, ObjectMap};
 pub use self::peer_cert_san::PeerCertSan;
 pub use self::plugins::*;
 pub use self::services::*;

@@ -1,8 +1,9 @@
 //! Access to objects of any kind by name.
 
 use std::any::Any;
+use std::sync::Arc;
 
-use super::{Configuration, Named};
+use super::{Configuration, Named, ObjectMap};
 use crate::decode_dynamic::ConfigObjectKind;
 
 impl Configuration {
@@ -21,6 +22,19 @@ impl Configuration {
         match (self.objects(kind), other.objects(kind)) {
             (Some(own), Some(others)) => own.has_same(others, name),
             _ => true,
+        }
+    }
+
+    /// Returns the names of all objects of a kind that may differ in `other`.
+    pub fn changed_names<'a>(&'a self, other: &'a Self, kind: ConfigObjectKind) -> Vec<&'a String> {
+        fn names<'a, T>(old: &'a ObjectMap<Arc<T>>, new: &'a ObjectMap<Arc<T>>) -> Vec<&'a String> {
+            old.diff(new, Arc::ptr_eq).into_iter().map(|change| change.name).collect()
+        }
+        match kind {
+            ConfigObjectKind::Router => names(&self.http.routers, &other.http.routers),
+            ConfigObjectKind::Service => names(&self.http.services, &other.http.services),
+            ConfigObjectKind::Middleware => names(&self.http.middlewares, &other.http.middlewares),
+            _ => [self.names(kind), other.names(kind)].concat(),
         }
     }
 
@@ -86,31 +100,37 @@ trait Objects: Any {
     fn take_out(&mut self, name: &str);
 }
 
-impl<T: Clone + PartialEq + 'static> Objects for Named<T> {
-    fn has(&self, name: &str) -> bool {
-        self.contains_key(name)
-    }
+macro_rules! impl_objects {
+    ($map:ident) => {
+        impl<T: Clone + PartialEq + 'static> Objects for $map<T> {
+            fn has(&self, name: &str) -> bool {
+                self.contains_key(name)
+            }
 
-    fn names(&self) -> Vec<&String> {
-        self.keys().collect()
-    }
+            fn names(&self) -> Vec<&String> {
+                self.keys().collect()
+            }
 
-    fn has_same(&self, other: &dyn Objects, name: &str) -> bool {
-        let other: &dyn Any = other;
-        other.downcast_ref::<Self>().is_some_and(|other| self.get(name) == other.get(name))
-    }
+            fn has_same(&self, other: &dyn Objects, name: &str) -> bool {
+                let other: &dyn Any = other;
+                other.downcast_ref::<Self>().is_some_and(|other| self.get(name) == other.get(name))
+            }
 
-    fn copy(&mut self, from: &dyn Objects, name: &str) {
-        let from: &dyn Any = from;
-        if let Some(object) = from.downcast_ref::<Self>().and_then(|from| from.get(name)) {
-            self.insert(name.to_owned(), object.clone());
+            fn copy(&mut self, from: &dyn Objects, name: &str) {
+                let from: &dyn Any = from;
+                if let Some(object) = from.downcast_ref::<Self>().and_then(|from| from.get(name)) {
+                    self.insert(name.to_owned(), object.clone());
+                }
+            }
+
+            fn take_out(&mut self, name: &str) {
+                self.remove(name);
+            }
         }
-    }
-
-    fn take_out(&mut self, name: &str) {
-        self.remove(name);
-    }
+    };
 }
+impl_objects!(Named);
+impl_objects!(ObjectMap);
 
 #[cfg(test)]
 mod tests {

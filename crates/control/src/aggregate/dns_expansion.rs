@@ -14,11 +14,11 @@ pub(crate) fn set_addresses(
     known: &ResolvedAddresses,
 ) -> BTreeSet<String> {
     let mut names = HostnameCollector { known, hosts: BTreeSet::new() };
-    for service in configuration.http.services.values_mut() {
+    let expanded = configuration.http.services.filter_mut(|service| {
         let balancer = service.load_balancer.as_ref();
-        if !balancer.is_some_and(|it| tells_addresses_apart(it) || has_resolve(it)) {
-            continue;
-        }
+        balancer.is_some_and(|it| tells_addresses_apart(it) || has_resolve(it))
+    });
+    for (_, service) in expanded {
         let Some(balancer) = &mut Arc::make_mut(service).load_balancer else { continue };
         let is_wanted = tells_addresses_apart(balancer);
         for server in &mut balancer.servers {

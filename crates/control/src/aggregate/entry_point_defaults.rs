@@ -1,149 +1,98 @@
 //! Entry point models: the defaults that an entry point applies to its routers.
 
-use std::collections::{HashMap, btree_map};
-use std::iter::Peekable;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use config::dynamic::{Named, Router, RouterObservability, TraceVerbosity};
+use config::dynamic::{ObjectChange, ObjectMap, Router, RouterObservability, TraceVerbosity};
 use routing::qualify;
 
-use super::MergedConfig;
 use super::static_inputs::{EntryPointModel, EntryPointModels};
 
-/// The routers to compile, and the configured name of each renamed router.
-pub(super) type ExpandedRouters = (Named<Arc<Router>>, HashMap<String, String>);
-
-/// Applies entry point models. As in Traefik, a root router is copied for each entry point that has
-/// a model. If the router has several entry points, the copy is named `<entry point>-<router>`.
-/// Child routers attach to all copies of their parents. Copies of unchanged roots are reused from
-/// `previous`.
-pub(super) fn apply(
-    routers: &Named<Arc<Router>>,
-    models: &EntryPointModels,
-    previous: Option<&MergedConfig>,
-) -> ExpandedRouters {
-    let previous = previous.filter(|previous| *previous.models == *models);
-    let mut before = previous.map(PreviousRouters::new);
-    let mut roots = Vec::with_capacity(routers.len());
-    let mut renamed = HashMap::new();
-    for (name, router) in routers.iter().filter(|(_, router)| router.parent_refs.is_empty()) {
-        let mut known = before.as_mut().and_then(|before| before.of(name, router));
-        let entry_points = models.entry_points(router);
-        let is_plain =
-            |entry_point: &String| !models.by_entry_point.contains_key(entry_point.as_str());
-        if entry_points.iter().all(is_plain) {
-            let copy = known.as_mut().and_then(|known| known.same_name());
-            let copy = copy.unwrap_or_else(|| completed(router, entry_points.to_vec(), models));
-            roots.push((name.clone(), copy));
-            continue;
-        }
-        let is_alone = entry_points.len() == 1;
-        for entry_point in entry_points {
-            let Some(model) = models.by_entry_point.get(entry_point.as_str()) else { continue };
-            let new_name = if is_alone { name.clone() } else { format!("{entry_point}-{name}") };
-            let copy = known.as_ref().and_then(|known| known.named(&new_name));
-            let copy = copy.unwrap_or_else(|| with_model(router, entry_point, model));
-            if !is_alone {
-                renamed.insert(new_name.clone(), name.clone());
-            }
-            roots.push((new_name, copy));
-        }
-        let rest: Vec<String> =
-            entry_points.iter().filter(|name| is_plain(name)).cloned().collect();
-        if !rest.is_empty() {
-            let copy = known.as_ref().and_then(|known| known.named(name));
-            let copy = copy.unwrap_or_else(|| completed(router, rest, models));
-            roots.push((name.clone(), copy));
-        }
-    }
-    let mut applied: Named<Arc<Router>> = roots.into_iter().collect();
-    let mut copies: HashMap<&str, Vec<&String>> = HashMap::new();
-    for (copy, name) in &renamed {
-        copies.entry(name).or_default().push(copy);
-    }
-    let children = routers.iter().filter(|(_, router)| !router.parent_refs.is_empty());
-    for (name, router) in children {
-        let mut parent_refs = Vec::with_capacity(router.parent_refs.len());
-        for parent in &router.parent_refs {
-            let parent = qualify(parent, name).into_owned();
-            let mut names: Vec<String> = copies
-                .get(parent.as_str())
-                .map(|copies| copies.iter().map(|copy| (*copy).clone()).collect())
-                .unwrap_or_default();
-            // The parent may also exist under its own name, in addition to its copies.
-            names.sort();
-            if names.is_empty() || applied.contains_key(&parent) {
-                names.insert(0, parent);
-            }
-            parent_refs.extend(names);
-        }
-        let mut child = Router { parent_refs, ..Router::clone(router) };
-        set_rule_syntax(&mut child, models);
-        applied.insert(name.clone(), child.into());
-    }
-    (applied, renamed)
+/// Routers with the entry point models applied.
+///
+/// As in Traefik, a root router is copied for each entry point that has a model. If the router has
+/// several entry points, the copy is named `<entry point>-<router>`. Child routers attach to all
+/// copies of their parents.
+#[derive(Clone, Default)]
+pub(crate) struct ExpandedRouters {
+    /// The routers to compile.
+    pub(super) routers: ObjectMap<Arc<Router>>,
+    /// The configured name of each renamed router.
+    pub(crate) renamed: ObjectMap<String>,
+    /// The input of the last update, and the child routers in it.
+    configured: ObjectMap<Arc<Router>>,
+    children: ObjectMap<Arc<Router>>,
 }
 
-/// The routers of the previous run. Lookups must be in name order.
-struct PreviousRouters<'a> {
-    merged: &'a MergedConfig,
-    written: SortedCursor<'a>,
-    compiled: SortedCursor<'a>,
-}
-
-/// Access to the previous copies of an unchanged router.
-struct UnchangedRouter<'b, 'a> {
-    name: &'b str,
-    before: &'b mut PreviousRouters<'a>,
-}
-
-impl<'a> PreviousRouters<'a> {
-    fn new(merged: &'a MergedConfig) -> Self {
-        let compiled = SortedCursor(merged.configuration.http.routers.iter().peekable());
-        Self { merged, written: SortedCursor(merged.routers.iter().peekable()), compiled }
+impl ExpandedRouters {
+    /// Expands the routers that changed, and all child routers. `models` must not change between
+    /// calls.
+    pub(super) fn update(&mut self, routers: &ObjectMap<Arc<Router>>, models: &EntryPointModels) {
+        let before = std::mem::replace(&mut self.configured, routers.clone());
+        for ObjectChange { name, new, .. } in before.diff(routers, Arc::ptr_eq) {
+            self.children.set(name, new.filter(|it| !it.parent_refs.is_empty()).cloned());
+            self.expand_root(name, models);
+            copy_names(name, models).for_each(|copy| self.expand_root(&copy, models));
+        }
+        for (name, router) in &self.children.clone() {
+            let parents = router.parent_refs.iter();
+            let parents = parents.flat_map(|it| self.names_of(&qualify(it, name), models));
+            let mut child = Router { parent_refs: parents.collect(), ..Router::clone(router) };
+            set_rule_syntax(&mut child, models);
+            self.store(name, Some(child.into()));
+        }
     }
 
-    fn of<'b>(
-        &'b mut self,
-        name: &'b str,
-        router: &Arc<Router>,
-    ) -> Option<UnchangedRouter<'b, 'a>> {
-        let known = self.written.find(name)?;
-        Arc::ptr_eq(known, router).then_some(UnchangedRouter { name, before: self })
+    /// Derives the root router that is served under `name`. If several claim the name, the one
+    /// whose configured name sorts last wins.
+    fn expand_root(&mut self, name: &str, models: &EntryPointModels) {
+        let root = |name: &str| self.configured.get(name).filter(|it| it.parent_refs.is_empty());
+        let copies = models.by_entry_point.iter().filter_map(|(entry_point, model)| {
+            let origin = name.strip_prefix(entry_point.as_str())?.strip_prefix('-')?;
+            let router = root(origin)?;
+            let entry_points = models.entry_points(router);
+            let is_copied = entry_points.len() > 1 && entry_points.contains(entry_point);
+            is_copied.then(|| (origin, with_model(router, entry_point, model)))
+        });
+        let copy = copies.max_by_key(|copy| copy.0);
+        let own = root(name).and_then(|router| under_own_name(router, models));
+        self.renamed.set(name, copy.as_ref().map(|copy| copy.0.to_owned()));
+        let winner = copy.into_iter().chain(own.map(|own| (name, own))).max_by_key(|it| it.0);
+        self.store(name, winner.map(|(_, router)| router));
+    }
+
+    /// Returns the names under which a configured router is served.
+    fn names_of(&self, name: &str, models: &EntryPointModels) -> Vec<String> {
+        let is_copy = |copy: &String| self.renamed.get(copy).is_some_and(|origin| origin == name);
+        let copies: BTreeSet<String> = copy_names(name, models).filter(is_copy).collect();
+        let own = (copies.is_empty() || self.routers.contains_key(name)).then(|| name.to_owned());
+        own.into_iter().chain(copies).collect()
+    }
+
+    /// An equal router keeps its `Arc`, so that it is not compiled again.
+    fn store(&mut self, name: &str, router: Option<Arc<Router>>) {
+        if self.routers.get(name) != router.as_ref() {
+            self.routers.set(name, router);
+        }
     }
 }
 
-impl UnchangedRouter<'_, '_> {
-    /// Returns the single copy that has the configured name.
-    fn same_name(&mut self) -> Option<Arc<Router>> {
-        let copy = self.before.compiled.find(self.name)?;
-        self.is_own(self.name).then(|| Arc::clone(copy))
-    }
-
-    /// Returns the copy with this name.
-    fn named(&self, name: &str) -> Option<Arc<Router>> {
-        let copy = self.before.merged.configuration.http.routers.get(name)?;
-        self.is_own(name).then(|| Arc::clone(copy))
-    }
-
-    /// A copy's name can collide with another router or copy. The last one wins.
-    fn is_own(&self, name: &str) -> bool {
-        let MergedConfig { routers, renamed, .. } = self.before.merged;
-        if name == self.name {
-            return renamed.is_empty() || !renamed.contains_key(name);
-        }
-        renamed.get(name).is_some_and(|of| of == self.name) && !routers.contains_key(name)
-    }
+/// Returns the names that copies of a router can have.
+fn copy_names(name: &str, models: &EntryPointModels) -> impl Iterator<Item = String> {
+    models.by_entry_point.keys().map(move |entry_point| format!("{entry_point}-{name}"))
 }
 
-/// A cursor for lookups in ascending name order, which is faster than separate map lookups.
-struct SortedCursor<'a>(Peekable<btree_map::Iter<'a, String, Arc<Router>>>);
-
-impl<'a> SortedCursor<'a> {
-    fn find(&mut self, name: &str) -> Option<&'a Arc<Router>> {
-        while self.0.next_if(|(before, _)| before.as_str() < name).is_some() {}
-        self.0.next_if(|(before, _)| *before == name).map(|(_, router)| router)
+/// Returns the part of a root router that is not renamed, if any.
+fn under_own_name(router: &Router, models: &EntryPointModels) -> Option<Arc<Router>> {
+    let entry_points = models.entry_points(router);
+    if let [only] = entry_points
+        && let Some(model) = models.by_entry_point.get(only)
+    {
+        return Some(with_model(router, only, model));
     }
+    let mut plain = entry_points.to_vec();
+    plain.retain(|entry_point| !models.by_entry_point.contains_key(entry_point));
+    (!plain.is_empty() || entry_points.is_empty()).then(|| completed(router, plain, models))
 }
 
 fn with_model(router: &Router, entry_point: &str, model: &EntryPointModel) -> Arc<Router> {

@@ -1,30 +1,31 @@
 //! Merges the objects of all providers into one configuration.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::{Configuration, Named, Router};
+use config::dynamic::{Configuration, Named, ObjectMap, Router};
 use provider_api::MergedProviderConfig;
 
+use super::entry_point_defaults::ExpandedRouters;
 use super::object_id::DEFAULT;
+use super::qualified_objects::QualifiedObjects;
 use super::static_inputs::EntryPointModels;
-use super::{
-    INTERNAL, ObjectId, PreviousConfig, StaticInputs, entry_point_defaults, internal_provider,
-};
+use super::{INTERNAL, ObjectId, PreviousConfig, StaticInputs, internal_provider};
 
 /// All objects under their qualified names, with their origins.
 #[derive(Clone, Default)]
 pub(crate) struct MergedConfig {
     /// Routers as configured, before entry point models are applied.
-    pub(crate) routers: Named<Arc<Router>>,
+    pub(crate) routers: ObjectMap<Arc<Router>>,
     /// The configuration to compile.
     pub(crate) configuration: Configuration,
     /// The entry point defaults applied to routers.
     pub(crate) models: Arc<EntryPointModels>,
-    /// Maps routers renamed by entry point models to their configured names.
-    pub(crate) renamed: Arc<HashMap<String, String>>,
+    /// Intermediate results, which the next run patches.
+    qualified: QualifiedObjects,
+    pub(crate) expanded: ExpandedRouters,
     /// The provider of each certificate, and its index in that provider's list.
     pub(crate) certificate_origins: Vec<(Arc<str>, usize)>,
     /// Objects that failed to parse and use their last known good version.
@@ -47,6 +48,9 @@ pub(crate) fn merge(
     let mut defaults = DefaultTlsProviders::default();
     let (own, diagnostics) = internal_provider::configuration(frame);
     merged.diagnostics = diagnostics;
+    let providers = updates.iter().map(|update| (&*update.provider, &update.configuration));
+    let qualified = previous.map(|previous| previous.merged.qualified.clone()).unwrap_or_default();
+    merged.set_http(qualified.updated([(INTERNAL, &own)].into_iter().chain(providers)));
     merged.add(INTERNAL, &own, &mut defaults);
     for update in updates {
         if update.reuses_addresses {
@@ -72,6 +76,7 @@ impl MergedConfig {
     /// Qualifies the objects of one provider, without applying any defaults.
     pub(crate) fn of_provider(provider: &str, configuration: &Configuration) -> Self {
         let mut merged = Self::default();
+        merged.set_http(QualifiedObjects::default().updated([(provider, configuration)]));
         merged.add(provider, configuration, &mut DefaultTlsProviders::default());
         merged
     }
@@ -88,9 +93,10 @@ impl MergedConfig {
     /// Derives the routers to compile from the configured ones.
     pub(crate) fn apply_models(&mut self, frame: &StaticInputs<'_>, previous: Option<&Self>) {
         let models = &frame.models;
-        let (routers, renamed) = entry_point_defaults::apply(&self.routers, models, previous);
-        self.configuration.http.routers = routers;
-        self.renamed = Arc::new(renamed);
+        let previous = previous.filter(|previous| previous.models == *models);
+        self.expanded = previous.map(|previous| previous.expanded.clone()).unwrap_or_default();
+        self.expanded.update(&self.routers, models);
+        self.configuration.http.routers = self.expanded.routers.clone();
         self.models = Arc::clone(models);
     }
 
@@ -101,15 +107,20 @@ impl MergedConfig {
 
     /// Returns the configured name of a compiled router.
     pub(crate) fn written_name<'a>(&'a self, router: &'a str) -> &'a str {
-        self.renamed.get(router).map_or(router, String::as_str)
+        self.expanded.renamed.get(router).map_or(router, String::as_str)
     }
 
+    fn set_http(&mut self, qualified: QualifiedObjects) {
+        self.routers = qualified.all.routers.clone();
+        self.configuration.http.services = qualified.all.services.clone();
+        self.configuration.http.middlewares = qualified.all.middlewares.clone();
+        self.qualified = qualified;
+    }
+
+    /// Adds the objects that [`QualifiedObjects`] does not cover.
     fn add(&mut self, provider: &str, from: &Configuration, defaults: &mut DefaultTlsProviders) {
         let Configuration { http, tcp, udp, tls } = from;
         let into = &mut self.configuration;
-        add_all(&mut self.routers, &http.routers, provider);
-        add_all(&mut into.http.services, &http.services, provider);
-        add_all(&mut into.http.middlewares, &http.middlewares, provider);
         add_all(&mut into.http.servers_transports, &http.servers_transports, provider);
         add_all(&mut into.tcp.routers, &tcp.routers, provider);
         add_all(&mut into.tcp.services, &tcp.services, provider);

@@ -6,6 +6,7 @@ mod entry_point_defaults;
 mod internal_provider;
 mod merge;
 mod object_id;
+mod qualified_objects;
 mod static_inputs;
 #[cfg(test)]
 mod tests;

@@ -1,10 +1,10 @@
 //! Collects all diagnostics for a configuration, with source locations and hints.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::Configuration;
+use config::dynamic::{Configuration, ObjectMap};
 use exchange::{
     ExternalServiceStatus, ReloadableSource, RuntimeDiagnostics, SharedMiddlewareState,
 };
@@ -219,7 +219,7 @@ impl Collector<'_> {
     fn layer4_objects<T>(
         &mut self,
         kind: ConfigObjectKind,
-        infos: &BTreeMap<String, Layer4ObjectInfo<T>>,
+        infos: &ObjectMap<Layer4ObjectInfo<T>>,
     ) {
         for (name, info) in infos.iter().filter(|(_, info)| !info.errors.is_empty()) {
             let id = ObjectId::new(kind, name);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::ObjectMap;
 use routing::compile::{Layer4ObjectInfo, ObjectStatus, RuntimeStatus};
 
 use super::references::references;
@@ -32,7 +33,7 @@ pub(super) fn broken(runtime: &RuntimeStatus, merged: &MergedConfig) -> BTreeSet
 
 fn broken_layer4<T>(
     kind: ConfigObjectKind,
-    infos: &BTreeMap<String, Layer4ObjectInfo<T>>,
+    infos: &ObjectMap<Layer4ObjectInfo<T>>,
 ) -> Vec<ObjectId> {
     let broken = infos.iter().filter(|(_, info)| info.status == ObjectStatus::Disabled);
     broken.map(|(name, _)| ObjectId::new(kind, name)).collect()

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::ObjectMap;
 use provider_api::MergedProviderConfig;
 use routing::compile::{
     CompileError, Layer4ObjectInfo, MiddlewareInfo, ObjectStatus, RouterInfo, RuntimeStatus,
@@ -69,7 +70,7 @@ impl LastGoodRollback {
         as_written: &RuntimeStatus,
         merged: &MergedConfig,
     ) {
-        for (name, info) in &mut runtime.routers {
+        for (name, info) in runtime.routers.iter_mut() {
             let id = ObjectId::new(ConfigObjectKind::Router, merged.written_name(name));
             let written = as_written.routers.get(name);
             let before = written.map(|written| (written.status, &*written.errors));
@@ -79,7 +80,7 @@ impl LastGoodRollback {
                 info.router = written.router.clone();
             }
         }
-        for (name, info) in &mut runtime.services {
+        for (name, info) in runtime.services.iter_mut() {
             let id = ObjectId::new(ConfigObjectKind::Service, name);
             let written = as_written.services.get(name);
             let before = written.map(|written| (written.status, &*written.errors));
@@ -89,7 +90,7 @@ impl LastGoodRollback {
                 info.service = written.service.clone();
             }
         }
-        for (name, info) in &mut runtime.middlewares {
+        for (name, info) in runtime.middlewares.iter_mut() {
             let id = ObjectId::new(ConfigObjectKind::Middleware, name);
             let written = as_written.middlewares.get(name);
             let before = written.map(|written| (written.status, &*written.errors));
@@ -127,11 +128,11 @@ impl LastGoodRollback {
     fn show_layer4<T: Clone>(
         &self,
         kind: ConfigObjectKind,
-        infos: &mut BTreeMap<String, Layer4ObjectInfo<T>>,
-        as_written: &BTreeMap<String, Layer4ObjectInfo<T>>,
+        infos: &mut ObjectMap<Layer4ObjectInfo<T>>,
+        as_written: &ObjectMap<Layer4ObjectInfo<T>>,
         merged: &MergedConfig,
     ) {
-        for (name, info) in infos {
+        for (name, info) in infos.iter_mut() {
             let id = ObjectId::new(kind, name);
             let written = as_written.get(name);
             let before = written.map(|written| (written.status, &*written.errors));
@@ -206,7 +207,7 @@ fn show_kept(
 ) {
     let messages = messages(merged.kept.iter(), updates);
     let errors = |id: &ObjectId| messages.get(id).cloned();
-    for (name, info) in &mut runtime.routers {
+    for (name, info) in runtime.routers.iter_mut() {
         let id = ObjectId::new(ConfigObjectKind::Router, merged.written_name(name));
         if merged.kept.contains(&id) {
             keep(&mut info.status, &mut info.errors, errors(&id), true);
@@ -247,9 +248,11 @@ fn show_unreadable(
     // settings.
     let closed: HashSet<String> = runtime
         .routers
-        .extract_if(.., |_, info| info.router.is_unreadable)
-        .map(|(name, _)| merged.written_name(&name).to_owned())
+        .iter()
+        .filter(|(_, info)| info.router.is_unreadable)
+        .map(|(name, _)| merged.written_name(name).to_owned())
         .collect();
+    runtime.routers.retain(|_, info| !info.router.is_unreadable);
     runtime.tcp_routers.retain(|_, info| !info.settings.is_unreadable);
     for id in &merged.unreadable {
         let errors = messages.remove(id).unwrap_or_default();
@@ -259,15 +262,15 @@ fn show_unreadable(
             ConfigObjectKind::Router => {
                 let is_closed = closed.contains(&name);
                 let info = RouterInfo { status, errors, is_closed, ..RouterInfo::default() };
-                runtime.routers.entry(name).or_insert(info);
+                runtime.routers.insert_if_absent(name, info);
             }
             ConfigObjectKind::Service => {
                 let info = ServiceInfo { status, errors, ..ServiceInfo::default() };
-                runtime.services.entry(name).or_insert(info);
+                runtime.services.insert_if_absent(name, info);
             }
             ConfigObjectKind::Middleware => {
                 let info = MiddlewareInfo { status, errors, ..MiddlewareInfo::default() };
-                runtime.middlewares.entry(name).or_insert(info);
+                runtime.middlewares.insert_if_absent(name, info);
             }
             ConfigObjectKind::TcpRouter => list_layer4(&mut runtime.tcp_routers, name, errors),
             ConfigObjectKind::TcpService => list_layer4(&mut runtime.tcp_services, name, errors),
@@ -281,8 +284,8 @@ fn show_unreadable(
     }
 }
 
-fn keep_layer4<T>(
-    infos: &mut BTreeMap<String, Layer4ObjectInfo<T>>,
+fn keep_layer4<T: Clone>(
+    infos: &mut ObjectMap<Layer4ObjectInfo<T>>,
     id: &ObjectId,
     errors: Option<Vec<CompileError>>,
 ) {
@@ -291,14 +294,14 @@ fn keep_layer4<T>(
     }
 }
 
-fn list_layer4<T: Default>(
-    infos: &mut BTreeMap<String, Layer4ObjectInfo<T>>,
+fn list_layer4<T: Clone + Default>(
+    infos: &mut ObjectMap<Layer4ObjectInfo<T>>,
     name: String,
     errors: Vec<CompileError>,
 ) {
     let info =
         Layer4ObjectInfo { status: ObjectStatus::Disabled, errors, ..Layer4ObjectInfo::default() };
-    infos.entry(name).or_insert(info);
+    infos.insert_if_absent(name, info);
 }
 
 /// Returns the errors that providers reported for these objects.

@@ -162,7 +162,7 @@ pub(crate) fn evaluate_closing(
     let shown = LastGoodRollback { as_written, replaced }.show(&mut runtime, &merged, updates);
     let findings = DiagnosticsBuilder::new(&frame, shown);
     let diagnostics = findings.collect(&runtime, &compiled, &merged, updates);
-    let origins = ObjectLocator::new(updates, &merged.renamed);
+    let origins = ObjectLocator::new(updates, &merged.expanded.renamed);
     EvaluatedConfig {
         compiled,
         runtime,
@@ -200,7 +200,7 @@ impl EvaluatedConfig {
     ) -> (Vec<Diagnostic>, ObjectLocator) {
         let Self { findings, runtime, compiled, merged, .. } = self;
         let diagnostics = findings.collect(runtime, compiled, merged, updates);
-        (diagnostics, ObjectLocator::new(updates, &merged.renamed))
+        (diagnostics, ObjectLocator::new(updates, &merged.expanded.renamed))
     }
 }
 

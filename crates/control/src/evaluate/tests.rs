@@ -476,7 +476,7 @@ fn a_router_that_did_not_change_follows_what_it_refers_to() {
 
     // What is gone is missed, though the router and its rule are taken over.
     let mut third = second.clone();
-    third.configuration.http.services.clear();
+    third.configuration.http.services = Default::default();
     let alone = evaluate_next(&static_configuration, &[&third], &built_in, None, None, 1);
     assert_eq!(alone.runtime.routers["r@file"].status, ObjectStatus::Disabled);
 }

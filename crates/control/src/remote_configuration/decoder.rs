@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use config::Diagnostic;
 use config::decode_dynamic::{ConfigObjectKind, RejectedObject};
-use config::dynamic::{Configuration, Named};
+use config::dynamic::Configuration;
 use routing::rule::{ConnectionRule, Rule, RuleSyntax, TcpRuleError};
 use routing::{qualify, split_name};
 use serde::de::DeserializeOwned;
@@ -218,11 +218,11 @@ pub(super) fn insert(
     object: &Value,
 ) -> Result<(), FieldError> {
     fn add<T: DeserializeOwned>(
-        named: &mut Named<T>,
+        named: &mut impl Extend<(String, T)>,
         name: &str,
         object: &Value,
     ) -> Result<(), FieldError> {
-        named.insert(name.to_owned(), decode(object)?);
+        named.extend([(name.to_owned(), decode(object)?)]);
         Ok(())
     }
     let Configuration { http, tcp, udp, tls } = into;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use bytes::Bytes;
-use config::dynamic::{Configuration, InlinableFile, Middleware, Named, RouterTls, TlsCertificate};
+use config::dynamic::{Configuration, InlinableFile, Middleware, RouterTls, TlsCertificate};
 use config::secret_resource_refs::{Account, FilePath, LocalResource, USUAL_DATABASE};
 use exchange::{MiddlewareFactory, WatchedPath};
 use routing::split_name;
@@ -92,16 +92,16 @@ fn by_provider(evaluated: &EvaluatedConfig) -> BTreeMap<String, ExportedProvider
     all
 }
 
-fn spread<T: Clone>(
+fn spread<'a, T: Clone + 'a, Map: Extend<(String, T)>>(
     all: &mut BTreeMap<String, ExportedProviderConfig>,
-    from: &Named<T>,
-    into: fn(&mut Configuration) -> &mut Named<T>,
+    from: impl IntoIterator<Item = (&'a String, &'a T)>,
+    into: fn(&mut Configuration) -> &mut Map,
 ) {
     for (qualified, object) in from {
         let Some((name, provider)) = qualified.rsplit_once('@') else { continue };
         if provider != INTERNAL {
             let given = all.entry(provider.to_owned()).or_default();
-            into(&mut given.configuration).insert(name.to_owned(), object.clone());
+            into(&mut given.configuration).extend([(name.to_owned(), object.clone())]);
         }
     }
 }

@@ -13,7 +13,7 @@ fn service(http: &str) -> Translation {
     let files = translation.import.files.iter().filter(|it| it.path.starts_with("dynamic/"));
     let files =
         files.map(|it| decode_dynamic(parse(&it.text, "f", FileFormat::Yaml).expect("YAML")));
-    let services = files.flat_map(|it| it.configuration.http.services.into_values());
+    let services = files.flat_map(|it| it.configuration.http.services).map(|(_, it)| it);
     let servers: Vec<_> = services.filter_map(|it| it.nginx.clone()).collect();
     assert_eq!(servers.len(), 1, "{}", translation.text);
     assert_eq!(nginx::Server::load(&servers[0]).expect("it loads").problems(), [], "{http}");

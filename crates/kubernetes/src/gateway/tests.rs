@@ -303,7 +303,7 @@ fn a_backend_that_is_missing_fails_for_its_share() {
     let backends = json!([{"name": "gone", "port": 80, "weight": 3}, {"name": "web", "port": 80}]);
     let cluster = cluster([route("half", json!([{"backendRefs": backends}]))]);
     let (configuration, statuses) = translated(Settings::default(), &cluster);
-    let (name, router) = configuration.http.routers.first_key_value().expect("a router");
+    let (name, router) = configuration.http.routers.iter().next().expect("a router");
     assert!(name.starts_with("httproute-shop-half-gw-shop-gw-ep-web-0-"), "{name}");
     let services = &configuration.http.services;
     let weighted = services[&router.service].weighted.as_ref().expect("weighted services");
@@ -339,7 +339,7 @@ fn requests_are_mirrored_and_limited_in_time() {
         "backendRefs": [{"name": "web", "port": 80}],
     }]);
     let (configuration, _) = translated(Settings::default(), &cluster([route("copied", rules)]));
-    let (_, router) = configuration.http.routers.first_key_value().expect("a router");
+    let (_, router) = configuration.http.routers.iter().next().expect("a router");
     let services = &configuration.http.services;
     let mirroring = services[&router.service].mirroring.as_ref().expect("mirroring");
     assert_eq!(mirroring.mirrors[0].percent, 20);

@@ -9,10 +9,6 @@ use super::SourceState;
 use crate::merged_config::MergedProviderConfig;
 use crate::provider::ConfigFragment;
 
-/// The number of sources from which the merge result is cached. With fewer, a full merge is just as
-/// fast.
-const MANY: usize = 32;
-
 /// The merge result of all sources.
 pub(super) struct MergeResult {
     /// The update, without the provider's own diagnostics.
@@ -22,8 +18,9 @@ pub(super) struct MergeResult {
 }
 
 impl MergeResult {
+    /// A single source needs no merge.
     pub(super) fn is_worth_keeping(&self) -> bool {
-        self.update.places.sources.len() >= MANY
+        self.update.places.sources.len() > 1
     }
 
     /// Applies the changed sources. Returns `false`, without changing anything, if a full merge is
@@ -33,10 +30,9 @@ impl MergeResult {
         for (index, content) in changed {
             let from = &content.configuration;
             for kind in ConfigObjectKind::ALL {
-                for name in self.update.places.sources[index].configuration.names(kind) {
+                let before = &self.update.places.sources[index].configuration;
+                for name in before.changed_names(from, kind) {
                     self.update.configuration.remove(kind, name);
-                }
-                for name in from.names(kind) {
                     self.update.configuration.copy(from, kind, name);
                 }
             }
@@ -74,21 +70,21 @@ impl MergeResult {
     }
 
     /// `new_names` holds the names that other sources gained in the same change.
-    fn has_own_names<'s>(
+    fn has_own_names(
         &self,
         before: &DecodedConfig,
-        now: &'s DecodedConfig,
-        new_names: &mut HashSet<(ConfigObjectKind, &'s String)>,
+        now: &DecodedConfig,
+        new_names: &mut HashSet<(ConfigObjectKind, String)>,
     ) -> bool {
         ConfigObjectKind::ALL.into_iter().all(|kind| {
             let is_shared = |name: &String| self.shared.contains(&(kind, name.clone()));
-            let is_free = |name: &'s String| {
+            let is_free = |name: &String| {
                 !self.update.configuration.has(kind, name)
                     && !is_shared(name)
-                    && new_names.insert((kind, name))
+                    && new_names.insert((kind, name.clone()))
             };
-            let names = now.configuration.names(kind).into_iter();
-            !before.configuration.names(kind).into_iter().any(is_shared)
+            let names = before.configuration.changed_names(&now.configuration, kind).into_iter();
+            (self.shared.is_empty() || !before.configuration.names(kind).into_iter().any(is_shared))
                 && names.filter(|name| !before.configuration.has(kind, name)).all(is_free)
         })
     }

@@ -23,7 +23,7 @@ use crate::provider::{ConfigFragment, DuplicateNamePolicy, UnmergedProviderConfi
 #[derive(Default)]
 pub struct SourceSet {
     known: Vec<SourceState>,
-    /// The cached merge result, if there are many sources.
+    /// The cached merge result, if there are several sources.
     merged: Option<MergeResult>,
 }
 

@@ -8,7 +8,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use config::dynamic::{AccessRestriction, Configuration, Middleware, Router, Service as Settings};
+use config::dynamic::{
+    AccessRestriction, Configuration, Middleware, ObjectMap, Router, Service as Settings,
+};
 use config::static_config::Experimental;
 use exchange::{
     Exchange, InternalService, LocalFuture, MiddlewareFactory, Preview, Response, ready,
@@ -16,7 +18,7 @@ use exchange::{
 use http::StatusCode;
 use telemetry::ReasonCode;
 
-use super::{Named, nesting_limits};
+use super::nesting_limits;
 use crate::{Service, ServiceKind, qualify};
 
 /// Searches a router's middlewares and services for access control.
@@ -70,7 +72,7 @@ impl<'a> AccessControlSearch<'a> {
 
     fn is_at_service(&mut self, name: &str, owner: &str) -> bool {
         let name = qualify(name, owner).into_owned();
-        let services: &'a Named<Arc<Settings>> = &self.configuration.http.services;
+        let services: &'a ObjectMap<Arc<Settings>> = &self.configuration.http.services;
         let Some(service) = services.get(&name) else { return false };
         if !self.seen.insert(format!("service {name}")) {
             return false;

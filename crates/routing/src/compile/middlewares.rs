@@ -1,6 +1,7 @@
 //! Builds HTTP middlewares on first use in a chain.
 
 mod build_context;
+mod reuse;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

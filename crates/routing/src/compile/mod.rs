@@ -16,6 +16,7 @@ mod middlewares;
 mod nesting_limits;
 mod nginx_service;
 mod remaining_router_errors;
+mod router_plan;
 mod router_tree;
 mod routers;
 mod runtime_status;
@@ -78,7 +79,7 @@ pub struct CompileInput<'a> {
 }
 
 /// The entry point settings that `compile` needs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct EntryPointInput {
     pub name: Arc<str>,
     pub denied_characters: DeniedEncodedPathCharacters,
@@ -123,6 +124,7 @@ impl CompileOutput {
 /// Built objects that the next run can reuse.
 #[derive(Default)]
 struct Cache {
+    routers: router_plan::RouterCache,
     services: services::ServiceCache,
     transports: foldhash::HashMap<String, transports::CachedTransport>,
     middlewares: middlewares::MiddlewareCache,
@@ -138,13 +140,12 @@ pub fn compile(
 ) -> CompileOutput {
     let empty = Cache::default();
     let cache = previous.map_or(&empty, |previous| &previous.cache);
-    let before = previous.map(|previous| &*previous.runtime);
-    let mut runtime = RuntimeStatus::new(input.configuration, before);
-    let transports = transports::TransportBuilder::new(input, &cache.transports);
-    let mut services = services::ServiceBuilder::new(input, &cache.services, transports);
-    let mut middlewares = middlewares::MiddlewareBuilder::new(input, &cache.middlewares);
+    let mut runtime = RuntimeStatus::new(input.configuration);
     let tls = tls_options::build(input, &cache.tls);
-    let built = routers::build(input, &mut services, &mut middlewares, &tls, &mut runtime);
+    let mut plan = router_plan::RouterPlan::new(input, previous, &tls, &mut runtime);
+    let (mut services, mut middlewares) = plan.builders(cache);
+    let built = routers::build(input, &plan, &mut services, &mut middlewares, &tls, &mut runtime);
+    let routers = plan.finish(&mut services, &runtime);
     let take_all = built.iter().filter(|(_, built)| built.takes_all_hosts);
     let take_all: Vec<Arc<str>> =
         take_all.map(|(entry_point, _)| Arc::clone(entry_point)).collect();
@@ -190,6 +191,7 @@ pub fn compile(
         live_sources: cached_middlewares.sources(),
         kept: cached_middlewares.kept(),
         cache: Cache {
+            routers,
             services: cached_services,
             transports: transports.cached,
             middlewares: cached_middlewares,

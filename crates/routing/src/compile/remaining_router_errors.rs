@@ -11,8 +11,7 @@ use crate::rule::Rule;
 
 pub(super) fn look(input: &CompileInput<'_>, runtime: &mut RuntimeStatus) {
     let http = &input.configuration.http;
-    let left_out =
-        runtime.routers.iter_mut().filter(|(_, info)| info.status == ObjectStatus::Disabled);
+    let left_out = runtime.routers.filter_mut(|info| info.status == ObjectStatus::Disabled);
     for (name, info) in left_out {
         let router = Arc::clone(&info.router);
         let mut found = Vec::new();

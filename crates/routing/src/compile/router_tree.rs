@@ -17,13 +17,10 @@ pub(crate) struct RouterTree {
 
 impl RouterTree {
     /// Builds the tree, and reports routers that do not fit into it.
-    pub(crate) fn new(runtime: &mut RuntimeStatus) -> Self {
+    /// `names` is sorted, and includes all child routers and their parents.
+    pub(crate) fn new(runtime: &mut RuntimeStatus, names: &[String]) -> Self {
         let mut tree = Self::default();
-        if runtime.routers.values().all(|info| info.router.parent_refs.is_empty()) {
-            return tree;
-        }
-        let names: Vec<String> = runtime.routers.keys().cloned().collect();
-        for name in &names {
+        for name in names {
             let router = Arc::clone(&runtime.routers[name].router);
             let mut missing = Vec::new();
             for parent in &router.parent_refs {
@@ -56,9 +53,9 @@ impl RouterTree {
             }
         }
         tree.cut_oversized(runtime);
-        tree.cut_circles_and_report_unreachable(runtime, &names);
-        tree.disable_nested_timeouts(runtime, &names);
-        tree.check_services(runtime, &names)
+        tree.cut_circles_and_report_unreachable(runtime, names);
+        tree.disable_nested_timeouts(runtime, names);
+        tree.check_services(runtime, names)
     }
 
     /// Returns a router's children.

@@ -14,10 +14,11 @@ use super::effective_settings::effective_priority;
 use super::error::CompileError;
 use super::fail_closed::{self, AccessControlSearch};
 use super::middlewares::{ChainOwner, MiddlewareBuilder};
+use super::router_plan::RouterPlan;
 use super::router_tree::{DEAD_END, RouterTree, invalid};
 use super::runtime_status::{ObjectStatus, RouterInfo, RuntimeStatus};
 use super::services::ServiceBuilder;
-use super::tls_options::{self, CompiledTls, DEFAULT_OPTIONS, TlsHostBindings};
+use super::tls_options::{self, CompiledTls, DEFAULT_OPTIONS};
 use crate::gateway_listener_hostnames::GatewayListenerHostnames;
 use crate::index::IndexedRouter;
 use crate::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
@@ -47,58 +48,68 @@ pub(crate) struct CompiledEntryPoint {
     pub(crate) takes_all_hosts: bool,
 }
 
-/// Builds the routers of all entry points.
-pub(crate) fn build<'a>(
+/// Builds the routers that the plan selects, and indexes them with the reused ones.
+pub(super) fn build<'a>(
     input: &'a CompileInput<'a>,
+    plan: &RouterPlan<'_>,
     services: &mut ServiceBuilder<'a>,
     middlewares: &mut MiddlewareBuilder<'a>,
     tls: &CompiledTls,
     runtime: &mut RuntimeStatus,
 ) -> Vec<(Arc<str>, CompiledEntryPoint)> {
-    check_entry_points(input, runtime);
-    let tree = RouterTree::new(runtime);
-    for info in runtime.routers.values_mut() {
-        let is_root = info.router.parent_refs.is_empty();
-        info.is_compiled =
-            if is_root { !info.using.is_empty() } else { info.status != ObjectStatus::Disabled };
-    }
-    let (roots, mut served) = roots(input, runtime);
-    let mut builder = Builder { input, services, middlewares, tree };
+    let (roots, mut served) = roots(input, plan, runtime);
+    let mut builder = Builder { input, services, middlewares, tree: &plan.tree };
     let mut entry_points = Vec::new();
-    for entry_point in input.entry_points {
+    for (entry_point, bound) in input.entry_points.iter().zip(&plan.tls) {
         let places = served.remove(&entry_point.name).unwrap_or_default();
         let roots: Vec<&Root> = places.into_iter().map(|place| &roots[place]).collect();
-        let built = builder.entry_point(&roots, &entry_point.denied_characters, tls, runtime);
+        let denied = &entry_point.denied_characters;
+        let (plain, secure) = builder.entries(&roots, denied, &bound.conflicts, tls, runtime);
+        let old = plan.base.and_then(|base| base.snapshot.entry_points.get(&entry_point.name));
+        let is_reused = |name: &str| !plan.dirty.contains(name);
+        let plain = RouterIndex::merge(old.map(|old| &old.plain), is_reused, plain);
+        let secure = RouterIndex::merge(old.map(|old| &old.secure), is_reused, secure);
+        let takes_all_hosts = secure.entries().any(|entry| {
+            let hosts = entry.rule.hosts();
+            hosts.is_empty() || hosts.iter().any(|host| host == "*")
+        });
+        let (tls, listeners) = (Arc::clone(&bound.settings), bound.listeners.clone());
+        let built = CompiledEntryPoint { plain, secure, tls, listeners, takes_all_hosts };
         entry_points.push((Arc::clone(&entry_point.name), built));
     }
     entry_points
 }
 
-/// Resolves each router's entry points, and reports unknown ones.
-fn check_entry_points(input: &CompileInput<'_>, runtime: &mut RuntimeStatus) {
-    let known: HashMap<&str, &Arc<str>> =
-        input.entry_points.iter().map(|entry| (&*entry.name, &entry.name)).collect();
-    for info in runtime.routers.values_mut() {
-        let router = Arc::clone(&info.router);
-        if router.is_unreadable {
-            info.disable(unreadable());
-        }
-        if !router.parent_refs.is_empty() {
-            continue;
-        }
-        info.using.reserve_exact(router.entry_points.len());
-        for entry_point in &router.entry_points {
-            match known.get(entry_point.as_str()) {
-                Some(name) => info.using.push(Arc::clone(name)),
-                None => info.warn(unknown_entry_point(entry_point)),
-            }
-        }
-        info.using.sort();
-        info.using.dedup();
-        if info.using.is_empty() {
-            info.disable(no_entry_point());
+/// Returns a router's status before it is built: a root has its entry points and its rule.
+pub(super) fn initial_status(
+    input: &CompileInput<'_>,
+    router: &Arc<Router>,
+    previous: Option<&RouterInfo>,
+) -> RouterInfo {
+    let known =
+        previous.filter(|it| Arc::ptr_eq(&it.router, router)).and_then(|it| it.rule.clone());
+    let mut info = RouterInfo { router: Arc::clone(router), rule: known, ..RouterInfo::default() };
+    if router.is_unreadable {
+        info.disable(unreadable());
+    }
+    if !router.parent_refs.is_empty() {
+        return info;
+    }
+    info.using.reserve_exact(router.entry_points.len());
+    for entry_point in &router.entry_points {
+        match input.entry_points.iter().find(|known| *known.name == **entry_point) {
+            Some(known) => info.using.push(Arc::clone(&known.name)),
+            None => info.warn(unknown_entry_point(entry_point)),
         }
     }
+    info.using.sort();
+    info.using.dedup();
+    if info.using.is_empty() {
+        info.disable(no_entry_point());
+    }
+    // The build reports an invalid rule.
+    info.rule = rule(&mut info, input).ok();
+    info
 }
 
 /// Returns the error for a router that parsed only partially.
@@ -137,15 +148,22 @@ struct Root {
     is_disabled: bool,
 }
 
-/// Returns the root routers, and the indexes of those on each entry point.
+/// Returns the root routers to build, and the indexes of those on each entry point.
 fn roots(
     input: &CompileInput<'_>,
+    plan: &RouterPlan<'_>,
     runtime: &mut RuntimeStatus,
 ) -> (Vec<Root>, HashMap<Arc<str>, Vec<usize>>) {
     let names = input.entry_points.iter().map(|entry_point| Arc::clone(&entry_point.name));
     let mut served: HashMap<_, _> = names.map(|name| (name, Vec::new())).collect();
-    let mut roots = Vec::with_capacity(runtime.routers.len());
-    for (name, info) in runtime.routers.iter_mut().filter(|it| it.1.router.parent_refs.is_empty()) {
+    let mut roots = Vec::with_capacity(plan.dirty.len());
+    for name in &plan.dirty {
+        let Some(info) = runtime.routers.get_mut(name) else { continue };
+        if !info.router.parent_refs.is_empty() {
+            info.is_compiled = info.status != ObjectStatus::Disabled;
+            continue;
+        }
+        info.is_compiled = !info.using.is_empty();
         for entry_point in &info.using {
             served.get_mut(entry_point).into_iter().for_each(|places| places.push(roots.len()));
         }
@@ -199,28 +217,19 @@ struct Builder<'b, 'a> {
     input: &'a CompileInput<'a>,
     services: &'b mut ServiceBuilder<'a>,
     middlewares: &'b mut MiddlewareBuilder<'a>,
-    tree: RouterTree,
+    tree: &'b RouterTree,
 }
 
 impl<'a> Builder<'_, 'a> {
-    fn entry_point(
+    /// Builds the plaintext and the TLS routers of one entry point.
+    fn entries(
         &mut self,
         roots: &[&Root],
         denied: &DeniedEncodedPathCharacters,
+        conflicts: &HashMap<String, CompileError>,
         tls: &CompiledTls,
         runtime: &mut RuntimeStatus,
-    ) -> CompiledEntryPoint {
-        let mut hosts = TlsHostBindings::default();
-        for Root { name, router, rule, .. } in roots.iter().filter(|root| !root.is_disabled) {
-            if let Some(tls) = &router.tls
-                && let Ok(rule) = rule
-            {
-                let options = tls_options::qualified(&tls.options, name);
-                let of_listener = tls.listener.as_ref().map(|it| it.server_names.as_slice());
-                hosts.add(name, &router.rule, (rule.hosts(), of_listener), options);
-            }
-        }
-        let (settings, mut conflicts) = hosts.settle(tls);
+    ) -> (Vec<IndexedRouter>, Vec<IndexedRouter>) {
         let mut plain = Vec::with_capacity(roots.len());
         let mut secure = Vec::new();
         for root in roots {
@@ -228,7 +237,7 @@ impl<'a> Builder<'_, 'a> {
             let mut options = None;
             if let Some(wanted) = &root.router.tls {
                 let wanted = tls_options::qualified(&wanted.options, name);
-                let conflict = conflicts.remove(name);
+                let conflict = conflicts.get(name).cloned();
                 match self.settle_options(&wanted, conflict, tls, name, runtime) {
                     Some(settled) => options = Some(settled.into()),
                     // Fail closed: the options may have required client certificates.
@@ -248,18 +257,7 @@ impl<'a> Builder<'_, 'a> {
             let entry = built.or_else(|| self.closed_if_protected(root, runtime));
             if root.router.tls.is_some() { &mut secure } else { &mut plain }.extend(entry);
         }
-        let takes_all = |entry: &IndexedRouter| {
-            let hosts = entry.rule.hosts();
-            hosts.is_empty() || hosts.iter().any(|host| host == "*")
-        };
-        let listeners = roots.iter().filter_map(|root| root.router.tls.as_ref()?.listener.as_ref());
-        CompiledEntryPoint {
-            listeners: GatewayListenerHostnames::new(listeners.map(|listener| &*listener.hostname)),
-            takes_all_hosts: secure.iter().any(takes_all),
-            plain: RouterIndex::build(plain),
-            secure: RouterIndex::build(secure),
-            tls: settings,
-        }
+        (plain, secure)
     }
 
     /// Returns a router's effective TLS options, or `None` if the router is disabled.

@@ -6,12 +6,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use config::dynamic::{
-    Configuration, GeneratedCertificate, Middleware, Router, Service, TcpMiddleware, TcpRouter,
-    TcpService, UdpRouter, UdpService,
+    Configuration, GeneratedCertificate, Middleware, ObjectMap, Router, Service, TcpMiddleware,
+    TcpRouter, TcpService, UdpRouter, UdpService,
 };
 use tls::CertificateStore;
 
-use super::Named;
 use super::error::CompileError;
 use crate::rule::{ConnectionRule, Rule, RuleSyntax};
 use crate::{Server, Service as BuiltService, layer4};
@@ -41,14 +40,14 @@ impl ObjectStatus {
 /// All objects of a configuration, with their status.
 #[derive(Clone, Debug, Default)]
 pub struct RuntimeStatus {
-    pub routers: Named<RouterInfo>,
-    pub services: Named<ServiceInfo>,
-    pub middlewares: Named<MiddlewareInfo>,
-    pub tcp_routers: Named<Layer4ObjectInfo<TcpRouter>>,
-    pub tcp_services: Named<Layer4ObjectInfo<TcpService>>,
-    pub tcp_middlewares: Named<Layer4ObjectInfo<TcpMiddleware>>,
-    pub udp_routers: Named<Layer4ObjectInfo<UdpRouter>>,
-    pub udp_services: Named<Layer4ObjectInfo<UdpService>>,
+    pub routers: ObjectMap<RouterInfo>,
+    pub services: ObjectMap<ServiceInfo>,
+    pub middlewares: ObjectMap<MiddlewareInfo>,
+    pub tcp_routers: ObjectMap<Layer4ObjectInfo<TcpRouter>>,
+    pub tcp_services: ObjectMap<Layer4ObjectInfo<TcpService>>,
+    pub tcp_middlewares: ObjectMap<Layer4ObjectInfo<TcpMiddleware>>,
+    pub udp_routers: ObjectMap<Layer4ObjectInfo<UdpRouter>>,
+    pub udp_services: ObjectMap<Layer4ObjectInfo<UdpService>>,
     /// The served certificates.
     pub certificates: Option<Arc<CertificateStore>>,
     /// The default certificate, if a resolver is to order it.
@@ -238,22 +237,9 @@ impl<T> Layer4ObjectInfo<T> {
 }
 
 impl RuntimeStatus {
-    /// Lists all objects, reusing the parsed rules of unchanged routers.
-    pub(crate) fn new(configuration: &Configuration, previous: Option<&Self>) -> Self {
+    /// Lists the HTTP middlewares. The builders add the other objects.
+    pub(crate) fn new(configuration: &Configuration) -> Self {
         let http = &configuration.http;
-        let mut before = previous.into_iter().flat_map(|previous| &previous.routers).peekable();
-        let routers = http.routers.iter().map(|(name, router)| {
-            while before.next_if(|(before, _)| *before < name).is_some() {}
-            let known = before.next_if(|(before, _)| *before == name).map(|(_, info)| info);
-            let rule = known.filter(|info| Arc::ptr_eq(&info.router, router));
-            let rule = rule.and_then(|info| info.rule.clone());
-            let router = Arc::clone(router);
-            (name.clone(), RouterInfo { router, rule, ..RouterInfo::default() })
-        });
-        let services = http.services.iter().map(|(name, service)| {
-            let service = Arc::clone(service);
-            (name.clone(), ServiceInfo { service, ..ServiceInfo::default() })
-        });
         let middlewares = http.middlewares.iter().map(|(name, middleware)| {
             let middleware = Arc::clone(middleware);
             (name.clone(), MiddlewareInfo { middleware, ..MiddlewareInfo::default() })
@@ -262,8 +248,6 @@ impl RuntimeStatus {
         Self {
             default_certificate_order: default_store
                 .and_then(|store| store.default_generated_cert.clone()),
-            routers: routers.collect(),
-            services: services.collect(),
             middlewares: middlewares.collect(),
             ..Self::default()
         }

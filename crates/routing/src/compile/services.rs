@@ -1,10 +1,10 @@
 //! Builds the HTTP service tree, starting from the routers. Unused services are not built.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::{ServersLoadBalancer, Service as ServiceSettings};
+use config::dynamic::{ObjectMap, ServersLoadBalancer, Service as ServiceSettings};
 use exchange::{ServiceHandle, Stage};
 use foldhash::{HashMap, HashMapExt};
 use smallvec::SmallVec;
@@ -12,13 +12,24 @@ use smallvec::SmallVec;
 use super::error::CompileError;
 use super::fixed_response::FixedResponseService;
 use super::middlewares::{ChainOwner, MiddlewareBuilder};
-use super::runtime_status::{CompiledService, RuntimeStatus};
+use super::runtime_status::{CompiledService, RuntimeStatus, ServiceInfo};
 use super::transports::TransportBuilder;
 use super::{CompileInput, composite_services, is_same, load_balancers, nesting_limits};
 use crate::{Endpoint, FilesWithScripts, LoadBalancer, ServerUrlScheme, Service, ServiceKind};
 
-/// Built services by name.
-pub(crate) type ServiceCache = HashMap<Arc<str>, CachedService>;
+/// The services of one run, which the next run patches.
+#[derive(Default)]
+pub(crate) struct ServiceCache {
+    built: ObjectMap<CachedService>,
+    settings: ObjectMap<Arc<ServiceSettings>>,
+    statuses: ObjectMap<ServiceInfo>,
+}
+
+impl ServiceCache {
+    pub(super) fn get(&self, name: &str) -> Option<&CachedService> {
+        self.built.get(name)
+    }
+}
 
 /// A built service and its inputs.
 #[derive(Clone)]
@@ -29,6 +40,10 @@ pub(crate) struct CachedService {
     /// Whether it has health checks or hostnames to resolve. Reloads skip the servers of all other
     /// services.
     is_watched: bool,
+    /// Whether its transport is its only dependency.
+    is_leaf: bool,
+    /// The number of reusable routers that name it.
+    routers: i32,
 }
 
 /// The pointer addresses of the stages, and of the transport or child services. If one changes, the
@@ -45,7 +60,9 @@ impl CachedService {
             balancer.health_check.is_some()
                 || balancer.servers.iter().any(|server| server.endpoint.name().is_some())
         });
-        Self { settings, parts, service: Arc::new(service), is_watched }
+        let is_leaf =
+            settings.load_balancer.is_some() && settings.middlewares.is_empty() && parts.len() == 1;
+        Self { settings, parts, service: Arc::new(service), is_watched, is_leaf, routers: 0 }
     }
 }
 
@@ -62,9 +79,8 @@ pub(crate) struct ServiceBuildOutput {
 /// Builds services.
 pub(crate) struct ServiceBuilder<'a> {
     pub(super) input: &'a CompileInput<'a>,
-    settings: HashMap<&'a str, &'a Arc<ServiceSettings>>,
     pub(super) previous: &'a ServiceCache,
-    pub(super) built: ServiceCache,
+    pub(super) built: ObjectMap<CachedService>,
     failed: HashMap<String, CompileError>,
     /// The stack of services being built, for cycle detection.
     path: Vec<&'a str>,
@@ -81,18 +97,69 @@ impl<'a> ServiceBuilder<'a> {
         previous: &'a ServiceCache,
         transports: TransportBuilder<'a>,
     ) -> Self {
-        let settings = input.configuration.http.services.iter();
         Self {
             input,
-            settings: settings.map(|(name, settings)| (name.as_str(), settings)).collect(),
             previous,
-            built: HashMap::with_capacity(previous.len()),
+            built: ObjectMap::default(),
             failed: HashMap::new(),
             path: Vec::new(),
             circular: Vec::new(),
             oversized: nesting_limits::oversized_http(input.configuration),
             transports,
         }
+    }
+
+    /// Starts from the previous run's services. [`Self::revalidate`] must precede any lookup.
+    pub(super) fn carry_over(&mut self) {
+        self.built = self.previous.built.clone();
+    }
+
+    /// Adjusts the number of reusable routers that name a service.
+    pub(super) fn count_routers(&mut self, name: &str, change: i32) {
+        if let Some(cached) = self.built.get_mut(name) {
+            cached.routers += change;
+        }
+    }
+
+    /// Brings the services of reusable routers up to date, and drops all others. Returns the names
+    /// of those that were replaced, or `None` if one fails to build.
+    pub(super) fn revalidate(
+        &mut self,
+        middlewares: &mut MiddlewareBuilder<'a>,
+    ) -> Option<BTreeSet<String>> {
+        let carried = self.built.clone();
+        let (previous, input) = (self.previous, self.input);
+        let changes = previous.settings.diff(&input.configuration.http.services, is_same);
+        let mut transports: HashMap<usize, bool> = HashMap::new();
+        let mut outdated = Vec::new();
+        for (name, cached) in &carried {
+            let is_current = cached.routers > 0
+                && cached.is_leaf
+                && changes.binary_search_by_key(&name, |change| change.name).is_err()
+                && *transports
+                    .entry(cached.parts[0])
+                    .or_insert_with(|| self.has_same_transport(cached));
+            if !is_current {
+                self.built.remove(name);
+                outdated.push((name, cached));
+            }
+        }
+        let mut replaced = BTreeSet::new();
+        for (name, cached) in outdated.into_iter().filter(|(_, cached)| cached.routers > 0) {
+            if !Arc::ptr_eq(&self.service(name, middlewares).ok()?, &cached.service) {
+                replaced.insert(name.clone());
+            }
+            self.count_routers(name, cached.routers);
+        }
+        Some(replaced)
+    }
+
+    /// Returns `true` if the settings and files of a load balancer's transport are unchanged.
+    fn has_same_transport(&mut self, cached: &CachedService) -> bool {
+        cached.service.load_balancer().is_some_and(|balancer| {
+            let current = self.transports.transport(&balancer.transport.name);
+            current.is_ok_and(|current| Arc::ptr_eq(&current, &balancer.transport))
+        })
     }
 
     /// Returns the service with this qualified name.
@@ -118,7 +185,8 @@ impl<'a> ServiceBuilder<'a> {
             return Err(error);
         }
         let internal = name.ends_with("@internal").then(|| self.input.internal.get(name));
-        let built = match (internal.flatten(), self.settings.get_key_value(name)) {
+        let configured = &self.input.configuration.http.services;
+        let built = match (internal.flatten(), configured.get_key_value(name)) {
             (Some(internal), _) => {
                 let kind = ServiceKind::Internal(Arc::clone(internal));
                 let service = Service { name: name.into(), stages: Box::default(), kind };
@@ -130,7 +198,7 @@ impl<'a> ServiceBuilder<'a> {
             {
                 Err(nesting_limits::too_large("service", name))
             }
-            (None, Some((&name, &settings))) => {
+            (None, Some((name, settings))) => {
                 self.path.push(name);
                 let built = self.build(name, settings, middlewares);
                 self.path.pop();
@@ -151,7 +219,7 @@ impl<'a> ServiceBuilder<'a> {
     /// Caches a service for later references, in this run and the next.
     pub(super) fn keep(&mut self, cached: CachedService) -> Arc<Service> {
         let service = Arc::clone(&cached.service);
-        self.built.insert(Arc::clone(&service.name), cached);
+        self.built.insert(service.name.to_string(), CachedService { routers: 0, ..cached });
         service
     }
 
@@ -268,19 +336,36 @@ impl<'a> ServiceBuilder<'a> {
         (is_same(&cached.settings, settings) && *cached.parts == *parts).then(|| cached.clone())
     }
 
+    /// Returns the status of every service, without errors.
+    fn statuses(&self) -> ObjectMap<ServiceInfo> {
+        let (previous, settings) = (self.previous, &self.input.configuration.http.services);
+        let changed = previous.settings.diff(settings, Arc::ptr_eq);
+        let rebuilt =
+            previous.built.diff(&self.built, |old, new| Arc::ptr_eq(&old.service, &new.service));
+        let names = changed.iter().map(|it| it.name).chain(rebuilt.iter().map(|it| it.name));
+        let mut statuses = previous.statuses.clone();
+        for name in names.collect::<BTreeSet<_>>() {
+            let built = self.built.get(name).map(|it| CompiledService(Arc::clone(&it.service)));
+            let status = settings.get(name).map(|service| ServiceInfo {
+                service: Arc::clone(service),
+                is_compiled: built.is_some(),
+                built,
+                ..ServiceInfo::default()
+            });
+            statuses.set(name, status);
+        }
+        statuses
+    }
+
     /// Records the results in the runtime status.
     pub(crate) fn finish(self, runtime: &mut RuntimeStatus) -> ServiceBuildOutput {
+        let statuses = self.statuses();
+        runtime.services = statuses.clone();
         let failed = self.failed.into_iter();
         for (name, error) in self.circular.into_iter().chain(failed) {
             if let Some(info) = runtime.services.get_mut(&name) {
                 info.is_compiled = true;
                 info.disable(error);
-            }
-        }
-        for (name, info) in &mut runtime.services {
-            if let Some(cached) = self.built.get(name.as_str()) {
-                info.is_compiled = true;
-                info.built = Some(CompiledService(Arc::clone(&cached.service)));
             }
         }
         let (mut checked, mut endpoints) = (Vec::new(), Vec::new());
@@ -291,7 +376,11 @@ impl<'a> ServiceBuilder<'a> {
             endpoints.extend(balancer.servers.iter().map(|server| Arc::clone(&server.endpoint)));
         }
         ServiceBuildOutput {
-            cache: self.built,
+            cache: ServiceCache {
+                built: self.built,
+                settings: self.input.configuration.http.services.clone(),
+                statuses,
+            },
             checked,
             endpoints,
             transports: self.transports.finish(),

@@ -153,16 +153,18 @@ impl<'a> TlsHostBindings<'a> {
                 bound.hosts = bound.of_listener.unwrap_or(bound.hosts);
             }
         }
-        let mut wanted: HashMap<&str, (&str, bool)> = HashMap::new();
+        let mut wanted: HashMap<&str, (&str, bool)> = HashMap::with_capacity(self.0.len());
         for bound in &self.0 {
             for host in bound.hosts {
                 let entry = wanted.entry(host).or_insert((&bound.options, false));
                 entry.1 |= entry.0 != bound.options;
             }
         }
+        let has_disputes = wanted.values().any(|(_, is_disputed)| *is_disputed);
         let mut conflicts = HashMap::new();
         for bound in &self.0 {
-            let conflict = if bound.hosts.iter().any(|host| wanted[host.as_str()].1) {
+            let conflict = if has_disputes && bound.hosts.iter().any(|host| wanted[host.as_str()].1)
+            {
                 let message = "router's TLSOptions configuration is conflicting with other routers \
                                on the same entrypoint and host, default TLS options will be used \
                                instead";

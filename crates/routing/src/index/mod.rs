@@ -26,6 +26,7 @@ use crate::rule::index_key::{HostKey, PathKey};
 use crate::rule::{RequestView, Rule};
 
 /// A router in the index.
+#[derive(Clone)]
 pub struct IndexedRouter {
     pub rule: Arc<Rule>,
     /// Higher goes first.
@@ -35,6 +36,12 @@ pub struct IndexedRouter {
     // Traefik: the order of names, and so the winning router, varies between starts.
     pub tie: (i64, Arc<str>),
     pub route: Arc<Route>,
+}
+
+impl IndexedRouter {
+    fn order(&self) -> (Reverse<i64>, &(i64, Arc<str>)) {
+        (Reverse(self.priority), &self.tie)
+    }
 }
 
 /// An immutable index of routers by host and path.
@@ -69,19 +76,40 @@ enum Bucket {
 
 impl RouterIndex {
     /// Builds the index.
-    pub fn build(mut entries: Vec<IndexedRouter>) -> Self {
-        // Entries usually arrive sorted by name, so the first sort is linear.
-        entries.sort_by(|one, two| one.tie.1.cmp(&two.tie.1));
-        entries.sort_by_key(|entry| (Reverse(entry.priority), entry.tie.0));
+    pub fn build(entries: Vec<IndexedRouter>) -> Self {
+        Self::merge(None, |_| true, entries)
+    }
+
+    /// Builds an index of `added` and those routers of `previous` whose name `keep` accepts.
+    pub(crate) fn merge(
+        previous: Option<&Self>,
+        keep: impl Fn(&str) -> bool,
+        mut added: Vec<IndexedRouter>,
+    ) -> Self {
+        added.sort_by(|one, other| one.order().cmp(&other.order()));
+        let Some(previous) = previous else { return Self::of_sorted(added) };
+        let mut rest = &*previous.entries;
+        let mut entries = Vec::with_capacity(rest.len() + added.len());
+        for entry in added {
+            let (before, after) =
+                rest.split_at(rest.partition_point(|it| it.order() < entry.order()));
+            entries.extend(before.iter().filter(|it| keep(&it.tie.1)).cloned());
+            entries.push(entry);
+            rest = after;
+        }
+        entries.extend(rest.iter().filter(|it| keep(&it.tie.1)).cloned());
+        Self::of_sorted(entries)
+    }
+
+    fn of_sorted(entries: Vec<IndexedRouter>) -> Self {
         let mut hosts = HashMap::with_capacity(entries.len());
         let mut wildcards = HashMap::new();
         let mut any_host = Bucket::Few(Vec::new());
-        let is_open = |entry: &IndexedRouter| {
-            entry.rule.keys().iter().any(|key| !matches!(key.host, HostKey::Exact(_)))
-        };
-        let open = (0..u32::MAX).zip(&entries).filter(|(_, entry)| is_open(entry));
-        let open = open.map(|(rank, _)| rank).collect();
+        let mut open = Vec::new();
         for (rank, entry) in (0..u32::MAX).zip(&entries) {
+            if entry.rule.keys().iter().any(|key| !matches!(key.host, HostKey::Exact(_))) {
+                open.push(rank);
+            }
             for key in entry.rule.keys() {
                 let path = key.path.clone();
                 let candidate = Candidate { rank, decides: key.decides, path };
@@ -95,7 +123,7 @@ impl RouterIndex {
         hosts.shrink_to_fit();
         hosts.values_mut().chain(wildcards.values_mut()).for_each(Bucket::settle);
         any_host.settle();
-        Self { entries: entries.into(), hosts, wildcards, any_host, open }
+        Self { entries: entries.into(), hosts, wildcards, any_host, open: open.into() }
     }
 
     /// Returns the route of the highest-priority router whose rule matches.

@@ -143,7 +143,7 @@ impl FieldType {
         Ok(match last.ident.to_string().as_str() {
             "Option" => Self::Optional(Box::new(inner()?)),
             "Vec" => Self::List(Box::new(inner()?)),
-            "Named" | "BTreeMap" => Self::Map(Box::new(inner()?)),
+            "Named" | "ObjectMap" | "BTreeMap" => Self::Map(Box::new(inner()?)),
             "Arc" | "Box" => inner()?,
             name if VALUES.contains(&name) => Self::Value(name.to_owned()),
             name if StringOptionKind::of_type(name) != StringOptionKind::Text => {

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use config::dynamic::ObjectMap;
 use foldhash::HashMap as FastMap;
 use tls::TlsDiagnostic;
 
@@ -118,7 +119,7 @@ pub(super) fn build(
     }
 }
 
-fn listed<T: Clone>(objects: &Named<T>) -> Named<Layer4ObjectInfo<T>> {
+fn listed<T: Clone>(objects: &Named<T>) -> ObjectMap<Layer4ObjectInfo<T>> {
     objects
         .iter()
         .map(|(name, object)| (name.clone(), Layer4ObjectInfo::new(object.clone())))

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 use balance::{HealthState, RoundRobin};
 use clients::Ipv6Zone;
 use config::dynamic::{
-    TcpFailover, TcpServer, TcpServersLoadBalancer, TcpService, TcpWeightedRoundRobin, UdpService,
+    ObjectMap, TcpFailover, TcpServer, TcpServersLoadBalancer, TcpService, TcpWeightedRoundRobin,
+    UdpService,
 };
 use config::keyword_enums::BalancerStrategy;
 
@@ -315,9 +316,9 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
     }
 
     /// Records the results in the runtime status.
-    pub(super) fn finish<T>(
+    pub(super) fn finish<T: Clone>(
         self,
-        infos: &mut Named<Layer4ObjectInfo<T>>,
+        infos: &mut ObjectMap<Layer4ObjectInfo<T>>,
     ) -> HashMap<String, CachedLayer4Service> {
         for ServiceDiagnostic { service, error, is_fatal } in self.faults {
             match infos.get_mut(&service) {

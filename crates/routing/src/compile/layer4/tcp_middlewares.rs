@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use config::dynamic::{AccessRestriction, TcpMiddleware};
+use config::dynamic::{AccessRestriction, ObjectMap, TcpMiddleware};
 use exchange::{MiddlewareFactory, TcpMiddlewareInstance};
 
 use crate::compile::error::CompileError;
@@ -76,7 +76,7 @@ impl<'a> TcpMiddlewareBuilder<'a> {
     }
 
     /// Records the errors in the runtime status.
-    pub(super) fn tell(&mut self, infos: &mut Named<Layer4ObjectInfo<TcpMiddleware>>) {
+    pub(super) fn tell(&mut self, infos: &mut ObjectMap<Layer4ObjectInfo<TcpMiddleware>>) {
         for (name, error) in self.faults.drain(..) {
             if let Some(info) = infos.get_mut(&name) {
                 info.disable(error);

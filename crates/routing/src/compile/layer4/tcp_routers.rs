@@ -29,7 +29,7 @@ pub(super) fn build(
 ) -> HashMap<Arc<str>, Vec<TcpRouterEntry>> {
     let known: Vec<&Arc<str>> = input.entry_points.iter().map(|entry| &entry.name).collect();
     let mut entries: HashMap<Arc<str>, Vec<TcpRouterEntry>> = HashMap::new();
-    for (name, info) in &mut runtime.tcp_routers {
+    for (name, info) in runtime.tcp_routers.iter_mut() {
         let wanted = info.settings.entry_points.clone();
         if !use_entry_points(info, &wanted, &known) {
             continue;

@@ -23,7 +23,7 @@ pub(super) fn build(
 ) -> HashMap<Arc<str>, Arc<UdpRoute>> {
     let known: Vec<&Arc<str>> = input.udp_entry_points.iter().collect();
     let mut routes: HashMap<Arc<str>, Arc<UdpRoute>> = HashMap::default();
-    for (name, info) in &mut runtime.udp_routers {
+    for (name, info) in runtime.udp_routers.iter_mut() {
         let mut wanted = info.settings.entry_points.clone();
         if wanted.is_empty() {
             wanted = known.iter().map(ToString::to_string).collect();

@@ -1,0 +1,245 @@
+//! Selects the HTTP routers to build. All others keep their route and status from the previous run.
+//!
+//! A router is *reusable* if it built without errors or warnings and has no parent or child. It is
+//! reused while its settings, its service and its middlewares are the same objects, and its TLS
+//! options are usable and undisputed. Any other router is *dirty*, and is built as in a first run.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use config::dynamic::{ObjectMap, Router};
+use foldhash::HashMap;
+
+use super::error::CompileError;
+use super::middlewares::MiddlewareBuilder;
+use super::router_tree::RouterTree;
+use super::routers::initial_status;
+use super::runtime_status::{ObjectStatus, RuntimeStatus};
+use super::services::ServiceBuilder;
+use super::tls_options::{self, CompiledTls, TlsHostBindings};
+use super::transports::TransportBuilder;
+use super::{Cache, CompileInput, CompileOutput, EntryPointInput};
+use crate::gateway_listener_hostnames::GatewayListenerHostnames;
+use crate::qualify;
+use crate::rule::RuleSyntax;
+
+/// The routers to build in this run, and what depends on all routers together.
+pub(super) struct RouterPlan<'a> {
+    input: &'a CompileInput<'a>,
+    /// The run whose routers are reused.
+    pub(super) base: Option<&'a CompileOutput>,
+    /// The routers to build or to remove.
+    pub(super) dirty: BTreeSet<String>,
+    pub(super) tree: RouterTree,
+    /// In the order of the entry points.
+    pub(super) tls: Vec<EntryPointTls>,
+    /// How often reusable routers name each middleware.
+    middleware_uses: ObjectMap<i32>,
+}
+
+/// What the TLS routers of one entry point determine together.
+pub(super) struct EntryPointTls {
+    pub(super) settings: Arc<tls::ServerSettings>,
+    pub(super) listeners: GatewayListenerHostnames,
+    /// The routers whose options cannot be applied.
+    pub(super) conflicts: HashMap<String, CompileError>,
+}
+
+/// What the next run needs in order to reuse routers.
+#[derive(Default)]
+pub(super) struct RouterCache {
+    settings: ObjectMap<Arc<Router>>,
+    static_inputs: StaticInputs,
+    not_reusable: BTreeSet<String>,
+    middleware_uses: ObjectMap<i32>,
+    /// The routers that later runs have built. A build registers the router's service with its
+    /// middlewares. If the caller discards that run, its replacement must register them again.
+    rebuilt: Mutex<BTreeSet<String>>,
+}
+
+/// The static settings that routes contain: entry points, provider precedence and rule syntax.
+type StaticInputs = (Vec<EntryPointInput>, Vec<String>, RuleSyntax);
+
+impl<'a> RouterPlan<'a> {
+    /// Lists the routers in `runtime`, and selects those whose settings or TLS options require it.
+    pub(super) fn new(
+        input: &'a CompileInput<'a>,
+        previous: Option<&'a CompileOutput>,
+        tls: &CompiledTls,
+        runtime: &mut RuntimeStatus,
+    ) -> Self {
+        let base = previous.filter(|it| it.cache.routers.static_inputs == static_inputs(input));
+        let empty = RouterCache::default();
+        let cache = base.map_or(&empty, |base| &base.cache.routers);
+        let routers = &input.configuration.http.routers;
+        let changes = cache.settings.diff(routers, Arc::ptr_eq);
+        let mut dirty: BTreeSet<String> = changes.iter().map(|it| it.name.clone()).collect();
+        dirty.extend(cache.not_reusable.union(&cache.rebuilt()).cloned());
+        runtime.routers = base.map(|base| base.runtime.routers.clone()).unwrap_or_default();
+        let mut nested = BTreeSet::new();
+        for name in &dirty {
+            let (router, old) =
+                (routers.get(name), base.and_then(|it| it.runtime.routers.get(name)));
+            runtime.routers.set(name, router.map(|router| initial_status(input, router, old)));
+            for parent in router.iter().flat_map(|router| &router.parent_refs) {
+                nested.extend([name.clone(), qualify(parent, name).into_owned()]);
+            }
+        }
+        // A reusable router still has its initial status, so it needs no reset to become dirty.
+        let nested: Vec<String> =
+            nested.into_iter().filter(|it| routers.contains_key(it)).collect();
+        let tree = RouterTree::new(runtime, &nested);
+        dirty.extend(nested);
+        let tls = bind_tls(input, tls, runtime, &mut dirty);
+        Self { input, base, dirty, tree, tls, middleware_uses: cache.middleware_uses.clone() }
+    }
+
+    /// Returns builders that hold the services and middlewares of the reused routers.
+    pub(super) fn builders(
+        &mut self,
+        cache: &'a Cache,
+    ) -> (ServiceBuilder<'a>, MiddlewareBuilder<'a>) {
+        let input = self.input;
+        let empty = || {
+            let transports = TransportBuilder::new(input, &cache.transports);
+            let services = ServiceBuilder::new(input, &cache.services, transports);
+            (services, MiddlewareBuilder::new(input, &cache.middlewares))
+        };
+        let (mut services, mut middlewares) = empty();
+        let Some(base) = self.base else { return (services, middlewares) };
+        if self.revalidate(&base.cache.routers, &mut services, &mut middlewares).is_none() {
+            // A dependency broke. Which errors are reported depends on the order of the build.
+            (services, middlewares) = empty();
+            self.dirty.extend(input.configuration.http.routers.keys().cloned());
+            (self.base, self.middleware_uses) = (None, ObjectMap::default());
+        }
+        base.cache.routers.rebuilt().clone_from(&self.dirty);
+        (services, middlewares)
+    }
+
+    /// Records which of the built routers are reusable.
+    pub(super) fn finish(
+        mut self,
+        services: &mut ServiceBuilder<'a>,
+        runtime: &RuntimeStatus,
+    ) -> RouterCache {
+        let mut not_reusable = BTreeSet::new();
+        for name in self.dirty {
+            let Some(info) = runtime.routers.get(&name) else { continue };
+            let is_reusable = info.errors.is_empty()
+                && info.router.parent_refs.is_empty()
+                && self.tree.children(&name).is_empty()
+                // Every run replaces the internal services.
+                && !qualify(&info.router.service, &name).ends_with("@internal");
+            if is_reusable {
+                count_uses(&name, &info.router, 1, services, &mut self.middleware_uses);
+            } else {
+                not_reusable.insert(name);
+            }
+        }
+        RouterCache {
+            settings: self.input.configuration.http.routers.clone(),
+            static_inputs: static_inputs(self.input),
+            not_reusable,
+            middleware_uses: self.middleware_uses,
+            rebuilt: Mutex::default(),
+        }
+    }
+
+    /// Builds the dependencies of the routers that are not dirty, and selects the users of those
+    /// that changed. Returns `None` if one fails to build.
+    fn revalidate(
+        &mut self,
+        cache: &RouterCache,
+        services: &mut ServiceBuilder<'a>,
+        middlewares: &mut MiddlewareBuilder<'a>,
+    ) -> Option<()> {
+        services.carry_over();
+        for name in self.dirty.difference(&cache.not_reusable) {
+            if let Some(router) = cache.settings.get(name) {
+                count_uses(name, router, -1, services, &mut self.middleware_uses);
+            }
+        }
+        let new_services = services.revalidate(middlewares)?;
+        let mut new_middlewares = BTreeSet::new();
+        for name in self.middleware_uses.keys() {
+            if !middlewares.revalidate(name, services)? {
+                new_middlewares.insert(name.clone());
+            }
+        }
+        if !new_services.is_empty() || !new_middlewares.is_empty() {
+            for (name, router) in &cache.settings {
+                let is_among = |names: &BTreeSet<String>, reference: &str| {
+                    !names.is_empty() && names.contains(&*qualify(reference, name))
+                };
+                let is_affected = is_among(&new_services, &router.service)
+                    || router.middlewares.iter().any(|it| is_among(&new_middlewares, it));
+                if is_affected && self.dirty.insert(name.clone()) {
+                    count_uses(name, router, -1, services, &mut self.middleware_uses);
+                }
+            }
+        }
+        middlewares.keep_instances(|router| !self.dirty.contains(router));
+        Some(())
+    }
+}
+
+impl RouterCache {
+    fn rebuilt(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.rebuilt.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn static_inputs(input: &CompileInput<'_>) -> StaticInputs {
+    (input.entry_points.to_vec(), input.precedence.to_vec(), input.default_rule_syntax)
+}
+
+/// Adds `change` to the use counts of a router's service and middlewares.
+fn count_uses(
+    name: &str,
+    router: &Router,
+    change: i32,
+    services: &mut ServiceBuilder<'_>,
+    middleware_uses: &mut ObjectMap<i32>,
+) {
+    services.count_routers(&qualify(&router.service, name), change);
+    for middleware in &router.middlewares {
+        let middleware = qualify(middleware, name);
+        let uses = middleware_uses.get(&middleware).copied().unwrap_or(0) + change;
+        middleware_uses.set(&middleware, (uses > 0).then_some(uses));
+    }
+}
+
+/// Binds the hosts of all TLS routers to their options. Routers with unusable or disputed options
+/// become dirty.
+fn bind_tls(
+    input: &CompileInput<'_>,
+    tls: &CompiledTls,
+    runtime: &RuntimeStatus,
+    dirty: &mut BTreeSet<String>,
+) -> Vec<EntryPointTls> {
+    let mut all: HashMap<&str, (TlsHostBindings<'_>, Vec<&str>)> = HashMap::default();
+    for (name, info) in &runtime.routers {
+        let Some(wanted) = &info.router.tls else { continue };
+        let options = tls_options::qualified(&wanted.options, name);
+        if tls.fault(&options).is_some() {
+            dirty.insert(name.clone());
+        }
+        for entry_point in &info.using {
+            let (hosts, listeners) = all.entry(entry_point).or_default();
+            listeners.extend(wanted.listener.as_ref().map(|it| it.hostname.as_str()));
+            if let Some(rule) = info.rule.as_ref().filter(|_| info.status != ObjectStatus::Disabled)
+            {
+                let of_listener = wanted.listener.as_ref().map(|it| it.server_names.as_slice());
+                hosts.add(name, &info.router.rule, (rule.hosts(), of_listener), options.clone());
+            }
+        }
+    }
+    let bind = |entry_point: &EntryPointInput| {
+        let (hosts, listeners) = all.remove(&*entry_point.name).unwrap_or_default();
+        let (settings, conflicts) = hosts.settle(tls);
+        dirty.extend(conflicts.keys().cloned());
+        EntryPointTls { settings, listeners: GatewayListenerHostnames::new(listeners), conflicts }
+    };
+    input.entry_points.iter().map(bind).collect()
+}
