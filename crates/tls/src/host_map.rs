@@ -57,6 +57,8 @@ impl<T> HostMap<T> {
     pub(crate) fn new<H: AsRef<str>>(hosts: impl IntoIterator<Item = (H, T)>) -> Self {
         let (exact, wildcards, below) = Default::default();
         let mut all = Self { exact, wildcards, below, any: None };
+        let hosts = hosts.into_iter();
+        all.exact.reserve(hosts.size_hint().0);
         for (host, value) in hosts {
             let host = canonical(host.as_ref());
             if let Some(parent) = host.strip_prefix("**.") {

@@ -121,7 +121,7 @@ impl CompiledTls {
 impl CompiledTls {
     /// Returns handshake settings that use these options for every server name.
     pub(crate) fn only(&self, options: &str) -> Arc<ServerSettings> {
-        let everybody = ("*".to_owned(), Some(options.to_owned()));
+        let everybody = ("*", Some(options));
         Arc::new(ServerSettings::new(&self.configs, [everybody]))
     }
 }
@@ -182,9 +182,9 @@ impl<'a> TlsHostBindings<'a> {
         }
         let bound = wanted.iter().map(|(host, (options, is_disputed))| {
             let options = if *is_disputed { DEFAULT_OPTIONS } else { options };
-            ((*host).to_owned(), Some(options.to_owned()))
+            (*host, Some(options))
         });
-        let refused = tls.broken.contains_key(DEFAULT_OPTIONS).then(|| ("*".to_owned(), None));
+        let refused = tls.broken.contains_key(DEFAULT_OPTIONS).then_some(("*", None));
         (Arc::new(ServerSettings::new(&tls.configs, bound.chain(refused))), conflicts)
     }
 }

@@ -50,13 +50,13 @@ impl ServerSettings {
     /// A host is a name, `*.name` for one extra label, `**.name` for any number, or `*` for any
     /// name and for no SNI. The first entry for a host wins. Options that are `None`, invalid or
     /// unknown reject only their own host. Unlisted hosts get the `default` options.
-    pub fn new(
+    pub fn new<Name: AsRef<str>>(
         configs: &ServerConfigs,
-        hosts: impl IntoIterator<Item = (String, Option<String>)>,
+        hosts: impl IntoIterator<Item = (Name, Option<Name>)>,
     ) -> Self {
         let hosts = hosts
             .into_iter()
-            .map(|(host, name)| (host, name.and_then(|name| configs.find(&name)).cloned()));
+            .map(|(host, name)| (host, name.and_then(|name| configs.find(name.as_ref())).cloned()));
         Self { hosts: HostMap::new(hosts), default: configs.find("default").cloned() }
     }
 
