@@ -4,7 +4,7 @@
 //! no size limit, because a configuration file has none.
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
 use serde::Serialize;
@@ -12,8 +12,13 @@ use serde::de::DeserializeOwned;
 use twox_hash::XxHash64;
 
 pub(super) fn encode(record: &impl Serialize) -> io::Result<Vec<u8>> {
-    let json = serde_json::to_vec(record)?;
-    Ok([header(&json).as_bytes(), &json].concat())
+    // All headers have the same length, so megabytes of JSON need no second copy.
+    let mut bytes = header(&[]).into_bytes();
+    let start = bytes.len();
+    serde_json::to_writer(&mut bytes, record)?;
+    let (line, json) = bytes.split_at_mut(start);
+    line.copy_from_slice(header(json).as_bytes());
+    Ok(bytes)
 }
 
 /// Reads a record. Fails if it is corrupt or has another format.
@@ -28,7 +33,11 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
 /// Replaces a file, unless it has this content already. The caller holds the directory's lock.
 /// After a failure the file is gone: an outdated version may lack an access restriction.
 pub(super) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    if fs::read(path).is_ok_and(|stored| stored == bytes) {
+    // The checksum shows a difference without reading the whole file.
+    let mut line = header(&[]).into_bytes();
+    let has_header = fs::File::open(path).and_then(|mut file| file.read_exact(&mut line)).is_ok();
+    if has_header && bytes.starts_with(&line) && fs::read(path).is_ok_and(|stored| stored == bytes)
+    {
         return Ok(());
     }
     system::replace_file(path, &path.with_extension("new"), &system::private_file(), bytes)
