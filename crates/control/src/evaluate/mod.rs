@@ -12,6 +12,8 @@ mod last_good_status;
 mod lint;
 mod reference_queries;
 mod references;
+#[cfg(test)]
+mod reload_tests;
 mod source_locations;
 mod stored_objects;
 #[cfg(test)]
