@@ -40,7 +40,8 @@ usage: cargo xtask <command>; each has a --help
   differences   list Ferrovia's intentional differences from Traefik, as Markdown
   reference     generate docs/reference.md and its subpages from the types in crates/config
   manifests     generate packaging/kubernetes/ferrovia.yaml from the Helm chart
-  bench         benchmark against other proxies; also `bench instructions`, `middlewares`, `waf`
+  bench         benchmark against other proxies; also `bench instructions`, `middlewares`, `waf`,
+                `reload`
   soak          check that reloads and shutdowns under load lose no requests
   rest          measure the resource usage of an idle proxy
   ingresses     compare Ingress access control with the real nginx
@@ -56,7 +57,7 @@ usage: cargo xtask <command>; each has a --help
 /// A command's name, `--help` text and entry point.
 type Command = (&'static str, &'static str, fn(Options) -> Result<()>);
 
-const COMMANDS: [Command; 21] = [
+const COMMANDS: [Command; 22] = [
     ("record", record_replay::USAGE, record_replay::record),
     ("replay", record_replay::USAGE, record_replay::replay),
     ("differences", "usage: cargo xtask differences\n", list_traefik_differences::run),
@@ -64,6 +65,7 @@ const COMMANDS: [Command; 21] = [
     ("manifests", "usage: cargo xtask manifests\n", kubernetes_manifests::run),
     ("bench instructions", bench::instructions::USAGE, bench::instructions::run),
     ("bench middlewares", bench::middlewares::USAGE, bench::middlewares::run),
+    ("bench reload", bench::reload::USAGE, bench::reload::run),
     ("bench tcp", bench::tcp::USAGE, bench::tcp::run),
     ("bench waf", bench::waf::USAGE, bench::waf::run),
     ("bench h3", bench::USAGE, bench::run_http3),

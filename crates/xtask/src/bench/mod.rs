@@ -18,6 +18,7 @@ mod load_stats;
 mod memory;
 pub(crate) mod middlewares;
 mod options;
+pub(crate) mod reload;
 mod report;
 mod results;
 mod sanity_check;
