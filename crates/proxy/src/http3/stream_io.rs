@@ -204,4 +204,4 @@ const FRAME_HEAD_MAX: usize = 16;
 const HEAD_USUAL: usize = 256;
 /// Data up to this length is copied behind its frame header. QUIC retains each chunk until it is
 /// acknowledged, and with it the whole read buffer.
-const COPIED_MAX: usize = 1024;
+const COPIED_MAX: usize = 4096;

@@ -177,8 +177,8 @@ impl<C: StreamProtocol> BodySender<'_, C> {
                         *rest = less;
                     }
                     self.stream.transfer.add_sent(data.len());
-                    self.take(data);
                     expects_end = self.announced == Some(0);
+                    self.take(data, context);
                     continue;
                 }
                 Poll::Ready(Some(Ok(BodyFrame::Trailers(mut trailers)))) => {
@@ -213,8 +213,13 @@ impl<C: StreamProtocol> BodySender<'_, C> {
         }
     }
 
-    fn take(&mut self, data: Bytes) {
-        if self.gathered.is_empty() && data.len() >= GATHER_BELOW {
+    fn take(&mut self, data: Bytes, context: &Context<'_>) {
+        // A last chunk needs no copy, unless it would keep its read buffer alive while it waits.
+        let is_sent_now = || {
+            self.announced == Some(0)
+                && matches!(self.stream.poll_room(context), Poll::Ready(Ok(room)) if (1..=room).contains(&data.len()))
+        };
+        if self.gathered.is_empty() && (data.len() >= GATHER_BELOW || is_sent_now()) {
             self.waiting = data;
             return;
         }

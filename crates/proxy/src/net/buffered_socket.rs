@@ -87,7 +87,8 @@ impl BufferedSocket {
             return Poll::Ready(Ok(0));
         }
         // An idle connection keeps no read buffer once it was released.
-        if self.read.capacity() == 0 && self.is_exhausted {
+        let was_released = self.read.capacity() == 0;
+        if was_released && (self.is_exhausted || self.socket.is_plain()) {
             // The read will report any error.
             let _ = ready!(self.socket.poll_readable(context));
         }
@@ -104,7 +105,7 @@ impl BufferedSocket {
         let Poll::Ready(result) = read else {
             // A slow sender must not hold a large buffer. That would cost 24 KiB per connection,
             // whereas the allocator can reuse one for all.
-            if matches!(size, ReadSize::Large) && self.read.is_empty() {
+            if (was_released || matches!(size, ReadSize::Large)) && self.read.is_empty() {
                 self.read = BytesMut::new();
             }
             return Poll::Pending;
@@ -150,6 +151,15 @@ impl BufferedSocket {
             return self.read.split_to(length).freeze();
         }
         std::mem::take(&mut self.read).freeze()
+    }
+
+    /// Like [`Self::take`], but a tiny body leaves the buffer for the next message.
+    pub(crate) fn take_whole_body(&mut self, length: usize) -> Bytes {
+        if length < READ_SMALL / 8 {
+            self.read.split_to(length).freeze()
+        } else {
+            self.take(length)
+        }
     }
 
     /// Frees empty buffers while the connection is idle.
@@ -250,6 +260,10 @@ impl BufferedSocket {
                 self.chunk_sizer.record_written(written);
                 self.needs_flush = !self.socket.is_plain();
             }
+        }
+        if !is_long && parts.iter().any(|part| part.len() >= READ_SMALL / 8) {
+            // Other streams usually follow in the same turn, and growing would copy each time.
+            self.write.reserve((2 * COPY_MAX).saturating_sub(self.write.len()));
         }
         for part in parts {
             self.write.extend_from_slice(part.get(written..).unwrap_or_default());

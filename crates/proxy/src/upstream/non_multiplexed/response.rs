@@ -67,7 +67,7 @@ pub(super) fn receive(
             if body == BodyLength::None { Body::Empty } else { Body::Full(Bytes::new()) }
         }
         (Some(BodyFraming::Fixed(length)), None) if length <= read_length => {
-            let data = lease.connection.wire.borrow_mut().read.split_to(length as usize).freeze();
+            let data = lease.connection.wire.borrow_mut().take_whole_body(length as usize);
             lease.release(worker.clock.now());
             Body::Full(data)
         }
