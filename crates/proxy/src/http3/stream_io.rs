@@ -19,6 +19,7 @@ use crate::future_pool::RunnerPool;
 use crate::http::client_connection_state::ClientContext;
 use crate::multiplexed::flood::{AbuseCounters, count};
 use crate::multiplexed::{AbortReason, OpenStreams, StreamJob, StreamProtocol};
+use crate::net::CHUNK_DEFAULT;
 use crate::worker::Worker;
 
 impl StreamProtocol for Session {
@@ -89,8 +90,13 @@ impl StreamProtocol for Session {
         stream: StreamId,
         context: &Context<'_>,
     ) -> Poll<Result<usize, StreamError>> {
-        let room = self.with_stream(stream, |stream, _| stream.poll_room(context));
-        room.unwrap_or(Poll::Ready(Err(StreamError::Gone))).map_ok(|()| Self::FRAME_MAX)
+        let room = self.with_stream(stream, |stream, quic| {
+            // Only a fast path gets large chunks.
+            let window = quic.congestion_state().window() / 2;
+            let size = window.clamp(CHUNK_DEFAULT as u64, Self::FRAME_MAX as u64);
+            stream.poll_room(context).map_ok(|()| size as usize)
+        });
+        room.unwrap_or(Poll::Ready(Err(StreamError::Gone)))
     }
 
     fn send_data(&self, stream: StreamId, data: Bytes, is_last: bool) -> Result<(), StreamError> {

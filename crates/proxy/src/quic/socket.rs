@@ -18,8 +18,8 @@ use tokio::net::UdpSocket;
 pub(super) const PIECE_MAX: usize = 64 * 1024;
 /// Batches per receive call.
 const PIECES: usize = 8;
-/// Maximum datagrams per send call.
-const SENT_MAX: usize = 32;
+/// Maximum datagrams per send call. Together they must fit into one IP packet of 64 KiB.
+const SENT_MAX: usize = 44;
 
 pub(super) struct Socket {
     io: UdpSocket,
