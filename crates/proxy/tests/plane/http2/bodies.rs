@@ -124,6 +124,35 @@ fn a_server_sends_no_more_than_the_client_takes() {
 }
 
 #[test]
+fn data_frames_respect_the_size_limit_and_the_last_ends_the_stream() {
+    const WINDOW: u32 = 1 << 30;
+    let server = Server::start();
+    let rig = Rig::new(server.address);
+    let mut client = Frames::connect_with(rig.address, &[(0x4, WINDOW)]);
+    client.send(window_frame(0, WINDOW));
+    let mut peer = None;
+    // The first response makes the client a fast one, so the others arrive in large chunks.
+    let lengths = [2_000_000, 1, 3000, 4096, 16_384, 16_385, 100_000, 131_072, 139_264];
+    for (stream, length) in (1..).step_by(2).zip(lengths) {
+        client.send(get_frame(stream, "/"));
+        let peer = peer.get_or_insert_with(|| server.accept());
+        peer.request();
+        let body: String = ('a'..='w').cycle().take(length).collect();
+        let mut received = Vec::new();
+        std::thread::scope(|scope| {
+            scope.spawn(|| peer.send(ok(&body)));
+            while received.len() < length {
+                let frame = client.until(DATA).expect("data");
+                assert!((1..=16_384).contains(&frame.payload.len()), "{}", frame.payload.len());
+                received.extend(frame.payload);
+                assert_eq!(frame.flags & END_STREAM != 0, received.len() == length);
+            }
+        });
+        assert!(received == body.as_bytes(), "a body of {length} bytes changed");
+    }
+}
+
+#[test]
 fn a_response_that_breaks_off_is_reset() {
     let server = Server::start();
     let rig = Rig::new(server.address);
