@@ -43,18 +43,10 @@ fn is_plain_block(block: &[u8; BLOCK + 1]) -> bool {
 
 const BLOCK: usize = 16;
 
-/// Returns `true` if Go's `net/url` never escapes this byte in a path.
-#[must_use]
-pub const fn is_plain_byte(byte: u8) -> bool {
-    matches!(
-        byte,
-        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' | b'$' | b'&' | b'+' | b','
-            | b'/' | b':' | b';' | b'=' | b'@'
-    )
-}
-
 #[cfg(test)]
 mod tests {
+    use go_compat::go_url_escaping::is_plain_byte;
+
     use super::*;
 
     #[test]

@@ -6,3 +6,5 @@
 pub mod go_expression;
 pub mod go_regex;
 pub mod go_time;
+pub mod go_url;
+pub mod go_url_escaping;

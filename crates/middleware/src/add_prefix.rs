@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use exchange::{Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState};
+use go_compat::go_url_escaping;
 
 use crate::shared::go_path_escaping;
 
@@ -21,9 +22,9 @@ impl AddPrefix {
         }
         let prefix = if prefix.starts_with('/') { prefix.clone() } else { format!("/{prefix}") };
         // The prefix is not percent-encoded: a percent sign in it is literal.
-        let keeps_raw = go_path_escaping::is_valid(&prefix) && !prefix.contains('%');
+        let keeps_raw = go_url_escaping::is_valid(&prefix) && !prefix.contains('%');
         Ok(Self {
-            escaped: go_path_escaping::escape(prefix.as_bytes()),
+            escaped: go_url_escaping::escape(prefix.as_bytes()),
             raw: keeps_raw.then_some(prefix),
         })
     }
@@ -33,11 +34,11 @@ impl AddPrefix {
             return go_path_escaping::joined(&self.escaped, path);
         }
         match &self.raw {
-            Some(raw) if go_path_escaping::is_valid(path) => go_path_escaping::joined(raw, path),
+            Some(raw) if go_url_escaping::is_valid(path) => go_path_escaping::joined(raw, path),
             _ => {
                 let decoded =
-                    go_path_escaping::decode(path).unwrap_or(Cow::Borrowed(path.as_bytes()));
-                go_path_escaping::joined(&self.escaped, &go_path_escaping::escape(&decoded))
+                    go_url_escaping::decode(path).unwrap_or(Cow::Borrowed(path.as_bytes()));
+                go_path_escaping::joined(&self.escaped, &go_url_escaping::escape(&decoded))
             }
         }
     }

@@ -10,6 +10,7 @@ use exchange::{
     MiddlewarePhases, Preview, ProxyError, Reloadable, Request, RequestTarget, Response,
     ServiceHandle, StageState, StatusRanges, final_status, ready, status_text,
 };
+use go_compat::go_url_escaping;
 use header_list::HeaderList;
 use http::header::{
     ALLOW, CONTENT_LENGTH, CONTENT_RANGE, HeaderName, HeaderValue, PROXY_AUTHENTICATE,
@@ -219,7 +220,7 @@ fn request_target(query: &str) -> Option<RequestTarget> {
         Some((path, query)) => (path, Some(query)),
         None => (query, None),
     };
-    let mut target = go_path_escaping::written(path.to_owned()).ok()?;
+    let mut target = go_url_escaping::written(path.to_owned()).ok()?;
     if !target.starts_with('/') {
         target.insert(0, '/');
     }

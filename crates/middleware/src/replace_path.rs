@@ -6,9 +6,8 @@ use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Request, RequestTarget,
     Response, StageState,
 };
+use go_compat::go_url_escaping;
 use http::{HeaderValue, StatusCode};
-
-use crate::shared::go_path_escaping;
 
 pub(crate) struct ReplacePath {
     /// The new path, or the error that is returned to every request.
@@ -19,7 +18,7 @@ pub(crate) struct ReplacePath {
 
 impl ReplacePath {
     pub(crate) fn new(settings: &config::dynamic::ReplacePath) -> Self {
-        let path = go_path_escaping::written(settings.path.clone()).map(with_slash);
+        let path = go_url_escaping::written(settings.path.clone()).map(with_slash);
         let target = path.as_deref().ok().and_then(|path| path.parse().ok());
         Self { target: target.filter(|_| !settings.path.is_empty()), path }
     }

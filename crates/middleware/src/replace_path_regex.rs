@@ -5,6 +5,7 @@ use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Response, StageState,
 };
 use go_compat::go_regex::{GoRegex, PrefixRewrite, ReplacementTemplate};
+use go_compat::go_url_escaping;
 use http::StatusCode;
 
 use crate::replace_path::{refuse, send_replaced, with_slash};
@@ -61,7 +62,7 @@ impl Middleware for ReplacePathRegex {
             send_replaced(&mut exchange.request, raw);
             return MiddlewareFlow::Continue;
         }
-        let written = match go_path_escaping::written(raw) {
+        let written = match go_url_escaping::written(raw) {
             Ok(written) => with_slash(written),
             Err(error) => return refuse(&error),
         };

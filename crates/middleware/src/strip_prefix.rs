@@ -9,6 +9,7 @@ use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Request, Response, StageState,
     plain_path,
 };
+use go_compat::go_url_escaping;
 use header_list::HeaderList;
 use http::StatusCode;
 
@@ -106,9 +107,9 @@ fn written(rest: &str) -> String {
     // After an escaped slash, the decoded path has a leading slash but the raw one does not. They
     // differ, so Go re-encodes the decoded path.
     let is_slash_escaped = rest.starts_with("%2F") || rest.starts_with("%2f");
-    if is_slash_escaped || !go_path_escaping::is_valid(rest) {
-        let decoded = go_path_escaping::decode(rest).unwrap_or(Cow::Borrowed(rest.as_bytes()));
-        return with_slash(go_path_escaping::escape(&decoded));
+    if is_slash_escaped || !go_url_escaping::is_valid(rest) {
+        let decoded = go_url_escaping::decode(rest).unwrap_or(Cow::Borrowed(rest.as_bytes()));
+        return with_slash(go_url_escaping::escape(&decoded));
     }
     with_slash(rest.to_owned())
 }

@@ -5,6 +5,7 @@ use exchange::header_names::X_FORWARDED_PREFIX;
 use exchange::{Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, StageState};
 use go_compat::go_expression::go_string::readable;
 use go_compat::go_regex::GoRegex;
+use go_compat::go_url_escaping;
 use http::HeaderValue;
 
 use crate::shared::go_path_escaping;
@@ -56,7 +57,7 @@ impl Middleware for StripPrefixRegex {
         exchange.request.resolve();
         let path = exchange.request.path_left();
         let (length, unescaped) = if go_path_escaping::has_escapes(&exchange.request) {
-            let Ok(decoded) = go_path_escaping::decode(path) else {
+            let Ok(decoded) = go_url_escaping::decode(path) else {
                 return MiddlewareFlow::Continue;
             };
             let text = readable(&decoded);

@@ -11,7 +11,6 @@
 
 mod data;
 mod functions;
-mod go_url;
 mod source_rewrite;
 mod time_value;
 mod value;

@@ -11,13 +11,13 @@ use exchange::{
     AuthType, Exchange, Middleware, MiddlewareBuildContext, MiddlewareFlow, MiddlewarePhases,
     Preview, Reloadable, Request, Response, StageState,
 };
+use go_compat::go_url::Url;
+use go_compat::go_url_escaping;
 use http::StatusCode;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 
 use self::credentials::DigestCredentials;
 use self::nonces::{NonceStatus, NonceTracker};
-use crate::shared::go_path_escaping;
-use crate::shared::go_url::Url;
 use crate::shared::htpasswd::{UserSources, concealed};
 
 pub(crate) struct DigestAuth {
@@ -194,8 +194,8 @@ fn is_of(uri: &str, request: &Request) -> bool {
         return true;
     }
     let Ok(url) = Url::parse(uri) else { return false };
-    let Ok(path) = go_path_escaping::decode(&url.path) else { return false };
-    go_path_escaping::decode(request.path()).is_ok_and(|of_request| of_request.starts_with(&path))
+    let Ok(path) = go_url_escaping::decode(&url.path) else { return false };
+    go_url_escaping::decode(request.path()).is_ok_and(|of_request| of_request.starts_with(&path))
 }
 
 fn md5_hex(text: &str) -> String {

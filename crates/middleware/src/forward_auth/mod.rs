@@ -15,6 +15,8 @@ use exchange::{
     Request, RequestTarget, Response, ServiceHandle, StageState, ready,
 };
 use go_compat::go_regex::GoRegex;
+use go_compat::go_url::Url;
+use go_compat::go_url_escaping;
 use header_list::HeaderList;
 use http::header::{
     AUTHORIZATION, CONTENT_LENGTH, HeaderName, HeaderValue, LOCATION, TRAILER, WWW_AUTHENTICATE,
@@ -26,7 +28,6 @@ use telemetry::ReasonCode;
 use self::auth_cookies::AuthCookies;
 use self::auth_request::RequestHeaders;
 use crate::shared::go_path_escaping;
-use crate::shared::go_url::Url;
 use crate::shared::log_throttle::LogThrottle;
 
 pub(crate) struct ForwardAuth {
@@ -445,9 +446,9 @@ fn signin(url: &str, path: &str) -> Response {
 /// Builds Basic credentials (RFC 7617) from a URL's userinfo.
 fn basic_authorization(user: &str) -> Option<HeaderValue> {
     let (user, password) = user.split_once(':').unwrap_or((user, ""));
-    let mut credentials = go_path_escaping::decode(user).ok()?.into_owned();
+    let mut credentials = go_url_escaping::decode(user).ok()?.into_owned();
     credentials.push(b':');
-    credentials.extend_from_slice(&go_path_escaping::decode(password).ok()?);
+    credentials.extend_from_slice(&go_url_escaping::decode(password).ok()?);
     let mut value =
         HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(credentials))).ok()?;
     value.set_sensitive(true);

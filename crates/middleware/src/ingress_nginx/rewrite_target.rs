@@ -6,6 +6,7 @@ use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Request, Response, StageState,
 };
 use go_compat::go_regex::GoRegex;
+use go_compat::go_url_escaping;
 use http::StatusCode;
 use http::header::HeaderValue;
 
@@ -98,7 +99,7 @@ pub(super) fn rewrite(request: &mut Request, target: String) -> Result<(), Respo
         None => (&*target, None),
     };
     let refusal = || Response::status_only(StatusCode::BAD_REQUEST);
-    let mut target = with_slash(go_path_escaping::written(path.to_owned()).map_err(|_| refusal())?);
+    let mut target = with_slash(go_url_escaping::written(path.to_owned()).map_err(|_| refusal())?);
     if target.is_empty() {
         target.push('/');
     }
@@ -118,7 +119,7 @@ pub(super) fn rewrite(request: &mut Request, target: String) -> Result<(), Respo
 }
 
 fn has_escaped_dots(path: &str) -> bool {
-    let decoded = go_path_escaping::decode(path);
+    let decoded = go_url_escaping::decode(path);
     decoded.is_ok_and(|path| path.split(|byte| *byte == b'/').any(|it| it == b".." || it == b"."))
 }
 

@@ -8,6 +8,7 @@ use config::dynamic::NginxIngressPath;
 use exchange::Exchange;
 use exchange::header_names::X_FORWARDED_FOR;
 use go_compat::go_regex::GoRegex;
+use go_compat::go_url_escaping;
 use header_list::{HeaderList, cookie};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderName};
 use util::percent;
@@ -166,7 +167,7 @@ impl VariableValues {
         let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
         Self {
             groups: (0..10)
-                .map_while(|number| run.capture(number).map(go_path_escaping::escape))
+                .map_while(|number| run.capture(number).map(go_url_escaping::escape))
                 .collect(),
             set: run.variables().map(|(name, value)| (name.to_owned(), text(value))).collect(),
             ..Self::with_request_id(run)
@@ -193,7 +194,7 @@ impl VariableValues {
     pub(super) fn matches_path(&mut self, regex: &GoRegex, path: &str) -> bool {
         self.matches(regex, path)
             || path.contains('%')
-                && self.matches(regex, &go_path_escaping::escape(uri(path).as_bytes()))
+                && self.matches(regex, &go_url_escaping::escape(uri(path).as_bytes()))
     }
 
     /// Returns the request ID, which is stable within a request.
@@ -279,7 +280,7 @@ impl VariableScope<'_> {
 /// duplicate slashes.
 pub(super) fn uri(path: &str) -> String {
     let decoded =
-        go_path_escaping::decode(path).map(|path| String::from_utf8_lossy(&path).into_owned());
+        go_url_escaping::decode(path).map(|path| String::from_utf8_lossy(&path).into_owned());
     let decoded = decoded.unwrap_or_else(|_| path.to_owned());
     go_path_escaping::clean(&decoded).into_owned()
 }

@@ -7,7 +7,8 @@
 
 use std::borrow::Cow;
 
-use exchange::{Request, plain_path};
+use exchange::Request;
+use go_compat::go_url_escaping::is_plain_byte;
 use util::{percent, url_path};
 
 /// Concatenates two path parts in a single allocation of the exact size.
@@ -22,20 +23,6 @@ pub(crate) fn joined(first: &str, second: &str) -> String {
 /// Returns `true` if the request's remaining path contains percent-escapes.
 pub(crate) fn has_escapes(request: &Request) -> bool {
     !request.target.is_plain() && request.path_left().as_bytes().contains(&b'%')
-}
-
-/// Decodes percent-escapes.
-///
-/// # Errors
-/// Returns Go's message for an invalid escape: `invalid URL escape "%zz"`.
-pub(crate) fn decode(escaped: &str) -> Result<Cow<'_, [u8]>, String> {
-    percent::decode_strict(escaped.as_bytes())
-        .map_err(|escape| format!("invalid URL escape {:?}", String::from_utf8_lossy(escape)))
-}
-
-/// Encodes a decoded path with Go's default encoding.
-pub(crate) fn escape(decoded: &[u8]) -> String {
-    percent::encode_except(decoded, plain_path::is_plain_byte)
 }
 
 /// Escapes bytes that are invalid in a query, and keeps existing escapes.
@@ -53,11 +40,6 @@ pub(crate) fn escape_non_ascii(text: &str) -> String {
         }
     }
     escaped
-}
-
-/// Returns `true` if Go would keep the raw path, because it has no byte that must be escaped.
-pub(crate) fn is_valid(escaped: &str) -> bool {
-    escaped.bytes().all(|byte| KEPT[usize::from(byte)])
 }
 
 /// Returns `true` if a path equals Go's default encoding.
@@ -83,18 +65,6 @@ pub(crate) fn is_canonical(escaped: &str) -> bool {
         at += 3;
     }
     true
-}
-
-/// Returns the wire form of a path from the configuration or a regex replacement.
-///
-/// # Errors
-/// Returns Go's message for an invalid escape.
-pub(crate) fn written(raw: String) -> Result<String, String> {
-    let decoded = decode(&raw)?;
-    if is_valid(&raw) {
-        return Ok(raw);
-    }
-    Ok(escape(&decoded))
 }
 
 /// Returns the rest of an escaped path after `prefix`, comparing in decoded form.
@@ -141,23 +111,14 @@ pub(crate) fn has_dot_segment(path: &str) -> bool {
 
 /// Returns `true` if Go escapes this byte of a decoded path.
 fn needs_escape(byte: u8) -> bool {
-    !plain_path::is_plain_byte(byte)
+    !is_plain_byte(byte)
 }
-
-/// Bytes that Go accepts in a raw path.
-const KEPT: [bool; 256] = {
-    let mut kept = [false; 256];
-    let mut byte = 0;
-    while byte < kept.len() {
-        kept[byte] = matches!(byte as u8, b'%' | b'!' | b'\'' | b'(' | b')' | b'*' | b'[' | b']')
-            || plain_path::is_plain_byte(byte as u8);
-        byte += 1;
-    }
-    kept
-};
 
 #[cfg(test)]
 mod tests {
+    use exchange::plain_path;
+    use go_compat::go_url_escaping::{decode, escape, written};
+
     use super::*;
 
     fn check_clean(path: &str, expected: &str) {

@@ -4,7 +4,6 @@ pub(crate) mod client_address;
 pub(crate) mod cpu_work_limit;
 pub(crate) mod fixed_headers;
 pub(crate) mod go_path_escaping;
-pub(crate) mod go_url;
 pub(crate) mod htpasswd;
 pub(crate) mod implicit_vary;
 pub(crate) mod log_throttle;

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use go_compat::go_url_escaping;
+
 use crate::replace_path::with_slash;
 use crate::shared::go_path_escaping;
 
@@ -20,11 +22,11 @@ impl PathReplacement {
     /// Fails on an invalid percent-escape in either path.
     pub(crate) fn new(path: Option<&str>, prefix: &str) -> Result<Option<Self>, String> {
         let Some(path) = path else { return Ok(None) };
-        let path = with_slash(go_path_escaping::written(path.to_owned())?);
+        let path = with_slash(go_url_escaping::written(path.to_owned())?);
         if prefix.is_empty() {
             return Ok(Some(Self { path, prefix: None }));
         }
-        let prefix = go_path_escaping::decode(prefix.trim_end_matches('/'))?.into_owned();
+        let prefix = go_url_escaping::decode(prefix.trim_end_matches('/'))?.into_owned();
         let path = path.trim_end_matches('/').to_owned();
         Ok(Some(Self { path, prefix: Some(prefix) }))
     }

@@ -1,10 +1,9 @@
 //! The redirect response shared by `redirectRegex` and `redirectScheme`.
 
 use exchange::{MiddlewareFlow, Response};
+use go_compat::go_url::Url;
 use http::header::{HeaderValue, LOCATION};
 use http::{Method, StatusCode};
-
-use crate::shared::go_url::Url;
 
 /// Redirects to `location`, or responds with 502 if it is not a valid URL, as Traefik does.
 pub(crate) fn answer(method: &Method, location: &str, is_permanent: bool) -> MiddlewareFlow {

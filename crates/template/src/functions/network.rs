@@ -2,10 +2,12 @@
 
 use std::net::ToSocketAddrs;
 
+use go_compat::go_url::Url;
+use go_compat::go_url_escaping;
 use gtmpl_ng::{FuncError, Value};
+use util::percent;
 
 use crate::functions::{Arguments, Outcome, table};
-use crate::go_url::Url;
 use crate::value;
 
 table! { pub(super) TABLE:
@@ -29,19 +31,9 @@ fn host_by_name(arguments: &Arguments) -> Outcome {
 }
 
 fn url_parse(arguments: &Arguments) -> Outcome {
-    let url = Url::parse(arguments.text(0)?)
+    let parts = url_parts(arguments.text(0)?)
         .map_err(|message| arguments.error(format!("unable to parse url: {message}")))?;
-    let entries = [
-        ("scheme", url.scheme.clone()),
-        ("host", url.host.clone()),
-        ("hostname", url.hostname().to_owned()),
-        ("path", url.path.clone()),
-        ("query", url.query.clone()),
-        ("opaque", url.opaque.clone()),
-        ("fragment", url.fragment.clone()),
-        ("userinfo", url.userinfo_text()),
-    ];
-    Ok(Value::Map(entries.into_iter().map(|(key, text)| (key.to_owned(), text.into())).collect()))
+    Ok(Value::Map(parts.into_iter().map(|(key, text)| (key.to_owned(), text.into())).collect()))
 }
 
 fn url_join(arguments: &Arguments) -> Outcome {
@@ -56,25 +48,76 @@ fn url_join(arguments: &Arguments) -> Outcome {
             ))),
         }
     };
-    let userinfo = match part("userinfo")?.as_str() {
-        "" => None,
-        text => {
-            Url::parse(&format!("proto://{text}@host"))
-                .map_err(|message| {
-                    arguments.error(format!("unable to parse userinfo in dict: {message}"))
-                })?
-                .userinfo
-        }
-    };
-    let url = Url {
+    let optional = |key| part(key).map(|text| Some(text).filter(|it| !it.is_empty()));
+    let user = optional("userinfo")?.map(|text| url_parts(&format!("proto://{text}@host")));
+    let user = user.transpose().map_err(|message| {
+        arguments.error(format!("unable to parse userinfo in dict: {message}"))
+    })?;
+    let mut url = Url {
         scheme: part("scheme")?,
-        opaque: part("opaque")?,
-        userinfo,
-        host: part("host")?,
-        path: part("path")?,
-        query: part("query")?,
-        fragment: part("fragment")?,
-        ..Url::default()
+        opaque: optional("opaque")?,
+        user: user.map(|[.., (_, userinfo)]| userinfo).filter(|it| !it.is_empty()),
+        host: escape(&part("host")?, b"!'()*:[]<>\""),
+        path: match part("path")? {
+            path if path == "*" => path,
+            path => go_url_escaping::escape(path.as_bytes()),
+        },
+        query: optional("query")?,
+        fragment: optional("fragment")?.map(|text| escape(&text, b"!'()*:@/?")),
     };
+    // Without an authority, the path follows the scheme directly, and must not look like one.
+    if url.host.is_empty() && url.user.is_none() && !url.path.starts_with("//") {
+        let has_colon = url.path.split('/').next().is_some_and(|first| first.contains(':'));
+        let dot = if url.scheme.is_empty() && has_colon { "./" } else { "" };
+        url.opaque.get_or_insert(format!("{dot}{}", url.path));
+    }
     Ok(url.to_string().into())
+}
+
+/// Returns the parts of a URL, unescaped where Go unescapes them. The userinfo is last.
+fn url_parts(text: &str) -> Result<[(&'static str, String); 8], String> {
+    let Url { scheme, user, host, opaque, path, query, fragment } = Url::parse(text)?;
+    let fail = |message: &str| format!("parse {text:?}: {message}");
+    let unescape = |part: &str| {
+        let bytes = go_url_escaping::decode(part).map_err(|message| fail(&message))?;
+        String::from_utf8(bytes.into_owned()).map_err(|_| fail("the URL is not valid UTF-8"))
+    };
+    // `Url` is more lenient about the authority than Go, because it never unescapes it.
+    let user = user.unwrap_or_default();
+    if escape(&user, b"!'()*:%@") != user {
+        return Err(fail("net/url: invalid userinfo"));
+    }
+    let user: Result<Vec<_>, _> =
+        user.splitn(2, ':').map(|part| unescape(part).map(|it| escape(&it, b""))).collect();
+    if let Some(code) =
+        host.split('%').skip(1).filter_map(|it| it.get(..2)).find(|it| *it < "80" && *it != "25")
+    {
+        return Err(fail(&format!("invalid URL escape \"%{code}\"")));
+    }
+    let host = unescape(&host)?;
+    let hostname = match (host.strip_prefix('['), host.split_once(':')) {
+        (Some(rest), _) => rest.rsplit_once(']').map_or(rest, |(address, _)| address),
+        (None, Some((_, port))) if port.contains(':') => {
+            return Err(fail(&format!("invalid port \":{port}\" after host")));
+        }
+        (None, Some((name, _))) => name,
+        (None, None) => &host,
+    };
+    Ok([
+        ("scheme", scheme),
+        ("hostname", hostname.to_owned()),
+        ("host", host),
+        ("path", unescape(&path)?),
+        ("query", query.unwrap_or_default()),
+        ("opaque", opaque.unwrap_or_default()),
+        ("fragment", unescape(&fragment.unwrap_or_default())?),
+        ("userinfo", user?.join(":")),
+    ])
+}
+
+/// Escapes all bytes except `kept` and those that Go keeps in every part of a URL.
+fn escape(text: &str, kept: &[u8]) -> String {
+    percent::encode_except(text.as_bytes(), |byte| {
+        byte.is_ascii_alphanumeric() || b"-_.~$&+,;=".contains(&byte) || kept.contains(&byte)
+    })
 }

@@ -1,24 +1,26 @@
-//! URL parsing, resolution and formatting compatible with Go's `net/url`, as needed for `Location`
-//! headers.
+//! URL parsing, resolution and formatting compatible with Go's `net/url`.
 
-use crate::shared::go_path_escaping;
+use util::percent;
+
+use crate::go_url_escaping;
 
 /// A parsed URL or relative reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Url {
+pub struct Url {
     /// Lowercase; empty for relative references.
-    pub(crate) scheme: String,
+    pub scheme: String,
     /// Raw userinfo, without the `@`.
-    pub(crate) user: Option<String>,
+    pub user: Option<String>,
     /// Host and port, escaped.
-    pub(crate) host: String,
+    pub host: String,
     /// The part after a scheme that is not followed by a slash, as in `mailto:a@b`.
-    opaque: Option<String>,
+    pub opaque: Option<String>,
     /// Escaped.
-    pub(crate) path: String,
+    pub path: String,
     /// Raw query, without the `?`.
-    pub(crate) query: Option<String>,
-    fragment: Option<String>,
+    pub query: Option<String>,
+    /// Escaped.
+    pub fragment: Option<String>,
 }
 
 impl Url {
@@ -26,7 +28,7 @@ impl Url {
     ///
     /// # Errors
     /// Fails wherever Go's `url.Parse` does, with the reason.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = |reason: &str| format!("parse {text:?}: {reason}");
         let (rest, fragment) = match text.split_once('#') {
             Some((rest, fragment)) => (rest, Some(fragment)),
@@ -36,7 +38,7 @@ impl Url {
             return Err(wrong("net/url: invalid control character in URL"));
         }
         if let Some(fragment) = fragment {
-            go_path_escaping::decode(fragment).map_err(|error| wrong(&error))?;
+            go_url_escaping::decode(fragment).map_err(|error| wrong(&error))?;
         }
         let (scheme, rest) = split_scheme(rest).ok_or_else(|| wrong("missing protocol scheme"))?;
         let (rest, query) = match rest.split_once('?') {
@@ -77,13 +79,13 @@ impl Url {
             };
             url.host = read_host(host).map_err(|error| wrong(&error))?;
         }
-        url.path = go_path_escaping::written(path.to_owned()).map_err(|error| wrong(&error))?;
+        url.path = go_url_escaping::written(path.to_owned()).map_err(|error| wrong(&error))?;
         Ok(url)
     }
 
     /// Resolves a reference against this URL (RFC 3986, section 5.2). This URL's userinfo is
     /// omitted (Traefik: discloses it).
-    pub(crate) fn resolve(&self, reference: &Self) -> Self {
+    pub fn resolve(&self, reference: &Self) -> Self {
         let mut url = reference.clone();
         if reference.scheme.is_empty() {
             url.scheme.clone_from(&self.scheme);
@@ -111,7 +113,7 @@ impl Url {
     }
 
     /// Returns the path and query as a request target.
-    pub(crate) fn request_target(&self) -> String {
+    pub fn request_target(&self) -> String {
         let slash = if self.path.starts_with('/') { "" } else { "/" };
         match &self.query {
             None => format!("{slash}{}", self.path),
@@ -184,31 +186,14 @@ fn read_host(host: &str) -> Result<String, String> {
     }) {
         return Err(format!("invalid character {:?} in host name", bad.to_string()));
     }
-    go_path_escaping::decode(host)?;
-    let mut escaped = String::with_capacity(host.len());
-    for character in host.chars() {
-        if character.is_ascii() {
-            escaped.push(character);
-        } else {
-            escaped
-                .push_str(&go_path_escaping::escape(character.encode_utf8(&mut [0; 4]).as_bytes()));
-        }
-    }
-    Ok(escaped)
+    go_url_escaping::decode(host)?;
+    Ok(percent::encode_except(host.as_bytes(), |byte| byte.is_ascii()))
 }
 
 fn escape_fragment(fragment: &str) -> String {
-    let mut escaped = String::with_capacity(fragment.len());
-    for character in fragment.chars() {
-        if character.is_ascii_graphic() && !"\"<>\\^`{|}".contains(character) {
-            escaped.push(character);
-        } else {
-            let mut buffer = [0; 4];
-            escaped
-                .push_str(&go_path_escaping::escape(character.encode_utf8(&mut buffer).as_bytes()));
-        }
-    }
-    escaped
+    percent::encode_except(fragment.as_bytes(), |byte| {
+        byte.is_ascii_graphic() && !br#""<>\^`{|}"#.contains(&byte)
+    })
 }
 
 /// Removes dot segments (RFC 3986, section 5.2.4). The result has one leading slash and keeps empty
