@@ -22,6 +22,7 @@ mod route;
 pub mod rule;
 mod service;
 mod shared_counts;
+mod snapshot;
 #[cfg(test)]
 mod testing;
 mod timeouts;
@@ -36,13 +37,12 @@ pub use self::last_failure::{LastFailure, ServerLastFailures};
 pub use self::qualified_names::{provider_of, qualify, split_name};
 pub use self::recent_outcomes::{FailureStage, RecentOutcomes, RequestTrend};
 pub use self::redis::{RedisConnections, RedisSettings};
-pub use self::route::{
-    DeniedEncodedPathCharacters, EntryPointRoutes, Route, RouteTarget, RoutingSnapshot,
-};
+pub use self::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
 pub use self::service::{
     Failover, FilesWithScripts, ForwardProxy, HighestRandomWeight, HttpServersTransport,
     LoadBalancer, Mirror, Mirroring, NginxService, PassiveHealthCheck, PickContext, Server,
     ServerUrlScheme, Service, ServiceKind, ServicePickPreview, StickyPick, WeightedServices,
 };
 pub use self::shared_counts::{ReplicatedStateHandle, ReplicatedStickTable};
+pub use self::snapshot::{EntryPointRoutes, RoutingSnapshot};
 pub use self::timeouts::{AttemptTimeouts, RouterTimeouts, TimeoutOverride};

@@ -1,6 +1,5 @@
 //! Builds HTTP middlewares on first use in a chain.
 
-mod build_context;
 mod reuse;
 
 use std::collections::{BTreeMap, HashMap};
@@ -14,11 +13,11 @@ use exchange::{
     SharedMiddlewareState, Stage, StageConstructor,
 };
 
-use self::build_context::Context;
 use super::error::CompileError;
 use super::runtime_status::{ExposedMiddlewareState, RuntimeStatus};
 use super::services::ServiceBuilder;
 use super::{CompileInput, is_same, nesting_limits};
+use crate::compile::middleware_context::Context;
 use crate::{ReplicatedStateHandle, provider_of, qualify};
 
 /// A built middleware and its inputs.
@@ -30,10 +29,10 @@ pub(crate) struct CachedMiddleware {
     /// The identities of the services that it calls. If one changes, the middleware is rebuilt.
     parts: Vec<usize>,
     /// The watched sources, in the order in which it requested them.
-    sources: Vec<Arc<ReloadableSource>>,
+    pub(super) sources: Vec<Arc<ReloadableSource>>,
     shown: ExposedMiddlewareState,
     /// The state that it shares with other middlewares, by key.
-    kept: Vec<(String, Arc<dyn SharedMiddlewareState>)>,
+    pub(super) kept: Vec<(String, Arc<dyn SharedMiddlewareState>)>,
     built: Parts,
     /// The error from rebuilding it with the current contents of its files.
     fault: Option<CompileError>,
@@ -164,7 +163,7 @@ pub(crate) struct MiddlewareBuilder<'a> {
     built: HashMap<String, Result<CachedMiddleware, CompileError>>,
     instances: Instances,
     /// Shared state by key, from the previous run and this one.
-    kept: HashMap<String, Arc<dyn SharedMiddlewareState>>,
+    pub(super) kept: HashMap<String, Arc<dyn SharedMiddlewareState>>,
     /// The stack of chains being built, for cycle detection.
     path: Vec<String>,
     /// The watched sources of middlewares that failed to build.

@@ -12,6 +12,7 @@ mod fail_closed;
 mod fixed_response;
 mod layer4;
 mod load_balancers;
+mod middleware_context;
 mod middlewares;
 mod nesting_limits;
 mod nginx_service;
@@ -38,17 +39,16 @@ use exchange::{
 };
 use tls::TlsDiagnostic;
 
-use crate::{
-    DeniedEncodedPathCharacters, Endpoint, EntryPointRoutes, ReplicatedStateHandle,
-    RoutingSnapshot, Service, layer4 as l4,
-};
-
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
 pub use self::fail_closed::AccessControlSearch;
 pub use self::runtime_status::{
     CompiledLayer4Service, CompiledService, ExposedMiddlewareState, Layer4ObjectInfo,
     MiddlewareInfo, ObjectStatus, RouterInfo, RuntimeStatus, ServiceInfo,
+};
+use crate::{
+    DeniedEncodedPathCharacters, Endpoint, EntryPointRoutes, ReplicatedStateHandle,
+    RoutingSnapshot, Service, layer4 as l4,
 };
 
 /// The input of `compile`. All names are qualified (`name@provider`), entry point models are

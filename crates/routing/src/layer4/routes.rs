@@ -6,7 +6,6 @@ use exchange::TcpMiddlewareInstance;
 use tls::ServerSettings;
 
 use super::Layer4Service;
-use crate::EntryPointRoutes;
 use crate::rule::{ConnectionRule, TcpConnectionView};
 
 /// The TCP routers of an entry point.
@@ -98,6 +97,18 @@ impl TcpRoutes {
         self.plain.is_empty() && self.secure.is_empty()
     }
 
+    /// Selects the handler for a TLS connection whose host has no HTTPS router.
+    pub(crate) fn match_secure(&self, hello: &TcpConnectionView<'_>) -> ConnectionRouteMatch<'_> {
+        let found = self.secure.iter().find(|entry| entry.rule.matches(hello));
+        match found {
+            None => ConnectionRouteMatch::Http,
+            Some(entry) if self.https_takes_all && entry.rule.takes_everything() => {
+                ConnectionRouteMatch::Http
+            }
+            Some(entry) => entry.taker(),
+        }
+    }
+
     /// Returns `true` if there are TCP routers for TLS connections.
     pub fn has_secure(&self) -> bool {
         !self.secure.is_empty()
@@ -121,29 +132,5 @@ impl TcpRoutes {
 impl TcpRouterEntry {
     fn taker(&self) -> ConnectionRouteMatch<'_> {
         self.route.as_ref().map_or(ConnectionRouteMatch::NoMatch, ConnectionRouteMatch::Tcp)
-    }
-}
-
-impl EntryPointRoutes {
-    /// Returns `true` if there are no TLS routers, so routing need not wait for the first bytes.
-    /// Server-first protocols then connect immediately.
-    pub fn ignores_first_bytes(&self) -> bool {
-        !self.tcp.plain.is_empty() && !self.tcp.has_secure() && self.secure.is_empty()
-    }
-
-    /// Selects the handler for a TLS connection. As in Traefik, an HTTPS router for that host takes
-    /// precedence over TCP routers, and a catch-all HTTPS router over a catch-all TCP router.
-    pub fn taker(&self, hello: &TcpConnectionView<'_>) -> ConnectionRouteMatch<'_> {
-        if self.tls.binds(hello.server_name) {
-            return ConnectionRouteMatch::Http;
-        }
-        let found = self.tcp.secure.iter().find(|entry| entry.rule.matches(hello));
-        match found {
-            None => ConnectionRouteMatch::Http,
-            Some(entry) if self.tcp.https_takes_all && entry.rule.takes_everything() => {
-                ConnectionRouteMatch::Http
-            }
-            Some(entry) => entry.taker(),
-        }
     }
 }

@@ -8,8 +8,8 @@ use exchange::{
     ReloadableSource, ServiceHandle, SharedMiddlewareState,
 };
 
-use super::{CachedMiddleware, MiddlewareBuilder};
 use crate::compile::error::CompileError;
+use crate::compile::middlewares::{CachedMiddleware, MiddlewareBuilder};
 use crate::compile::runtime_status::ExposedMiddlewareState;
 use crate::compile::services::ServiceBuilder;
 use crate::{RedisConnections, RedisSettings, qualify};

@@ -1,0 +1,282 @@
+//! The snapshot that the control plane passes to the data plane.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use exchange::{ClientConnectionInfo, Request};
+use foldhash::HashMap;
+use http::Version;
+
+use crate::gateway_listener_hostnames::GatewayListenerHostnames;
+use crate::layer4::{ConnectionRouteMatch, TcpRoutes, UdpRoute};
+use crate::route::Route;
+use crate::rule::TcpConnectionView;
+use crate::{ReplicatedStateHandle, RouterIndex};
+
+/// Everything that the data plane needs from one configuration. Immutable and shared by all
+/// workers.
+#[derive(Default)]
+pub struct RoutingSnapshot {
+    /// Increases with each published snapshot.
+    pub generation: u64,
+    pub entry_points: HashMap<Arc<str>, Arc<EntryPointRoutes>>,
+    /// The routers of UDP entry points.
+    pub udp: HashMap<Arc<str>, Arc<UdpRoute>>,
+    /// Counters that can be shared across nodes, keyed by their position in the configuration.
+    pub shared_limits: Vec<(String, ReplicatedStateHandle)>,
+    /// Whether any middleware inspects the raw request.
+    pub keeps_sent: bool,
+    /// Whether a service needs the path from before all middlewares.
+    pub keeps_path: bool,
+}
+
+impl RoutingSnapshot {
+    /// Returns the TLS or plaintext routers of a connection's entry point.
+    pub fn routers(&self, connection: &ClientConnectionInfo) -> Option<&RouterIndex> {
+        let routes = self.entry_points.get(&connection.entry_point)?;
+        Some(if connection.is_tls() { &routes.secure } else { &routes.plain })
+    }
+
+    /// Returns the router that matches a request.
+    pub fn route(
+        &self,
+        request: &Request,
+        connection: &ClientConnectionInfo,
+    ) -> Option<&Arc<Route>> {
+        self.routers(connection)?.find(request, connection)
+    }
+
+    /// Returns `true` if a request is misdirected (RFC 9110, 7.4): a connection made for its host
+    /// would have other TLS options, or reach a TCP router or another listener. `route` is the
+    /// router that matches it here.
+    #[inline]
+    pub fn is_misdirected(
+        &self,
+        request: &Request,
+        connection: &ClientConnectionInfo,
+        route: Option<&Route>,
+    ) -> bool {
+        let Some(tls) = &connection.tls else { return false };
+        if let Some(route) = route {
+            if route.tls_options.as_ref().is_some_and(|wanted| *wanted != tls.options) {
+                return true;
+            }
+            // Browsers coalesce requests for all hosts of a certificate onto one HTTP/2 or HTTP/3
+            // connection. An HTTP/1.1 client that does so chose the host deliberately.
+            if request.version < Version::HTTP_2 {
+                return false;
+            }
+        }
+        let host = request.authority.name_bytes();
+        tls.server_name.as_ref().is_none_or(|asked| asked.as_bytes() != host)
+            && self.is_served_apart(request, connection, route)
+    }
+
+    #[cold]
+    fn is_served_apart(
+        &self,
+        request: &Request,
+        connection: &ClientConnectionInfo,
+        route: Option<&Route>,
+    ) -> bool {
+        let (host, is_taken) = (request.authority.name(), route.is_some());
+        let Some(routes) = self.entry_points.get(&connection.entry_point) else { return false };
+        // Clients that connect to an IP address send no SNI.
+        if host.is_empty() || host.parse::<IpAddr>().is_ok() {
+            return false;
+        }
+        let asked = connection.tls.as_ref().and_then(|tls| tls.server_name.as_deref());
+        if request.version >= Version::HTTP_2
+            && route.is_none_or(|route| route.is_of_listener)
+            && routes.listeners.are_apart(asked, host)
+        {
+            return true;
+        }
+        let client = connection.sender();
+        let hello =
+            TcpConnectionView { client, server_name: host, protocols: vec![b"h2", b"http/1.1"] };
+        if routes.tcp.has_secure() && !matches!(routes.taker(&hello), ConnectionRouteMatch::Http) {
+            return true;
+        }
+        let own = routes.tls.options_of(host);
+        // A catch-all router uses the default options, so a dedicated connection for the host would
+        // not help.
+        !is_taken && own.zip(connection.tls.as_ref()).is_some_and(|(own, tls)| *own != *tls.options)
+    }
+}
+
+/// The routing tables of one entry point.
+pub struct EntryPointRoutes {
+    /// Routers for plain connections.
+    pub plain: RouterIndex,
+    /// Routers for TLS connections. As in Traefik, they are separate from the plaintext ones on the
+    /// same port.
+    pub secure: RouterIndex,
+    /// TLS settings by server name.
+    pub tls: Arc<tls::ServerSettings>,
+    /// Routers for non-HTTP or passthrough connections.
+    pub tcp: TcpRoutes,
+    /// The hostnames of Gateway HTTPS listeners.
+    pub listeners: GatewayListenerHostnames,
+}
+
+impl EntryPointRoutes {
+    /// Returns `true` if there are no TLS routers, so routing need not wait for the first bytes.
+    /// Server-first protocols then connect immediately.
+    pub fn ignores_first_bytes(&self) -> bool {
+        !self.tcp.is_empty() && !self.tcp.has_secure() && self.secure.is_empty()
+    }
+
+    /// Selects the handler for a TLS connection. As in Traefik, an HTTPS router for that host takes
+    /// precedence over TCP routers, and a catch-all HTTPS router over a catch-all TCP router.
+    pub fn taker(&self, hello: &TcpConnectionView<'_>) -> ConnectionRouteMatch<'_> {
+        if self.tls.binds(hello.server_name) {
+            return ConnectionRouteMatch::Http;
+        }
+        self.tcp.match_secure(hello)
+    }
+
+    /// Returns the certificate resolver of the first router that may match a lowercase server name.
+    /// Returns `None` if there is none, or if the rule lists the host, whose certificate is then
+    /// ordered in advance.
+    pub fn resolver_of(&self, server_name: &str) -> Option<&Arc<str>> {
+        let router = self.secure.first_for(server_name)?;
+        let is_listed = router.rule.hosts().iter().any(|host| host == server_name);
+        router.route.cert_resolver.as_ref().filter(|_| !is_listed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use config::dynamic::RouterGatewayListener;
+    use exchange::{Authority, TlsInfo};
+    use http::{HeaderValue, Method};
+
+    use super::*;
+    use crate::testing::{compiled, configuration};
+
+    const SITES: &str = "
+http:
+  routers:
+    a@x: {entryPoints: [web], rule: Host(`a.org`), service: s, tls: {}}
+    m@x: {entryPoints: [web], rule: Host(`m.org`) && Path(`/in`), service: s, tls: {options: strict}}
+    any@x: {entryPoints: [web], rule: Path(`/any`), service: s, tls: {}}
+  services: {s@x: {loadBalancer: {servers: [{url: 'http://h'}]}}}
+tcp:
+  routers:
+    t@x: {entryPoints: [web], rule: 'HostSNI(`t.org`)', service: s, tls: {passthrough: true}}
+    w@x: {entryPoints: [web], rule: 'HostSNIRegexp(`[.]t[.]org$`)', service: s, tls: {}}
+    e@x: {entryPoints: [elsewhere], rule: 'HostSNI(`e.org`)', service: s, tls: {}}
+  services: {s@x: {loadBalancer: {servers: [{address: 'h:1'}]}}}
+tls: {options: {default: {}, strict@x: {minVersion: VersionTLS13}}}
+";
+
+    /// Asks for a host on a connection that is made for `asked`.
+    fn check(version: Version, asked: Option<&str>, url: &str, expected: bool) {
+        check_in(&compiled(&configuration(SITES), None).snapshot, version, asked, url, expected);
+    }
+
+    fn check_in(
+        snapshot: &RoutingSnapshot,
+        version: Version,
+        asked: Option<&str>,
+        url: &str,
+        expected: bool,
+    ) {
+        let (host, path) = url.split_at(url.find('/').expect("a path"));
+        let host = HeaderValue::from_str(host).expect("a host");
+        let target = path.parse().expect("a path");
+        let request =
+            Request { version, ..Request::new(Method::GET, target, Authority::new(host)) };
+        let tls = TlsInfo {
+            server_name: asked.map(Arc::from),
+            options: if asked == Some("m.org") { "strict@x" } else { "default" }.into(),
+            version: "1.3",
+            cipher: "",
+            peer_certificates: Arc::default(),
+            client_subject: None,
+        };
+        let address = ([127, 0, 0, 1], 1).into();
+        let connection = ClientConnectionInfo::new(address, address, "web".into(), Some(tls));
+        let route = snapshot.route(&request, &connection).map(|route| &**route);
+        let found = snapshot.is_misdirected(&request, &connection, route);
+        assert_eq!(found, expected, "{url} on a connection for {asked:?}");
+    }
+
+    #[test]
+    fn hosts_that_are_served_apart_want_a_connection_of_their_own() {
+        for version in [Version::HTTP_11, Version::HTTP_2] {
+            let check = |asked, url, expected| check(version, Some(asked), url, expected);
+            check("a.org", "a.org/", false);
+            check("a.org", "t.org/", true);
+            check("a.org", "b.t.org/", true);
+            check("a.org", "m.org/in", true);
+            check("a.org", "m.org/out", true);
+            check("m.org", "a.org/", true);
+            check("m.org", "m.org/in", false);
+        }
+    }
+
+    /// The same with two listeners of a Gateway beside each other, and one for all other hosts.
+    fn check_listeners(version: Version, asked: &str, url: &str, expected: bool) {
+        let mut configuration = configuration(LISTENERS);
+        for (name, router) in configuration.http.routers.iter_mut() {
+            let hostname = match name.as_str() {
+                "one@x" => "one.org",
+                "below@x" => "*.below.org",
+                "any@x" => "",
+                _ => continue,
+            };
+            let listener =
+                RouterGatewayListener { hostname: hostname.to_owned(), ..Default::default() };
+            Arc::make_mut(router).tls.get_or_insert_default().listener = Some(listener);
+        }
+        check_in(&compiled(&configuration, None).snapshot, version, Some(asked), url, expected);
+    }
+
+    const LISTENERS: &str = "
+http:
+  routers:
+    one@x: {entryPoints: [web], rule: Host(`one.org`), service: s, tls: {}}
+    below@x: {entryPoints: [web], rule: 'HostRegexp(`[.]below[.]org$`)', service: s, tls: {}}
+    any@x: {entryPoints: [web], rule: Path(`/any`), service: s, tls: {}}
+    ingress@x: {entryPoints: [web], rule: Host(`ingress.org`), service: s, tls: {}}
+  services: {s@x: {loadBalancer: {servers: [{url: 'http://h'}]}}}
+";
+
+    #[test]
+    fn a_listener_takes_no_requests_of_connections_for_another() {
+        for version in [Version::HTTP_2, Version::HTTP_3] {
+            let check = |asked, url, expected| check_listeners(version, asked, url, expected);
+            check("one.org", "one.org/", false);
+            check("one.org", "a.below.org/", true);
+            check("a.below.org", "x.y.below.org/", false);
+            check("a.below.org", "one.org/", true);
+            check("one.org", "c.org/any", true);
+            check("c.org", "d.org/any", false);
+            check("c.org", "one.org/", true);
+            // Nobody has them there, and somebody may have them elsewhere.
+            check("one.org", "c.org/", true);
+            check("c.org", "d.org/", false);
+            check("one.org", "ingress.org/", false);
+        }
+        check_listeners(Version::HTTP_11, "one.org", "a.below.org/", false);
+    }
+
+    #[test]
+    fn hosts_that_nobody_has_are_not_found_on_any_connection() {
+        check(Version::HTTP_2, Some("a.org"), "c.org/", false);
+        check(Version::HTTP_2, Some("a.org"), "e.org/", false);
+        check(Version::HTTP_2, Some("m.org"), "c.org/", false);
+        check(Version::HTTP_2, Some("m.org"), "m.org/out", false);
+        check(Version::HTTP_2, None, "127.0.0.1/", false);
+    }
+
+    /// A browser got the connection for another host; whoever speaks HTTP/1.1 names a host on purpose.
+    #[test]
+    fn a_router_for_any_host_takes_no_requests_that_are_for_a_tcp_router() {
+        check(Version::HTTP_2, Some("a.org"), "t.org/any", true);
+        check(Version::HTTP_11, Some("a.org"), "t.org/any", false);
+        check(Version::HTTP_2, Some("a.org"), "c.org/any", false);
+    }
+}
