@@ -18,7 +18,6 @@ pub mod layer4;
 mod qualified_names;
 mod recent_outcomes;
 mod redis;
-mod route;
 pub mod rule;
 mod service;
 mod shared_counts;
@@ -33,11 +32,11 @@ pub use self::endpoint::{Endpoint, HostnameResolver, InFlightGuard};
 pub use self::gateway_listener_hostnames::GatewayListenerHostnames;
 pub use self::health_check::{HealthCheck, UnhealthyResponseError};
 pub use self::index::RouterIndex;
+pub use self::index::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
 pub use self::last_failure::{LastFailure, ServerLastFailures};
 pub use self::qualified_names::{provider_of, qualify, split_name};
 pub use self::recent_outcomes::{FailureStage, RecentOutcomes, RequestTrend};
 pub use self::redis::{RedisConnections, RedisSettings};
-pub use self::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
 pub use self::service::{
     Failover, FilesWithScripts, ForwardProxy, HighestRandomWeight, HttpServersTransport,
     LoadBalancer, Mirror, Mirroring, NginxService, PassiveHealthCheck, PickContext, Server,

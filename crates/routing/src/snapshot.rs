@@ -8,8 +8,8 @@ use foldhash::HashMap;
 use http::Version;
 
 use crate::gateway_listener_hostnames::GatewayListenerHostnames;
+use crate::index::route::Route;
 use crate::layer4::{ConnectionRouteMatch, TcpRoutes, UdpRoute};
-use crate::route::Route;
 use crate::rule::TcpConnectionView;
 use crate::{ReplicatedStateHandle, RouterIndex};
 

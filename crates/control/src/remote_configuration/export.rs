@@ -42,7 +42,7 @@ impl ControlPlaneState {
     }
 }
 
-fn by_provider(evaluated: &EvaluatedConfig) -> BTreeMap<String, ExportedProviderConfig> {
+pub(super) fn by_provider(evaluated: &EvaluatedConfig) -> BTreeMap<String, ExportedProviderConfig> {
     let merged = evaluated.merged();
     let Configuration { http, tcp, udp, tls } = &merged.configuration;
     let mut all = BTreeMap::new();

@@ -128,7 +128,7 @@ fn hash_in_any_order(values: &[Value]) -> u64 {
 mod tests {
     use super::*;
     use crate::evaluate::evaluate_next;
-    use crate::remote_configuration::by_provider;
+    use crate::remote_configuration::export::by_provider;
     use crate::testing::{built_in, static_configuration, update};
 
     fn inventory(text: &str) -> ConfigInventory {

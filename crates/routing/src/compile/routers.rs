@@ -21,7 +21,7 @@ use super::services::ServiceBuilder;
 use super::tls_options::{self, CompiledTls, DEFAULT_OPTIONS};
 use crate::gateway_listener_hostnames::GatewayListenerHostnames;
 use crate::index::IndexedRouter;
-use crate::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
+use crate::index::route::{DeniedEncodedPathCharacters, Route, RouteTarget};
 use crate::rule::{Rule, RuleSyntax};
 use crate::{RouterIndex, RouterTimeouts, Service, provider_of, qualify};
 

@@ -10,6 +10,7 @@
 //! and path select, and the lookup does not allocate.
 
 mod path_tree;
+pub(crate) mod route;
 mod shadowed_routers;
 
 use std::cmp::Reverse;

@@ -1,4 +1,4 @@
-//! A compiled HTTP router.
+//! A compiled HTTP router. It is an entry of an index, and may have an index of child routers.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use util::percent;
 
 use crate::{RouterIndex, RouterTimeouts, Service};
 
-/// A compiled HTTP router.
+/// A compiled HTTP router. It is an entry of an index, and may have an index of child routers.
 pub struct Route {
     /// `name@provider`.
     pub name: Arc<str>,
