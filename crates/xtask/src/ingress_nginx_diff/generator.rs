@@ -44,7 +44,7 @@ const PLAIN: [&str; 9] = [
 const PATTERNS: [&str; 5] = ["/(.*)", "/admin(/|$)(.*)", "/api/(v1|v2)/?", "/adm.*", "/a[^/]+/x"];
 const RANGES: [&str; 5] =
     ["127.0.0.1", "127.0.0.2/32", "10.0.0.0/8", "127.0.0.0/8", "::1,127.0.0.2"];
-const CONFIGURATION: [&str; 17] = [
+const CONFIGURATION: [&str; 19] = [
     "deny 127.0.0.2;",
     "allow 127.0.0.1; deny all;",
     "if ($http_x_role != \"staff\") { return 403; }",
@@ -62,6 +62,8 @@ const CONFIGURATION: [&str; 17] = [
     "set $ok 0; if ($http_x_role = \"staff\") { set $ok 1; } if ($remote_addr = \"127.0.0.1\") { set $ok 1; } if ($ok = 0) { return 403; }",
     "set $why \"\"; if ($uri ~ \"^/admin\") { set $why \"a\"; } if ($http_x_role != \"staff\") { set $why \"${why}b\"; } if ($why = \"ab\") { return 403; }",
     "deny 127.0.0.0/8; allow all;",
+    "if ($request_uri ~* '%2e|%61|//') { return 403; }",
+    "if ($http_connection = close) { return 403; }",
 ];
 const SERVER: [&str; 17] = [
     "location /admin/secret { deny all; }",
@@ -213,7 +215,7 @@ pub(super) struct ProbeRequest {
     pub(super) last_byte: u8,
 }
 
-const PATHS: [&str; 24] = [
+const PATHS: [&str; 25] = [
     "/",
     "/admin",
     "/admin/",
@@ -236,6 +238,7 @@ const PATHS: [&str; 24] = [
     "/files/Report.pdf",
     "/files/report.pdf",
     "/admin/x?token=good",
+    "/admin/x?a;token=good",
     "/admin/.git/config",
     "/api/x.php",
 ];
