@@ -3,7 +3,7 @@
 //! Writes HTTP/1.1 responses to the client.
 
 use std::future::poll_fn;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use ::exchange::{Body, BodyError, BodyFrame, Response};
@@ -203,13 +203,9 @@ async fn stream(
     let mut poll = |context: &mut Context<'_>, body: &mut Body| {
         loop {
             // Nothing else is queued while a pipe holds bytes.
-            match passing.poll_drain(context, client) {
-                Poll::Ready(Ok(())) => {}
-                Poll::Ready(error) => return Poll::Ready(error),
-                Poll::Pending => {
-                    client.wire.borrow_mut().trim();
-                    return Poll::Pending;
-                }
+            if passing.poll_drain(context, client)?.is_pending() {
+                client.wire.borrow_mut().trim();
+                return Poll::Pending;
             }
             let has_room = {
                 let wire = client.wire.borrow();
@@ -225,10 +221,7 @@ async fn stream(
                     (other, _) => return other,
                 }
             }
-            match poll_writable(client, context) {
-                Poll::Ready(Ok(())) => {}
-                other => return other,
-            }
+            ready!(poll_writable(client, context))?;
             match passing.poll_next(context, (client, &worker.pipes), body, announced) {
                 Poll::Ready(Some(Ok(piece))) => {
                     let length = match &piece {
