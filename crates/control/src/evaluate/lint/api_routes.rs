@@ -1,13 +1,13 @@
 //! Finds the routers that lead to the API without access control: through an internal service, or
 //! through an upstream that is one of this process's own entry points.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{AccessRestriction, Middleware, Router};
 use routing::compile::{ObjectStatus, RouterInfo};
-use routing::qualify;
+use routing::{provider_of, qualify};
 
 use super::exposed_api::is_public;
 use super::{Linter, is_users};
@@ -73,23 +73,33 @@ impl<'a> Linter<'a> {
         if self.static_configuration.api.is_none() {
             return routes;
         }
-        let routers = self.runtime.routers.iter();
-        let routers: Vec<_> = routers
-            .filter(|(_, info)| info.status != ObjectStatus::Disabled)
-            .map(|(name, info)| (name, info, self.destinations(name, &info.router)))
+        // Routers with the same references have the same destinations.
+        let mut groups = BTreeMap::<_, Vec<(&String, &RouterInfo)>>::new();
+        for (name, info) in
+            self.runtime.routers.iter().filter(|it| it.1.status != ObjectStatus::Disabled)
+        {
+            let references = (provider_of(name), &info.router.service, &info.router.middlewares);
+            groups.entry(references).or_default().push((name, info));
+        }
+        let groups: Vec<_> = groups
+            .into_values()
+            .map(|routers| (self.destinations(routers[0].0, &routers[0].1.router), routers))
             .collect();
-        let to_api = routers.iter().filter(|(.., found)| found.contains(&Destination::Api));
+        let to_api = groups.iter().filter(|(found, _)| found.contains(&Destination::Api));
+        let to_api = to_api.flat_map(|(_, routers)| routers);
         let listeners: Vec<_> =
-            to_api.flat_map(|(name, info, _)| self.api_listeners(name, info)).collect();
-        for (name, info, destinations) in routers.iter().filter(|(name, ..)| is_users(name)) {
+            to_api.flat_map(|(name, info)| self.api_listeners(name, info)).collect();
+        for (destinations, routers) in &groups {
             for upstream in destinations.iter().flat_map(|it| it.candidates(&listeners)) {
-                let Some(is_public) = self.open_to_public(name) else { break };
-                routes.insert(ApiRoute {
-                    kind: ConfigObjectKind::Router,
-                    router: self.merged.written_name(name).to_owned(),
-                    public_rule: is_public.then(|| info.router.rule.clone()),
-                    upstream,
-                });
+                for (name, info) in routers.iter().filter(|(name, _)| is_users(name)) {
+                    let Some(is_public) = self.open_to_public(name) else { continue };
+                    routes.insert(ApiRoute {
+                        kind: ConfigObjectKind::Router,
+                        router: self.merged.written_name(name).to_owned(),
+                        public_rule: is_public.then(|| info.router.rule.clone()),
+                        upstream: upstream.clone(),
+                    });
+                }
             }
         }
         self.add_tcp_routes(&listeners, &mut routes);
