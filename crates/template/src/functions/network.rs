@@ -65,11 +65,16 @@ fn url_join(arguments: &Arguments) -> Outcome {
         query: optional("query")?,
         fragment: optional("fragment")?.map(|text| escape(&text, b"!'()*:@/?")),
     };
-    // Without an authority, the path follows the scheme directly, and must not look like one.
+    // Go writes an empty authority between a scheme and a path. A path alone must not look like a
+    // scheme.
     if url.host.is_empty() && url.user.is_none() && !url.path.starts_with("//") {
         let has_colon = url.path.split('/').next().is_some_and(|first| first.contains(':'));
-        let dot = if url.scheme.is_empty() && has_colon { "./" } else { "" };
-        url.opaque.get_or_insert(format!("{dot}{}", url.path));
+        let prefix = match url.scheme.is_empty() {
+            true if has_colon => "./",
+            false if !url.path.is_empty() => "//",
+            _ => "",
+        };
+        url.opaque.get_or_insert(format!("{prefix}{}", url.path));
     }
     Ok(url.to_string().into())
 }
