@@ -3,7 +3,8 @@
 //! Each file in `nginx_service/` is a configuration for both. Its comments drive the test:
 //!
 //! - `#files a b` creates files that contain their names, and `#file a text` one with a text
-//! - `#> GET /path | Header: value | =body` must get the same response from both
+//! - `#> GET /path | Header: value | =body` must get the same response from both. `@LONG` is a
+//!   body that does not arrive with the head
 //! - `#404 GET /path` must get that status from Ferrovia, which differs on purpose
 
 mod mock_upstream;
@@ -160,6 +161,7 @@ fn start_nginx(
 /// Sends a request, and describes the response without what may differ between servers.
 fn observe(address: SocketAddr, request: &str) -> String {
     let (head, body) = request.split_once(" | =").unwrap_or((request, ""));
+    let body = &*body.replace("@LONG", &"x".repeat(100_000));
     let mut lines: Vec<String> = head.split(" | ").map(str::to_owned).collect();
     lines[0].push_str(" HTTP/1.1");
     lines.extend((!head.contains("| Host:")).then(|| "Host: a.test".to_owned()));

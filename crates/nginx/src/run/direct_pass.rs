@@ -33,12 +33,13 @@ pub struct DirectPass {
     authority: Option<Authority>,
     buffered_body: Body,
     has_body: bool,
+    body_length: Option<u64>,
 }
 
 /// A response that needs [`Server::resume`].
 #[derive(Clone, Copy)]
 pub struct PendingResponse {
-    has_consumed_body: bool,
+    consumed_body: Option<BodyState>,
 }
 
 impl Server {
@@ -77,9 +78,7 @@ impl Server {
     ) {
         let mut state = State::new(self, exchange, clock);
         state.trusts_peer = host.trusts_peer();
-        if pending.has_consumed_body {
-            state.body = BodyState::Consumed;
-        }
+        state.body = pending.consumed_body.unwrap_or(state.body);
         let mut run = Run { server: self, state: &mut state, exchange };
         run.begin();
         run.search(self.top, &run.state.current.uri.clone());
@@ -126,6 +125,7 @@ impl DirectLocation<'_> {
             authority: (host != *request.authority.text())
                 .then(|| replace(&mut request.authority, Authority::new(host))),
             buffered_body: request.body.clone_buffered(),
+            body_length: request.body.length(),
             has_body: !matches!(request.body, Body::Empty),
         })
     }
@@ -142,9 +142,10 @@ impl DirectLocation<'_> {
         if let Some(authority) = pass.authority {
             request.authority = authority;
         }
-        let mut has_consumed_body = false;
+        let mut consumed_body = None;
         if pass.has_body && matches!(request.body, Body::Empty) {
-            has_consumed_body = matches!(pass.buffered_body, Body::Empty);
+            consumed_body = matches!(pass.buffered_body, Body::Empty)
+                .then_some(BodyState::Consumed(pass.body_length));
             request.body = pass.buffered_body;
         }
         let is_special = |name: &HeaderName| match *name {
@@ -157,7 +158,7 @@ impl DirectLocation<'_> {
             || matches!(response.status.as_u16(), 204 | 304)
             || response.headers.keys().any(is_special)
         {
-            return (used, Some(PendingResponse { has_consumed_body }));
+            return (used, Some(PendingResponse { consumed_body }));
         }
         response.headers.remove(SERVER);
         (used, None)

@@ -88,7 +88,7 @@ impl Run<'_> {
         if self.state.method != Method::HEAD {
             self.state.method = Method::GET;
         }
-        if self.state.body == BodyState::Consumed {
+        if matches!(self.state.body, BodyState::Consumed(_)) {
             self.discard_body();
         }
     }

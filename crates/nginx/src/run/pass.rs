@@ -59,7 +59,9 @@ impl<'a> Run<'a> {
         host.pass(upstream.service, self.exchange, purpose).await;
         std::mem::swap(&mut self.exchange.request, &mut request);
         match request.body {
-            Body::Empty if streams => self.state.body = BodyState::Consumed,
+            Body::Empty if streams => {
+                self.state.body = BodyState::Consumed(self.state.body.length())
+            }
             unsent if streams => self.exchange.request.body = unsent,
             _ => {}
         }
@@ -104,7 +106,7 @@ impl<'a> Run<'a> {
     async fn prepare_body(&mut self, upstream: &UpstreamSettings) -> Flow {
         let (settings, body) = (self.settings(), &mut self.exchange.request.body);
         match (self.state.body, settings.body_bytes_max) {
-            (BodyState::Consumed, _) => return Err(Jump::Abort(StatusCode::BAD_GATEWAY)),
+            (BodyState::Consumed(_), _) => return Err(Jump::Abort(StatusCode::BAD_GATEWAY)),
             (BodyState::Chunked, Some(max)) if body_limit::limit(body, max).is_some() => {
                 return Err(Jump::Abort(StatusCode::PAYLOAD_TOO_LARGE));
             }

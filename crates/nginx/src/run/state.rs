@@ -95,8 +95,23 @@ pub(super) enum BodyState {
     Absent,
     Length(u64),
     Chunked,
-    /// It was streamed to an upstream, and cannot be sent again.
-    Consumed,
+    /// It was streamed to an upstream, and cannot be sent again. Has the length, unless chunked.
+    Consumed(Option<u64>),
+}
+
+impl BodyState {
+    /// Returns the length that the client announced.
+    pub(super) fn length(self) -> Option<u64> {
+        match self {
+            Self::Length(length) => Some(length),
+            Self::Consumed(length) => length,
+            Self::Absent | Self::Chunked => None,
+        }
+    }
+
+    pub(super) fn is_chunked(self) -> bool {
+        matches!(self, Self::Chunked | Self::Consumed(None))
+    }
 }
 
 /// Why the phases of a location end.

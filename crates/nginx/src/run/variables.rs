@@ -13,7 +13,7 @@ use http::{HeaderName, HeaderValue, Version};
 use telemetry::RequestId;
 
 use super::request_headers::{forwarded_value, is_visible};
-use super::state::{BodyState, Captures, Run};
+use super::state::{Captures, Run};
 use crate::template::{HeaderTemplate, Part, Template, Variable};
 use crate::uri::header_value;
 
@@ -82,7 +82,7 @@ impl Run<'_> {
                 put_display(out, format_args!("[{}]", request.authority.name()));
             }
             Variable::ContentLength => {
-                if let BodyState::Length(length) = self.state.body {
+                if let Some(length) = self.state.body.length() {
                     put_display(out, length);
                 }
             }
@@ -172,7 +172,7 @@ impl Run<'_> {
             Variable::HttpHost => request.authority.text().as_bytes(),
             Variable::RequestPort => request.authority.port()?.as_bytes(),
             Variable::IsRequestPort if request.authority.port().is_some() => b":",
-            Variable::TransferEncoding if self.state.body == BodyState::Chunked => b"chunked",
+            Variable::TransferEncoding if self.state.body.is_chunked() => b"chunked",
             Variable::ContentType => request.headers.get(CONTENT_TYPE)?.as_bytes(),
             Variable::RemoteAddress => connection.peer_ip.as_bytes(),
             Variable::RealRoot => current.real_root.as_ref()?.as_bytes(),
