@@ -54,15 +54,16 @@ impl Server {
             return None;
         }
         let (path, mut has_failed) = (request.path().as_bytes(), false);
-        let (block, found) = self.search(self.top, path, &mut |pattern| {
+        let (id, found) = self.search(self.top, path, &mut |pattern| {
             let result = self.patterns[pattern].is_match(path);
             has_failed |= result.is_err();
             result.unwrap_or(true)
         });
-        let block = &self.blocks[block];
+        let block = &self.blocks[id];
         let fits = |max| request.body.length().is_some_and(|length| length <= max);
         let is_direct = block.passes_directly
             && !has_failed
+            && !self.may_resend(id, &request.body)
             && found != LocationMatch::LacksSlash
             && block.settings.body_bytes_max.is_none_or(fits);
         is_direct.then_some(DirectLocation(block))

@@ -16,8 +16,18 @@ use super::request_headers::copy_client_headers;
 use super::state::{BodyState, Flow, Jump, NOT_FOUND, Run, SERVER_ERROR};
 use crate::settings::{Protocol, UpstreamSettings};
 use crate::template::Variable;
-use crate::tree::{Pass, Upstream};
+use crate::tree::{BlockId, Pass, Server, Upstream};
 use crate::uri;
+
+impl Server {
+    /// Returns `true` if a short body must be buffered, because `X-Accel-Redirect` may name another
+    /// location with an upstream. A body without a length may be an interactive stream.
+    pub(super) fn may_resend(&self, block: BlockId, body: &Body) -> bool {
+        matches!(body, Body::Stream(_))
+            && body.length().is_some_and(|length| length <= REPLAY_BYTES_MAX)
+            && self.named.values().any(|it| *it != block && self.blocks[*it].pass.is_some())
+    }
+}
 
 impl<'a> Run<'a> {
     pub(super) async fn pass(&mut self, pass: &Pass, host: &mut impl Host) -> Flow {
@@ -113,7 +123,9 @@ impl<'a> Run<'a> {
             _ => {}
         }
         let mut pages = settings.error_pages.iter();
-        if upstream.intercepts_errors && pages.any(|it| it.target.prefix().starts_with(b"@")) {
+        if upstream.intercepts_errors && pages.any(|it| it.target.prefix().starts_with(b"@"))
+            || self.server.may_resend(self.state.current.block, body)
+        {
             *body = match body.take().buffer(REPLAY_BYTES_MAX).await {
                 Ok(BufferOutcome::Whole(bytes)) => Body::Full(bytes),
                 Ok(BufferOutcome::TooLarge(body)) => body,
