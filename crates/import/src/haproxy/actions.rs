@@ -50,7 +50,15 @@ impl Reader<'_> {
             line.after("realm");
             conditions.password = Condition::Always;
             conditions.is_refusal = true;
-            conditions.of_line(line).at_most()
+            let refused = conditions.of_line(line);
+            if !refused.is_known() && refused.at_most() != Condition::Never {
+                let unknown = conditions.found.unknown.as_deref().unwrap_or("the condition");
+                let reason = format!(
+                    "returns 401 for all requests that may match: {unknown} is not supported"
+                );
+                self.report.closed(&line.span, &reason, UNKNOWN_HINT);
+            }
+            refused.at_most()
         });
         conditions.password = if keyword == "auth" {
             Condition::Never

@@ -203,6 +203,10 @@ impl Reader<'_> {
             let refuses = |line: &parse::Line| {
                 line.texts(0).iter().take(3).any(|word| action_classes::REFUSALS.contains(word))
             };
+            if line.is_some_and(|it| it.peek(2).eq_ignore_ascii_case("authorization")) {
+                let reason = "password checks return 401: the condition cannot be evaluated, so the header is removed";
+                self.report.closed(&span, reason, "remove the header in a router of its own");
+            }
             match line.is_some_and(refuses) {
                 true => {
                     let reason =

@@ -178,3 +178,14 @@ fn use_server_denies_only_where_it_diverts_requests() {
         translate(options).is_closed_by(4).lacks("http://a");
     }
 }
+
+#[test]
+fn an_unknown_condition_that_defeats_valid_passwords_is_reported() {
+    for rule in [
+        "http-request auth unless !{ query -m sub a } { http_auth(people) }",
+        "http-request del-header Authorization if { query -m sub a }",
+    ] {
+        let report = haproxy(rule).import.report;
+        assert!(report.lines().any(|it| it.line == 4 && it.breaks), "{rule}");
+    }
+}
