@@ -92,11 +92,11 @@ impl Run<'_> {
         if !matches!(method, Method::GET | Method::HEAD | Method::POST) {
             return Err(Jump::Status(StatusCode::METHOD_NOT_ALLOWED));
         }
-        self.check_alias()?;
         let path = self.build(Self::write_filename);
         if is_directory {
             self.find_index(&path, host).await?;
         }
+        self.check_alias()?;
         let Some(path) = absolute(&path).filter(|_| self.may_send(&path)) else {
             host.trace(format_args!("{} is hidden or outside the root", path.escape_ascii()));
             return Err(self.no_file(FileKind::Missing));
@@ -157,6 +157,9 @@ impl Run<'_> {
 
     async fn find_index(&mut self, directory: &[u8], host: &mut impl Host) -> Flow {
         for (number, name) in self.settings().index.iter().enumerate() {
+            if !name.constant().is_some_and(|it| it.starts_with(b"/")) {
+                self.check_alias()?;
+            }
             let mut uri = self.value(name);
             if !uri.starts_with(b"/") {
                 match kind_of(&[directory, &uri].concat(), host).await {
