@@ -77,9 +77,10 @@ struct ReportLine {
 
 impl ReportLine {
     /// Returns `true` if the line announces responses with this status. A widened deny rule keeps its
-    /// own status, but never fails with a server error.
+    /// own status, but never fails with a server error. 0 stands for a closed connection.
     fn announces(&self, status: u16) -> bool {
-        self.closed && status < 500 || status > 0 && self.reason.contains(&status.to_string())
+        let effect = if status == 0 { "are closed".to_owned() } else { status.to_string() };
+        self.closed && status < 500 || self.reason.contains(&effect)
     }
 }
 
