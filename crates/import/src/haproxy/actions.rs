@@ -60,11 +60,6 @@ impl Reader<'_> {
             }
             refused.at_most()
         });
-        conditions.password = if keyword == "auth" {
-            Condition::Never
-        } else {
-            Condition::Unknown(UnknownCondition::Other)
-        };
         if is_set_src(line) {
             self.forget(conditions, |it| it.name == "src");
             conditions.source = conditions.next_source;
@@ -77,10 +72,15 @@ impl Reader<'_> {
         }
         let protects = REFUSALS.contains(&keyword) || keeps_out(line, keyword, at);
         conditions.is_refusal = protects;
+        if keyword == "auth" {
+            conditions.password = Condition::Never;
+        }
         let condition = match keyword {
             "monitor-uri" => Condition::is("Path", line.word(1)),
             _ => conditions.of_line(line),
         };
+        // The assumption holds only for this rule.
+        conditions.password = Condition::Unknown(UnknownCondition::Other);
         let condition = match keyword.starts_with("req") && FILTERS.contains(&keyword) {
             true => conditions.filter(line).and(&condition),
             false => condition,

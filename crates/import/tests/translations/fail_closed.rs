@@ -189,3 +189,9 @@ fn an_unknown_condition_that_defeats_valid_passwords_is_reported() {
         assert!(report.lines().any(|it| it.line == 4 && it.breaks), "{rule}");
     }
 }
+
+#[test]
+fn rules_after_an_auth_rule_do_not_assume_a_wrong_password() {
+    let rules = "http-request auth unless { http_auth(people) }\n http-request unheard-of if { http_auth(people) }";
+    assert!(haproxy(rules).import.report.lines().any(|it| it.line == 5 && it.closed));
+}
