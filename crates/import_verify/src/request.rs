@@ -98,7 +98,12 @@ impl TestRequest {
         // The page may require a key in a header.
         let with_fields = Some(Self { is_trick: false, ..self.clone() }).filter(|it| *it != plain);
         let page = |ask: &Self| ask.for_page_of_folder(got);
-        let others = [plain.with_other_host(), page(&plain), with_fields.as_ref().and_then(page)];
+        let others = [
+            plain.with_other_host(),
+            page(&plain),
+            with_fields.as_ref().and_then(page),
+            self.in_origin_form(),
+        ];
         let others: Vec<Self> = others.into_iter().flatten().collect();
         // A front controller handles all paths without a file, such as that of a hidden file.
         let mut front = plain.clone();
@@ -116,6 +121,15 @@ impl TestRequest {
             fields.retain(|(name, _)| name != field);
         }
         ask
+    }
+
+    /// Returns a request with an absolute target as an ordinary one, with the same other headers.
+    fn in_origin_form(&self) -> Option<Self> {
+        let RequestPayload::Http { target, fields: sent, .. } = &self.message else { return None };
+        let mut request = self.plain();
+        let RequestPayload::Http { fields, .. } = &mut request.message else { return None };
+        fields.extend(sent.iter().filter(|(name, _)| name != "Host").cloned());
+        (fields.len() > 1 && target.starts_with("http")).then_some(request)
     }
 
     fn plain(&self) -> Self {
