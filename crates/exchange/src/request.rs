@@ -84,7 +84,7 @@ pub struct RequestExtensions {
     pub client_target: Option<Rc<ClientTarget>>,
     /// The `Connection` and `Upgrade` headers that the entry point has removed.
     pub connection_headers: HeaderList,
-    /// What a cache must add to its key, because the request no longer shows it.
+    /// An extra cache key component for data that was removed from the request.
     pub cache_variant: Option<Bytes>,
     /// See [`Request::share_state`].
     pub shared_states: Vec<Rc<dyn Any>>,

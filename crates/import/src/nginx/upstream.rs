@@ -20,7 +20,7 @@ pub(super) struct UpstreamAddress {
     pub(super) authority: String,
 }
 
-/// The hostname that an upstream gets in `Host`.
+/// The hostname in the `Host` header of upstream requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum HostHeader {
     Request,
