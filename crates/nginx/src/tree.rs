@@ -63,7 +63,7 @@ pub(crate) struct Block {
     pub(crate) try_files: Option<TryFiles>,
     pub(crate) sends_empty_gif: bool,
     pub(crate) pass: Option<Arc<Pass>>,
-    /// See `compile/direct_locations.rs`, which must know every new phase and filter.
+    /// Set by `compile/direct_locations.rs`.
     pub(crate) passes_directly: bool,
     pub(crate) edits_responses: bool,
     /// The addresses that `pass` may reach.

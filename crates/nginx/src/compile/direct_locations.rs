@@ -1,7 +1,17 @@
 //! Finds the locations that can forward requests without the interpreter.
+//!
+//! The patterns here name every field, without `..`. A new directive therefore does not compile
+//! until it is classified, and the shortcut cannot skip it by omission.
 
-use crate::settings::Protocol;
+use crate::settings::{Protocol, Settings, UpstreamSettings};
 use crate::tree::{Block, Server};
+
+/// The parts of an exchange that need the interpreter.
+struct InterpreterNeeds {
+    request: bool,
+    /// Redirects and failures always need it.
+    response: bool,
+}
 
 pub(super) fn mark(server: &mut Server) {
     let top = &server.blocks[server.top];
@@ -9,46 +19,139 @@ pub(super) fn mark(server: &mut Server) {
         return;
     }
     for block in &mut server.blocks {
-        block.passes_directly = only_passes(block);
-        block.edits_responses = edits_responses(block);
+        let proxy = &block.settings.upstream[Protocol::Http as usize];
+        let needs = [of_block(block), of_settings(&block.settings), of_proxy(proxy)];
+        block.passes_directly = !needs.iter().any(|it| it.request);
+        block.edits_responses = needs.iter().any(|it| it.response);
         server.has_direct_locations |= block.passes_directly;
     }
 }
 
-/// Returns `true` if no phase has work, and the upstream gets the client's method, target and body.
-fn only_passes(block: &Block) -> bool {
-    let Some(pass) = block.pass.as_ref().filter(|it| it.protocol == Protocol::Http) else {
-        return false;
-    };
-    let (settings, proxy) = (&block.settings, &block.settings.upstream[Protocol::Http as usize]);
-    let has_phases = block.is_denied
-        || block.is_guarded()
-        || settings.is_internal
-        || !block.script.is_empty()
-        || block.limit_except.is_some()
-        || block.try_files.is_some()
-        || !settings.request_edits.is_empty();
-    let changes_request = pass.url.constant().is_none()
-        || !pass.uri.is_empty()
-        || proxy.method.is_some()
-        || proxy.body.is_some()
-        || proxy.omits_body
-        || proxy.intercepts_errors;
-    !has_phases && !changes_request && block.upstreams.iter().all(|it| !it.is_cached)
+fn of_block(block: &Block) -> InterpreterNeeds {
+    let Block {
+        is_denied,
+        script,
+        limit_except,
+        continuation,
+        try_files,
+        pass,
+        upstreams,
+        filters,
+        // Covered by `is_guarded` and `of_settings`.
+        limits: _,
+        password_check: _,
+        has_address_rules: _,
+        settings: _,
+        // No effect once this location's `proxy_pass` is selected.
+        label: _,
+        line: _,
+        locations: _,
+        sends_empty_gif: _,
+        passes_directly: _,
+        edits_responses: _,
+    } = block;
+    let keeps_target = pass.as_ref().is_some_and(|pass| {
+        pass.protocol == Protocol::Http && pass.url.constant().is_some() && pass.uri.is_empty()
+    });
+    InterpreterNeeds {
+        request: !keeps_target
+            || *is_denied
+            || block.is_guarded()
+            || !script.is_empty()
+            || limit_except.is_some()
+            || continuation.is_some()
+            || try_files.is_some()
+            || upstreams.iter().any(|it| it.is_cached),
+        response: !filters.is_empty(),
+    }
 }
 
-/// Returns `true` if a directive may change a response that is neither a redirect nor a failure.
-fn edits_responses(block: &Block) -> bool {
-    let (settings, proxy) = (&block.settings, &block.settings.upstream[Protocol::Http as usize]);
-    !block.filters.is_empty()
-        || settings.has_ssi
-        || settings.charset.is_some()
-        || settings.expires.is_some()
-        || !settings.added_headers.is_empty()
-        || !settings.response_edits.is_empty()
-        || !proxy.hidden_headers.is_empty()
-        || !proxy.passed_headers.is_empty()
-        || !proxy.cookie_domains.is_empty()
-        || !proxy.cookie_paths.is_empty()
-        || !proxy.cookie_flags.is_empty()
+fn of_settings(settings: &Settings) -> InterpreterNeeds {
+    let Settings {
+        is_denied,
+        is_internal,
+        request_edits,
+        has_ssi,
+        charset,
+        expires,
+        added_headers,
+        response_edits,
+        // Only modify the settings above.
+        charset_types: _,
+        ssi_types: _,
+        header_inheritance: _,
+        // Covered by `Block::is_guarded`, `of_block` and `of_proxy`.
+        address_rules: _,
+        satisfies_any: _,
+        realm: _,
+        auth_request: _,
+        auth_variables: _,
+        limit_req_status: _,
+        limit_conn_status: _,
+        referers: _,
+        delegated: _,
+        upstream: _,
+        // The shortcut applies these, or declines the requests that they affect.
+        body_bytes_max: _,
+        has_body_size: _,
+        keeps_slashes: _,
+        allows_underscores: _,
+        allows_invalid_headers: _,
+        // For redirects and failures.
+        redirects_relatively: _,
+        redirects_without_port: _,
+        redirects_to_server_name: _,
+        error_pages: _,
+        has_recursive_error_pages: _,
+        // For files and FastCGI.
+        root: _,
+        index: _,
+        lists_directories: _,
+        types: _,
+        default_type: _,
+        omits_etag: _,
+        ignores_modified_since: _,
+        fastcgi_index: _,
+        split_path: _,
+    } = settings;
+    InterpreterNeeds {
+        request: *is_denied || *is_internal || !request_edits.is_empty(),
+        response: *has_ssi
+            || charset.is_some()
+            || expires.is_some()
+            || !added_headers.is_empty()
+            || !response_edits.is_empty(),
+    }
+}
+
+fn of_proxy(proxy: &UpstreamSettings) -> InterpreterNeeds {
+    let UpstreamSettings {
+        method,
+        body,
+        omits_body,
+        intercepts_errors,
+        hidden_headers,
+        passed_headers,
+        cookie_domains,
+        cookie_paths,
+        cookie_flags,
+        // The shortcut applies these.
+        headers: _,
+        omits_headers: _,
+        // For redirects, cached upstreams and FastCGI.
+        redirects: _,
+        ignored_headers: _,
+        cache_conditions: _,
+        cache_key: _,
+        lacks_cache_key: _,
+        params: _,
+    } = proxy;
+    InterpreterNeeds {
+        request: method.is_some() || body.is_some() || *omits_body || *intercepts_errors,
+        response: !hidden_headers.is_empty()
+            || !passed_headers.is_empty()
+            || !cookie_domains.is_empty()
+            || !cookie_paths.is_empty()
+            || !cookie_flags.is_empty(),
+    }
 }
