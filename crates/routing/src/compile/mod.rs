@@ -146,12 +146,12 @@ pub fn compile(
     let (mut services, mut middlewares) = plan.builders(cache);
     let built = routers::build(input, &plan, &mut services, &mut middlewares, &tls, &mut runtime);
     let routers = plan.finish(&mut services, &runtime);
-    let take_all = built.iter().filter(|(_, built)| built.takes_all_hosts);
+    let take_all = built.iter().filter(|(_, built)| built.secure.takes_all_hosts());
     let take_all: Vec<Arc<str>> =
         take_all.map(|(entry_point, _)| Arc::clone(entry_point)).collect();
     let mut layer4 = layer4::build(input, &tls, &take_all, &cache.layer4, &mut runtime);
     let mut entry_points = foldhash::HashMap::default();
-    for (entry_point, routers::CompiledEntryPoint { plain, secure, tls, listeners, .. }) in built {
+    for (entry_point, routers::CompiledEntryPoint { plain, secure, tls, listeners }) in built {
         let tcp = layer4.tcp.remove(&entry_point).unwrap_or_default();
         let routes = EntryPointRoutes { plain, secure, tls, tcp, listeners };
         entry_points.insert(entry_point, Arc::new(routes));

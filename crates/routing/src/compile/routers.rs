@@ -44,8 +44,6 @@ pub(crate) struct CompiledEntryPoint {
     pub(crate) secure: RouterIndex,
     pub(crate) tls: Arc<tls::ServerSettings>,
     pub(crate) listeners: GatewayListenerHostnames,
-    /// Whether a TLS router matches any host.
-    pub(crate) takes_all_hosts: bool,
 }
 
 /// Builds the routers that the plan selects, and indexes them with the reused ones.
@@ -66,15 +64,11 @@ pub(super) fn build<'a>(
         let denied = &entry_point.denied_characters;
         let (plain, secure) = builder.entries(&roots, denied, &bound.conflicts, tls, runtime);
         let old = plan.base.and_then(|base| base.snapshot.entry_points.get(&entry_point.name));
-        let is_reused = |name: &str| !plan.dirty.contains(name);
-        let plain = RouterIndex::merge(old.map(|old| &old.plain), is_reused, plain);
-        let secure = RouterIndex::merge(old.map(|old| &old.secure), is_reused, secure);
-        let takes_all_hosts = secure.entries().any(|entry| {
-            let hosts = entry.rule.hosts();
-            hosts.is_empty() || hosts.iter().any(|host| host == "*")
-        });
+        let empty = RouterIndex::default();
+        let plain = old.map_or(&empty, |old| &old.plain).patched(&plan.dirty, plain);
+        let secure = old.map_or(&empty, |old| &old.secure).patched(&plan.dirty, secure);
         let (tls, listeners) = (Arc::clone(&bound.settings), bound.listeners.clone());
-        let built = CompiledEntryPoint { plain, secure, tls, listeners, takes_all_hosts };
+        let built = CompiledEntryPoint { plain, secure, tls, listeners };
         entry_points.push((Arc::clone(&entry_point.name), built));
     }
     entry_points

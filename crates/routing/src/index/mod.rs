@@ -8,19 +8,22 @@
 //! with neither constraint are in a separate list. The lookup yields a few lists sorted by
 //! priority, which are merged until a rule matches. A request pays only for the rules that its host
 //! and path select, and the lookup does not allocate.
+//!
+//! A reload clones the index and rebuilds only the buckets of the changed routers' hosts.
 
+mod bucket;
 mod path_tree;
 pub(crate) mod route;
 mod shadowed_routers;
 
 use std::cmp::Reverse;
-use std::collections::hash_map;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use config::dynamic::ObjectMap;
 use exchange::{ClientConnectionInfo, Request};
-use foldhash::{HashMap, HashMapExt};
+use foldhash::{HashMap, HashMapExt, HashSet};
 
-use self::path_tree::PathTree;
+use self::bucket::{Bucket, HostBuckets};
 pub use self::shadowed_routers::ShadowedRouter;
 use crate::Route;
 use crate::rule::index_key::{HostKey, PathKey};
@@ -43,88 +46,105 @@ impl IndexedRouter {
     fn order(&self) -> (Reverse<i64>, &(i64, Arc<str>)) {
         (Reverse(self.priority), &self.tie)
     }
+
+    fn takes_all_hosts(&self) -> bool {
+        let hosts = self.rule.hosts();
+        hosts.is_empty() || hosts.iter().any(|host| host == "*")
+    }
 }
 
 /// An immutable index of routers by host and path.
+#[derive(Default)]
 pub struct RouterIndex {
-    /// Sorted by priority. An entry's position is its rank.
-    entries: Box<[IndexedRouter]>,
-    hosts: HashMap<Arc<str>, Bucket>,
+    by_name: ObjectMap<Arc<IndexedRouter>>,
+    /// In evaluation order. Only diagnostics need it.
+    sorted: OnceLock<Vec<Arc<IndexedRouter>>>,
+    hosts: HostBuckets,
     /// Keyed by the parent domain after `*.`.
-    wildcards: HashMap<Arc<str>, Bucket>,
-    any_host: Bucket,
-    /// The ranks of entries that are not limited to exact hosts.
-    open: Box<[u32]>,
+    wildcards: HostBuckets,
+    any_host: Option<Bucket>,
+    /// The number of routers whose rule lists no host, or `*`.
+    catch_all_count: usize,
 }
 
 /// A rule that may match, in the bucket for a host.
+#[derive(Clone)]
 struct Candidate {
-    rank: u32,
+    router: Arc<IndexedRouter>,
+    /// The position among the rule's keys.
+    key: u32,
     /// Whether the rule certainly matches any request that reaches this candidate.
     decides: bool,
     /// The remaining path constraint.
     path: PathKey,
 }
 
-/// The candidates for one host.
-enum Bucket {
-    /// Most hosts have one router, which needs no separate allocation.
-    One(Candidate),
-    /// Sorted by rank.
-    Few(Vec<Candidate>),
-    Many(Box<PathTree>),
+impl Candidate {
+    fn new(router: &Arc<IndexedRouter>, key: u32) -> Self {
+        let constraint = &router.rule.keys()[key as usize];
+        let (decides, path) = (constraint.decides, constraint.path.clone());
+        Self { router: Arc::clone(router), key, decides, path }
+    }
+
+    fn precedes(&self, other: Option<&IndexedRouter>) -> bool {
+        other.is_none_or(|other| self.router.order() < other.order())
+    }
 }
 
 impl RouterIndex {
-    /// Builds the index.
+    /// Builds the index. Router names must be unique.
     pub fn build(entries: Vec<IndexedRouter>) -> Self {
-        Self::merge(None, |_| true, entries)
+        Self::default().patched([], entries)
     }
 
-    /// Builds an index of `added` and those routers of `previous` whose name `keep` accepts.
-    pub(crate) fn merge(
-        previous: Option<&Self>,
-        keep: impl Fn(&str) -> bool,
-        mut added: Vec<IndexedRouter>,
+    /// Returns this index without the routers named in `removed`, and with `added`.
+    pub(crate) fn patched<'n>(
+        &self,
+        removed: impl IntoIterator<Item = &'n String>,
+        added: Vec<IndexedRouter>,
     ) -> Self {
-        added.sort_by(|one, other| one.order().cmp(&other.order()));
-        let Some(previous) = previous else { return Self::of_sorted(added) };
-        let mut rest = &*previous.entries;
-        let mut entries = Vec::with_capacity(rest.len() + added.len());
-        for entry in added {
-            let (before, after) =
-                rest.split_at(rest.partition_point(|it| it.order() < entry.order()));
-            entries.extend(before.iter().filter(|it| keep(&it.tie.1)).cloned());
-            entries.push(entry);
-            rest = after;
+        let mut next = Self {
+            by_name: self.by_name.clone(),
+            sorted: OnceLock::new(),
+            hosts: self.hosts.clone(),
+            wildcards: self.wildcards.clone(),
+            any_host: self.any_host.clone(),
+            catch_all_count: self.catch_all_count,
+        };
+        let removed: Vec<_> =
+            removed.into_iter().filter_map(|it| next.by_name.remove(it)).collect();
+        let added: Vec<_> = added.into_iter().map(Arc::new).collect();
+        let mut changed = HashMap::<&HostKey, Vec<Candidate>>::with_capacity(added.len());
+        for router in &removed {
+            next.catch_all_count -= usize::from(router.takes_all_hosts());
+            changed.extend(router.rule.keys().iter().map(|key| (&key.host, Vec::new())));
         }
-        entries.extend(rest.iter().filter(|it| keep(&it.tie.1)).cloned());
-        Self::of_sorted(entries)
-    }
-
-    fn of_sorted(entries: Vec<IndexedRouter>) -> Self {
-        let mut hosts = HashMap::with_capacity(entries.len());
-        let mut wildcards = HashMap::new();
-        let mut any_host = Bucket::Few(Vec::new());
-        let mut open = Vec::new();
-        for (rank, entry) in (0..u32::MAX).zip(&entries) {
-            if entry.rule.keys().iter().any(|key| !matches!(key.host, HostKey::Exact(_))) {
-                open.push(rank);
+        for router in &added {
+            let replaced = next.by_name.insert(router.tie.1.to_string(), Arc::clone(router));
+            debug_assert!(replaced.is_none(), "router names must be unique");
+            next.catch_all_count += usize::from(router.takes_all_hosts());
+            for (at, key) in (0..).zip(router.rule.keys()) {
+                let candidates = changed.entry(&key.host).or_insert_with(|| Vec::with_capacity(1));
+                candidates.push(Candidate::new(router, at));
             }
-            for key in entry.rule.keys() {
-                let path = key.path.clone();
-                let candidate = Candidate { rank, decides: key.decides, path };
-                match &key.host {
-                    HostKey::Exact(name) => add(&mut hosts, name, candidate),
-                    HostKey::Wildcard(parent) => add(&mut wildcards, parent, candidate),
-                    HostKey::Any => any_host.push(candidate),
+        }
+        let outdated: HashSet<_> = removed.iter().map(Arc::as_ptr).collect();
+        for (host, mut candidates) in changed {
+            let rebuild = |old: Option<&Bucket>| {
+                let old = old.into_iter().flat_map(Bucket::candidates);
+                let kept = old.filter(|it| !outdated.contains(&Arc::as_ptr(&it.router)));
+                candidates.extend(kept.map(|it| Candidate::new(&it.router, it.key)));
+                Bucket::new(candidates)
+            };
+            match host {
+                HostKey::Exact(name) => next.hosts.set(name, rebuild(self.hosts.get(name))),
+                HostKey::Wildcard(parent) => {
+                    next.wildcards.set(parent, rebuild(self.wildcards.get(parent)));
                 }
+                HostKey::Any => next.any_host = rebuild(self.any_host.as_ref()),
             }
         }
-        hosts.shrink_to_fit();
-        hosts.values_mut().chain(wildcards.values_mut()).for_each(Bucket::settle);
-        any_host.settle();
-        Self { entries: entries.into(), hosts, wildcards, any_host, open: open.into() }
+        next
     }
 
     /// Returns the route of the highest-priority router whose rule matches.
@@ -133,68 +153,86 @@ impl RouterIndex {
         request: &Request,
         connection: &ClientConnectionInfo,
     ) -> Option<&Arc<Route>> {
-        let rank = self.position(request, connection)?;
-        Some(&self.entries[rank].route)
+        Some(&self.search(&RequestView::new(request, connection)).best?.route)
     }
 
     /// Returns that router's position in [`Self::entries`].
     pub fn position(&self, request: &Request, connection: &ClientConnectionInfo) -> Option<usize> {
-        let view = RequestView::new(request, connection);
-        self.search(&view).best.map(|rank| rank as usize)
+        Some(self.rank(self.search(&RequestView::new(request, connection)).best?))
     }
 
     /// Returns `true` if any router may match this lowercase hostname.
     pub fn is_for(&self, host: &str) -> bool {
-        let parent = host.split_once('.').map(|(_, parent)| parent);
-        !matches!(&self.any_host, Bucket::Few(candidates) if candidates.is_empty())
-            || self.hosts.contains_key(host)
-            || parent.is_some_and(|parent| self.wildcards.contains_key(parent))
+        self.buckets(host).next().is_some()
     }
 
     /// Returns the highest-priority router that may match this lowercase hostname.
     pub fn first_for(&self, host: &str) -> Option<&IndexedRouter> {
-        let may_take = |entry: &&IndexedRouter| entry.rule.may_take_host(host);
-        if self.hosts.contains_key(host) {
-            return self.entries.iter().find(may_take);
+        let mut first = None;
+        for candidate in self.buckets(host.trim_end_matches('.')).flat_map(Bucket::candidates) {
+            if candidate.precedes(first) && candidate.router.rule.may_take_host(host) {
+                first = Some(&*candidate.router);
+            }
         }
-        // Arbitrary unknown hostnames only ever scan these routers.
-        self.open.iter().map(|rank| &self.entries[*rank as usize]).find(may_take)
+        first
+    }
+
+    /// Returns `true` if a router's rule lists no host, or `*`.
+    pub(crate) fn takes_all_hosts(&self) -> bool {
+        self.catch_all_count > 0
     }
 
     /// Returns `true` if there are no routers.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.by_name.is_empty()
     }
 
     /// Returns the number of routers.
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.by_name.len()
     }
 
-    /// Returns all routers in evaluation order.
+    /// Returns all routers in evaluation order. The first call sorts them.
     pub fn entries(&self) -> impl Iterator<Item = &IndexedRouter> {
-        self.entries.iter()
+        self.sorted().iter().map(|router| &**router)
     }
 
     /// Returns the routers that may match, judging by host and routing path only.
     pub fn near<'a>(&'a self, host: &str, path: &[u8]) -> Vec<&'a IndexedRouter> {
-        let parent = host.split_once('.').map(|(_, parent)| parent);
-        let parent = parent.and_then(|parent| self.wildcards.get(parent));
         let mut near = Vec::new();
-        for bucket in self.hosts.get(host).into_iter().chain(parent).chain([&self.any_host]) {
-            bucket.walk(path, |candidates| {
-                let admitted = candidates.iter().filter(|candidate| candidate.path.admits(path));
-                near.extend(admitted.map(|candidate| &self.entries[candidate.rank as usize]));
-            });
-        }
+        let mut add = |candidates: &'a [Candidate]| {
+            let admitted = candidates.iter().filter(|candidate| candidate.path.admits(path));
+            near.extend(admitted.map(|candidate| &*candidate.router));
+        };
+        self.buckets(host).for_each(|bucket| bucket.walk(|| path, &mut add));
         near
     }
 
-    fn search<'a>(&'a self, view: &'a RequestView<'a>) -> Search<'a> {
+    fn sorted(&self) -> &[Arc<IndexedRouter>] {
+        self.sorted.get_or_init(|| {
+            let mut routers: Vec<_> = self.by_name.values().cloned().collect();
+            // The sort is stable, so the name decides last.
+            routers.sort_by_cached_key(|router| (Reverse(router.priority), router.tie.0));
+            routers
+        })
+    }
+
+    /// Returns a router's position in [`Self::entries`].
+    fn rank(&self, router: &IndexedRouter) -> usize {
+        self.sorted().partition_point(|other| other.order() < router.order())
+    }
+
+    #[inline]
+    fn buckets<'a>(&'a self, host: &str) -> impl Iterator<Item = &'a Bucket> + use<'a> {
+        let exact = self.hosts.get(host).into_iter();
+        exact.chain(self.wildcards.get_parent(host)).chain(&self.any_host)
+    }
+
+    #[inline]
+    fn search<'a, 'v>(&'a self, view: &'v RequestView<'v>) -> Search<'a, 'v> {
         let host = view.host();
         let name = host.trim_end_matches('.');
         let mut search = Search {
-            entries: &self.entries,
             view,
             // Rules ignore one trailing dot. With more, each rule must be evaluated.
             has_plain_host: host.len() - name.len() <= 1,
@@ -203,92 +241,29 @@ impl RouterIndex {
             lists: [&[]; LISTS_MAX],
             list_count: 0,
         };
-        if !name.is_empty() {
-            if let Some(bucket) = self.hosts.get(name) {
-                bucket.collect(&mut search);
-            }
-            if !self.wildcards.is_empty()
-                && let Some((_, parent)) = name.split_once('.')
-                && let Some(bucket) = self.wildcards.get(parent)
-            {
-                bucket.collect(&mut search);
-            }
-        }
-        self.any_host.collect(&mut search);
+        self.buckets(name).for_each(|bucket| {
+            bucket.walk(|| view.routing_path(), |candidates| search.add(candidates));
+        });
         search.resolve();
         search
     }
 }
 
-impl Bucket {
-    /// Adds the candidate of the next rank.
-    fn push(&mut self, candidate: Candidate) {
-        match std::mem::replace(self, Self::Few(Vec::new())) {
-            Self::One(first) => *self = Self::Few(vec![first, candidate]),
-            Self::Few(mut candidates) => {
-                candidates.push(candidate);
-                *self = Self::Few(candidates);
-            }
-            Self::Many(tree) => {
-                debug_assert!(false, "a bucket must not grow after it is settled");
-                *self = Self::Many(tree);
-            }
-        }
-    }
-
-    /// Converts to the fastest representation once all candidates are added.
-    fn settle(&mut self) {
-        let Self::Few(candidates) = self else { return };
-        candidates.shrink_to_fit();
-        let has_paths = candidates.iter().any(|candidate| candidate.path != PathKey::Any);
-        if candidates.len() > FEW_MAX && has_paths {
-            *self = Self::Many(Box::new(PathTree::new(std::mem::take(candidates))));
-        }
-    }
-
-    fn collect<'a>(&'a self, search: &mut Search<'a>) {
-        match self {
-            Self::One(candidate) => search.add(std::slice::from_ref(candidate)),
-            Self::Few(candidates) => search.add(candidates),
-            Self::Many(tree) => {
-                tree.walk(search.view.routing_path(), |candidates| search.add(candidates));
-            }
-        }
-    }
-
-    /// Calls `found` with every list that has candidates for a path, and possibly others.
-    fn walk<'a>(&'a self, path: &[u8], mut found: impl FnMut(&'a [Candidate])) {
-        match self {
-            Self::One(candidate) => found(std::slice::from_ref(candidate)),
-            Self::Few(candidates) => found(candidates),
-            Self::Many(tree) => tree.walk(path, found),
-        }
-    }
-}
-
-fn add(buckets: &mut HashMap<Arc<str>, Bucket>, name: &Arc<str>, candidate: Candidate) {
-    match buckets.entry(Arc::clone(name)) {
-        hash_map::Entry::Vacant(free) => drop(free.insert(Bucket::One(candidate))),
-        hash_map::Entry::Occupied(mut bucket) => bucket.get_mut().push(candidate),
-    }
-}
-
 /// The state of one lookup.
-struct Search<'a> {
-    entries: &'a [IndexedRouter],
-    view: &'a RequestView<'a>,
+struct Search<'a, 'v> {
+    view: &'v RequestView<'v>,
     has_plain_host: bool,
-    /// The rank of the best match so far.
-    best: Option<u32>,
+    /// The best match so far.
+    best: Option<&'a IndexedRouter>,
     /// The number of rules evaluated.
     evaluations: u32,
     lists: [&'a [Candidate]; LISTS_MAX],
     list_count: usize,
 }
 
-impl<'a> Search<'a> {
+impl<'a> Search<'a, '_> {
     fn add(&mut self, candidates: &'a [Candidate]) {
-        if candidates.first().is_none_or(|first| !self.is_better(first.rank)) {
+        if candidates.first().is_none_or(|first| !first.precedes(self.best)) {
             return;
         }
         if self.list_count == LISTS_MAX {
@@ -298,19 +273,15 @@ impl<'a> Search<'a> {
         self.list_count += 1;
     }
 
-    fn is_better(&self, rank: u32) -> bool {
-        self.best.is_none_or(|best| rank < best)
-    }
-
-    /// Merges the collected lists by rank, up to the first match. Later lists are compared with
+    /// Merges the collected lists in order, up to the first match. Later lists are compared with
     /// that match.
     fn resolve(&mut self) {
         while let Some(candidate) = self.take_first() {
-            if !self.is_better(candidate.rank) {
+            if !candidate.precedes(self.best) {
                 break;
             }
             if self.is_match(candidate) {
-                self.best = Some(candidate.rank);
+                self.best = Some(&candidate.router);
                 break;
             }
         }
@@ -321,7 +292,7 @@ impl<'a> Search<'a> {
         let list = self.lists[..self.list_count]
             .iter_mut()
             .filter(|list| !list.is_empty())
-            .min_by_key(|list| list[0].rank)?;
+            .min_by(|one, other| one[0].router.order().cmp(&other[0].router.order()))?;
         let (first, rest) = list.split_first()?;
         *list = rest;
         Some(first)
@@ -335,12 +306,10 @@ impl<'a> Search<'a> {
             return true;
         }
         self.evaluations += 1;
-        self.entries[candidate.rank as usize].rule.matches(self.view)
+        candidate.router.rule.matches(self.view)
     }
 }
 
-/// Up to this size, a linear scan is as fast as a tree and uses less memory.
-const FEW_MAX: usize = 8;
 /// The number of lists merged at once: exact, wildcard and any host, times the matching path
 /// prefixes. Further lists are merged in batches.
 const LISTS_MAX: usize = 16;

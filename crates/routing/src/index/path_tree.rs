@@ -21,7 +21,7 @@ pub(super) struct PathTree {
     /// The concatenated edge labels.
     labels: Box<[u8]>,
     /// For each node, the prefix candidates followed by the exact ones.
-    candidates: Box<[Candidate]>,
+    pub(super) candidates: Box<[Candidate]>,
 }
 
 struct Node {
@@ -35,7 +35,7 @@ struct Node {
 }
 
 impl PathTree {
-    /// Builds the tree. `candidates` must be sorted by rank, and keep that order.
+    /// Builds the tree. `candidates` must be in evaluation order, and keep it.
     pub(super) fn new(candidates: Vec<Candidate>) -> Self {
         let mut growing = PathTreeBuilder { nodes: vec![Branch::default()] };
         for mut candidate in candidates {

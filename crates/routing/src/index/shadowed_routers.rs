@@ -21,16 +21,13 @@ impl RouterIndex {
     /// Finds routers whose requests are all matched by others. There are no false positives, except
     /// that `OPTIONS *` and hosts with a trailing dot are ignored.
     pub fn shadowed(&self) -> Vec<ShadowedRouter<'_>> {
-        let forms: Vec<OnceCell<NormalForm<'_>>> =
-            self.entries.iter().map(|_| OnceCell::new()).collect();
-        let form = |rank: u32| {
-            let place = rank as usize;
-            forms[place].get_or_init(|| NormalForm::new(&self.entries[place].rule))
-        };
+        let sorted = self.sorted();
+        let forms: Vec<OnceCell<NormalForm<'_>>> = sorted.iter().map(|_| OnceCell::new()).collect();
+        let form = |rank: usize| forms[rank].get_or_init(|| NormalForm::new(&sorted[rank].rule));
         let mut found = Vec::new();
-        for (rank, entry) in (0..u32::MAX).zip(&self.entries) {
+        for (rank, entry) in self.entries().enumerate() {
             // Most routers have a unique host or path, which the index shows directly.
-            let is_alone = |key: &IndexKey| self.taker(key, rank, |_| true).is_none();
+            let is_alone = |key: &IndexKey| self.taker(key, entry, |_| true).is_none();
             if entry.rule.has_keys_of_clauses() && entry.rule.keys().iter().any(is_alone) {
                 continue;
             }
@@ -39,26 +36,29 @@ impl RouterIndex {
                 continue;
             };
             let taker = |clause: &Clause<'_>| {
-                self.taker(&clause.key(), rank, |other| form(other).covers(clause))
+                let covers = |other| form(self.rank(other)).covers(clause);
+                self.taker(&clause.key(), entry, covers).map(|other| self.rank(other))
             };
-            let takers: Option<BTreeSet<u32>> = clauses.iter().map(taker).collect();
+            let takers: Option<BTreeSet<usize>> = clauses.iter().map(taker).collect();
             if let Some(takers) = takers {
-                let by = takers.iter().map(|rank| &self.entries[*rank as usize]).collect();
+                let by = takers.iter().map(|rank| &*sorted[*rank]).collect();
                 found.push(ShadowedRouter { router: entry, by });
             }
         }
         found
     }
 
-    /// Returns the first router before `rank` that requests with `key` reach and that `covers`
+    /// Returns the first router before `router` that requests with `key` reach and that `covers`
     /// accepts.
-    fn taker(&self, key: &IndexKey, rank: u32, covers: impl Fn(u32) -> bool) -> Option<u32> {
+    fn taker<'a>(
+        &'a self,
+        key: &IndexKey,
+        router: &'a IndexedRouter,
+        covers: impl Fn(&'a IndexedRouter) -> bool,
+    ) -> Option<&'a IndexedRouter> {
         let (host, parent) = match &key.host {
             HostKey::Any => (None, None),
-            HostKey::Exact(name) => {
-                let parent = name.split_once('.').map(|(_, parent)| parent);
-                (self.hosts.get(name), parent.and_then(|parent| self.wildcards.get(parent)))
-            }
+            HostKey::Exact(name) => (self.hosts.get(name), self.wildcards.get_parent(name)),
             HostKey::Wildcard(parent) => (None, self.wildcards.get(parent)),
         };
         let path = match &key.path {
@@ -66,14 +66,13 @@ impl RouterIndex {
             PathKey::Exact(path) | PathKey::Prefix(path) => path,
         };
         let mut best = None;
-        let mut look = |candidates: &[Candidate]| {
-            let before = candidates.iter().take_while(|other| other.rank < best.unwrap_or(rank));
-            let mut near = before.take(LOOKS_MAX).filter(|other| other.path.admits(path));
-            let taker = near.find(|other| covers(other.rank)).map(|other| other.rank);
-            best = taker.or(best);
+        let mut look = |candidates: &'a [Candidate]| {
+            let before = candidates.iter().take_while(|it| it.precedes(best.or(Some(router))));
+            let near = before.take(LOOKS_MAX).filter(|other| other.path.admits(path));
+            best = near.map(|other| &*other.router).find(|other| covers(other)).or(best);
         };
-        for bucket in [host, parent, Some(&self.any_host)].into_iter().flatten() {
-            bucket.walk(path, &mut look);
+        for bucket in [host, parent, self.any_host.as_ref()].into_iter().flatten() {
+            bucket.walk(|| path, &mut look);
         }
         best
     }

@@ -255,3 +255,49 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
+    #[test]
+    fn every_version_of_a_patched_index_equals_a_new_one(
+        steps in prop::collection::vec(
+            prop::collection::btree_map(0..40, prop::option::weighted(0.8, router()), 0..25),
+            1..6,
+        ),
+        requests in prop::collection::vec(asked(), 12),
+    ) {
+        let mut routers = ObjectMap::default();
+        let mut versions = vec![(RouterIndex::default(), RouterIndex::default())];
+        for step in steps {
+            let names: Vec<String> = step.keys().map(ToString::to_string).collect();
+            for (name, router) in names.iter().zip(step.into_values()) {
+                routers.set(name, router.map(|(rule, rank)| entry(name, &rule, Some(rank))));
+            }
+            let added = names.iter().filter_map(|name| routers.get(name).cloned()).collect();
+            let patched = versions[versions.len() - 1].0.patched(&names, added);
+            versions.push((patched, RouterIndex::build(routers.values().cloned().collect())));
+        }
+        for (patched, new) in &versions {
+            prop_assert_eq!(patched.len(), new.len());
+            prop_assert_eq!(patched.takes_all_hosts(), new.takes_all_hosts());
+            for (host, target) in &requests {
+                check(patched, host, target, scan(new, &request(host, target), &connection()));
+                prop_assert_eq!(patched.is_for(host), new.is_for(host));
+                let first = [patched, new].map(|it| it.first_for(host).map(IndexedRouter::order));
+                prop_assert_eq!(first[0], first[1]);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_patched_index_releases_removed_routes() {
+    let removed = entry("removed", "Host(`a`) || Host(`*.a`) || Path(`/`)", None);
+    let route = Arc::downgrade(&removed.route);
+    let mut index = RouterIndex::build(vec![removed, entry("kept", "Host(`a`)", None)]);
+    check(&index, "a", "/", "removed");
+    index = index.patched([&"removed".to_owned()], Vec::new());
+    check(&index, "a", "/", "kept");
+    assert_eq!(route.strong_count(), 0);
+}

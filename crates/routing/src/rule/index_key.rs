@@ -16,7 +16,7 @@ pub(crate) struct IndexKey {
 }
 
 /// A constraint on the hostname, in lowercase and without trailing dots.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum HostKey {
     #[default]
     Any,
