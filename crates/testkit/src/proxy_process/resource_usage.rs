@@ -13,8 +13,17 @@ use super::ProxyProcess;
 impl ProxyProcess {
     /// Returns the RSS. PSS would depend on other processes that run the same binary.
     pub fn resident_bytes(&self) -> Result<u64> {
+        self.memory_bytes("Rss:")
+    }
+
+    /// Returns the resident heap and stacks, without the binary's pages, which the kernel may evict.
+    pub fn anonymous_bytes(&self) -> Result<u64> {
+        self.memory_bytes("Anonymous:")
+    }
+
+    fn memory_bytes(&self, label: &str) -> Result<u64> {
         let text = self.read("smaps_rollup")?;
-        let line = text.lines().find_map(|line| line.strip_prefix("Rss:"));
+        let line = text.lines().find_map(|line| line.strip_prefix(label));
         let kilobytes = line.and_then(|line| line.split_whitespace().next());
         Ok(kilobytes.context("resident memory")?.parse::<u64>()? * 1024)
     }

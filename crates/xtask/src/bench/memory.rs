@@ -94,7 +94,7 @@ fn per_connection(
 }
 
 /// Returns the resident memory once it is stable, or after a few seconds.
-pub(super) fn settled(serving: &RunningProxy) -> Result<u64> {
+fn settled(serving: &RunningProxy) -> Result<u64> {
     let mut last = serving.running.resident_bytes()?;
     for _ in 0..8 {
         thread::sleep(Duration::from_millis(500));

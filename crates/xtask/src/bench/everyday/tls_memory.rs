@@ -1,4 +1,4 @@
-//! Measures resident memory per idle and per stalled TLS connection, for HTTP/1.1 and HTTP/2.
+//! Measures anonymous memory per idle and per stalled TLS connection, for HTTP/1.1 and HTTP/2.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use testkit::http2_frames::{
 
 use super::rows::{API, DOWNLOAD, EverydayRow};
 use crate::bench::Bench;
-use crate::bench::memory::{REST, settled};
+use crate::bench::memory::REST;
 use crate::bench::results::Results;
 use crate::compared_proxies::{HOST, InstalledProxy, RoutingTable};
 
@@ -39,10 +39,10 @@ pub(super) struct MemoryCase {
 }
 
 pub(super) const CASES: [MemoryCase; 4] = [
-    MemoryCase { title: "idle HTTP/1.1", alpn: "http/1.1", row: API, connections: 1000 },
-    MemoryCase { title: "idle HTTP/2", alpn: "h2", row: API, connections: 1000 },
-    MemoryCase { title: "stalled HTTP/1.1", alpn: "http/1.1", row: DOWNLOAD, connections: 200 },
-    MemoryCase { title: "stalled HTTP/2", alpn: "h2", row: DOWNLOAD, connections: 200 },
+    MemoryCase { title: "idle HTTP/1.1", alpn: "http/1.1", row: API, connections: 4000 },
+    MemoryCase { title: "idle HTTP/2", alpn: "h2", row: API, connections: 4000 },
+    MemoryCase { title: "stalled HTTP/1.1", alpn: "http/1.1", row: DOWNLOAD, connections: 400 },
+    MemoryCase { title: "stalled HTTP/2", alpn: "h2", row: DOWNLOAD, connections: 400 },
 ];
 
 /// Uses a new process, because freed memory would be reused.
@@ -58,10 +58,13 @@ fn per_connection(bench: &Bench, installed: &InstalledProxy, case: &MemoryCase) 
     };
     // The first connections trigger one-time allocations.
     let _first = (0..case.connections / 10).map(open).collect::<Result<Vec<_>>>()?;
-    let before = settled(&serving)?;
+    let at_rest = || {
+        thread::sleep(REST);
+        serving.running.anonymous_bytes().map(|bytes| bytes as f64)
+    };
+    let before = at_rest()?;
     let _counted = (0..case.connections).map(open).collect::<Result<Vec<_>>>()?;
-    thread::sleep(REST);
-    Ok((settled(&serving)? as f64 - before as f64) / case.connections as f64)
+    Ok((at_rest()? - before) / case.connections as f64)
 }
 
 fn request_http1(mut stream: ClientStream, row: &EverydayRow) -> Result<ClientStream> {
