@@ -104,6 +104,12 @@ impl<J: Job> JobRunner<J> {
     }
 }
 
+/// Returns the bytes that a runner allocates for its future.
+#[cfg(test)]
+pub(crate) fn future_size<J: Job>() -> usize {
+    size_of_val(&*JobRunner::<J>::new().future)
+}
+
 #[cfg(test)]
 mod tests {
     use std::task::{Context, Waker};

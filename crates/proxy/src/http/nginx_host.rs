@@ -31,9 +31,13 @@ impl<'s> ExchangeDriver<'s> {
             && let Some(balancer) = upstream.load_balancer()
             && upstream.stages.is_empty()
             && self.chain.cookies.is_empty()
-            && let Some(pass) =
-                location.begin(exchange, trusts_peer(&self.downstream), self.worker.spares.take())
         {
+            // As part of the condition, `pass` would be stored twice in every exchange future.
+            let headers = self.worker.spares.take();
+            let Some(pass) = location.begin(exchange, trusts_peer(&self.downstream), headers)
+            else {
+                return self.interpret(service, None, exchange).await;
+            };
             // As in `NginxHost::forward`.
             let saved = (self.downstream.settings.take(), self.chain.has_response_phase);
             self.chain.has_response_phase |= exchange.record.interest.is_some();

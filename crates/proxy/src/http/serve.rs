@@ -60,76 +60,82 @@ pub(crate) trait Responder {
 ///
 /// The exchange is not moved and rare paths are boxed, because the future's size includes every
 /// value and future that it holds.
-pub(crate) async fn serve<R: Responder>(
+#[expect(clippy::manual_async_fn, reason = "an async fn would store its arguments twice")]
+pub(crate) fn serve<R: Responder>(
     client: &ClientContext<'_>,
     responder: &R,
     head: RequestHead,
     body: Body,
-) -> R::End {
-    let ClientContext { worker, connection, settings, trusts_peer } = *client;
-    let mut record = worker.observers.begin(&head, settings);
-    if let Some(ids) = &settings.http.request_id {
-        record.request_id = Some(ids.assign(connection.peer.ip(), &head.headers));
-    }
-    let hostname = &worker.hostname;
-    let named = client_address::named(&settings.http, connection, &head.headers);
-    let seen = named.as_ref().unwrap_or(connection);
-    let snapshot = worker.snapshot();
-    let context = AdmissionContext {
-        settings: &settings.http,
-        connection: seen,
-        trusts_peer,
-        hostname,
-        keeps_sent: snapshot.keeps_sent,
-    };
-    let mut exchange = match admission::admit(&context, head, body) {
-        Ok(mut request) => {
-            if let Some(named) = &named {
-                let notes = request.notes.get_or_insert_default();
-                notes.source = Some(named.peer_ip.as_bytes().into());
+) -> impl Future<Output = R::End> {
+    async move {
+        let ClientContext { worker, connection, settings, trusts_peer } = *client;
+        let mut record = worker.observers.begin(&head, settings);
+        if let Some(ids) = &settings.http.request_id {
+            record.request_id = Some(ids.assign(connection.peer.ip(), &head.headers));
+        }
+        let hostname = &worker.hostname;
+        let named = client_address::named(&settings.http, connection, &head.headers);
+        let seen = named.as_ref().unwrap_or(connection);
+        let snapshot = worker.snapshot();
+        let admitted = {
+            let context = AdmissionContext {
+                settings: &settings.http,
+                connection: seen,
+                trusts_peer,
+                hostname,
+                keeps_sent: snapshot.keeps_sent,
+            };
+            admission::admit(&context, head, body)
+        };
+        let mut exchange = match admitted {
+            Ok(mut request) => {
+                if let Some(named) = &named {
+                    let notes = request.notes.get_or_insert_default();
+                    notes.source = Some(named.peer_ip.as_bytes().into());
+                }
+                if let Some(ids) = &settings.http.request_id {
+                    ids.forward(&record, &mut request.headers);
+                }
+                exchange_loop::begin(worker, seen, request, record)
             }
-            if let Some(ids) = &settings.http.request_id {
-                ids.forward(&record, &mut request.headers);
+            Err(AdmissionError::Answered(response, reason)) => {
+                return Box::pin(reject(client, responder, response, reason, record)).await;
             }
-            exchange_loop::begin(worker, seen, request, record)
+            Err(AdmissionError::Unreadable) => {
+                return Box::pin(refuse(client, responder, StatusCode::BAD_REQUEST, record)).await;
+            }
+        };
+        exchange_loop::run(client, responder.client(), &mut exchange, &snapshot).await;
+        drop(snapshot);
+        let Exchange { response, record, .. } = &mut exchange;
+        set_reason_header(settings, connection, record, response);
+        request_id::show(&settings.http, record, response);
+        let is_gone = client_is_gone(&exchange);
+        // A middleware may have determined the real client address.
+        let (seen, response) = (&exchange.connection, &mut exchange.response);
+        let record = worker.observers.answered(exchange.record, &mut exchange.request, response);
+        if is_gone {
+            worker.observers.abandon(record, seen, response, responder.transfer());
+            return responder.abandon();
         }
-        Err(AdmissionError::Answered(response, reason)) => {
-            return Box::pin(reject(client, responder, response, reason, record)).await;
+        worker.spares.put(std::mem::take(&mut exchange.request.headers));
+        drop(exchange.request);
+        let end = match response.upgrade.take() {
+            _ if response.is_withheld => responder.withhold(),
+            Some(upgrade) => Box::pin(tunnel(worker, responder, response, upgrade)).await,
+            None => {
+                let keeps_headers = record.as_ref().is_some_and(|record| record.keeps_headers());
+                responder.send(response, keeps_headers).await
+            }
+        };
+        if responder.transfer().is_broken()
+            && let Some(reason) = responder.client().deadlines().expired()
+        {
+            responder.transfer().timed_out(reason);
         }
-        Err(AdmissionError::Unreadable) => {
-            return Box::pin(refuse(client, responder, StatusCode::BAD_REQUEST, record)).await;
-        }
-    };
-    exchange_loop::run(client, responder.client(), &mut exchange, &snapshot).await;
-    drop(snapshot);
-    let Exchange { response, record, .. } = &mut exchange;
-    set_reason_header(settings, connection, record, response);
-    request_id::show(&settings.http, record, response);
-    let is_gone = client_is_gone(&exchange);
-    // A middleware may have determined the real client address.
-    let Exchange { connection: seen, mut request, mut response, record, .. } = exchange;
-    let record = worker.observers.answered(record, &mut request, &response);
-    if is_gone {
-        worker.observers.abandon(record, &seen, &mut response, responder.transfer());
-        return responder.abandon();
+        worker.observers.end(record, seen, response, responder.transfer());
+        end
     }
-    worker.spares.put(std::mem::take(&mut request.headers));
-    drop(request);
-    let end = match response.upgrade.take() {
-        _ if response.is_withheld => responder.withhold(),
-        Some(upgrade) => Box::pin(tunnel(worker, responder, &mut response, upgrade)).await,
-        None => {
-            let keeps_headers = record.as_ref().is_some_and(|record| record.keeps_headers());
-            responder.send(&mut response, keeps_headers).await
-        }
-    };
-    if responder.transfer().is_broken()
-        && let Some(reason) = responder.client().deadlines().expired()
-    {
-        responder.transfer().timed_out(reason);
-    }
-    worker.observers.end(record, &seen, &mut response, responder.transfer());
-    end
 }
 
 /// Relays an upgraded connection. Of the request's timeouts only the transport's `readTimeout`

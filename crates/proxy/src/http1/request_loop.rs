@@ -412,3 +412,16 @@ impl Session {
         self.client.wire.borrow().socket.reset_on_close();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::future_pool::future_size;
+
+    /// The allocator's next size class would cost every slow client another KiB.
+    #[test]
+    fn a_request_future_fits_into_4_kib() {
+        let size = future_size::<RequestJob>();
+        assert!(size <= 4096, "{size} bytes");
+    }
+}
