@@ -14,6 +14,9 @@ use crate::http2::frame::{
 use crate::http2::stream::{Stream, remember};
 use crate::stream_error::StreamError;
 
+/// Typical size of a response's HEADERS frame. An empty buffer would otherwise grow several times.
+const HEADERS_FRAME_USUAL: usize = 256;
+
 impl Http2ServerConnection {
     /// Resolves when the stream ends prematurely: the client reset it, or the connection closed.
     pub fn poll_broken(&mut self, stream: u32, context: &Context<'_>) -> Poll<StreamError> {
@@ -205,6 +208,7 @@ impl Http2ServerConnection {
         out: &mut BytesMut,
     ) {
         let start = out.len();
+        out.reserve(HEADERS_FRAME_USUAL);
         out.extend_from_slice(&[0; HEAD_LENGTH]);
         self.encoder.encode(status, fields, out);
         let length = out.len() - start - HEAD_LENGTH;
