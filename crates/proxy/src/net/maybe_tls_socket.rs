@@ -237,10 +237,11 @@ impl Socket {
     /// Returns `true` if an idle connection is still usable: not readable and not closed. Makes a
     /// system call only if the socket was last reported readable.
     pub(crate) fn is_quiet(&self) -> bool {
-        matches!(
-            self.tcp().try_read(&mut [0; 1]),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock
-        )
+        !self.has_buffered_input()
+            && matches!(
+                self.tcp().try_read(&mut [0; 1]),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock
+            )
     }
 
     /// Returns `true` if a cleartext connection is at EOF. Makes a system call only if the socket
@@ -263,10 +264,11 @@ impl Socket {
     /// Like [`Self::is_quiet`], but always makes the system call, so it also sees data that arrived
     /// since the last event loop turn.
     pub(crate) fn is_quiet_now(&self) -> bool {
-        matches!(
-            socket2::SockRef::from(self.tcp()).peek(&mut [MaybeUninit::uninit()]),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock
-        )
+        !self.has_buffered_input()
+            && matches!(
+                socket2::SockRef::from(self.tcp()).peek(&mut [MaybeUninit::uninit()]),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock
+            )
     }
 
     /// Returns `true` if the connection has no TLS, so its bytes can be spliced.
@@ -277,6 +279,13 @@ impl Socket {
     /// Makes the kernel send RST instead of FIN when the stream is dropped.
     pub(crate) fn reset_on_close(&self) {
         let _ = socket2::SockRef::from(self.tcp()).set_linger(Some(Duration::ZERO));
+    }
+
+    /// Returns `true` if the TLS layer holds data or a `close_notify` from an upstream. Excess
+    /// bytes after a response would otherwise be read as the next client's response.
+    fn has_buffered_input(&self) -> bool {
+        let Self::Connected(stream) = self else { return false };
+        !stream.get_ref().1.wants_read()
     }
 
     fn tcp(&self) -> &TcpStream {

@@ -26,5 +26,6 @@ mod smuggling;
 mod stress;
 mod support;
 mod timeouts;
+mod tls_upstreams;
 mod truncated_responses;
 mod uploads;

@@ -43,6 +43,22 @@ pub(crate) fn connect_in_pieces(address: SocketAddr, protocols: &[&str], bytes: 
     stream
 }
 
+/// Returns a server configuration with a self-signed certificate.
+pub(crate) fn server_config(protocols: &[&str]) -> rustls::ServerConfig {
+    let issued =
+        rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+    let key = PrivatePkcs8KeyDer::from(issued.signing_key.serialize_der());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let mut config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_no_client_auth()
+        .with_single_cert(vec![issued.cert.der().clone()], key.into())
+        .expect("a certificate that fits");
+    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+    config
+}
+
 /// Terminates TLS and passes everything on to a server.
 pub(crate) struct TlsFront {
     pub(crate) address: SocketAddr,
@@ -52,18 +68,7 @@ pub(crate) struct TlsFront {
 impl TlsFront {
     /// Offers these protocols.
     pub(crate) fn start(server: SocketAddr, protocols: &[&str]) -> Self {
-        let issued =
-            rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
-        let key = PrivatePkcs8KeyDer::from(issued.signing_key.serialize_der());
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let mut config = rustls::ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("versions")
-            .with_no_client_auth()
-            .with_single_cert(vec![issued.cert.der().clone()], key.into())
-            .expect("a certificate that fits");
-        config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
-        let acceptor = TlsAcceptor::from(Arc::new(config));
+        let acceptor = TlsAcceptor::from(Arc::new(server_config(protocols)));
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("an address");
         listener.set_nonblocking(true).expect("a mode");

@@ -1,0 +1,72 @@
+//! Responses from HTTP/1.1 upstreams over TLS, whose records are read ahead.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+
+use crate::support::{Rig, Setup, get, tls};
+
+const FORGED: &str = "HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nforged";
+const HEAD_LENGTH: usize = 45;
+
+fn body(length: usize) -> Vec<u8> {
+    (0_u32..).flat_map(u32::to_be_bytes).take(length).collect()
+}
+
+/// Responds to `/<length>` with that many bytes, followed by `excess` in the same write.
+fn serve(mut stream: rustls::StreamOwned<rustls::ServerConnection, TcpStream>, excess: &str) {
+    stream.conn.set_buffer_limit(None);
+    loop {
+        let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
+        let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        let Some(path) = request.first().and_then(|line| line.split(' ').nth(1)) else { return };
+        let length: usize = path[1..].parse().expect("a length");
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length:8}\r\n\r\n");
+        assert_eq!(head.len(), HEAD_LENGTH);
+        let response = [head.as_bytes(), &body(length), excess.as_bytes()].concat();
+        if stream.write_all(&response).and_then(|()| stream.flush()).is_err() {
+            return;
+        }
+    }
+}
+
+fn rig(record_max: Option<usize>, excess: &'static str) -> Rig {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("an address");
+    let mut config = tls::server_config(&["http/1.1"]);
+    config.max_fragment_size = record_max;
+    let config = std::sync::Arc::new(config);
+    thread::spawn(move || {
+        for socket in listener.incoming().map_while(Result::ok) {
+            socket.set_nodelay(true).expect("no delay");
+            let session = rustls::ServerConnection::new(config.clone()).expect("a session");
+            thread::spawn(move || serve(rustls::StreamOwned::new(session, socket), excess));
+        }
+    });
+    let mut setup = Setup::with_url(&format!("https://{address}"));
+    setup.transport.insecure_skip_verify = true;
+    setup.start()
+}
+
+fn download(rig: &Rig, lengths: impl IntoIterator<Item = usize>) {
+    let mut client = rig.client();
+    for length in lengths {
+        client.send(get(&format!("/{length}")));
+        assert!(client.answer().body == body(length), "wrong body for {length} bytes");
+    }
+}
+
+#[test]
+fn bodies_arrive_intact_with_any_record_size() {
+    for record_max in [Some(100), Some(4096), None] {
+        download(&rig(record_max, ""), [1, 16_384, 24_577, 2_000_000, 131_073, 300_000, 1]);
+    }
+}
+
+/// If a response ends exactly with the read buffer, the excess stays in the TLS layer.
+#[test]
+fn excess_bytes_never_become_the_next_response() {
+    // The excess must share the last record, or it could arrive after the next request.
+    let lengths = (1..64).filter(|kib| kib % 16 != 0).map(|kib| kib * 1024 - HEAD_LENGTH);
+    download(&rig(None, FORGED), lengths.chain([1_000_000, 100_000, 1]));
+}
