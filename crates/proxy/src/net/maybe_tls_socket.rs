@@ -27,6 +27,8 @@ const RECORDS_DEFAULT: usize = 64 * 1024;
 const RECORDS_BULK: usize = CHUNK_BULK + 40 * 1024;
 /// Bytes of a read that count as one operation of a task's budget.
 const BYTES_PER_OPERATION: usize = 16 * 1024;
+/// Reading less than one full TLS record ahead does not pay for the copy.
+const READ_AHEAD_MIN: usize = 16 * 1024;
 /// glibc copies longer slices with `rep movsb`. On Zen 3, that is twenty times slower if the target
 /// lies 1 to 31 bytes after the source, modulo the page size. rustls's copy from a page-aligned
 /// buffer to behind a 5-byte record header is exactly that case.
@@ -38,7 +40,7 @@ const SLICES_MAX: usize = 96;
 pub(crate) enum Socket {
     Plain(TcpStream),
     Accepted(Box<server::TlsStream<PrefixedStream>>),
-    Connected(Box<client::TlsStream<TcpStream>>),
+    Connected(Box<client::TlsStream<PrefixedStream>>),
 }
 
 impl Socket {
@@ -59,8 +61,8 @@ impl Socket {
                 }
                 Poll::Ready(Ok(read))
             }
-            Self::Accepted(stream) => poll_decrypted(stream, context, buffer),
-            Self::Connected(stream) => poll_decrypted(stream, context, buffer),
+            Self::Accepted(stream) => poll_decrypted(stream, |it| it.get_mut().0, context, buffer),
+            Self::Connected(stream) => poll_decrypted(stream, |it| it.get_mut().0, context, buffer),
         }
     }
 
@@ -285,26 +287,38 @@ impl Socket {
     /// bytes after a response would otherwise be read as the next client's response.
     fn has_buffered_input(&self) -> bool {
         let Self::Connected(stream) = self else { return false };
-        !stream.get_ref().1.wants_read()
+        let (socket, session) = stream.get_ref();
+        socket.has_prefix() || !session.wants_read()
     }
 
     fn tcp(&self) -> &TcpStream {
         match self {
             Self::Plain(stream) => stream,
             Self::Accepted(stream) => &stream.get_ref().0.stream,
-            Self::Connected(stream) => stream.get_ref().0,
+            Self::Connected(stream) => &stream.get_ref().0.stream,
         }
     }
 }
 
 /// Kept separate, so that [`Socket::poll_read`] is small enough to be inlined.
 #[inline(never)]
-fn poll_decrypted(
-    stream: &mut (impl AsyncRead + Unpin),
+fn poll_decrypted<S: AsyncRead + Unpin>(
+    stream: &mut S,
+    socket: impl Fn(&mut S) -> &mut PrefixedStream,
     context: &mut Context<'_>,
     buffer: &mut BytesMut,
 ) -> Poll<io::Result<usize>> {
-    pin!(stream.read_buf(buffer)).poll(context)
+    let room = buffer.capacity() - buffer.len();
+    if room < READ_AHEAD_MIN {
+        return pin!(stream.read_buf(buffer)).poll(context);
+    }
+    socket(stream).begin_read_ahead(room);
+    let read = pin!(stream.read_buf(buffer)).poll(context);
+    socket(stream).end_read_ahead();
+    if let Poll::Ready(Ok(read)) = read {
+        charge(context, read);
+    }
+    read
 }
 
 /// Passes plaintext to rustls in slices of at most [`COPY_SLICE_MAX`].

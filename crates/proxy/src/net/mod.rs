@@ -236,6 +236,7 @@ pub(crate) async fn connect_tls(
     config: Arc<rustls::ClientConfig>,
     name: ServerName<'static>,
 ) -> io::Result<Socket> {
+    let stream = PrefixedStream::new(bytes::Bytes::new(), stream);
     let stream = TlsConnector::from(config).connect(name, stream).await?;
     Ok(Socket::Connected(Box::new(stream)))
 }

@@ -1,22 +1,39 @@
 //! hot path
 
 use std::io::{self, IoSlice};
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 /// A socket with a prefix of already read bytes.
 pub(crate) struct PrefixedStream {
     prefix: Bytes,
+    /// The size of the next system call, if it should read more than its caller asks for.
+    read_ahead: usize,
     pub(super) stream: TcpStream,
 }
 
 impl PrefixedStream {
     pub(crate) fn new(prefix: Bytes, stream: TcpStream) -> Self {
-        Self { prefix, stream }
+        Self { prefix, read_ahead: 0, stream }
+    }
+
+    /// Reads up to `size` bytes with one system call. rustls asks for 4 KiB at a time.
+    pub(super) fn begin_read_ahead(&mut self, size: usize) {
+        self.read_ahead = size.saturating_sub(self.prefix.len());
+    }
+
+    /// Frees the large buffer, because the connection may now stall.
+    pub(super) fn end_read_ahead(&mut self) {
+        self.read_ahead = 0;
+        self.prefix = Bytes::copy_from_slice(&self.prefix);
+    }
+
+    pub(super) fn has_prefix(&self) -> bool {
+        !self.prefix.is_empty()
     }
 
     /// Returns the socket's peer, unless it has reset the connection.
@@ -32,7 +49,12 @@ impl AsyncRead for PrefixedStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.prefix.is_empty() {
-            return Pin::new(&mut self.stream).poll_read(context, buffer);
+            if self.read_ahead <= buffer.remaining() {
+                return Pin::new(&mut self.stream).poll_read(context, buffer);
+            }
+            let mut ahead = Vec::with_capacity(std::mem::take(&mut self.read_ahead));
+            ready!(pin!(self.stream.read_buf(&mut ahead)).poll(context))?;
+            self.prefix = ahead.into();
         }
         let length = self.prefix.len().min(buffer.remaining());
         buffer.put_slice(&self.prefix[..length]);
@@ -59,7 +81,11 @@ impl AsyncWrite for PrefixedStream {
         context: &mut Context<'_>,
         bytes: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, bytes)
+        match bytes {
+            // Unlike `writev`, `send` skips the kernel's file layer.
+            [one] => Pin::new(&mut self.stream).poll_write(context, one),
+            several => Pin::new(&mut self.stream).poll_write_vectored(context, several),
+        }
     }
 
     fn is_write_vectored(&self) -> bool {
