@@ -283,8 +283,8 @@ impl Socket {
         let _ = socket2::SockRef::from(self.tcp()).set_linger(Some(Duration::ZERO));
     }
 
-    /// Returns `true` if the TLS layer holds data or a `close_notify` from an upstream. Excess
-    /// bytes after a response would otherwise be read as the next client's response.
+    /// Returns `true` if the TLS layer holds a complete record of an upstream: `close_notify`, or
+    /// excess bytes that would be read as the next client's response.
     fn has_buffered_input(&self) -> bool {
         let Self::Connected(stream) = self else { return false };
         let (socket, session) = stream.get_ref();

@@ -1,10 +1,10 @@
 //! Responses from HTTP/1.1 upstreams over TLS, whose records are read ahead.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
-use crate::support::{Rig, Setup, get, tls};
+use crate::support::{Rig, Setup, get, ok, post, tls};
 
 const FORGED: &str = "HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nforged";
 const HEAD_LENGTH: usize = 45;
@@ -13,13 +13,19 @@ fn body(length: usize) -> Vec<u8> {
     (0_u32..).flat_map(u32::to_be_bytes).take(length).collect()
 }
 
+type TlsStream = rustls::StreamOwned<rustls::ServerConnection, TcpStream>;
+
+/// Reads a request head, and returns its path.
+fn next_path(stream: &mut TlsStream) -> Option<String> {
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    Some(request.first()?.split(' ').nth(1)?.to_owned())
+}
+
 /// Responds to `/<length>` with that many bytes, followed by `excess` in the same write.
-fn serve(mut stream: rustls::StreamOwned<rustls::ServerConnection, TcpStream>, excess: &str) {
+fn serve(mut stream: TlsStream, excess: &str) {
     stream.conn.set_buffer_limit(None);
-    loop {
-        let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
-        let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let Some(path) = request.first().and_then(|line| line.split(' ').nth(1)) else { return };
+    while let Some(path) = next_path(&mut stream) {
         let length: usize = path[1..].parse().expect("a length");
         let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length:8}\r\n\r\n");
         assert_eq!(head.len(), HEAD_LENGTH);
@@ -30,7 +36,7 @@ fn serve(mut stream: rustls::StreamOwned<rustls::ServerConnection, TcpStream>, e
     }
 }
 
-fn rig(record_max: Option<usize>, excess: &'static str) -> Rig {
+fn rig(record_max: Option<usize>, serve: fn(TlsStream)) -> Rig {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address");
     let mut config = tls::server_config(&["http/1.1"]);
@@ -40,7 +46,7 @@ fn rig(record_max: Option<usize>, excess: &'static str) -> Rig {
         for socket in listener.incoming().map_while(Result::ok) {
             socket.set_nodelay(true).expect("no delay");
             let session = rustls::ServerConnection::new(config.clone()).expect("a session");
-            thread::spawn(move || serve(rustls::StreamOwned::new(session, socket), excess));
+            thread::spawn(move || serve(rustls::StreamOwned::new(session, socket)));
         }
     });
     let mut setup = Setup::with_url(&format!("https://{address}"));
@@ -59,7 +65,10 @@ fn download(rig: &Rig, lengths: impl IntoIterator<Item = usize>) {
 #[test]
 fn bodies_arrive_intact_with_any_record_size() {
     for record_max in [Some(100), Some(4096), None] {
-        download(&rig(record_max, ""), [1, 16_384, 24_577, 2_000_000, 131_073, 300_000, 1]);
+        download(
+            &rig(record_max, |it| serve(it, "")),
+            [1, 16_384, 24_577, 2_000_000, 131_073, 300_000, 1],
+        );
     }
 }
 
@@ -68,5 +77,36 @@ fn bodies_arrive_intact_with_any_record_size() {
 fn excess_bytes_never_become_the_next_response() {
     // The excess must share the last record, or it could arrive after the next request.
     let lengths = (1..64).filter(|kib| kib % 16 != 0).map(|kib| kib * 1024 - HEAD_LENGTH);
-    download(&rig(None, FORGED), lengths.chain([1_000_000, 100_000, 1]));
+    download(&rig(None, |it| serve(it, FORGED)), lengths.chain([1_000_000, 100_000, 1]));
+}
+
+#[test]
+fn a_connection_is_not_reused_after_close_notify() {
+    let rig = rig(None, |mut stream| {
+        next_path(&mut stream).expect("a request");
+        stream.conn.writer().write_all(ok("done").as_bytes()).expect("a buffer");
+        stream.conn.send_close_notify();
+        stream.flush().expect("a connection");
+        // No FIN follows until the proxy closes.
+        let _ = io::copy(&mut stream.sock, &mut io::sink());
+    });
+    for _ in 0..2 {
+        assert_eq!(rig.client_sending(post("/", "")).answer().text(), "done");
+    }
+}
+
+#[test]
+fn a_body_without_a_length_is_complete_only_with_close_notify() {
+    let rig = rig(None, |mut stream| {
+        let path = next_path(&mut stream).expect("a request");
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\ndata").expect("a connection");
+        if path == "/notify" {
+            stream.conn.send_close_notify();
+        }
+        stream.flush().expect("a connection");
+    });
+    assert_eq!(rig.client_sending(get("/notify")).answer().text(), "data");
+    let mut client = rig.client_sending(get("/silent"));
+    client.head();
+    assert_eq!(client.rest().0, b"4\r\ndata\r\n");
 }

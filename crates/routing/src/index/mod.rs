@@ -57,7 +57,7 @@ impl IndexedRouter {
 #[derive(Default)]
 pub struct RouterIndex {
     by_name: ObjectMap<Arc<IndexedRouter>>,
-    /// In evaluation order. Only diagnostics need it.
+    /// In evaluation order, built on demand for the linter, `explain` and `diff`.
     sorted: OnceLock<Vec<Arc<IndexedRouter>>>,
     hosts: HostBuckets,
     /// Keyed by the parent domain after `*.`.
