@@ -59,7 +59,7 @@ pub(super) fn haproxy(site: &BenchFixture) -> String {
     format!(
         r#"global
   nbthread 1
-  maxconn 4000
+  maxconn 8000
 defaults
   mode http
   log stdout format raw local0
