@@ -22,7 +22,7 @@ enum Measure {
     RoutersMemory(ProxyKind),
 }
 
-const GOALS: [Goal; 25] = [
+const GOALS: [Goal; 26] = [
     Goal { measure: Measure::Cpu(Workload::Http1, ProxyKind::Haproxy), at_most: 0.88 },
     Goal { measure: Measure::Cpu(Workload::Http1, ProxyKind::Nginx), at_most: 0.92 },
     Goal { measure: Measure::Cpu(Workload::Http1, ProxyKind::Traefik), at_most: 0.32 },
@@ -37,7 +37,8 @@ const GOALS: [Goal; 25] = [
     Goal { measure: Measure::Cpu(Workload::Grpc, ProxyKind::Envoy), at_most: 0.45 },
     Goal { measure: Measure::Cpu(Workload::Http3, ProxyKind::Nginx), at_most: 1.0 },
     Goal { measure: Measure::Cpu(Workload::Http3Streams, ProxyKind::Nginx), at_most: 1.0 },
-    Goal { measure: Measure::Cpu(Workload::Http3Body1m, ProxyKind::Nginx), at_most: 1.0 },
+    Goal { measure: Measure::Cpu(Workload::Http3Body1m, ProxyKind::Nginx), at_most: 0.80 },
+    Goal { measure: Measure::Cpu(Workload::Http3Body100m, ProxyKind::Nginx), at_most: 0.80 },
     Goal { measure: Measure::Cpu(Workload::Body1m, ProxyKind::Haproxy), at_most: 1.0 },
     Goal { measure: Measure::Cpu(Workload::Upload1m, ProxyKind::Haproxy), at_most: 1.0 },
     Goal { measure: Measure::Cpu(Workload::Cached, ProxyKind::Nginx), at_most: 1.0 },
