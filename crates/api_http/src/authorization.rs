@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use config::static_config::Api;
 use exchange::Request;
 use header_list::HeaderList;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, ORIGIN, WWW_AUTHENTICATE};
+use http::header::{AUTHORIZATION, HeaderName, ORIGIN, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 
 use crate::response::ApiResponse;
@@ -149,9 +149,7 @@ pub fn is_cross_site(headers: &HeaderList, host: &HeaderValue) -> bool {
 /// Returns `true` if the content type is JSON. Cross-site requests cannot set it without a CORS
 /// preflight.
 pub fn is_json(headers: &HeaderList) -> bool {
-    let essence = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let essence = essence.and_then(|value| value.split(';').next()).unwrap_or_default();
-    essence.trim().eq_ignore_ascii_case("application/json")
+    headers.has_media_type("application/json")
 }
 
 const TOKEN: HeaderName = HeaderName::from_static("x-api-token");

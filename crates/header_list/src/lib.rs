@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use http::header::{HeaderName, HeaderValue};
 
+mod content_type;
 mod convert;
 pub mod cookie;
 mod elements;

@@ -15,8 +15,8 @@ use exchange::{
 use flate2::read::{GzDecoder, ZlibDecoder};
 use go_compat::go_regex::{GoRegex, ReplacementTemplate};
 use http::header::{
-    ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG,
-    HeaderValue, LAST_MODIFIED, RANGE,
+    ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, HeaderValue,
+    LAST_MODIFIED, RANGE,
 };
 use http::{Method, StatusCode};
 
@@ -103,9 +103,7 @@ impl RewriteBody {
         if response.upgrade.is_some() || response.status == StatusCode::PARTIAL_CONTENT {
             return false;
         }
-        let content_type = response.headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
-        let essence = content_type.unwrap_or_default().split(';').next().unwrap_or_default();
-        let essence = essence.trim().to_ascii_lowercase();
+        let essence = String::from_utf8_lossy(response.headers.media_type()).to_ascii_lowercase();
         // An event stream never ends, so it cannot be buffered.
         essence != "text/event-stream"
             && self.types.iter().any(|it| *it == essence || it == "*" && is_text(&essence))
@@ -305,11 +303,13 @@ mod tests {
         rewrite.types = vec!["*".to_owned()];
         let check = |content_type: &'static str, may_change: bool| {
             let mut response = Response::new(StatusCode::OK);
-            response.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+            let value = HeaderValue::from_bytes(content_type.as_bytes()).expect("a value");
+            response.headers.insert(http::header::CONTENT_TYPE, value);
             assert_eq!(rewrite.may_change(&response), may_change, "{content_type}");
         };
         check("text/css", true);
         check("text/event-stream; charset=utf-8", false);
+        check("Text/Event-Stream; name=\"é\"", false);
     }
 
     #[test]

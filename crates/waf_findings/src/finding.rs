@@ -155,8 +155,7 @@ impl DeniedRequest {
     }
 
     fn media_type(&self) -> String {
-        let media_type = self.content_type.split(|byte| *byte == b';').next().unwrap_or_default();
-        word(media_type.trim_ascii()).to_ascii_lowercase()
+        word(util::media_type(&self.content_type)).to_ascii_lowercase()
     }
 }
 

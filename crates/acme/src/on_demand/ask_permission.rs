@@ -152,9 +152,8 @@ fn read(name: &str, response: &BufferedHttpResponse) -> PermissionDecision {
 }
 
 fn is_json(headers: &HeaderMap) -> bool {
-    let essence = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let essence = essence.and_then(|value| value.split(';').next()).unwrap_or_default();
-    essence.trim().eq_ignore_ascii_case("application/json")
+    let media_type = headers.get(CONTENT_TYPE).map(|value| util::media_type(value.as_bytes()));
+    media_type.is_some_and(|it| it.eq_ignore_ascii_case(b"application/json"))
 }
 
 const TIMEOUT: Duration = Duration::from_secs(5);

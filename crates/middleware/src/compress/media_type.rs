@@ -1,12 +1,7 @@
 //! Media type parsing compatible with Go's `mime.ParseMediaType`. Parameters are validated but
 //! discarded.
 
-/// Returns `type/subtype` as written, or `None` if the media type is invalid.
-pub(super) fn essence(text: &str) -> Option<&str> {
-    read(text).ok()
-}
-
-/// Like `essence`, but also returns `None` if the parameters are invalid.
+/// Returns `type/subtype` as written, or `None` if the media type or its parameters are invalid.
 pub(super) fn valid_essence(text: &str) -> Option<&str> {
     read(text).ok().filter(|_| parameters(text).is_ok())
 }

@@ -150,16 +150,13 @@ impl Middleware for Compress {
         if request.method == Method::HEAD {
             return MiddlewareFlow::Continue;
         }
-        let is_excluded = |essence: &str| match &self.types {
-            ContentTypeFilter::AllBut(types) => {
-                types.iter().any(|it| it.eq_ignore_ascii_case(essence))
-            }
-            ContentTypeFilter::Only(_) => essence.eq_ignore_ascii_case(GRPC),
+        let media_type = request.headers.media_type();
+        let is_type = |name: &str| media_type.eq_ignore_ascii_case(name.as_bytes());
+        let is_excluded = match &self.types {
+            ContentTypeFilter::AllBut(types) => types.iter().any(|it| is_type(it)),
+            ContentTypeFilter::Only(_) => is_type(GRPC),
         };
-        if let Some(value) = request.headers.get(CONTENT_TYPE)
-            && let Some(essence) = value.to_str().ok().and_then(media_type::essence)
-            && is_excluded(essence)
-        {
+        if is_excluded {
             return MiddlewareFlow::Continue;
         }
         let choice = self.negotiation.choose(&request.headers);
@@ -240,11 +237,7 @@ fn encode(response: &mut Response, encoding: Encoding) {
 }
 
 fn is_event_stream(headers: &HeaderList) -> bool {
-    headers
-        .get(CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok())
-        .and_then(media_type::essence)
-        .is_some_and(|essence| essence.eq_ignore_ascii_case("text/event-stream"))
+    headers.has_media_type("text/event-stream")
 }
 
 #[cfg(test)]

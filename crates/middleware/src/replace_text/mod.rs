@@ -8,8 +8,8 @@ use config::dynamic::ReplaceText as Settings;
 use exchange::{Body, Exchange, Middleware, MiddlewareFlow, Preview, StageState};
 use http::StatusCode;
 use http::header::{
-    ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG,
-    HeaderValue, LAST_MODIFIED,
+    ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, HeaderValue,
+    LAST_MODIFIED,
 };
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -79,9 +79,7 @@ impl ReplaceText {
         {
             return false;
         }
-        let content_type = response.headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
-        let essence = content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim();
-        self.is_for_all || self.content_types.iter().any(|it| it.eq_ignore_ascii_case(essence))
+        self.is_for_all || self.content_types.iter().any(|it| response.headers.has_media_type(it))
     }
 }
 

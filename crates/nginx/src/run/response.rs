@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes};
 use exchange::{Body, Exchange};
-use header_list::{HeaderList, cookie};
+use header_list::HeaderList;
 use http::header::{CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, ETAG, EXPIRES, LAST_MODIFIED};
 use http::{HeaderValue, StatusCode};
 
@@ -167,5 +167,5 @@ pub(super) fn is_listed(value: &HeaderValue, types: &List<String>) -> bool {
 }
 
 fn is_type(value: &HeaderValue, name: &str) -> bool {
-    cookie::split(value).next().is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+    util::media_type(value.as_bytes()).eq_ignore_ascii_case(name.as_bytes())
 }

@@ -151,9 +151,7 @@ impl Captcha {
     /// Returns `true` if the request carries a CAPTCHA solution. Other requests keep their bodies.
     pub(super) async fn has_solution(&self, exchange: &mut Exchange) -> bool {
         let request = &mut exchange.request;
-        let kind = request.headers.get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
-        let form = b"application/x-www-form-urlencoded";
-        let is_form = kind.get(..form.len()).is_some_and(|kind| kind.eq_ignore_ascii_case(form));
+        let is_form = request.headers.has_media_type("application/x-www-form-urlencoded");
         if request.method != Method::POST || !is_form {
             return false;
         }
