@@ -82,15 +82,15 @@ fn play(
     }
     transaction.on_request_head();
     transaction.on_request_body(body);
-    let mut kind = String::new();
+    let mut kind: &[u8] = b"";
     for (name, value) in response_head.split(|byte| *byte == b'\n').filter_map(field) {
         if name.eq_ignore_ascii_case("content-type") {
-            kind = String::from_utf8_lossy(value).into_owned();
+            kind = value;
         }
         transaction.response_header(&name, value);
     }
     transaction.on_response_head(status);
-    let looks = transaction.wants_response_body(&kind);
+    let looks = transaction.wants_response_body(kind);
     transaction.on_response_body(if looks { response_body } else { b"" });
     let report = transaction.finish();
     let findings = report.findings.iter().map(|finding| {

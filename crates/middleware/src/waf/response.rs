@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use exchange::{Body, Exchange, MiddlewareFlow, Response};
 use header_list::HeaderList;
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::header::CONTENT_ENCODING;
 use http::{HeaderValue, Method, StatusCode};
 use waf::{BodyLimitAction, Intervention, Transaction};
 
@@ -120,8 +120,8 @@ impl ResponseHead {
         Self { status: *status, headers: headers.clone(), has_body: has_body(exchange) }
     }
 
-    /// Returns the content type, if there is a body.
-    pub(super) fn body_type(&self) -> Option<&str> {
+    /// Returns the media type, if there is a body.
+    pub(super) fn body_type(&self) -> Option<&[u8]> {
         body_type(self.has_body, &self.headers)
     }
 
@@ -200,9 +200,8 @@ fn has_body(exchange: &Exchange) -> bool {
         && !response.body.is_empty()
 }
 
-fn body_type(has_body: bool, headers: &HeaderList) -> Option<&str> {
-    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    has_body.then(|| kind.unwrap_or_default())
+fn body_type(has_body: bool, headers: &HeaderList) -> Option<&[u8]> {
+    has_body.then(|| headers.media_type())
 }
 
 fn encoding(headers: &HeaderList) -> Option<HeaderValue> {

@@ -68,6 +68,25 @@ fn what_is_found_is_refused_or_only_noted() {
 }
 
 #[test]
+fn a_response_is_inspected_whatever_the_parameters_of_its_type() {
+    let rules = "SecResponseBodyAccess On\nSecResponseBodyMimeType text/html\n\
+                 SecRule RESPONSE_BODY \"@contains secret\" \"id:7,phase:4,deny\"";
+    let folder = Folder::new("response-types", rules);
+    let waf = Waf::new("w@file", &folder.settings("block"), &mut FakeBuildContext::default())
+        .expect("good settings");
+    let is_blocked = |content_type: &str| {
+        let (mut exchange, mut state) = (fixture::exchange("GET", "http://a/"), None);
+        assert!(fixture::async_request_phase(&waf, &mut exchange, &mut state).is_none());
+        exchange.response = fixture::response(200, &[("Content-Type", content_type)], "a secret");
+        let flow = fixture::block_on(waf.on_response(&mut exchange, &mut state));
+        !matches!(flow, MiddlewareFlow::Continue)
+    };
+    let listed = ["text/html", "TEXT/HTML ; charset=utf-8", "text/html; name=\"é\""];
+    assert_eq!(listed.map(is_blocked), [true; 3]);
+    assert!(!is_blocked("image/png; name=text/html"));
+}
+
+#[test]
 fn a_rule_may_leave_a_value_alone() {
     let folder = Folder::new("allow", RULE);
     let allowance = |place: &str, path: &str| {

@@ -63,9 +63,9 @@ impl CompiledRules {
     }
 
     /// Returns `true` if `SecResponseBodyMimeType` lists the content type.
-    pub fn inspects_response_type(&self, content_type: &str) -> bool {
-        let kind = content_type.split(';').next().unwrap_or_default().trim();
-        self.settings.response_types.iter().any(|wanted| wanted.eq_ignore_ascii_case(kind))
+    pub fn inspects_response_type(&self, content_type: &[u8]) -> bool {
+        let kind = util::media_type(content_type);
+        self.settings.response_types.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(kind))
     }
 
     /// Returns `true` if an exclusion with this selector applies to the rule.

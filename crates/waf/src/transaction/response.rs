@@ -17,7 +17,7 @@ impl Transaction {
     }
 
     /// Returns `true` if the rules inspect response bodies of this content type.
-    pub fn wants_response_body(&self, content_type: &str) -> bool {
+    pub fn wants_response_body(&self, content_type: &[u8]) -> bool {
         self.looks_at_response_body
             && !self.skips_phase(4)
             && self.rules.inspects_response_type(content_type)
