@@ -121,7 +121,7 @@ impl Detection {
 impl CopiedResponse {
     fn of(exchange: &mut Exchange, rules: &CompiledRules, bytes_max: usize) -> Self {
         let head = ResponseHead::of(exchange);
-        let is_wanted = head.body_type().is_some_and(|kind| rules.inspects_response_type(kind));
+        let is_wanted = head.body_types().any(|kind| rules.inspects_response_type(kind));
         Self { body: is_wanted.then(|| copy(&mut exchange.response.body, bytes_max)), head }
     }
 }
@@ -157,7 +157,7 @@ async fn inspect_response(
         inspection = head.inspect(inspection).await?;
     }
     let wants = |kind| inspection.transaction.wants_response_body(kind);
-    let body = body.filter(|_| head.body_type().is_some_and(wants));
+    let body = body.filter(|_| head.body_types().any(wants));
     let (bytes, end) = match received(body).await {
         Some(copy) => (copy.bytes, copy.end),
         None => (Bytes::new(), CopyEnd::Complete),

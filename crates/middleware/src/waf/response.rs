@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use exchange::{Body, Exchange, MiddlewareFlow, Response};
 use header_list::HeaderList;
-use http::header::CONTENT_ENCODING;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use waf::{BodyLimitAction, Intervention, Transaction};
 
@@ -52,8 +52,7 @@ impl Waf {
             Err(stop) => return self.stop(exchange, stop, may_block),
         };
         let wants = |kind| inspection.transaction.wants_response_body(kind);
-        let is_wanted =
-            body_type(has_body(exchange), &exchange.response.headers).is_some_and(wants);
+        let is_wanted = body_types(has_body(exchange), &exchange.response.headers).any(wants);
         let outcome = match &exchange.response.body {
             _ if !is_wanted => inspect_body(inspection, ResponseContent::NONE).await,
             Body::Full(bytes) => {
@@ -120,9 +119,9 @@ impl ResponseHead {
         Self { status: *status, headers: headers.clone(), has_body: has_body(exchange) }
     }
 
-    /// Returns the media type, if there is a body.
-    pub(super) fn body_type(&self) -> Option<&[u8]> {
-        body_type(self.has_body, &self.headers)
+    /// Returns the content types, if there is a body.
+    pub(super) fn body_types(&self) -> impl Iterator<Item = &[u8]> {
+        body_types(self.has_body, &self.headers)
     }
 
     /// Runs phase 3.
@@ -173,11 +172,9 @@ impl ResponseContent {
 fn is_inline(exchange: &Exchange, inspection: &Inspection) -> bool {
     let Response { headers, body, .. } = &exchange.response;
     let rules = inspection.transaction.rules();
-    let kind = body_type(has_body(exchange), headers);
+    let wants = |kind| rules.inspects_response_type(kind);
     match body {
-        _ if !kind.is_some_and(|kind| rules.inspects_response_type(kind)) => {
-            inspection.is_inline(0)
-        }
+        _ if !body_types(has_body(exchange), headers).any(wants) => inspection.is_inline(0),
         Body::Full(bytes) => {
             inspection.is_inline(cost(bytes.len(), headers.contains_key(CONTENT_ENCODING)))
         }
@@ -200,8 +197,10 @@ fn has_body(exchange: &Exchange) -> bool {
         && !response.body.is_empty()
 }
 
-fn body_type(has_body: bool, headers: &HeaderList) -> Option<&[u8]> {
-    has_body.then(|| headers.media_type())
+/// Returns every content type that a body claims, because clients differ in which one they use.
+fn body_types(has_body: bool, headers: &HeaderList) -> impl Iterator<Item = &[u8]> {
+    let values = headers.get_all(CONTENT_TYPE).filter(move |_| has_body);
+    values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
 }
 
 fn encoding(headers: &HeaderList) -> Option<HeaderValue> {

@@ -68,22 +68,26 @@ fn what_is_found_is_refused_or_only_noted() {
 }
 
 #[test]
-fn a_response_is_inspected_whatever_the_parameters_of_its_type() {
+fn a_response_is_inspected_if_any_of_its_types_is_listed() {
     let rules = "SecResponseBodyAccess On\nSecResponseBodyMimeType text/html\n\
                  SecRule RESPONSE_BODY \"@contains secret\" \"id:7,phase:4,deny\"";
     let folder = Folder::new("response-types", rules);
     let waf = Waf::new("w@file", &folder.settings("block"), &mut FakeBuildContext::default())
         .expect("good settings");
-    let is_blocked = |content_type: &str| {
+    let is_blocked = |values: &[&str]| {
         let (mut exchange, mut state) = (fixture::exchange("GET", "http://a/"), None);
         assert!(fixture::async_request_phase(&waf, &mut exchange, &mut state).is_none());
-        exchange.response = fixture::response(200, &[("Content-Type", content_type)], "a secret");
+        let headers: Vec<_> = values.iter().map(|value| ("Content-Type", *value)).collect();
+        exchange.response = fixture::response(200, &headers, "a secret");
         let flow = fixture::block_on(waf.on_response(&mut exchange, &mut state));
         !matches!(flow, MiddlewareFlow::Continue)
     };
     let listed = ["text/html", "TEXT/HTML ; charset=utf-8", "text/html; name=\"é\""];
-    assert_eq!(listed.map(is_blocked), [true; 3]);
-    assert!(!is_blocked("image/png; name=text/html"));
+    assert_eq!(listed.map(|value| is_blocked(&[value])), [true; 3]);
+    assert!(is_blocked(&["image/png", "text/html"]));
+    assert!(is_blocked(&["text/html", "image/png"]));
+    assert!(is_blocked(&["image/png, text/html"]));
+    assert!(!is_blocked(&["image/png; name=text/html"]));
 }
 
 #[test]
