@@ -13,7 +13,6 @@ use exchange::{
     MiddlewarePhases, Preview, Reloadable, Response, StageState, WatchedPath, ready,
 };
 use http::Method;
-use http::header::CONTENT_TYPE;
 
 use super::error_responses::{away, forbidden, unauthorized};
 use super::forwarded_claims::ForwardedClaims;
@@ -169,8 +168,7 @@ impl Jwt {
         if in_query.is_some() {
             return in_query.filter(|token| !token.is_empty());
         }
-        let kind = request.headers.get(CONTENT_TYPE).map_or(&b""[..], |value| value.as_bytes());
-        let is_form = kind.starts_with(b"application/x-www-form-urlencoded");
+        let is_form = request.headers.has_media_type("application/x-www-form-urlencoded");
         if request.method != Method::POST || !is_form {
             return None;
         }

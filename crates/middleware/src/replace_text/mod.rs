@@ -79,7 +79,9 @@ impl ReplaceText {
         {
             return false;
         }
-        self.is_for_all || self.content_types.iter().any(|it| response.headers.has_media_type(it))
+        let media_type = response.headers.media_type();
+        let is_type = |name: &String| media_type.eq_ignore_ascii_case(name.as_bytes());
+        self.is_for_all || self.content_types.iter().any(is_type)
     }
 }
 
