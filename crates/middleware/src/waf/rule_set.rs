@@ -7,7 +7,7 @@ use config::dynamic::Waf as Settings;
 use exchange::{
     MiddlewareBuildContext, Reloadable, RuntimeDiagnostics, SharedMiddlewareState, WatchedPath,
 };
-use waf::{CompiledRules, RuleDiagnostic, RuleSource};
+use waf::{CompiledRules, RuleSource};
 
 use super::WafMode;
 use super::exclusions;
@@ -31,9 +31,19 @@ struct LoadError {
 
 /// All rule sets in use, keyed by their sources and settings.
 #[derive(Default)]
-struct RuleSets(Mutex<Vec<(String, Weak<CompiledRules>)>>);
+struct RuleSets(Mutex<Vec<(RuleSetKey, Weak<CompiledRules>)>>);
 
 impl SharedMiddlewareState for RuleSets {}
+
+#[derive(PartialEq)]
+struct RuleSetKey {
+    listing: String,
+    /// The mode does not affect the compiled rules. Only whether it is set decides which files are
+    /// required.
+    has_mode: bool,
+    /// Without `mode` and `bodyLimits`.
+    settings: Settings,
+}
 
 /// Loads the rules and reloads them when their directory changes.
 ///
@@ -71,9 +81,10 @@ pub(super) fn follow(
             };
             let error = match found {
                 Ok(rules) => match before.and_then(|before| before.emptied_in(&rules)) {
-                    Some(file) => {
-                        LoadError { messages: vec![file.to_string()], is_detection_only: false }
-                    }
+                    Some(file) => LoadError {
+                        messages: vec![format!("{file}:1: {EMPTY}")],
+                        is_detection_only: false,
+                    },
                     None => return Ok(RuleSet::Loaded(rules)),
                 },
                 Err(error) => error,
@@ -97,9 +108,9 @@ pub(super) fn follow(
 
 impl RuleSet {
     /// Returns a file that is empty in `new` and was not in the active rules.
-    fn emptied_in<'a>(&self, new: &'a CompiledRules) -> Option<&'a RuleDiagnostic> {
+    fn emptied_in<'a>(&self, new: &'a CompiledRules) -> Option<&'a String> {
         let Self::Loaded(active) = self else { return None };
-        new.warnings.iter().find(|it| it.message == EMPTY && !active.warnings.contains(it))
+        new.empty_files.iter().find(|it| !active.empty_files.contains(it))
     }
 
     fn warnings(&self) -> Vec<Diagnostic> {
@@ -138,11 +149,11 @@ impl RuleSets {
     /// Returns the compiled rules, reusing those of another middleware if possible. `listing` holds
     /// all file names and content digests.
     fn rules(&self, listing: &str, settings: &Settings) -> Result<Arc<CompiledRules>, LoadError> {
-        // The mode does not affect the compiled rules. Only whether it is set decides which files
-        // are required.
-        let options = Settings { mode: settings.mode.is_empty().to_string(), ..settings.clone() };
-        let options = Settings { body_limits: Vec::new(), ..options };
-        let key = format!("{listing}\n{options:?}");
+        let key = RuleSetKey {
+            listing: listing.into(),
+            has_mode: !settings.mode.is_empty(),
+            settings: Settings { mode: String::new(), body_limits: Vec::new(), ..settings.clone() },
+        };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|(_, rules)| rules.strong_count() > 0);
         let same = known.iter().find(|(it, _)| *it == key).and_then(|(_, rules)| rules.upgrade());
@@ -174,6 +185,7 @@ fn load(layout: &mut RuleSources<'_>, settings: &Settings) -> Result<CompiledRul
         return Err(empty.iter().map(|name| format!("{name}:1: {EMPTY}")).collect());
     }
     empty.iter().for_each(|name| layout.warn(name, EMPTY));
+    rules.empty_files.extend(empty);
     if rules.is_empty() && !settings.rules.is_empty() {
         layout.warn("directives", "the loaded files contain no rule");
     }

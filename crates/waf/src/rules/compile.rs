@@ -19,6 +19,7 @@ use crate::seclang::{
     CtlAction, DisruptiveAction, KeySelector, MacroTemplate, RuleFilter, RuleTarget, TemplatePiece,
     VariableAction, VariableOperation,
 };
+use crate::transform::Step;
 use crate::variable::{Variable, VariableSet};
 use crate::{ExclusionScope, RuleSelector};
 
@@ -118,6 +119,7 @@ pub(super) fn compile(
         used: used[0],
         used_after_request: used[1],
         warnings: program.warnings,
+        empty_files: Vec::new(),
         phases,
         collections,
         looks,
@@ -185,9 +187,10 @@ pub(super) struct Compiler<'a> {
     pub(super) library: &'a dyn RuleFileLoader,
     names: TxNames,
     collections: Vec<TargetList>,
-    known_collections: HashMap<String, u32>,
+    known_collections: HashMap<Vec<RuleTarget>, u32>,
     looks: Vec<TransformedTargets>,
-    known_looks: HashMap<String, u32>,
+    /// By targets, transformations and `multiMatch`.
+    known_looks: HashMap<(Vec<RuleTarget>, Vec<Step>, bool), u32>,
     literals: Vec<Vec<Vec<u8>>>,
     /// The variables of all rules, and of those in phases 3 to 5.
     used: [VariableSet; 2],
@@ -251,7 +254,7 @@ impl Compiler<'_> {
 
     fn look(&mut self, targets: Vec<RuleTarget>, link: &ParsedChainLink) -> u32 {
         targets.iter().for_each(|target| self.mark_used(target.variable));
-        let key = format!("{targets:?}{:?}{}", link.steps, link.wants_each_step);
+        let key = (targets.clone(), link.steps.clone(), link.wants_each_step);
         if let Some(known) = self.known_looks.get(&key) {
             return *known;
         }
@@ -286,7 +289,7 @@ impl Compiler<'_> {
 
     fn collection(&mut self, targets: Vec<RuleTarget>) -> u32 {
         let number = self.collections.len() as u32;
-        let known = self.known_collections.entry(format!("{targets:?}")).or_insert(number);
+        let known = self.known_collections.entry(targets.clone()).or_insert(number);
         if *known == number {
             self.collections.push(TargetList {
                 is_stable: !targets.iter().any(|target| target.variable.is_volatile()),

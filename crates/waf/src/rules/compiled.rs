@@ -48,6 +48,8 @@ pub struct CompiledRules {
     pub(crate) settings: RuleSettings,
     /// Directives that loaded, but do not have the effect they have in ModSecurity 3.
     pub warnings: Vec<RuleDiagnostic>,
+    /// The files that were empty, for the caller to record and to compare on a reload.
+    pub empty_files: Vec<String>,
     /// The value of `SecRuleEngine`, if set.
     pub engine: Option<EngineMode>,
 }

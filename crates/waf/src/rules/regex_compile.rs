@@ -1,15 +1,15 @@
 //! Compiles regexes. Matching takes linear time, so look-around and backreferences are rejected.
 
 use regex::bytes::{Regex, RegexBuilder};
-use regex_syntax::hir::Hir;
+use regex_syntax::{ast, hir::Hir};
 
 use crate::{rules::pcre_syntax::TranslatedRegex, scan::Prefilter};
 
 /// Compiles a regex. It matches bytes, and `$` matches only at the very end, as the Core Rule Set
 /// expects.
 pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
-    if text.split("%{").skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_alphabetic())) {
-        return Err("macros in a regex are not implemented".into());
+    if has_macro(text) {
+        return Err(MACROS.into());
     }
     RegexBuilder::new(&TranslatedRegex::new(text).text)
         .unicode(false)
@@ -18,13 +18,32 @@ pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
         .dfa_size_limit(CACHE_BYTES_MAX)
         .build()
         .map_err(|error| {
-            let text = error.to_string();
-            let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            match reason.starts_with("look-around") {
-                true => "look-around in a regex is not implemented; use a chained rule".into(),
-                false => format!("invalid regex: {reason}"),
-            }
+            let error = error.to_string();
+            let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+            unsupported_syntax(text)
+                .map_or_else(|| format!("invalid regex: {reason}"), String::from)
         })
+}
+
+/// Returns the error for a regex that needs PCRE or macros.
+pub(super) fn unsupported_syntax(text: &str) -> Option<&'static str> {
+    if has_macro(text) {
+        return Some(MACROS);
+    }
+    let error = ast::parse::Parser::new().parse(&TranslatedRegex::new(text).text).err()?;
+    match error.kind() {
+        ast::ErrorKind::UnsupportedLookAround => {
+            Some("look-around in a regex is not implemented; use a chained rule")
+        }
+        ast::ErrorKind::UnsupportedBackreference => Some("backreferences are not implemented"),
+        ast::ErrorKind::FlagUnrecognized => Some("a group or flag of the regex is not implemented"),
+        ast::ErrorKind::EscapeUnrecognized => Some("an escape in the regex is not implemented"),
+        _ => None,
+    }
+}
+
+fn has_macro(text: &str) -> bool {
+    text.split("%{").skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_alphabetic()))
 }
 
 /// Extracts the prefilter of a regex.
@@ -38,6 +57,7 @@ pub(super) fn parse(text: &str) -> Option<Hir> {
     parser.utf8(false).unicode(false).dot_matches_new_line(true).build().parse(text).ok()
 }
 
+const MACROS: &str = "macros in a regex are not implemented";
 /// The largest regex of the Core Rule Set takes 4 MiB.
 const PATTERN_BYTES_MAX: usize = 16 << 20;
 /// DFA cache size. Each regex has one cache per worker that has run it.

@@ -1,10 +1,12 @@
+use std::hash::{Hash, Hasher};
+
 use regex::bytes::Regex;
 
 use crate::rules::regex_compile::pattern;
 use crate::variable::{Variable, VariableShape};
 
 /// A variable that a rule inspects or excludes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct RuleTarget {
     pub(crate) variable: Variable,
     pub(crate) selector: KeySelector,
@@ -17,7 +19,9 @@ pub(crate) struct RuleTarget {
 impl RuleTarget {
     /// Returns `true` if both are written alike, except for case.
     pub(crate) fn is_same(&self, other: &RuleTarget) -> bool {
-        format!("{self:?}").eq_ignore_ascii_case(&format!("{other:?}"))
+        (self.variable, self.is_count, self.is_excluded)
+            == (other.variable, other.is_count, other.is_excluded)
+            && self.selector.is_same(&other.selector)
     }
 
     /// Returns `true` if `text` starts with an uppercase variable name.
@@ -28,12 +32,12 @@ impl RuleTarget {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum KeySelector {
     All,
     /// A name as written. It matches case-insensitively.
     Name(String),
-    Pattern(Regex),
+    Pattern(KeyPattern),
     /// A selector in which `json.a.array_0`, as ModSecurity 3 names it, also means `json.a.0`.
     JsonArray(Box<KeySelector>),
 }
@@ -46,8 +50,17 @@ impl KeySelector {
             Self::Name(wanted) => {
                 wanted.len() == name.len() && wanted.as_bytes().eq_ignore_ascii_case(name)
             }
-            Self::Pattern(pattern) => pattern.is_match(name),
+            Self::Pattern(pattern) => pattern.0.is_match(name),
             Self::JsonArray(selector) => selector.admits_either_name(name),
+        }
+    }
+
+    fn is_same(&self, other: &KeySelector) -> bool {
+        match (self, other) {
+            (Self::Name(a), Self::Name(b)) => a.eq_ignore_ascii_case(b),
+            (Self::Pattern(a), Self::Pattern(b)) => a.0.as_str().eq_ignore_ascii_case(b.0.as_str()),
+            (Self::JsonArray(a), Self::JsonArray(b)) => a.is_same(b),
+            _ => self == other,
         }
     }
 
@@ -61,6 +74,24 @@ impl KeySelector {
             renamed.extend_from_slice(key);
         }
         self.admits(name) || self.admits(&renamed)
+    }
+}
+
+/// A regex that is identified by its source.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyPattern(Regex);
+
+impl PartialEq for KeyPattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_str() == other.0.as_str()
+    }
+}
+
+impl Eq for KeyPattern {}
+
+impl Hash for KeyPattern {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.as_str().hash(state);
     }
 }
 
@@ -135,9 +166,8 @@ fn target(text: &str) -> Result<RuleTarget, String> {
 
 fn name_or_pattern(text: &str) -> Result<KeySelector, String> {
     match text.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')) {
-        Some(inside) => {
-            pattern(&format!("(?i){}", inside.replace("\\/", "/"))).map(KeySelector::Pattern)
-        }
+        Some(inside) => pattern(&format!("(?i){}", inside.replace("\\/", "/")))
+            .map(|it| KeySelector::Pattern(KeyPattern(it))),
         None => Ok(KeySelector::Name(text.into())),
     }
 }
@@ -205,6 +235,16 @@ mod tests {
             assert_eq!(parsed.len(), 1, "{selector}");
             assert!(parsed[0].selector.admits(&name), "{selector}");
             assert!(!parsed[0].selector.admits(&[&name[..], b"x"].concat()), "{selector}");
+        }
+    }
+
+    #[test]
+    fn targets_are_the_same_if_only_their_case_differs() {
+        let text = "ARGS|&ARGS|!ARGS|TX|ARGS:a|ARGS:/a/|ARGS:/b/|ARGS:array_0|ARGS:array_1";
+        let [lower, upper] = [text, &text.to_uppercase()].map(|it| targets(it).expect("targets"));
+        for (at, target) in lower.iter().enumerate() {
+            assert_eq!(upper.iter().position(|it| it.is_same(target)), Some(at));
+            assert_eq!(lower.iter().position(|it| it == target), Some(at));
         }
     }
 
