@@ -19,6 +19,7 @@ mod seclang;
 mod transaction;
 mod transform;
 mod variable;
+mod xpath;
 
 pub use collection_store::{CollectionStore, SharedCollections};
 pub use engine_mode::EngineMode;

@@ -12,12 +12,7 @@ macro_rules! variables {
             pub(crate) fn named(name: &str) -> Result<Variable, String> {
                 let uppercase = name.to_ascii_uppercase();
                 let mut all = [$(Variable::$variant,)*].into_iter();
-                all.find(|it| it.name() == uppercase).ok_or_else(|| {
-                    match UNSUPPORTED.contains(&uppercase.as_str()) {
-                        true => format!("the variable {uppercase} is not supported"),
-                        false => format!("unknown variable {name:?}"),
-                    }
-                })
+                all.find(|it| it.name() == uppercase).map_or_else(|| unsupported(name), Ok)
             }
 
             pub(crate) fn name(self) -> &'static str {
@@ -151,6 +146,10 @@ variables! {
     Resource "RESOURCE" Keyed 1
     SessionId "SESSIONID" Single 1
     UserId "USERID" Single 1
+
+    // These stand for several variables each, and no compiled rule reads them.
+    StoredUploads "(stored uploads)" Keyed 2
+    Unsupported "(unsupported)" Keyed 1
 }
 
 /// The kind of values that a variable has, which decides what a selector or macro can do with it.
@@ -219,15 +218,25 @@ impl VariableSet {
     }
 }
 
-/// Variables of ModSecurity 3 that need its environment, databases or temporary files.
-const UNSUPPORTED: [&str; 9] = [
-    "DURATION",
-    "ENV",
-    "FILES_TMPNAMES",
-    "FILES_TMP_CONTENT",
-    "GEO",
-    "HIGHEST_SEVERITY",
-    "MODSEC_BUILD",
-    "STATUS_LINE",
-    "WEBSERVER_ERROR_LOG",
-];
+fn unsupported(name: &str) -> Result<Variable, String> {
+    match name.to_ascii_uppercase().as_str() {
+        "FILES_TMPNAMES" | "FILES_TMP_CONTENT" => Ok(Variable::StoredUploads),
+        name if is_diagnostic(name) || UNSUPPORTED.split(' ').any(|it| it == name) => {
+            Ok(Variable::Unsupported)
+        }
+        _ => Err(format!("unknown variable {name:?}")),
+    }
+}
+
+/// Returns `true` if a variable describes the engine rather than the client.
+pub(crate) fn is_diagnostic(name: &str) -> bool {
+    DIAGNOSTIC.split(' ').any(|it| it.eq_ignore_ascii_case(name))
+}
+
+/// Variables of ModSecurity that need its environment, its databases or Apache.
+const UNSUPPORTED: &str = "ENV GEO HIGHEST_SEVERITY SCRIPT_BASENAME SCRIPT_FILENAME SCRIPT_GID \
+    SCRIPT_GROUPNAME SCRIPT_MODE SCRIPT_UID SCRIPT_USERNAME STATUS_LINE STREAM_INPUT_BODY \
+    STREAM_OUTPUT_BODY USERAGENT_IP WEBSERVER_ERROR_LOG";
+const DIAGNOSTIC: &str = "DURATION MODSEC_BUILD PERF_ALL PERF_COMBINED PERF_GC PERF_LOGGING \
+    PERF_PHASE1 PERF_PHASE2 PERF_PHASE3 PERF_PHASE4 PERF_PHASE5 PERF_RULES PERF_SREAD PERF_SWRITE \
+    RULE SDBM_DELETE_ERROR";

@@ -1,9 +1,11 @@
-use crate::body::{ARGUMENTS_MAX, BodyParseError, ParseLimits, ParsedBody};
+use crate::body::{ARGUMENTS_MAX, BodyParseError, ParseLimits, ParsedBody, XmlTree};
 
 /// Stores what the parsers find. They have no other access to [`ParsedBody`], so every byte is
 /// counted before it is copied.
 pub(crate) struct BodyCollector {
     pub(crate) limits: ParseLimits,
+    pub(crate) argument_separator: u8,
+    pub(crate) wants_xml_tree: bool,
     contents: ParsedBody,
     bytes: usize,
     bytes_max: usize,
@@ -17,6 +19,8 @@ impl BodyCollector {
         let bytes_max = bytes_max.min(budget);
         BodyCollector {
             limits: ParseLimits::DEFAULT,
+            argument_separator: b'&',
+            wants_xml_tree: false,
             contents: ParsedBody::default(),
             bytes: 0,
             bytes_max,
@@ -98,6 +102,31 @@ impl BodyCollector {
         below(&self.contents.texts, self.nodes_max(), "XML has too many text nodes")?;
         self.contents.texts.push(text);
         Ok(())
+    }
+
+    /// Lets `add` store one node with strings of this size, if the tree is wanted.
+    pub(super) fn xml_node(
+        &mut self,
+        bytes: usize,
+        add: impl FnOnce(&mut XmlTree),
+    ) -> Result<(), BodyParseError> {
+        if self.wants_xml_tree {
+            self.charge(XmlTree::NODE_BYTES + 2 * bytes)?;
+            add(self.contents.tree.get_or_insert_with(XmlTree::new));
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_xml_text(&mut self) {
+        self.contents.tree.iter_mut().for_each(XmlTree::end_text);
+    }
+
+    pub(super) fn close_xml_element(&mut self) {
+        self.contents.tree.iter_mut().for_each(XmlTree::close);
+    }
+
+    pub(super) fn close_xml_document(&mut self) {
+        self.contents.tree.iter_mut().for_each(XmlTree::finish);
     }
 
     pub(super) fn last_xml_text(&self) -> Option<&Vec<u8>> {

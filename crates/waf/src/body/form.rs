@@ -4,12 +4,18 @@ use crate::{
 };
 
 pub(super) fn read(body: &[u8], collector: &mut BodyCollector) -> Result<(), BodyParseError> {
-    pairs(body).try_for_each(|(name, value)| collector.argument(&name, value))
+    pairs(body, collector.argument_separator)
+        .try_for_each(|(name, value)| collector.argument(&name, value))
 }
 
 /// Parses the arguments of a form or query string. A name without `=` is an argument too.
-pub(crate) fn pairs(text: &[u8]) -> impl Iterator<Item = NameValue> {
-    text.split(|byte| *byte == b'&').filter(|part| !part.is_empty()).map(|part| {
+///
+/// Upstreams may split at `&` despite another separator, so those arguments follow.
+pub(crate) fn pairs(text: &[u8], separator: u8) -> impl Iterator<Item = NameValue> {
+    let standard = if separator != b'&' && text.contains(&b'&') { text } else { &[] };
+    let parts =
+        text.split(move |byte| *byte == separator).chain(standard.split(|byte| *byte == b'&'));
+    parts.filter(|part| !part.is_empty()).map(|part| {
         let end = part.iter().position(|byte| *byte == b'=').unwrap_or(part.len());
         (decoded(&part[..end]), decoded(part.get(end + 1..).unwrap_or_default()))
     })

@@ -7,10 +7,12 @@ mod json;
 mod multipart;
 mod multipart_part;
 mod xml;
+mod xml_tree;
 
 pub(crate) use content_type::check as check_content_type;
 pub(crate) use field_collector::BodyCollector;
 pub(crate) use form::pairs;
+pub(crate) use xml_tree::{XmlNodeKind, XmlTree};
 
 /// The values parsed from a body.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,7 @@ pub(crate) struct ParsedBody {
     /// XML text nodes.
     pub(crate) texts: Vec<Vec<u8>>,
     pub(crate) attributes: Vec<Vec<u8>>,
+    pub(crate) tree: Option<XmlTree>,
 }
 
 /// The limits that a rule set can change.

@@ -30,6 +30,7 @@ pub(super) fn read(body: &[u8], collector: &mut BodyCollector) -> Result<(), Bod
     };
     // The tokenizer would skip a second byte order mark without counting it in its offsets.
     let result = document.parse(text.trim_start_matches('\u{feff}'));
+    document.collector.close_xml_document();
     if matches!(result, Ok(()) | Err(BodyParseError::Truncated(_))) {
         document.finish()?;
     }
@@ -55,11 +56,21 @@ impl Document<'_> {
             let rest = text.get(reader.buffer_position() as usize..).unwrap_or_default();
             match reader.read_event() {
                 Ok(Event::Start(tag)) => self.start(&tag)?,
-                Ok(Event::Empty(tag)) => self.attributes(&tag)?,
-                Ok(Event::End(_)) => self.end()?,
+                Ok(Event::Empty(tag)) => {
+                    self.attributes(&tag)?;
+                    self.collector.close_xml_element();
+                }
+                Ok(Event::End(_)) => {
+                    self.collector.close_xml_element();
+                    self.end()?;
+                }
                 Ok(Event::Text(text)) => self.text(&text)?,
                 Ok(Event::GeneralRef(name)) => self.text(&format!("&{};", &*name))?,
-                Ok(Event::CData(data)) => self.add(&normalized_lines(&data))?,
+                Ok(Event::CData(data)) => {
+                    self.collector.end_xml_text();
+                    self.add(&normalized_lines(&data))?;
+                    self.collector.end_xml_text();
+                }
                 Ok(Event::DocType(_)) => self.has_dtd = true,
                 Ok(Event::Decl(declaration)) => match declaration.encoding() {
                     None => {}
@@ -67,7 +78,7 @@ impl Document<'_> {
                     }
                     Some(_) => return Err(UNSUPPORTED_ENCODING),
                 },
-                Ok(Event::Comment(_) | Event::PI(_)) => {}
+                Ok(Event::Comment(_) | Event::PI(_)) => self.collector.end_xml_text(),
                 Ok(Event::Eof) if self.has_root && self.open.is_empty() => return Ok(()),
                 Ok(Event::Eof) => return Err(BodyParseError::Truncated("unclosed XML element")),
                 Err(Error::Syntax(error)) => return self.unterminated(error, rest),
@@ -120,17 +131,23 @@ impl Document<'_> {
         if tag.name().as_ref().is_empty() {
             return Err(BodyParseError::Broken("XML tag has no name"));
         }
+        let name = tag.name().into_inner();
+        self.collector.xml_node(name.len(), |tree| tree.open(name))?;
         for attribute in tag.attributes().with_checks(false) {
-            let value = match &attribute {
-                Ok(attribute) => &*attribute.value,
+            let (name, value) = match &attribute {
+                Ok(attribute) => (attribute.key.into_inner(), &*attribute.value),
                 Err(AttrError::ExpectedQuote(_, quote)) => {
-                    tag.rsplit(char::from(*quote)).next().unwrap_or_default()
+                    let (before, value) = tag.rsplit_once(char::from(*quote)).unwrap_or_default();
+                    let mut words = before.rsplit(|it: char| it == '=' || it.is_ascii_whitespace());
+                    (words.find(|it| !it.is_empty()).unwrap_or_default(), value)
                 }
                 Err(_) => return Err(BodyParseError::Broken("invalid XML attribute")),
             };
             // XML 1.0, 3.3.3.
             let value = normalized_lines(value).replace(['\n', '\t'], " ");
             let value = self.unescaped(&value)?;
+            self.collector
+                .xml_node(name.len() + value.len(), |tree| tree.add_attribute(name, &value))?;
             self.collector.xml_attribute(value.into_bytes())?;
         }
         Ok(())
@@ -151,6 +168,7 @@ impl Document<'_> {
 
     fn add(&mut self, text: &str) -> Result<(), BodyParseError> {
         self.collector.charge(2 * text.len())?;
+        self.collector.xml_node(text.len(), |tree| tree.add_text(text))?;
         self.whole.extend_from_slice(text.as_bytes());
         if let Some(element) = self.open.last_mut() {
             element.extend_from_slice(text.as_bytes());

@@ -116,6 +116,7 @@ pub(super) fn compile(
             .iter()
             .any(|check| check.id == BROKEN_BODY && check.may_be_lifted(&phases[0])),
         checks,
+        has_xpath: collections.iter().any(TargetList::has_xpath),
         used: used[0],
         used_after_request: used[1],
         warnings: program.warnings,
@@ -207,6 +208,9 @@ impl Compiler<'_> {
     }
 
     fn rule(&mut self, index: usize, draft: &ParsedRule) -> Result<CompiledRule, String> {
+        if let Some(error) = &draft.error {
+            return Err(error.clone());
+        }
         self.current = index;
         let mut links =
             draft.links.iter().map(|link| self.link(draft, link)).collect::<Result<Vec<_>, _>>()?;
@@ -340,6 +344,7 @@ impl Compiler<'_> {
         }
         let mut parts = template.0.iter().map(|piece| match piece {
             TemplatePiece::Text(text) => MacroPart::Text(text.as_slice().into()),
+            TemplatePiece::Unsupported { .. } => MacroPart::Text(Box::default()),
             TemplatePiece::Variable(Variable::Tx, Some(key)) => {
                 MacroPart::Tx(self.names.number(key))
             }

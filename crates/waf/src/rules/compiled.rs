@@ -11,7 +11,7 @@ use crate::{
     operator::Operator,
     rules::{BuiltInCheck, RuleSettings, TxNames},
     scan::{ByteSet, LiteralScanner},
-    seclang::{RuleTarget, VariableOperation},
+    seclang::{KeySelector, RuleTarget, VariableOperation},
     transform::Step,
     variable::{Variable, VariableSet},
 };
@@ -41,6 +41,8 @@ pub struct CompiledRules {
     pub(crate) can_restart: bool,
     /// Phase 1 can exempt a request from the argument limit, so it must see all arguments.
     pub(crate) may_lift_argument_limit: bool,
+    /// A rule needs the structure of XML bodies.
+    pub(crate) has_xpath: bool,
     /// The variables that rules read or write.
     pub(crate) used: VariableSet,
     /// Those among them that phases 3 to 5 use.
@@ -157,6 +159,12 @@ pub(crate) struct TargetList {
     pub(crate) settled_in: u8,
     /// The interned `TX` names that the targets' selectors match.
     pub(crate) tx_names: Box<[u32]>,
+}
+
+impl TargetList {
+    pub(super) fn has_xpath(&self) -> bool {
+        self.targets.iter().any(|it| matches!(it.selector, KeySelector::XPath(_)))
+    }
 }
 
 /// A target list with its transformations. Rules with the same ones share it.

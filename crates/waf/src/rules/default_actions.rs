@@ -20,6 +20,7 @@ struct PhaseDefaults {
     steps: Vec<Step>,
     sets: Vec<VariableAction>,
     controls: Vec<CtlAction>,
+    namespaces: Vec<(String, String)>,
 }
 
 impl DefaultActions {
@@ -41,16 +42,15 @@ impl DefaultActions {
                 RuleAction::Capture | RuleAction::MultiMatch => {
                     warnings.push("rules do not inherit capture or multiMatch".into())
                 }
-                RuleAction::Id(_)
-                | RuleAction::SkipAfter(_)
-                | RuleAction::Skip(_)
-                | RuleAction::Chain => {
-                    return Err("SecDefaultAction cannot have id, skip, skipAfter or chain".into());
+                RuleAction::Namespace(prefix, uri) => new.namespaces.push((prefix, uri)),
+                RuleAction::Id(_) => warnings.push("rules do not inherit id".into()),
+                RuleAction::SkipAfter(_) | RuleAction::Skip(_) | RuleAction::Chain => {
+                    return Err("SecDefaultAction cannot have skip, skipAfter or chain".into());
                 }
             }
         }
         // Defaults also apply to earlier rules, so a second one would silently disarm them.
-        if self.of(new.phase).is_some_and(|old| old.affects_decisions() && old.text != new.text) {
+        if self.of(new.phase).is_some_and(|old| !old.may_become(&new)) {
             return Err("this phase already has a different SecDefaultAction".into());
         }
         self.0.push(new);
@@ -64,6 +64,8 @@ impl DefaultActions {
         let written_phase = if draft.has_phase { draft.phase } else { 2 };
         let is_own_phase = defaults.phase.unwrap_or(2) == written_phase;
         draft.is_logged = draft.is_logged.or(defaults.is_logged);
+        draft.namespaces.splice(0..0, defaults.namespaces.iter().cloned());
+        draft.has_block = draft.disruption == Some(DisruptiveAction::Block);
         draft.status = draft.status.or(defaults.status);
         draft.disruption = Some(match (draft.disruption.take(), defaults.disruption.clone()) {
             (Some(DisruptiveAction::Block), Some(DisruptiveAction::Block) | None) => {
@@ -104,6 +106,18 @@ impl DefaultActions {
 }
 
 impl PhaseDefaults {
+    /// Returns `true` if rules deny under `new` all that they deny under these defaults.
+    fn may_become(&self, new: &PhaseDefaults) -> bool {
+        let keeps_action = self.disruption == new.disruption
+            || new.disruption.as_ref().is_some_and(DisruptiveAction::denies);
+        !self.affects_decisions()
+            || self.text == new.text
+            || keeps_action
+                && self.steps == new.steps
+                && self.sets.is_empty()
+                && self.controls.is_empty()
+    }
+
     fn affects_decisions(&self) -> bool {
         !matches!(self.disruption, None | Some(DisruptiveAction::Pass | DisruptiveAction::Block))
             || !self.steps.is_empty()

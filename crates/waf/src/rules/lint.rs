@@ -9,23 +9,33 @@ use crate::{
     variable::VariableShape,
 };
 
+/// Returns the XPath expressions that rules inspect. Only those can be excluded.
+pub(super) fn inspected_paths(drafts: &[ParsedRule]) -> Vec<String> {
+    let path = |target: &RuleTarget| match &target.selector {
+        KeySelector::XPath(path) => Some(path.source.clone()),
+        _ => None,
+    };
+    drafts.iter().flat_map(ParsedRule::targets).filter_map(path).collect()
+}
+
 /// Returns the warnings for a rule.
-pub(super) fn rule(draft: &ParsedRule) -> Vec<String> {
+pub(super) fn rule(draft: &ParsedRule, paths: &[String]) -> Vec<String> {
     let mut warnings = draft.warnings.clone();
     for link in &draft.links {
-        warnings.extend(link.targets.iter().filter_map(target));
+        warnings.extend(link.targets.iter().filter_map(|it| target(it, paths)));
         warnings.extend(counted_exclusion(link));
         warnings.extend(argument(link));
-        warnings.extend(link.controls.iter().filter_map(|it| control(it, draft.phase)));
+        warnings.extend(link.controls.iter().filter_map(|it| control(it, draft.phase, paths)));
     }
     warnings
 }
 
 /// Returns the warning for a variable and its selector.
-pub(super) fn target(target: &RuleTarget) -> Option<String> {
+pub(super) fn target(target: &RuleTarget, paths: &[String]) -> Option<String> {
     let variable = target.variable.name();
     match (target.variable.shape(), &target.selector) {
         (VariableShape::Keyed, KeySelector::Name(name)) => selector_name(variable, name),
+        (_, KeySelector::XPath(path)) if paths.contains(&path.source) => None,
         (_, KeySelector::All) | (VariableShape::Keyed, _) => None,
         _ => Some(format!("an exclusion with this selector on {variable} excludes nothing")),
     }
@@ -69,9 +79,9 @@ fn argument(link: &ParsedChainLink) -> Option<String> {
     }
 }
 
-fn control(control: &CtlAction, phase: u8) -> Option<String> {
+fn control(control: &CtlAction, phase: u8, paths: &[String]) -> Option<String> {
     match control {
-        CtlAction::RemoveTargets(_, targets) => targets.iter().find_map(target),
+        CtlAction::RemoveTargets(_, targets) => targets.iter().find_map(|it| target(it, paths)),
         CtlAction::BodyProcessor(_)
         | CtlAction::ForceBodyVariable(_)
         | CtlAction::RequestBodyAccess(_)

@@ -9,10 +9,8 @@ use crate::rules::fail_closed_tracking::EngineState;
 use crate::rules::parsed_rule::ParsedRule;
 use crate::rules::rule_order::{assign_phases, keep_first_ip_record};
 use crate::rules::rule_overrides::RuleUpdate;
-use crate::rules::{BuiltInCheck, CompiledRules, PathMatch, lint};
-use crate::seclang::{
-    DirectiveLine, DisruptiveAction, check_other, exclusions, is_directive, lines,
-};
+use crate::rules::{BuiltInCheck, CompiledRules, PathMatch, lint, unsupported};
+use crate::seclang::{DirectiveLine, check_other, exclusions, is_directive, lines};
 
 /// SecLang text, and its name for diagnostics.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -266,7 +264,8 @@ impl<'a> RuleSetLoader<'a> {
             program.allowed.push((index, targets.clone(), allowance.scope.clone()));
             program.selected.insert((allowance.rules.clone(), draft.id));
         }
-        program.warnings.extend(targets.iter().filter_map(lint::target).map(at));
+        let paths = lint::inspected_paths(&program.drafts);
+        program.warnings.extend(targets.iter().filter_map(|it| lint::target(it, &paths)).map(at));
         if program.allowed.len() == count {
             self.problems.push(at(match &allowance.rules {
                 RuleSelector::Id(id) => format!("unknown rule {id}"),
@@ -279,27 +278,30 @@ impl<'a> RuleSetLoader<'a> {
 
     /// Applies the directives that change other rules, and checks the result.
     fn finish(&mut self) {
-        let RuleSetLoader { problems, program, defaults, updates, .. } = self;
+        let RuleSetLoader { program, defaults, updates, .. } = self;
         for (update, source, line) in updates {
             let at = |message| RuleDiagnostic { source: source.clone(), line: *line, message };
-            match update.apply(&mut program.drafts) {
-                Ok(warning) => program.warnings.extend(warning.map(at)),
-                Err(message) => problems.push(at(message)),
-            }
+            program.warnings.extend(update.apply(&mut program.drafts).map(at));
         }
         assign_phases(&mut program.drafts);
         keep_first_ip_record(&mut program.drafts);
         let is_rule =
             |it: &ParsedRule| !it.links.is_empty() && it.phase != ParsedRule::BUILT_IN_PHASE;
-        for draft in program.drafts.iter_mut().filter(|draft| is_rule(draft)) {
+        let rules: Vec<usize> =
+            (0..program.drafts.len()).filter(|it| is_rule(&program.drafts[*it])).collect();
+        rules.iter().for_each(|index| defaults.apply(&mut program.drafts[*index]));
+        unsupported::resolve(program);
+        let paths = lint::inspected_paths(&program.drafts);
+        for index in rules {
+            let draft = &mut program.drafts[index];
             // In anomaly scoring, the defaults turn `block` into `pass`.
-            let is_scored = draft.disruption == Some(DisruptiveAction::Block);
-            defaults.apply(draft);
-            if is_scored || draft.path_match() == PathMatch::Either {
+            if draft.has_block || draft.path_match() == PathMatch::Either {
                 draft.match_at_line_breaks();
             }
             draft.adapt_custom_targets();
-            program.warnings.extend(lint::rule(draft).into_iter().map(|it| draft.problem(it)));
+            program
+                .warnings
+                .extend(lint::rule(draft, &paths).into_iter().map(|it| draft.problem(it)));
         }
         program.warnings.dedup();
     }

@@ -3,6 +3,7 @@
 mod built_in_checks;
 mod compile;
 mod compiled;
+mod data_flow;
 mod dead_rules;
 mod default_actions;
 mod fail_closed_tracking;
@@ -18,6 +19,7 @@ mod rule_overrides;
 mod settings;
 mod tx_constants;
 mod tx_names;
+mod unsupported;
 
 #[cfg(test)]
 mod tests;

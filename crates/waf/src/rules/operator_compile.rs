@@ -5,7 +5,7 @@ use crate::{
     rules::{
         compile::Compiler,
         parsed_rule::{ParsedChainLink, ParsedRule},
-        regex_compile::{needs, pattern},
+        regex_compile::{needs, pattern, unsupported_syntax},
     },
     scan::{ByteSet, Prefilter},
     seclang::MacroTemplate,
@@ -72,10 +72,10 @@ impl Compiler<'_> {
             }
             "unconditionalmatch" => (Operator::Always, nothing()),
             "nomatch" => (Operator::Never, nothing()),
-            other if UNIMPLEMENTED.split(' ').any(|name| name == other) => {
-                return Err(format!("the operator @{other} is not implemented"));
+            other => {
+                return Err(unsupported_operator(link)
+                    .unwrap_or_else(|| format!("unknown operator @{other}")));
             }
-            other => return Err(format!("unknown operator @{other}")),
         })
     }
 
@@ -93,6 +93,22 @@ impl Compiler<'_> {
             );
         }
         Ok(entries)
+    }
+}
+
+/// Returns the error for an operator that is valid in ModSecurity, but not implemented.
+pub(super) fn unsupported_operator(link: &ParsedChainLink) -> Option<String> {
+    match link.operator.as_str() {
+        "rx" | "rxglobal" | "verifycc" | "verifyssn" => {
+            unsupported_syntax(&link.argument).map(String::from)
+        }
+        "pmfromfile" | "pmf" | "ipmatchfromfile" | "ipmatchf" => {
+            link.argument.contains("://").then(|| "lists from a URL are not implemented".into())
+        }
+        other => UNIMPLEMENTED
+            .split(' ')
+            .any(|name| name == other)
+            .then(|| format!("the operator @{other} is not implemented")),
     }
 }
 

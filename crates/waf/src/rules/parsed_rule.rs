@@ -4,8 +4,8 @@ use crate::{
     error::RuleDiagnostic,
     rules::PathMatch,
     seclang::{
-        CtlAction, DisruptiveAction, KeySelector, RuleAction, RuleFilter, RuleTarget,
-        VariableAction, VariableOperation, actions, operator, targets,
+        CtlAction, DisruptiveAction, KeySelector, MacroTemplate, RuleAction, RuleFilter,
+        RuleTarget, VariableAction, VariableOperation, actions, operator, targets,
     },
     transform::Step,
     variable::Variable,
@@ -30,7 +30,13 @@ pub(crate) struct ParsedRule {
     pub(crate) status: Option<u16>,
     pub(crate) skip_after: Option<String>,
     pub(crate) skip: usize,
+    /// The rule was written with `block`, which the default actions replace.
+    pub(crate) has_block: bool,
+    /// The prefixes and URIs of `xmlns`.
+    pub(crate) namespaces: Vec<(String, String)>,
     pub(crate) warnings: Vec<String>,
+    /// Fails the rule set, unless the rule can never run.
+    pub(crate) error: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -70,7 +76,10 @@ impl ParsedRule {
             status: None,
             skip_after: None,
             skip: 0,
+            has_block: false,
+            namespaces: Vec::new(),
             warnings: Vec::new(),
+            error: None,
         }
     }
 
@@ -110,26 +119,26 @@ impl ParsedRule {
     }
 
     /// Applies the actions of `SecRuleUpdateActionById`.
-    pub(crate) fn update(&mut self, actions: &[RuleAction]) -> Result<(), String> {
-        let Some(last) = self.links.len().checked_sub(1) else { return Ok(()) };
+    pub(crate) fn update(&mut self, actions: &[RuleAction]) {
+        let Some(last) = self.links.len().checked_sub(1) else { return };
         let own_steps = self.links[0].steps.len();
-        let unchangeable = |name| Err(format!("cannot change the {name} of a rule"));
+        let unchangeable = |name| format!("an update cannot change the {name} of a rule");
         for action in actions.iter().cloned() {
             match action {
                 // ModSecurity 3 keeps the transformations that the rule has itself.
                 RuleAction::NoTransforms => self.links[0].steps.truncate(own_steps),
-                RuleAction::Chain if last == 0 => return unchangeable("chain"),
-                RuleAction::Id(id) if id != self.id => return unchangeable("id"),
+                RuleAction::Chain if last == 0 => self.warnings.push(unchangeable("chain")),
+                RuleAction::Id(id) if id != self.id => self.warnings.push(unchangeable("id")),
                 RuleAction::Phase(_) if self.phase == Self::BUILT_IN_PHASE => {}
                 RuleAction::Phase(phase) if self.has_phase && phase != self.phase => {
-                    return unchangeable("phase");
+                    self.warnings.push("an update changes the phase, unlike in ModSecurity".into());
+                    self.phase = phase;
                 }
                 RuleAction::Set(set) => self.final_sets.push(set),
                 RuleAction::Control(_) => self.apply(action, last),
                 _ => self.apply(action, 0),
             }
         }
-        Ok(())
     }
 
     /// Checks an action of a chained rule. It must not silently weaken the first rule of the chain.
@@ -140,7 +149,12 @@ impl ParsedRule {
                 ("phase", *phase > self.phase)
             }
             RuleAction::Disruption(new) if self.disruption.as_ref().is_some_and(|it| it != new) => {
-                return Err("only the first rule of a chain can have a disruptive action".into());
+                if !new.denies() {
+                    return Err(
+                        "only the first rule of a chain can have a disruptive action".into()
+                    );
+                }
+                ("disruptive action", true)
             }
             // Removals by tag or message look at the first rule only.
             RuleAction::Tag(_) => return Ok(false),
@@ -165,6 +179,7 @@ impl ParsedRule {
             RuleAction::Tag(tag) => self.tags.push(tag),
             RuleAction::Message(message) => self.message = message,
             RuleAction::Version(version) => self.version = version,
+            RuleAction::Namespace(prefix, uri) => self.namespaces.push((prefix, uri)),
             RuleAction::Transform(step) => link.steps.push(step),
             RuleAction::NoTransforms => (link.steps, link.inherits_steps) = (Vec::new(), false),
             RuleAction::Set(set) if set.is_deferred() => self.final_sets.push(set),
@@ -280,6 +295,7 @@ impl ParsedRule {
                 target.variable = match target.variable {
                     // The Core Rule Set expects only unparsed bodies; ModSecurity 3 supplies all.
                     Variable::RequestBody => Variable::RawBody,
+                    Variable::Xml if target.selector != KeySelector::All => Variable::Xml,
                     // One harmless element must not earn an exemption for the whole document.
                     Variable::Xml if is_exemption || link.is_negated || target.is_count => {
                         Variable::XmlDocument
@@ -320,6 +336,13 @@ impl ParsedRule {
 }
 
 impl ParsedChainLink {
+    /// Returns the argument, if the operator expands macros in it.
+    pub(crate) fn argument_template(&self) -> Option<MacroTemplate> {
+        let is_literal =
+            matches!(&*self.operator, "rx" | "rxglobal" | "verifycc" | "verifyssn" | "pm");
+        if is_literal { None } else { MacroTemplate::read(&self.argument).ok() }
+    }
+
     /// Most header names reach the rules in lowercase, where `@streq X-Debug` could never match.
     fn ignore_case_of_header_names(&mut self) {
         let is_name = |it: &RuleTarget| {

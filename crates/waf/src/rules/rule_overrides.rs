@@ -42,11 +42,15 @@ impl RuleUpdate {
             }
             _ => return Ok(None),
         };
-        Ok(Some(RuleUpdate { filter: RuleFilter::parse(name, &rules)?, edit }))
+        let filter = match edit {
+            RuleEdit::Remove => RuleFilter::for_removal(name, &rules, warnings)?,
+            _ => RuleFilter::parse(name, &rules)?,
+        };
+        Ok(Some(RuleUpdate { filter, edit }))
     }
 
     /// Applies the directive and returns its warning, if any.
-    pub(super) fn apply(&self, drafts: &mut [ParsedRule]) -> Result<Option<String>, String> {
+    pub(super) fn apply(&self, drafts: &mut [ParsedRule]) -> Option<String> {
         let mut is_applied = false;
         for draft in drafts.iter_mut().filter(|draft| draft.is_selected_by(&self.filter)) {
             is_applied = true;
@@ -58,7 +62,7 @@ impl RuleUpdate {
                         link.targets.extend(added.iter().cloned());
                     }
                 }
-                RuleEdit::Actions(actions) => draft.update(actions)?,
+                RuleEdit::Actions(actions) => draft.update(actions),
             }
         }
         // Exclusions for rules that are not installed are common, and allow nothing.
@@ -68,6 +72,6 @@ impl RuleUpdate {
             RuleEdit::Actions(_) => true,
         };
         let is_lost = may_protect && !is_applied;
-        Ok(is_lost.then(|| "the update has no effect: it matches no rule".into()))
+        is_lost.then(|| "the update has no effect: it matches no rule".into())
     }
 }

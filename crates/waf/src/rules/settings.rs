@@ -34,6 +34,11 @@ pub(crate) struct RuleSettings {
     has_own_response_types: bool,
     /// Separates the persistent collections of different applications.
     pub(crate) application: String,
+    pub(crate) argument_separator: u8,
+    /// `SecCookieFormat 1`.
+    pub(crate) has_version_1_cookies: bool,
+    keeps_uploads: bool,
+    saves_uploads: bool,
 }
 
 impl RuleSettings {
@@ -81,9 +86,30 @@ impl RuleSettings {
             ("secresponsebodymimetype", types) => self.add_response_types(types, warnings),
             ("secresponsebodymimetypesclear", []) => self.response_types.clear(),
             ("secwebappid", [value]) => self.application = value.to_string(),
+            ("secargumentseparator", [value]) => match value.as_bytes() {
+                [separator] => self.argument_separator = *separator,
+                _ => return Err(format!("invalid {name} {value:?}: expected one character")),
+            },
+            ("seccookieformat", [value @ ("0" | "1")]) => {
+                self.has_version_1_cookies = *value == "1"
+            }
+            ("seccookieformat", [value]) => {
+                return Err(format!("invalid {name} {value:?}: expected 0 or 1"));
+            }
+            ("secuploadkeepfiles", [value]) => {
+                self.keeps_uploads = !value.eq_ignore_ascii_case("off")
+            }
+            ("sectmpsaveuploadedfiles", [value]) => {
+                self.saves_uploads = !value.eq_ignore_ascii_case("off")
+            }
             _ => return Ok(false),
         }
         Ok(true)
+    }
+
+    /// Returns `true` if ModSecurity would fill `FILES_TMPNAMES` and `FILES_TMP_CONTENT`.
+    pub(super) fn stores_uploads(&self) -> bool {
+        self.keeps_uploads || self.saves_uploads
     }
 
     /// Returns the limit for cookies, which `SecArgumentsLimit` raises but does not lower.
@@ -125,6 +151,10 @@ impl Default for RuleSettings {
             response_types: ["text/plain", "text/html", "text/xml"].map(String::from).into(),
             has_own_response_types: false,
             application: String::new(),
+            argument_separator: b'&',
+            has_version_1_cookies: false,
+            keeps_uploads: false,
+            saves_uploads: false,
         }
     }
 }

@@ -289,7 +289,7 @@ fn one_line_can_hold_several_directives() {
 #[test]
 fn input_that_hides_rules_is_rejected() {
     for (lines, expected) in [
-        (&["SecRule ARGS %{tx.a} id:1"][..], "a.conf:1: rule 1: macros"),
+        (&["SecRule ARGS %{tx.a} id:1,deny"][..], "a.conf:1: rule 1: macros"),
         (&["Include self.conf"], "self.conf:1: Include is circular or nested too deeply"),
         (&["Include open.conf", DENY], "open.conf:1: rule 5: the chain"),
         (&[DENY, DENY, DENY], "a.conf:2: rule 9 is already defined in a.conf:1"),

@@ -138,7 +138,7 @@ impl TxConstants {
                 TemplatePiece::Variable(Variable::Tx, Some(name)) => {
                     text.extend(self.value(name)?.unwrap_or_default())
                 }
-                TemplatePiece::Variable(..) => return None,
+                TemplatePiece::Variable(..) | TemplatePiece::Unsupported { .. } => return None,
             }
         }
         Some(text)

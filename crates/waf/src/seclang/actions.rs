@@ -26,6 +26,8 @@ pub(crate) enum RuleAction {
     /// `ver`: the rule set and its version.
     Version(String),
     Control(CtlAction),
+    /// `xmlns`: a prefix for XPath, and its URI.
+    Namespace(String, String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,17 +51,31 @@ impl DisruptiveAction {
 /// Parses a list of actions. Harmless ones are omitted.
 pub(crate) fn actions(text: &str, warnings: &mut Vec<String>) -> Result<Vec<RuleAction>, String> {
     let mut actions = Vec::new();
-    for part in split(text).into_iter().filter(|part| !part.is_empty()) {
+    let parts = split(text);
+    let blocks = parts.iter().any(|part| is_among(&["deny", "drop"], part));
+    let scores = parts.iter().any(|part| is_among(&["block"], part));
+    // In an unquoted message, these are plain words: losing them as actions allows nothing.
+    let plain: &[&str] = match (blocks, scores) {
+        (true, _) => &["allow", "block", "deny", "drop", "pass"],
+        (false, true) => &["allow", "block", "pass"],
+        (false, false) => &[],
+    };
+    for part in parts.into_iter().filter(|part| !part.is_empty()) {
         let (name, value) = part.split_once(':').unwrap_or((part, ""));
         let (name, value) = (name.trim(), value.trim());
-        check_value(name, value, warnings)?;
+        check_value(name, value, plain, warnings)?;
         actions.extend(action(name, unquoted(value), warnings)?);
     }
     Ok(actions)
 }
 
 /// Detects a missing comma or a stray quote, which turns the following actions into a value.
-fn check_value(name: &str, value: &str, warnings: &mut Vec<String>) -> Result<(), String> {
+fn check_value(
+    name: &str,
+    value: &str,
+    plain: &[&str],
+    warnings: &mut Vec<String>,
+) -> Result<(), String> {
     let unescaped = value.replace("\\'", "");
     let quotes = unescaped.matches('\'').count();
     let is_double_quoted = value.starts_with('"') && value.ends_with('"');
@@ -68,7 +84,10 @@ fn check_value(name: &str, value: &str, warnings: &mut Vec<String>) -> Result<()
     let mut words = unquoted.flat_map(|text| text.split([',', ' ', '\t']).skip(1));
     let is_action = |word: &&str| {
         let name = word.split(':').next().unwrap_or_default();
-        DECISIVE.iter().any(|it| it.eq_ignore_ascii_case(name))
+        let is_complete = word.contains(':')
+            || name.eq_ignore_ascii_case("allow")
+            || is_among(&WITHOUT_VALUE, name);
+        is_among(&DECISIVE, name) && is_complete && !is_among(plain, name)
     };
     if let Some(word) = words.find(is_action).filter(|_| !is_double_quoted) {
         return Err(format!("a quote or comma is missing between {name} and {word}"));
@@ -80,7 +99,7 @@ fn check_value(name: &str, value: &str, warnings: &mut Vec<String>) -> Result<()
     };
     if is_misquoted {
         warnings.push(format!("a quote or comma is missing in the value of {name}: {value:?}"));
-    } else if !value.is_empty() && WITHOUT_VALUE.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+    } else if !value.is_empty() && is_among(&WITHOUT_VALUE, name) {
         warnings.push(format!("{name} takes no value; {value:?} is ignored"));
     } else if quotes == 0 && value.contains(char::is_whitespace) && !is_double_quoted {
         warnings.push(format!("all of {value:?} is the value of {name}; quote it or add a comma"));
@@ -107,9 +126,8 @@ fn action(
         "block" => RuleAction::Disruption(DisruptiveAction::Block),
         "pass" => RuleAction::Disruption(DisruptiveAction::Pass),
         "deny" | "drop" => RuleAction::Disruption(DisruptiveAction::Deny),
-        "redirect" if value.is_empty() => return Err("redirect needs a URL".into()),
         "redirect" => {
-            RuleAction::Disruption(DisruptiveAction::Redirect(MacroTemplate::read(&value)?))
+            RuleAction::Disruption(DisruptiveAction::Redirect(location(&value, warnings)))
         }
         "allow" => {
             RuleAction::Disruption(DisruptiveAction::Allow(match &*value.to_ascii_lowercase() {
@@ -145,12 +163,40 @@ fn action(
         "msg" => RuleAction::Message(value),
         "ver" => RuleAction::Version(value),
         "ctl" => return Ok(CtlAction::parse(&value, warnings)?.map(RuleAction::Control)),
-        known if HARMLESS.contains(&known) => return Ok(None),
-        "append" | "deprecatevar" | "exec" | "pause" | "prepend" | "proxy" | "setenv" => {
+        known if is_among(&HARMLESS, &known.replace("sanitize", "sanitise")) => return Ok(None),
+        "xmlns" => {
+            let (prefix, uri) = value.split_once('=').unwrap_or_default();
+            RuleAction::Namespace(prefix.into(), uri.trim_matches(['"', '\'']).into())
+        }
+        "exec" => RuleAction::Set(VariableAction::script()),
+        // A rule that decides on `ENV` fails to load.
+        "append" | "pause" | "prepend" | "setenv" => {
+            warnings.push(format!("the action {name} is not supported and has no effect"));
+            return Ok(None);
+        }
+        "deprecatevar" | "proxy" => {
             return Err(format!("the action {name} is not supported"));
         }
         _ => return Err(format!("unknown action {name:?}")),
     }))
+}
+
+/// Parses the URL of `redirect`. An unusable one becomes empty, which denies with 403.
+fn location(url: &str, warnings: &mut Vec<String>) -> MacroTemplate {
+    let error = match MacroTemplate::read(url) {
+        Ok(_) if url.is_empty() => "redirect needs a URL".to_owned(),
+        Ok(template) => match template.unsupported() {
+            Some(error) => error.to_owned(),
+            None => return template,
+        },
+        Err(error) => error,
+    };
+    warnings.push(format!("{error}; the rule responds with 403"));
+    MacroTemplate(Vec::new())
+}
+
+fn is_among(names: &[&str], name: &str) -> bool {
+    names.iter().any(|it| it.eq_ignore_ascii_case(name))
 }
 
 /// Splits at commas outside single quotes.
@@ -188,11 +234,10 @@ const HARMLESS: [&str; 12] = [
     "rev",
     "sanitisearg",
     "sanitisematched",
+    "sanitisematchedbytes",
     "sanitiserequestheader",
     "sanitiseresponseheader",
     "severity",
-    // The supported XPath expressions have no prefixes.
-    "xmlns",
 ];
 
 /// Actions whose loss would change which requests are allowed.

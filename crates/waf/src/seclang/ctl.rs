@@ -35,12 +35,15 @@ impl CtlAction {
         let option = name.to_ascii_lowercase();
         Ok(Some(match option.as_str() {
             "ruleremovebyid" | "ruleremovebytag" | "ruleremovebymsg" => {
-                Self::Remove(RuleFilter::parse(&option, value)?)
+                Self::Remove(RuleFilter::for_removal(&option, value, warnings)?)
             }
             "ruleremovetargetbyid" | "ruleremovetargetbytag" | "ruleremovetargetbymsg" => {
                 let (rules, targets) =
                     value.split_once(';').ok_or_else(|| format!("missing target in {value:?}"))?;
-                Self::RemoveTargets(RuleFilter::parse(&option, rules.trim())?, exclusions(targets)?)
+                Self::RemoveTargets(
+                    RuleFilter::for_removal(&option, rules.trim(), warnings)?,
+                    exclusions(targets)?,
+                )
             }
             "ruleengine" => Self::Engine(EngineMode::named(value).unwrap_or_else(|| {
                 warnings.push(format!(
@@ -59,10 +62,17 @@ impl CtlAction {
             "requestbodyaccess" => Self::RequestBodyAccess(is_on()),
             "requestbodylimit" => Self::RequestBodyLimit(body_bytes(name, value, warnings)?),
             "responsebodyaccess" => Self::ResponseBodyAccess(is_on()),
-            "hashengine" | "hashenforcement" if value.eq_ignore_ascii_case("off") => {
+            "hashengine" | "hashenforcement" | "parsexmlintoargs"
+                if value.eq_ignore_ascii_case("off") =>
+            {
                 return Ok(None);
             }
+            // Rules see their effect only through operators and variables that are not supported.
             "responsebodyprocessor" | "hashengine" | "hashenforcement" => {
+                warnings.push(format!("ctl:{name} is not supported and has no effect"));
+                return Ok(None);
+            }
+            "parsexmlintoargs" | "responsebodylimit" => {
                 return Err(format!("ctl:{name} is not supported"));
             }
             option if HARMLESS.contains(&option) => return Ok(None),
@@ -86,12 +96,26 @@ impl CtlAction {
 impl RuleFilter {
     /// Parses the argument of a keyword whose lowercase name ends in `byid`, `bytag` or `bymsg`.
     pub(crate) fn parse(keyword: &str, text: &str) -> Result<RuleFilter, String> {
+        let mut mistakes = Vec::new();
+        let filter = Self::for_removal(keyword, text, &mut mistakes)?;
+        mistakes.pop().map_or(Ok(filter), Err)
+    }
+
+    /// Like [`Self::parse`], but an argument that selects nothing is only a warning.
+    pub(crate) fn for_removal(
+        keyword: &str,
+        text: &str,
+        warnings: &mut Vec<String>,
+    ) -> Result<RuleFilter, String> {
         match keyword.rsplit("by").next() {
             // It would select every rule without a message.
-            _ if text.is_empty() => Err("the rule ID, tag or message is missing".into()),
+            _ if text.is_empty() => {
+                warnings.push("the rule ID, tag or message is missing".into());
+                Ok(Self::Ids(Vec::new()))
+            }
             Some("tag") => Ok(Self::Tag(text.into())),
             Some("msg") => Ok(Self::Message(text.into())),
-            _ => id_ranges(text).map(Self::Ids),
+            _ => id_ranges(text, warnings).map(Self::Ids),
         }
     }
 }
@@ -131,13 +155,16 @@ pub(crate) fn capped_number(
 }
 
 /// Parses `942100 942110-942130`, with spaces or commas.
-fn id_ranges(text: &str) -> Result<Vec<(u32, u32)>, String> {
+fn id_ranges(text: &str, warnings: &mut Vec<String>) -> Result<Vec<(u32, u32)>, String> {
     let number =
         |text: &str| text.trim().parse::<u32>().map_err(|_| format!("invalid rule ID {text:?}"));
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         let (first, last) = (number(first)?, number(last)?);
-        if first <= last { Ok((first, last)) } else { Err(format!("invalid range {part:?}")) }
+        if first > last {
+            warnings.push(format!("the range {part:?} is reversed and selects no rule"));
+        }
+        Ok((first, last))
     };
     text.split([',', ' ']).filter(|part| !part.is_empty()).map(range).collect()
 }

@@ -14,7 +14,11 @@ pub(crate) fn check_other(directive: &str, arguments: &[&str]) -> Result<Option<
         return if is_actual { Ok(None) } else { Err(format!("{name} supports only {actual}")) };
     }
     if let Some((name, instead)) = UNIMPLEMENTED.iter().find(|(known, _)| is(known)) {
-        return Ok(Some(format!("{name} has no effect: {instead}")));
+        let is_off = matches!(arguments, [value] if value.eq_ignore_ascii_case("off"));
+        return Ok((!is_off).then(|| format!("{name} has no effect: {instead}")));
+    }
+    if UNSUPPORTED.iter().any(|known| is(known)) {
+        return Err(format!("{directive} is not supported"));
     }
     if IMPLEMENTED.iter().any(|known| is(known)) {
         let count = arguments.len();
@@ -72,6 +76,8 @@ const IMPLEMENTED: &[&str] = &[
     "SecResponseBodyLimitAction",
     "SecUploadFileLimit",
     "SecWebAppId",
+    "SecArgumentSeparator",
+    "SecCookieFormat",
 ];
 
 /// Logging, storage and PCRE tuning. None of them decides whether a request is allowed.
@@ -107,17 +113,44 @@ const HARMLESS: &[&str] = &[
 
 /// Settings that cannot be changed, with their actual value. Any other value is an error.
 const FIXED: &[(&str, &str)] = &[
-    ("SecArgumentSeparator", "&"),
     ("SecConnEngine", "Off"),
-    ("SecContentInjection", "Off"),
-    ("SecCookieFormat", "0"),
-    ("SecDisableBackendCompression", "Off"),
+    ("SecCookieV0Separator", ";"),
     ("SecHashEngine", "Off"),
     ("SecInterceptOnError", "Off"),
     ("SecParseXmlIntoArgs", "Off"),
     ("SecRuleInheritance", "Off"),
-    ("SecXmlExternalEntity", "Off"),
 ];
 
-/// Directives that always produce a warning, with what applies instead.
-const UNIMPLEMENTED: &[(&str, &str)] = &[("SecUnicodeMapFile", "t:urlDecodeUni uses no code page")];
+/// Directives that add rules or limits.
+const UNSUPPORTED: &[&str] = &[
+    "SecConnReadStateLimit",
+    "SecConnWriteStateLimit",
+    "SecReadStateLimit",
+    "SecRemoteRules",
+    "SecRuleScript",
+    "SecWriteStateLimit",
+];
+
+/// Directives that produce a warning unless they are `Off`, with what applies instead.
+const UNIMPLEMENTED: &[(&str, &str)] = &[
+    ("SecCacheTransformations", "transformations are always cached"),
+    ("SecChrootDir", "the WAF does not change the root directory"),
+    ("SecContentInjection", "the WAF does not modify responses"),
+    ("SecDisableBackendCompression", "responses are decompressed for inspection"),
+    ("SecGeoLookupDb", "@geoLookup is not supported"),
+    ("SecGsbLookupDb", "@gsbLookup is not supported"),
+    ("SecGuardianLog", "the WAF has no log of its own"),
+    ("SecHashKey", "SecHashEngine is Off"),
+    ("SecHashMethodPm", "SecHashEngine is Off"),
+    ("SecHashMethodRx", "SecHashEngine is Off"),
+    ("SecHashParam", "SecHashEngine is Off"),
+    ("SecHttpBlKey", "@rbl is not supported"),
+    ("SecRemoteRulesFailAction", "SecRemoteRules is not supported"),
+    ("SecRulePerfTime", "the WAF has no log of its own"),
+    ("SecSensorId", "the WAF has no log of its own"),
+    ("SecStreamInBodyInspection", "STREAM_INPUT_BODY is not supported"),
+    ("SecStreamOutBodyInspection", "STREAM_OUTPUT_BODY is not supported"),
+    ("SecUnicodeCodePage", "t:urlDecodeUni uses no code page"),
+    ("SecUnicodeMapFile", "t:urlDecodeUni uses no code page"),
+    ("SecXmlExternalEntity", "external entities are never resolved"),
+];

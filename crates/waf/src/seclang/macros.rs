@@ -1,4 +1,4 @@
-use crate::variable::{Variable, VariableShape};
+use crate::variable::{Variable, VariableShape, is_diagnostic};
 
 /// A string with macros, such as `%{tx.critical_anomaly_score}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,6 +8,11 @@ pub(crate) struct MacroTemplate(pub(crate) Vec<TemplatePiece>);
 pub(crate) enum TemplatePiece {
     Text(Vec<u8>),
     Variable(Variable, Option<String>),
+    /// A value that cannot be computed. No compiled rule has one.
+    Unsupported {
+        error: String,
+        is_diagnostic: bool,
+    },
 }
 
 impl MacroTemplate {
@@ -24,17 +29,31 @@ impl MacroTemplate {
                 Some((name, key)) => (name, Some(key.to_ascii_lowercase())),
                 None => (inside, None),
             };
-            let variable = Variable::named(name)?;
-            if !can_expand(variable, key.as_deref()) {
-                return Err(format!("the macro %{{{inside}}} is not supported"));
-            }
-            pieces.push(TemplatePiece::Variable(variable, key));
+            pieces.push(match Variable::named(name) {
+                Ok(variable) if can_expand(variable, key.as_deref()) => {
+                    TemplatePiece::Variable(variable, key)
+                }
+                other => TemplatePiece::Unsupported {
+                    error: other
+                        .err()
+                        .unwrap_or_else(|| format!("the macro %{{{inside}}} is not supported")),
+                    is_diagnostic: is_diagnostic(name),
+                },
+            });
             rest = after;
         }
         if !rest.is_empty() {
             pieces.push(TemplatePiece::Text(rest.into()));
         }
         Ok(MacroTemplate(pieces))
+    }
+
+    /// Returns the error for the first value that cannot be computed.
+    pub(crate) fn unsupported(&self) -> Option<&str> {
+        self.0.iter().find_map(|piece| match piece {
+            TemplatePiece::Unsupported { error, .. } => Some(error.as_str()),
+            _ => None,
+        })
     }
 
     pub(crate) fn reads(&self, variable: Variable) -> bool {
@@ -53,6 +72,7 @@ impl MacroTemplate {
 
 fn can_expand(variable: Variable, key: Option<&str>) -> bool {
     match variable {
+        Variable::Unsupported | Variable::StoredUploads => false,
         Variable::Rule => matches!(key, Some("id" | "msg")),
         _ if variable == Variable::Tx || variable.persistent_index().is_some() => key.is_some(),
         _ => variable.shape() != VariableShape::Xml,

@@ -3,7 +3,8 @@ use std::hash::{Hash, Hasher};
 use regex::bytes::Regex;
 
 use crate::rules::regex_compile::pattern;
-use crate::variable::{Variable, VariableShape};
+use crate::variable::Variable;
+use crate::xpath::XPath;
 
 /// A variable that a rule inspects or excludes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -24,11 +25,22 @@ impl RuleTarget {
             && self.selector.is_same(&other.selector)
     }
 
+    /// Returns the name of the variable if it is not implemented.
+    pub(crate) fn unsupported_name(&self) -> Option<&str> {
+        match (self.variable, &self.selector) {
+            (
+                Variable::Unsupported | Variable::StoredUploads | Variable::Rule,
+                KeySelector::Name(name),
+            ) => Some(name),
+            _ => None,
+        }
+    }
+
     /// Returns `true` if `text` starts with an uppercase variable name.
     pub(crate) fn starts_with_variable(text: &str) -> bool {
         let text = text.trim_start().trim_start_matches(['!', '&']);
         let name = text.split([':', '.', '|', ',']).next().unwrap_or_default();
-        Variable::named(name).is_ok_and(|variable| variable.name() == name)
+        Variable::named(name).is_ok() && !name.contains(char::is_lowercase)
     }
 }
 
@@ -40,6 +52,7 @@ pub(crate) enum KeySelector {
     Pattern(KeyPattern),
     /// A selector in which `json.a.array_0`, as ModSecurity 3 names it, also means `json.a.0`.
     JsonArray(Box<KeySelector>),
+    XPath(Box<XPath>),
 }
 
 impl KeySelector {
@@ -52,6 +65,7 @@ impl KeySelector {
             }
             Self::Pattern(pattern) => pattern.0.is_match(name),
             Self::JsonArray(selector) => selector.admits_either_name(name),
+            Self::XPath(path) => path.source.as_bytes() == name,
         }
     }
 
@@ -138,19 +152,14 @@ fn target(text: &str) -> Result<RuleTarget, String> {
         None => (text, None),
     };
     let (variable, selector) = match (Variable::named(name)?, selector) {
-        (Variable::Rule, _) => return Err("RULE is only supported in macros".into()),
+        (variable @ (Variable::Unsupported | Variable::StoredUploads | Variable::Rule), _) => {
+            (variable, KeySelector::Name(name.to_ascii_uppercase()))
+        }
         (variable, None) | (variable @ Variable::Xml, Some("/*")) => (variable, KeySelector::All),
         (Variable::Xml, Some("//@*")) => (Variable::XmlAttributes, KeySelector::All),
         (variable, Some("")) if !is_excluded => (variable, KeySelector::All),
-        // As in ModSecurity 3, this excludes nothing from `XML:/*`.
-        (Variable::Xml, Some(path)) if is_excluded => {
-            (Variable::Xml, KeySelector::Name(path.into()))
-        }
         (Variable::Xml, Some(path)) => {
-            return Err(format!("the XPath {path:?} is not supported: use /* or //@*"));
-        }
-        (variable, Some(_)) if variable.shape() != VariableShape::Keyed && !is_excluded => {
-            return Err(format!("{} has a single value and takes no selector", variable.name()));
+            (Variable::Xml, KeySelector::XPath(Box::new(XPath::new(path))))
         }
         (variable, Some(selector)) if variable.name().starts_with("ARGS") => {
             let parsed = name_or_pattern(selector)?;

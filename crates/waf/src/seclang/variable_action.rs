@@ -1,10 +1,14 @@
 //! The actions that change variables: `setvar`, `expirevar`, `initcol` and its siblings.
 
-use crate::{seclang::MacroTemplate, variable::Variable};
+use crate::{
+    seclang::{MacroTemplate, TemplatePiece},
+    variable::Variable,
+};
 
 /// A change to `TX` or a persistent collection.
 #[derive(Clone, Debug)]
 pub(crate) struct VariableAction {
+    /// [`Variable::Unsupported`] if it could be any.
     pub(crate) collection: Variable,
     pub(crate) operation: VariableOperation,
     pub(crate) name: MacroTemplate,
@@ -44,22 +48,39 @@ impl VariableAction {
     /// Parses the value of `expirevar`, such as `ip.blocked=60`. It has no effect on `TX`.
     pub(super) fn expirevar(text: &str) -> Result<Option<Self>, String> {
         let (name, seconds) = text.split_once('=').unwrap_or((text, "0"));
+        let mut action = Self::named(name, VariableOperation::Expire, seconds)?;
         if !seconds.contains("%{") && seconds.parse::<u32>().is_err() {
-            return Err(format!("expirevar: {seconds:?} is not a number of seconds"));
+            action.value = unknown(format!("expirevar: {seconds:?} is not a number of seconds"));
         }
-        let action = Self::named(name, VariableOperation::Expire, seconds)?;
         Ok(Some(action).filter(|it| it.collection != Variable::Tx))
     }
 
     /// Parses the value of `initcol`, such as `ip=%{REMOTE_ADDR}`.
     pub(super) fn initcol(text: &str) -> Result<Self, String> {
-        let (name, key) =
-            text.split_once('=').ok_or_else(|| format!("initcol:{text} has no key"))?;
+        let (name, key) = text.split_once('=').map_or((text, None), |(a, b)| (a, Some(b)));
         let collection = Variable::named(name).ok().filter(|it| it.persistent_index().is_some());
-        let collection = collection.ok_or_else(|| {
-            format!("initcol: unknown collection {name:?}: expected {PERSISTENT_NAMES}")
-        })?;
-        Self::open(collection, key)
+        let error = match (collection, key) {
+            (Some(collection), Some(key)) => return Self::open(collection, key),
+            (Some(_), None) => format!("initcol:{text} has no key"),
+            (None, _) => {
+                format!("initcol: unknown collection {name:?}: expected {PERSISTENT_NAMES}")
+            }
+        };
+        Ok(Self {
+            value: unknown(error),
+            ..Self::open(collection.unwrap_or(Variable::Unsupported), "")?
+        })
+    }
+
+    /// Returns the effect of `exec`: a script can set any variable.
+    pub(super) fn script() -> Self {
+        let name = unknown("the action exec is not supported".into());
+        Self {
+            collection: Variable::Unsupported,
+            operation: VariableOperation::Assign,
+            value: name.clone(),
+            name,
+        }
     }
 
     pub(super) fn open(collection: Variable, key: &str) -> Result<Self, String> {
@@ -73,25 +94,50 @@ impl VariableAction {
         matches!(self.operation, VariableOperation::Expire | VariableOperation::Open)
     }
 
+    /// Returns the error if the action cannot run.
+    pub(crate) fn unsupported(&self) -> Option<&str> {
+        self.name.unsupported().or_else(|| self.value.unsupported())
+    }
+
+    /// Returns `true` if it stores something about a client, for any middleware to decide on.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.collection.persistent_index().is_some()
+            && self.operation != VariableOperation::Open
+            && !matches!(
+                (self.operation, &self.value.0[..]),
+                (
+                    VariableOperation::Assign,
+                    [TemplatePiece::Unsupported { is_diagnostic: true, .. }]
+                )
+            )
+    }
+
     pub(crate) fn opens(&self, collection: Variable) -> bool {
         self.operation == VariableOperation::Open && self.collection == collection
     }
 
     fn named(name: &str, operation: VariableOperation, value: &str) -> Result<Self, String> {
-        let (collection, key) = name.split_once(['.', ':']).unwrap_or((name, ""));
-        let collection = Variable::named(collection)
-            .ok()
-            .filter(|it| {
-                !key.is_empty() && (*it == Variable::Tx || it.persistent_index().is_some())
-            })
-            .ok_or_else(|| {
-                format!(
-                    "{name:?} is not a variable in one of the collections TX, {PERSISTENT_NAMES}"
+        let (collection, key) = name.split_once(['.', ':']).unwrap_or(("", name));
+        let collection = Variable::named(collection).ok().filter(|it| {
+            !key.is_empty() && (*it == Variable::Tx || it.persistent_index().is_some())
+        });
+        let (collection, value) = match collection {
+            Some(collection) => (collection, MacroTemplate::read(value)?),
+            None => {
+                let expected = format!("one of the collections TX, {PERSISTENT_NAMES}");
+                (
+                    Variable::Unsupported,
+                    unknown(format!("{name:?} is not a variable in {expected}")),
                 )
-            })?;
+            }
+        };
         let name = MacroTemplate::read(&key.to_ascii_lowercase())?;
-        Ok(Self { collection, operation, name, value: MacroTemplate::read(value)? })
+        Ok(Self { collection, operation, name, value })
     }
+}
+
+fn unknown(error: String) -> MacroTemplate {
+    MacroTemplate(vec![TemplatePiece::Unsupported { error, is_diagnostic: false }])
 }
 
 const PERSISTENT_NAMES: &str = "IP, GLOBAL, SESSION, USER or RESOURCE";

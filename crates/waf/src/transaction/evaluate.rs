@@ -165,17 +165,27 @@ impl Transaction {
         // `!ARGS:a` removes `&ARGS:a`, but does not change `&ARGS`.
         let names_count = |target: &RuleTarget| match target.selector {
             KeySelector::All => name.is_empty(),
-            KeySelector::Name(_) => true,
+            KeySelector::Name(_) | KeySelector::XPath(_) => true,
             _ => false,
+        };
+        // As in ModSecurity 3, `!XML:/*` leaves other paths. In the option `allow`, it covers them.
+        let is_xpath = place.variable == Variable::Xml && !name.is_empty();
+        let is_all_xml = |target: &RuleTarget| {
+            is_xpath
+                && matches!(target.selector, KeySelector::All)
+                && (target.variable == Variable::Xml
+                    || target.variable == Variable::XmlAttributes && name.contains(&b'@'))
         };
         let is_meant = |target: &RuleTarget| {
             let variables = (target.variable, place.variable);
             (variables.0 == variables.1 || variables == (Variable::RequestBody, Variable::RawBody))
                 && (target.is_count == place.is_count || place.is_count && names_count(target))
                 && target.selector.admits(name)
+                && !is_all_xml(target)
         };
         exclusions.iter().any(|exclusion| {
-            is_meant(&exclusion.target)
+            (is_meant(&exclusion.target)
+                || exclusion.scope.is_some() && is_all_xml(&exclusion.target))
                 && exclusion.scope.as_ref().is_none_or(|scope| self.is_in(scope))
         }) || self.exclusions.iter().any(|(rules, targets)| {
             rule.is_some_and(|rule| rules.contains(&rule)) && targets.iter().any(is_meant)

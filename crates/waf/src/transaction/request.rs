@@ -35,7 +35,7 @@ impl Transaction {
             .map_or(&path[..], |slash| &path[slash + 1..]);
         self.single(Variable::RequestBasename, name);
         self.single(Variable::QueryString, query);
-        self.add_query(query);
+        self.add_query(query, self.rules.settings.argument_separator);
     }
 
     /// Sets `SERVER_NAME`: the hostname by which the request is routed.
@@ -48,18 +48,15 @@ impl Transaction {
     pub fn served_query(&mut self, query: &[u8]) {
         let sent = self.values.single(Variable::QueryString);
         if sent.is_none_or(|sent| self.texts.get(sent) != query) {
-            self.add_query(query);
+            self.add_query(query, b'&');
         }
     }
 
-    fn add_query(&mut self, query: &[u8]) {
-        let copy = |item: &CollectionItem| {
-            (self.texts.get(item.name).into(), self.texts.get(item.value).into())
-        };
-        let known: BTreeSet<NameValue> = self.values.query.iter().map(copy).collect();
+    fn add_query(&mut self, query: &[u8], separator: u8) {
+        let known = self.copies(&self.values.query);
         let limit = self.rules.settings.parse_limits.arguments;
         let stored_max = self.stored_max(limit);
-        for (count, pair) in pairs(query).enumerate() {
+        for (count, pair) in pairs(query, separator).enumerate() {
             let is_new = !known.contains(&pair);
             let count = if is_new { count.max(self.values.query.len()) } else { count };
             self.has_too_many |= count >= limit;
@@ -96,6 +93,7 @@ impl Transaction {
         self.texts.budget.push(&mut self.values.headers, item);
         if name.eq_ignore_ascii_case("cookie") {
             let stored_max = self.stored_max(self.rules.settings.cookies_max());
+            let first = self.values.cookies.len();
             for cookie in value
                 .split(|byte| *byte == b';')
                 .map(<[u8]>::trim_ascii)
@@ -110,6 +108,9 @@ impl Transaction {
                 };
                 self.texts.budget.push(&mut self.values.cookies, item);
             }
+            if self.rules.settings.has_version_1_cookies {
+                self.add_version_1_cookies(value, first, stored_max);
+            }
             if self.values.cookies.len() > stored_max {
                 self.on_dropped_arguments();
             }
@@ -119,6 +120,23 @@ impl Transaction {
         } else if name.eq_ignore_ascii_case("content-encoding") {
             self.is_encoded |= !value.trim_ascii().eq_ignore_ascii_case(b"identity");
         }
+    }
+
+    /// Adds the cookies that RFC 2109 reads differently. Those of the header start at `first`.
+    fn add_version_1_cookies(&mut self, header: &[u8], first: usize, stored_max: usize) {
+        let known = self.copies(&self.values.cookies[first..]);
+        let room = stored_max + 1 - self.values.cookies.len();
+        for cookie in version_1_cookies(header).filter(|it| !known.contains(it)).take(room) {
+            let item = item(&mut self.texts, cookie);
+            self.texts.budget.push(&mut self.values.cookies, item);
+        }
+    }
+
+    fn copies(&self, items: &[CollectionItem]) -> BTreeSet<NameValue> {
+        items
+            .iter()
+            .map(|it| (self.texts.get(it.name).into(), self.texts.get(it.value).into()))
+            .collect()
     }
 
     /// Runs phase 1. Call it after all request headers are added.
@@ -170,6 +188,29 @@ impl Transaction {
 
 pub(super) fn item(texts: &mut ValueArena, (name, value): NameValue) -> CollectionItem {
     CollectionItem { name: texts.add(&name), value: texts.add(&value) }
+}
+
+/// Parses a `Cookie` header in which commas separate too, and values may be quoted strings.
+fn version_1_cookies(header: &[u8]) -> impl Iterator<Item = NameValue> {
+    let mut bytes = header.iter().copied().peekable();
+    let cookies = std::iter::from_fn(move || {
+        bytes.peek()?;
+        let (mut cookie, mut is_quoted, mut previous) = (Vec::new(), false, 0);
+        while let Some(byte) = bytes.next() {
+            match byte {
+                b'"' if is_quoted || previous == b'=' => is_quoted = !is_quoted,
+                b'\\' if is_quoted => cookie.extend(bytes.next()),
+                b';' | b',' if !is_quoted => break,
+                _ => cookie.push(byte),
+            }
+            if !byte.is_ascii_whitespace() {
+                previous = byte;
+            }
+        }
+        let mut halves = cookie.splitn(2, |byte| *byte == b'=').map(|it| it.trim_ascii().to_vec());
+        Some((halves.next()?, halves.next().unwrap_or_default()))
+    });
+    cookies.filter(|(name, value)| !name.is_empty() || !value.is_empty())
 }
 
 /// Returns `/path` for `http://host/path`, and `?query` for `http://host?query`.

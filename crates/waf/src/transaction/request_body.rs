@@ -1,5 +1,7 @@
 //! Phase 2: the request body.
 
+use std::sync::Arc;
+
 use crate::{
     body::{
         ARGUMENTS_MAX, BodyCollector, BodyParseError, ParseLimits, RequestBodyProcessor,
@@ -125,6 +127,8 @@ impl Transaction {
         let mut collector = BodyCollector::new(body, self.texts.budget.left());
         collector.limits =
             if is_lifted { ParseLimits::HIGHEST } else { self.rules.settings.parse_limits };
+        collector.argument_separator = self.rules.settings.argument_separator;
+        collector.wants_xml_tree = self.rules.has_xpath;
         let result = self.parse_body(body, &mut collector);
         let files_bytes = self.take_in(collector);
         match self.processor {
@@ -268,6 +272,7 @@ impl Transaction {
         if is_charged {
             texts.budget.release(bytes);
         }
+        values.xml_tree = contents.tree.filter(|it| texts.budget.charge(it.bytes())).map(Arc::new);
         self.single(Variable::FilesCombinedSize, contents.files_bytes.to_string().as_bytes());
         self.combine();
         contents.files_bytes

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
+    body::XmlTree,
     rules::TargetList,
     seclang::{KeySelector, RuleTarget, exact_selector},
     transaction::{
@@ -10,6 +11,7 @@ use crate::{
         transform_cache::{ValueArena, ValueId},
     },
     variable::Variable,
+    xpath::XPath,
 };
 
 /// The variables of a request and its response.
@@ -26,6 +28,7 @@ pub(super) struct TransactionVariables {
     pub(super) part_headers: Vec<CollectionItem>,
     pub(super) xml_texts: Vec<ValueId>,
     pub(super) xml_attributes: Vec<ValueId>,
+    pub(super) xml_tree: Option<Arc<XmlTree>>,
     singles: Vec<(Variable, ValueId)>,
 }
 
@@ -186,6 +189,9 @@ impl Transaction {
                     VariableLocation { variable: Variable::Xml, ..place(CollectionKey::None) };
                 output.extend(self.values.xml_texts.last().map(|text| (place, *text)));
             }
+            Variable::Xml if let KeySelector::XPath(path) = &target.selector => {
+                self.collect_xpath(path, output)
+            }
             Variable::Xml => output.extend(
                 self.values.xml_texts.iter().map(|text| (place(CollectionKey::None), *text)),
             ),
@@ -218,6 +224,9 @@ impl Transaction {
             output.truncate(start);
             let name = match &target.selector {
                 KeySelector::Name(name) => CollectionKey::Text(self.texts.add(name.as_bytes())),
+                KeySelector::XPath(path) => {
+                    CollectionKey::Text(self.texts.add(path.source.as_bytes()))
+                }
                 _ => CollectionKey::None,
             };
             output.push((place(name), self.texts.add_number(count as i64)));
@@ -234,6 +243,24 @@ impl Transaction {
             _ => self.values.count(variable),
         };
         count + 1
+    }
+
+    /// The key of each value is the path.
+    #[cold]
+    fn collect_xpath(&mut self, path: &XPath, output: &mut Vec<(VariableLocation, ValueId)>) {
+        let Some(tree) = self.values.xml_tree.clone() else { return };
+        self.charge_work(tree.scan_bytes().saturating_mul(path.passes()));
+        let name = CollectionKey::Text(self.texts.add(path.source.as_bytes()));
+        let place = VariableLocation { variable: Variable::Xml, name, is_count: false };
+        for value in path.select(&tree) {
+            if self.is_exhausted() {
+                break;
+            }
+            // Nested elements repeat their text.
+            self.charge_work(value.len());
+            let text = self.texts.add(value.as_bytes());
+            self.texts.budget.push(output, (place, text));
+        }
     }
 
     /// The keys of `MATCHED_VARS` are the full names of the variables, such as `ARGS:q`.
@@ -306,7 +333,7 @@ impl Transaction {
     pub(super) fn finding_place(&self, place: &VariableLocation) -> String {
         let name = self.name_of(place);
         let name = &name[..name.len().min(LOGGED_NAME_BYTES_MAX)];
-        let target = match exact_selector(name) {
+        let target = match exact_selector(name).filter(|_| place.variable != Variable::Xml) {
             Some(selector) if place.name != CollectionKey::None && !place.is_count => {
                 format!("{}:{selector}", place.variable.name())
             }

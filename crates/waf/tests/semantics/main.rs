@@ -3,7 +3,9 @@
 mod actions;
 mod collections;
 mod limits;
+mod unsupported;
 mod variables;
+mod xpath;
 
 use std::{
     sync::{Arc, Mutex},

@@ -126,3 +126,29 @@ fn a_copy_of_an_unset_variable_is_empty() {
     let copy = "SecRule ARGS . id:1,phase:1,pass,setvar:tx.a=%{tx.0}";
     check(&[copy, "SecRule TX:a ^$ id:2,phase:1,deny"], &[(get("/?a=1"), 403), (get("/"), 200)]);
 }
+
+#[test]
+fn another_argument_separator_applies_beside_the_ampersand() {
+    let lines = ["SecArgumentSeparator ;", "SecRule ARGS:q ^bad$ id:1,phase:2,deny"];
+    for (text, status) in [("a=1;q=bad", 403), ("a=1&q=bad", 403), ("a=1%3Bq=bad", 200)] {
+        check(&lines, &[(get(&format!("/?{text}")), status), (post(FORM, text), status)]);
+    }
+    check(&[lines[0], "SecRule ARGS !^1$ id:1,deny"], &[(get("/?a=1;b=1"), 200)]);
+}
+
+#[test]
+fn version_1_cookies_are_inspected_in_both_formats() {
+    let lines = [
+        "SecCookieFormat 1",
+        "SecRule REQUEST_COOKIES:q ^bad$ id:1,deny",
+        "SecRule &REQUEST_COOKIES:one \"@gt 1\" id:2,deny",
+    ];
+    for (cookie, status) in [
+        ("a=1, q=bad", 403),
+        (r#"q = "b\ad""#, 403),
+        (r#"a="; q=bad"#, 403),
+        (r#"a="1,q=bad"; one=1"#, 200),
+    ] {
+        check(&lines, &[(Request { headers: &[("Cookie", cookie)], ..get("/") }, status)]);
+    }
+}

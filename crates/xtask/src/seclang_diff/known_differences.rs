@@ -13,7 +13,7 @@ pub(super) struct KnownDifference {
     pub(super) applies: Option<fn(&Comparison<'_>) -> bool>,
 }
 
-pub(super) const KNOWN: [KnownDifference; 21] = [
+pub(super) const KNOWN: [KnownDifference; 23] = [
     KnownDifference {
         name: "Ambiguous URIs",
         example: [r#"SecRule REQUEST_URI "^/admin" "id:1,phase:1,deny""#, "//admin", "", ""],
@@ -125,6 +125,21 @@ pub(super) const KNOWN: [KnownDifference; 21] = [
         name: "XML text",
         example: [r#"SecRule XML:/* "\bor\b" "id:1,phase:2,deny""#, "/", XML, "<a>x<b>or</b></a>"],
         applies: Some(|it| it.request.body.matches("</").count() > 2 && it.uses("XML:/*")),
+    },
+    KnownDifference {
+        name: "XPath",
+        example: [r#"SecRule XML:/a "b" "id:1,phase:2,deny""#, "/", XML, "<a xmlns='urn:a'>b</a>"],
+        applies: None,
+    },
+    KnownDifference {
+        name: "Argument separator",
+        example: [
+            "SecArgumentSeparator ;\nSecRule ARGS:q \"b\" \"id:1,deny\"",
+            "/?a=1&q=b",
+            "",
+            "",
+        ],
+        applies: None,
     },
     KnownDifference {
         name: "Skips",

@@ -179,3 +179,32 @@ fn a_suggested_allow_entry_exempts_one_argument() {
     let after = Protected::start(&format!("{options}, allow: [{}]", entries.join(", ")), &[]);
     assert_eq!((statuses(&after), after.status("/?other=bad")), ([200; 6], 403), "{entries:?}");
 }
+
+#[test]
+fn xpath_rules_block_and_external_entities_stay_unresolved() {
+    let rule = "SecRule XML:/cart/item bad id:1,phase:2,deny";
+    let waf = Protected::with_directives("block", &["SecXmlExternalEntity On", rule]);
+    let file = waf.site.directory().path().join("crs/entity");
+    fs::write(&file, "bad").expect("a written file");
+    let entity = format!(
+        "<!DOCTYPE cart [<!ENTITY e SYSTEM 'file://{}'>]><cart><item>&e;</item></cart>",
+        file.display()
+    );
+    let bodies = ["<cart><item>bad</item></cart>", "<cart><other>bad</other></cart>", &entity];
+    assert_eq!(bodies.map(|it| waf.send("/", "Content-Type: text/xml\r\n", it)), [403, 200, 400]);
+}
+
+#[test]
+fn unsupported_keywords_fail_closed_only_if_access_depends_on_them() {
+    let rule = "SecRule ARGS|FILES_TMPNAMES bad id:1,phase:2,deny,setenv:a=1";
+    let timer = "SecAction id:2,phase:1,pass,setvar:tx.time=%{DURATION}";
+    let waf = Protected::with_directives("block", &[rule, timer]);
+    assert_eq!(["/?q=good", "/?q=bad"].map(|it| waf.status(it)), [200, 403]);
+    let (output, is_valid) = waf.check();
+    assert!(
+        is_valid && ["FILES_TMPNAMES", "setenv", "DURATION"].iter().all(|it| output.contains(it)),
+        "{output}"
+    );
+    let slow = "SecRule TX:time \"@gt 9\" id:3,phase:2,deny";
+    assert_eq!(Protected::with_directives("block", &[timer, slow]).status("/"), 404);
+}
