@@ -7,10 +7,12 @@ use bytes::Bytes;
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
 use header_list::HeaderList;
 
-use super::SearchPatterns;
+use super::{ONE_GO_BYTES_MAX, SearchPatterns};
 
 pub(super) struct ReplacedBody {
     source: Body,
+    /// The rest of a large frame, such as a cached body. A slow client must not hold a copy of it.
+    unread: Bytes,
     wanted: Arc<SearchPatterns>,
     /// One per search string.
     replacements: Vec<Vec<u8>>,
@@ -31,7 +33,16 @@ impl ReplacedBody {
     ) -> Self {
         let are_done = vec![false; replacements.len()];
         let (held, trailers, is_over) = (Vec::new(), None, false);
-        Self { source, wanted, replacements, are_done, held, trailers, is_over }
+        Self {
+            source,
+            unread: Bytes::new(),
+            wanted,
+            replacements,
+            are_done,
+            held,
+            trailers,
+            is_over,
+        }
     }
 
     /// Replaces the strings in a complete body.
@@ -120,11 +131,16 @@ impl BodyStream for ReplacedBody {
                     self.trailers.take().map(|trailers| Ok(BodyFrame::Trailers(trailers))),
                 );
             }
-            match ready!(self.source.poll_frame(context)) {
-                Some(Ok(BodyFrame::Data(data))) => {
+            let frame = match self.unread.is_empty() {
+                true => ready!(self.source.poll_frame(context)),
+                false => Some(Ok(BodyFrame::Data(std::mem::take(&mut self.unread)))),
+            };
+            match frame {
+                Some(Ok(BodyFrame::Data(mut data))) => {
                     if self.held.is_empty() && self.is_done() {
                         return Poll::Ready(Some(Ok(BodyFrame::Data(data))));
                     }
+                    self.unread = data.split_off(data.len().min(ONE_GO_BYTES_MAX));
                     let replaced = self.replace(&data);
                     if !replaced.is_empty() {
                         return Poll::Ready(Some(Ok(BodyFrame::Data(replaced.into()))));

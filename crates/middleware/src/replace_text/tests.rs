@@ -1,5 +1,5 @@
 use config::dynamic::ReplaceTextRule;
-use exchange::BodyError;
+use exchange::{BodyError, BodyFrame};
 
 use super::*;
 use crate::fixture::{self, ScriptedBody, ScriptedBodyStep};
@@ -34,6 +34,21 @@ fn check(settings: &Settings, page: &'static str, expected: &str) {
         middleware.on_response(&mut exchange, &mut None);
         assert_eq!(fixture::told(exchange.response), told, "pieces of {length}");
     }
+}
+
+#[test]
+fn a_large_frame_is_not_copied_at_once() {
+    let middleware = ReplaceText::new(&settings(&[("abc", "x")])).expect("good settings");
+    let mut exchange = fixture::exchange("GET", "https://a.org/");
+    exchange.response = fixture::response(200, &[("Content-Type", "text/html")], "");
+    exchange.response.body = Body::Full("abc".repeat(100_000).into());
+    middleware.on_response(&mut exchange, &mut None);
+    let mut page = Vec::new();
+    while let Some(Ok(BodyFrame::Data(data))) = fixture::block_on(exchange.response.body.frame()) {
+        assert!(data.len() <= ONE_GO_BYTES_MAX);
+        page.extend_from_slice(&data);
+    }
+    assert!(page == b"x".repeat(100_000));
 }
 
 #[test]
