@@ -25,6 +25,7 @@ pub use self::analysis::{
 pub use self::compile::{SnippetSource, Support, analyze, support};
 pub use self::media_types::standard_types;
 pub use self::run::{
-    DirectLocation, DirectPass, Host, PassPurpose, PendingResponse, SnippetRun, complete_now,
+    DirectLocation, DirectPass, Host, PageBuffer, PassPurpose, PendingResponse, SnippetRun,
+    complete_now,
 };
 pub use self::tree::Server;

@@ -8,6 +8,7 @@
 //! - `#404 GET /path` must get that status from Ferrovia, which differs on purpose
 
 mod mock_upstream;
+mod slow_clients;
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};

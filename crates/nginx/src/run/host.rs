@@ -4,7 +4,9 @@ use std::fmt;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use exchange::{Exchange, FileKind, Request, Response};
+use exchange::{
+    Body, BodyError, BufferOutcome, Exchange, FileKind, LocalFuture, Request, Response,
+};
 
 /// Does the I/O for one request. Paths are absolute.
 #[expect(async_fn_in_trait, reason = "a request stays on its worker, so no future is Send")]
@@ -20,6 +22,16 @@ pub trait Host {
     /// Returns `true` if an entry of `upstreams` may have a cache.
     fn may_cache(&self, _upstream: usize) -> bool {
         false
+    }
+
+    /// Returns the storage for one generated page. A host that serves clients must bound their sum.
+    fn page_buffer(&self) -> Box<dyn PageBuffer> {
+        Box::new(Vec::<u8>::new())
+    }
+
+    /// Buffers a request body. A host that serves clients must bound their sum.
+    async fn buffer_request(&self, body: Body, limit: u64) -> Result<BufferOutcome, BodyError> {
+        body.buffer(limit).await
     }
 
     async fn file_kind(&mut self, path: &str) -> FileKind;
@@ -42,6 +54,25 @@ pub trait Host {
 
     /// Records a decision for `ferrovia explain`.
     fn trace(&mut self, _step: fmt::Arguments<'_>) {}
+}
+
+/// Holds a page until the client has read it.
+pub trait PageBuffer {
+    /// Appends to the page. Returns `false` if there is no room.
+    fn write<'a>(&'a mut self, data: &'a [u8]) -> LocalFuture<'a, bool>;
+
+    fn finish(self: Box<Self>) -> LocalFuture<'static, Body>;
+}
+
+impl PageBuffer for Vec<u8> {
+    fn write<'a>(&'a mut self, data: &'a [u8]) -> LocalFuture<'a, bool> {
+        self.extend_from_slice(data);
+        Box::pin(async { true })
+    }
+
+    fn finish(self: Box<Self>) -> LocalFuture<'static, Body> {
+        Box::pin(async move { Body::Full((*self).into()) })
+    }
 }
 
 /// Who gets an upstream's response.

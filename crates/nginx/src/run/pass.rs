@@ -43,7 +43,7 @@ impl<'a> Run<'a> {
         }
         let sends_body = !self.is_subrequest() && !settings.omits_body && settings.body.is_none();
         if sends_body && self.state.body != BodyState::Absent && host.has_body() {
-            self.prepare_body(settings).await?;
+            self.prepare_body(settings, host).await?;
         }
         let mut request = self.upstream_request(pass, upstream, uri)?;
         if host.may_cache(upstream.service) {
@@ -113,7 +113,7 @@ impl<'a> Run<'a> {
     }
 
     /// Limits a streamed body, and buffers it if a named location may have to send it again.
-    async fn prepare_body(&mut self, upstream: &UpstreamSettings) -> Flow {
+    async fn prepare_body(&mut self, upstream: &UpstreamSettings, host: &impl Host) -> Flow {
         let (settings, body) = (self.settings(), &mut self.exchange.request.body);
         match (self.state.body, settings.body_bytes_max) {
             (BodyState::Consumed(_), _) => return Err(Jump::Abort(StatusCode::BAD_GATEWAY)),
@@ -126,7 +126,7 @@ impl<'a> Run<'a> {
         if upstream.intercepts_errors && pages.any(|it| it.target.prefix().starts_with(b"@"))
             || self.server.may_resend(self.state.current.block, body)
         {
-            *body = match body.take().buffer(REPLAY_BYTES_MAX).await {
+            *body = match Box::pin(host.buffer_request(body.take(), REPLAY_BYTES_MAX)).await {
                 Ok(BufferOutcome::Whole(bytes)) => Body::Full(bytes),
                 Ok(BufferOutcome::TooLarge(body)) => body,
                 Err(error) => {

@@ -1,7 +1,7 @@
 //! Server side includes: the commands `include` and `echo`.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use exchange::{Body, BufferOutcome};
+use exchange::Body;
 use http::HeaderValue;
 use http::header::{
     ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, LAST_MODIFIED,
@@ -9,7 +9,9 @@ use http::header::{
 use util::html;
 
 use super::host::Host;
+use super::page::Page;
 use super::response::is_listed;
+use super::ssi_scanner::{OPEN, SsiScanner, SsiToken};
 use super::state::Run;
 use crate::template::Variable;
 use crate::{compile, uri};
@@ -31,33 +33,46 @@ impl Run<'_> {
         for name in [ETAG, LAST_MODIFIED, ACCEPT_RANGES, CONTENT_LENGTH] {
             self.exchange.response.headers.remove(name);
         }
-        let page = read(self.exchange.response.body.take()).await?;
-        let (mut out, mut rest) = (BytesMut::new(), &page[..]);
-        while let Some(start) = uri::find(rest, b"<!--#") {
-            out.put_slice(&rest[..start]);
-            rest = &rest[start + 5..];
-            let end = uri::find(rest, b"-->")?;
-            match parse(std::str::from_utf8(&rest[..end]).ok()?)? {
-                ("include", parameters) => out.put_slice(&self.include(&parameters, host).await?),
-                ("echo", parameters) => self.echo(&parameters, &mut out)?,
-                _ => return None,
+        let source = match self.exchange.response.body.take() {
+            body if body.is_empty() => return Some(()),
+            body if body.length().is_some_and(|length| length > PAGE_BYTES_MAX) => return None,
+            Body::Full(text) if uri::find(&text, OPEN).is_none() => {
+                self.exchange.response.body = Body::Full(text);
+                return Some(());
             }
-            rest = Some(&rest[end + 3..]).filter(|_| out.len() <= PAGE_BYTES_MAX)?;
+            // An include may need the connection or the process that sends this page.
+            body @ Body::Stream(_) if self.state.current.upstream.is_some() => {
+                self.store(body, PAGE_BYTES_MAX, host).await?
+            }
+            body => body,
+        };
+        let (mut scanner, mut page) = (SsiScanner::new(source), Page::new(host));
+        loop {
+            let (part, limit) = match scanner.token().await? {
+                // The size of the source is already bounded.
+                SsiToken::Text(text) => (Body::Full(text), u64::MAX),
+                SsiToken::Command(text) => (self.run_command(&text, host).await?, PAGE_BYTES_MAX),
+                SsiToken::End => break,
+            };
+            self.append(&mut page, part, limit).await?;
         }
-        if rest.len() < page.len() {
-            out.put_slice(rest);
-            self.exchange.response.body = Body::Full(out.freeze());
-        } else if !page.is_empty() {
-            self.exchange.response.body = Body::Full(page);
-        }
+        self.exchange.response.body = page.buffer.finish().await;
         Some(())
     }
 
-    async fn include(
-        &mut self,
-        parameters: &[(&str, &str)],
-        host: &mut impl Host,
-    ) -> Option<Bytes> {
+    async fn run_command(&mut self, command: &[u8], host: &mut impl Host) -> Option<Body> {
+        match parse(std::str::from_utf8(command).ok()?)? {
+            ("include", parameters) => self.include(&parameters, host).await,
+            ("echo", parameters) => {
+                let mut out = BytesMut::new();
+                self.echo(&parameters, &mut out)?;
+                Some(Body::Full(out.freeze()))
+            }
+            _ => None,
+        }
+    }
+
+    async fn include(&mut self, parameters: &[(&str, &str)], host: &mut impl Host) -> Option<Body> {
         let ([("virtual" | "file", target)] | [("virtual", target), ("wait", _)]) = parameters
         else {
             return None;
@@ -69,7 +84,7 @@ impl Run<'_> {
             let base = &self.state.current.uri;
             path = [&base[..=base.iter().rposition(|byte| *byte == b'/')?], &path].concat().into();
         }
-        read(self.subrequest((path, args), host, |_| {}).await.ok()?.body).await
+        Some(self.subrequest((path, args), host, |_| {}).await.ok()?.body)
     }
 
     fn echo(&mut self, parameters: &[(&str, &str)], out: &mut BytesMut) -> Option<()> {
@@ -111,11 +126,4 @@ fn parse(command: &str) -> Option<(&str, Vec<(&str, &str)>)> {
     Some((name, parameters))
 }
 
-async fn read(body: Body) -> Option<Bytes> {
-    match body.buffer(PAGE_BYTES_MAX as u64).await.ok()? {
-        BufferOutcome::Whole(bytes) => Some(bytes),
-        BufferOutcome::TooLarge(_) => None,
-    }
-}
-
-const PAGE_BYTES_MAX: usize = 16 << 20;
+const PAGE_BYTES_MAX: u64 = 16 << 20;

@@ -7,13 +7,16 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use ::exchange::{
-    Exchange, FileKind, LocalFuture, MiddlewareFlow, MiddlewarePhases, ProxyError, Request,
-    Response, ServiceHandle, Stage, StageState,
+    Body, BodyError, BufferOutcome, Exchange, FileKind, LocalFuture, MiddlewareFlow,
+    MiddlewarePhases, ProxyError, Request, Response, ServiceHandle, Stage, StageState,
 };
-use nginx::{Host, PassPurpose, PendingResponse};
+use http::StatusCode;
+use nginx::{Host, PageBuffer, PassPurpose, PendingResponse};
 use routing::NginxService;
 use smallvec::SmallVec;
 use static_files::FileAccess;
+use static_files::spool::{MemoryPool, PageSpool, buffer_pooled};
+use tokio::sync::Semaphore;
 
 use crate::http::chain::RouteHop;
 use crate::http::exchange_loop::ExchangeDriver;
@@ -132,6 +135,16 @@ impl Host for NginxHost<'_> {
         self.service.may_cache[upstream]
     }
 
+    /// Allocates: only for SSI.
+    fn page_buffer(&self) -> Box<dyn PageBuffer> {
+        Box::new(SpooledPage(PageSpool::default()))
+    }
+
+    async fn buffer_request(&self, body: Body, limit: u64) -> Result<BufferOutcome, BodyError> {
+        static MEMORY: MemoryPool = MemoryPool::new(64 << 20);
+        buffer_pooled(body, limit, &MEMORY).await
+    }
+
     async fn file_kind(&mut self, path: &str) -> FileKind {
         self.files().kind(path).await
     }
@@ -145,7 +158,11 @@ impl Host for NginxHost<'_> {
     }
 
     async fn list_directory(&mut self, path: &str, uri: &str) -> Option<Response> {
-        self.files().list(path, uri).await
+        // A listing is rendered in memory that no pool covers.
+        static RENDERERS: Semaphore = Semaphore::const_new(4);
+        let _permit = RENDERERS.acquire().await;
+        let response = self.files().list(path, uri).await?;
+        Some(Box::pin(spooled(response)).await)
     }
 
     async fn pass(&mut self, upstream: usize, exchange: &mut Exchange, purpose: PassPurpose) {
@@ -179,6 +196,27 @@ impl Host for NginxHost<'_> {
             self.entered.push((stage, state));
         }
         None
+    }
+}
+
+async fn spooled(response: Response) -> Response {
+    let Body::Full(text) = &response.body else { return response };
+    let mut page = PageSpool::default();
+    match page.write(text).await {
+        Ok(()) => Response { body: page.finish().await, ..response },
+        Err(_) => Response::status_only(StatusCode::INTERNAL_SERVER_ERROR),
+    }
+}
+
+struct SpooledPage(PageSpool);
+
+impl PageBuffer for SpooledPage {
+    fn write<'a>(&'a mut self, data: &'a [u8]) -> LocalFuture<'a, bool> {
+        Box::pin(async move { self.0.write(data).await.is_ok() })
+    }
+
+    fn finish(self: Box<Self>) -> LocalFuture<'static, Body> {
+        Box::pin(self.0.finish())
     }
 }
 

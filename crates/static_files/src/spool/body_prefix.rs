@@ -7,10 +7,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use exchange::{Body, BodyError, BodyFrame, BodyStream};
+use exchange::{Body, BodyError, BodyFrame, BodyStream, BufferOutcome};
 use tokio::time::{Sleep, sleep};
 
-use super::{SpoolError, SpoolLimits, SpooledBody, spool};
+use super::{MemoryPool, PooledBuffer, SpoolError, SpoolLimits, SpooledBody, spool};
 
 /// Reads up to `limit` bytes of a body. Returns them and the complete body from its first byte.
 /// Data that does not fit in memory goes to a temporary file.
@@ -50,6 +50,30 @@ async fn read(
         })),
     };
     Ok((spooled, whole, is_late))
+}
+
+/// Like [`Body::buffer`], but a body is also too large if `pool` has no room for it.
+pub async fn buffer_pooled(
+    mut body: Body,
+    limit: u64,
+    pool: &'static MemoryPool,
+) -> Result<BufferOutcome, BodyError> {
+    let length = body.length();
+    if !matches!(body, Body::Stream(_)) || length.is_some_and(|length| length > limit) {
+        return body.buffer(limit).await;
+    }
+    let bytes_max = usize::try_from(length.unwrap_or(limit)).unwrap_or(usize::MAX);
+    let mut buffer = PooledBuffer::new(pool, bytes_max);
+    while let Some(frame) = body.frame().await {
+        let BodyFrame::Data(data) = frame? else { continue };
+        let surplus = data.slice(buffer.append(&data)..);
+        if !surplus.is_empty() {
+            let parts = [buffer.into_bytes().into(), surplus.into()];
+            let whole = ChainedBody { parts, body, length };
+            return Ok(BufferOutcome::TooLarge(Body::Stream(Box::new(whole))));
+        }
+    }
+    Ok(BufferOutcome::Whole(buffer.into_bytes()))
 }
 
 /// Prepends the bytes already read to the rest of a body.

@@ -6,6 +6,7 @@
 
 mod body_prefix;
 mod memory_pool;
+mod page;
 mod read_ahead;
 mod temp_file;
 mod upload;
@@ -23,8 +24,9 @@ use exchange::{Body, BodyError, BodyFrame, BodyStream};
 use header_list::HeaderList;
 use tokio::task::JoinHandle;
 
-pub use self::body_prefix::{body_prefix, joined, prompt_body_prefix};
+pub use self::body_prefix::{body_prefix, buffer_pooled, joined, prompt_body_prefix};
 pub use self::memory_pool::{MemoryPool, PooledBuffer};
+pub use self::page::PageSpool;
 pub use self::read_ahead::read_ahead;
 use self::temp_file::{DiskQuota, SpoolFile, append};
 pub use self::upload::spool_upload;
@@ -282,6 +284,7 @@ impl BodyStream for ReplayBody {
 
 #[cfg(test)]
 mod tests {
+    use exchange::BufferOutcome;
     use exchange::scripted_body::{ScriptedBody, ScriptedBodyStep};
     use http::{HeaderName, HeaderValue};
 
@@ -319,6 +322,22 @@ mod tests {
             assert_eq!(body.length(), Some(expected.len() as u64));
             assert_eq!(block_on(read(body)), expected.as_bytes());
         }
+    }
+
+    #[test]
+    fn a_body_without_room_in_its_pool_stays_intact() {
+        static POOL: MemoryPool = MemoryPool::new(100_000);
+        let text = Bytes::from("0123456789".repeat(10_000));
+        let buffer = || {
+            let body = joined(text.slice(..7), text.slice(7..).into(), Some(100_000));
+            block_on(buffer_pooled(body, 1 << 20, &POOL)).expect("a whole body")
+        };
+        let (BufferOutcome::Whole(first), BufferOutcome::TooLarge(second)) = (buffer(), buffer())
+        else {
+            panic!("the pool has room for one body");
+        };
+        assert_eq!(second.length(), Some(100_000));
+        assert!(first == text && block_on(read(second)) == text);
     }
 
     #[test]

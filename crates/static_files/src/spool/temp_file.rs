@@ -28,7 +28,7 @@ impl DiskQuota {
 
 /// A temporary file and its reserved size.
 pub(super) struct SpoolFile {
-    pub(super) file: File,
+    pub(super) file: Arc<File>,
     length: AtomicU64,
     quota: &'static DiskQuota,
 }
@@ -61,7 +61,7 @@ impl SpoolFile {
             File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         // Unlink it now, so that it disappears on close, even after a crash.
         std::fs::remove_file(&path)?;
-        Ok(Self { file, length: AtomicU64::new(0), quota })
+        Ok(Self { file: Arc::new(file), length: AtomicU64::new(0), quota })
     }
 
     /// Reads the next chunk of the `remaining` bytes at `offset` on a blocking thread.
@@ -85,7 +85,7 @@ impl SpoolFile {
             return Ok(());
         }
         // Some file systems report no size. The write then decides.
-        let space = rustix::fs::fstatvfs(&self.file).ok().filter(|space| space.f_blocks > 0);
+        let space = rustix::fs::fstatvfs(&*self.file).ok().filter(|space| space.f_blocks > 0);
         let Some(space) = space else { return Ok(()) };
         let margin = (space.f_blocks.saturating_mul(space.f_frsize) / 10).min(MARGIN_BYTES_MAX);
         let free = space.f_bavail.saturating_mul(space.f_frsize);
@@ -146,7 +146,8 @@ mod tests {
             assert!(std::env::var_os("FERROVIA_REQUIRE_TOOLS").is_none(), "missing /dev/full");
             return;
         };
-        let full = Arc::new(SpoolFile { file, length: AtomicU64::new(0), quota: &QUOTA });
+        let full =
+            Arc::new(SpoolFile { file: file.into(), length: AtomicU64::new(0), quota: &QUOTA });
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let piece = Bytes::from_static(&[0; 1000]);
         let written = runtime.block_on(async { append(Some(full), &QUOTA, piece).await });
