@@ -22,7 +22,7 @@ pub use self::access_summary::AccessSummary;
 pub use self::analysis::{
     Analysis, LoadError, MiddlewareUse, Problem, ProblemEffect, SnippetError, UpstreamUse,
 };
-pub use self::compile::{SnippetSource, Support, analyze, support};
+pub use self::compile::{SnippetSource, Support, analyze, support, variable_names};
 pub use self::media_types::standard_types;
 pub use self::run::{
     DirectLocation, DirectPass, Host, PageBuffer, PassPurpose, PendingResponse, SnippetRun,

@@ -99,6 +99,12 @@ fn translate(
     // The length of `out` at the first member of the open class.
     let mut class = None;
     while let [byte, tail @ ..] = rest {
+        if let Some(quoted) = rest.strip_prefix(br"\Q") {
+            let end = crate::uri::find(quoted, br"\E").unwrap_or(quoted.len());
+            quoted[..end].iter().try_for_each(|byte| literal(&mut out, *byte)).ok()?;
+            rest = quoted.get(end + 2..).unwrap_or_default();
+            continue;
+        }
         let until = |end: u8| tail.iter().position(|it| *it == end);
         let token = match (byte, tail, class) {
             (b'\\', [b'x', high, low, ..], _) => {
@@ -121,6 +127,9 @@ fn translate(
                 Token::Kept(1)
             }
             (b'-', [b'-', ..], Some(_)) => return None,
+            (b'-', _, Some(_)) if [r"\w", r"\d", r"\s"].iter().any(|it| out.ends_with(it)) => {
+                Token::Literal(b'-', 1)
+            }
             (b'[' | b']' | b'&' | b'~', _, Some(_)) | (0x80.., ..) | (b'}', _, None) => {
                 Token::Literal(*byte, 1)
             }
@@ -172,6 +181,8 @@ mod tests {
         check(r"\<script\>", "<script>", Ok(true));
         check(r"\<script\>", "script", Ok(false));
         check(r"^[][a&&b]+{x}$", "][&{x}", Ok(true));
+        check(r"^\Qa.(\E+[\w-.]+$", "a.((b-.", Ok(true));
+        check(r"^\Qa.", "ab", Ok(false));
         check(r"^a++a", "aaa", Ok(false));
         check(r"^..$", "é", Ok(true));
         check(r"^(?!\w)é\.{2}[\.\-\]]$", "é..-", Ok(true));

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use http::{HeaderValue, Method, StatusCode};
 use ipnet::IpNet;
 
@@ -26,6 +26,10 @@ pub struct Server {
     pub(crate) variable_names: HashMap<String, usize>,
     /// The variables that a snippet takes from earlier snippets.
     pub(crate) inherited_variables: Vec<(String, usize)>,
+    /// The built-in variables that a snippet assigns to.
+    pub(crate) shadowing_variables: Vec<usize>,
+    /// The variables that a snippet computes from unknown ones.
+    pub(crate) tainted_variables: HashSet<String>,
     pub(crate) names: Vec<String>,
     pub(crate) name_patterns: Vec<PatternId>,
     pub(crate) problems: Vec<Problem>,

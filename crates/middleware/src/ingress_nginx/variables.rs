@@ -3,11 +3,13 @@
 use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::time::SystemTime;
 
 use config::dynamic::NginxIngressPath;
 use exchange::Exchange;
 use exchange::header_names::X_FORWARDED_FOR;
 use go_compat::go_regex::GoRegex;
+use go_compat::go_time::{Time, Zone};
 use go_compat::go_url_escaping;
 use header_list::{HeaderList, cookie};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderName};
@@ -252,7 +254,7 @@ impl VariableScope<'_> {
                 before if before.is_empty() => address(),
                 before => format!("{before}, {}", address()),
             },
-            "server_port" | "pass_server_port" => match request.authority.port() {
+            "server_port" | "pass_server_port" | "pass_port" => match request.authority.port() {
                 Some(port) => port.to_owned(),
                 None => (if is_tls { "443" } else { "80" }).to_owned(),
             },
@@ -271,9 +273,24 @@ impl VariableScope<'_> {
             "service_name" => self.location.service.clone(),
             "service_port" => self.location.port.clone(),
             "location_path" => self.location.path.clone(),
+            "proxy_upstream_name" => {
+                let NginxIngressPath { namespace, service, port, .. } = self.location;
+                format!("{namespace}-{service}-{port}")
+            }
+            "connection_upgrade" => request.upgrade.as_ref().map_or("", |_| "upgrade").to_owned(),
+            "time_iso8601" => now("2006-01-02T15:04:05-07:00"),
+            "time_local" => now("02/Jan/2006:15:04:05 -0700"),
+            "date_gmt" => now("Monday, 02-Jan-2006 15:04:05 GMT"),
+            "date_local" => now("Monday, 02-Jan-2006 15:04:05 MST"),
             _ => return None,
         })
     }
+}
+
+/// Formats the current time with a Go layout. The image of ingress-nginx runs in UTC.
+fn now(layout: &str) -> String {
+    let seconds = i64::try_from(util::unix_seconds(SystemTime::now())).unwrap_or_default();
+    Time::at(seconds, 0, &Zone::Utc).format(layout)
 }
 
 /// Normalizes a path as nginx does for matching: decodes it, then removes dot segments and
@@ -326,6 +343,8 @@ mod tests {
         ]);
         let location = NginxIngressPath {
             namespace: "shop".to_owned(),
+            service: "web".to_owned(),
+            port: "80".to_owned(),
             path: "/a".to_owned(),
             ..NginxIngressPath::default()
         };
@@ -346,6 +365,7 @@ mod tests {
         check("$cookie_session $http_x_user", "s=2 ann");
         check("$2-$1$9", "c- ");
         check("$own $namespace $location_path $req_id", "set shop /a 17");
+        check("$proxy_upstream_name $pass_port", "shop-web-80 81");
         check("$remote_addr", "192.0.2.7");
         check("$escaped_request_uri", "%2Fa%2520b%2Fc%3Fx%3D1%26y%3D%252F");
     }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::scope::{ReadResult, Scope, bytes, choose, require, status};
+use super::script::assigned_value;
 use crate::parse::Directive;
 use crate::settings::{AddressRule, Referer};
 use crate::units;
@@ -48,7 +49,7 @@ pub(super) fn auth_request(scope: &mut Scope<'_, '_>, line: &Directive) -> ReadR
 }
 
 pub(super) fn auth_request_set(scope: &mut Scope<'_, '_>, line: &Directive) -> ReadResult {
-    let assignment = (scope.compiler.target(line.word(1))?, scope.compiler.template(line.word(2))?);
+    let assignment = (scope.compiler.target(line.word(1))?, assigned_value(scope, line)?);
     scope.settings.auth_variables.push(scope.depth, assignment);
     Ok(())
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::HeaderName;
 
+use super::data_flow::header_variable;
 use super::scope::{ReadResult, Scope, choose, header_name, require, status};
-use super::table::substitute;
+use super::table::{exact_substitute, substitute};
 use crate::parse::Directive;
 use crate::settings::{AddedHeader, Expiry, HeaderEdit, Inheritance};
 use crate::template::{HeaderTemplate, Template, Variable};
@@ -48,8 +49,19 @@ pub(super) fn value(
 
 /// Rejects stand-ins in a header that can decide: `Host`, or one that later conditions read.
 pub(super) fn require_known_variables(scope: &mut Scope<'_, '_>, text: &str) -> ReadResult {
-    let exact = |name: &str| substitute(name).filter(|it| it.0 != Variable::Constant(""));
-    scope.compiler.template_or(text, |_, name| exact(name).map(|it| it.0)).map(drop)
+    scope.compiler.template_or(text, |_, name| exact_substitute(name)).map(drop)
+}
+
+/// Parses a value that only the client gets. A snippet may have unknown variables in it.
+pub(super) fn response_template(
+    scope: &mut Scope<'_, '_>,
+    line: &Directive,
+    text: &str,
+) -> ReadResult<Template> {
+    match scope.compiler.is_snippet() {
+        true => passed_template(scope, line, text),
+        false => scope.compiler.template(text),
+    }
 }
 
 /// Parses a value that is passed on and decides nothing here.
@@ -60,6 +72,9 @@ pub(super) fn passed_template(
 ) -> ReadResult<Template> {
     let mut warnings = Vec::new();
     let template = scope.compiler.template_or(text, |compiler, name| {
+        if name.is_empty() {
+            return compiler.is_snippet().then_some(Variable::Constant("$"));
+        }
         let empty = Variable::Constant("");
         if let Some(inherited) = compiler.inherit(name, Definition::Unset(empty.clone())) {
             return Some(inherited);
@@ -91,7 +106,7 @@ pub(super) fn expires(scope: &mut Scope<'_, '_>, line: &Directive) -> ReadResult
         scope.settings.expires = None;
         return Ok(());
     }
-    let time = scope.compiler.template(time)?;
+    let time = response_template(scope, line, time)?;
     require(time.constant().is_none_or(|it| Expiry::parse(it).is_some()), "invalid time")?;
     scope.settings.expires = Some((time, is_modified));
     Ok(())
@@ -100,26 +115,33 @@ pub(super) fn expires(scope: &mut Scope<'_, '_>, line: &Directive) -> ReadResult
 pub(super) fn edit(scope: &mut Scope<'_, '_>, line: &Directive) -> ReadResult {
     let (is_input, clears) = (line.name().contains("input"), line.name().contains("clear"));
     let (mut edit, mut words) = (HeaderEdit::default(), line.arguments().into_iter());
+    let is_snippet = scope.compiler.is_snippet();
     while let Some(word) = words.next() {
         let mut list = || words.next().map(str::split_whitespace).ok_or("missing option value");
         match word {
             "-s" if !is_input => {
-                edit.statuses.extend(list()?.map(status).collect::<ReadResult<Vec<_>>>()?)
+                for code in list()? {
+                    edit.statuses.push(code.parse().map_err(|_| "invalid status")?);
+                }
+            }
+            "-s" if is_snippet => {
+                require(list()?.all(|code| status(code).is_ok()), "invalid status")?;
+                scope.warn(line, "-s is ignored, because a request has no status");
             }
             "-t" => edit.types.extend(list()?.map(str::to_owned)),
-            "-a" if !is_input => edit.appends = true,
-            "-r" if is_input => edit.only_replaces = true,
+            "-a" if !is_input || is_snippet => edit.appends = true,
+            "-r" if is_input || is_snippet => edit.only_replaces = true,
             _ => {
                 require(!word.starts_with('-'), "unsupported option")?;
                 let (name, text) = word.split_once(':').unwrap_or((word, ""));
                 let name = header_name(name.trim())?;
-                if is_input && name == "host" && scope.compiler.is_snippet() {
+                if is_input && name == "host" && is_snippet {
                     scope.warn(line, "the router has already chosen the host");
                     continue;
                 }
                 require(!is_input || name != "host", "Host cannot be changed")?;
                 let text = if clears { "" } else { text };
-                if is_input {
+                if is_input && scope.compiler.decides(&header_variable(name.as_str())) {
                     require_known_variables(scope, text)?;
                 }
                 let value = value(scope, line, text)?;

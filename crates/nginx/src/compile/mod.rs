@@ -4,8 +4,10 @@
 mod access;
 mod bindings;
 mod content;
+mod data_flow;
 mod direct_locations;
 mod headers;
+mod lenient_forms;
 mod locations;
 mod maps;
 mod scope;
@@ -21,10 +23,12 @@ use config::dynamic::NginxServer;
 use config::source_span::SourceSpan;
 use foldhash::HashSet;
 
+use self::data_flow::DataFlow;
 use self::scope::Scope;
 pub use self::snippet::SnippetSource;
 pub(crate) use self::table::variable;
 pub use self::table::{Support, support};
+pub use self::variables::variable_names;
 use crate::analysis::{Analysis, LoadError, Problem, ProblemEffect};
 use crate::parse::{Directive, parse};
 use crate::template::Template;
@@ -79,13 +83,22 @@ struct Compiler<'a> {
     reported: HashSet<(SourceSpan, String)>,
     /// Every `set` directive.
     assignments: Vec<(usize, Template)>,
+    /// Only for snippets. Elsewhere, every value counts as deciding.
+    flow: Option<DataFlow>,
 }
 
 impl<'a> Compiler<'a> {
     fn run(directives: &[Directive], purpose: Purpose<'a>) -> Self {
         let (server, analysis, reported, assignments) = Default::default();
-        let mut compiler =
-            Self { purpose, continuation: None, server, analysis, reported, assignments };
+        let mut compiler = Self {
+            purpose,
+            continuation: None,
+            server,
+            analysis,
+            reported,
+            assignments,
+            flow: None,
+        };
         // Stands in for a `server` that is rejected.
         compiler.server.blocks.push(Block { is_denied: true, ..Block::default() });
         if let Purpose::Snippet { supplied, location, .. } = purpose {
@@ -94,6 +107,7 @@ impl<'a> Compiler<'a> {
             compiler.continuation = Some(location);
         }
         compiler.declare_all(directives);
+        compiler.analyze_flow(directives);
         compiler.define_maps(directives);
         Scope::http(&mut compiler).read(directives);
         compiler.bind_all();

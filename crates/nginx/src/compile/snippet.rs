@@ -2,10 +2,11 @@
 
 use config::source_span::SourceSpan;
 
+use super::data_flow::DataFlow;
 use super::scope::Scope;
 use super::table::{self, IF, LOCATION, SERVER_IF};
-use super::variables::leading_name;
-use super::{Compiler, Purpose};
+use super::variables::variable_names;
+use super::{Compiler, Purpose, lenient_forms};
 use crate::analysis::{ProblemEffect, SnippetError};
 use crate::parse::{Directive, parse};
 use crate::template::Variable;
@@ -31,16 +32,20 @@ impl Server {
     /// Compiles snippets for a [`SnippetRun`](crate::SnippetRun).
     ///
     /// # Errors
-    /// If a snippet has a syntax error or an unsupported directive or variable.
+    /// If a snippet has a syntax error or an unsupported directive, or an unknown variable can
+    /// decide access.
     pub fn snippet(source: SnippetSource<'_>) -> Result<Self, SnippetError> {
-        let (server, location) =
+        let (mut server, mut location) =
             (block("server", source.server)?, block("location", source.location)?);
+        let mut warnings = Vec::new();
+        lenient_forms::repair(&mut server, &mut warnings);
+        lenient_forms::repair(&mut location, &mut warnings);
         if count(&server, |it| it.block.is_some()) * count(&location, |_| true) > DIRECTIVES_MAX {
             return Err(SnippetError::TooLarge(DIRECTIVES_MAX));
         }
-        let text = format!("{} {}", source.server.1, source.location.1).to_ascii_lowercase();
-        let names = text.split('$').skip(1).map(|it| leading_name(it.trim_start_matches('{')));
-        let variables: Vec<&str> = names.filter(|it| source.supplied.contains(it)).collect();
+        let names = variable_names(source.server.1).chain(variable_names(source.location.1));
+        let supplied = |name: String| source.supplied.iter().copied().find(|it| *it == name);
+        let variables: Vec<&str> = names.filter_map(supplied).collect();
         let mut http = parse(&server.span.file, DEFAULTS, &mut Vec::new());
         http.push(server);
         let inherits = source.inherits_variables;
@@ -56,15 +61,39 @@ impl Server {
         }
         let prefixes = &mut compiled.blocks[compiled.top].locations.prefixes;
         prefixes.retain(|it| it.prefix.len() >= source.path.len());
+        compiled.problems.extend(warnings);
         Ok(compiled)
     }
 }
 
 impl Compiler<'_> {
+    /// Must run after the variables are declared.
+    pub(super) fn analyze_flow(&mut self, http: &[Directive]) {
+        let Purpose::Snippet { inherits, location, .. } = self.purpose else { return };
+        let is_known = |name: &str| {
+            self.server.variable_names.contains_key(name)
+                || table::variable(name).or_else(|| table::exact_substitute(name)).is_some()
+        };
+        let auth: &[Directive] = if inherits { location.lines() } else { &[] };
+        let flow = DataFlow::new([http, location.lines()], auth, is_known);
+        self.server.tainted_variables = flow.tainted_variables().cloned().collect();
+        self.flow = Some(flow);
+    }
+
+    /// Returns `true` if access can depend on `$name`.
+    pub(super) fn decides(&self, word: &str) -> bool {
+        self.flow.as_ref().is_none_or(|flow| flow.decides(word))
+    }
+
+    /// See [`DataFlow::disables`].
+    pub(super) fn disables(&self, line: &Directive) -> bool {
+        self.flow.as_ref().is_some_and(|flow| flow.disables(line))
+    }
+
     /// Declares a variable that an earlier snippet may have set. Otherwise `fallback` applies.
     pub(super) fn inherit(&mut self, name: &str, fallback: Definition) -> Option<Variable> {
         let inherits = matches!(self.purpose, Purpose::Snippet { inherits: true, .. });
-        (inherits && table::substitute(name).is_none()).then(|| {
+        (inherits && !name.is_empty() && table::substitute(name).is_none()).then(|| {
             let index = self.server.variables.len();
             self.server.variables.push(fallback);
             self.server.inherited_variables.push((name.to_owned(), index));

@@ -316,12 +316,17 @@ pub(super) fn prefixed_variable(name: &str) -> Option<Variable> {
 /// Returns a stand-in for an unsupported variable that is only passed on, in a header or a CGI
 /// variable, and what it contains.
 pub(super) fn substitute(name: &str) -> Option<(Variable, &'static str)> {
-    if name == "proxy_protocol_addr" {
-        return Some((Variable::RemoteAddress, "the client's address"));
+    if let Some(variable) = exact_substitute(name) {
+        return Some((variable, "the client's address"));
     }
     let is_listed = INFORMATIONAL.split_whitespace().any(|it| it == name)
         || ["geoip_", "geoip2_", "ssl_", "http_"].iter().any(|prefix| name.starts_with(prefix));
     is_listed.then_some((Variable::Constant(""), "empty"))
+}
+
+/// Returns a stand-in that has the right value wherever nginx has one.
+pub(super) fn exact_substitute(name: &str) -> Option<Variable> {
+    (name == "proxy_protocol_addr").then_some(Variable::RemoteAddress)
 }
 
 const INFORMATIONAL: &str = "

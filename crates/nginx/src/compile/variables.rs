@@ -1,6 +1,6 @@
 //! Resolves variable names, in templates and in the named groups of regexes.
 
-use super::scope::{ReadResult, bytes, require};
+use super::scope::{ReadResult, bytes};
 use super::{Compiler, table};
 use crate::parse::Directive;
 use crate::pattern::Pattern;
@@ -23,6 +23,8 @@ impl Compiler<'_> {
                 let is_free = table::variable(&name) == table::prefixed_variable(&name);
                 if !name.is_empty() && (is_free || name.starts_with("proxy_")) {
                     self.declare(&name);
+                } else if self.is_snippet() && !target.is_empty() && name != "args" {
+                    self.shadow(&name);
                 }
             }
             self.declare_all(line.lines());
@@ -37,6 +39,14 @@ impl Compiler<'_> {
         }
     }
 
+    /// Lets a snippet assign to a built-in variable. That changes later reads, not the request.
+    fn shadow(&mut self, name: &str) {
+        if !self.server.variable_names.contains_key(name) {
+            self.server.shadowing_variables.push(self.server.variables.len());
+            self.declare(name);
+        }
+    }
+
     /// Resolves the `$name` that a directive assigns to.
     pub(super) fn target(&self, word: &str) -> ReadResult<usize> {
         let name = word.strip_prefix('$').ok_or("invalid variable name")?.to_ascii_lowercase();
@@ -48,7 +58,8 @@ impl Compiler<'_> {
         self.template_or(text, |compiler, name| compiler.inherit(name, Definition::Unsupported))
     }
 
-    /// Parses a template. `substitute` may stand in for unsupported variables.
+    /// Parses a template. `substitute` may stand in for unsupported variables, and gets an empty
+    /// name for a `$` that starts none.
     pub(super) fn template_or(
         &mut self,
         mut text: &str,
@@ -67,7 +78,16 @@ impl Compiler<'_> {
                 Some(inner) => inner.split_once('}').unwrap_or_default(),
                 None => rest.split_at(leading_name(rest).len()),
             };
-            require(!name.is_empty() && name == leading_name(name), "invalid variable name")?;
+            if let (&[digit @ b'1'..=b'9'], true) = (name.as_bytes(), self.is_snippet()) {
+                parts.push(Part::Capture(usize::from(digit - b'0')));
+                text = after;
+                continue;
+            }
+            if name.is_empty() || name != leading_name(name) {
+                parts.push(Part::Variable(substitute(self, "").ok_or("invalid variable name")?));
+                text = rest;
+                continue;
+            }
             let name = name.to_ascii_lowercase();
             let variable =
                 self.variable(&name).or_else(|cause| substitute(self, &name).ok_or(cause))?;
@@ -112,6 +132,12 @@ impl Compiler<'_> {
     pub(super) fn caseless_pattern(&mut self, text: &str) -> ReadResult<PatternId> {
         self.pattern(&format!("(?i){text}"))
     }
+}
+
+/// Returns the names of the variables in a text, in lowercase.
+pub fn variable_names(text: &str) -> impl Iterator<Item = String> {
+    let names = text.split('$').skip(1).map(|it| leading_name(it.trim_start_matches('{')));
+    names.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase)
 }
 
 pub(super) fn leading_name(text: &str) -> &str {

@@ -37,6 +37,7 @@ impl SnippetRun {
         for (name, index) in server.variable_names.iter().chain(inherited) {
             variables[*index] = supply(name).map(Bytes::from);
         }
+        server.shadowing_variables.iter().for_each(|index| variables[*index] = None);
         let state = State {
             variables,
             client: client.to_canonical(),
@@ -136,6 +137,11 @@ impl SnippetRun {
             };
             Some((name.as_str(), self.state.variables[*at].as_deref().or(unset)?))
         })
+    }
+
+    /// Returns `true` if a variable is computed from an unknown one, and so must decide nothing.
+    pub fn is_tainted(&self, name: &str) -> bool {
+        self.server.tainted_variables.contains(name)
     }
 
     /// Returns a group of the last regex that has matched.

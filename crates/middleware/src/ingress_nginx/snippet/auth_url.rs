@@ -25,6 +25,8 @@ pub(super) struct Auth {
     snippet: Option<SnippetProgram>,
     /// The rewrite-phase directives of the server snippet.
     server: Option<SnippetProgram>,
+    /// The variables that the auth annotations read.
+    pub(super) variables: Vec<String>,
     pub(super) always_sets_cookies: bool,
 }
 
@@ -69,6 +71,7 @@ impl Auth {
             let is_empty = server.is_empty() && own.is_empty();
             (!is_empty).then(|| SnippetProgram::for_auth(server, own)).transpose()
         };
+        let texts = [&settings.url, &settings.snippet, &settings.signin, &settings.redirect];
         Ok(Self {
             authority: ForwardAuth::new(name, &server, context)?,
             method,
@@ -77,6 +80,7 @@ impl Auth {
             redirect: NginxTemplate::new(redirect),
             snippet: compile("", &settings.snippet)?,
             server: compile(&settings.server, "")?,
+            variables: texts.into_iter().flat_map(|it| nginx::variable_names(it)).collect(),
             always_sets_cookies: settings.always_sets_cookies,
         })
     }

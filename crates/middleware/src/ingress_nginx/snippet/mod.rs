@@ -151,6 +151,12 @@ impl AsyncMiddleware for AuthRequest {
     ) -> LocalFuture<'a, MiddlewareFlow> {
         Box::pin(async move {
             let run = shared(exchange);
+            if let Some(run) = &run
+                && self.auth.variables.iter().any(|name| run.borrow().is_tainted(name))
+            {
+                let failure = Response::status_only(StatusCode::INTERNAL_SERVER_ERROR);
+                return MiddlewareFlow::respond(failure);
+            }
             let values = run.as_ref().map(|run| VariableValues::of_snippet(&mut run.borrow_mut()));
             match self.auth.ask(&self.location, &values.unwrap_or_default(), exchange).await {
                 Ok(headers) => {

@@ -76,16 +76,21 @@ pub(super) fn follow_target(run: &mut SnippetRun, request: &Request) {
 }
 
 /// The variables of ingress-nginx, and those of nginx that depend on the Ingress or the provider.
-pub(super) const SUPPLIED: [&str; 19] = [
+pub(super) const SUPPLIED: [&str; 26] = [
     "best_http_host",
+    "connection_upgrade",
+    "date_gmt",
+    "date_local",
     "escaped_request_uri",
     "hostname",
     "ingress_name",
     "location_path",
     "namespace",
     "pass_access_scheme",
+    "pass_port",
     "pass_server_port",
     "proxy_add_x_forwarded_for",
+    "proxy_upstream_name",
     "realip_remote_addr",
     "remote_addr",
     "req_id",
@@ -96,4 +101,6 @@ pub(super) const SUPPLIED: [&str; 19] = [
     "service_port",
     "ssl_client_s_dn",
     "the_real_ip",
+    "time_iso8601",
+    "time_local",
 ];

@@ -1,3 +1,5 @@
+mod unknown_words;
+
 use config::dynamic::NginxExternalAuth;
 
 use super::*;
@@ -326,11 +328,19 @@ fn an_unknown_variable_is_rejected_wherever_it_can_decide() {
         "if ($geoip_country_code = CN) { return 403; }",
         "if ($host = ${From_Map}) { return 403; }",
         "set $a x$from_map; if ($a = x1) { return 403; }",
-        "auth_request_set $a $ssl_client_verify;",
+        "auth_request_set $a $ssl_client_verify; proxy_method $a;",
         "rewrite ^ /$tenant$uri break;",
-        "return 302 https://$portal/;",
+        "if ($b) { deny all; } set $b ${A}; set $a $from_map;",
+        "if ($from_map) { set $a 1; } if ($a) { return 403; }",
+        "if ($from_map ~ (.+)) { } set $a $1; if ($a) { return 403; }",
+        "if ($from_map ~ (?<a>.+)) { } if ($a) { return 403; }",
+        "if ($from_map) { return 302 /login; }",
+        "if ($from_map) { more_clear_input_headers X-Admin; }",
+        "set $args $from_map;",
+        "set $a $from_map; proxy_set_header host $a;",
+        "set $a $from_map; more_set_input_headers 'X-Forwarded-For: $a';",
         "if ($http_te) { return 403; }",
-        "more_set_input_headers 'X-Country: $geoip_country_code';",
+        "more_set_input_headers 'X-Country: $from_map'; if ($http_x_country) { deny all; }",
         "proxy_set_header Host $tenant;",
     ] {
         let error = snippet(&of_path(text)).err().unwrap_or_default();
