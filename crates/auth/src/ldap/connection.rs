@@ -39,6 +39,8 @@ pub(super) struct LdapOperation<'a> {
     /// Bind DN and password.
     pub(super) login: Option<(&'a str, &'a [u8])>,
     pub(super) search: Option<SearchRequest<'a>>,
+    /// Whether a search that the server denies counts as a success without entries.
+    pub(super) is_search_optional: bool,
 }
 
 /// Parameters of a search request.
@@ -81,7 +83,12 @@ impl Connection {
             }
         }
         match &question.search {
-            Some(search) => self.search(search).await,
+            Some(search) => match self.search(search).await? {
+                (code, _) if code != SUCCESS && question.is_search_optional => {
+                    Ok((SUCCESS, Vec::new()))
+                }
+                result => Ok(result),
+            },
             None => Ok((SUCCESS, Vec::new())),
         }
     }

@@ -2,6 +2,7 @@
 
 mod connection;
 pub mod filter;
+mod login;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod testing;
 
@@ -13,11 +14,12 @@ use clients::{HttpClientOptions, OutboundHttpClient, Url};
 use config::static_config::ClientTls;
 use tokio::sync::Semaphore;
 
-use self::connection::{Connection, LdapOperation, ResultCode, SUCCESS, SearchRequest, TOO_MANY};
-use self::filter::{escape_name, escape_value};
+use self::connection::{Connection, LdapOperation, ResultCode, SUCCESS};
+use self::login::Login;
 use crate::{AuthServerError, ControlPlaneSpawner};
 
 pub use self::connection::LdapEntry;
+pub use self::login::LdapUser;
 
 /// An LDAP client with connection pooling and failover. Clones share the pools.
 #[derive(Clone)]
@@ -88,7 +90,7 @@ impl LdapClient {
         Ok(Self(Arc::new(Inner { settings, servers, current: AtomicUsize::new(0), outside })))
     }
 
-    /// Authenticates a user, and returns the user's entry if the password is correct.
+    /// Returns the user if the password is correct and the user is allowed.
     ///
     /// # Errors
     /// Fails if no server responds.
@@ -96,7 +98,7 @@ impl LdapClient {
         &self,
         name: &str,
         password: &[u8],
-    ) -> Result<Option<LdapEntry>, AuthServerError> {
+    ) -> Result<Option<LdapUser>, AuthServerError> {
         // RFC 4513, 5.1.2: an empty password is an unauthenticated bind, which succeeds for any
         // name.
         if name.is_empty() || password.is_empty() {
@@ -114,14 +116,15 @@ impl LdapClient {
 impl Inner {
     /// Tries each server in turn until one responds. Each gets an equal share of the remaining
     /// timeout.
-    async fn ask(&self, name: &str, password: &[u8]) -> Result<Option<LdapEntry>, AuthServerError> {
+    async fn ask(&self, name: &str, password: &[u8]) -> Result<Option<LdapUser>, AuthServerError> {
         let end = Instant::now() + self.settings.timeout;
         let mut tries = u32::try_from(self.servers.len()).unwrap_or(u32::MAX);
         loop {
             let current = self.current.load(Ordering::Relaxed);
             let server = &self.servers[current % self.servers.len()];
             let part = end.saturating_duration_since(Instant::now()) / tries;
-            let asking = tokio::time::timeout(part, self.check(server, name, password));
+            let login = Login { settings: &self.settings, server, typed_name: name, password };
+            let asking = tokio::time::timeout(part, login.run());
             let answer =
                 asking.await.unwrap_or_else(|_| Err(AuthServerError("request timed out".into())));
             tries -= 1;
@@ -130,100 +133,6 @@ impl Inner {
             }
             self.current.store(current + 1, Ordering::Relaxed);
         }
-    }
-
-    async fn check(
-        &self,
-        server: &Server,
-        name: &str,
-        password: &[u8],
-    ) -> Result<Option<LdapEntry>, AuthServerError> {
-        let settings = &self.settings;
-        let user = match settings.filter.is_empty() {
-            true => {
-                let name =
-                    format!("{}={},{}", settings.attribute, escape_name(name), settings.base);
-                LdapEntry { name, attributes: Vec::new() }
-            }
-            false => match self.find(server, name).await? {
-                Some(user) => user,
-                None => return Ok(None),
-            },
-        };
-        let login = LdapOperation { login: Some((&user.name, password)), search: None };
-        match server.ask(settings, PoolKind::User, &login).await? {
-            (SUCCESS, _) => {}
-            // RFC 4511, A.2: with these result codes, the server has not checked the password.
-            (code @ (BUSY | UNAVAILABLE), _) => return Err(ended_with(code)),
-            (code, _) if wants_tls(code) => return Err(ended_with(code)),
-            _ => return Ok(None),
-        }
-        let is_allowed = self.is_in_group(server, &user, name, password).await?;
-        Ok(is_allowed.then_some(user))
-    }
-
-    /// Searches for the user, who must match exactly one entry.
-    async fn find(
-        &self,
-        server: &Server,
-        name: &str,
-    ) -> Result<Option<LdapEntry>, AuthServerError> {
-        let text = self.settings.filter.replace("%s", &escape_value(name));
-        let search = SearchRequest {
-            base: &self.settings.base,
-            is_deep: true,
-            filter: filter::encode(&text).map_err(|error| AuthServerError(error.into()))?,
-            attributes: &["cn"],
-            entries_max: 2,
-        };
-        let question = LdapOperation { login: None, search: Some(search) };
-        let (code, mut found) = server.ask(&self.settings, PoolKind::Search, &question).await?;
-        match (code, found.len()) {
-            (SUCCESS, 1) => Ok(found.pop()),
-            (SUCCESS | TOO_MANY | NO_OBJECT, _) => Ok(None),
-            _ => Err(ended_with(code)),
-        }
-    }
-
-    async fn is_in_group(
-        &self,
-        server: &Server,
-        user: &LdapEntry,
-        name: &str,
-        password: &[u8],
-    ) -> Result<bool, AuthServerError> {
-        let LdapSettings { groups, users, .. } = &self.settings;
-        let is_named = |user_name: &String| {
-            user_name.eq_ignore_ascii_case(name) || user_name.eq_ignore_ascii_case(&user.name)
-        };
-        if groups.is_empty() && users.is_empty() || users.iter().any(is_named) {
-            return Ok(true);
-        }
-        let text = membership(&user.name, name, self.settings.nests_groups);
-        let filter = filter::encode(&text).map_err(|error| AuthServerError(error.into()))?;
-        // Without a bind DN, search with the user's own credentials.
-        let (by, login) = match self.settings.searcher.is_empty() {
-            true => (PoolKind::User, Some((user.name.as_str(), password))),
-            false => (PoolKind::Search, None),
-        };
-        for group in &self.settings.groups {
-            let search = SearchRequest {
-                base: group,
-                is_deep: false,
-                filter: filter.clone(),
-                attributes: &["1.1"],
-                entries_max: 1,
-            };
-            let question = LdapOperation { login, search: Some(search) };
-            let (code, found) = server.ask(&self.settings, by, &question).await?;
-            if code == SUCCESS && !found.is_empty() {
-                return Ok(true);
-            }
-            if wants_tls(code) {
-                return Err(ended_with(code));
-            }
-        }
-        Ok(false)
     }
 }
 
@@ -316,18 +225,6 @@ impl Server {
     }
 }
 
-/// Builds a filter that matches the groups that contain the user.
-fn membership(object: &str, name: &str, is_nested: bool) -> String {
-    let (object, name) = (escape_value(object), escape_value(name));
-    let nested = match is_nested {
-        // Active Directory's `LDAP_MATCHING_RULE_IN_CHAIN`. Other servers match nothing for an
-        // unknown rule (RFC 4511, 4.5.1.7).
-        true => format!("(member:1.2.840.113556.1.4.1941:={object})"),
-        false => String::new(),
-    };
-    format!("(|(member={object})(uniqueMember={object})(memberUid={name}){nested})")
-}
-
 fn away(error: impl std::fmt::Display) -> AuthServerError {
     AuthServerError(error.to_string().into())
 }
@@ -364,13 +261,16 @@ mod tests {
 
     use super::*;
 
-    /// A server that answers the first login with a code.
+    /// A server that answers the first login with a code, and denies the search after it.
     fn server(listener: TcpListener, code: u8) {
         std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a client");
             let _ = stream.read(&mut [0; 512]).expect("a question");
             let mut answer = *b"\x30\x0c\x02\x01\x01\x61\x07\x0a\x01\x00\x04\x00\x04\x00";
             answer[9] = code;
+            stream.write_all(&answer)?;
+            let _ = stream.read(&mut [0; 512])?;
+            (answer[4], answer[5], answer[9]) = (2, 0x65, 50);
             stream.write_all(&answer)
         });
     }
@@ -397,15 +297,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn members_of_inner_groups_are_looked_for_on_demand() {
-        let plain = "(|(member=cn=a\\2a)(uniqueMember=cn=a\\2a)(memberUid=a)";
-        assert_eq!(membership("cn=a*", "a", false), format!("{plain})"));
-        let nested = membership("cn=a*", "a", true);
-        assert_eq!(nested, format!("{plain}(member:1.2.840.113556.1.4.1941:=cn=a\\2a))"));
-        assert!(filter::encode(&nested).is_ok());
-    }
-
     #[tokio::test]
     async fn a_server_that_hangs_leaves_time_for_the_next() {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
@@ -423,6 +314,6 @@ mod tests {
         let directory =
             LdapClient::new(settings, ControlPlaneSpawner::current()).expect("settings");
         let entry = directory.check("ann", b"one").await.expect("an answer");
-        assert_eq!(entry.expect("a user").name, "uid=ann,dc=org");
+        assert_eq!(entry.expect("a user").entry.name, "uid=ann,dc=org");
     }
 }

@@ -15,8 +15,11 @@ pub fn bind_and_search(responses: &[u8]) -> Option<Vec<LdapEntry>> {
         attributes: &[],
         entries_max: 1,
     };
-    let operation =
-        LdapOperation { login: Some(("cn=ann", b"secret".as_slice())), search: Some(search) };
+    let operation = LdapOperation {
+        login: Some(("cn=ann", b"secret".as_slice())),
+        search: Some(search),
+        is_search_optional: false,
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let (code, entries) =
         runtime.block_on(Connection::new(Box::new(server)).ask(&operation)).ok()?;

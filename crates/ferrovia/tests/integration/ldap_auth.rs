@@ -3,11 +3,13 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use testkit::client::RawClientConnection;
 use testkit::ports::ReservedPort;
+use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
 
 use crate::running_proxy::{Directory, Site, eventually};
 
@@ -49,6 +51,30 @@ cn: Bob
 sn: B
 userPassword: two
 
+dn: cn=Cyd Lee,ou=people,dc=example,dc=org
+objectClass: inetOrgPerson
+uid: clee
+uid: cyd
+cn: Cyd Lee
+sn: C
+mail: cyd@example.org
+userPassword: three
+
+dn: cn=cyd,ou=people,dc=example,dc=org
+objectClass: inetOrgPerson
+uid: guest
+cn: cyd
+cn: uid=ann,ou=people,dc=example,dc=org
+sn: G
+userPassword: four
+
+dn: cn=ops,dc=example,dc=org
+objectClass: posixGroup
+cn: ops
+gidNumber: 7
+memberUid: ann
+memberUid: cyd
+
 dn: cn=admins,dc=example,dc=org
 objectClass: groupOfNames
 cn: admins
@@ -58,6 +84,10 @@ member: uid=ann,ou=people,dc=example,dc=org
 impl Slapd {
     /// `None`: it is not installed, which is said.
     fn start() -> Option<Self> {
+        Self::with_uid_access("* read")
+    }
+
+    fn with_uid_access(access: &str) -> Option<Self> {
         // A folder with an unpacked package, or nothing.
         let root = std::env::var("SLAPD_ROOT").unwrap_or_default();
         let program = PathBuf::from(format!("{root}/usr/sbin/slapd"));
@@ -67,11 +97,12 @@ impl Slapd {
         let folder = Directory::create();
         let data = folder.path().join("data");
         fs::create_dir(&data).expect("a new directory");
-        let schemas = ["core", "cosine", "inetorgperson"]
+        let schemas = ["core", "cosine", "nis", "inetorgperson"]
             .map(|name| format!("include {root}/etc/ldap/schema/{name}.schema\n"));
         let settings = format!(
             "{}modulepath {root}/usr/lib/ldap\nmoduleload back_mdb\npidfile {}/pid\ndatabase mdb\n\
-             suffix dc=example,dc=org\ndirectory {}\naccess to attrs=userPassword by * auth\naccess to * by * read\n",
+             suffix dc=example,dc=org\ndirectory {}\naccess to attrs=userPassword by * auth\n\
+             access to attrs=uid by {access}\naccess to * by * read\n",
             schemas.concat(),
             folder.path().display(),
             data.display()
@@ -170,4 +201,93 @@ fn a_directory_that_is_away_opens_nothing() {
     check(&site, "ann", "one", PASSES);
     slapd.end();
     check(&site, "ann", "one", 503);
+}
+
+/// Returns options for a login by `filter`, or by a direct bind if it is empty.
+fn login_by(attribute: &str, filter: &str, more: &str) -> String {
+    format!(
+        "        baseDN: ou=people,dc=example,dc=org\n        attribute: {attribute}\n        \
+         searchFilter: '{filter}'\n        cacheSeconds: 60\n        {more}\n"
+    )
+}
+
+const OPS: &str = "allowedGroups: ['cn=ops,dc=example,dc=org']";
+
+#[test]
+fn a_posix_group_contains_entries_not_typed_names() {
+    for (access, member) in
+        [("* read", PASSES), ("self read", PASSES), ("* search", 401), ("* none", 401)]
+    {
+        let Some(slapd) = Slapd::with_uid_access(access) else { return };
+        for (attribute, filter) in [("uid", "(cn=%s)"), ("cn", "(cn=%s)"), ("cn", "")] {
+            let site = site(&slapd, &login_by(attribute, filter, OPS));
+            check(&site, "cyd LEE", "three", member);
+            check(&site, "cyd", "four", 401);
+        }
+        check(
+            &site(&slapd, &login_by("uid", "(mail=%s)", OPS)),
+            "cyd@example.org",
+            "three",
+            member,
+        );
+        check(&site(&slapd, &login_by("uid", "", OPS)), "ANN", "one", PASSES);
+    }
+}
+
+#[test]
+fn the_server_confirms_a_uid_that_is_only_searchable() {
+    let Some(slapd) = Slapd::with_uid_access("* search") else { return };
+    for allowed in [OPS, "allowedUsers: [cyd]"] {
+        let site = site(&slapd, &login_by("uid", "(uid=%s)", allowed));
+        check(&site, "cyd", "three", PASSES);
+        check(&site, "guest", "four", 401);
+    }
+}
+
+#[test]
+fn allowed_users_admits_no_namesake() {
+    let dn = "uid=ann,ou=people,dc=example,dc=org";
+    for (access, listed) in [("* read", PASSES), ("self read", PASSES), ("* none", 401)] {
+        let Some(slapd) = Slapd::with_uid_access(access) else { return };
+        let site =
+            site(&slapd, &login_by("uid", "(cn=%s)", &format!("allowedUsers: [cyd, '{dn}']")));
+        check(&site, "Cyd Lee", "three", listed);
+        check(&site, "Ann", "one", PASSES);
+        check(&site, "cyd", "four", 401);
+        check(&site, dn, "four", 401);
+    }
+    let Some(slapd) = Slapd::start() else { return };
+    let by_mail = site(&slapd, &login_by("uid", "(mail=%s)", "allowedUsers: [cyd@example.org]"));
+    check(&by_mail, "cyd@example.org", "three", PASSES);
+    check(&site(&slapd, &login_by("cn", "(uid=%s)", "allowedUsers: [cyd]")), "guest", "four", 401);
+}
+
+#[test]
+fn the_upstream_gets_the_username_of_the_entry() {
+    let Some(slapd) = Slapd::start() else { return };
+    let received = RequestLog::default();
+    let app = MockUpstream::plain(UpstreamSpec::default(), &received).expect("an upstream");
+    for (attribute, filter, typed, password, expected) in [
+        ("uid", "(cn=%s)", "cyd", "four", "guest"),
+        ("uid", "(uid=%s)", "CYD", "three", "cyd"),
+        ("cn", "(mail=%s)", "CYD@example.org", "three", "cyd@example.org"),
+        ("cn", "(uid=%s)", "\u{ff41}nn", "one", "ann"),
+        ("uid", "", " ANN", "one", "ann"),
+    ] {
+        let site = Site::start(&format!(
+            "http:\n  routers: {{r: {{rule: 'PathPrefix(`/`)', service: s, middlewares: [login]}}}}\n  \
+             services: {{s: {{loadBalancer: {{servers: [{{url: 'http://{}'}}]}}}}}}\n  \
+             middlewares:\n    login:\n      ldap:\n        url: ldap://127.0.0.1:{}\n{}",
+            app.address(),
+            slapd.port.number(),
+            login_by(attribute, filter, "forwardUsername: true"),
+        ));
+        // The second login comes from the cache.
+        for _ in 0..2 {
+            check(&site, typed, password, 200);
+            let fields = received.take(1, Duration::from_secs(10)).remove(0).fields;
+            let username = fields.iter().find(|(name, _)| name.eq_ignore_ascii_case("username"));
+            assert_eq!(username.map(|(_, value)| value.as_str()), Some(expected));
+        }
+    }
 }

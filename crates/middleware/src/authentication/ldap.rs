@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::ldap::{LdapClient, LdapEntry, LdapSettings};
+use auth::ldap::{LdapClient, LdapSettings, LdapUser};
 use auth::{ControlPlaneSpawner, TokenCache, now, tag};
 use config::static_config::ClientTls;
 use exchange::header_names::{read_name, remove_claims};
@@ -31,7 +31,7 @@ pub(crate) struct Ldap {
     /// Cache TTL in seconds.
     kept: u64,
     /// Cache of valid credentials, keyed by a hash with a per-process salt.
-    right: TokenCache<LdapEntry>,
+    right: TokenCache<LdapUser>,
     salt: [u8; 32],
     faults: LogThrottle,
 }
@@ -105,12 +105,14 @@ impl Ldap {
         let BasicCredentials { user, password } =
             credentials.ok_or_else(|| unauthorized(&self.challenge))?;
         exchange.record.user = Some(user.clone());
-        let entry = self.check(&user, &password).await?;
-        let entry = entry.ok_or_else(|| unauthorized(&self.challenge))?;
-        exchange.request.let_in(&user, AuthType::Basic);
+        let user = self.check(&user, &password).await?;
+        let user = user.ok_or_else(|| unauthorized(&self.challenge))?;
+        let LdapUser { username, entry } = &*user;
+        exchange.record.user = Some(username.clone());
+        exchange.request.let_in(username, AuthType::Basic);
         let headers = &mut exchange.request.headers;
         if let Some(name) = &self.username {
-            headers.insert(name.clone(), header_value(&user));
+            headers.insert(name.clone(), header_value(username));
         }
         if let Some([name, common_name]) = &self.entry {
             headers.insert(name.clone(), header_value(&entry.name));
@@ -122,7 +124,7 @@ impl Ldap {
         Ok(())
     }
 
-    async fn check(&self, user: &str, password: &[u8]) -> Result<Option<Arc<LdapEntry>>, Response> {
+    async fn check(&self, user: &str, password: &[u8]) -> Result<Option<Arc<LdapUser>>, Response> {
         let tag = tag(&[&self.salt, user.as_bytes(), password]);
         if let Some(entry) = self.right.get(&tag, now()) {
             return Ok(Some(entry));
