@@ -1,6 +1,6 @@
 //! One certificate revocation list.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::OnceLock;
 
@@ -8,11 +8,13 @@ use rustls::pki_types::UnixTime;
 use webpki::BorrowedCertRevocationList;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{
-    DistributionPointName, GeneralName, IssuingDistributionPoint, ParsedExtension,
+    CRLDistributionPoint, DistributionPointName, GeneralName, IssuingDistributionPoint,
+    ParsedExtension,
 };
+use x509_parser::num_bigint::BigUint;
 use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
-use x509_parser::x509::X509Name;
+use x509_parser::x509::{ReasonCode, X509Name};
 
 use crate::certificate::is_signature_of;
 use crate::subject::written;
@@ -23,9 +25,16 @@ pub(super) struct RevocationList {
     pub(super) issuer_name: String,
     /// Unix seconds. A list without it never expires.
     pub(super) next_update: Option<i64>,
+    /// Unix seconds.
+    pub(super) this_update: i64,
+    /// Set for a list that can revoke certificates, but cannot show that one is valid.
+    pub(super) incomplete_kind: Option<&'static str>,
+    /// The CRL number, big-endian and without leading zeros.
+    number: Vec<u8>,
     issuer: Vec<u8>,
+    authority_key_id: Option<Vec<u8>>,
     /// Without leading zeros.
-    serials: HashSet<Vec<u8>>,
+    serials: HashMap<Vec<u8>, Revocation>,
     /// `None` if it covers all certificates of its issuer.
     scope: Option<ListScope>,
     signed_data: Vec<u8>,
@@ -34,6 +43,16 @@ pub(super) struct RevocationList {
     /// list, which is too slow for every handshake.
     signer: OnceLock<Vec<u8>>,
 }
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Revocation {
+    Permanent,
+    /// `certificateHold`, which a later list lifts by omitting the certificate.
+    Hold,
+}
+
+/// Seconds by which a CA's clock may be ahead.
+const CLOCK_SKEW: i64 = 300;
 
 /// The issuing distribution point of a partial list (RFC 5280, 5.2.5).
 struct ListScope {
@@ -67,12 +86,25 @@ impl RevocationList {
             ParsedExtension::IssuingDistributionPoint(point) => Some(ListScope::new(point)),
             _ => None,
         });
+        let authority_key_id =
+            parsed.extensions().iter().find_map(|it| match it.parsed_extension() {
+                ParsedExtension::AuthorityKeyIdentifier(key) => {
+                    Some(key.key_identifier.as_ref()?.0.to_vec())
+                }
+                _ => None,
+            });
+        let unusable = |error: webpki::Error| format!("unusable revocation list: {error}");
+        let incomplete_kind = incomplete_kind(der, &parsed, scope.as_ref()).map_err(unusable)?;
         Ok(Self {
+            this_update: parsed.last_update().timestamp(),
+            incomplete_kind,
+            number: parsed.crl_number().map(BigUint::to_bytes_be).unwrap_or_default(),
+            authority_key_id,
             label: label.to_owned(),
             issuer_name: written(parsed.issuer()),
             next_update: parsed.next_update().map(|time| time.timestamp()),
             issuer: parsed.issuer().as_raw().to_vec(),
-            serials: serials(der, &parsed, scope.as_ref()).map_err(unsupported)?,
+            serials: serials(&parsed, incomplete_kind)?,
             scope,
             signed_data: parsed.tbs_cert_list.as_ref().to_vec(),
             signature: parsed.signature_value.data.to_vec(),
@@ -103,12 +135,46 @@ impl RevocationList {
         self.next_update.is_some_and(|end| now >= end)
     }
 
+    pub(super) fn is_postdated(&self, now: UnixTime) -> bool {
+        u64::try_from(self.this_update - CLOCK_SKEW).is_ok_and(|start| now.as_secs() < start)
+    }
+
+    /// Returns a key that sorts the lists of one issuer from oldest to newest.
+    pub(super) fn recency(&self) -> (i64, usize, &[u8]) {
+        (self.this_update, self.number.len(), &self.number)
+    }
+
+    pub(super) fn has_same_issuer(&self, other: &Self) -> bool {
+        self.issuer == other.issuer
+    }
+
+    /// Returns `true` if some CA's key has verified the signature.
+    pub(super) fn is_verified(&self) -> bool {
+        self.signer.get().is_some()
+    }
+
+    /// Returns whether the list names this CA's key, or `None` if either has no key identifier.
+    pub(super) fn names_key_of(&self, issuer: &X509Certificate<'_>) -> Option<bool> {
+        let named = self.authority_key_id.as_deref()?;
+        issuer.extensions().iter().find_map(|it| match it.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(key) => Some(key.0 == named),
+            _ => None,
+        })
+    }
+
+    pub(super) fn revocation(&self, certificate: &X509Certificate<'_>) -> Option<Revocation> {
+        self.serials.get(significant(certificate.raw_serial())).copied()
+    }
+
     pub(super) fn revokes(&self, certificate: &X509Certificate<'_>) -> bool {
-        self.serials.contains(significant(certificate.raw_serial()))
+        self.revocation(certificate).is_some()
     }
 
     /// Returns `true` if the list would contain this certificate of its issuer, were it revoked.
     pub(super) fn covers(&self, certificate: &X509Certificate<'_>) -> bool {
+        if self.incomplete_kind.is_some() {
+            return false;
+        }
         let Some(scope) = &self.scope else { return true };
         let is_excluded =
             if certificate.is_ca() { scope.has_only_leaves } else { scope.has_only_cas };
@@ -120,11 +186,21 @@ impl RevocationList {
             ParsedExtension::CRLDistributionPoints(points) => Some(points),
             _ => None,
         });
-        points.is_none_or(|points| {
-            let mut named =
-                points.iter().flat_map(|it| point_names(it.distribution_point.as_ref()));
-            named.any(|name| names.iter().any(|own| own.as_slice() == name))
-        })
+        let points = points.into_iter().flat_map(|points| points.iter());
+        points
+            .filter(|point| self.is_complete_for(point))
+            .flat_map(|point| point_names(point.distribution_point.as_ref()))
+            // RFC 5280, 6.3.3: the issuer's name is an implicit point of every certificate.
+            .chain([self.issuer.as_slice()])
+            .any(|name| names.iter().any(|own| own.as_slice() == name))
+    }
+
+    /// Returns `true` unless the point is for only some reasons, or for another issuer's lists.
+    fn is_complete_for(&self, point: &CRLDistributionPoint<'_>) -> bool {
+        const ALL_REASONS: u16 = 0x1fe;
+        let is_issuer = |name: &GeneralName<'_>| matches!(name, GeneralName::DirectoryName(name) if self.is_of(name));
+        point.reasons.as_ref().is_none_or(|it| it.flags & ALL_REASONS == ALL_REASONS)
+            && point.crl_issuer.as_ref().is_none_or(|names| names.iter().any(is_issuer))
     }
 }
 
@@ -134,51 +210,60 @@ impl fmt::Debug for RevocationList {
     }
 }
 
-/// Returns the revoked serial numbers. webpki rejects the extensions that change a list's meaning.
+/// Returns the kind of an incomplete list. webpki rejects extensions that change a list's meaning.
 /// It also rejects two kinds of complete lists: those without extensions, which `openssl ca` writes
 /// unless `crlnumber` is set, and, after all its other checks, those whose scope has no name.
-fn serials(
+fn incomplete_kind(
     der: &[u8],
     parsed: &CertificateRevocationList<'_>,
     scope: Option<&ListScope>,
-) -> Result<HashSet<Vec<u8>>, webpki::Error> {
+) -> Result<Option<&'static str>, webpki::Error> {
     if parsed.extensions().is_empty() {
-        return parsed_serials(parsed);
+        return Ok(None);
     }
     let is_unnamed = scope.is_some_and(|scope| scope.names.is_none());
-    let list = match BorrowedCertRevocationList::from_der(der) {
-        Err(webpki::Error::UnsupportedCrlIssuingDistributionPoint) if is_unnamed => {
-            return parsed_serials(parsed);
+    match BorrowedCertRevocationList::from_der(der) {
+        Ok(list) => {
+            // The other parser stops silently at an entry that it cannot read.
+            let count = (&list).into_iter().try_fold(0, |count, entry| entry.map(|_| count + 1))?;
+            let is_whole = parsed.iter_revoked_certificates().count() == count;
+            if is_whole { Ok(None) } else { Err(webpki::Error::BadDer) }
         }
-        result => result?,
-    };
-    let mut serials = HashSet::new();
-    for entry in &list {
-        serials.insert(significant(entry?.serial_number).to_vec());
+        Err(webpki::Error::UnsupportedCrlIssuingDistributionPoint) if is_unnamed => Ok(None),
+        Err(webpki::Error::UnsupportedDeltaCrl) => Ok(Some("delta lists")),
+        Err(webpki::Error::UnsupportedIndirectCrl) => Ok(Some("indirect lists")),
+        Err(webpki::Error::UnsupportedRevocationReasonsPartitioning) => {
+            Ok(Some("lists for only some reasons"))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn serials(
+    parsed: &CertificateRevocationList<'_>,
+    incomplete_kind: Option<&str>,
+) -> Result<HashMap<Vec<u8>, Revocation>, String> {
+    let mut serials = HashMap::new();
+    for entry in parsed.iter_revoked_certificates() {
+        let mut critical = entry.extensions().iter().filter(|it| it.critical);
+        // This includes `certificateIssuer`, which marks the entries of other CAs.
+        if let Some(unknown) = critical.find(|it| {
+            !matches!(
+                it.parsed_extension(),
+                ParsedExtension::ReasonCode(_) | ParsedExtension::InvalidityDate(_)
+            )
+        }) {
+            return Err(format!("an entry has the unsupported critical extension {}", unknown.oid));
+        }
+        let serial = significant(entry.raw_serial()).to_vec();
+        let reason = entry.reason_code().map(|(_, reason)| reason);
+        if reason == Some(ReasonCode::CertificateHold) {
+            serials.entry(serial).or_insert(Revocation::Hold);
+        } else if reason != Some(ReasonCode::RemoveFromCRL) || incomplete_kind.is_none() {
+            serials.insert(serial, Revocation::Permanent);
+        }
     }
     Ok(serials)
-}
-
-fn parsed_serials(
-    parsed: &CertificateRevocationList<'_>,
-) -> Result<HashSet<Vec<u8>>, webpki::Error> {
-    parsed
-        .iter_revoked_certificates()
-        .map(|entry| match entry.extensions().iter().any(|it| it.critical) {
-            true => Err(webpki::Error::UnsupportedCriticalExtension),
-            false => Ok(significant(entry.raw_serial()).to_vec()),
-        })
-        .collect()
-}
-
-fn unsupported(error: webpki::Error) -> String {
-    let kind = match error {
-        webpki::Error::UnsupportedDeltaCrl => "delta lists",
-        webpki::Error::UnsupportedIndirectCrl => "indirect lists",
-        webpki::Error::UnsupportedRevocationReasonsPartitioning => "lists for only some reasons",
-        other => return format!("unusable revocation list: {other}"),
-    };
-    format!("{kind} are not supported; use the CA's complete revocation list")
 }
 
 fn significant(serial: &[u8]) -> &[u8] {
@@ -234,9 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_lists_without_a_name_are_rejected() {
-        assert!(list("indirect").unwrap_err().starts_with("indirect lists"));
-        assert!(list("some-reasons").unwrap_err().starts_with("lists for only some reasons"));
-        assert!(list("delta").unwrap_err().starts_with("delta lists"));
+    fn incomplete_lists_revoke_but_cover_nothing() {
+        assert_eq!(["indirect", "some-reasons", "delta"].map(covers), [false; 3]);
     }
 }

@@ -16,7 +16,7 @@ use crate::pem_source::PemSource;
 use crate::subject::written;
 use crate::{Error, rfc3339};
 
-use list::RevocationList;
+use list::{Revocation, RevocationList};
 
 /// The undecoded contents of `crlFiles`, each list with the label of its source.
 pub(crate) struct RevocationSources(Vec<(String, CertificateRevocationListDer<'static>)>);
@@ -50,15 +50,34 @@ impl RevocationLists {
         authorities: &[CertificateDer<'_>],
     ) -> Result<Self, Error> {
         let authorities: Vec<_> = authorities.iter().filter_map(|der| parse(der).ok()).collect();
-        let mut lists = Vec::new();
+        let (mut lists, mut unverified) = (Vec::new(), Vec::new());
         for (label, der) in &sources.0 {
             let error = |reason| Error::RevocationList { what: label.clone(), reason };
             let list = RevocationList::new(label, der).map_err(error)?;
-            let mut issuers = authorities.iter().filter(|ca| list.is_of(ca.subject())).peekable();
-            if issuers.peek().is_some() && !issuers.any(|ca| list.is_signed_by(ca)) {
-                return Err(error(bad_signature(&list.issuer_name)));
+            if !authorities.iter().any(|ca| list.is_of(ca.subject()) && list.is_signed_by(ca)) {
+                unverified.push(lists.len());
             }
             lists.push(list);
+        }
+        let error = |list: &RevocationList, reason| Error::RevocationList {
+            what: list.label.clone(),
+            reason,
+        };
+        for list in unverified.into_iter().map(|index| &lists[index]) {
+            let mut issuers = authorities.iter().filter(|ca| list.is_of(ca.subject()));
+            if !issuers.all(|ca| is_of_retired_key(list, ca, &lists)) {
+                return Err(error(list, bad_signature(&list.issuer_name)));
+            }
+        }
+        for list in &lists {
+            if let Some(kind) = list.incomplete_kind
+                && !lists.iter().any(|it| it.has_same_issuer(list) && it.incomplete_kind.is_none())
+            {
+                let reason = format!(
+                    "{kind} are not supported alone; add the CA's complete revocation list"
+                );
+                return Err(error(list, reason));
+            }
         }
         Ok(Self(lists))
     }
@@ -72,7 +91,7 @@ impl RevocationLists {
         self.0.iter().filter_map(|list| list.next_update).min()
     }
 
-    /// Returns a warning for each expired list, and for each CA without a list.
+    /// Returns a warning for each list that is not current or of another key, and for each CA without a list.
     pub(crate) fn warnings(
         &self,
         authorities: &[CertificateDer<'_>],
@@ -81,16 +100,26 @@ impl RevocationLists {
         if self.is_empty() {
             return Vec::new();
         }
-        let expired = self.0.iter().filter(|list| list.is_expired(now));
-        let expired = expired.map(|list| {
-            let (label, problem) = (&list.label, expiry_text(list));
-            format!("crlFiles: {label}: {problem}; without a newer one, its clients are refused")
+        let authorities: Vec<_> = authorities.iter().filter_map(|der| parse(der).ok()).collect();
+        let unusable = self.0.iter().filter_map(|list| {
+            let (label, issuer) = (&list.label, &list.issuer_name);
+            if !list.is_verified() && authorities.iter().any(|ca| list.is_of(ca.subject())) {
+                return Some(format!(
+                    "crlFiles: {label}: a revocation list of CA {issuer:?} is from a key that is \
+                     not in caFiles; remove the list if that key is retired"
+                ));
+            }
+            let problem = validity_problem(list, now)?;
+            let other = if list.is_expired(now) { "newer" } else { "current" };
+            Some(format!(
+                "crlFiles: {label}: {problem}; without a {other} one, its clients are refused"
+            ))
         });
-        let unlisted = authorities.iter().filter_map(|der| parse(der).ok());
-        let unlisted = unlisted
+        let unlisted = authorities
+            .iter()
             .filter(|ca| ca.is_ca() && !self.0.iter().any(|list| list.is_of(ca.subject())))
             .map(|ca| format!("{}; its clients are refused", missing(&written(ca.subject()))));
-        expired.chain(unlisted).collect()
+        unusable.chain(unlisted).collect()
     }
 
     /// Checks a verified chain, leaf first. The last certificate is a configured one.
@@ -117,27 +146,61 @@ impl RevocationLists {
         issuer: &X509Certificate<'_>,
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
-        let named = || self.0.iter().filter(|list| list.is_of(issuer.subject()));
-        let signed: Vec<_> = named().filter(|list| list.is_signed_by(issuer)).collect();
-        if signed.iter().any(|list| list.revokes(certificate)) {
+        let named = self.0.iter().filter(|list| list.is_of(issuer.subject()));
+        let (signed, unsigned): (Vec<_>, Vec<_>) =
+            named.partition(|list| list.is_signed_by(issuer));
+        let is_current = |list: &RevocationList| !list.is_expired(now) && !list.is_postdated(now);
+        let covering = signed.iter().copied().filter(|list| list.covers(certificate));
+        let selected = covering.max_by_key(|&list| (is_current(list), list.recency()));
+        let is_revoked = signed.iter().any(|list| match list.revocation(certificate) {
+            Some(Revocation::Permanent) => true,
+            Some(Revocation::Hold) => selected.is_none_or(|it| it.recency() <= list.recency()),
+            None => false,
+        });
+        if is_revoked {
             return Err(CertificateError::Revoked.into());
         }
-        let covering = signed.iter().filter(|list| list.covers(certificate));
-        let cause = match covering.max_by_key(|list| list.next_update.unwrap_or(i64::MAX)) {
-            Some(list) if !list.is_expired(now) => return Ok(()),
-            Some(list) => expiry_text(list),
-            None if signed.is_empty() && named().next().is_some() => {
-                bad_signature(&written(issuer.subject()))
-            }
-            None => missing(&written(issuer.subject())),
+        // An older list must not stand in for an update that cannot be verified.
+        let has_broken_update = |selected: &RevocationList| {
+            unsigned.iter().any(|list| {
+                !list.is_verified()
+                    && list.this_update >= selected.this_update
+                    && list.names_key_of(issuer).unwrap_or_else(|| list.revokes(certificate))
+            })
         };
-        Err(rejection(cause))
+        let cause = match selected {
+            Some(list) if has_broken_update(list) => Some(bad_signature(&list.issuer_name)),
+            Some(list) => validity_problem(list, now),
+            None if signed.is_empty() && !unsigned.is_empty() => {
+                Some(bad_signature(&written(issuer.subject())))
+            }
+            None => Some(missing(&written(issuer.subject()))),
+        };
+        cause.map_or(Ok(()), |cause| Err(rejection(cause)))
     }
 }
 
-fn expiry_text(list: &RevocationList) -> String {
-    let time = rfc3339(list.next_update.unwrap_or_default());
-    format!("the revocation list of CA {:?} expired at {time}", list.issuer_name)
+/// Returns `true` if a list that `ca` did not sign is left over from a key rollover, and not
+/// damaged. Without key identifiers, only its age can show that.
+fn is_of_retired_key(
+    list: &RevocationList,
+    ca: &X509Certificate<'_>,
+    all: &[RevocationList],
+) -> bool {
+    let mut verified = all.iter().filter(|it| it.has_same_issuer(list) && it.is_verified());
+    match list.names_key_of(ca) {
+        Some(is_same_key) => !is_same_key && verified.next().is_some(),
+        None => verified.any(|it| it.this_update >= list.this_update),
+    }
+}
+
+fn validity_problem(list: &RevocationList, now: UnixTime) -> Option<String> {
+    let (problem, time) = match list.next_update {
+        Some(end) if list.is_expired(now) => ("expired at", end),
+        _ if list.is_postdated(now) => ("is not valid before", list.this_update),
+        _ => return None,
+    };
+    Some(format!("the revocation list of CA {:?} {problem} {}", list.issuer_name, rfc3339(time)))
 }
 
 fn missing(issuer: &str) -> String {

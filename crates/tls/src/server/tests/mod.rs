@@ -1,5 +1,6 @@
 mod algorithms;
 mod client_auth;
+mod crl_selection;
 mod resumption;
 mod revocation;
 mod selection;

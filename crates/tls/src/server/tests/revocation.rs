@@ -9,7 +9,7 @@ const FUTURE: i32 = 2999;
 const PAST: i32 = 2002;
 const REVOKED: Option<&str> = Some("Revoked");
 
-fn options(authorities: &[&str], lists: &[&str]) -> TlsOptions {
+pub(super) fn options(authorities: &[&str], lists: &[&str]) -> TlsOptions {
     let client_auth = ClientAuth {
         ca_files: strings(authorities),
         crl_files: strings(lists),
@@ -18,7 +18,7 @@ fn options(authorities: &[&str], lists: &[&str]) -> TlsOptions {
     TlsOptions { client_auth, ..TlsOptions::default() }
 }
 
-fn presenting(shown: &TestCertificate, version: &str) -> Arc<ClientConfig> {
+pub(super) fn presenting(shown: &TestCertificate, version: &str) -> Arc<ClientConfig> {
     let max_version = version.to_owned();
     client(&ClientSettings { certificates: vec![shown.pair()], max_version, ..insecure() })
 }
