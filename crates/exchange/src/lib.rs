@@ -15,6 +15,7 @@ mod connection_cache;
 mod failure;
 mod file_kind;
 pub mod header_names;
+pub mod interstitial;
 mod ip_ranges;
 mod middleware;
 mod middleware_factory;

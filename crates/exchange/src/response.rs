@@ -26,6 +26,8 @@ pub struct Response {
     /// The response is a one-time substitute for the requested resource. Caches must not store it,
     /// and a content security policy from middlewares does not apply to it.
     pub is_stand_in: bool,
+    /// Whether a substitute page gets an opaque origin: see [`crate::interstitial`].
+    pub is_sandboxed: bool,
     /// The body is one of Ferrovia's plain text error pages, which show the request ID.
     pub is_error_page: bool,
     /// Dropped once the response was sent or its tunnel has ended: permits of a limit, for example.
@@ -51,6 +53,7 @@ impl Response {
             upgrade: None,
             is_withheld: false,
             is_stand_in: false,
+            is_sandboxed: false,
             is_error_page: false,
             held: Vec::new(),
         }
@@ -61,6 +64,9 @@ impl Response {
         self.headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         for name in [EXPIRES, ETAG, LAST_MODIFIED, CONTENT_SECURITY_POLICY] {
             self.headers.remove(&name);
+        }
+        if self.is_sandboxed {
+            crate::interstitial::insert_sandbox_headers(&mut self.headers);
         }
     }
 

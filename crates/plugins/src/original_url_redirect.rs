@@ -1,8 +1,9 @@
 //! Redirects to the originally requested URL.
 
-use exchange::{Exchange, Response};
+use exchange::{Exchange, Response, interstitial};
 use http::StatusCode;
-use http::header::{HeaderValue, LOCATION};
+use http::header::{CONTENT_TYPE, HeaderValue, LOCATION};
+use util::html;
 
 /// Redirects the client to its original request target.
 pub(crate) fn back(exchange: &Exchange, status: StatusCode) -> Response {
@@ -11,6 +12,19 @@ pub(crate) fn back(exchange: &Exchange, status: StatusCode) -> Response {
     if let Ok(target) = HeaderValue::from_str(&target) {
         response.headers.insert(LOCATION, target);
     }
+    response
+}
+
+/// Sends a browser to its original request target in a new, cross-site navigation.
+pub(crate) fn back_as_cross_site(exchange: &Exchange) -> Response {
+    let target = on_this_host(exchange.request.asked().as_str());
+    let target = html::escape(&target);
+    let page = format!(
+        "<!doctype html><meta http-equiv=\"refresh\" content=\"0;url={target}\"><a href=\"{target}\">Continue</a>"
+    );
+    let mut response = Response::bare(StatusCode::OK, page);
+    response.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+    interstitial::sandbox(&mut response);
     response
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use config::dynamic as settings;
 use exchange::{
     AsyncMiddleware, Exchange, LocalFuture, MiddlewareBuildContext, MiddlewareFlow, Preview,
-    Response, StageState, ready,
+    Response, StageState, interstitial, ready,
 };
 use go_compat::go_regex::GoRegex;
 use http::header::{
@@ -153,7 +153,7 @@ impl Sablier {
             *state = Some(Box::new(answer));
             return MiddlewareFlow::Continue;
         }
-        MiddlewareFlow::respond(page(answer))
+        MiddlewareFlow::respond(page(exchange, answer))
     }
 
     /// Renews the session for as long as the response is streaming.
@@ -176,7 +176,7 @@ impl Sablier {
 }
 
 /// Builds the waiting page from Sablier's response.
-fn page(answer: BufferedResponse) -> Response {
+fn page(exchange: &Exchange, answer: BufferedResponse) -> Response {
     let BufferedResponse { response: asked, body } = answer;
     let mut response = Response::bare(asked.status, body);
     for name in [CONTENT_TYPE, STATUS] {
@@ -186,6 +186,7 @@ fn page(answer: BufferedResponse) -> Response {
     }
     response.headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response.headers.remove(CONTENT_LENGTH);
+    interstitial::confine(&mut response, &exchange.request);
     response
 }
 
@@ -239,7 +240,7 @@ impl AsyncMiddleware for Sablier {
             return ready(MiddlewareFlow::Continue);
         }
         match self.strategy {
-            Strategy::Page => ready(MiddlewareFlow::respond(page(*answer))),
+            Strategy::Page => ready(MiddlewareFlow::respond(page(exchange, *answer))),
             Strategy::Poke => ready(MiddlewareFlow::Continue),
             // Redirect, so that the next request uses the new route.
             Strategy::Wait => Box::pin(async move {

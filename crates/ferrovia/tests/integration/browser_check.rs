@@ -1,6 +1,7 @@
 //! The bot challenge, as seen by browsers, API clients and scrapers.
 
 mod chromium;
+mod cross_site;
 mod signed_crawlers;
 mod waf;
 
@@ -303,7 +304,7 @@ fn caches_and_headers_do_not_change_what_the_page_is() {
     for path in ["/one", "/two"] {
         let page = site.ask("GET", path, FIREFOX);
         assert_eq!(field(&page, "Cache-Control"), "no-store");
-        assert_eq!(field(&page, "Content-Security-Policy"), "");
+        assert!(!field(&page, "Content-Security-Policy").contains("default-src"));
         assert!(!answer(&page).is_empty());
         // Whoever need not be checked does not get what another one got.
         let app = site.ask("GET", path, "User-Agent: curl/8\r\n");
@@ -385,4 +386,33 @@ fn a_worker_with_much_to_do_has_all_networks_checked() {
     let site = Checked::start(&options(&load), "", "");
     // Asking is what there is to do.
     eventually("somebody is checked", || field(&site.ask("GET", "/", FIREFOX), "Vary") == "Cookie");
+}
+
+#[test]
+fn a_download_gets_its_file_or_an_error_status() {
+    let site = Checked::start(&options(&json!({})), "", "");
+    let check = |more: &str, expected: (&str, bool)| {
+        let fields = "User-Agent: Mozilla/5.0\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-Dest: empty";
+        let response = site.ask("GET", "/app.apk", &format!("{fields}\r\n{more}"));
+        let is_file = response.body.bytes.ends_with(b"the application");
+        assert_eq!((code(&response), is_file), expected, "{more}");
+    };
+    check("", ("200", true));
+    check("Accept: */*\r\n", ("200", true));
+    check("Accept: text/html\r\n", ("403", false));
+    // A page load through a service worker.
+    check("Accept: text/html\r\nUpgrade-Insecure-Requests: 1\r\n", ("200", false));
+}
+
+#[test]
+fn headers_of_other_protocols_do_not_exempt_a_page_load() {
+    let site = Checked::start(&options(&json!({})), "", "");
+    for disguise in [
+        "Content-Type: application/grpc",
+        "Connection: Upgrade\r\nUpgrade: other",
+        "Connection: Upgrade\r\nUpgrade: WebSocket",
+    ] {
+        let response = site.ask("GET", "/", &format!("{FIREFOX}{disguise}\r\n"));
+        assert_eq!(field(&response, "X-Robots-Tag"), "noindex", "{disguise}");
+    }
 }

@@ -30,6 +30,9 @@ pub(super) enum SolutionStatus {
     Solved,
     /// Solved by a browser that rejects cookies; valid for this request only.
     SolvedOnce,
+    /// Solved by a sandboxed page, which cannot tell whether the browser keeps cookies. Its number
+    /// has a leading zero, a mark that nodes of earlier releases accept.
+    SolvedInSandbox,
     /// The browser ran no JavaScript and waited instead.
     Waited,
     Wrong,
@@ -74,7 +77,10 @@ impl ChallengeSigner {
         match (number, once) {
             _ if !is_good || parts.next().is_some() => SolutionStatus::Wrong,
             (None, _) if self.allows_waiting => SolutionStatus::Waited,
-            (Some(number), None) if self.is_solution(seed, number) => SolutionStatus::Solved,
+            (Some(number), None) if self.is_solution(seed, number) => match number.as_bytes() {
+                [b'0', _, ..] => SolutionStatus::SolvedInSandbox,
+                _ => SolutionStatus::Solved,
+            },
             (Some(number), Some("once")) if self.is_solution(seed, number) => {
                 SolutionStatus::SolvedOnce
             }

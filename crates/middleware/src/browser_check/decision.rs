@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use auth::cookies::cookies;
-use exchange::{Exchange, Request};
-use http::header::{CONTENT_TYPE, COOKIE, HeaderValue, USER_AGENT};
+use exchange::{Exchange, Request, interstitial};
+use http::header::{COOKIE, HeaderValue, USER_AGENT};
 use http::{Method, StatusCode};
 use telemetry::BrowserCheckOutcome;
 
@@ -135,7 +135,7 @@ impl<'a> Decision<'a> {
             || !check.only.is_empty() && !check.only.may_have(path)
         {
             Some(BrowserCheckOutcome::Path)
-        } else if !is_read(request) || request.upgrade.is_some() || is_grpc(request) {
+        } else if !is_read(request) {
             Some(BrowserCheckOutcome::Method)
         } else if self.has_client_ip && check.from.contains(self.address) {
             Some(BrowserCheckOutcome::From)
@@ -206,10 +206,12 @@ impl<'a> Decision<'a> {
     /// clients would take a 200 for the resource that they requested.
     fn challenge_status(&self, kind: RequestKind, agent: &str) -> StatusCode {
         let check = self.check;
+        let is_displayed = kind == RequestKind::Navigation
+            && !interstitial::is_download_or_subresource(&self.exchange.request);
         if check.welcome.is_claimed(agent) || check.signers.is_claimed(self.exchange) {
             // A search engine keeps the page in its index, and retries later.
             StatusCode::SERVICE_UNAVAILABLE
-        } else if kind != RequestKind::Navigation && check.status.is_success() {
+        } else if !is_displayed && check.status.is_success() {
             StatusCode::FORBIDDEN
         } else {
             check.status
@@ -236,6 +238,18 @@ impl<'a> Decision<'a> {
 }
 
 impl Verdict {
+    /// Returns the verdict for now, and one that applies if the upstream responds with content.
+    /// A WebSocket handshake always passes, but any client can add its headers to a page load.
+    pub(super) fn defer_for_websocket(self, request: &Request) -> (Self, Option<Self>) {
+        let protocol = request.upgrade.as_ref().map_or(&b""[..], HeaderValue::as_bytes);
+        match self {
+            _ if !protocol.eq_ignore_ascii_case(b"websocket") => (self, None),
+            Self::GoesOn(_)
+            | Self::Passes(BrowserCheckOutcome::Pass | BrowserCheckOutcome::Path) => (self, None),
+            _ => (Self::Passes(BrowserCheckOutcome::Method), Some(self)),
+        }
+    }
+
     pub(super) fn word(self) -> BrowserCheckOutcome {
         match self {
             Self::Passes(word) | Self::GetsPage(word, _) => word,
@@ -250,9 +264,4 @@ impl Verdict {
 
 fn is_read(request: &Request) -> bool {
     matches!(request.method, Method::GET | Method::HEAD)
-}
-
-fn is_grpc(request: &Request) -> bool {
-    let kind = request.headers.get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
-    kind.starts_with(b"application/grpc")
 }

@@ -97,6 +97,8 @@ enum When {
 enum ResponseStep {
     Charge(QuotaAccount),
     ProvideRobots,
+    /// Applies a verdict if the upstream treats a WebSocket handshake as an ordinary request.
+    Enforce(Verdict),
 }
 
 impl BrowserCheck {
@@ -113,6 +115,26 @@ impl BrowserCheck {
             service.upgrade().is_some_and(|service| service.usage() >= self.load)
         };
         exchange.upstreams.load() >= self.load || self.services.load().values().any(is_full)
+    }
+
+    /// Applies a deferred verdict to the upstream's response.
+    fn enforce(&self, exchange: &mut Exchange, verdict: Verdict) -> MiddlewareFlow {
+        exchange.record.browser_check = Some(verdict.word());
+        let verdict = match verdict {
+            Verdict::Metered(account) => {
+                self.quota.charge_request(account, self.started.elapsed());
+                self.quota.charge_response(account, &exchange.response, self.started.elapsed());
+                verdict
+            }
+            // No browser displays the response to a handshake.
+            Verdict::GetsPage(..) => Verdict::Refused,
+            verdict => verdict,
+        };
+        let Some(response) = self.response(exchange, verdict, now()) else {
+            return MiddlewareFlow::Continue;
+        };
+        exchange.record.reason = Some(ReasonCode::BrowserCheck);
+        MiddlewareFlow::respond(response)
     }
 
     /// Records the decision in the statistics for the API.
@@ -146,6 +168,7 @@ impl Middleware for BrowserCheck {
         let now = now();
         let answer = exchange.request.query().and_then(solution_param::answer);
         let verdict = Decision::new(self, exchange, now, Effects::Apply).judge(answer.as_deref());
+        let (verdict, deferred) = verdict.defer_for_websocket(&exchange.request);
         let word = verdict.word();
         exchange.record.browser_check = Some(word);
         if word != BrowserCheckOutcome::Pass {
@@ -161,6 +184,8 @@ impl Middleware for BrowserCheck {
         if let Verdict::Metered(account) = verdict {
             self.quota.charge_request(account, self.started.elapsed());
             *state = Some(Box::new(ResponseStep::Charge(account)));
+        } else if let Some(verdict) = deferred {
+            *state = Some(Box::new(ResponseStep::Enforce(verdict)));
         } else if self.robots.is_some() && exchange.request.path() == "/robots.txt" {
             *state = Some(Box::new(ResponseStep::ProvideRobots));
         }
@@ -169,10 +194,15 @@ impl Middleware for BrowserCheck {
 
     fn on_response(&self, exchange: &mut Exchange, state: &mut StageState) -> MiddlewareFlow {
         let is_missing = exchange.response.status == StatusCode::NOT_FOUND;
+        let is_content =
+            exchange.response.status.is_success() && exchange.response.upgrade.is_none();
         match (state.as_ref().and_then(|step| step.downcast_ref()), &self.robots) {
             (Some(ResponseStep::Charge(account)), _) => {
                 self.quota.charge_response(*account, &exchange.response, self.started.elapsed());
                 MiddlewareFlow::Continue
+            }
+            (Some(ResponseStep::Enforce(verdict)), _) if is_content => {
+                self.enforce(exchange, *verdict)
             }
             (Some(ResponseStep::ProvideRobots), Some(robots)) if is_missing => {
                 let mut response = Response::bare(StatusCode::OK, robots.clone());
@@ -197,7 +227,7 @@ impl Middleware for BrowserCheck {
         let now = now();
         let answer = scratch.request.query().and_then(solution_param::answer);
         let decision = Decision::new(self, scratch, now, Effects::Skip);
-        let verdict = decision.judge(answer.as_deref());
+        let (verdict, _) = decision.judge(answer.as_deref()).defer_for_websocket(&scratch.request);
         let is_open = decision.is_crawler_unverified();
         let words = told(verdict);
         match self.response(scratch, verdict, now) {

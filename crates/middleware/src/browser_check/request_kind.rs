@@ -2,7 +2,7 @@
 //!
 //! A client can forge all of these headers. The kind therefore selects a limit, never an exemption.
 
-use exchange::Exchange;
+use exchange::{Exchange, interstitial};
 use http::header::{ACCEPT, AUTHORIZATION, HeaderName, REFERER, UPGRADE_INSECURE_REQUESTS};
 
 use crate::shared::client_address::client_scheme;
@@ -19,6 +19,7 @@ pub(super) enum RequestKind {
 
 const SEC_FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
+const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const X_REQUESTED_WITH: HeaderName = HeaderName::from_static("x-requested-with");
 const FEED_TYPES: [&str; 3] = ["/atom+xml", "/rss+xml", "/feed+json"];
 
@@ -27,9 +28,16 @@ impl RequestKind {
     pub(super) fn of(exchange: &Exchange, agent: &str) -> Self {
         let headers = &exchange.request.headers;
         let value = |name| headers.get(name).map(|value| value.as_bytes());
+        let is_same_site = headers.get(SEC_FETCH_SITE).is_some_and(|site| site == "same-site");
         match (value(SEC_FETCH_DEST), value(SEC_FETCH_MODE)) {
-            // A navigation loses its destination when a service worker forwards it.
-            (Some(b"document" | b"frame" | b"iframe"), _) | (Some(b"empty"), Some(b"navigate")) => {
+            // After a sandboxed challenge, this frame would load without any of its cookies.
+            (Some(b"frame" | b"iframe"), _) if is_same_site => Self::Resource,
+            (Some(b"document" | b"frame" | b"iframe"), _) => Self::Navigation,
+            // A navigation loses its destination when a service worker forwards it. A download
+            // link has none either, but does not ask for HTML.
+            (Some(b"empty"), Some(b"navigate"))
+                if interstitial::accepts_html(&exchange.request) =>
+            {
                 Self::Navigation
             }
             (Some(_), _) => Self::Resource,
@@ -87,6 +95,7 @@ mod tests {
         check("", &[HTML, empty, ("Sec-Fetch-Mode", "navigate")], Navigation);
         check("", &[HTML, empty, ("Sec-Fetch-Mode", "cors")], Resource);
         check("", &[ANY, ("Sec-Fetch-Dest", "manifest")], Resource);
+        check("", &[HTML, ("Sec-Fetch-Dest", "iframe"), ("Sec-Fetch-Site", "same-site")], Resource);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The middleware's own responses, and their explanations for previews.
 
-use exchange::{Exchange, Response};
+use exchange::{Exchange, Response, interstitial};
 use http::StatusCode;
 use http::header::{
     CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER, SET_COOKIE, VARY,
@@ -31,8 +31,11 @@ impl BrowserCheck {
             Verdict::OverQuota => Response::error(StatusCode::TOO_MANY_REQUESTS, OVER_QUOTA),
             Verdict::GoesOn(answer) => {
                 let mut response = Response::new(StatusCode::SEE_OTHER);
-                let way_on = HeaderValue::try_from(solution_param::way_on(exchange)).ok()?;
-                response.headers.insert(LOCATION, way_on);
+                let target = match answer {
+                    Some(SolutionStatus::SolvedInSandbox) => solution_param::cookie_test(exchange),
+                    _ => solution_param::way_on(exchange),
+                };
+                response.headers.insert(LOCATION, HeaderValue::try_from(target).ok()?);
                 if let Some(cookie) = answer.and_then(|answer| self.cookie(exchange, answer, now)) {
                     response.headers.insert(SET_COOKIE, cookie);
                 }
@@ -46,6 +49,7 @@ impl BrowserCheck {
                 let mut response = Response::bare(status, self.page.load().with(&question));
                 let html = HeaderValue::from_static("text/html; charset=utf-8");
                 response.headers.insert(CONTENT_TYPE, html);
+                interstitial::confine(&mut response, &exchange.request);
                 response
             }
         };

@@ -74,6 +74,15 @@ pub(super) fn way_on(exchange: &Exchange) -> String {
     }
 }
 
+/// Returns a redirect target that works with or without cookies. A browser that kept its pass is
+/// redirected from there to the original URL, and any other is served there.
+pub(super) fn cookie_test(exchange: &Exchange) -> String {
+    let target = way_on(exchange);
+    let solution = exchange.request.query().and_then(answer).unwrap_or_default();
+    let separator = if target.contains('?') { '&' } else { '?' };
+    format!("{target}{separator}{PARAMETER}={solution}.once")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

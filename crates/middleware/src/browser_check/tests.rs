@@ -131,7 +131,7 @@ fn the_page_is_for_nobody_else() {
     assert!(page.is_stand_in);
     page.settle_stand_in();
     assert_eq!(field(&page, "cache-control"), "no-store");
-    assert_eq!(field(&page, "content-security-policy"), "");
+    assert!(!field(&page, "content-security-policy").contains("default-src"));
 }
 
 #[test]
@@ -158,7 +158,8 @@ fn only_what_a_person_opens_is_checked() {
     check(&always, ("POST", "/"), OPENS, ("method", 0));
     check(&always, ("PROPFIND", "/"), OPENS, ("method", 0));
     let grpc = [browser, ("Content-Type", "application/grpc+proto")];
-    check(&always, ("GET", "/"), &grpc, ("method", 0));
+    check(&always, ("POST", "/"), &grpc, ("method", 0));
+    check(&always, ("GET", "/"), &grpc, ("page", 403));
     let mut websocket = request("GET", "/", OPENS);
     websocket.request.upgrade = Some(HeaderValue::from_static("websocket"));
     assert_eq!(ask(&always, &mut websocket).0, "method");

@@ -4,9 +4,12 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use config::dynamic as settings;
-use exchange::{Body, BufferOutcome, Exchange, MiddlewareBuildContext, Reloadable, Response};
-use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use exchange::{
+    Body, BufferOutcome, Exchange, MiddlewareBuildContext, Reloadable, Response, interstitial,
+};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, ORIGIN};
 use http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -14,7 +17,7 @@ use util::percent;
 
 use super::local_api::LocalApi;
 use crate::external_service::ExternalService;
-use crate::original_url_redirect::back;
+use crate::original_url_redirect::{back, back_as_cross_site};
 use crate::page_template::{PageTemplate, TemplateFields, follow};
 
 pub(super) struct Captcha {
@@ -50,6 +53,10 @@ const PAGE: &str = "<!DOCTYPE html><html><head><meta charset=\"utf-8\"><title>Ar
 const FIELDS: TemplateFields =
     TemplateFields { blanks: &["SiteKey", "FrontendJS", "FrontendKey"], variants: &[&[]] };
 const FORM_BYTES_MAX: u64 = 64 << 10;
+/// A form field that marks a CAPTCHA which interrupted a first-party navigation. The page itself
+/// cannot be sandboxed, because the provider's frames would inherit that. Forging the field gains
+/// another site nothing: the redirect of its own POST stays cross-site.
+const FIRST_PARTY: &str = "ferrovia_first_party";
 const DEFAULT_FILE: &str = "/captcha.html";
 
 impl Captcha {
@@ -137,45 +144,61 @@ impl Captcha {
         client: IpAddr,
         api: &LocalApi,
     ) -> (Response, &'static str) {
-        if exchange.request.method == Method::POST && self.is_solved(exchange, client).await {
+        let form = match exchange.request.method {
+            Method::POST => match exchange.request.body.take().buffer(FORM_BYTES_MAX).await {
+                Ok(BufferOutcome::Whole(form)) => Some(form),
+                _ => Some(Bytes::new()),
+            },
+            _ => None,
+        };
+        if let Some(form) = &form
+            && self.is_solved(exchange, form, client).await
+        {
             api.solves(client, api.seconds(exchange.started).saturating_add(self.grace_seconds));
-            return (back(exchange, StatusCode::FOUND), "solved-captcha");
+            return (resume(exchange, form), "solved-captcha");
         }
         let Provider { script, class, .. } = &self.provider;
         let words = [self.site_key.as_str(), script, class];
-        let mut response = self.page.load().response(StatusCode::OK, 0, &words);
+        let status = match interstitial::is_download_or_subresource(&exchange.request) {
+            true => StatusCode::FORBIDDEN,
+            false => StatusCode::OK,
+        };
+        let mut response = self.page.load().response(status, 0, &words);
+        // A failed attempt is always same-origin, so it only passes on the mark that it has.
+        if interstitial::is_first_party(&exchange.request)
+            && form.is_none_or(|form| field(&form, FIRST_PARTY).is_some())
+        {
+            mark_first_party(&mut response);
+        }
         response.headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         (response, "captcha")
     }
 
-    /// Returns `true` if the request carries a CAPTCHA solution. Other requests keep their bodies.
-    pub(super) async fn has_solution(&self, exchange: &mut Exchange) -> bool {
+    /// Returns the response to a solution that is not needed. Other requests keep their bodies.
+    pub(super) async fn intercept_solution(&self, exchange: &mut Exchange) -> Option<Response> {
         let request = &mut exchange.request;
         let is_form = request.headers.has_media_type("application/x-www-form-urlencoded");
         if request.method != Method::POST || !is_form {
-            return false;
+            return None;
         }
         // Reading the body sends `100 Continue` to the client.
         request.expects_continue = false;
         match request.body.take().buffer(FORM_BYTES_MAX).await {
             Ok(BufferOutcome::Whole(form)) => {
-                let has_solution = field(&form, &self.provider.field).is_some();
-                request.body = form.into();
-                has_solution
+                request.body = form.clone().into();
+                field(&form, &self.provider.field).map(|_| resume(exchange, &form))
             }
             Ok(BufferOutcome::TooLarge(body)) => {
                 request.body = body;
-                false
+                None
             }
             // The body is lost, so the request cannot be forwarded.
-            Err(_) => true,
+            Err(_) => Some(resume(exchange, b"")),
         }
     }
 
-    async fn is_solved(&self, exchange: &mut Exchange, client: IpAddr) -> bool {
-        let body = exchange.request.body.take().buffer(FORM_BYTES_MAX).await;
-        let Ok(BufferOutcome::Whole(form)) = body else { return false };
-        let Some(solution) = field(&form, &self.provider.field) else { return false };
+    async fn is_solved(&self, exchange: &Exchange, form: &[u8], client: IpAddr) -> bool {
+        let Some(solution) = field(form, &self.provider.field) else { return false };
         let escaped =
             |text: &[u8]| percent_encoding::percent_encode(text, NON_ALPHANUMERIC).to_string();
         let secret = utf8_percent_encode(&self.secret_key, NON_ALPHANUMERIC);
@@ -197,6 +220,24 @@ impl Captcha {
                 false
             }
         }
+    }
+}
+
+/// Sends the client that submitted `form` to the URL that the CAPTCHA interrupted.
+fn resume(exchange: &Exchange, form: &[u8]) -> Response {
+    // Browsers send `Origin` with every form.
+    match exchange.request.headers.contains_key(ORIGIN) && field(form, FIRST_PARTY).is_none() {
+        true => back_as_cross_site(exchange),
+        false => back(exchange, StatusCode::FOUND),
+    }
+}
+
+fn mark_first_party(page: &mut Response) {
+    if let Body::Full(bytes) = &mut page.body
+        && let Ok(html) = std::str::from_utf8(bytes)
+    {
+        let end = format!("<input type=hidden name={FIRST_PARTY} value=1></form>");
+        *bytes = html.replace("</form>", &end).into();
     }
 }
 

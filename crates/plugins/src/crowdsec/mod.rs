@@ -32,7 +32,6 @@ use self::local_api::{BouncerKey, LocalApi, StalenessLimit, answer};
 use self::stream_subscribers::Subscription;
 use crate::client_ip::ClientIpResolver;
 use crate::external_service::ExternalService;
-use crate::original_url_redirect::back;
 use crate::page_template::{PageTemplate, TemplateFields};
 
 pub(crate) use self::settings::build;
@@ -144,9 +143,9 @@ impl Crowdsec {
         let now = self.api.seconds(exchange.started);
         if self.api.has_solved(client, now) {
             // Another tab submitted the same CAPTCHA page. Do not forward its form to the upstream.
-            return match captcha.has_solution(exchange).await {
-                true => Err(Some(back(exchange, StatusCode::FOUND))),
-                false => Ok(()),
+            return match captcha.intercept_solution(exchange).await {
+                Some(response) => Err(Some(response)),
+                None => Ok(()),
             };
         }
         let (response, word) = captcha.answer(exchange, client, &self.api).await;
