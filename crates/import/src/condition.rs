@@ -128,6 +128,16 @@ impl Condition {
         }
     }
 
+    /// Returns `true` if the condition contains one of these matchers.
+    pub(crate) fn has_matcher(&self, names: &[&str]) -> bool {
+        match self {
+            Self::Is(name, _) => names.contains(name),
+            Self::All(inner) | Self::Any(inner) => inner.iter().any(|it| it.has_matcher(names)),
+            Self::Not(inner) => inner.has_matcher(names),
+            _ => false,
+        }
+    }
+
     /// Returns an over-approximation, for deny rules: the narrowest known condition that holds
     /// whenever this one does. Load limits are treated as not reached.
     pub(crate) fn at_most(&self) -> Self {

@@ -44,8 +44,8 @@ use serde::{Deserialize, Serialize};
 use self::bypasses::BypassDetector;
 use self::raw_client::ask_all;
 pub use self::report::{ResponseDifference, VerificationReport};
-use self::request::TestRequest;
-use self::response_comparison::{ObservedResponse, differences};
+use self::request::{RequestPayload, TestRequest};
+use self::response_comparison::{Mismatch, ObservedResponse, differences, explained};
 use self::sandbox::Sandbox;
 use self::source_config_scan::ConfigInventory;
 
@@ -286,32 +286,36 @@ fn summarize(
     let mut proof =
         VerificationReport { asked: asks.len(), tried, ..VerificationReport::default() };
     for (at, ((ask, theirs), ours)) in asks.iter().zip(theirs).zip(ours).enumerate() {
-        let mut what = differences(&theirs, &ours);
-        let request = ask.text();
-        if let Some(opened) = open.remove(&at) {
+        let mut mismatches = differences(&theirs, &ours);
+        let bypass = open.remove(&at);
+        let opens = bypass.is_some();
+        if opens {
             // The bypass description already covers what upstreams received.
-            what.retain(|what| !what.starts_with("the server got"));
-            what.splice(0..0, opened);
-            proof.differences.push(ResponseDifference {
-                request,
-                what,
-                opens: true,
-                denied_with: None,
-                reported: None,
-            });
-        } else if !what.is_empty() && ask.is_trick {
+            mismatches.retain(|it| !matches!(it, Mismatch::RequestHeader(..)));
+        } else if mismatches.is_empty() {
+            continue;
+        } else if ask.is_trick {
             proof.oddities += 1;
-        } else if !what.is_empty() {
-            let reported = response_comparison::explained(&what, &request, &job.reported);
-            let denied_with = is_denial(ask, &theirs, &ours).then(|| ours.status.unwrap_or(0));
-            proof.differences.push(ResponseDifference {
-                request,
-                what,
-                opens: false,
-                denied_with,
-                reported,
-            });
+            continue;
         }
+        let target = match &ask.message {
+            RequestPayload::Http { target, .. } => target.as_str(),
+            RequestPayload::Line => "",
+        };
+        let is_denied = !opens && is_denial(ask, &theirs, &ours);
+        proof.differences.push(ResponseDifference {
+            request: ask.text(),
+            authority: ask.authority.clone(),
+            what: bypass
+                .into_iter()
+                .flatten()
+                .chain(mismatches.iter().map(Mismatch::to_string))
+                .collect(),
+            opens,
+            denied_with: is_denied.then(|| ours.status.unwrap_or(0)),
+            reported: explained(&mismatches, &ask.authority, target, &job.reported)
+                .filter(|_| !opens),
+        });
     }
     proof.differences.sort_by_key(|difference| !difference.opens);
     proof

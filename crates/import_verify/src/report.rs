@@ -22,6 +22,8 @@ pub struct VerificationReport {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ResponseDifference {
     pub(crate) request: String,
+    /// The requested host and port.
+    pub(crate) authority: String,
     pub(crate) what: Vec<String>,
     /// Whether a client gets something that the original denied.
     pub(crate) opens: bool,
@@ -89,8 +91,7 @@ impl ResponseDifference {
 fn list_shortly(text: &mut String, differences: &[&ResponseDifference]) {
     let mut hosts: BTreeMap<&str, Vec<&ResponseDifference>> = BTreeMap::new();
     for difference in differences {
-        let url = difference.request.split_once("://").map_or("", |(_, rest)| rest);
-        hosts.entry(url.split(['/', ' ']).next().unwrap_or_default()).or_default().push(difference);
+        hosts.entry(&difference.authority).or_default().push(difference);
     }
     for (host, all) in hosts {
         all.iter().take(SHOWN).for_each(|difference| difference.write(text));
@@ -114,6 +115,7 @@ mod tests {
     fn what_is_open_stands_first() {
         let difference = |request: &str, opens| ResponseDifference {
             request: request.to_owned(),
+            authority: "a.org".to_owned(),
             what: vec!["403, now 200".to_owned()],
             opens,
             denied_with: None,

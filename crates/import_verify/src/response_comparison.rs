@@ -1,6 +1,7 @@
 //! Captures responses and compares what users would notice.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use crate::mock_upstreams::{ECHO, TOLD};
 
@@ -59,9 +60,53 @@ impl ObservedResponse {
     }
 }
 
+/// One aspect in which two responses differ. The original's value precedes Ferrovia's.
+#[derive(Debug)]
+pub(crate) enum Mismatch {
+    Status([Option<u16>; 2]),
+    Upstream([Option<String>; 2]),
+    RequestLine([String; 2]),
+    Body,
+    RequestHeader(String, [String; 2]),
+    ResponseHeader(String, [String; 2]),
+}
+
+impl Mismatch {
+    fn header_name(&self) -> Option<&str> {
+        match self {
+            Self::RequestHeader(name, _) | Self::ResponseHeader(name, _) => Some(name),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Status(both) => {
+                let [was, is] =
+                    both.map(|it| it.map_or("no response".to_owned(), |it| it.to_string()));
+                write!(out, "{was}, now {is}")
+            }
+            Self::Upstream(both) => {
+                let [was, is] = both.each_ref().map(|it| it.as_deref().unwrap_or("no server"));
+                write!(out, "from {was}, now from {is}")
+            }
+            Self::RequestLine([was, is]) => write!(out, "the server received {was}, now {is}"),
+            Self::Body => out.write_str("the body differs"),
+            Self::RequestHeader(name, [was, is]) => {
+                write!(out, "the server got {name}: {was:?}, now {is:?}")
+            }
+            Self::ResponseHeader(name, [was, is]) => {
+                write!(out, "header {name}: {was:?}, now {is:?}")
+            }
+        }
+    }
+}
+
 /// Lists the differences that a user would notice. Proxy-specific details, such as the text of
 /// error pages, are ignored.
-pub(crate) fn differences(theirs: &ObservedResponse, ours: &ObservedResponse) -> Vec<String> {
+pub(crate) fn differences(theirs: &ObservedResponse, ours: &ObservedResponse) -> Vec<Mismatch> {
     let mut found = Vec::new();
     let is_own = theirs.by.is_none() && ours.by.is_none();
     // Caddy sends an empty 200 if nothing handles a request.
@@ -70,27 +115,24 @@ pub(crate) fn differences(theirs: &ObservedResponse, ours: &ObservedResponse) ->
         return found;
     }
     if kind(theirs.status, is_own) != kind(ours.status, is_own) {
-        let word =
-            |status: Option<u16>| status.map_or("no response".to_owned(), |it| it.to_string());
-        found.push(format!("{}, now {}", word(theirs.status), word(ours.status)));
+        found.push(Mismatch::Status([theirs.status, ours.status]));
     }
     if theirs.by != ours.by {
-        let word = |by: &Option<String>| by.clone().unwrap_or_else(|| "no server".to_owned());
-        found.push(format!("from {}, now from {}", word(&theirs.by), word(&ours.by)));
+        found.push(Mismatch::Upstream([theirs.by.clone(), ours.by.clone()]));
         return found;
     }
     if theirs.asked != ours.asked {
-        found.push(format!("the server received {}, now {}", theirs.asked, ours.asked));
+        found.push(Mismatch::RequestLine([theirs.asked.clone(), ours.asked.clone()]));
     }
     let is_error = theirs.status.is_none_or(|status| status >= 300);
     if !is_error && theirs.body != ours.body {
-        found.push("the body differs".to_owned());
+        found.push(Mismatch::Body);
     }
     for (name, was, is) in compared(&theirs.got, &ours.got) {
         // Ferrovia sends more forwarded headers than other proxies.
         let is_more = was.is_empty() && FORWARDED.iter().any(|start| name.starts_with(start));
         if !is_more {
-            found.push(format!("the server got {name}: {was:?}, now {is:?}"));
+            found.push(Mismatch::RequestHeader(name, [was, is]));
         }
     }
     for (name, was, is) in compared(&theirs.headers, &ours.headers) {
@@ -103,7 +145,7 @@ pub(crate) fn differences(theirs: &ObservedResponse, ours: &ObservedResponse) ->
             _ => false,
         };
         if !is_clearer && !(is_error && (name == "content-type" || is_page)) {
-            found.push(format!("header {name}: {was:?}, now {is:?}"));
+            found.push(Mismatch::ResponseHeader(name, [was, is]));
         }
     }
     found
@@ -145,20 +187,16 @@ fn add(headers: &mut BTreeMap<String, String>, name: &str, value: &str) {
 /// Finds the reported line that explains the differences: one that mentions the differing header,
 /// or the requested path or host.
 pub(crate) fn explained(
-    what: &[String],
-    request: &str,
+    mismatches: &[Mismatch],
+    authority: &str,
+    target: &str,
     reported: &[(String, String)],
 ) -> Option<String> {
-    let mut words: Vec<String> = what
-        .iter()
-        .filter_map(|it| it.strip_prefix("header ").or(it.strip_prefix("the server got ")))
-        .filter_map(|it| it.split(':').next())
-        .map(str::to_owned)
-        .collect();
+    let mut words: Vec<String> =
+        mismatches.iter().filter_map(Mismatch::header_name).map(str::to_owned).collect();
     if words.is_empty() {
-        let rest = request.split_once("://").map_or(request, |(_, rest)| rest);
-        let mut parts = rest.split(['/', '?', ' ', ':']).filter(|part| part.len() > 2);
-        words.extend(parts.by_ref().take(2).map(str::to_lowercase));
+        let parts = [authority, target].into_iter().flat_map(|it| it.split(['/', '?', ':']));
+        words.extend(parts.filter(|part| part.len() > 2).take(2).map(str::to_lowercase));
     }
     let line =
         reported.iter().find(|(text, _)| words.iter().any(|word| text.contains(word.as_str())));
@@ -203,7 +241,8 @@ mod tests {
     #[test]
     fn what_clients_do_not_notice_is_alike() {
         let check = |theirs: &ObservedResponse, ours: &ObservedResponse, expected: &[&str]| {
-            assert_eq!(differences(theirs, ours), expected);
+            let found: Vec<_> = differences(theirs, ours).iter().map(Mismatch::to_string).collect();
+            assert_eq!(found, expected);
         };
         check(&answer(502, ("server", "a")), &answer(503, ("server", "b")), &[]);
         check(&answer(200, ("x-a", "1")), &answer(404, ("x-a", "1")), &["200, now 404"]);
@@ -225,8 +264,8 @@ mod tests {
     #[test]
     fn reported_lines_explain_the_headers_that_they_name() {
         let reported = [("add_header x-a b;".to_owned(), "f:3".to_owned())];
-        let what = ["header x-a: \"1\", now \"2\"".to_owned()];
-        assert_eq!(explained(&what, "GET http://a.org/", &reported).as_deref(), Some("f:3"));
-        assert_eq!(explained(&["404, now 200".to_owned()], "GET http://a.org/x", &reported), None);
+        let what = differences(&answer(200, ("x-a", "1")), &answer(200, ("x-a", "2")));
+        assert_eq!(explained(&what, "a.org", "/", &reported).as_deref(), Some("f:3"));
+        assert_eq!(explained(&[Mismatch::Body], "a.org", "/x", &reported), None);
     }
 }

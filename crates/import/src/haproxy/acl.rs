@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::condition::{Condition, UnknownCondition, escaped, is_forwarded_header};
 use crate::directive_support::is_listed;
+use crate::haproxy::access_heuristics::is_of_first_bytes;
 use crate::haproxy::acl_match_args::AclComparison;
 use crate::haproxy::acl_patterns::{authority, decoded_path, host, listed, path};
 use crate::haproxy::bind::BindAddress;
@@ -50,6 +51,8 @@ pub(super) struct AclFacts {
     pub(super) compares_port: bool,
     /// The first unsupported criterion.
     pub(super) unknown: Option<String>,
+    /// Whether an unsupported criterion does more than detect the client's protocol.
+    pub(super) has_unknown_restriction: bool,
     /// The name of a userlist.
     pub(super) users: Option<String>,
     /// Whether the condition refers to more than one userlist.
@@ -163,6 +166,7 @@ impl<'a> AclContext<'a> {
             // TCP payloads are not inspected, and no matcher tests the HTTP version.
             _ if is_listed(UNSUPPORTED_ACLS, name) || name == "HTTP" && self.entry.is_tcp => {
                 self.found.unknown.get_or_insert_with(|| name.to_owned());
+                self.found.has_unknown_restriction |= !is_of_first_bytes(name);
                 Condition::Unknown(UnknownCondition::Other)
             }
             "TRUE" | "HTTP" | "WAIT_END" | "REQ_CONTENT" => Condition::Always,
@@ -218,6 +222,7 @@ impl<'a> AclContext<'a> {
                 ""
             };
             self.found.unknown.get_or_insert_with(|| format!("{first}{case}"));
+            self.found.has_unknown_restriction |= !is_of_first_bytes(first);
         }
         condition.unwrap_or_else(|| {
             let is_load = is_load(&sample, &test);

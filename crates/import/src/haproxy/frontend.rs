@@ -3,7 +3,7 @@
 
 use crate::condition::Condition;
 use crate::haproxy::Reader;
-use crate::haproxy::access_heuristics::{is_guard, is_of_first_bytes};
+use crate::haproxy::access_heuristics::is_guard;
 use crate::haproxy::acl::{AclContext, TRUST_HINT};
 use crate::haproxy::actions::{forwarded_reason, item};
 use crate::haproxy::bind::BindAddress;
@@ -239,7 +239,7 @@ impl Reader<'_> {
             }
             // A client that selects its backend through its first bytes could select the next one
             // anyway.
-            let is_choice = conditions.entry.is_tcp && is_of_first_bytes(&unknown);
+            let is_choice = conditions.entry.is_tcp && !conditions.found.has_unknown_restriction;
             if !is_choice && widened != Condition::Never {
                 let does = if conditions.entry.is_tcp { "denies" } else { "returns 403 to" };
                 let reason =

@@ -184,7 +184,7 @@ impl Reader<'_> {
             if let Condition::All(inner) = &rule.condition
                 && let Some((first, rest)) = inner.split_first()
                 && *first == Condition::host("*")
-                && Condition::all(rest.to_vec()).rule(rule.layer).contains("Host(`")
+                && rest.iter().any(|it| it.has_matcher(&["Host"]))
             {
                 rule.condition = Condition::all(rest.to_vec());
             }

@@ -105,15 +105,16 @@ fn entry_point(
 
 /// Returns the options that make rules see paths and headers as the source proxy does.
 fn request_handling(model: &ConfigModel, listener: &Listener) -> EntryPointHttp {
-    let uses = |matcher| model.rules.iter().any(|it| it.condition.rule(it.layer).contains(matcher));
+    let uses = |names: &[&str]| model.rules.iter().any(|it| it.condition.has_matcher(names));
     let drops_aliases = model.drops_aliases
         && !listener.keeps_aliases
         && (!model.is_simple || model.objects.iter().any(|it| it.tells_servers()));
     let aliases = if drops_aliases { HeadersStrategy::Delete.word() } else { "" };
     EntryPointHttp {
-        match_decoded_path: model.resolves_paths && (!model.is_simple || uses("Path")),
+        match_decoded_path: model.resolves_paths
+            && (!model.is_simple || uses(&["Path", "PathPrefix", "PathRegexp"])),
         sanitize_path: model.resolves_paths || listener.cleans_paths,
-        join_headers: model.joins_headers && uses("Header"),
+        join_headers: model.joins_headers && uses(&["Header", "HeaderRegexp"]),
         alias_headers_strategy: aliases.to_owned(),
         ..EntryPointHttp::default()
     }
