@@ -13,6 +13,7 @@ mod condition;
 mod directive_support;
 mod haproxy;
 mod ip_allowlist;
+mod ip_family;
 mod middleware_steps;
 mod model;
 mod nginx;
@@ -120,6 +121,9 @@ pub fn import(
     for span in &model.left_out {
         let reason = "ignored: the combined conditions would produce too many rules";
         report.missing(span, reason, "add a router for the requests that need it");
+    }
+    if model.listen_sockets.iter().any(|it| ["0.0.0.0:80", "0.0.0.0:443"].contains(&&*it.address)) {
+        report.hint("ferrovia.socket, if you use it: write 0.0.0.0:PORT, or IPv6 clients reach the IPv4 sites");
     }
     if model.forwards_normalized_queries() {
         report.hint("queries with a semicolon: routers forward it as &, or as %3B if you set the entry point's http.encodeQuerySemicolons");

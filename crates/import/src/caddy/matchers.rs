@@ -1,15 +1,14 @@
 //! Translates Caddy's matchers: `/path/*`, `@name` and their definitions.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-
-use ipnet::IpNet;
 
 use crate::caddy::captures::PathCaptures;
 use crate::caddy::cel_expression;
 use crate::caddy::parse::Directive;
 use crate::condition::{Condition, UnknownCondition, escaped, is_forwarded_header};
 use crate::directive_support::is_listed;
+use crate::ip_allowlist::range;
+use crate::ip_family::is_ipv4_mapped;
 use crate::source_files::{ParseError, SourceSpan};
 use crate::source_word::{SourceWord, rejection_cause};
 
@@ -230,9 +229,13 @@ impl NamedMatchers {
             _ => "ClientIP",
         };
         let ranges = arguments.iter().flat_map(|range| ranges_of(range));
-        let ranges = ranges.map(|range| {
-            let is_range = range.parse::<IpNet>().is_ok() || range.parse::<IpAddr>().is_ok();
-            is_range.then(|| Condition::is(matcher, range))
+        let ranges = ranges.map(|text| {
+            // Caddy compares IPv4 clients only with IPv4 ranges.
+            Some(if is_ipv4_mapped(range(&text)?) {
+                Condition::Never
+            } else {
+                Condition::is(matcher, text)
+            })
         });
         ranges.collect::<Option<Vec<_>>>().map(Condition::any)
     }

@@ -1,5 +1,7 @@
 //! Translates sites: addresses, certificates and the HTTP to HTTPS redirect.
 
+use std::collections::BTreeMap;
+
 use config::dynamic::RouterTls;
 
 use crate::caddy::Reader;
@@ -7,6 +9,7 @@ use crate::caddy::directives::BlockContext;
 use crate::caddy::matchers::{NamedMatchers, ranges_of};
 use crate::caddy::parse::Directive;
 use crate::condition::Condition;
+use crate::ip_family::IpFamily;
 use crate::middleware_steps::MiddlewareStep;
 use crate::model::{ConfigModel, RuleDraft, plain};
 use crate::rule_flattening::{FlowBranch, FlowEffect, FlowItem, RuleFlattener};
@@ -42,7 +45,7 @@ impl Reader<'_> {
             proxies.flat_map(Directive::lines).filter(|it| it.name() == "trusted_proxies");
         self.trusted = trusted.flat_map(Directive::arguments).flat_map(ranges_of).collect();
         let mut jobs: Vec<SiteBinding<'_>> = Vec::new();
-        let mut has_automatic = None;
+        let mut redirected = BTreeMap::new();
         for site in directives {
             let name = site.name();
             // A named route runs only through `invoke`, which is denied.
@@ -60,8 +63,8 @@ impl Reader<'_> {
             }
             self.report.same(&site.span, &["http.routers.*.rule"]);
             for address in self.addresses(site) {
-                if address.is_tls && !address.host.is_empty() {
-                    has_automatic.get_or_insert_with(|| site.span.clone());
+                if self.global.redirects && address.is_tls && !address.host.is_empty() {
+                    redirected.entry(address.interface.clone()).or_insert(&site.span);
                 }
                 let listen_socket = self.listen_socket(&address, &site.span);
                 let is_same = |job: &&mut SiteBinding<'_>| {
@@ -90,8 +93,8 @@ impl Reader<'_> {
         for index in 0..jobs.len() {
             self.site(&jobs[index], &jobs[index + 1..]);
         }
-        if let Some(span) = has_automatic.filter(|_| self.global.redirects) {
-            self.redirect_to_https(&span);
+        for (interface, span) in redirected {
+            self.redirect_to_https(&interface, span);
         }
         for number in 0..self.model.listen_sockets.len() {
             let server = self.server_at(&self.model.listen_sockets[number].address);
@@ -173,7 +176,7 @@ impl Reader<'_> {
         }
         let mut found: Vec<String> = Vec::new();
         let is_wildcard = |word: &str, network: &str| {
-            word.strip_prefix(network).is_some_and(|it| ["", "0.0.0.0", "::", "[::]"].contains(&it))
+            word.strip_prefix(network).and_then(IpFamily::of_wildcard).is_some()
         };
         let has_both =
             ["tcp4/", "tcp6/"].iter().all(|it| words.iter().any(|word| is_wildcard(word, it)));
@@ -195,7 +198,7 @@ impl Reader<'_> {
                 .find_map(|it| word.strip_prefix(it))
                 .unwrap_or(word);
             let interface = match word.trim_matches(['[', ']']) {
-                "0.0.0.0" | "::" | "*" => String::new(),
+                address if IpFamily::of_wildcard(address).is_some() => String::new(),
                 address if address.contains(':') => format!("[{address}]"),
                 address => address.to_owned(),
             };
@@ -280,8 +283,8 @@ impl Reader<'_> {
     }
 
     /// Redirects every host that has no HTTP site to HTTPS.
-    fn redirect_to_https(&mut self, span: &SourceSpan) {
-        let address = format!(":{}", self.global.http_port);
+    fn redirect_to_https(&mut self, interface: &str, span: &SourceSpan) {
+        let address = format!("{interface}:{}", self.global.http_port);
         let listen_socket = self.model.listen_socket("http", &address, span);
         if self.model.listen_sockets[listen_socket].is_tls {
             return;

@@ -7,13 +7,12 @@ use crate::condition::{Condition, UnknownCondition, escaped, is_forwarded_header
 use crate::directive_support::is_listed;
 use crate::haproxy::access_heuristics::is_of_first_bytes;
 use crate::haproxy::acl_match_args::AclComparison;
-use crate::haproxy::acl_patterns::{authority, decoded_path, host, listed, path};
+use crate::haproxy::acl_patterns::{address, authority, decoded_path, host, listed, path};
 use crate::haproxy::bind::BindAddress;
 use crate::haproxy::client_address::SrcAddress;
 use crate::haproxy::legacy_filters::filtered;
 use crate::haproxy::parse::Line;
 use crate::haproxy::sample::{SampleExpression, is_load};
-use crate::ip_allowlist::range;
 use crate::regex_strip_prefix::{alternatives, has_start};
 use crate::source_files::SourceFiles;
 
@@ -360,7 +359,7 @@ impl<'a> AclContext<'a> {
             }
             "src" if test.method.is_empty() || test.method == "ip" => {
                 let matcher = self.source.matcher()?;
-                each(&|value| range(value).map(|_| Condition::is(matcher, value)))
+                each(&|value| address(matcher, value))
             }
             "ssl_fc" if test.method == "int" => {
                 Some(match test.has_number(self.entry.is_tls.into())? {

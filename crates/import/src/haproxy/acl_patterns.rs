@@ -2,6 +2,19 @@
 
 use crate::condition::{Condition, UnknownCondition, escaped};
 use crate::haproxy::acl_match_args::AclComparison;
+use crate::ip_allowlist::range;
+use crate::ip_family::covers_ipv4_mapped;
+
+/// Converts an address range. HAProxy converts the client's address to the family of the range.
+pub(super) fn address(matcher: &'static str, value: &str) -> Option<Condition> {
+    let other_family: &[&str] = match range(value)? {
+        range if covers_ipv4_mapped(range) => &["0.0.0.0/0"],
+        // IPv4-compatible addresses, which include `::1`, and 6to4.
+        range if range.prefix_len() == 0 => &["::/96", "2002::/16"],
+        _ => &[],
+    };
+    Some(Condition::any([value].iter().chain(other_family).map(|it| Condition::is(matcher, *it))))
+}
 
 /// Converts a host pattern. Names are lowercased, as Ferrovia compares them.
 pub(super) fn host(

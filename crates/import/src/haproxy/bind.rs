@@ -4,11 +4,12 @@ use config::dynamic::RouterTls;
 
 use crate::condition::{Condition, RuleProtocol};
 use crate::haproxy::Reader;
-use crate::haproxy::bind_conflicts::{Bind, IpFamily};
+use crate::haproxy::bind_conflicts::Bind;
 use crate::haproxy::client_address::{ConnectionPeers, SrcAddress};
 use crate::haproxy::keyword_allowlist::audited_bind;
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy_section::ProxySection;
+use crate::ip_family::IpFamily;
 use crate::model::ConfigModel;
 use crate::source_files::ParseError;
 use crate::yaml::YamlValue;
@@ -90,7 +91,7 @@ impl Reader<'_> {
                     let entry =
                         BindAddress { options: options.clone(), is_closed, accepts_proxy, ..entry };
                     let (frontend, span) = (proxy.name().to_owned(), line.span.clone());
-                    let family = IpFamily::of(address, line);
+                    let family = ip_family(address, line);
                     families.extend(
                         host.is_empty().then(|| (entry.listen_socket, family, span.clone())),
                     );
@@ -139,7 +140,7 @@ impl Reader<'_> {
             return None;
         };
         let host = match host.trim_matches(['[', ']']) {
-            "*" | "0.0.0.0" | "::" | ":" => "",
+            host if host == ":" || IpFamily::of_wildcard(host).is_some() => "",
             host => host,
         };
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
@@ -188,6 +189,15 @@ impl Reader<'_> {
         let is_loopback = util::is_loopback_host(host);
         let (port, is_tcp) = (port.to_owned(), proxy.is_tcp());
         BindAddress { listen_socket, port, is_tls, is_loopback, is_tcp, ..BindAddress::default() }
+    }
+}
+
+fn ip_family(address: &str, line: &Line) -> IpFamily {
+    let is_ipv6 = address.matches(':').count() > 1 || address.contains("6@");
+    match (is_ipv6, line.has("v6only")) {
+        (false, _) => IpFamily::V4,
+        (true, true) => IpFamily::V6,
+        (true, false) => IpFamily::Both,
     }
 }
 

@@ -4,7 +4,7 @@ use crate::condition::{Condition, RuleProtocol};
 use crate::haproxy::Reader;
 use crate::haproxy::bind::BindAddress;
 use crate::haproxy::client_address::ConnectionPeers;
-use crate::haproxy::parse::Line;
+use crate::ip_family::IpFamily;
 use crate::middleware_steps::MiddlewareStep;
 use crate::model::RuleDraft;
 use crate::rule_flattening::NOOP_SERVICE;
@@ -18,24 +18,6 @@ pub(super) struct Bind {
     pub(super) span: SourceSpan,
 }
 
-/// The clients that a wildcard address accepts.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum IpFamily {
-    V4,
-    V6,
-    Both,
-}
-
-impl IpFamily {
-    pub(super) fn of(address: &str, line: &Line) -> Self {
-        match (address.contains("::") || address.contains("6@"), line.has("v6only")) {
-            (false, _) => Self::V4,
-            (true, true) => Self::V6,
-            (true, false) => Self::Both,
-        }
-    }
-}
-
 impl Reader<'_> {
     /// Keeps IPv6 clients away from `bind :80`. Neither its rules nor the firewall expect them.
     pub(super) fn restrict_to_ipv4(&mut self) {
@@ -43,9 +25,6 @@ impl Reader<'_> {
             let mut here = self.binds.iter().filter(|it| it.entry.listen_socket == number);
             if !listener.address.starts_with(':') || here.any(|it| it.family != IpFamily::V4) {
                 continue;
-            }
-            if [":80", ":443"].contains(&&*listener.address) {
-                self.report.hint("ferrovia.socket, if you use it: write 0.0.0.0:PORT, as HAProxy listens only on IPv4");
             }
             listener.address.insert_str(0, "0.0.0.0");
         }

@@ -8,6 +8,7 @@ mod cache;
 mod connection_directives;
 mod directive_inheritance;
 mod include;
+mod listen;
 mod middlewares;
 mod real_ip;
 mod regex_syntax;
@@ -91,6 +92,7 @@ pub(crate) fn read(
         Vec::new()
     });
     connection_directives::lowercase_flags(&mut directives);
+    listen::unmap_access_rules(&mut directives);
     if is_simple {
         directives = simple::reduced(directives, &mut report);
     }

@@ -14,21 +14,8 @@ use crate::yaml::YamlValue;
 impl Reader<'_> {
     /// Builds the `proxyProtocol` settings for a `listen` line. nginx closes connections without
     /// the header.
-    pub(super) fn proxy_protocol(
-        &mut self,
-        line: &Directive,
-        server: &[Directive],
-        balancers: Vec<String>,
-    ) -> YamlValue {
-        // One entry point serves IPv4 and IPv6, of which only one may have the option.
-        let port = |it: &Directive| it.word(1).rsplit(':').next().map(str::to_owned);
-        let is_plain = |it: &Directive| {
-            it.name() == "listen"
-                && port(it) == port(line)
-                && !it.has("proxy_protocol")
-                && !it.has("quic")
-        };
-        let is_required = !balancers.is_empty() && !server.iter().any(is_plain);
+    pub(super) fn proxy_protocol(&mut self, line: &Directive, balancers: Vec<String>) -> YamlValue {
+        let is_required = !balancers.is_empty();
         let reason = match is_required {
             true => "connections from addresses outside set_real_ip_from are closed",
             false => "connections without a PROXY header are also accepted",

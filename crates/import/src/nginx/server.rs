@@ -6,11 +6,13 @@ use config::dynamic::FilterRequest;
 use config::static_config::ProxyProtocol;
 use nginx::parse::Directive;
 
-use crate::condition::Condition;
+use crate::condition::{Condition, RuleProtocol};
+use crate::ip_family::IpFamily;
 use crate::middleware_steps::MiddlewareStep;
 use crate::model::{ConfigModel, plain};
 use crate::nginx::connection_directives::{argument_error, is_consumed};
 use crate::nginx::directive_inheritance::{DirectiveScope, descendants};
+use crate::nginx::listen::{WildcardPorts, host_and_port, is_default_server, listen_lines};
 use crate::nginx::regex_syntax::superset;
 use crate::nginx::routers::SubsetParser;
 use crate::nginx::server_name_precedence::{NameRank, ServerMatch, ServerName, claims};
@@ -25,15 +27,25 @@ struct ServerBinding {
     listen_socket: usize,
     port: String,
     is_default: bool,
+    family: IpFamily,
+}
+
+/// The requests that a server handles at one entry point.
+struct VirtualHost {
+    claim: ServerMatch,
+    /// All names that the server has there.
+    names: Vec<ServerName>,
+    family: IpFamily,
 }
 
 impl Reader<'_> {
     /// Translates the servers. `scope` holds the settings that they inherit.
     pub(super) fn servers(&mut self, blocks: &[&Directive], scope: &DirectiveScope<'_>) {
         let mut listeners = Vec::new();
+        let ports = WildcardPorts::new(blocks, scope, RuleProtocol::Http);
         for (number, block) in blocks.iter().enumerate() {
             self.report.same(&block.span, &["http.routers"]);
-            self.listen(number, block, &scope.inside(block.lines()), &mut listeners);
+            self.listen(number, block, &scope.inside(block.lines()), &ports, &mut listeners);
         }
         let names: Vec<Vec<ServerName>> =
             blocks.iter().enumerate().map(|(number, block)| self.names(number, block)).collect();
@@ -49,38 +61,31 @@ impl Reader<'_> {
         for listen_socket in 0..self.model.listen_sockets.len() {
             let here: Vec<&ServerBinding> =
                 listeners.iter().filter(|it| it.listen_socket == listen_socket).collect();
-            // Without a default server, the first one handles unknown names.
-            let Some(default) = here.iter().find(|it| it.is_default).or(here.first()) else {
-                continue;
-            };
-            let mut named: Vec<(usize, Vec<ServerName>)> = Vec::new();
-            let (mut servers, mut known) = (HashSet::new(), HashSet::new());
-            for server in here.iter().map(|it| it.server).filter(|it| servers.insert(*it)) {
-                // The first server of an address with a given name handles it.
-                let all = names[server].iter();
-                let free: Vec<ServerName> =
-                    all.filter(|name| !known.contains(*name)).cloned().collect();
-                known.extend(&names[server]);
-                if free.len() < names[server].len() {
-                    let lines = blocks[server].lines().iter();
-                    for line in lines.filter(|it| it.name() == "server_name") {
-                        let hint = "an earlier server handles this name, as it does in nginx";
-                        self.report.same_but_look(&line.span, &[], hint);
-                    }
-                }
-                named.push((server, free));
-            }
+            let Some(default) = default_server(&here) else { continue };
+            let servers: BTreeSet<usize> = here.iter().map(|it| it.server).collect();
             let first = scope.inside(blocks[default.server].lines());
-            let scopes: Vec<DirectiveScope<'_>> =
-                named.iter().map(|(server, _)| scope.inside(blocks[*server].lines())).collect();
+            let scopes: Vec<_> =
+                servers.iter().map(|it| scope.inside(blocks[*it].lines())).collect();
             let context = self.address_context(default, &first, &scopes);
-            let only = names[default.server].is_empty() && named.len() > 1;
-            let names_of: HashMap<usize, &Vec<ServerName>> =
-                named.iter().map(|(server, names)| (*server, names)).collect();
-            for claim in claims(&named, default.server) {
-                let block = blocks[claim.server];
-                let names = names_of.get(&claim.server).map_or(&[][..], |names| names);
-                self.claimed(block, (&claim, names), (listen_socket, &context), scope, only);
+            let only = names[default.server].is_empty() && servers.len() > 1;
+            let mut hosts = self.virtual_hosts(&here, IpFamily::V4, blocks, &names);
+            hosts.extend(self.virtual_hosts(&here, IpFamily::V6, blocks, &names));
+            hosts.sort_by_key(|it| (it.claim.rank, it.claim.server));
+            hosts.dedup_by(|ipv6, ipv4| {
+                let is_same = ipv6.claim == ipv4.claim && ipv6.names == ipv4.names;
+                if is_same {
+                    ipv4.family = IpFamily::Both;
+                }
+                is_same
+            });
+            for host in &hosts {
+                self.claimed(
+                    blocks[host.claim.server],
+                    host,
+                    (listen_socket, &context),
+                    scope,
+                    only,
+                );
             }
             if !self.is_simple {
                 let block = blocks[default.server];
@@ -92,46 +97,62 @@ impl Reader<'_> {
         }
     }
 
+    /// Assigns the hostnames of one entry point and IP family to servers.
+    fn virtual_hosts(
+        &mut self,
+        bindings: &[&ServerBinding],
+        family: IpFamily,
+        blocks: &[&Directive],
+        names: &[Vec<ServerName>],
+    ) -> Vec<VirtualHost> {
+        let mut here = bindings.to_vec();
+        here.retain(|it| [family, IpFamily::Both].contains(&it.family));
+        let Some(default) = default_server(&here) else { return Vec::new() };
+        let mut named: Vec<(usize, Vec<ServerName>)> = Vec::new();
+        let (mut servers, mut known) = (HashSet::new(), HashSet::new());
+        for server in here.iter().map(|it| it.server).filter(|it| servers.insert(*it)) {
+            // The first server of an address with a given name handles it.
+            let all = names[server].iter();
+            let free: Vec<ServerName> =
+                all.filter(|name| !known.contains(*name)).cloned().collect();
+            known.extend(&names[server]);
+            if free.len() < names[server].len() {
+                let lines = blocks[server].lines().iter();
+                for line in lines.filter(|it| it.name() == "server_name") {
+                    let hint = "an earlier server handles this name, as it does in nginx";
+                    self.report.same_but_look(&line.span, &[], hint);
+                }
+            }
+            named.push((server, free));
+        }
+        let claims = claims(&named, default.server).into_iter();
+        let named: HashMap<_, _> = named.into_iter().collect();
+        claims
+            .map(|claim| VirtualHost { names: named[&claim.server].clone(), claim, family })
+            .collect()
+    }
+
     /// Translates the `listen` lines of a server.
     fn listen(
         &mut self,
         server: usize,
         block: &Directive,
         scope: &DirectiveScope<'_>,
+        ports: &WildcardPorts,
         listeners: &mut Vec<ServerBinding>,
     ) {
-        let lines: Vec<&Directive> =
-            block.lines().iter().filter(|it| it.name() == "listen").collect();
         let is_old_tls = scope.is_on("ssl");
-        if lines.is_empty() {
-            let listen_socket = self.model.listen_socket("http", ":80", &block.span);
-            self.model.listen_sockets[listen_socket].keeps_aliases |= scope.keeps_aliases();
-            listeners.push(ServerBinding {
-                server,
-                listen_socket,
-                port: "80".to_owned(),
-                is_default: false,
-            });
-        }
-        for line in lines {
-            let address = line.word(1);
-            if address.starts_with("unix:") {
+        for line in &listen_lines(block) {
+            if line.word(1).starts_with("unix:") {
                 let reason = "listening on this socket type is not supported";
                 self.report.broken(&line.span, reason, "use a TCP address");
                 continue;
             }
-            let (host, port) = match address.rsplit_once(':') {
-                Some((host, port)) if port.parse::<u16>().is_ok() => (host, port),
-                _ if address.parse::<u16>().is_ok() => ("", address),
-                _ => (address, "80"),
-            };
-            let host = if ["*", "[::]", "0.0.0.0"].contains(&host) { "" } else { host };
+            let (_, port) = host_and_port(line);
             let is_tls = line.has("ssl") || line.has("quic") || is_old_tls;
             let other = format!("{}-{port}", if is_tls { "https" } else { "http" });
             let name = ConfigModel::listener_name(port, is_tls, &other);
-            let listen_socket =
-                self.model.listen_socket(&name, &format!("{host}:{port}"), &line.span);
-            self.report.same(&line.span, &["entryPoints.*.address"]);
+            let (listen_socket, family) = self.entry_point(line, &name, ports);
             let idle = scope
                 .word("keepalive_timeout")
                 .and_then(nginx::units::milliseconds)
@@ -142,15 +163,15 @@ impl Reader<'_> {
             settings.idle_timeout = settings.idle_timeout.take().or(idle).filter(|it| it != "3m");
             settings.keeps_aliases |= scope.keeps_aliases();
             if line.has("proxy_protocol") && settings.proxy_protocol.is_none() {
-                let proxied = self.proxy_protocol(line, block.lines(), scope.balancers());
+                let proxied = self.proxy_protocol(line, scope.balancers());
                 self.model.listen_sockets[listen_socket].proxy_protocol = Some(proxied);
             }
-            let is_default = line.has("default_server") || line.has("default");
             listeners.push(ServerBinding {
                 server,
                 listen_socket,
                 port: port.to_owned(),
-                is_default,
+                is_default: is_default_server(line),
+                family,
             });
         }
     }
@@ -211,7 +232,7 @@ impl Reader<'_> {
     fn claimed(
         &mut self,
         block: &Directive,
-        (claim, names): (&ServerMatch, &[ServerName]),
+        VirtualHost { claim, names, family }: &VirtualHost,
         (listen_socket, context): (usize, &SiteContext),
         http: &DirectiveScope<'_>,
         is_only_default: bool,
@@ -226,7 +247,7 @@ impl Reader<'_> {
         };
         let server_name = scope.all(&["server_name"]).first().map_or("", |it| it.word(1));
         let site = site_name(block, server_name);
-        let host = match claimed {
+        let host = match &claimed[..] {
             [ServerName::Exact(name)] if !is_default => Some(name.clone()),
             _ => None,
         };
@@ -263,6 +284,11 @@ impl Reader<'_> {
                 tls = None;
             }
         }
+        let peers = match family {
+            IpFamily::V4 => Condition::is("PeerIP", "0.0.0.0/0"),
+            IpFamily::V6 => Condition::is("PeerIP", "::/0"),
+            IpFamily::Both => Condition::Always,
+        };
         for (index, (hosts, items)) in ways.into_iter().enumerate() {
             let tls = tls.as_ref().filter(|_| index == 0);
             let flow = RuleFlattener {
@@ -271,7 +297,7 @@ impl Reader<'_> {
                 answers_have_headers: true,
                 tls,
             };
-            let way = FlowBranch::new(hosts, name, &block.span);
+            let way = FlowBranch::new(hosts.and(&peers), name, &block.span);
             if !flow.run(&mut self.model, &items, way) {
                 let reason =
                     "returns 403 for some requests: the conditions have too many combinations";
@@ -319,6 +345,11 @@ impl Reader<'_> {
         }
         items
     }
+}
+
+/// Without `default_server`, the first server handles unknown names.
+fn default_server<'a>(bindings: &[&'a ServerBinding]) -> Option<&'a ServerBinding> {
+    bindings.iter().find(|it| it.is_default).or(bindings.first()).copied()
 }
 
 /// Names a site after its first server name, or else after its file.

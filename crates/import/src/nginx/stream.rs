@@ -14,6 +14,7 @@ use crate::model::{ConfigModel, RoutingRule, plain};
 use crate::nginx::Reader;
 use crate::nginx::connection_directives::{is_omitted_in_stream, stream_error};
 use crate::nginx::directive_inheritance::DirectiveScope;
+use crate::nginx::listen::{NO_CLIENT, WildcardPorts, host_and_port};
 use crate::nginx::regex_syntax::{hostname, portable};
 use crate::nginx::upstream::{BACKUP_CHECK_INTERVAL, BACKUP_REASON, duration, weight};
 use crate::source_files::SourceSpan;
@@ -25,7 +26,9 @@ impl Reader<'_> {
         let find = |kind: &str, name: &str, at: usize| {
             lines.iter().find(|it| it.name() == kind && it.word(at) == name)
         };
-        for block in lines.iter().filter(|it| it.name() == "server") {
+        let servers: Vec<_> = lines.iter().filter(|it| it.name() == "server").collect();
+        let ports = WildcardPorts::new(&servers, &DirectiveScope::default(), RuleProtocol::Tcp);
+        for block in servers {
             self.report.same(&block.span, &["tcp.routers"]);
             let scope = DirectiveScope::default().inside(lines).inside(block.lines());
             let Some(pass) = block.lines().iter().find(|it| it.name() == "proxy_pass") else {
@@ -33,7 +36,7 @@ impl Reader<'_> {
                 continue;
             };
             self.report.same(&pass.span, &["tcp.services"]);
-            let Some((listen_sockets, port)) = self.stream_listeners(block, &scope) else {
+            let Some((listen_sockets, port)) = self.stream_listeners(block, &scope, &ports) else {
                 continue;
             };
             let target = pass.word(1);
@@ -138,6 +141,7 @@ impl Reader<'_> {
         &mut self,
         block: &Directive,
         scope: &DirectiveScope<'_>,
+        ports: &WildcardPorts,
     ) -> Option<(Vec<usize>, String)> {
         let mut listen_sockets = Vec::new();
         let mut name = String::new();
@@ -147,14 +151,8 @@ impl Reader<'_> {
                 self.report.broken(&line.span, reason, "see docs/tcp-udp.md");
                 continue;
             }
-            let (host, port) = line.word(1).rsplit_once(':').unwrap_or(("", line.word(1)));
-            let host = if ["*", "[::]", "0.0.0.0"].contains(&host) { "" } else { host };
-            self.report.same(&line.span, &["entryPoints.*.address"]);
-            let listen_socket = self.model.listen_socket(
-                &format!("tcp-{port}"),
-                &format!("{host}:{port}"),
-                &line.span,
-            );
+            let (_, port) = host_and_port(line);
+            let (listen_socket, _) = self.entry_point(line, &format!("tcp-{port}"), ports);
             self.model.listen_sockets[listen_socket].layer = RuleProtocol::Tcp;
             self.model.listen_sockets[listen_socket].is_tls |= line.has("ssl");
             if line.has("proxy_protocol") {
@@ -162,11 +160,7 @@ impl Reader<'_> {
                 let key = "entryPoints.*.proxyProtocol.trustedIPs";
                 lines.iter().for_each(|it| self.report.same(&it.span, &[key]));
                 let balancers = lines.iter().map(|it| it.word(1)).filter(|it| *it != "unix:");
-                let trusted = self.proxy_protocol(
-                    line,
-                    block.lines(),
-                    balancers.map(str::to_owned).collect(),
-                );
+                let trusted = self.proxy_protocol(line, balancers.map(str::to_owned).collect());
                 self.model.listen_sockets[listen_socket].proxy_protocol.get_or_insert(trusted);
             }
             port.clone_into(&mut name);
@@ -305,7 +299,5 @@ fn server_name(name: &str) -> Option<Condition> {
     })
 }
 
-/// An address that no client has.
-const NO_CLIENT: &str = "255.255.255.255/32";
 /// A placeholder, because a router needs a server even if no connection reaches it.
 const NOWHERE: &str = "nowhere.invalid:9";

@@ -213,7 +213,7 @@ impl Reader<'_> {
     }
 }
 
-fn asks_certificates(scope: &DirectiveScope<'_>) -> bool {
+pub(super) fn asks_certificates(scope: &DirectiveScope<'_>) -> bool {
     scope.word("ssl_verify_client").is_some_and(|it| it != "off")
 }
 
@@ -226,7 +226,7 @@ fn stricter_verification<'a>(scope: &DirectiveScope<'a>) -> Option<&'a Directive
 }
 
 /// Returns the minimum TLS version, if it differs from the default.
-fn least_version(scope: &DirectiveScope<'_>) -> Option<&'static str> {
+pub(super) fn least_version(scope: &DirectiveScope<'_>) -> Option<&'static str> {
     let line = scope.one("ssl_protocols")?;
     (line.has("TLSv1.3") && line.words.len() == 2).then_some("VersionTLS13")
 }

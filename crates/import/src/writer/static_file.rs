@@ -11,6 +11,7 @@ use config::static_config::{
 };
 
 use crate::condition::RuleProtocol;
+use crate::ip_family::IpFamily;
 use crate::model::{ConfigModel, Listener};
 use crate::source_files::folder_of;
 use crate::writer::dashboard_entry_point;
@@ -71,7 +72,9 @@ fn entry_point(
     let (host, port) = listener.address.rsplit_once(':').unwrap_or_default();
     let reuse_port = model.listen_sockets.iter().any(|other| {
         let (other, same) = other.address.rsplit_once(':').unwrap_or_default();
-        same == port && other != host && [other, host].iter().any(|it| ["", "0.0.0.0"].contains(it))
+        same == port
+            && other != host
+            && [other, host].iter().any(|it| IpFamily::of_wildcard(it).is_some())
     });
     let mut entry = EntryPoint {
         address: listener.address.clone(),

@@ -260,10 +260,14 @@ fn addresses_of_a_shared_port_can_be_listened_on() {
          server { listen 127.0.0.1:81; listen 443 quic; return 200; }",
     )
     .has(&[
-        "address: \":80\"\n    reusePort: true",
+        "address: \"0.0.0.0:80\"\n    reusePort: true",
         "address: \"127.0.0.1:80\"\n    reusePort: true",
     ])
-    .has(&["address: \"127.0.0.1:81\"\n    transport", "address: \":443\"", "http3: {}"]);
+    .has(&[
+        "address: \"127.0.0.1:81\"\n    transport",
+        "address: \"0.0.0.0:443\"",
+        "http3: {}",
+    ]);
 }
 
 #[test]

@@ -68,7 +68,10 @@ fn a_site_is_as_short_as_by_hand() {
                     middlewares: [block-exploits, hsts, unforged-headers]\n      service: home.example.org\n  services:\n    \
                     home.example.org:\n      loadBalancer:\n        servers:\n          - url: http://10.0.0.1:8123\n";
     assert_eq!(file(&found.import, "dynamic/home.example.org.yml"), expected);
-    found.has(&["web:\n    address: \":80\"\n    http:\n      redirections:", "to: websecure"]);
+    found.has(&[
+        "web:\n    address: \"0.0.0.0:80\"\n    http:\n      redirections:",
+        "to: websecure",
+    ]);
     found.has(&[
         "websecure:",
         "certResolver: letsencrypt",

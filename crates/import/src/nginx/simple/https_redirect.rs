@@ -17,8 +17,10 @@ impl ConfigModel {
         let names: Vec<String> =
             self.objects.iter().filter(is_redirection).map(|it| it.name.clone()).collect();
         let [name] = &names[..] else { return };
-        let Some(listen_socket) =
-            self.listen_sockets.iter().position(|it| it.address == ":80" && !it.is_tls)
+        let Some(listen_socket) = self
+            .listen_sockets
+            .iter()
+            .position(|it| [":80", "0.0.0.0:80"].contains(&&*it.address) && !it.is_tls)
         else {
             return;
         };
@@ -31,7 +33,9 @@ impl ConfigModel {
         for rule in here {
             let rule = &mut self.rules[rule];
             rule.listen_sockets.retain(|it| *it != listen_socket);
-            rule.middlewares.retain(|it| it != name);
+            if rule.listen_sockets.iter().all(|it| self.listen_sockets[*it].is_tls) {
+                rule.middlewares.retain(|it| it != name);
+            }
         }
         self.rules.push(RoutingRule {
             site: "default".to_owned(),

@@ -59,8 +59,10 @@ impl Reader<'_> {
     pub(super) fn finish_simple(&mut self) {
         for listen_socket in &mut self.model.listen_sockets {
             match (&*listen_socket.name, &*listen_socket.address) {
-                ("http", ":80") => "web".clone_into(&mut listen_socket.name),
-                ("https", ":443") => "websecure".clone_into(&mut listen_socket.name),
+                ("http", ":80" | "0.0.0.0:80") => "web".clone_into(&mut listen_socket.name),
+                ("https", ":443" | "0.0.0.0:443") => {
+                    "websecure".clone_into(&mut listen_socket.name)
+                }
                 _ => {}
             }
         }
