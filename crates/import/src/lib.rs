@@ -29,6 +29,7 @@ mod source_format;
 mod source_word;
 mod string_template;
 mod typed_config;
+mod upstream_tls;
 mod writer;
 mod yaml;
 

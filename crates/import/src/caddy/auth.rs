@@ -61,6 +61,14 @@ impl Reader<'_> {
                     for_login.push(header);
                     continue;
                 }
+                "transport"
+                    if inner.line("tls_insecure_skip_verify").is_none()
+                        && VERIFICATION.iter().any(|it| inner.line(it).is_some()) =>
+                {
+                    let reason = "returns 403: the auth server's certificate name or CA is lost";
+                    self.report.closed(&inner.span, reason, "see forwardAuth.tls");
+                    return FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)]);
+                }
                 other => {
                     let reason = format!("the auth server is called without {other:?}");
                     self.approximate(inner, &reason);
@@ -187,6 +195,9 @@ fn decoded(text: &str) -> String {
     });
     bytes.map(|byte| char::from((byte & 0xff) as u8)).collect()
 }
+
+/// The transport options that decide which certificates are accepted.
+const VERIFICATION: [&str; 3] = ["tls_server_name", "tls_trust_pool", "tls_trusted_ca_certs"];
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 

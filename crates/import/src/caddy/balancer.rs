@@ -13,6 +13,7 @@ use crate::caddy::Reader;
 use crate::caddy::parse::Directive;
 use crate::directive_support::is_listed;
 use crate::typed_config::{strings, unless_default};
+use crate::upstream_tls::{UNVERIFIABLE_NAME, report_unverifiable};
 
 /// The load balancer options collected so far.
 #[derive(Default)]
@@ -134,6 +135,8 @@ impl Reader<'_> {
 
     pub(super) fn transport(&mut self, line: &Directive, balancer: &mut Balancer) {
         let transport = &mut balancer.transport;
+        let is_verified = line.line("tls_insecure_skip_verify").is_none();
+        let mut is_unverifiable = false;
         for inner in line.lines() {
             balancer.speaks_tls |= inner.name().starts_with("tls") && inner.name() != "tls_timeout";
             match inner.name() {
@@ -150,7 +153,16 @@ impl Reader<'_> {
                     }
                 }
                 "tls_insecure_skip_verify" => transport.insecure_skip_verify = true,
-                "tls_server_name" => self.assign(inner, &mut transport.server_name),
+                "tls_server_name" if inner.word(1) == "{http.reverse_proxy.upstream.host}" => {}
+                "tls_server_name"
+                    if !is_verified || self.value(inner.word(1)).constant().is_some() =>
+                {
+                    self.assign(inner, &mut transport.server_name)
+                }
+                "tls_server_name" | "tls_trust_pool" if is_verified => {
+                    report_unverifiable(&mut self.report, &inner.span);
+                    is_unverifiable = true;
+                }
                 "tls_trusted_ca_certs" => transport.root_cas = strings(inner.arguments()),
                 "tls_client_auth" => transport.certificates.push(TlsCertificate {
                     cert_file: inner.word(1).to_owned(),
@@ -164,6 +176,9 @@ impl Reader<'_> {
                 name => self.report.omitted(&inner.span, name),
             }
             self.translated(inner, "http.serversTransports");
+        }
+        if is_unverifiable {
+            UNVERIFIABLE_NAME.clone_into(&mut transport.server_name);
         }
     }
 

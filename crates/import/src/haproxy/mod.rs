@@ -26,6 +26,7 @@ mod report_unused_lines;
 mod return_and_redirect;
 mod sample;
 mod server_line;
+mod server_tls;
 mod servers;
 mod stats_and_pages;
 mod tcp;

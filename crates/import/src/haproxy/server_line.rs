@@ -9,6 +9,7 @@ use crate::haproxy::parse::Line;
 use crate::source_word::SourceWord;
 
 /// A `server` line merged with the preceding `default-server` lines.
+#[derive(Clone)]
 pub(super) struct BackendServer<'a> {
     pub(super) line: &'a Line,
     /// The words after the address. Later ones take precedence.
@@ -92,7 +93,7 @@ impl BackendServer<'_> {
     }
 }
 
-const SHARED: &str = "verify ca-file crt sni send-proxy send-proxy-v2 slowstart";
+const SHARED: &str = "send-proxy send-proxy-v2 slowstart";
 
 /// Labels, pooling and name resolution. The `cookie` and `resolvers` lines report their differences.
 const TUNING: &str = "

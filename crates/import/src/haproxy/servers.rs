@@ -2,9 +2,10 @@
 
 use config::Duration;
 use config::dynamic::{
-    Failover, ForwardingTimeouts, ProxyProtocol, Server, ServersLoadBalancer, ServersTransport,
-    Service, Sticky, StickyCookie, StickySourceIp, TcpFailover, TcpServer, TcpServersLoadBalancer,
-    TcpServersTransport, TcpService, TcpSticky, TcpTlsClientConfig, TlsCertificate,
+    Failover, ForwardingTimeouts, HealthCheck, ProxyProtocol, Server, ServersLoadBalancer,
+    ServersTransport, Service, Sticky, StickyCookie, StickySourceIp, TcpFailover, TcpServer,
+    TcpServersLoadBalancer, TcpServersTransport, TcpService, TcpSticky, TcpTlsClientConfig,
+    TcpWeightedRoundRobin, WeightedRoundRobin, WeightedService,
 };
 use config::keyword_enums::BalancerStrategy;
 
@@ -12,8 +13,9 @@ use crate::condition::RuleProtocol;
 use crate::haproxy::Reader;
 use crate::haproxy::proxy_section::{ProxySection, duration};
 use crate::haproxy::server_line::BackendServer;
-use crate::source_files::{ParseError, below};
+use crate::source_files::ParseError;
 use crate::typed_config::unless_default;
+use crate::upstream_tls::http_transport;
 
 impl Reader<'_> {
     /// Creates a service from a backend's servers and returns its name, or `None` if there are
@@ -97,6 +99,8 @@ impl Reader<'_> {
         servers
     }
 
+    /// Creates a service. The servers of a load balancer share a transport, so those with other TLS
+    /// settings get their own load balancer, below a weighted service.
     fn pool(
         &mut self,
         proxy: &ProxySection<'_>,
@@ -104,10 +108,56 @@ impl Reader<'_> {
         name: String,
         servers: &[BackendServer<'_>],
     ) -> Option<String> {
-        // The servers share one transport, so the strictest of them decides.
-        let is_verified =
-            |it: &&BackendServer<'_>| it.is_tls() && !self.upstream_tls(it).insecure_skip_verify;
-        let first = servers.iter().find(is_verified).or(servers.first())?;
+        let mut groups: Vec<(TcpTlsClientConfig, Vec<BackendServer<'_>>)> = Vec::new();
+        for server in servers {
+            let tls = self.upstream_tls(server);
+            match groups.iter_mut().find(|it| it.0 == tls) {
+                Some((_, group)) => group.push(server.clone()),
+                None => groups.push((tls, vec![server.clone()])),
+            }
+        }
+        if groups.iter().filter(|(_, group)| group.iter().any(BackendServer::is_tls)).count() < 2 {
+            return self.balancer(proxy, layer, name, servers);
+        }
+        let mut services = Vec::new();
+        for (_, group) in &groups {
+            let name =
+                self.balancer(proxy, layer, format!("{name}-{}", group[0].line.word(1)), group)?;
+            let weight = group.iter().map(BackendServer::weight).reduce(i64::saturating_add);
+            services.push(WeightedService { name, weight });
+        }
+        let balance = self.strategy(proxy, layer).and(proxy.line(&["balance"]));
+        for line in balance.into_iter().chain(proxy.line(&["stick", "on"])) {
+            let reason = "servers with different TLS settings are balanced round robin";
+            self.report.missing(&line.span, reason, "give their certificates a common name");
+        }
+        let is_checked = groups.iter().all(|(_, group)| group.iter().any(|it| it.has("check")));
+        let (health_check, span) = (is_checked.then_some(HealthCheck {}), &proxy.section.head.span);
+        if layer == RuleProtocol::Tcp {
+            let weighted = Some(TcpWeightedRoundRobin { services, health_check });
+            return Some(self.model.add_tcp_service(
+                &[name],
+                &TcpService { weighted, ..Default::default() },
+                span,
+            ));
+        }
+        let sticky = self.sticky(proxy, layer).and_then(|it| it.cookie).map(|it| {
+            let (name, mode, dynamic_key) =
+                (format!("{}_group", it.name), String::new(), String::new());
+            Sticky { cookie: Some(StickyCookie { name, mode, dynamic_key, ..it }), source: None }
+        });
+        let weighted = Some(WeightedRoundRobin { services, sticky, health_check });
+        Some(self.model.add_service(&[name], &Service { weighted, ..Default::default() }, span))
+    }
+
+    fn balancer(
+        &mut self,
+        proxy: &ProxySection<'_>,
+        layer: RuleProtocol,
+        name: String,
+        servers: &[BackendServer<'_>],
+    ) -> Option<String> {
+        let first = servers.iter().find(|it| it.is_tls()).or(servers.first())?;
         for server in servers {
             if let Some(option) = server.shared_difference(first) {
                 let reason =
@@ -171,9 +221,6 @@ impl Reader<'_> {
     fn report_server(&mut self, server: &BackendServer<'_>, layer: RuleProtocol, is_even: bool) {
         let span = &server.line.span;
         server.consume_tuning();
-        if server.is_tls() && server.after("sni").is_some_and(|it| fixed_name(it).is_none()) {
-            self.report.close(span, "the SNI name is the hostname in the server's address");
-        }
         self.report.same(span, &["services.*.loadBalancer.servers"]);
         if layer == RuleProtocol::Tcp && !is_even {
             self.report
@@ -185,7 +232,6 @@ impl Reader<'_> {
         for (word, reason) in [
             ("track", "the server has its own health check instead of tracking another server"),
             ("agent-check", "the agent is not queried, so it cannot change the server's weight"),
-            ("verifyhost", "the certificate is verified against the name in the address or in sni"),
             ("crl-file", "the server's certificate is not checked against a revocation list"),
             ("observe", "failed requests do not mark the server as down"),
             ("on-marked-up", "connections to backup servers stay open when the server recovers"),
@@ -279,30 +325,20 @@ impl Reader<'_> {
     }
 
     fn http_transport(
-        &self,
+        &mut self,
         proxy: &ProxySection<'_>,
         server: &BackendServer<'_>,
     ) -> ServersTransport {
-        let TcpTlsClientConfig {
-            server_name, insecure_skip_verify, root_cas, certificates, ..
-        } = self.upstream_tls(server);
         let forwarding_timeouts = unless_default(ForwardingTimeouts {
             dial_timeout: proxy.timeout("connect").unwrap_or(DEFAULT_TIMEOUT),
             response_header_timeout: proxy.timeout("server").unwrap_or_default(),
             ..Default::default()
         });
-        ServersTransport {
-            server_name,
-            insecure_skip_verify,
-            root_cas,
-            certificates,
-            forwarding_timeouts,
-            ..Default::default()
-        }
+        ServersTransport { forwarding_timeouts, ..http_transport(self.upstream_tls(server)) }
     }
 
     fn tcp_transport(
-        &self,
+        &mut self,
         proxy: &ProxySection<'_>,
         server: &BackendServer<'_>,
     ) -> TcpServersTransport {
@@ -312,26 +348,6 @@ impl Reader<'_> {
             dial_timeout: proxy.timeout("connect").unwrap_or(DEFAULT_TIMEOUT),
             proxy_protocol: version.map(|version| ProxyProtocol { version }),
             tls: unless_default(self.upstream_tls(server)),
-            ..Default::default()
-        }
-    }
-
-    fn upstream_tls(&self, server: &BackendServer<'_>) -> TcpTlsClientConfig {
-        let is_unverified =
-            server.after("verify").map_or(!self.verifies_servers, |how| how == "none");
-        let ca_file =
-            server.after("ca-file").filter(|file| !is_unverified && !file.starts_with('@'));
-        let certificate = server.after("crt").map(|file| below(&self.crt_base, file));
-        let certificate =
-            certificate.map(|file| TlsCertificate { cert_file: file.clone(), key_file: file });
-        if !server.is_tls() {
-            return TcpTlsClientConfig::default();
-        }
-        TcpTlsClientConfig {
-            server_name: server.after("sni").and_then(fixed_name).unwrap_or_default(),
-            insecure_skip_verify: is_unverified,
-            root_cas: Vec::from_iter(ca_file.map(|file| below(&self.ca_base, file))),
-            certificates: Vec::from_iter(certificate),
             ..Default::default()
         }
     }
@@ -347,12 +363,6 @@ fn with_port(address: &str, port: &str) -> String {
         }
         _ => format!("{}:{port}", address.trim_end_matches(':')),
     }
-}
-
-/// Parses `str(name)`, the only SNI expression that does not depend on the request.
-fn fixed_name(sample: &str) -> Option<String> {
-    let name = sample.strip_prefix("str(")?.strip_suffix(')')?;
-    Some(name.trim_matches(['"', '\'']).to_owned())
 }
 
 /// Parses a table size such as `200k`.

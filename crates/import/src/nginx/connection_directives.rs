@@ -70,7 +70,7 @@ const TLS_TUNING: &str = "
     ssl_stapling_responder ssl_stapling_verify";
 
 const FLAGS: &str = "
-    ssl ssl_reject_handshake ssl_preread proxy_protocol real_ip_recursive merge_slashes gzip
+    ssl ssl_reject_handshake ssl_preread proxy_protocol real_ip_recursive merge_slashes gzip proxy_ssl
     underscores_in_headers ignore_invalid_headers sub_filter_once proxy_ssl_verify grpc_ssl_verify";
 
 const LISTEN_OPTIONS: &str = "
@@ -79,8 +79,8 @@ const LISTEN_OPTIONS: &str = "
 
 const STREAM: &str = "
     server upstream map geo split_clients proxy_pass allow deny ssl_preread proxy_protocol
-    preread_buffer_size preread_timeout proxy_protocol_timeout proxy_timeout";
+    preread_buffer_size preread_timeout proxy_protocol_timeout proxy_timeout proxy_ssl";
 
 const STREAM_OMITTED: &str = "
-    limit_conn ssl_alpn proxy_ssl proxy_responses proxy_requests proxy_half_close proxy_upload_rate
+    limit_conn ssl_alpn proxy_responses proxy_requests proxy_half_close proxy_upload_rate
     proxy_download_rate";

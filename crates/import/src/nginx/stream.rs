@@ -180,7 +180,12 @@ impl Reader<'_> {
     ) -> String {
         let defaults = TcpServersTransport::default();
         let connect = scope.word("proxy_connect_timeout").and_then(duration);
+        let tls = scope.one("proxy_ssl").filter(|it| it.word(1) == "on").map(|line| {
+            self.report.same(&line.span, &["tcp.serversTransports.*.tls"]);
+            self.upstream_tls("proxy", group.map(|it| it.word(1)), scope)
+        });
         let transport = TcpServersTransport {
+            tls,
             dial_timeout: connect.unwrap_or(defaults.dial_timeout),
             proxy_protocol: scope.is_on("proxy_protocol").then_some(ProxyProtocol { version: 1 }),
             ..defaults
@@ -257,7 +262,9 @@ struct TcpPool<'a> {
 
 impl TcpPool<'_> {
     fn add(&self, model: &mut ConfigModel, name: String, addresses: &[&str]) -> String {
-        let server = |it: &&str| TcpServer { address: (*it).to_owned(), ..TcpServer::default() };
+        let tls = self.transport.tls.is_some();
+        let server =
+            |it: &&str| TcpServer { tls, address: (*it).to_owned(), ..TcpServer::default() };
         let servers = addresses.iter().map(server).collect();
         let balancer = TcpServersLoadBalancer { servers, ..self.options.clone() };
         model.add_tcp_balancer(&[name], balancer, &self.transport, self.span)

@@ -3,14 +3,15 @@
 use config::Duration;
 use config::dynamic::{
     Failover, ForwardingTimeouts, Server, ServerHealthCheck, ServersLoadBalancer, ServersTransport,
-    Service, TlsCertificate,
+    Service, TcpTlsClientConfig, TlsCertificate,
 };
 use nginx::parse::Directive;
 
 use crate::directive_support::is_listed;
 use crate::nginx::Reader;
 use crate::nginx::directive_inheritance::DirectiveScope;
-use crate::source_files::{SourceSpan, below, name_of_socket};
+use crate::source_files::{SourceSpan, name_of_socket};
+use crate::upstream_tls::{UNVERIFIABLE_NAME, http_transport, report_unverifiable};
 
 /// The target of `proxy_pass`, `grpc_pass`, `fastcgi_pass` or `uwsgi_pass`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,35 +183,13 @@ impl Reader<'_> {
         address: &UpstreamAddress,
         scope: &DirectiveScope<'_>,
     ) -> ServersTransport {
-        let folder = self.folder;
-        let mut setting = |suffix: &str| {
-            let line = scope.one(&format!("{}_{suffix}", address.module()))?;
-            if line.word(1).contains('$') {
-                if line.word(1) != "$proxy_host" {
-                    self.report.missing(&line.span, "ignored: the value has a variable", "");
-                }
-                return None;
-            }
-            self.report.same(&line.span, &["http.serversTransports"]);
-            Some(line.word(1))
-        };
         let mut transport = ServersTransport::default();
         if address.is_tls() {
-            match setting("ssl_verify") {
-                Some("on") => transport
-                    .root_cas
-                    .extend(setting("ssl_trusted_certificate").map(|it| below(folder, it))),
-                _ => transport.insecure_skip_verify = true,
-            }
-            setting("ssl_name").unwrap_or_default().clone_into(&mut transport.server_name);
-            if let Some(cert) = setting("ssl_certificate") {
-                let key_file = below(folder, setting("ssl_certificate_key").unwrap_or(cert));
-                transport
-                    .certificates
-                    .push(TlsCertificate { cert_file: below(folder, cert), key_file });
-            }
+            let group = Some(&*address.authority).filter(|it| self.upstreams.contains_key(*it));
+            transport = http_transport(self.upstream_tls(address.module(), group, scope));
         }
         if !self.is_simple {
+            let mut setting = |suffix| self.transport_setting(address.module(), suffix, scope);
             let defaults = ForwardingTimeouts::default();
             transport.forwarding_timeouts = Some(ForwardingTimeouts {
                 dial_timeout: setting("connect_timeout")
@@ -223,6 +202,59 @@ impl Reader<'_> {
             });
         }
         transport
+    }
+
+    /// Translates the `*_ssl_*` directives. `group` is the name of the `upstream` block, which nginx
+    /// verifies instead of the addresses of its servers.
+    pub(super) fn upstream_tls(
+        &mut self,
+        module: &str,
+        group: Option<&str>,
+        scope: &DirectiveScope<'_>,
+    ) -> TcpTlsClientConfig {
+        let is_verified = self.transport_setting(module, "ssl_verify", scope) == Some("on");
+        let mut tls =
+            TcpTlsClientConfig { insecure_skip_verify: !is_verified, ..Default::default() };
+        if is_verified {
+            let file = self.transport_setting(module, "ssl_trusted_certificate", scope);
+            tls.root_cas.extend(file.map(|it| self.path(it)));
+        }
+        let name =
+            match scope.one(&format!("{module}_ssl_name")).filter(|it| it.word(1) != "$proxy_host")
+            {
+                Some(line) if is_verified && line.word(1).contains('$') => {
+                    report_unverifiable(&mut self.report, &line.span);
+                    Some(UNVERIFIABLE_NAME)
+                }
+                Some(_) => self.transport_setting(module, "ssl_name", scope),
+                None => group
+                    .filter(|_| is_verified || scope.is_on(&format!("{module}_ssl_server_name"))),
+            };
+        // nginx strips a port.
+        name.and_then(|it| it.split(':').next())
+            .unwrap_or_default()
+            .clone_into(&mut tls.server_name);
+        if let Some(cert) = self.transport_setting(module, "ssl_certificate", scope) {
+            let key = self.transport_setting(module, "ssl_certificate_key", scope).unwrap_or(cert);
+            tls.certificates
+                .push(TlsCertificate { cert_file: self.path(cert), key_file: self.path(key) });
+        }
+        tls
+    }
+
+    fn transport_setting<'a>(
+        &mut self,
+        module: &str,
+        suffix: &str,
+        scope: &DirectiveScope<'a>,
+    ) -> Option<&'a str> {
+        let line = scope.one(&format!("{module}_{suffix}"))?;
+        if line.word(1).contains('$') {
+            self.report.missing(&line.span, "ignored: the value has a variable", "");
+            return None;
+        }
+        self.report.same(&line.span, &["http.serversTransports"]);
+        Some(line.word(1))
     }
 
     /// Names a service after its host, or after the site if the host is an IP address.
