@@ -12,6 +12,8 @@ mod caddy;
 mod condition;
 mod directive_support;
 mod haproxy;
+mod header_merging;
+mod header_order;
 mod ip_allowlist;
 mod ip_family;
 mod middleware_steps;

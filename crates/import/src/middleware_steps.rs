@@ -3,11 +3,12 @@
 use std::rc::Rc;
 
 use config::dynamic::{
-    AccessRestriction, FilterRequest, Headers, Middleware, RedirectRegex, RedirectScheme,
-    ReplacePath, ReplacePathRegex, Respond, StripPrefix,
+    AccessRestriction, FilterRequest, Middleware, RedirectRegex, RedirectScheme, ReplacePath,
+    ReplacePathRegex, Respond, StripPrefix,
 };
 
 use crate::condition::{Condition, RuleProtocol};
+use crate::header_merging::merge;
 use crate::model::{ConfigModel, ObjectKind};
 use crate::source_files::SourceSpan;
 use crate::string_template::{RequestVariable, StringTemplate, TemplatePart};
@@ -33,6 +34,8 @@ pub(crate) struct MiddlewareSpec {
     pub(crate) span: SourceSpan,
     /// Whether it is applied as a precaution, because its condition cannot be evaluated.
     is_precaution: bool,
+    /// The response header that it rewrites, and in which phase.
+    response_header: Option<(HeaderTarget, String)>,
 }
 
 impl MiddlewareSpec {
@@ -43,6 +46,9 @@ impl MiddlewareSpec {
 
     /// Returns `true` if it affects only upstream traffic, so that local responses do not need it.
     pub(crate) fn is_for_servers(&self) -> bool {
+        if let Some((phase, _)) = &self.response_header {
+            return *phase == HeaderTarget::Upstream;
+        }
         let it = &self.config;
         it.kinds().any(|kind| kind.changes_path || kind.is_cache)
             || it.compress.is_some()
@@ -65,6 +71,35 @@ pub(crate) struct HeaderChange {
 }
 
 impl HeaderChange {
+    pub(crate) fn is_request(&self) -> bool {
+        self.side == HeaderTarget::Request
+    }
+
+    pub(crate) fn is_named(&self, name: &str) -> bool {
+        self.name.eq_ignore_ascii_case(name)
+    }
+
+    /// Returns `true` if the value depends on the header that `other` changes.
+    pub(crate) fn reads(&self, other: &Self) -> bool {
+        self.value.0.iter().any(|part| {
+            let TemplatePart::Variable(variable) = part else { return false };
+            let name = match variable {
+                RequestVariable::ResponseHeader(name) => {
+                    return !other.is_request() && other.is_named(name);
+                }
+                RequestVariable::RequestHeader(name) | RequestVariable::LastRequestHeader(name) => {
+                    name.as_str()
+                }
+                RequestVariable::Client => "x-real-ip",
+                RequestVariable::Cookie(_) => "cookie",
+                RequestVariable::Host => "host",
+                RequestVariable::Scheme => "x-forwarded-proto",
+                _ => return false,
+            };
+            other.is_request() && other.is_named(name)
+        })
+    }
+
     /// Returns `true` if it is meant to replace `Host`, but the upstream could get the client's:
     /// the `headers` middleware cannot remove that header, and leaves it unchanged if the new value
     /// is empty.
@@ -79,9 +114,15 @@ impl HeaderChange {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The phase of a header operation, in execution order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HeaderTarget {
     Request,
+    /// The upstream's response: `http-response`, `header_down` and `proxy_hide_header`.
+    Upstream,
+    /// Caddy's `header` without `defer`, which does not see the upstream's headers.
+    Preset,
+    /// All responses, including local ones.
     Response,
     /// Responses with a status such as 200 or 301.
     Success,
@@ -92,6 +133,10 @@ pub(crate) enum HeaderAction {
     Set,
     Add,
     Remove,
+    /// Sets a forwarded header to the value that Ferrovia sends unless an earlier step changed it.
+    SetDefault,
+    /// Adds that value.
+    AddDefault,
 }
 
 impl MiddlewareStep {
@@ -107,6 +152,7 @@ impl MiddlewareStep {
             config: Rc::new(config),
             span: span.clone(),
             is_precaution: false,
+            response_header: None,
         })
     }
 
@@ -114,6 +160,24 @@ impl MiddlewareStep {
         match self {
             Self::Header(change) => Some(change),
             Self::Other(_) => None,
+        }
+    }
+
+    /// Marks a middleware as an operation on a response header.
+    pub(crate) fn rewriting(mut self, phase: HeaderTarget, name: &str) -> Self {
+        if let Self::Other(middleware) = &mut self {
+            middleware.response_header = Some((phase, name.to_owned()));
+        }
+        self
+    }
+
+    /// Returns the phase and name of the response header that this step changes.
+    pub(crate) fn response_header(&self) -> Option<(HeaderTarget, &str)> {
+        match self {
+            Self::Header(it) => (!it.is_request()).then_some((it.side, it.name.as_str())),
+            Self::Other(it) => {
+                it.response_header.as_ref().map(|(phase, name)| (*phase, name.as_str()))
+            }
         }
     }
 
@@ -158,7 +222,9 @@ impl MiddlewareStep {
                 || Self::Other(MiddlewareSpec { is_precaution: true, ..middleware.clone() });
             return middleware.config.filter_request.as_ref().map(|_| precaution());
         };
-        let is_meant = change.side == HeaderTarget::Request && !self.changes_host();
+        let is_default =
+            matches!(change.action, HeaderAction::SetDefault | HeaderAction::AddDefault);
+        let is_meant = change.is_request() && !is_default && !self.changes_host();
         let (action, value) = (HeaderAction::Remove, StringTemplate::unknown(&change.name));
         is_meant.then(|| Self::Header(HeaderChange { action, value, ..change.clone() }))
     }
@@ -354,67 +420,26 @@ pub(crate) fn middlewares(
             rest = others;
             continue;
         };
-        let is_beside = |step: &&MiddlewareStep| matches!(step, MiddlewareStep::Header(it) if it.owner == header.owner);
-        let length = rest.iter().take_while(is_beside).count();
-        let changes: Vec<&HeaderChange> =
-            rest[..length].iter().filter_map(MiddlewareStep::header).collect();
-        rest = &rest[length..];
-        // The last middleware sees responses first, so a header is removed before another with its
-        // name is added.
-        for (is_success, end) in [(true, "headers-on-success"), (false, "headers")] {
-            let options = headers(&changes, is_success);
-            if options != Headers::default() {
-                let desired_names = [format!("{}-{end}", header.owner)];
-                let options = Headers { on_success_only: is_success, ..options };
-                let body = YamlValue::from_config(&options.into_middleware());
-                names.push(model.add(
-                    ObjectKind::Middleware(RuleProtocol::Http),
-                    &desired_names,
-                    body,
-                    &header.span,
-                ));
+        let mut changes: Vec<&HeaderChange> = Vec::new();
+        for change in rest.iter().map_while(MiddlewareStep::header) {
+            // Variables in response headers see the request as it reached their middleware.
+            let reads_changed_request = !change.is_request()
+                && changes.iter().any(|it| it.is_request() && change.reads(it));
+            if change.owner != header.owner || reads_changed_request {
+                break;
             }
+            changes.push(change);
+        }
+        rest = &rest[changes.len()..];
+        for options in merge(&changes) {
+            let suffix = if options.on_success_only { "-on-success" } else { "" };
+            let desired_names = [format!("{}-headers{suffix}", header.owner)];
+            let body = YamlValue::from_config(&options.into_middleware());
+            let kind = ObjectKind::Middleware(RuleProtocol::Http);
+            names.push(model.add(kind, &desired_names, body, &header.span));
         }
     }
     names
-}
-
-/// Merges changes into the options of one `headers` middleware. A later change overrides earlier
-/// ones, unless it appends.
-fn headers(changes: &[&HeaderChange], is_success: bool) -> Headers {
-    let mut all = Headers::default();
-    for change in changes.iter().filter(|it| (it.side == HeaderTarget::Success) == is_success) {
-        let mut maps = match change.side {
-            HeaderTarget::Request => [
-                &mut all.custom_request_headers,
-                &mut all.set_request_headers,
-                &mut all.add_request_headers,
-            ],
-            _ => [
-                &mut all.custom_response_headers,
-                &mut all.set_response_headers,
-                &mut all.add_response_headers,
-            ],
-        };
-        let is_same = |name: &str| name.eq_ignore_ascii_case(&change.name);
-        if change.action != HeaderAction::Add {
-            maps.iter_mut().for_each(|map| map.retain(|name, _| !is_same(name)));
-        }
-        let [fixed, set, added] = maps;
-        let value = change.value.written().unwrap_or_default();
-        let (map, value) = match change.action {
-            HeaderAction::Remove => (fixed, String::new()),
-            HeaderAction::Set if change.value.constant().is_some() && !is_success => (fixed, value),
-            HeaderAction::Set => (set, value),
-            HeaderAction::Add => (added, value),
-        };
-        match map.iter_mut().find(|(name, _)| is_same(name)) {
-            // Repeated headers are equivalent to one comma-separated value (RFC 9110, 5.3).
-            Some((_, known)) => *known = format!("{known}, {value}"),
-            None => _ = map.insert(change.name.clone(), value),
-        }
-    }
-    all
 }
 
 pub(crate) const UNUSUAL_REASON: &str = "removes all headers except common ones";

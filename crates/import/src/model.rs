@@ -10,6 +10,7 @@ use config::dynamic::{
 };
 
 use crate::condition::{Condition, RuleProtocol};
+use crate::header_order::ResponseOrigin;
 use crate::middleware_steps::{MiddlewareStep, middlewares};
 use crate::rule_overlap_index::OverlapIndex;
 use crate::source_files::SourceSpan;
@@ -328,6 +329,17 @@ impl ConfigModel {
         let place =
             self.places.names.get(&(ObjectKind::Service(RuleProtocol::Http), name.to_owned()))?;
         self.objects.get(*place)
+    }
+
+    pub(crate) fn response_origin(&self, service: &str) -> ResponseOrigin {
+        let is_proxy = |it: &NamedObject| {
+            it.body.get("files").is_none_or(|files| files.get("scripts").is_some())
+        };
+        if self.service(service).is_some_and(is_proxy) {
+            ResponseOrigin::Upstream
+        } else {
+            ResponseOrigin::Local
+        }
     }
 
     /// Returns a copy of a service with `steps` as its middlewares.

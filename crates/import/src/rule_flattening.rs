@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use crate::condition::Condition;
+use crate::header_order::{append, sort_response_steps};
 use crate::middleware_steps::{HeaderTarget, MiddlewareStep};
 use crate::model::{ConfigModel, RuleDraft};
 use crate::path_rewrite::PathRewrite;
@@ -46,8 +47,6 @@ pub(crate) enum FlowEffect {
 pub(crate) struct RuleFlattener<'a> {
     pub(crate) site: &'a str,
     pub(crate) listen_sockets: &'a [usize],
-    /// Whether response header changes also apply to locally generated responses.
-    pub(crate) answers_have_headers: bool,
     /// The rules' TLS settings, if they differ from the entry point's.
     pub(crate) tls: Option<&'a YamlValue>,
 }
@@ -167,6 +166,7 @@ impl RuleFlattener<'_> {
             let (site, listen_sockets, tls) = (self.site, self.listen_sockets, self.tls);
             let draft =
                 RuleDraft { site, name: &name, span: &span, listen_sockets, condition, tls };
+            let steps = sort_response_steps(steps, model.response_origin(&service));
             model.rule(draft, &steps, &service);
         }
         is_whole
@@ -211,12 +211,12 @@ impl RuleFlattener<'_> {
             taken.name.clone_from(name);
         }
         match &item.effect {
-            FlowEffect::Steps(steps) if is_certain => {
-                way.steps.extend(steps.iter().cloned());
-                return false;
-            }
             FlowEffect::Steps(steps) => {
-                taken.steps.extend(steps.iter().cloned());
+                steps.iter().for_each(|step| append(&mut taken.steps, step));
+                if is_certain || taken.steps.len() == way.steps.len() {
+                    way.steps = taken.steps;
+                    return false;
+                }
                 self.walk(model, rest, taken, found);
             }
             FlowEffect::Path(step, view) => {
@@ -240,9 +240,7 @@ impl RuleFlattener<'_> {
             FlowEffect::Answer(steps) => {
                 taken.span = item.span.clone();
                 taken.steps.retain(|step| match step {
-                    MiddlewareStep::Header(it) => {
-                        self.answers_have_headers && it.side != HeaderTarget::Request
-                    }
+                    MiddlewareStep::Header(it) => it.side > HeaderTarget::Upstream,
                     MiddlewareStep::Other(middleware) => !middleware.is_for_servers(),
                 });
                 taken.steps.extend(steps.iter().cloned());
@@ -389,12 +387,7 @@ mod tests {
             ),
             FlowItem::new(Condition::Always, FlowEffect::Serve("shop".to_owned()), &span),
         ];
-        let flow = RuleFlattener {
-            site: "f",
-            listen_sockets: &[0],
-            answers_have_headers: false,
-            tls: None,
-        };
+        let flow = RuleFlattener { site: "f", listen_sockets: &[0], tls: None };
         let mut model = ConfigModel::default();
         assert!(flow.run(&mut model, &items, FlowBranch::new(Condition::Always, "f", &span)));
         let services: Vec<&str> = model.rules.iter().map(|it| it.service.as_str()).collect();
@@ -414,12 +407,7 @@ mod tests {
         };
         let mut items: Vec<FlowItem> = (0..12).map(extra).collect();
         items.push(FlowItem::new(Condition::Always, FlowEffect::Serve("shop".to_owned()), &span));
-        let flow = RuleFlattener {
-            site: "f",
-            listen_sockets: &[0],
-            answers_have_headers: false,
-            tls: None,
-        };
+        let flow = RuleFlattener { site: "f", listen_sockets: &[0], tls: None };
         let mut model = ConfigModel::default();
         assert!(flow.run(&mut model, &items, FlowBranch::new(Condition::Always, "f", &span)));
         assert_eq!((model.rules.len(), model.left_out.len()), (1, 12));

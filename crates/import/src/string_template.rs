@@ -58,6 +58,8 @@ pub(crate) enum RequestVariable {
     Cookie(String),
     Parameter(String),
     RequestHeader(String),
+    /// The last value of a header. Ferrovia reads the first, unless a step added a later one.
+    LastRequestHeader(String),
     ResponseHeader(String),
 }
 
@@ -147,7 +149,9 @@ impl TemplatePart {
             RequestVariable::Protocol => "{protocol}".to_owned(),
             RequestVariable::Cookie(name) => format!("{{request.cookie.{name}}}"),
             RequestVariable::Parameter(name) => format!("{{request.query.{name}}}"),
-            RequestVariable::RequestHeader(name) => format!("{{request.header.{name}}}"),
+            RequestVariable::RequestHeader(name) | RequestVariable::LastRequestHeader(name) => {
+                format!("{{request.header.{name}}}")
+            }
             RequestVariable::ResponseHeader(name) => format!("{{response.header.{name}}}"),
         })
     }

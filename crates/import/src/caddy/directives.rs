@@ -236,12 +236,7 @@ impl Reader<'_> {
                 items[0].name = name_of_path;
                 items
             }
-            "header" => {
-                item(FlowEffect::Steps(self.headers(line, HeaderTarget::Response, context)))
-            }
-            "request_header" => {
-                item(FlowEffect::Steps(self.headers(line, HeaderTarget::Request, context)))
-            }
+            "header" | "request_header" => item(FlowEffect::Steps(self.headers(line, context))),
             "encode" => item(FlowEffect::Steps(vec![self.compression(line)])),
             "basic_auth" | "basicauth" => item(self.password(line)),
             "forward_auth" => item(self.login(line)),

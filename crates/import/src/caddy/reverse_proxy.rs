@@ -35,7 +35,7 @@ impl Reader<'_> {
             )];
         }
         let mut addresses: Vec<&str> = arguments.to_vec();
-        let (mut steps, mut changes) = (Vec::new(), Vec::new());
+        let (mut up, mut down, mut changes) = (Vec::new(), Vec::new(), Vec::new());
         let mut balancer = Balancer::default();
         for inner in line.lines() {
             match inner.name() {
@@ -45,30 +45,11 @@ impl Reader<'_> {
                         inner.words.len() == 3 && UPSTREAM_HOSTS.contains(&inner.word(2));
                     balancer.passes_host = Some(!is_upstream);
                     if !is_upstream {
-                        steps.extend(self.header(
-                            inner,
-                            &inner.arguments(),
-                            HeaderTarget::Request,
-                            &context.site,
-                        ));
+                        up.push((inner, inner.arguments()));
                     }
                 }
-                "header_up" => {
-                    steps.extend(self.header(
-                        inner,
-                        &inner.arguments(),
-                        HeaderTarget::Request,
-                        &context.site,
-                    ));
-                }
-                "header_down" => {
-                    steps.extend(self.header(
-                        inner,
-                        &inner.arguments(),
-                        HeaderTarget::Response,
-                        &context.site,
-                    ));
-                }
+                "header_up" => up.push((inner, inner.arguments())),
+                "header_down" => down.push((inner, inner.arguments())),
                 "transport" => self.transport(inner, &mut balancer),
                 // `sites` has read it, as it applies to all entry points.
                 "trusted_proxies" => {}
@@ -104,6 +85,9 @@ impl Reader<'_> {
             }
             self.translated(inner, "http.services.*.loadBalancer");
         }
+        let mut steps = self.header_block(down, HeaderTarget::Upstream, &context.site);
+        steps.extend(self.forwarded_headers(&context.site, span));
+        steps.extend(self.header_block(up, HeaderTarget::Request, &context.site));
         let mut servers: Vec<Upstream> =
             addresses.iter().filter_map(|address| self.upstream(line, address)).collect();
         if balancer.speaks_tls {

@@ -269,12 +269,8 @@ impl Reader<'_> {
             items.push(FlowItem::new(Condition::Always, end, &site.span));
         }
         let listen_sockets = [job.listen_socket];
-        let flow = RuleFlattener {
-            site: &name,
-            listen_sockets: &listen_sockets,
-            answers_have_headers: true,
-            tls: tls.as_ref(),
-        };
+        let flow =
+            RuleFlattener { site: &name, listen_sockets: &listen_sockets, tls: tls.as_ref() };
         let way = FlowBranch::new(condition, &name, &site.span);
         if !flow.run(&mut self.model, &items, way) {
             let reason = "returns 403 for some requests: the conditions have too many combinations";

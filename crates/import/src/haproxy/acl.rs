@@ -209,6 +209,11 @@ impl<'a> AclContext<'a> {
         if self.is_before_requests && is_of_request() {
             return Condition::Never;
         }
+        // HAProxy has released the request by then. Only variables preserve its parts.
+        let released = ["path", "url", "base", "query", "req.hdr", "req.fhdr", "req.cook"];
+        if self.is_of_response && released.iter().any(|it| first.starts_with(it)) {
+            return Condition::Never;
+        }
         let is_of_response = self.is_of_response && first.starts_with("hdr");
         let condition = match test.is_readable && sample.is_plain() && !is_of_response {
             true => self.compared(&sample, &test),

@@ -9,9 +9,7 @@ use crate::haproxy::Reader;
 use crate::haproxy::access_heuristics::keeps_out;
 use crate::haproxy::acl::{AclContext, AclFacts, TRUST_HINT};
 use crate::haproxy::action_classes::{CHANGES, HEADERS, REFUSALS};
-use crate::haproxy::bind::BindAddress;
 use crate::haproxy::client_address::is_set_src;
-use crate::haproxy::headers::location_rule;
 use crate::haproxy::keyword_allowlist::{action_of, is_quiet, rejected_action};
 use crate::haproxy::legacy_filters::FILTERS;
 use crate::haproxy::parse::Line;
@@ -400,44 +398,6 @@ impl Reader<'_> {
             "unknown".clone_into(text);
         }
         conditions.variables.clone_from(&self.variables);
-    }
-
-    fn response(
-        &mut self,
-        line: &Line,
-        keyword: &str,
-        owner: &str,
-        entry: &BindAddress,
-    ) -> Option<FlowEffect> {
-        match keyword {
-            "set-header" | "add-header" | "del-header" | "rspadd" => self
-                .header(line, keyword, owner, HeaderTarget::Response, entry)
-                .map(FlowEffect::Steps),
-            "replace-header" if line.word(2).eq_ignore_ascii_case("location") => {
-                let Some(options) = location_rule(line, entry) else {
-                    let reason = "this Location header is not rewritten";
-                    self.report.missing(&line.span, reason, "see rewriteLocation");
-                    return None;
-                };
-                self.report.same(&line.span, &["http.middlewares.*.rewriteLocation"]);
-                let desired_name = format!("{owner}-location");
-                let step = MiddlewareStep::new(&desired_name, options, &line.span);
-                Some(FlowEffect::Steps(vec![step]))
-            }
-            _ if is_quiet(keyword) => {
-                self.report.unneeded(&line.span);
-                None
-            }
-            "deny" => {
-                self.report.close(&line.span, "returns 403 without contacting the server");
-                Some(FlowEffect::Answer(vec![MiddlewareStep::respond(403, &line.span)]))
-            }
-            _ => {
-                let reason = "responses are forwarded unchanged";
-                self.report.missing(&line.span, reason, "");
-                None
-            }
-        }
     }
 }
 

@@ -12,10 +12,9 @@ use crate::haproxy::legacy_filters::{DELETIONS, FILTERS, REPLACEMENTS};
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy_section::ProxySection;
 use crate::haproxy::sample::{call, split};
-use crate::middleware_steps::{HeaderAction, HeaderChange, HeaderTarget, MiddlewareStep};
+use crate::middleware_steps::MiddlewareStep;
 use crate::rule_flattening::{FlowBranch, FlowEffect, FlowItem, RuleFlattener};
 use crate::source_files::{ParseError, SourceSpan};
-use crate::string_template::{RequestVariable, StringTemplate};
 
 impl Reader<'_> {
     /// Generates the rules of a frontend for each of its addresses.
@@ -23,6 +22,7 @@ impl Reader<'_> {
         for entry in self.entries(proxy) {
             let head = &proxy.section.head.span;
             self.variables.clear();
+            self.frontend_forward_for = self.forward_for(proxy);
             let mut items =
                 self.rules(proxy, &entry, RULES_OF_FRONTENDS, (entry.first_source, entry.source));
             items.extend(self.statistics(proxy, &entry).or_else(|| self.without_statistics(proxy)));
@@ -56,12 +56,7 @@ impl Reader<'_> {
                 items.insert(0, FlowItem::new(denied, refusal, head));
             }
             let (site, listen_sockets, tls) = (proxy.name(), [entry.listen_socket], entry.tls());
-            let flow = RuleFlattener {
-                site,
-                listen_sockets: &listen_sockets,
-                answers_have_headers: false,
-                tls: tls.as_ref(),
-            };
+            let flow = RuleFlattener { site, listen_sockets: &listen_sockets, tls: tls.as_ref() };
             let way = FlowBranch::new(entry.everybody(), proxy.name(), head);
             if !flow.run(&mut self.model, &items, way) {
                 let reason =
@@ -131,36 +126,7 @@ impl Reader<'_> {
                 conditions.source = source;
             }
         }
-        items.extend(self.client_header(proxy));
-        items
-    }
-
-    /// Translates `option forwardfor header`, which sends the client address in a custom header.
-    fn client_header(&mut self, proxy: &ProxySection<'_>) -> Option<FlowItem> {
-        let line = proxy.option("forwardfor")?;
-        let name = line.after("header")?;
-        // The frontend and backend may inherit the same line from `defaults`.
-        if proxy.section.kind() == "backend"
-            && !proxy.section.lines.iter().any(|it| it.span == line.span)
-        {
-            return None;
-        }
-        match line.after("except") {
-            Some(_) => self
-                .report
-                .close(&line.span, "X-Forwarded-For is also set for the excepted addresses"),
-            None => self.report.same(&line.span, &["http.middlewares.*.headers.setRequestHeaders"]),
-        }
-        let change = HeaderChange {
-            owner: proxy.name().to_owned(),
-            side: HeaderTarget::Request,
-            action: HeaderAction::Set,
-            name: name.to_owned(),
-            value: StringTemplate::variable(RequestVariable::Client),
-            span: line.span.clone(),
-        };
-        let effect = FlowEffect::Steps(vec![MiddlewareStep::Header(change)]);
-        Some(FlowItem::new(Condition::Always, effect, &line.span))
+        self.with_response_rules(items, proxy, &mut conditions)
     }
 
     /// Translates the `use_backend` lines.
@@ -295,13 +261,16 @@ impl Reader<'_> {
         span: &SourceSpan,
     ) -> Vec<FlowItem> {
         let item = |effect| FlowItem::new(Condition::Always, effect, span);
+        let mut steps = Vec::from_iter(self.frontend_forward_for.clone());
+        steps.extend(self.forward_for(proxy));
+        steps.dedup_by_key(|step| step.header().map(|it| it.name.to_lowercase()));
         let Some(service) = self.service(proxy, &entry.port) else {
             return vec![item(FlowEffect::Answer(vec![MiddlewareStep::respond(
                 503,
                 &proxy.section.head.span,
             )]))];
         };
-        let mut steps: Vec<MiddlewareStep> = self.compression(proxy).into_iter().collect();
+        steps.extend(self.compression(proxy));
         steps.extend(self.error_pages(proxy));
         steps.extend(self.forwarded(proxy, entry));
         vec![item(FlowEffect::Steps(steps)), item(FlowEffect::Serve(service))]
@@ -411,9 +380,6 @@ const RULES_OF_FRONTENDS: &[&[&str]] = &[
     &["http-request"],
     &["req"],
     &["redirect"],
-    &["http-response"],
-    &["http-after-response"],
-    &["rspadd"],
 ];
 const RULES_OF_BACKENDS: &[&[&str]] = &[
     &["tcp-request", "content"],
@@ -422,7 +388,4 @@ const RULES_OF_BACKENDS: &[&[&str]] = &[
     &["http-request"],
     &["req"],
     &["redirect"],
-    &["http-response"],
-    &["http-after-response"],
-    &["rspadd"],
 ];

@@ -1,6 +1,6 @@
 //! Translates `set-header`, `add-header` and `del-header`.
 
-use config::dynamic::{LocationRewriteRule, RewriteLocation};
+use config::dynamic::{HeaderRewrite, LocationRewriteRule, RewriteHeaders, RewriteLocation};
 
 use crate::haproxy::Reader;
 use crate::haproxy::bind::BindAddress;
@@ -8,13 +8,14 @@ use crate::haproxy::client_address::SrcAddress;
 use crate::haproxy::parse::Line;
 use crate::haproxy::proxy_section::ProxySection;
 use crate::haproxy::sample::format;
+use crate::header_order::canonical_name;
 use crate::middleware_steps::{
     self, HeaderAction as Change, HeaderChange, HeaderTarget, MiddlewareStep,
 };
 use crate::string_template::{RequestVariable, StringTemplate, TemplatePart};
 
 impl Reader<'_> {
-    /// Translates a header change. Headers that Ferrovia sends by default need no step.
+    /// Translates a header change.
     pub(super) fn header(
         &mut self,
         line: &Line,
@@ -30,13 +31,22 @@ impl Reader<'_> {
             "del-header" => (line.word(2), ""),
             _ => (line.word(2), line.word(3)),
         };
-        let value = match (keyword, name.strip_suffix(':')) {
+        let mut value = match (keyword, name.strip_suffix(':')) {
             ("reqadd" | "rspadd", _) => StringTemplate::text(value.trim()),
             // HAProxy adds a second colon, which becomes part of the value.
             (_, Some(_)) => format(&format!(": {value}"), entry),
             _ => format(value, entry),
         };
-        let name = name.trim_end_matches(':');
+        for part in value.0.iter_mut().filter(|_| side != HeaderTarget::Request) {
+            // In a response rule, `hdr` reads the response.
+            if let TemplatePart::Variable(
+                RequestVariable::RequestHeader(name) | RequestVariable::LastRequestHeader(name),
+            ) = part
+            {
+                *part = TemplatePart::Variable(RequestVariable::ResponseHeader(name.clone()));
+            }
+        }
+        let name = canonical_name(name.trim_end_matches(':'));
         if keyword == "del-header" && line.after("-m").is_some_and(|method| method != "str") {
             let method = line.after("-m").unwrap_or_default();
             let is_meant = |other: &str| is_named(other, method, name);
@@ -44,11 +54,10 @@ impl Reader<'_> {
         }
         // With trusted proxies, their value would be passed on.
         let is_usual = entry.first_source == SrcAddress::Client;
-        if side == HeaderTarget::Request && is_usual && is_sent(name, &value, entry) {
+        let is_default = side == HeaderTarget::Request && is_usual && is_sent(name, &value, entry);
+        if is_default {
             self.report.same(span, &["entryPoints.*.forwardedHeaders"]);
-            return None;
-        }
-        if let Some(unknown) = value.unknown_part() {
+        } else if let Some(unknown) = value.unknown_part() {
             let reason = format!("the header is removed: Ferrovia has no variable for {unknown}");
             self.report.missing(span, &reason, "");
         } else {
@@ -58,7 +67,9 @@ impl Reader<'_> {
             "del-header" => Change::Remove,
             // Clients must not be able to spoof a header that was meant to be set.
             _ if value.unknown_part().is_some() => Change::Remove,
+            "set-header" if is_default => Change::SetDefault,
             "set-header" => Change::Set,
+            _ if is_default => Change::AddDefault,
             _ => Change::Add,
         };
         Some(vec![MiddlewareStep::Header(HeaderChange {
@@ -69,6 +80,29 @@ impl Reader<'_> {
             value,
             span: span.clone(),
         })])
+    }
+
+    /// Translates `option forwardfor`, which HAProxy applies after the rules of both sections.
+    pub(super) fn forward_for(&mut self, proxy: &ProxySection<'_>) -> Option<MiddlewareStep> {
+        let line = proxy.option("forwardfor")?;
+        let custom = line.after("header").filter(|it| !it.eq_ignore_ascii_case("x-forwarded-for"));
+        match custom.map(|_| line.after("except")) {
+            Some(Some(_)) => {
+                self.report.close(&line.span, "the header is also set for the excepted addresses")
+            }
+            Some(None) => {
+                self.report.same(&line.span, &["http.middlewares.*.headers.setRequestHeaders"])
+            }
+            None => {}
+        }
+        Some(MiddlewareStep::Header(HeaderChange {
+            owner: proxy.name().to_owned(),
+            side: HeaderTarget::Request,
+            action: if custom.is_some() { Change::Set } else { Change::AddDefault },
+            name: custom.unwrap_or("X-Forwarded-For").to_owned(),
+            value: StringTemplate::variable(RequestVariable::Client),
+            span: line.span.clone(),
+        }))
     }
 
     /// Translates `option forwarded` with the parameters `proto` and `for`, which are its default.
@@ -146,8 +180,8 @@ impl Reader<'_> {
     }
 }
 
-/// Translates `Location ^http://app/(.*) /\1`. HAProxy replaces the whole header value.
-pub(super) fn location_rule(line: &Line, entry: &BindAddress) -> Option<RewriteLocation> {
+/// Translates a response's `replace-header`. HAProxy replaces the whole value if the regex matches.
+pub(super) fn replacement(line: &Line, owner: &str, entry: &BindAddress) -> Option<MiddlewareStep> {
     let regex = line.word(3);
     let start = if regex.starts_with('^') { "" } else { "^.*?" };
     let end = if regex.ends_with('$') || regex.ends_with("(.*)") { "" } else { ".*$" };
@@ -170,10 +204,18 @@ pub(super) fn location_rule(line: &Line, entry: &BindAddress) -> Option<RewriteL
             *text = new;
         }
     }
-    let replacement = StringTemplate(parts).written()?;
-    Some(RewriteLocation {
-        rules: vec![LocationRewriteRule { regex, replacement, prefix: String::new() }],
-    })
+    let (header, value) = (line.word(2).to_owned(), StringTemplate(parts));
+    let name = format!("{owner}-{}", header.to_lowercase());
+    if header.eq_ignore_ascii_case("location") {
+        let rules = vec![LocationRewriteRule {
+            regex,
+            replacement: value.written()?,
+            prefix: String::new(),
+        }];
+        return Some(MiddlewareStep::new(&name, RewriteLocation { rules }, &line.span));
+    }
+    let rewrites = vec![HeaderRewrite { header, regex, replacement: value.constant()?.to_owned() }];
+    Some(MiddlewareStep::new(&name, RewriteHeaders { rewrites }, &line.span))
 }
 
 /// Returns `true` if a line may change a request header.

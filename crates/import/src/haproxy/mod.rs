@@ -23,6 +23,7 @@ mod parse;
 mod path_rewrites;
 mod proxy_section;
 mod report_unused_lines;
+mod response_rules;
 mod return_and_redirect;
 mod sample;
 mod server_line;
@@ -40,6 +41,7 @@ use self::parse::Section;
 use self::proxy_section::{ProxySection, duration};
 use crate::ImportOptions;
 use crate::condition::Condition;
+use crate::middleware_steps::MiddlewareStep;
 use crate::model::ConfigModel;
 use crate::report::{ImportReport, LineOutcome};
 use crate::source_files::{ParseError, SourceFiles};
@@ -71,6 +73,8 @@ struct Reader<'a> {
     backends: HashMap<String, usize>,
     /// Whether any rule sets the `Host` header.
     writes_host: bool,
+    /// `option forwardfor` of the current frontend.
+    frontend_forward_for: Option<MiddlewareStep>,
     binds: Vec<bind_conflicts::Bind>,
 }
 
@@ -139,6 +143,7 @@ fn new_reader<'a>(
         variables: BTreeMap::new(),
         backends: HashMap::new(),
         writes_host: false,
+        frontend_forward_for: None,
         binds: Vec::new(),
     }
 }

@@ -71,8 +71,10 @@ impl SampleExpression {
         let variable = match self.name.as_str() {
             "hdr" if self.is_host() && self.is_plain() => RequestVariable::Host,
             "hdr" if is_exact => {
-                let name = self.argument.split(',').next().unwrap_or_default();
-                RequestVariable::RequestHeader(name.to_owned())
+                match self.argument.split_once(',').unwrap_or((&self.argument, "-1")) {
+                    (name, "-1") => RequestVariable::LastRequestHeader(name.to_owned()),
+                    (name, _) => RequestVariable::RequestHeader(name.to_owned()),
+                }
             }
             "src" if is_exact => RequestVariable::Client,
             "cook" | "cookie" if is_exact => RequestVariable::Cookie(self.argument.clone()),

@@ -291,12 +291,7 @@ impl Reader<'_> {
         };
         for (index, (hosts, items)) in ways.into_iter().enumerate() {
             let tls = tls.as_ref().filter(|_| index == 0);
-            let flow = RuleFlattener {
-                site: &site,
-                listen_sockets: &listen_sockets,
-                answers_have_headers: true,
-                tls,
-            };
+            let flow = RuleFlattener { site: &site, listen_sockets: &listen_sockets, tls };
             let way = FlowBranch::new(hosts.and(&peers), name, &block.span);
             if !flow.run(&mut self.model, &items, way) {
                 let reason =

@@ -1,10 +1,12 @@
 //! Translates constant headers and the usual forwarded ones.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use nginx::parse::Directive;
 
 use crate::directive_support::is_listed;
+use crate::header_order::canonical_name;
 use crate::middleware_steps::{HeaderAction, HeaderChange, HeaderTarget, MiddlewareStep};
 use crate::nginx::directive_inheritance::DirectiveScope;
 use crate::nginx::simple::hides_password;
@@ -21,7 +23,7 @@ pub(super) fn response_headers(
 ) -> Option<Vec<MiddlewareStep>> {
     let mut steps = Vec::new();
     for line in scope.all(&["proxy_hide_header"]) {
-        let change = (HeaderTarget::Response, HeaderAction::Remove, line.word(1));
+        let change = (HeaderTarget::Upstream, HeaderAction::Remove, line.word(1));
         steps.push(header_step(site, change, StringTemplate::default(), &line.span));
     }
     let has_http3 = || scope.server().iter().any(|it| it.name() == "listen" && it.has("quic"));
@@ -38,6 +40,7 @@ pub(super) fn response_headers(
         let value = value(&name, line, context)?;
         steps.push(header_step(site, (side, action, line.word(1)), value, &line.span));
     }
+    steps.sort_by_key(|step| Reverse(step.header().map(|it| it.side)));
     Some(steps)
 }
 
@@ -73,10 +76,16 @@ pub(super) fn request_headers(
         };
         steps.push(header_step(
             owner,
-            (HeaderTarget::Request, action, line.word(1)),
+            (HeaderTarget::Request, action, canonical_name(line.word(1))),
             value,
             &line.span,
         ));
+    }
+    // nginx evaluates all values on the client's request.
+    steps.sort_by_key(|step| step.header().is_some_and(|it| it.value.constant().is_some()));
+    let changes: Vec<_> = steps.iter().filter_map(MiddlewareStep::header).collect();
+    if (0..changes.len()).any(|at| changes[..at].iter().any(|it| changes[at].reads(it))) {
+        return None;
     }
     Some(steps)
 }
