@@ -1,5 +1,6 @@
 //! `ferrovia import`: generated files, reports, exit codes and `--prove`.
 
+mod differential;
 mod nginx_servers;
 mod preserved_access_control;
 

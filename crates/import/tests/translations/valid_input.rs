@@ -43,6 +43,30 @@ fn a_bind_keeps_its_ip_family() {
     haproxy("bind :::81 v6only").has(&["PeerIP(`0.0.0.0/0`)", "[refused]"]);
     caddy("bind tcp4/0.0.0.0").mentions("\"0.0.0.0:80\"");
     caddy("bind tcp6/[::]").lacks("http://app");
+    caddy("bind tcp6/[::0]").lacks("http://app");
+    caddy("@a not remote_ip ::ffff:10.0.0.1\n respond @a 403").lacks("http://app");
+    file("a.org {\n bind tcp4/0.0.0.0\n respond 200\n}\n").mentions("\"0.0.0.0:80\"");
+}
+
+#[test]
+fn stream_servers_keep_their_ip_family_and_upstream_tls() {
+    let text = "stream { upstream db.test { server 10.0.0.1:1; }
+        server { listen 81; proxy_pass db.test; proxy_ssl on; proxy_ssl_verify on; }
+        server { listen [::]:81; proxy_pass b:1; } }";
+    Translation::of("/nginx.conf", &[("/nginx.conf", text)])
+        .expect("a translation")
+        .has(&["0.0.0.0:81", "reusePort: true", "[::]:81", "reusePort: true"])
+        .mentions("tls: true")
+        .mentions("serverName: db.test")
+        .denies_nothing();
+}
+
+#[test]
+fn untranslatable_certificate_checks_are_reported() {
+    let verdict = haproxy("server b b:443 ssl ca-file /ca.pem").import.report.verdict();
+    assert_eq!(verdict, import::Verdict::Broken);
+    caddy("forward_auth b:443 {\n uri /\n transport http {\n tls_server_name c\n }\n }")
+        .is_closed_by(4);
 }
 
 #[test]
