@@ -83,4 +83,13 @@ mod tests {
         check(WHOLE_MAX, &[0, 9_999_999, WHOLE_MAX - 1]);
         check(WHOLE_MAX * 2, &[0, WHOLE_MAX * 2 - 1]);
     }
+
+    #[test]
+    fn a_sampled_file_has_the_tag_of_earlier_releases() {
+        let folder = TestDir::new("sampled-tag");
+        let file = File::create_new(folder.path().join("a")).expect("a file");
+        file.set_len(32 << 20).expect("room");
+        let tag = tag(None, &file, 32 << 20, (315_532_800, 0), "").expect("a tag");
+        assert_eq!(tag, "\"bf9a62c8c6694e455fa38335\"");
+    }
 }

@@ -180,3 +180,43 @@ async fn a_certificate_with_fewer_names_takes_the_place_of_the_old_one_on_all_no
     share(&["a.org", "b.org"], &issued(&["a.org", "b.org"], 0, 90)).await;
     assert_eq!(take_all(&resolver, &links).await, ["a.org", "a.org b.org"]);
 }
+
+/// Stored orders have the fingerprint. With another one, an upgrade would skip their backoff.
+#[test]
+fn fingerprints_are_those_of_earlier_releases() {
+    let folder = TempDir::create("fingerprints").expect("a directory");
+    let check = |settings: serde_json::Value, expected: &str| {
+        let settings = Acme {
+            ca_server: "https://127.0.0.1:1/".to_owned(),
+            storage: "certs/".to_owned(),
+            ..serde_json::from_value(settings).expect("valid settings")
+        };
+        let storage = Rc::clone(&resolver(&folder).storage);
+        let answers = Rc::new(TlsAlpnCertificates::new(watch::Sender::default().subscribe(), None));
+        let built = CertificateResolver::new(
+            "le",
+            &settings,
+            storage,
+            &folder.0,
+            &Arc::default(),
+            &answers,
+        );
+        assert_eq!(built.fingerprint, expected);
+    };
+    check(serde_json::json!({}), "FMyEUFTDrXxfnrFz6pxSGLn_ztX0_EXZkOgNNdcrUPo");
+    let all_sections = serde_json::json!({
+        "email": "o'n@a.test",
+        "emailAddresses": ["a@a.test", "b@a.test"],
+        "eab": {"kid": "k", "hmacEncoded": "aA"},
+        "dnsChallenge": {
+            "provider": "manual",
+            "delayBeforeCheck": "1s",
+            "resolvers": ["127.0.0.1:1"],
+            "propagation": {"disableANSChecks": true, "delayBeforeChecks": "2s"},
+        },
+        "httpChallenge": {"entryPoint": "web"},
+        "tlsChallenge": {"delay": "3s"},
+        "onDemand": {"names": ["*.a.test"]},
+    });
+    check(all_sections, "HeGSesVVWXo-CT4boQlxmEkinrdnjkrbFJKlH-OWDeU");
+}

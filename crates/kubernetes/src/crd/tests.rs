@@ -505,3 +505,18 @@ const WORDS: &[&str] = &[
     "sticky",
     "cookie",
 ];
+
+#[test]
+fn generated_service_names_are_those_of_earlier_releases() {
+    let middlewares = json!([{"name": "a"}, {"name": "b"}]);
+    let services = json!([
+        {"kind": "TraefikService", "name": "pool", "middlewares": middlewares},
+        {"name": "web", "port": 80},
+        {"name": "web", "port": 80, "scheme": "h2c"},
+    ]);
+    let objects = service("web", &[1]).into_iter().chain([route(services)]);
+    let outcome = translate(&Settings::default(), objects);
+    for name in ["shop-pool-c54d8e595b0f246af682", "shop-web-80-f39ce80d8233f228030c"] {
+        assert!(outcome.at("/http/services")[name].is_object(), "{name}: {outcome:?}");
+    }
+}

@@ -763,4 +763,5 @@ fn a_listener_chooses_the_tls_version() {
     let router = configuration.http.routers.values().next().expect("a router");
     let options = &router.tls.as_ref().expect("TLS").options;
     assert_eq!(configuration.tls.options[options].min_version, "VersionTLS13");
+    assert_eq!(options, "tls-shop-gw-da32073db38d80cd6feb", "the name in earlier releases");
 }

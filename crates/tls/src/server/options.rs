@@ -293,8 +293,31 @@ mod tests {
     }
 
     #[test]
-    fn ticket_terms_without_lists_are_those_of_earlier_releases() {
-        let terms = ticket_terms(&TlsOptions::default(), &[], &[]);
-        assert!(terms.contains(r#"ClientAuth { ca_files: [], client_auth_type: "" }"#), "{terms}");
+    fn ticket_terms_are_those_of_earlier_releases() {
+        let mut options = TlsOptions::default();
+        let expected = concat!(
+            r#"TlsOptions { min_version: "", max_version: "", cipher_suites: [], "#,
+            r#"curve_preferences: [], client_auth: ClientAuth { ca_files: [], "#,
+            r#"client_auth_type: "" }, sni_strict: false, "#,
+            r#"alpn_protocols: ["h2", "http/1.1", "acme-tls/1"], "#,
+            "disable_session_tickets: false, prefer_server_cipher_suites: None }",
+        );
+        assert_eq!(ticket_terms(&options, &[], &[]), expected);
+
+        options.min_version = "VersionTLS13".to_owned();
+        options.curve_preferences = vec!["X25519".to_owned()];
+        options.client_auth.ca_files = vec!["é'\"\\\n".to_owned()];
+        options.client_auth.crl_files = vec!["a.crl".to_owned()];
+        options.sni_strict = true;
+        options.alpn_protocols.clear();
+        options.prefer_server_cipher_suites = Some(true);
+        let expected = concat!(
+            r#"TlsOptions { min_version: "VersionTLS13", max_version: "", cipher_suites: [], "#,
+            r#"curve_preferences: ["X25519"], client_auth: ClientAuth { ca_files: ["é'\"\\\n"], "#,
+            r#"client_auth_type: "", crl_files: ["a.crl"] }, sni_strict: true, "#,
+            "alpn_protocols: [], disable_session_tickets: false, ",
+            "prefer_server_cipher_suites: Some(true) } ",
+        );
+        assert_eq!(ticket_terms(&options, &[], &[[7; 32]]), expected.to_owned() + &"07".repeat(32));
     }
 }
