@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use config::stable_encoding::StableEncode;
 use config::static_config::Acme;
 use control::ControlPlaneState;
 use exchange::AcmeHttpChallenges;
@@ -107,7 +108,7 @@ impl CertificateResolver {
             is_asking: Cell::new(false),
             has_lost_account: Cell::new(false),
             demands: None,
-            fingerprint: encode(digest(&SHA256, format!("{settings:?}").as_bytes())),
+            fingerprint: encode(digest(&SHA256, settings.stable_encode().as_bytes())),
         }
     }
 

@@ -67,11 +67,10 @@ fn distrusted(error: &io::Error) -> Option<&'static str> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => Some("UnknownIssuer"),
-        rustls::Error::InvalidCertificate(CertificateError::Other(other)) => {
+        rustls::Error::InvalidCertificate(error) => {
             // The server presents a CA certificate as its own. That is accepted only if this
             // certificate is itself trusted.
-            let word = "CaUsedAsEndEntity";
-            format!("{other:?}").contains(word).then_some(word)
+            tls::is_ca_used_as_leaf(error).then_some("CaUsedAsEndEntity")
         }
         _ => None,
     }

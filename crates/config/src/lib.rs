@@ -30,6 +30,7 @@ pub mod redact;
 pub mod secret_resource_refs;
 pub mod secret_visitor;
 pub mod source_span;
+pub mod stable_encoding;
 pub mod static_config;
 pub mod suggest;
 

@@ -145,8 +145,8 @@ macro_rules! shown_as_mark {
 }
 shown_as_mark!(Secret, Account, FileOrContent);
 
-/// Keys the fingerprints that `Debug` prints instead of secrets. They differ between values,
-/// because state shared by middlewares is looked up by them, and they do not reveal the value.
+/// Keys the fingerprints that `Debug` prints instead of secrets. They differ between values, and do
+/// not reveal them.
 static MARKS: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 /// A string in middleware settings that is secret or may name an external resource.

@@ -34,7 +34,8 @@ impl WatchedPath {
                 let mut listing = String::new();
                 for file in self.files().iter().filter(|file| file.is_file()) {
                     let digest = digest::digest(&digest::SHA256, &content(file)?);
-                    listing += &format!("{} {digest:?}\n", file.display());
+                    let digest = util::hex::encode(digest.as_ref());
+                    listing += &format!("{} SHA256:{digest}\n", file.display());
                 }
                 return Ok(listing.into());
             }

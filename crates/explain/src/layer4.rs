@@ -32,6 +32,16 @@ enum Transport {
     Udp,
 }
 
+impl Transport {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "TCP",
+            Self::Tls => "TLS",
+            Self::Udp => "UDP",
+        }
+    }
+}
+
 /// Traces a connection or datagrams. Returns `None` if the URL is for an HTTP request.
 pub(crate) fn explain(
     site: &ExplainableConfig,
@@ -95,7 +105,7 @@ fn answer(
     })?;
     let mut explanation = Explanation {
         request: explanation::NormalizedRequest {
-            method: format!("{transport:?}").to_uppercase(),
+            method: transport.name().to_owned(),
             url: question.url.clone(),
             host: host.clone(),
             path: String::new(),

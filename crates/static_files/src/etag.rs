@@ -36,7 +36,7 @@ pub(crate) fn tag(
             offset += read as u64;
         }
     } else {
-        digest.update(format!("{length} {modified:?}").as_bytes());
+        digest.update(format!("{length} ({}, {})", modified.0, modified.1).as_bytes());
         let last = length - PIECE_BYTES as u64;
         for place in 0..PLACES {
             file.read_exact_at(&mut piece, last / (PLACES - 1) * place)?;

@@ -87,6 +87,12 @@ pub fn rejection_cause(error: &CertificateError) -> Option<&str> {
     }
 }
 
+/// Returns `true` if the peer presented a CA certificate as its own.
+pub fn is_ca_used_as_leaf(error: &CertificateError) -> bool {
+    let CertificateError::Other(other) = error else { return false };
+    matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+}
+
 /// Describes a failed handshake. For a rejected certificate, the text starts with
 /// [`INVALID_CERTIFICATE`].
 pub fn handshake_error_text(error: &rustls::Error) -> String {

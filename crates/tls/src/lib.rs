@@ -50,7 +50,9 @@ pub use client::{ClientSettings, PemFileSnapshot, client_config, client_for, off
 pub use cluster_auth::{ClusterTlsConfigs, data_tls, data_token, peer_tls, ticket_seed};
 pub use deferred_client_auth::ClientTrustStore;
 pub use diagnostic::{DiagnosticSubject, TlsDiagnostic};
-pub use error::{Error, INVALID_CERTIFICATE, handshake_error_text, rejection_cause};
+pub use error::{
+    Error, INVALID_CERTIFICATE, handshake_error_text, is_ca_used_as_leaf, rejection_cause,
+};
 pub use key_encoding::{decode_pem, encode_pem, unwrap_pkcs8};
 pub use ocsp::{OcspError, OcspResponse, OcspStatus};
 pub use on_demand::{OnDemandCertificates, OnDemandLookupOutcome};

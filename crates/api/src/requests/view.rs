@@ -125,7 +125,7 @@ impl<'a> RequestView<'a> {
             id: request.id(),
             method: request.method(),
             scheme: if entry.is_tls { "https" } else { "http" },
-            protocol: format!("{:?}", entry.version),
+            protocol: util::version_text(entry.version).to_owned(),
             site: request.hostname(),
             status: entry.status,
             error: request.is_error(),

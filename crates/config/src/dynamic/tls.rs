@@ -1,7 +1,5 @@
 //! Certificates, stores and options.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use super::{Named, TlsDomain, is_false};
@@ -107,7 +105,7 @@ impl Default for TlsOptions {
 }
 
 /// Client certificate authentication (mTLS).
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClientAuth {
     /// CAs that client certificates must chain to: paths or PEM. Example:
@@ -133,20 +131,6 @@ impl ClientAuth {
             "" => !self.ca_files.is_empty(),
             kind => kind.starts_with("Require"),
         }
-    }
-}
-
-/// Session ticket keys are derived from this output. It omits `crl_files` while that is empty, so
-/// that sessions resume across releases.
-impl fmt::Debug for ClientAuth {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { ca_files, client_auth_type, crl_files } = self;
-        let mut fields = formatter.debug_struct("ClientAuth");
-        fields.field("ca_files", ca_files).field("client_auth_type", client_auth_type);
-        if !crl_files.is_empty() {
-            fields.field("crl_files", crl_files);
-        }
-        fields.finish()
     }
 }
 

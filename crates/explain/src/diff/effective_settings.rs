@@ -57,7 +57,7 @@ impl<'a> EffectiveSettings<'a> {
     /// Returns the rules and effective settings of child routers.
     pub(super) fn children(&self, index: &RouterIndex) -> Value {
         let children = index.entries().map(|entry| {
-            let syntax = format!("{:?}", entry.rule.syntax());
+            let syntax = entry.rule.syntax() as u8;
             json!([entry.rule.text(), syntax, &*self.of(&entry.route)])
         });
         children.collect()

@@ -5,6 +5,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use config::located_tree::{ConfigTreeNode, ConfigTreeValue};
+use config::stable_encoding::StableEncode;
 
 use super::spec_to_nodes;
 use crate::object_store::{Kind, Object, id_of};
@@ -90,7 +91,9 @@ fn references(object: &Object) -> Vec<ConfigTreeNode> {
 fn write(value: &ConfigTreeNode, to: &mut String) {
     match &value.value {
         ConfigTreeValue::Null => {}
-        ConfigTreeValue::Scalar(scalar) => to.push_str(&format!("={:?}", scalar.text)),
+        ConfigTreeValue::Scalar(scalar) => {
+            to.push_str(&format!("={}", scalar.text.stable_encode()))
+        }
         ConfigTreeValue::Sequence(items) => {
             to.push('[');
             items.iter().for_each(|item| write(item, to));

@@ -6,6 +6,7 @@ use config::dynamic::{
     Service, Sticky, WeightedService,
 };
 use config::located_tree::ConfigTreeNode;
+use config::stable_encoding::StableEncode;
 use serde::Deserialize;
 
 use super::service_conflicts::ServiceRefSettings;
@@ -114,10 +115,9 @@ impl CrdTranslation<'_> {
                     ServiceNaming::So(name) => name.clone(),
                     ServiceNaming::ByRole(role) => {
                         let member = self.names.member(role, own, &name.replace('@', "-"), "");
-                        format!(
-                            "{member}-{}",
-                            hash(&format!("{target} {:?}", reference.middlewares))
-                        )
+                        let identity =
+                            format!("{target} {}", reference.middlewares.stable_encode());
+                        format!("{member}-{}", hash(&identity))
                     }
                 };
                 let made = Some(with_middlewares(target, reference.middlewares));

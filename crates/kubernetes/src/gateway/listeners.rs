@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use config::stable_encoding::StableEncode;
+
 use super::GatewayTranslator;
 use super::certificates::{self, CertificateRefError};
 use super::conditions::Condition;
@@ -218,7 +220,8 @@ impl ListenerResolver<'_> {
             return Ok(());
         }
         let Object { kind, id, .. } = self.owner;
-        let whole = format!("{} {id} {} {algorithms:?}", kind.name(), listener.tls_options);
+        let encoded = algorithms.stable_encode();
+        let whole = format!("{} {id} {} {encoded}", kind.name(), listener.tls_options);
         listener.tls_options = format!("{}-{}", normalized(&format!("tls-{id}")), hash(&whole));
         listener.algorithms = algorithms;
         Ok(())

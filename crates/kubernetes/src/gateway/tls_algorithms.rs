@@ -55,6 +55,13 @@ impl TlsAlgorithms {
     }
 }
 
+config::stable_record!(TlsAlgorithms as "TlsAlgorithms" {
+    min_version: "min_version",
+    max_version: "max_version",
+    cipher_suites: "cipher_suites",
+    curve_preferences: "curve_preferences",
+});
+
 /// Rejects an unknown version, which TLS options would ignore.
 fn version(key: &str, value: &str) -> Result<String, String> {
     match value.trim() {

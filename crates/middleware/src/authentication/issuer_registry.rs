@@ -34,7 +34,8 @@ impl<T: BackgroundRefreshable> SharedIssuer<T> {
     ) -> Result<Arc<Self>, String> {
         // Hash the settings, because they contain secrets.
         let settings = serde_json::to_vec(settings).map_err(|error| error.to_string())?;
-        let key = format!("{} {:?}", std::any::type_name::<T>(), tag(&[&settings]));
+        let digest = util::hex::encode(&tag(&[&settings]));
+        let key = format!("{} {digest}", std::any::type_name::<T>());
         let make = || {
             let (status, failed, has_failed) = Default::default();
             Ok(Self { it: make(), name: name.to_owned(), status, failed, has_failed })

@@ -75,9 +75,10 @@ impl Run<'_> {
             Variable::UpstreamHeader(name) => join(current.upstream_headers.iter(), name, out),
             Variable::RequestLine => {
                 let target = String::from_utf8_lossy(&self.state.request_uri);
-                put_display(out, format_args!("{} {target} {:?}", request.method, request.version));
+                let version = util::version_text(request.version);
+                put_display(out, format_args!("{} {target} {version}", request.method));
             }
-            Variable::Protocol => put_display(out, format_args!("{:?}", request.version)),
+            Variable::Protocol => put_display(out, util::version_text(request.version)),
             Variable::Host if self.hostname().contains(&b':') => {
                 put_display(out, format_args!("[{}]", request.authority.name()));
             }

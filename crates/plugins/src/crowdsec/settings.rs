@@ -166,7 +166,7 @@ fn api(
             &it.crowdsec_capi_password,
         )?;
         let scenarios = it.crowdsec_capi_scenarios.clone();
-        let shared = format!("crowdsec {URL} {machine} {password} {scenarios:?}");
+        let shared = serde_json::json!(["crowdsec", URL, machine, password, scenarios]).to_string();
         return context.shared(&shared, || {
             let url = URL.parse().map_err(|error: clients::HttpRequestError| error.to_string())?;
             let client = OutboundHttpClient::new(url, options);
@@ -178,7 +178,7 @@ fn api(
     }
     let secret = key.as_ref().map(|key| HeaderValue::clone(&key.load()));
     let secret = secret.as_ref().map_or(&b""[..], |key| key.as_bytes());
-    let shared = format!("crowdsec {url} {tls:?} {secret:?}");
+    let shared = serde_json::json!(["crowdsec", url, tls, secret]).to_string();
     context.shared(&shared, || {
         let tls = tls.map(|tls| clients::tls_config(&tls.into())).transpose();
         let tls = tls.map_err(|error| error.to_string())?;

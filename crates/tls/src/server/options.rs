@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::dynamic::TlsOptions;
+use config::stable_encoding::StableEncode;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
@@ -261,7 +262,7 @@ fn ticket_terms(
     let digests =
         authorities.iter().map(|authority| sha256(authority)).chain(lists.iter().copied());
     let digests = digests.map(|digest| hex::encode(&digest));
-    std::iter::once(format!("{options:?}")).chain(digests).collect::<Vec<_>>().join(" ")
+    std::iter::once(options.stable_encode()).chain(digests).collect::<Vec<_>>().join(" ")
 }
 
 /// Derives the QUIC configuration. `alpnProtocols` applies only to TCP: as in Traefik, QUIC always

@@ -57,8 +57,8 @@ impl SharedRequirements {
         more: &Arc<RequiredSessionData>,
         context: &mut dyn MiddlewareBuildContext,
     ) -> Result<Arc<Self>, String> {
-        let shared: Arc<Self> =
-            context.shared(&format!("login needs {identity:?}"), || Ok(Self::default()))?;
+        let key = format!("login needs {}", util::hex::encode(identity));
+        let shared: Arc<Self> = context.shared(&key, || Ok(Self::default()))?;
         shared.0.add(more);
         Ok(shared)
     }
