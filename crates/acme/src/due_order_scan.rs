@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use config::Diagnostic;
+use config::{Diagnostic, DiagnosticObjectKind};
 use control::{ControlPlaneState, IssuanceAdvice, IssuanceStatus, ManagedCertificateStatus};
 use exchange::AcmeHttpChallenges;
 use util::unix_seconds;
@@ -269,7 +269,7 @@ fn failing(
         None => format!("no certificate for {names}: {why}"),
     };
     Diagnostic::error("certificate-not-ordered", message)
-        .about(format!("certificate resolver {resolver:?}"))
+        .about((DiagnosticObjectKind::CertificateResolver, &resolver))
         .hint(hint)
 }
 

@@ -44,10 +44,10 @@ export function users({ usedBy = [], usedByCount = usedBy.length }, protocol) {
 
 /** Shows the findings about an object, or else the errors that it has. */
 export async function showFindings(place, protocol, kind, { name, error = [] }, signal) {
-  const object = `${protocol === "http" ? "" : `${protocol.toUpperCase()} `}${kind} "${name}"`;
-  const found = await list(["diagnostics"], { search: object, per_page: 100 }, signal);
-  // Texts about others may have the same words in them.
-  const items = found.items.filter((one) => one.object === object).slice(0, FINDINGS_MAX);
+  const found = await list(["diagnostics"], { name, per_page: 100 }, signal);
+  const items = found.items
+    .filter(({ objectRef }) => objectRef?.protocol === protocol && objectRef.kind === `${kind}s`)
+    .slice(0, FINDINGS_MAX);
   renew(place, [items, error], () =>
     items.length
       ? items.map(finding)

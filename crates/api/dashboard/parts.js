@@ -175,7 +175,7 @@ export const failure = (problem) =>
 
 /** A finding about the configuration, with its place and the line it is about. */
 export function finding(diagnostic) {
-  const { severity, code, object, place, message, hint, excerpt } = diagnostic;
+  const { severity, code, object, objectRef, place, message, hint, excerpt } = diagnostic;
   const isError = severity === "error";
   return h(
     "li",
@@ -184,7 +184,7 @@ export function finding(diagnostic) {
       "p",
       { class: "message" },
       mark(isError ? "error" : "warning", isError ? "Error" : "Warning", true),
-      h("span", {}, object ? [about(object), ": "] : null, prose(message)),
+      h("span", {}, object ? [about(objectRef) ?? object, ": "] : null, prose(message)),
     ),
     place
       ? h(
@@ -205,13 +205,13 @@ export function finding(diagnostic) {
   );
 }
 
-/** `router "web@file"` with a link, other texts as they are. */
-export function about(object) {
-  const [, protocol, kind, text] =
-    /^(?:(TCP|UDP) )?(router|service|middleware) "(.+)"$/.exec(object) ?? [];
-  if (!text?.includes("@")) return object;
-  const words = protocol ? `${protocol} ${kind} ` : `${kind} `;
-  return [words, link(`${kind}s`, text, protocol?.toLowerCase())];
+const NOUNS = { routers: "router", services: "service", middlewares: "middleware" };
+
+/** An object's kind and a link to its page, or `null` if it has no page. */
+export function about({ protocol, kind, name } = {}) {
+  if (!NOUNS[kind] || !name.includes("@")) return null;
+  const prefix = protocol === "http" ? "" : `${protocol.toUpperCase()} `;
+  return [`${prefix}${NOUNS[kind]} `, link(kind, name, protocol)];
 }
 
 /** As `config/src/conceal.rs` has it: too much is hidden rather than too little. */

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::confusables;
+use crate::decode_dynamic::ConfigObjectKind;
 use crate::diagnostic_codes::CODES;
+use crate::diagnostic_object::DiagnosticObject;
 use crate::redact::without_credentials;
 
 /// A location in the user's configuration. Lines and columns are 1-based.
@@ -56,8 +58,8 @@ pub struct Diagnostic {
     /// Stable kebab-case code, such as `unknown-key`.
     pub code: &'static str,
     /// The affected object, such as `router "web@file"`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub object: Option<String>,
+    #[serde(flatten)]
+    pub object: Option<DiagnosticObject>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<SourceLocation>,
     /// The problem, in lowercase and without a full stop.
@@ -85,9 +87,9 @@ impl Diagnostic {
         Self { severity, code, object: None, place: None, message, hint: None }
     }
 
-    /// Sets the affected object.
+    /// Sets the affected object: its kind and name, or a label if it has no name.
     #[must_use]
-    pub fn about(mut self, object: impl Into<String>) -> Self {
+    pub fn about(mut self, object: impl Into<DiagnosticObject>) -> Self {
         self.object = Some(object.into());
         self
     }
@@ -104,6 +106,11 @@ impl Diagnostic {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+
+    /// Returns the kind and name of the affected object, if it is in the dynamic configuration.
+    pub fn dynamic_object(&self) -> Option<(ConfigObjectKind, &str)> {
+        self.object.as_ref()?.dynamic()
     }
 
     /// Returns `true` if this is an error.

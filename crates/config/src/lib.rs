@@ -13,6 +13,7 @@ pub mod decode;
 pub mod decode_dynamic;
 pub mod diagnostic;
 pub mod diagnostic_codes;
+mod diagnostic_object;
 pub mod duration;
 pub mod dynamic;
 mod editable_name;
@@ -35,6 +36,7 @@ pub mod static_config;
 pub mod suggest;
 
 pub use diagnostic::{Diagnostic, Severity, SourceLocation};
+pub use diagnostic_object::{DiagnosticObject, DiagnosticObjectKind};
 pub use duration::Duration;
 pub use editable_name::editable;
 pub use redact::{is_private_content, is_secret, redacted_url};

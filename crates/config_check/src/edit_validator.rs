@@ -113,7 +113,12 @@ fn evaluate(
 /// Returns the new findings, ignoring changes of location.
 fn added(before: &[Diagnostic], now: Vec<Diagnostic>) -> Vec<Diagnostic> {
     let key = |found: &Diagnostic| {
-        (found.code, found.severity, found.object.clone(), found.message.clone())
+        (
+            found.code,
+            found.severity,
+            found.object.as_deref().map(str::to_owned),
+            found.message.clone(),
+        )
     };
     let mut known: HashMap<_, usize> = HashMap::new();
     before.iter().for_each(|found| *known.entry(key(found)).or_default() += 1);

@@ -14,7 +14,7 @@ use config::dynamic::{
     UdpServersLoadBalancer, UdpService,
 };
 use config::static_config::{Api, CertificateResolver, EntryPoint, Ping, StaticConfiguration};
-use config::{Diagnostic, suggest};
+use config::{Diagnostic, DiagnosticObject, suggest};
 use provider_api::MergedProviderConfig;
 
 use crate::offline_evaluation;
@@ -73,7 +73,7 @@ impl UnavailableSources {
                     // In the proxy's own project, only `name@provider` points to another one.
                     let is_foreign = self.other_projects
                         && ["docker", "swarm"].contains(&provider)
-                        && written.contains(&format!("{qualified:?}"));
+                        && written.contains(&serde_json::json!(qualified).to_string());
                     (is_foreign || self.sources.contains(provider))
                         && (provider == "file" || is_shared(&own.configuration, *kind, name))
                         && suggest::nearest(name, names.map(String::as_str)).is_none()
@@ -87,7 +87,7 @@ impl UnavailableSources {
                 .entry(provider)
                 .or_insert_with(|| MergedProviderConfig::new(provider.into()));
             add(&mut stand_in.configuration, *kind, name);
-            names.push(format!("{kind} {qualified:?}"));
+            names.push(DiagnosticObject::new(*kind, qualified).to_string());
         }
         // Source locations come from a provider's last update, so the placeholders go first.
         updates.splice(0..0, stand_ins.into_values());

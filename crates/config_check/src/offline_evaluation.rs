@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Diagnostic;
 use config::decode_dynamic::RejectedObject;
 use config::static_config::StaticConfiguration;
+use config::{Diagnostic, DiagnosticObject};
 use control::{BuiltInServices, EvaluatedConfig};
 use exchange::{Exchange, InternalService, LocalFuture, Response, ready};
 use explain::ExplainableConfig;
@@ -61,7 +61,7 @@ pub(crate) fn beyond_mistakes(
     let mut left_out = HashMap::new();
     for MergedProviderConfig { provider, rejected, places, .. } in updates {
         for RejectedObject { kind, name, .. } in rejected {
-            let object = format!("{kind} {:?}", format!("{name}@{provider}"));
+            let object = DiagnosticObject::new(*kind, &format!("{name}@{provider}"));
             left_out.insert(object, places.find(*kind, name, ""));
         }
     }

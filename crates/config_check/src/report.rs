@@ -2,10 +2,10 @@
 
 use std::time::SystemTime;
 
-use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
 use config::load_static::{LoadedStaticConfig, StaticConfigSource};
 use config::static_config::{EntryPoint, StaticConfiguration};
+use config::{Diagnostic, DiagnosticObject, DiagnosticObjectKind};
 use config_edit::excerpt::{RenderedDiagnostic, SourceExcerpts};
 use control::condensed;
 use proxy::entry_point_config;
@@ -55,8 +55,9 @@ impl CheckReport {
                     + ", ";
             }
             let mut runtime = RuntimeStatus::clone(&evaluated.runtime);
-            let is_here =
-                |kind: ConfigObjectKind, name: &str| !assumed.contains(&format!("{kind} {name:?}"));
+            let is_here = |kind: ConfigObjectKind, name: &str| {
+                !assumed.contains(&DiagnosticObject::new(kind, name).to_string())
+            };
             runtime.services.retain(|name, _| is_here(ConfigObjectKind::Service, name));
             runtime.middlewares.retain(|name, _| is_here(ConfigObjectKind::Middleware, name));
             found = format!("; {found}{}", facts(&runtime));
@@ -155,7 +156,10 @@ fn entry_points(configuration: &StaticConfiguration) -> Vec<Diagnostic> {
     let problems = entry_points.filter_map(|(name, entry_point)| {
         let problem =
             entry_point_config::settings(name, entry_point, &configuration.global).err()?;
-        Some(Diagnostic::error("entry-point", problem).about(format!("entry point {name:?}")))
+        Some(
+            Diagnostic::error("entry-point", problem)
+                .about((DiagnosticObjectKind::EntryPoint, &name)),
+        )
     });
     problems.collect()
 }

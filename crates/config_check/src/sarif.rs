@@ -88,7 +88,7 @@ fn result(diagnostic: &Diagnostic, rule: usize, source: &StaticConfigSource) -> 
         let physical = json!({"artifactLocation": artifact(&file), "region": region});
         location.insert("physicalLocation".to_owned(), physical);
     }
-    if let Some(object) = &diagnostic.object {
+    if let Some(object) = diagnostic.object.as_deref() {
         text = format!("{object}: {text}");
         let logical = json!([{"fullyQualifiedName": object}]);
         location.insert("logicalLocations".to_owned(), logical);

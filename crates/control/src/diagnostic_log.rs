@@ -55,7 +55,7 @@ impl DiagnosticLogger {
         for diagnostic in diagnostics {
             // A changed hint, such as the next retry time, does not make a diagnostic new.
             let text = Diagnostic { hint: None, ..diagnostic.clone() }.to_string();
-            let subject = (diagnostic.object.clone(), diagnostic.code);
+            let subject = (diagnostic.object.as_deref().map(str::to_owned), diagnostic.code);
             let is_known = self.known.contains_key(&text);
             if now.insert(text, subject).is_none() && !is_known {
                 news.push(DiagnosticChange::Found(diagnostic));
@@ -64,7 +64,7 @@ impl DiagnosticLogger {
         let before = std::mem::replace(&mut self.known, now);
         let still: BTreeSet<&DiagnosticKey> = self.known.values().collect();
         let told = news.iter().filter_map(|news| match news {
-            DiagnosticChange::Found(found) => found.object.clone(),
+            DiagnosticChange::Found(found) => found.object.as_deref().map(str::to_owned),
             DiagnosticChange::Mended(..) => None,
         });
         // Skip the "resolved" line for an object that has a new diagnostic in the same report.

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use config::Diagnostic;
+use config::{Diagnostic, DiagnosticObject};
 
 /// Merges identical findings about several objects into one that lists them. Omits findings that
 /// only follow from another finding about the same object.
@@ -17,8 +17,7 @@ pub fn condensed(diagnostics: &[Diagnostic]) -> Vec<Diagnostic> {
         if found.code == "no-entry-point" && unknown.contains(&found.object) {
             continue;
         }
-        // `router "web@file"`
-        let named = found.object.as_deref().and_then(|object| object.split_once(" \""));
+        let named = found.object.as_ref().and_then(DiagnosticObject::identity);
         let Some((kind, name)) = named else {
             groups.push((found, Vec::new()));
             continue;
@@ -28,14 +27,14 @@ pub fn condensed(diagnostics: &[Diagnostic]) -> Vec<Diagnostic> {
         if group == groups.len() {
             groups.push((found, Vec::new()));
         }
-        groups[group].1.push(name.trim_end_matches('"'));
+        groups[group].1.push(name);
     }
     groups.into_iter().map(|(first, names)| shared_by(first, &names)).collect()
 }
 
 fn shared_by(diagnostic: &Diagnostic, names: &[&str]) -> Diagnostic {
     let mut all = diagnostic.clone();
-    let kind = diagnostic.object.as_deref().and_then(|object| object.split_once(" \""));
+    let kind = diagnostic.object.as_ref().and_then(DiagnosticObject::identity);
     if let (Some((kind, _)), [first, .., last]) = (kind, names) {
         let listed: Vec<String> =
             names[..names.len() - 1].iter().take(NAMES_MAX).map(|it| format!("{it:?}")).collect();
@@ -44,10 +43,11 @@ fn shared_by(diagnostic: &Diagnostic, names: &[&str]) -> Diagnostic {
             _ => format!("{last:?}"),
         };
         all.object = Some(match first == last {
-            true => format!("{kind} {first:?}"),
+            true => DiagnosticObject::new(kind, first),
             false => {
+                let kind = kind.to_string();
                 let plural = if kind.ends_with('s') { "" } else { "s" };
-                format!("{kind}{plural} {} and {rest}", listed.join(", "))
+                format!("{kind}{plural} {} and {rest}", listed.join(", ")).into()
             }
         });
     }
@@ -59,17 +59,19 @@ const NAMES_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {
+    use config::decode_dynamic::ConfigObjectKind::Router;
+
     use super::*;
 
     #[test]
     fn a_shared_mistake_is_one_finding() {
         let missing = |router: &str, middleware: &str| {
             let message = format!("middleware {middleware:?} does not exist");
-            Diagnostic::error("unknown-middleware", message).about(format!("router {router:?}"))
+            Diagnostic::error("unknown-middleware", message).about((Router, router))
         };
         let mut all = vec![missing("a@file", "x"), missing("b@file", "y"), missing("c@file", "x")];
-        all.push(Diagnostic::error("no-entry-point", "none").about("router \"a@file\""));
-        all.push(Diagnostic::error("unknown-entry-point", "one").about("router \"a@file\""));
+        all.push(Diagnostic::error("no-entry-point", "none").about((Router, "a@file")));
+        all.push(Diagnostic::error("unknown-entry-point", "one").about((Router, "a@file")));
         all.push(Diagnostic::error("syntax", "bad"));
         let texts =
             |all: &[Diagnostic]| condensed(all).iter().map(ToString::to_string).collect::<Vec<_>>();

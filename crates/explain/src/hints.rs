@@ -109,10 +109,9 @@ impl HintContext<'_> {
 
     fn disabled(&self, name: &str, info: &RouterInfo, verb: &str) -> TroubleshootingHint {
         let written = self.site.origins.written_name(name);
-        let objects = [name, written].map(|name| format!("router {name:?}"));
-        let is_about = |object: &String| objects.contains(object);
+        let objects = [name, written].map(|name| Some((ConfigObjectKind::Router, name)));
         let mut diagnostics = self.site.diagnostics.iter();
-        let found = diagnostics.find(|found| found.object.as_ref().is_some_and(is_about));
+        let found = diagnostics.find(|found| objects.contains(&found.dynamic_object()));
         let fate = if info.is_closed { "disabled and fails closed" } else { "skipped" };
         let what = format!("router {name:?} {verb} this request, but is {fate}");
         match found {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use cluster::{Cluster, NodeInfo, NodeStatus};
-use config::{Diagnostic, redacted_url};
+use config::{Diagnostic, DiagnosticObject, DiagnosticObjectKind, redacted_url};
 use exchange::ExternalServiceOutage;
 use replication::kinds::{DRAINS, OVERRIDES};
 use replication::{Conflict, Problems};
@@ -54,7 +54,7 @@ fn drift_finding(node: &NodeInfo) -> Option<Diagnostic> {
         ),
         (None, _) => return None,
     };
-    let subject = format!("node {:?}", node.name);
+    let subject = (DiagnosticObjectKind::Node, &node.name);
     Some(Diagnostic::warning("configuration-drift", message).about(subject).hint(hint))
 }
 
@@ -71,11 +71,11 @@ fn storage_findings(Problems { disk, engine }: Problems) -> impl Iterator<Item =
 /// Describes a conflict about a drain or a server override.
 fn conflict_finding(Conflict { key, winner, losers }: &Conflict) -> Option<Diagnostic> {
     let subject = match key.strip_prefix(DRAINS) {
-        Some(name) => format!("node {name:?}"),
+        Some(name) => DiagnosticObject::new(DiagnosticObjectKind::Node, name),
         None if key.starts_with(OVERRIDES) => {
             let mut values = losers.iter().chain([winner]);
             let it = values.find_map(|(_, value)| ServerOverride::read(value))?;
-            format!("server {:?} of service {:?}", redacted_url(&it.server), it.service)
+            format!("server {:?} of service {:?}", redacted_url(&it.server), it.service).into()
         }
         None => return None,
     };
@@ -114,7 +114,7 @@ impl SkewedClocks {
             let message =
                 format!("its clock is {} s {direction} this node's", offset.unsigned_abs());
             Diagnostic::warning("clock-skew", message)
-                .about(format!("node {node:?}"))
+                .about((DiagnosticObjectKind::Node, &node))
                 .hint("synchronize the clocks with NTP")
         };
         self.0.iter().map(finding).collect()
@@ -149,7 +149,7 @@ fn finding(NodeInfo { name, address, .. }: &NodeInfo, since: SystemTime) -> Diag
     };
     let message = control::in_words(&ExternalServiceOutage { since, what, hint: "" });
     Diagnostic::error("silent-node", message)
-        .about(format!("node {name:?}"))
+        .about((DiagnosticObjectKind::Node, &name))
         .hint("check that the node is running and reachable from this machine")
 }
 

@@ -372,7 +372,7 @@ impl DefaultsBuilder<'_> {
 
     fn fail(&mut self, code: &'static str, kind: ConfigObjectKind, name: &str, problem: String) {
         let place = self.objects.place(kind, name, "").unwrap_or_else(|| self.place());
-        let finding = Diagnostic::error(code, problem).about(format!("{kind} {name:?}"));
+        let finding = Diagnostic::error(code, problem).about((kind, name));
         self.objects.diagnostics.push(finding.at(Some(place)));
     }
 }

@@ -1,7 +1,7 @@
 //! Sanity check of the `onDemand.ask` endpoints.
 
-use config::Diagnostic;
 use config::static_config::StaticConfiguration;
+use config::{Diagnostic, DiagnosticObjectKind};
 
 use super::{PermissionClient, PermissionDecision};
 
@@ -26,7 +26,7 @@ pub fn ask_applications(configuration: &StaticConfiguration) -> Vec<Diagnostic> 
                     .hint("new domains get no certificate until the endpoint responds")
             }
         };
-        findings.push(finding.about(format!("certificate resolver {name:?}")));
+        findings.push(finding.about((DiagnosticObjectKind::CertificateResolver, &name)));
     }
     findings
 }

@@ -82,7 +82,7 @@ const TELLERS = {
       .slice(0, 3)
       .map(({ kind, name: text, change: word }, index) => [
         index ? ", " : ": ",
-        word === "removed" ? `${kind} ${text}` : about(`${kind} "${text}"`),
+        (word !== "removed" && about(objectRef(kind, text))) || `${kind} ${text}`,
       ]);
     const more = added + changed + removed - Math.min(3, objects.length);
     return [
@@ -116,3 +116,9 @@ const TELLERS = {
 };
 
 const STATES = { UP: "up", DOWN: "down", DRAIN: "draining", MAINT: "in maintenance" };
+
+/** Converts an event's `kind`, such as `router` or `TCP router`. */
+function objectRef(kind, name) {
+  const [noun, protocol = "http"] = kind.toLowerCase().split(" ").reverse();
+  return { protocol, kind: `${noun}s`, name };
+}

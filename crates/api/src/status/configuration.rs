@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use config::Diagnostic;
+use config::decode_dynamic::ConfigObjectKind;
 use control::ControlPlaneState;
 use routing::compile::{CompileError, ObjectStatus};
 
@@ -18,27 +19,34 @@ impl ConfigurationProblems {
         let mut problems = Self::default();
         problems.add_stale_files(state);
         let errors = state.diagnostics.iter().rev().filter(|it| it.is_error());
-        let findings: HashMap<&str, &Diagnostic> =
-            errors.filter_map(|it| Some((it.object.as_deref()?, it))).collect();
-        let mut add = |kind, noun: &str, name: &str, status, errors: &[CompileError]| {
-            if findings.is_empty() && errors.is_empty() {
-                return;
-            }
-            let is_router = kind == ObjectKind::Routers;
-            let configured = if is_router { state.origins.written_name(name) } else { name };
-            let finding = findings.get(&*format!("{noun} {configured:?}")).copied();
-            if let Some(verdict) = evaluate(status, errors, finding) {
-                problems.insert(kind, name, verdict);
-            }
-        };
+        let findings: HashMap<(ConfigObjectKind, &str), &Diagnostic> =
+            errors.filter_map(|it| Some((it.dynamic_object()?, it))).collect();
+        let mut add =
+            |kind, config_kind: ConfigObjectKind, name: &str, status, errors: &[CompileError]| {
+                if findings.is_empty() && errors.is_empty() {
+                    return;
+                }
+                let is_router = kind == ObjectKind::Routers;
+                let configured = if is_router { state.origins.written_name(name) } else { name };
+                let finding = findings.get(&(config_kind, configured)).copied();
+                if let Some(verdict) = evaluate(status, errors, finding) {
+                    problems.insert(kind, name, verdict);
+                }
+            };
         for (name, info) in &state.runtime.routers {
-            add(ObjectKind::Routers, "router", name, info.status, &info.errors);
+            add(ObjectKind::Routers, ConfigObjectKind::Router, name, info.status, &info.errors);
         }
         for (name, info) in &state.runtime.services {
-            add(ObjectKind::Services, "service", name, info.status, &info.errors);
+            add(ObjectKind::Services, ConfigObjectKind::Service, name, info.status, &info.errors);
         }
         for (name, info) in &state.runtime.middlewares {
-            add(ObjectKind::Middlewares, "middleware", name, info.status, &info.errors);
+            add(
+                ObjectKind::Middlewares,
+                ConfigObjectKind::Middleware,
+                name,
+                info.status,
+                &info.errors,
+            );
         }
         problems
     }

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use crate::list_query::{ListPage, ListQuery};
 
-/// Returns the diagnostics that match the query. `search` matches their text, and `status` is
-/// `error` or `warning`.
+/// Returns the diagnostics that match the query. `search` matches their text, `name` their object,
+/// and `status` is `error` or `warning`.
 pub(crate) fn list<'a>(
     diagnostics: &'a [Diagnostic],
     wish: &ListQuery,
@@ -15,7 +15,10 @@ pub(crate) fn list<'a>(
     let severity =
         |diagnostic: &Diagnostic| if diagnostic.is_error() { "error" } else { "warning" };
     let found = diagnostics.iter().filter(|diagnostic| {
-        wish.wants_status(severity(diagnostic)) && wish.finds(&[&diagnostic.to_string()])
+        let name = diagnostic.dynamic_object().map_or("", |(_, name)| name);
+        wish.wants_name(name)
+            && wish.wants_status(severity(diagnostic))
+            && wish.finds(&[&diagnostic.to_string()])
     });
     let ListPage { items, next, total } = wish.page(found.collect())?;
     let mut excerpts = SourceExcerpts::strict();

@@ -17,6 +17,7 @@ use std::fmt;
 use serde::de::DeserializeOwned;
 
 use crate::diagnostic::{Diagnostic, Severity, SourceLocation};
+use crate::diagnostic_object::DiagnosticObject;
 use crate::located_tree::ConfigTreeNode;
 
 use deserializer::NodeDeserializer;
@@ -46,7 +47,7 @@ impl<T> DecodeOutput<T> {
 /// diagnostics show the full key path, prefixed with `path`.
 pub fn decode<T: DeserializeOwned>(
     node: &ConfigTreeNode,
-    object: Option<&str>,
+    object: Option<&DiagnosticObject>,
     path: &str,
 ) -> DecodeOutput<T> {
     read(
@@ -103,7 +104,7 @@ fn read<T: DeserializeOwned>(
 
 /// Collects diagnostics while a tree is decoded.
 struct DiagnosticSink<'a> {
-    object: Option<&'a str>,
+    object: Option<&'a DiagnosticObject>,
     /// Whether `{}` is accepted for every section.
     allows_empty: bool,
     diagnostics: RefCell<Vec<Diagnostic>>,
@@ -133,7 +134,7 @@ impl DiagnosticSink<'_> {
     }
 
     fn push(&self, mut diagnostic: Diagnostic, place: &SourceLocation, hint: Option<String>) {
-        diagnostic.object = self.object.map(str::to_owned);
+        diagnostic.object = self.object.cloned();
         diagnostic.place = Some(place.clone());
         diagnostic.hint = hint;
         self.diagnostics.borrow_mut().push(diagnostic);

@@ -294,7 +294,7 @@ fn free_values_keep_their_types() {
 #[test]
 fn the_object_is_named() {
     let node = parse("wait: x", "f", FileFormat::Yaml).expect("well-formed YAML");
-    let decoded = decode::<Sample>(&node, Some("router \"web\""), "");
+    let decoded = decode::<Sample>(&node, Some(&"router \"web\"".into()), "");
     assert_eq!(decoded.diagnostics[0].object.as_deref(), Some("router \"web\""));
     assert!(decoded.value.is_none());
 }

@@ -68,7 +68,7 @@ pub(super) fn legible(kind: ConfigObjectKind, name: &str, node: &ConfigTreeNode)
 fn without_wrong_values<T: DeserializeOwned>(node: &ConfigTreeNode) -> Option<T> {
     let mut node = node.clone();
     for _ in 0..ROUNDS_MAX {
-        let decoded = decode::decode::<T>(&node, Some("it"), "");
+        let decoded = decode::decode::<T>(&node, Some(&"it".into()), "");
         let wrong = mistakes(&decoded.diagnostics);
         if wrong.is_empty() {
             return decoded.value;

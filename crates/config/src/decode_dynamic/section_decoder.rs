@@ -7,6 +7,7 @@ use super::source_index::{Entry, EntryKind};
 use super::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use crate::decode;
 use crate::diagnostic::{Diagnostic, SourceLocation};
+use crate::diagnostic_object::DiagnosticObject;
 use crate::dynamic::Configuration;
 use crate::load_static::is_convention;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey};
@@ -197,12 +198,12 @@ impl DecodedConfig {
             self.outline.entries.push(entry);
             if is_empty {
                 let diagnostic = Diagnostic::warning("empty-key", "has no value and is ignored")
-                    .about(format!("{kind} {name:?}"))
+                    .about((kind, name))
                     .hint("give it a value, or remove the key");
                 self.section_error(diagnostic, &key.place);
                 continue;
             }
-            let object = format!("{kind} {name:?}");
+            let object = DiagnosticObject::new(kind, name);
             match self.object(&object, node) {
                 Some(value) => named.extend([(name.clone(), value)]),
                 None => {
@@ -228,7 +229,7 @@ impl DecodedConfig {
             return;
         };
         for (index, node) in nodes.into_iter().enumerate() {
-            let object = format!("certificate {index}");
+            let object = DiagnosticObject::from(format!("certificate {index}"));
             let name = index.to_string();
             let kind = ConfigObjectKind::Certificate;
             let what = EntryKind::Object { kind, name: name.as_str().into(), is_empty: false };
@@ -240,7 +241,11 @@ impl DecodedConfig {
         }
     }
 
-    fn object<T: DeserializeOwned>(&mut self, object: &str, node: &ConfigTreeNode) -> Option<T> {
+    fn object<T: DeserializeOwned>(
+        &mut self,
+        object: &DiagnosticObject,
+        node: &ConfigTreeNode,
+    ) -> Option<T> {
         let mut decoded = decode::decode::<T>(node, Some(object), "");
         let has_errors = decoded.has_errors();
         self.diagnostics.append(&mut decoded.diagnostics);

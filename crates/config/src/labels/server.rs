@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::decode;
 use crate::decode_dynamic::{ConfigObjectKind, DecodedConfig};
 use crate::diagnostic::Diagnostic;
+use crate::diagnostic_object::DiagnosticObject;
 use crate::dynamic::{DnsDiscovery, Server, TcpServer};
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey};
 
@@ -163,8 +164,8 @@ impl ServerLabels {
         None
     }
 
-    fn object(&self) -> String {
-        format!("{} {:?}", self.kind, self.service)
+    fn object(&self) -> DiagnosticObject {
+        DiagnosticObject::new(self.kind, &self.service)
     }
 
     /// Decodes the labels, and rejects the service if one is invalid.

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use config::Diagnostic;
 use config::dynamic::{
     Configuration, Middleware, RedirectRegex, RedirectScheme, Router, StripPrefix,
 };
 use config::static_config::effective::INTERNAL_ENTRY_POINT;
 use config::static_config::{EntryPoint, RedirectEntryPoint};
+use config::{Diagnostic, DiagnosticObjectKind};
 
 use super::StaticInputs;
 
@@ -126,7 +126,7 @@ impl InternalConfigBuilder<'_, '_> {
             Ok(port) => port,
             Err(problem) => {
                 let diagnostic = Diagnostic::error("invalid-redirection", problem);
-                self.diagnostics.push(diagnostic.about(format!("entry point {name:?}")));
+                self.diagnostics.push(diagnostic.about((DiagnosticObjectKind::EntryPoint, &name)));
                 return;
             }
         };

@@ -212,7 +212,7 @@ impl MergedConfig {
             );
             let diagnostic = Diagnostic::error("conflicting-defaults", message);
             diagnostic
-                .about(ObjectId::new(kind, DEFAULT).to_string())
+                .about((kind, DEFAULT))
                 .hint("all of them are ignored; define them in one provider only")
         };
         let tls = &mut self.configuration.tls;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use config::DiagnosticObject;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Configuration;
 use routing::provider_of;
@@ -31,6 +32,12 @@ impl ObjectId {
             return Self::new(kind, name);
         }
         Self::new(kind, format!("{name}@{provider}"))
+    }
+}
+
+impl From<&ObjectId> for DiagnosticObject {
+    fn from(id: &ObjectId) -> Self {
+        Self::new(id.kind, &id.name)
     }
 }
 

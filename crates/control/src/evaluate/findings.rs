@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{Configuration, ObjectMap};
+use config::{Diagnostic, DiagnosticObject};
 use exchange::{
     ExternalServiceStatus, ReloadableSource, RuntimeDiagnostics, SharedMiddlewareState,
 };
@@ -77,12 +77,12 @@ struct Collector<'a> {
 
 impl Collector<'_> {
     fn of_provider(&mut self, update: &MergedProviderConfig) {
-        let rejected: HashMap<String, ObjectId> = update
+        let rejected: HashMap<DiagnosticObject, ObjectId> = update
             .rejected
             .iter()
             .map(|rejected| {
                 let id = ObjectId::of_provider(rejected.kind, &rejected.name, &update.provider);
-                (format!("{} {:?}", rejected.kind, rejected.name), id)
+                (DiagnosticObject::new(rejected.kind, &rejected.name), id)
             })
             .collect();
         let mut closed =
@@ -112,7 +112,7 @@ impl Collector<'_> {
             }
             let id = ObjectId::new(ConfigObjectKind::Router, name);
             let diagnostic = Diagnostic::warning("deprecated", "ruleSyntax is deprecated")
-                .about(id.to_string())
+                .about(&id)
                 .at(self.places.find(&id, "ruleSyntax"))
                 .hint("rewrite the rule in v3 syntax and remove the option");
             self.diagnostics.push(diagnostic);
@@ -137,7 +137,7 @@ impl Collector<'_> {
             }
         };
         let place = self.places.find(&id, "");
-        self.diagnostics.push(problem.diagnostic().about(id.to_string()).at(place));
+        self.diagnostics.push(problem.diagnostic().about(&id).at(place));
     }
 
     /// Adds the errors of a file that a middleware watches. The middleware keeps the last valid
@@ -147,7 +147,7 @@ impl Collector<'_> {
         for fault in source.faults() {
             let place = self.places.find(&id, source.option);
             let diagnostic = Diagnostic::error("unreadable-file", fault);
-            self.diagnostics.push(diagnostic.about(id.to_string()).at(place));
+            self.diagnostics.push(diagnostic.about(&id).at(place));
         }
     }
 
@@ -157,8 +157,7 @@ impl Collector<'_> {
             let Some(diagnostics) = info.shown.find::<RuntimeDiagnostics>() else { continue };
             let id = ObjectId::new(ConfigObjectKind::Middleware, name);
             for diagnostic in diagnostics.current() {
-                self.diagnostics
-                    .push(diagnostic.about(id.to_string()).at(self.places.find(&id, "")));
+                self.diagnostics.push(diagnostic.about(&id).at(self.places.find(&id, "")));
             }
         }
     }
@@ -168,7 +167,7 @@ impl Collector<'_> {
         let id = ObjectId::new(ConfigObjectKind::Middleware, name);
         for trouble in kept.statuses().into_iter().filter_map(ExternalServiceStatus::trouble) {
             let diagnostic = Diagnostic::error("service-trouble", in_words(&trouble));
-            let diagnostic = diagnostic.about(id.to_string()).at(self.places.find(&id, ""));
+            let diagnostic = diagnostic.about(&id).at(self.places.find(&id, ""));
             self.diagnostics.push(match trouble.hint {
                 "" => diagnostic,
                 hint => diagnostic.hint(hint),
@@ -245,7 +244,7 @@ impl Collector<'_> {
                 Diagnostic::warning(error.code, &error.message)
             };
             let place = self.places.find(written, &self.field(written, error));
-            diagnostic = diagnostic.about(id.to_string()).at(place);
+            diagnostic = diagnostic.about(id).at(place);
             if let Some(hint) = self.hint(error, written) {
                 add_hint(&mut diagnostic, &hint);
             }
@@ -372,11 +371,16 @@ fn closed<'a>(runtime: &'a RuntimeStatus, merged: &'a MergedConfig) -> HashSet<&
 }
 
 /// Qualifies a provider's `router "web"` as `router "web@provider"`.
-fn qualified_object(object: &str, provider: &str) -> String {
-    let is_shared = matches!(object, "TLS options \"default\"" | "TLS store \"default\"");
-    match object.strip_suffix('"') {
-        Some(start) if !is_shared && !object.contains('@') => format!("{start}@{provider}\""),
-        _ => object.to_owned(),
+fn qualified_object(object: &DiagnosticObject, provider: &str) -> DiagnosticObject {
+    let is_shared = matches!(
+        object.dynamic(),
+        Some((ConfigObjectKind::TlsOptions | ConfigObjectKind::TlsStore, DEFAULT))
+    );
+    match object.identity() {
+        Some((kind, name)) if !is_shared && !name.contains('@') => {
+            DiagnosticObject::new(kind, &format!("{name}@{provider}"))
+        }
+        _ => object.clone(),
     }
 }
 

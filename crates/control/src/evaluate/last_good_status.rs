@@ -310,16 +310,16 @@ fn messages<'a>(
     updates: &[&MergedProviderConfig],
 ) -> HashMap<&'a ObjectId, Vec<CompileError>> {
     // Providers use unqualified names.
-    let mut named: HashMap<(&str, String), &ObjectId> = HashMap::new();
+    let mut named: HashMap<(&str, ConfigObjectKind, &str), &ObjectId> = HashMap::new();
     for id in ids {
         let (name, provider) = split_name(&id.name);
-        named.insert((provider, format!("{} {name:?}", id.kind)), id);
+        named.insert((provider, id.kind, name), id);
     }
     let mut messages: HashMap<&ObjectId, Vec<CompileError>> = HashMap::new();
     for update in updates {
         for diagnostic in update.diagnostics.iter().filter(|found| found.is_error()) {
-            let Some(object) = &diagnostic.object else { continue };
-            if let Some(id) = named.get(&(&*update.provider, object.clone())) {
+            let Some((kind, name)) = diagnostic.dynamic_object() else { continue };
+            if let Some(id) = named.get(&(&*update.provider, kind, name)) {
                 let error = CompileError::new(diagnostic.code, &*diagnostic.message);
                 messages.entry(id).or_default().push(error);
             }

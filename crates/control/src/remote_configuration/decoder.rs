@@ -133,7 +133,7 @@ impl Reader<'_> {
             if let Err(error) = read {
                 self.reject(remote, kind, &name, &object);
                 let found = Diagnostic::error(error.code(), format!("{error} from a control node"));
-                let found = found.about(format!("{kind} {name:?}"));
+                let found = found.about((kind, &name));
                 remote.diagnostics.push(found.hint("upgrade this data node"));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use config::Diagnostic;
+use config::{Diagnostic, DiagnosticObjectKind};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -126,13 +126,16 @@ impl Editor {
             return Vec::new();
         };
         let held = cluster.held_anywhere().into_iter().map(|(file, message)| {
-            Diagnostic::error(OUT_OF_SYNC, message).about(format!("file {file:?}")).hint(CHOOSE)
+            Diagnostic::error(OUT_OF_SYNC, message)
+                .about((DiagnosticObjectKind::File, &file))
+                .hint(CHOOSE)
         });
         let mut found: Vec<_> = held.collect();
         let others = cluster.nodes.announcements();
         let status = cluster.status.borrow();
         for (file, message) in &status.conflicts {
-            let finding = Diagnostic::warning(CONFLICT, message).about(format!("file {file:?}"));
+            let finding =
+                Diagnostic::warning(CONFLICT, message).about((DiagnosticObjectKind::File, &file));
             found.push(
                 finding.hint("the edit history has both; edit the file, or choose a version"),
             );
@@ -141,7 +144,7 @@ impl Editor {
             if announcement.as_ref().is_none_or(serde_json::Value::is_null) {
                 let finding =
                     Diagnostic::warning(OUT_OF_SYNC, format!("gets no edits: {NO_EDITOR}"));
-                found.push(finding.about(format!("node {node:?}")));
+                found.push(finding.about((DiagnosticObjectKind::Node, &node)));
             }
         }
         // Every client of the API sees the findings, but only owners see usernames.

@@ -118,7 +118,7 @@ impl<'a> SourceMerger<'a> {
             None => "is already defined elsewhere; this definition is ignored".to_owned(),
         };
         let diagnostic = Diagnostic::warning("duplicate-name", elsewhere)
-            .about(format!("{kind} {name:?}"))
+            .about((kind, &name))
             .at(content.place(kind, name, ""));
         self.update.diagnostics.push(diagnostic);
     }

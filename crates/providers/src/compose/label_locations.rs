@@ -34,7 +34,7 @@ impl ComposeProject {
             }
             let place = label.map(|label| &label.place).or(service.place.as_ref());
             finding.place = place.cloned().or(finding.place.take());
-            finding.object.get_or_insert_with(|| format!("container of {key}"));
+            finding.object.get_or_insert_with(|| format!("container of {key}").into());
             true
         });
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clients::{HttpClientOptions, OutboundHttpClient, form_encoded};
-use config::decode_dynamic::DecodedConfig;
+use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
 use config::labels::Labels;
 use config::static_config::Rancher as Settings;
 use config::{Diagnostic, SourceLocation};
@@ -221,7 +221,7 @@ impl<'a> StackTranslator<'a> {
                 "add a health_check to rancher-compose.yml, or use current labels: traefik.http.…";
             let place = SourceLocation::outside_files(format!("service {stack}/{}", service.name));
             Diagnostic::warning("invalid-service", message)
-                .about(format!("service {name:?}"))
+                .about((ConfigObjectKind::Service, &name))
                 .hint(hint)
                 .at(Some(place))
         });

@@ -1,5 +1,6 @@
 //! Lints for an API or dashboard exposed without authentication.
 
+use config::DiagnosticObjectKind;
 use config::static_config::EntryPoint;
 
 use super::Linter;
@@ -37,7 +38,7 @@ impl Linter<'_> {
         );
         let hint = "set entryPoints.traefik.address to 127.0.0.1:8080, or use a router with \
                     authentication";
-        let about = "entry point \"traefik\"".to_owned();
+        let about = (DiagnosticObjectKind::EntryPoint, "traefik");
         self.say_at("open-api", about, |_| None, message, hint);
     }
 }

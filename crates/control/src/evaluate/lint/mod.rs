@@ -22,7 +22,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::static_config::{EntryPoint, Providers, StaticConfiguration};
-use config::{Diagnostic, SourceLocation};
+use config::{Diagnostic, DiagnosticObject, SourceLocation};
 use provider_api::MergedProviderConfig;
 use routing::compile::RuntimeStatus;
 
@@ -102,15 +102,14 @@ struct FindingGroup {
 impl<'a> Linter<'a> {
     /// Adds a finding about a field of an object.
     fn say(&mut self, code: &'static str, id: &ObjectId, field: &str, message: String, hint: &str) {
-        let about = id.to_string();
-        self.say_at(code, about, |places| places.find(id, field), message, hint);
+        self.say_at(code, id, |places| places.find(id, field), message, hint);
     }
 
     /// Adds a finding. Its location is looked up only if the finding is listed.
     fn say_at(
         &mut self,
         code: &'static str,
-        about: String,
+        about: impl Into<DiagnosticObject>,
         place: impl FnOnce(&LocationIndex<'a>) -> Option<SourceLocation>,
         message: String,
         hint: &str,
