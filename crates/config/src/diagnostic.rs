@@ -3,13 +3,15 @@
 use std::fmt;
 use std::sync::Arc;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::confusables;
 use crate::decode_dynamic::ConfigObjectKind;
+use crate::diagnostic_cause::Cause;
 use crate::diagnostic_codes::CODES;
 use crate::diagnostic_object::DiagnosticObject;
 use crate::redact::without_credentials;
+use crate::unknown_key::UnknownKey;
 
 /// A location in the user's configuration. Lines and columns are 1-based.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
@@ -21,6 +23,9 @@ pub struct SourceLocation {
 }
 
 impl SourceLocation {
+    /// Follows the name of a template in locations that refer to its output.
+    pub const RENDERED_SUFFIX: &str = " (rendered)";
+
     /// Creates a location in a file.
     pub fn new(file: impl Into<Arc<str>>, line: u32, column: u32) -> Self {
         Self { file: file.into(), line, column }
@@ -67,6 +72,15 @@ pub struct Diagnostic {
     /// The suggested fix, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
+    /// The facts behind the message. Boxed, because diagnostics are the errors of many `Result`s.
+    #[serde(flatten)]
+    details: Box<Details>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Details {
+    key_path: String,
+    cause: Option<Cause>,
 }
 
 impl Diagnostic {
@@ -82,9 +96,8 @@ impl Diagnostic {
 
     fn new(severity: Severity, code: &'static str, message: String) -> Self {
         debug_assert!(CODES.contains(&code), "{code} must be listed in CODES and documented");
-        // Messages quote values and appear in the log and the API, so redact credentials.
-        let message = confusables::explained(without_credentials(&message).unwrap_or(message));
-        Self { severity, code, object: None, place: None, message, hint: None }
+        let (message, details) = (sanitize(message), Box::default());
+        Self { severity, code, object: None, place: None, message, hint: None, details }
     }
 
     /// Sets the affected object: its kind and name, or a label if it has no name.
@@ -106,6 +119,49 @@ impl Diagnostic {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+
+    /// Sets the path of the affected key, such as `tls.domains[0]`, and starts the message with it.
+    #[must_use]
+    pub fn in_key(mut self, path: &str) -> Self {
+        if !path.is_empty() {
+            self.message = sanitize(format!("{path}{KEY_SEPARATOR}{}", self.message));
+            path.clone_into(&mut self.details.key_path);
+        }
+        self
+    }
+
+    /// Sets the cause.
+    #[must_use]
+    pub fn caused_by(mut self, cause: impl Into<Option<Cause>>) -> Self {
+        self.details.cause = cause.into();
+        self
+    }
+
+    /// Returns the cause, if code decides on it.
+    pub fn cause(&self) -> Option<&Cause> {
+        self.details.cause.as_ref()
+    }
+
+    /// Returns the key if the cause is an unknown key.
+    pub fn unknown_key(&self) -> Option<&UnknownKey> {
+        match self.cause()? {
+            Cause::UnknownKey(key) => Some(key),
+            _ => None,
+        }
+    }
+
+    /// Returns the path of the affected key, or of the section that has an unknown key. Empty at
+    /// the top level.
+    pub fn key_path(&self) -> &str {
+        &self.details.key_path
+    }
+
+    /// Splits the message into the prefix that [`Self::in_key`] added, and the rest.
+    pub fn split_message(&self) -> (&str, &str) {
+        let rest = self.message.strip_prefix(self.key_path());
+        let rest = rest.and_then(|rest| rest.strip_prefix(KEY_SEPARATOR));
+        self.message.split_at(rest.map_or(0, |rest| self.message.len() - rest.len()))
     }
 
     /// Returns the kind and name of the affected object, if it is in the dynamic configuration.
@@ -139,3 +195,20 @@ impl fmt::Display for Diagnostic {
         Ok(())
     }
 }
+
+/// Writes the API field `domains`.
+impl Serialize for Details {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(match &self.cause {
+            Some(Cause::Certificate { domains }) => Some(("domains", domains)),
+            _ => None,
+        })
+    }
+}
+
+/// Redacts credentials, because messages quote values and appear in the log and the API.
+fn sanitize(message: String) -> String {
+    confusables::explained(without_credentials(&message).unwrap_or(message))
+}
+
+const KEY_SEPARATOR: &str = ": ";

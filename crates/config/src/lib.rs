@@ -12,6 +12,7 @@ mod confusables;
 pub mod decode;
 pub mod decode_dynamic;
 pub mod diagnostic;
+mod diagnostic_cause;
 pub mod diagnostic_codes;
 mod diagnostic_object;
 pub mod duration;
@@ -34,12 +35,15 @@ pub mod source_span;
 pub mod stable_encoding;
 pub mod static_config;
 pub mod suggest;
+mod unknown_key;
 
 pub use diagnostic::{Diagnostic, Severity, SourceLocation};
+pub use diagnostic_cause::{Cause, FileError};
 pub use diagnostic_object::{DiagnosticObject, DiagnosticObjectKind};
 pub use duration::Duration;
 pub use editable_name::editable;
 pub use redact::{is_private_content, is_secret, redacted_url};
+pub use unknown_key::UnknownKey;
 
 /// The `User-Agent` of requests that Ferrovia originates. Bot protection and some APIs reject
 /// requests without one.

@@ -11,6 +11,7 @@ use self::expand_env::Expansion;
 use crate::decode;
 use crate::decode::schema::{self, OptionTree};
 use crate::diagnostic::{Diagnostic, Severity};
+use crate::diagnostic_cause::Cause;
 use crate::env::{self, ParsedEnv};
 use crate::flags::{self, Flags};
 use crate::flat_keys;
@@ -201,7 +202,7 @@ impl ReadFileError {
 }
 
 fn unreadable(message: String, error: &std::io::Error) -> Diagnostic {
-    let diagnostic = Diagnostic::error(CODE_FILE, message);
+    let diagnostic = Diagnostic::error(CODE_FILE, message).caused_by(Cause::from_error(error));
     match error.kind() {
         std::io::ErrorKind::PermissionDenied => {
             diagnostic.hint("run this as root, with sudo, or as a user with read access")
@@ -246,7 +247,7 @@ fn from_file_tree(
         return LoadedStaticConfig { configuration: None, source, diagnostics: expansion.errors };
     }
     let mut loaded = finish(&node, source, diagnostics);
-    loaded.diagnostics.iter_mut().for_each(|diagnostic| expansion.explain(diagnostic));
+    loaded.diagnostics.iter_mut().for_each(|diagnostic| expansion.explain(&node, diagnostic));
     loaded.detect_combined_file();
     loaded
 }
@@ -357,11 +358,12 @@ fn finish(
 /// Downgrades unknown top-level keys (notes, anchors, leftovers of older versions) to warnings.
 /// Returns `false` if the diagnostic should be dropped.
 fn tolerate_other_sections(found: &mut Diagnostic) -> bool {
-    let name = found.message.strip_prefix("unknown key \"").unwrap_or_default();
-    if !name.is_empty() {
-        found.severity = Severity::Warning;
-    }
-    !is_convention(name)
+    let Some(unknown) = found.unknown_key().filter(|_| found.key_path().is_empty()) else {
+        return true;
+    };
+    let is_reported = !is_convention(&unknown.key);
+    found.severity = Severity::Warning;
+    is_reported
 }
 
 /// Reports Traefik v1 syntax, once per file.

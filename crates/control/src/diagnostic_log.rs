@@ -54,7 +54,9 @@ impl DiagnosticLogger {
         let mut now = BTreeMap::new();
         for diagnostic in diagnostics {
             // A changed hint, such as the next retry time, does not make a diagnostic new.
-            let text = Diagnostic { hint: None, ..diagnostic.clone() }.to_string();
+            let mut without_hint = diagnostic.clone();
+            without_hint.hint = None;
+            let text = without_hint.to_string();
             let subject = (diagnostic.object.as_deref().map(str::to_owned), diagnostic.code);
             let is_known = self.known.contains_key(&text);
             if now.insert(text, subject).is_none() && !is_known {

@@ -1,7 +1,6 @@
 //! The `serde::Deserializer` implementation for nodes.
 
 use std::borrow::Cow;
-use std::fmt::{self, Display};
 
 use serde::de::value::StrDeserializer;
 use serde::de::{
@@ -9,58 +8,16 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
+use crate::decode::error::Error;
 use crate::decode::scalar::{parse_bool, parse_integer};
 use crate::decode::{
     CODE_DUPLICATE_KEY, CODE_EMPTY_KEY, CODE_UNKNOWN_KEY, DiagnosticSink, Path, allow_empty,
 };
-use crate::diagnostic::SourceLocation;
+use crate::diagnostic::Diagnostic;
+use crate::diagnostic_cause::Cause;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey, Scalar, ScalarKind};
 use crate::suggest;
-
-/// A decoding error, with its location and key path once they are known.
-#[derive(Debug)]
-pub(super) struct Error {
-    pub(super) message: String,
-    pub(super) place: Option<SourceLocation>,
-    pub(super) path: Option<String>,
-}
-
-impl Error {
-    pub(super) fn is_unexpected_mapping(&self) -> bool {
-        // The second form is serde's own.
-        self.message.ends_with("found a mapping") || self.message.ends_with("found map")
-    }
-}
-
-impl Display for Error {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Error {}
-
-impl de::Error for Error {
-    fn custom<T: Display>(message: T) -> Self {
-        Self { message: message.to_string(), place: None, path: None }
-    }
-
-    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
-        let mut message = format!("{variant:?} is not one of {}", expected.join(", "));
-        if let Some(nearest) = suggest::nearest(variant, expected.iter().copied()) {
-            message.push_str(&format!("; did you mean {nearest:?}?"));
-        }
-        Self::custom(message)
-    }
-
-    fn invalid_value(unexpected: de::Unexpected<'_>, expected: &dyn de::Expected) -> Self {
-        Self::custom(format!("expected {expected}, found {unexpected}"))
-    }
-
-    fn invalid_type(unexpected: de::Unexpected<'_>, expected: &dyn de::Expected) -> Self {
-        Self::custom(format!("expected {expected}, found {unexpected}"))
-    }
-}
+use crate::unknown_key::UnknownKey;
 
 #[derive(Clone, Copy)]
 pub(super) struct NodeDeserializer<'a> {
@@ -86,6 +43,7 @@ impl<'a> NodeDeserializer<'a> {
             message: message.into(),
             place: Some(self.node.place.clone()),
             path: Some(self.path.to_string()),
+            cause: None,
         }
     }
 
@@ -93,19 +51,21 @@ impl<'a> NodeDeserializer<'a> {
     fn locate(&self, error: Error) -> Error {
         match error.place {
             Some(_) => error,
-            None => self.error(error.message),
+            None => Error { cause: error.cause, ..self.error(error.message) },
         }
     }
 
     fn scalar(&self, expected: &str) -> Result<&'a Scalar, Error> {
         match &self.node.value {
             ConfigTreeValue::Scalar(scalar) => Ok(scalar),
-            _ => Err(self.error(format!("expected {expected}, found {}", self.node.kind_name()))),
+            _ => Err(self.wrong_type(expected)),
         }
     }
 
-    fn not_a_mapping(&self) -> Error {
-        self.error(format!("expected a mapping, found {}", self.node.kind_name()))
+    fn wrong_type(&self, expected: &str) -> Error {
+        let is_mapping = matches!(self.node.value, ConfigTreeValue::Mapping(_));
+        self.error(format!("expected {expected}, found {}", self.node.kind_name()))
+            .caused_by(is_mapping.then_some(Cause::UnexpectedMapping))
     }
 
     fn boolean(&self) -> Result<bool, Error> {
@@ -152,7 +112,7 @@ impl<'a> NodeDeserializer<'a> {
                 name.eq_ignore_ascii_case(&key.text) && !allow_empty::is_internal(structure, name)
             };
             let Some(name) = known.iter().find(is_it) else {
-                self.unknown_key(key, known);
+                self.unknown_key(key, node, known);
                 continue;
             };
             // Traefik: an empty list keeps the default. `index` is exempt, so that directory index
@@ -203,7 +163,12 @@ impl<'a> NodeDeserializer<'a> {
         fields
     }
 
-    fn unknown_key(&self, key: &MappingKey, known: &'static [&'static str]) {
+    fn unknown_key(
+        &self,
+        key: &MappingKey,
+        value: &ConfigTreeNode,
+        known: &'static [&'static str],
+    ) {
         let hint = match suggest::nearest(&key.text, known.iter().copied()) {
             Some(nearest) => Some(format!("did you mean {nearest:?}?")),
             None if known.is_empty() => None,
@@ -213,8 +178,9 @@ impl<'a> NodeDeserializer<'a> {
             None => None,
         };
         let message = format!("unknown key {:?}", key.text);
-        let path = self.path.to_string();
-        self.report.error(CODE_UNKNOWN_KEY, Some(&path), &key.place, &message, hint);
+        let found = Diagnostic::error(CODE_UNKNOWN_KEY, message).in_key(&self.path.to_string());
+        let cause = Cause::UnknownKey(UnknownKey::new(&key.text, value, known));
+        self.report.push(found.caused_by(cause), &key.place, hint);
     }
 }
 
@@ -318,7 +284,7 @@ impl<'de> Deserializer<'de> for NodeDeserializer<'_> {
             }
             _ => {
                 let items = self.node.items();
-                let items = items.ok_or_else(|| self.error("expected a list, found a mapping"))?;
+                let items = items.ok_or_else(|| self.wrong_type("a list"))?;
                 // Traefik: list items are trimmed.
                 let item = |node| trimmed(node).map_or(Cow::Borrowed(node), Cow::Owned);
                 items.into_iter().map(item).collect()
@@ -333,7 +299,7 @@ impl<'de> Deserializer<'de> for NodeDeserializer<'_> {
         let entries = match &self.node.value {
             ConfigTreeValue::Mapping(entries) => entries.as_slice(),
             ConfigTreeValue::Null => &[],
-            _ => return Err(self.not_a_mapping()),
+            _ => return Err(self.wrong_type("a mapping")),
         };
         let mut fields = Vec::with_capacity(entries.len());
         for (key, node) in entries {
@@ -368,10 +334,11 @@ impl<'de> Deserializer<'de> for NodeDeserializer<'_> {
             ConfigTreeValue::Scalar(_) if allow_empty::has_string_form(name) => {
                 return self.deserialize_str(visitor);
             }
-            _ => return Err(self.not_a_mapping()),
+            _ => return Err(self.wrong_type("a mapping")),
         };
         if entries.is_empty() && !self.may_be_empty && !self.report.allows_empty {
-            return Err(self.error("cannot be empty; give it at least one key, or remove it"));
+            let error = self.error("cannot be empty; give it at least one key, or remove it");
+            return Err(error.caused_by(Cause::Empty));
         }
         let fields = Fields::new(self.fields(name, entries, known), self.path, self.report);
         visitor.visit_map(fields).map_err(|error| self.locate(error))
@@ -432,7 +399,7 @@ impl<'de> MapAccess<'de> for Fields<'_> {
         let located = |error: Error| Error {
             place: error.place.or_else(|| Some(field.key.place.clone())),
             path: error.path.or_else(|| Some(self.path.to_string())),
-            message: error.message,
+            ..error
         };
         seed.deserialize(name).map(Some).map_err(located)
     }
@@ -468,7 +435,7 @@ impl<'de> SeqAccess<'de> for Items<'_> {
         let path = Path::Index(self.path, index);
         let deserializer = NodeDeserializer::new(&node, &path, self.report);
         if matches!(node.value, ConfigTreeValue::Null) {
-            return Err(deserializer.error("a list item cannot be empty"));
+            return Err(deserializer.error("a list item cannot be empty").caused_by(Cause::Empty));
         }
         seed.deserialize(deserializer).map(Some)
     }

@@ -8,6 +8,7 @@
 pub mod allow_empty;
 mod deserializer;
 mod dotted_keys;
+mod error;
 pub(crate) mod scalar;
 pub mod schema;
 
@@ -83,9 +84,7 @@ fn read<T: DeserializeOwned>(
     let root = Path::Root(path);
     let mut result = T::deserialize(NodeDeserializer::new(node, &root, &report));
     // Deriving the schema is expensive, so keys are joined only after a mapping was unexpected.
-    if result.as_ref().is_err_and(deserializer::Error::is_unexpected_mapping)
-        && !report.allows_empty
-    {
+    if result.as_ref().is_err_and(error::Error::is_unexpected_mapping) && !report.allows_empty {
         let mut joined = node.clone();
         dotted_keys::join(&mut joined, &schema::OptionTree::new(&schema::options::<T>()));
         report.diagnostics.borrow_mut().clear();
@@ -95,7 +94,9 @@ fn read<T: DeserializeOwned>(
         Ok(value) => Some(value),
         Err(error) => {
             let place = error.place.unwrap_or_else(|| node.place.clone());
-            report.error(CODE_INVALID_VALUE, error.path.as_deref(), &place, &error.message, None);
+            let found = Diagnostic::error(CODE_INVALID_VALUE, error.message);
+            let found = found.in_key(&error.path.unwrap_or_default());
+            report.push(found.caused_by(error.cause.map(|cause| *cause)), &place, None);
             None
         }
     };
@@ -111,17 +112,6 @@ struct DiagnosticSink<'a> {
 }
 
 impl DiagnosticSink<'_> {
-    fn error(
-        &self,
-        code: &'static str,
-        path: Option<&str>,
-        place: &SourceLocation,
-        message: &str,
-        hint: Option<String>,
-    ) {
-        self.push(Diagnostic::error(code, in_path(path, message)), place, hint);
-    }
-
     fn warning(
         &self,
         code: &'static str,
@@ -130,7 +120,7 @@ impl DiagnosticSink<'_> {
         message: &str,
         hint: String,
     ) {
-        self.push(Diagnostic::warning(code, in_path(Some(path), message)), place, Some(hint));
+        self.push(Diagnostic::warning(code, message).in_key(path), place, Some(hint));
     }
 
     fn push(&self, mut diagnostic: Diagnostic, place: &SourceLocation, hint: Option<String>) {
@@ -138,13 +128,6 @@ impl DiagnosticSink<'_> {
         diagnostic.place = Some(place.clone());
         diagnostic.hint = hint;
         self.diagnostics.borrow_mut().push(diagnostic);
-    }
-}
-
-fn in_path(path: Option<&str>, message: &str) -> String {
-    match path {
-        Some(path) if !path.is_empty() => format!("{path}: {message}"),
-        _ => message.to_owned(),
     }
 }
 

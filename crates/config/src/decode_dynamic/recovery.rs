@@ -10,6 +10,7 @@ use super::source_index::Origin;
 use super::{ConfigObjectKind, DecodedConfig, decode_dynamic};
 use crate::decode;
 use crate::diagnostic::{Diagnostic, SourceLocation};
+use crate::diagnostic_cause::Cause;
 use crate::dynamic::Configuration;
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 
@@ -34,7 +35,7 @@ impl DecodedConfig {
             // A section that recovery has emptied is not an error in the source.
             let is_left = |it: &Diagnostic| {
                 it.place.as_ref().is_some_and(|place| emptied.contains(place))
-                    && it.message.contains("cannot be empty")
+                    && it.cause() == Some(&Cause::Empty)
             };
             let is_new = |it: &&Diagnostic| !is_left(it) && known.insert(it.to_string());
             news.extend(mended.diagnostics.iter().filter(is_new).cloned());

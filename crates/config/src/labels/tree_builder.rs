@@ -4,6 +4,7 @@ use super::Label;
 use crate::decode::scalar::parse_bool;
 use crate::decode::schema::{OptionKind, OptionTree};
 use crate::diagnostic::{Diagnostic, SourceLocation};
+use crate::diagnostic_cause::Cause;
 use crate::flat_keys::entry;
 use crate::key_indices::{is_index, split_indices};
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
@@ -27,11 +28,11 @@ impl<'a> Reader<'a> {
     pub(super) fn read(&mut self, label: &Label<'a>, tree: &OptionTree) {
         let path = Path::new(label.name, self.separator, tree);
         if path.keys.len() > KEYS_MAX {
-            self.warn(label, "invalid-value", "has too many parts and is ignored");
+            self.warn_malformed(label, "has too many parts and is ignored");
             return;
         }
         if path.keys.get(2).is_some_and(|name| name.is_empty()) {
-            self.warn(label, "invalid-value", "has no name between two dots and is ignored");
+            self.warn_malformed(label, "has no name between two dots and is ignored");
             return;
         }
         let node = entry(&mut self.root, path.keys.iter().copied(), &label.place);
@@ -68,6 +69,11 @@ impl<'a> Reader<'a> {
 
     pub(super) fn warn(&mut self, label: &Label<'_>, code: &'static str, message: &str) {
         self.diagnostics.push(Diagnostic::warning(code, message).at(Some(label.place.clone())));
+    }
+
+    fn warn_malformed(&mut self, label: &Label<'_>, message: &str) {
+        let found = Diagnostic::warning("invalid-value", message).caused_by(Cause::MalformedKey);
+        self.diagnostics.push(found.at(Some(label.place.clone())));
     }
 
     /// Returns the tree and the collected diagnostics.

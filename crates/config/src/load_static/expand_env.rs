@@ -46,13 +46,17 @@ impl Expansion {
 
     /// Replaces the values of variables in a diagnostic with their names, because they may be
     /// secrets. Without expansion, suggests it for an invalid value that looks like a variable.
-    pub(super) fn explain(&self, diagnostic: &mut Diagnostic) {
-        if !self.is_enabled && diagnostic.message.contains("${") {
+    pub(super) fn explain(&self, root: &ConfigTreeNode, diagnostic: &mut Diagnostic) {
+        let is_unexpanded = match diagnostic.unknown_key() {
+            Some(unknown) => unknown.key.contains("${"),
+            None => root.find(diagnostic.key_path()).is_some_and(has_reference),
+        };
+        if !self.is_enabled && is_unexpanded {
             diagnostic.hint = Some(format!("to expand environment variables, set {OPTION}: true"));
         }
         let Some(place) = &diagnostic.place else { return };
         for used in self.uses.iter().filter(|used| used.places.contains(place)) {
-            diagnostic.message = used.conceal(&diagnostic.message);
+            diagnostic.message = used.conceal(diagnostic);
             if used.value.trim() != used.value {
                 let name = &used.name;
                 diagnostic.hint = Some(format!("{name} starts or ends with a space or line break"));
@@ -105,11 +109,20 @@ impl Expansion {
     }
 }
 
+/// Returns `true` if a value or one of its items looks like a reference to a variable.
+fn has_reference(node: &ConfigTreeNode) -> bool {
+    match &node.value {
+        ConfigTreeValue::Scalar(scalar) => scalar.text.contains("${"),
+        ConfigTreeValue::Sequence(items) => items.iter().any(has_reference),
+        ConfigTreeValue::Null | ConfigTreeValue::Mapping(_) => false,
+    }
+}
+
 impl VariableUse {
     /// Replaces the value, and its items if it is a list, in the part of a message that follows the
     /// option's path.
-    fn conceal(&self, message: &str) -> String {
-        let (path, text) = message.split_at(message.find(": ").unwrap_or_default());
+    fn conceal(&self, diagnostic: &Diagnostic) -> String {
+        let (path, text) = diagnostic.split_message();
         let reference = format!("${{{}}}", self.name);
         let mut text = text.to_owned();
         let items = self.value.split(',').map(str::trim);

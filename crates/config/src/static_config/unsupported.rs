@@ -56,7 +56,7 @@ pub fn without_known_errors(
 ) -> Option<ConfigTreeNode> {
     let mut left_out = BTreeSet::new();
     for diagnostic in found.iter_mut().filter(|it| it.is_error()) {
-        let Some(section) = once_unserved(&diagnostic.message) else { continue };
+        let Some(section) = once_unserved(diagnostic.key_path()) else { continue };
         diagnostic.severity = Severity::Warning;
         let is_misspelt = diagnostic.hint.as_ref().is_some_and(|it| it.starts_with("did you"));
         if diagnostic.code != "unknown-key" || is_misspelt {
@@ -73,9 +73,8 @@ pub fn without_known_errors(
     Some(served)
 }
 
-/// Returns the formerly unsupported section that a message refers to, if any.
-fn once_unserved(message: &str) -> Option<String> {
-    let (path, _) = message.split_once(": ")?;
+/// Returns the formerly unsupported section that contains a key, if any.
+fn once_unserved(path: &str) -> Option<String> {
     let path: Vec<&str> = path.split('.').collect();
     ONCE_UNSERVED.iter().find_map(|pattern| {
         let pattern: Vec<&str> = pattern.split('.').collect();

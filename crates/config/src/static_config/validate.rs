@@ -35,12 +35,12 @@ struct Findings<'a> {
 
 impl Findings<'_> {
     fn error(&mut self, path: &str, message: impl Into<String>) {
-        let diagnostic = Diagnostic::error(CODE, format!("{path}: {}", message.into()));
+        let diagnostic = Diagnostic::error(CODE, message).in_key(path);
         self.push(path, diagnostic);
     }
 
     fn warning(&mut self, path: &str, message: impl Into<String>) {
-        let diagnostic = Diagnostic::warning(CODE, format!("{path}: {}", message.into()));
+        let diagnostic = Diagnostic::warning(CODE, message).in_key(path);
         self.push(path, diagnostic);
     }
 
@@ -311,8 +311,8 @@ fn certificates(configuration: &StaticConfiguration, findings: &mut Findings<'_>
 fn on_demand(path: &str, acme: &Acme, findings: &mut Findings<'_>) {
     let Some(settings) = &acme.on_demand else { return };
     let mut find = |option: &str, message: String| {
-        let message = format!("{path}.{option}: {message}");
-        findings.push(path, Diagnostic::error("certificate-resolver", message));
+        let found = Diagnostic::error("certificate-resolver", message);
+        findings.push(path, found.in_key(&format!("{path}.{option}")));
     };
     if !acme.storage.ends_with('/') {
         let message =

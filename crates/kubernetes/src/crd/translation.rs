@@ -94,11 +94,8 @@ fn is_guard(found: &Diagnostic) -> bool {
 
 /// Removes the field path from a message if its location already contains it.
 fn shorten(found: &mut Diagnostic) {
-    if let Some((path, message)) = found.message.split_once(": ")
-        && let Some(place) = &found.place
-        && place.file.contains(path)
-    {
-        found.message = message.to_owned();
+    if found.place.as_ref().is_some_and(|place| place.file.contains(found.key_path())) {
+        found.message = found.split_message().1.to_owned();
     }
 }
 

@@ -1,0 +1,93 @@
+//! Unknown keys, and the lists of those that are safe to ignore.
+//!
+//! Kubernetes objects and some static sections stay in use despite an unknown key. Beside an option
+//! that restricts access, such a key may be that option under another name, however it is spelled.
+
+use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
+
+/// A key that its section does not have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnknownKey {
+    pub key: String,
+    /// The keys that the section has.
+    pub known: &'static [&'static str],
+    is_boolean_or_number: bool,
+}
+
+impl UnknownKey {
+    pub(crate) fn new(key: &str, value: &ConfigTreeNode, known: &'static [&'static str]) -> Self {
+        let is_boolean_or_number = match &value.value {
+            ConfigTreeValue::Scalar(scalar) => {
+                ["true", "false"].iter().any(|word| scalar.text.eq_ignore_ascii_case(word))
+                    || scalar.text.parse::<i64>().is_ok()
+            }
+            _ => false,
+        };
+        Self { key: key.to_owned(), known, is_boolean_or_number }
+    }
+
+    /// Returns `true` if the key's section has one of these options.
+    pub fn is_beside(&self, options: &[&str]) -> bool {
+        options.iter().any(|option| self.known.contains(option))
+    }
+
+    /// Returns `true` if the key is listed as one that never restricts access.
+    pub fn is_harmless(&self) -> bool {
+        HARMLESS_KEYS.iter().any(|key| key.eq_ignore_ascii_case(&self.key))
+    }
+
+    /// Returns `true` if the key is safe to ignore in a section whose restrictions take names, as
+    /// `middlewares` and `namespaces` do. A boolean or a number cannot stand for those.
+    pub fn is_harmless_beside_names(&self) -> bool {
+        let key = self.key.to_ascii_lowercase();
+        // Permissions such as `allowCrossNamespace` are off unless they are understood.
+        let restricts =
+            !key.starts_with("allow") && RESTRICTING_WORDS.iter().any(|word| key.contains(word));
+        self.is_harmless() || self.is_boolean_or_number && !restricts
+    }
+}
+
+/// Notes, and options that are often misplaced or misspelled. `docs/kubernetes.md` has this list.
+const HARMLESS_KEYS: &[&str] = &[
+    "certResolver",
+    "comment",
+    "description",
+    "domain",
+    "domains",
+    "healthCheck",
+    "ingressEndpoint",
+    "kind",
+    "loadBalancer",
+    "name",
+    "note",
+    "notes",
+    "observability",
+    "passHostHeader",
+    "priority",
+    "publishedService",
+    "serverScheme",
+    "sticky",
+    "strategy",
+    "timeout",
+    "timeouts",
+    "weight",
+];
+
+/// Parts of the names of restrictions.
+const RESTRICTING_WORDS: &[&str] = &[
+    "auth",
+    "class",
+    "deny",
+    "disable",
+    "entrypoint",
+    "external",
+    "internal",
+    "middleware",
+    "namespace",
+    "only",
+    "require",
+    "selector",
+    "strict",
+    "tls",
+    "verif",
+];
