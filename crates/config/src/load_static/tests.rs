@@ -199,6 +199,25 @@ fn mistakes_in_sections_that_once_did_nothing_stop_nobody() {
 }
 
 #[test]
+fn an_unknown_key_that_may_restrict_a_provider_disables_it() {
+    let check = |options: &str, is_enabled: bool| {
+        let text = format!("ping: {{}}\nproviders: {{kubernetesIngress: {{{options}}}}}");
+        let folder = Folder::new(&[("traefik.yml", &text)]);
+        let providers = folder.load(&[], &[]).configuration.expect("a configuration").providers;
+        assert_eq!(providers.kubernetes_ingress.is_some(), is_enabled, "{options}");
+    };
+    check("namspaces: [a]", false);
+    check("watchOnly: [a]", false);
+    check("selector: a=b", false);
+    check("namespace: 123", false);
+    check("allowedNamespaces: [a]", false);
+    check("allowCrossNamespace: true", true);
+    check("allowEmptyServics: true", true);
+    check("description: shop", true);
+    check("ingressEndpoint: {hostnam: a.test}", true);
+}
+
+#[test]
 fn other_sections_of_a_file_stop_nobody() {
     let text = "$schema: https://example.org\nx-notes: [a]\nlogLevel: DEBUG\nping: {}\n\
                 hostResolver: {resolvDepth: often}\n";

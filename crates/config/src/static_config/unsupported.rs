@@ -47,9 +47,9 @@ const ONCE_UNSERVED: &[&str] = &[
     "providers.kubernetesIngressNGINX",
 ];
 
-/// Downgrades errors in formerly unsupported sections to warnings. An unknown key is still just
-/// ignored. After any other error, or a misspelled key that may have been meant to restrict access,
-/// the whole section is dropped. Returns the tree without the dropped sections.
+/// Downgrades errors in formerly unsupported sections to warnings. A harmless unknown key is
+/// ignored. After any other error, the whole section is dropped. Returns the tree without the
+/// dropped sections.
 pub fn without_known_errors(
     node: &ConfigTreeNode,
     found: &mut [Diagnostic],
@@ -58,8 +58,7 @@ pub fn without_known_errors(
     for diagnostic in found.iter_mut().filter(|it| it.is_error()) {
         let Some(section) = once_unserved(diagnostic.key_path()) else { continue };
         diagnostic.severity = Severity::Warning;
-        let is_misspelt = diagnostic.hint.as_ref().is_some_and(|it| it.starts_with("did you"));
-        if diagnostic.code != "unknown-key" || is_misspelt {
+        if !is_ignorable(diagnostic) {
             let effect = format!("{section} has no effect until this is fixed");
             let hint = diagnostic.hint.take().map(|hint| format!("{hint}; {effect}"));
             diagnostic.hint = Some(hint.unwrap_or(effect));
@@ -71,6 +70,17 @@ pub fn without_known_errors(
         remove(&mut served, &section.split('.').collect::<Vec<_>>());
     }
     Some(served)
+}
+
+/// Returns `true` for an unknown key that cannot stand for a restriction.
+fn is_ignorable(diagnostic: &Diagnostic) -> bool {
+    let Some(unknown) = diagnostic.unknown_key() else { return false };
+    match diagnostic.key_path().split('.').collect::<Vec<_>>()[..] {
+        ["entryPoints" | "experimental" | "log", ..]
+        | ["providers", _, "ingressEndpoint" | "statusAddress", ..] => true,
+        ["providers", _] => unknown.is_harmless_beside_names(),
+        _ => unknown.is_harmless(),
+    }
 }
 
 /// Returns the formerly unsupported section that contains a key, if any.

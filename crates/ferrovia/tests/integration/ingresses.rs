@@ -212,13 +212,15 @@ fn a_misspelt_annotation_is_named_and_opens_nothing() {
     let one = pod("one");
     let annotation =
         |word: &str| json!({format!("traefik.ingress.kubernetes.io/router.{word}"): "web"});
-    expose(&cluster, "harmless.test", annotation("entrypoint"));
+    expose(&cluster, "harmless.test", annotation("description"));
+    expose(&cluster, "internal.test", annotation("entrypoint"));
     expose(&cluster, "protected.test", annotation("middleware"));
-    for name in ["harmless.test", "protected.test"] {
+    for name in ["harmless.test", "internal.test", "protected.test"] {
         place(&cluster, name, &[(1, one.address(), true)]);
     }
     let site = Site::start(&cluster, "kubernetesIngress: {ACCESS}");
     site.answers("harmless.test", "one");
+    assert_eq!(site.get("internal.test"), "404");
     assert_eq!(site.get("protected.test"), "404");
     for word in ["entryPoints", "middlewares"] {
         let hint = format!("did you mean \"{word}\"");

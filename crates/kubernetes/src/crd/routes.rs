@@ -140,7 +140,7 @@ impl CrdTranslation<'_> {
         let is_protected = services.iter().any(|service| service.child("middlewares").is_some());
         let service = match self.service_of_route(services, (&name, index), &place) {
             Ok(service) => service,
-            Err(refusal) if is_protected => {
+            Err(refusal) if is_protected || refusal.unknown_key().is_some() => {
                 self.close(index, &node, common);
                 return Err(refusal);
             }

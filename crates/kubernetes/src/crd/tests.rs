@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use super::translation_units::CrdTranslator;
 use crate::names::hash;
 use crate::object_store::{ClusterState, DependencySet, Kind, Object, ObjectChange};
-use crate::translator::TranslationCache;
+use crate::translator::{NOT_SERVED, TranslationCache};
 
 /// Makes an object in the namespace `shop`, or in another one.
 pub(super) fn object(kind: Kind, name: &str, spec: Value) -> Object {
@@ -346,6 +346,38 @@ fn a_slip_does_not_let_anybody_in() {
     check(json!({"rateLimit": {"averge": 1}}), false, message);
     let message = "retry.atempts: unknown key \"atempts\" (did you mean \"attempts\"?)";
     check(json!({"retry": {"atempts": 1}}), true, message);
+}
+
+#[test]
+fn an_unknown_key_that_may_restrict_a_route_closes_it() {
+    let check = |section: &str, key: &str, value: Value, is_closed: bool| {
+        let route = json!({"match": "Path(`/`)", "services": [{"name": "web", "port": 80}]});
+        let mut spec = json!({"routes": [route], "tls": {}});
+        spec.pointer_mut(section).expect("a section")[key] = value;
+        let route = object(Kind::IngressRoute, "web", spec);
+        let outcome =
+            translate(&Settings::default(), service("web", &[1]).into_iter().chain([route]));
+        let routers = outcome.at("/http/routers").as_object().expect("routers");
+        let closed: Vec<bool> = routers.values().map(|it| it["service"] == NOT_SERVED).collect();
+        assert_eq!(closed, [is_closed], "{section}/{key}");
+    };
+    check("", "entryPoint", json!("internal"), true);
+    check("", "middlewares", json!([{"name": "login"}]), true);
+    check("/tls", "tlsOptionsRef", json!({"name": "mtls"}), true);
+    check("/routes/0", "filters", json!([{"name": "login"}]), true);
+    check("/routes/0", "requireLogin", json!(true), true);
+    check("/routes/0/services/0", "middleware", json!("login"), true);
+    check("/routes/0", "description", json!("shop"), false);
+    check("/routes/0", "priorty", json!(10), false);
+    check("/routes/0", "observability", json!({"logs": "all"}), false);
+}
+
+#[test]
+fn default_tls_options_with_an_unknown_key_deny_all_clients() {
+    let options = object(Kind::TlsOption, "default", json!({"mtls": {"secretNames": ["ca"]}}));
+    let outcome = translate(&Settings::default(), [options]);
+    let required = outcome.at("/tls/options/default/clientAuth/clientAuthType");
+    assert_eq!(required, "RequireAndVerifyClientCert");
 }
 
 #[test]

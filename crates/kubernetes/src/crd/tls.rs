@@ -32,8 +32,10 @@ impl CrdTranslation<'_> {
             (Ok(options), client_auth) => {
                 TlsOptions { client_auth: client_auth.unwrap_or_default(), ..options }
             }
-            (Err(refusal), None) => return Err(refusal),
-            (Err(refusal), Some(_)) => {
+            (Err(refusal), None) if refusal.unknown_key().is_none() => return Err(refusal),
+            // An unknown key may stand for `clientAuth`. If the default options were left out, the
+            // built-in ones would allow all clients.
+            (Err(refusal), _) => {
                 self.note(refusal);
                 TlsOptions { client_auth: nobody(), ..TlsOptions::default() }
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use config::decode::{DecodeOutput, decode_object};
+use config::dynamic::{AccessRestriction, middleware_kind};
 use config::located_tree::ConfigTreeNode;
 use config::static_config::KubernetesCrd as Settings;
 use config::{Diagnostic, Severity, SourceLocation};
@@ -59,8 +60,7 @@ impl<'a> CrdTranslation<'a> {
         self.translated.content.diagnostics.push(found);
     }
 
-    /// Decodes a value. Unknown keys are reported and ignored, as the API server would prune them.
-    /// Fails if the value is unusable.
+    /// Decodes a value. Harmless unknown keys are reported and ignored. Fails on other errors.
     pub(super) fn read<T: DeserializeOwned>(
         &mut self,
         node: &ConfigTreeNode,
@@ -68,7 +68,7 @@ impl<'a> CrdTranslation<'a> {
         let DecodeOutput { value, diagnostics } = decode_object(node);
         let mut refusal = None;
         for mut found in diagnostics {
-            let is_fatal = found.is_error() && (found.code != "unknown-key" || is_guard(&found));
+            let is_fatal = found.is_error() && !is_ignorable(&found);
             found.severity = Severity::Warning;
             shorten(&mut found);
             match refusal {
@@ -84,12 +84,18 @@ impl<'a> CrdTranslation<'a> {
     }
 }
 
-/// Returns `true` if the suggested key controls access. Ignoring such a misspelled key would fail
-/// open.
-fn is_guard(found: &Diagnostic) -> bool {
-    let hint = found.hint.as_deref().unwrap_or_default();
-    let meant = hint.strip_prefix("did you mean \"").and_then(|hint| hint.strip_suffix("\"?"));
-    meant.is_some_and(|word| GUARDS.contains(&word))
+/// Returns `true` for an unknown key that cannot stand for a restriction.
+fn is_ignorable(found: &Diagnostic) -> bool {
+    let Some(unknown) = found.unknown_key() else { return false };
+    let middleware = found.key_path().split('.').next().and_then(middleware_kind);
+    let controls_access = middleware.is_some_and(|it| it.admits != AccessRestriction::AllClients);
+    if unknown.is_beside(SCALAR_RESTRICTIONS) {
+        unknown.is_harmless()
+    } else if controls_access || unknown.is_beside(NAMED_RESTRICTIONS) {
+        unknown.is_harmless_beside_names()
+    } else {
+        true
+    }
 }
 
 /// Removes the field path from a message if its location already contains it.
@@ -99,24 +105,18 @@ fn shorten(found: &mut Diagnostic) {
     }
 }
 
-const GUARDS: &[&str] = &[
-    // Routes.
-    "middlewares",
-    "parentRefs",
-    "tls",
-    "options",
-    // Middlewares.
-    "sourceRange",
-    "ipStrategy",
-    "excludedIPs",
-    "average",
-    "period",
-    "sourceCriterion",
-    // TLS.
-    "clientAuth",
+/// Options that restrict access, and take names or sections.
+const NAMED_RESTRICTIONS: &[&str] = &[
     "clientAuthType",
-    "secretNames",
-    "sniStrict",
-    "minVersion",
+    "entryPoints",
+    "ipAllowList",
+    "middlewares",
+    "namespace",
+    "options",
     "peerCertURI",
+    "sourceRange",
+    "tls",
 ];
+
+/// Options that restrict access with a boolean or a number.
+const SCALAR_RESTRICTIONS: &[&str] = &["amount", "average", "depth", "requestHost", "sniStrict"];

@@ -1,8 +1,8 @@
 //! Parses the `traefik.ingress.kubernetes.io/…` annotations of Ingresses and Services.
 
-use config::Diagnostic;
 use config::dynamic::{RouterObservability, RouterRespondingTimeouts, RouterTls, Sticky};
 use config::labels::Labels;
+use config::{Cause, Diagnostic};
 use serde::Deserialize;
 
 use crate::object_store::Object;
@@ -71,10 +71,7 @@ fn read<T: Default + serde::de::DeserializeOwned>(object: &Object) -> ParsedAnno
     let origin = object.place("annotation").to_string();
     let pairs = object.annotations.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let mut decoded = Labels::annotations(&origin, PREFIX, pairs).settings::<T>();
-    // Traefik: one unknown key drops the whole Ingress.
-    let is_harmless = |found: &Diagnostic| {
-        found.code == "unknown-key" && !found.hint.as_deref().is_some_and(is_protection)
-    };
+
     for found in decoded.diagnostics.iter_mut().filter(|_| object.text.is_some()) {
         let name = found.place.as_ref().and_then(|place| place.file.strip_prefix(&*origin));
         if let Some(name) = name.map(|name| name.trim().to_owned()) {
@@ -82,15 +79,24 @@ fn read<T: Default + serde::de::DeserializeOwned>(object: &Object) -> ParsedAnno
         }
     }
     let value = decoded.value.take();
-    let mut errors = decoded.diagnostics.iter().filter(|found| found.is_error());
-    let are_safe = value.is_some() && errors.all(is_harmless);
+    // Traefik: any unknown key drops the whole Ingress.
+    let are_safe = value.is_some() && decoded.diagnostics.iter().all(is_ignorable);
     let annotations = value.unwrap_or_default();
     ParsedAnnotations { annotations, are_safe, found: decoded.diagnostics }
 }
 
-/// Returns `true` if the suggested key controls access.
-fn is_protection(hint: &str) -> bool {
-    ["middlewares", "tls", "options"].iter().any(|word| hint.contains(&format!("\"{word}\"")))
+/// Returns `true` if ignoring the annotation cannot lift a restriction.
+fn is_ignorable(found: &Diagnostic) -> bool {
+    let Some(unknown) = found.unknown_key() else {
+        return !found.is_error() && found.cause() != Some(&Cause::MalformedKey);
+    };
+    match found.key_path().split(['.', '[']).collect::<Vec<_>>()[..] {
+        ["router", "observability" | "respondingTimeouts", ..]
+        | ["router", "tls", "domains", ..]
+        | ["service", "sticky", ..] => true,
+        ["service"] => unknown.is_harmless_beside_names(),
+        _ => unknown.is_harmless(),
+    }
 }
 
 const PREFIX: &str = "traefik.ingress.kubernetes.io";

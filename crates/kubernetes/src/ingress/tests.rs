@@ -66,8 +66,13 @@ fn a_path_without_its_protection_is_closed() {
     // That one does not exist: the router is closed if the middleware keeps somebody out.
     check("middlewares", "gone", Some("shop-gone-80"));
     check("middleware", "web", Some(NOT_SERVED));
-    check("entrypoint", "web", Some("shop-web-80"));
-    check("entrypoint", "gone", None);
+    for unknown in ["entrypoint", "EntryPoint", "auth", "rule", "tls.mtls", "tls..options"] {
+        check(unknown, "web", Some(NOT_SERVED));
+    }
+    for harmless in ["description", "certresolver", "observability.logs", "tls.domains.0.san"] {
+        check(harmless, "web", Some("shop-web-80"));
+    }
+    check("description", "gone", None);
 }
 
 #[test]
