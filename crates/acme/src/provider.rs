@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use config::Diagnostic;
 use config::static_config::{Acme, StaticConfiguration};
+use config::{Cause, Diagnostic};
 use control::{ControlPlaneState, ManagedCertificateStatus};
 use exchange::AcmeHttpChallenges;
 use futures_util::FutureExt;
@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use crate::certificate_manager::CertificateManager;
 use crate::challenge_solvers::{ChallengeSolver, TlsAlpnCertificates, missing_entry_point};
 use crate::cluster_handles::CertReplicationHandles;
+use crate::dns::DnsSolver;
 use crate::manual_renewal::RenewalRequests;
 use crate::on_demand::{OnDemandCaches, OnDemandIssuer};
 use crate::required_domains;
@@ -100,8 +101,11 @@ pub fn check(configuration: &StaticConfiguration, runtime: &RuntimeStatus) -> Ve
             }
         }
         let solver = ChallengeSolver::new(settings, &Arc::default(), &answers);
+        // A supported DNS provider takes all its settings from environment variables.
+        let has_provider = settings.dns_challenge.as_ref().is_some_and(DnsSolver::supports);
+        let cause = (solver.is_err() && has_provider).then_some(Cause::Environment);
         let problem = solver.err().or_else(|| missing_entry_point(settings, configuration));
-        findings.extend(problem.map(|problem| unusable(name, &problem)));
+        findings.extend(problem.map(|problem| unusable(name, &problem).caused_by(cause)));
         let wanted = required_domains::of(runtime, name, settings);
         findings.extend(wanted.into_iter().filter_map(Result::err).map(not_orderable));
     }

@@ -5,6 +5,7 @@
 //! so that it can validate everything else.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
@@ -14,7 +15,7 @@ use config::dynamic::{
     UdpServersLoadBalancer, UdpService,
 };
 use config::static_config::{Api, CertificateResolver, EntryPoint, Ping, StaticConfiguration};
-use config::{Diagnostic, DiagnosticObject, suggest};
+use config::{Cause, Diagnostic, DiagnosticObject, suggest};
 use provider_api::MergedProviderConfig;
 
 use crate::offline_evaluation;
@@ -99,10 +100,9 @@ impl UnavailableSources {
     pub(crate) fn is_certain(&self, finding: &Diagnostic) -> bool {
         let needs_all = ["host-without-certificate", "open-api", "unused-certificate"];
         let knows_all = !self.proxy && self.sources.is_empty();
-        let is_of_machine = match finding.code {
-            "unreadable-file" => false,
-            "certificate-resolver" => finding.message.contains("variable"),
-            _ => finding.message.to_lowercase().contains("no such file or directory"),
+        let is_of_machine = match finding.cause() {
+            Some(Cause::Io { kind: ErrorKind::NotFound, .. }) => finding.code != "unreadable-file",
+            cause => cause == Some(&Cause::Environment),
         };
         (knows_all || !needs_all.contains(&finding.code)) && !(self.machine && is_of_machine)
     }

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use clients::Url;
-use config::Diagnostic;
 use config::static_config::{OtlpGrpc, OtlpHttp, OtlpLog, StaticConfiguration};
+use config::{Cause, Diagnostic};
 use exporters::{BatchExporter, LogLine};
 use monitoring::observers;
 
@@ -12,10 +12,10 @@ use monitoring::observers;
 pub(crate) fn check(configuration: &StaticConfiguration, are_files_here: bool) -> Vec<Diagnostic> {
     let StaticConfiguration { log, access_log, metrics, tracing, .. } = configuration;
     let mut problems = Vec::new();
-    let mut add = |option: &str, problem: Option<String>| {
-        problems.extend(problem.map(|problem| format!("{option}: {problem}")));
+    let mut add = |option: &str, problem: Option<Diagnostic>| {
+        problems.extend(problem.map(|problem| problem.in_key(option)));
     };
-    let file = |path: &str| file_problem(path).filter(|_| are_files_here);
+    let file = |path: &str| file_problem(path).filter(|_| are_files_here).map(unusable);
     if let Some(log) = log {
         add("log.filePath", file(&log.file_path));
         if let Some(OtlpLog { grpc, http, .. }) = &log.otlp {
@@ -26,7 +26,7 @@ pub(crate) fn check(configuration: &StaticConfiguration, are_files_here: bool) -
         add("accessLog.filePath", file(&log.file_path));
         let filters = log.filters.iter();
         let problem = filters.filter_map(|it| observers::statuses(&it.status_codes).err()).next();
-        add("accessLog.filters.statusCodes", problem);
+        add("accessLog.filters.statusCodes", problem.map(unusable));
         if let Some(OtlpLog { grpc, http, .. }) = &log.otlp {
             add("accessLog.otlp", otlp_problem(grpc.as_ref(), http.as_ref()));
         }
@@ -40,15 +40,19 @@ pub(crate) fn check(configuration: &StaticConfiguration, are_files_here: bool) -
         }
         if let Some(influxdb2) = &metrics.influxdb2 {
             let problem = influxdb2.address.parse::<Url>().err();
-            add("metrics.influxDB2.address", problem.map(|problem| problem.to_string()));
+            add("metrics.influxDB2.address", problem.map(unusable));
         }
         let statsd = metrics.statsd.as_ref().map(|it| ("metrics.statsD.address", &it.address));
         let datadog = metrics.datadog.as_ref().map(|it| ("metrics.datadog.address", &it.address));
         for (option, address) in statsd.into_iter().chain(datadog) {
-            add(option, datagram_problem(address));
+            add(option, datagram_problem(address).map(unusable));
         }
     }
-    problems.into_iter().map(|problem| Diagnostic::warning("unusable-telemetry", problem)).collect()
+    problems
+}
+
+fn unusable(problem: impl ToString) -> Diagnostic {
+    Diagnostic::warning("unusable-telemetry", problem.to_string())
 }
 
 /// Returns the reason if a log file evidently cannot be created.
@@ -69,10 +73,11 @@ fn file_problem(path: &str) -> Option<String> {
     Some(format!("{:?} cannot be created: {:?} {why}", path.display(), found.display()))
 }
 
-fn otlp_problem(grpc: Option<&OtlpGrpc>, http: Option<&OtlpHttp>) -> Option<String> {
+fn otlp_problem(grpc: Option<&OtlpGrpc>, http: Option<&OtlpHttp>) -> Option<Diagnostic> {
     let (grpc, http) = (grpc.cloned(), http.cloned());
     let settings = OtlpLog { grpc, http, ..OtlpLog::default() };
-    BatchExporter::<LogLine>::logs("", &settings, "").err().map(|problem| problem.to_string())
+    let error = BatchExporter::<LogLine>::logs("", &settings, "").err()?;
+    Some(unusable(&error).caused_by(Cause::from_error(&error)))
 }
 
 /// Validates a datagram address. An empty one means the default.

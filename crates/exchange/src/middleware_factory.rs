@@ -214,7 +214,7 @@ impl dyn MiddlewareBuildContext + '_ {
         let mut failed = None;
         let source = self.source(Box::new(|| {
             let content = location.content();
-            let known = content.as_ref().ok().cloned();
+            let known = content.as_ref().cloned().map_err(io::Error::kind);
             let source = ReloadableSource::new(option, location.clone(), content, parse);
             if source.is_err() {
                 failed = Some(ReloadableSource::awaited(option, location, known));

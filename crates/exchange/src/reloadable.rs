@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
-use config::Diagnostic;
+use config::{Cause, Diagnostic};
 
 use crate::WatchedPath;
 
@@ -42,8 +42,7 @@ type Update = dyn Fn(io::Result<Bytes>) -> Vec<String> + Send + Sync;
 
 /// The most recent content of a source.
 struct LastContent {
-    /// `None` if it could not be read.
-    content: Option<Bytes>,
+    content: Result<Bytes, io::ErrorKind>,
     faults: Vec<String>,
 }
 
@@ -102,7 +101,7 @@ impl ReloadableSource {
         + 'static,
     ) -> Result<Self, String> {
         let mut faults = Vec::new();
-        let last = content.as_ref().ok().cloned();
+        let last = content.as_ref().cloned().map_err(io::Error::kind);
         let value = Arc::new(ArcSwap::from_pointee(parse(content, None, &mut faults)?));
         let current = Arc::clone(&value);
         let update = move |content: io::Result<Bytes>| {
@@ -119,7 +118,11 @@ impl ReloadableSource {
 
     /// Watches a file whose `content` could not be parsed. When the content changes, the dependent
     /// middleware is rebuilt.
-    pub fn awaited(option: &'static str, location: WatchedPath, content: Option<Bytes>) -> Self {
+    pub fn awaited(
+        option: &'static str,
+        location: WatchedPath,
+        content: Result<Bytes, io::ErrorKind>,
+    ) -> Self {
         let text = |content: io::Result<Bytes>| {
             String::from_utf8_lossy(&content.unwrap_or_default()).into_owned()
         };
@@ -128,7 +131,7 @@ impl ReloadableSource {
                            _: &mut Vec<_>| {
             Ok(BuildTimeFileContent::new(text(content), built))
         };
-        let content = content.ok_or_else(|| io::ErrorKind::NotFound.into());
+        let content = content.map_err(io::Error::from);
         Self::new(option, location, content, follow).expect("the parser accepts any content")
     }
 
@@ -145,14 +148,21 @@ impl ReloadableSource {
     /// Applies the current content. Returns `true` if the content or its errors changed.
     pub fn refresh(&self, content: io::Result<Bytes>) -> bool {
         let last = self.last.load();
-        let new = content.as_ref().ok().cloned();
-        if new.is_some() && new == last.content {
+        let new = content.as_ref().cloned().map_err(io::Error::kind);
+        if new.is_ok() && new == last.content {
             return false;
         }
         let faults = (self.update)(content);
         let is_different = new != last.content || faults != last.faults;
         self.last.store(Arc::new(LastContent { content: new, faults }));
         is_different
+    }
+
+    /// Returns the cause if the most recent read failed.
+    pub fn read_failure(&self) -> Option<Cause> {
+        let (WatchedPath::File(path) | WatchedPath::Folder(path)) = &self.location;
+        let kind = *self.last.load().content.as_ref().err()?;
+        Some(Cause::Io { kind, path: Some(path.clone()) })
     }
 
     /// Returns the errors of the most recent content.

@@ -5,12 +5,14 @@ use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use config::{Diagnostic, SourceLocation};
+use config::{Cause, Diagnostic, SourceLocation};
 
 /// Adds a hint to a diagnostic about a file that this process cannot read.
 pub fn add_fix_hint(found: &mut Diagnostic) {
-    let Some(remedy) = remedy(&found.message, found.place.as_ref()) else {
-        if found.hint.is_none() && found.message.contains(NOT_FOUND) {
+    let Some(Cause::Io { kind, path }) = found.cause() else { return };
+    let remedy = path.as_ref().and_then(|path| remedy(*kind, path, found.place.as_ref()));
+    let Some(remedy) = remedy else {
+        if found.hint.is_none() && *kind == io::ErrorKind::NotFound {
             found.hint = Some("check the path".to_owned());
         }
         return;
@@ -21,30 +23,16 @@ pub fn add_fix_hint(found: &mut Diagnostic) {
     });
 }
 
-/// The text of `ENOENT` without its first letter, which Rust capitalizes and Go does not.
-const NOT_FOUND: &str = "o such file or directory";
-
-fn remedy(message: &str, place: Option<&SourceLocation>) -> Option<String> {
-    if let Some((before, _)) = message.split_once("ermission denied") {
-        return permission(named_last(before)?);
+fn remedy(kind: io::ErrorKind, path: &Path, place: Option<&SourceLocation>) -> Option<String> {
+    match kind {
+        io::ErrorKind::PermissionDenied => permission(path),
+        io::ErrorKind::NotFound => folder(path, place, &std::env::current_dir().ok()?),
+        _ => None,
     }
-    let (before, _) = message.split_once(NOT_FOUND)?;
-    folder(Path::new(named_last(before)?), place, &std::env::current_dir().ok()?)
-}
-
-/// Extracts the path from the start of a message, such as `open users: n` or
-/// `directory "dynamic": N`.
-fn named_last(before: &str) -> Option<&str> {
-    let before = before.get(..before.len().checked_sub(1)?)?.trim_end().trim_end_matches(':');
-    let path = match before.strip_suffix('"') {
-        Some(quoted) => quoted.rsplit('"').next()?,
-        None => before.rsplit(' ').next()?,
-    };
-    (!path.is_empty() && !path.contains("://")).then_some(path)
 }
 
 /// Returns a hint with the command that lets this process read a file.
-fn permission(path: &str) -> Option<String> {
+fn permission(path: &Path) -> Option<String> {
     let (user, group) = system::user_and_group();
     // Root is denied for other reasons. Where users have no names, as in containers, these commands
     // are not available.
@@ -54,15 +42,24 @@ fn permission(path: &str) -> Option<String> {
     let command = match certbots_folder(&closed) {
         // Certbot links from `live` to `archive`, and new files inherit the group.
         Some(folder) => {
-            let both = format!("{0}/live {0}/archive", folder.display());
+            let both = format!("{0}/live {0}/archive", shell_word(folder));
             format!("chgrp -R {group} {both} && chmod -R g+rX {both}")
         }
         None => {
             let right = if closed.is_dir() { "g+rx" } else { "g+r" };
-            format!("chgrp {group} {0} && chmod {right} {0}", closed.display())
+            format!("chgrp {group} {0} && chmod {right} {0}", shell_word(&closed))
         }
     };
     Some(format!("Ferrovia runs as the user {user}; as root: {command}"))
+}
+
+/// Quotes a path for a shell, if necessary. Labels can name any path, and root runs the command.
+fn shell_word(path: &Path) -> String {
+    let text = path.display().to_string();
+    match text.chars().all(|it| it.is_alphanumeric() || "/._-+@".contains(it)) {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
 }
 
 /// Returns the first directory on the path that this process cannot access, or the file itself.
@@ -144,16 +141,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_named_in_many_ways() {
-        let check = |message: &str, expected: Option<&str>| {
-            let (before, _) = message.split_once("o such").expect("the words");
-            assert_eq!(named_last(before), expected, "{message}");
+    fn the_cause_selects_the_hint_whatever_the_message() {
+        let hint = |message: &str, cause: Option<Cause>| {
+            let mut found = Diagnostic::error("unreadable-file", message).caused_by(cause);
+            add_fix_hint(&mut found);
+            found.hint
         };
-        check("open users: no such file", Some("users"));
-        check("directory \"my files\": No such file", Some("my files"));
-        check("tls.certificates[0] of file: site.crt: No such file", Some("site.crt"));
-        check("cannot connect to unix:///run/a.sock: No such file", None);
-        check("no such file", None);
+        let missing = Cause::io("/users", &io::ErrorKind::NotFound.into());
+        assert_eq!(hint("it is gone", Some(missing)).as_deref(), Some("check the path"));
+        assert_eq!(hint("open /users: no such file or directory", None), None);
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! The watch loop for remote sources, which may be unreachable, recover, or lose their state.
 
 use std::collections::HashSet;
-use std::fmt::Display;
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Diagnostic;
+use config::{Cause, Diagnostic};
 use tokio::time::Instant;
 
 use crate::{ConfigFragment, ProviderContext, ProviderSignal, UnmergedProviderConfig};
@@ -138,14 +138,17 @@ fn forgotten(count: usize) -> Diagnostic {
 }
 
 /// Creates the diagnostic for an unreachable source.
-pub fn unreachable(error: &impl Display, hint: &str) -> Diagnostic {
-    let diagnostic = Diagnostic::error("unreachable-provider", error.to_string());
+pub fn unreachable(error: &(dyn Error + 'static), hint: &str) -> Diagnostic {
+    let diagnostic = Diagnostic::error("unreachable-provider", error.to_string())
+        .caused_by(Cause::from_error(error));
     if hint.is_empty() { diagnostic } else { diagnostic.hint(hint) }
 }
 
 /// Creates the diagnostic for invalid settings in a provider section.
-pub fn refused(section: &str, error: &impl Display) -> Diagnostic {
-    Diagnostic::error("invalid-value", format!("{section}: {error}"))
+pub fn refused(section: &str, error: &(dyn Error + 'static)) -> Diagnostic {
+    Diagnostic::error("invalid-value", error.to_string())
+        .in_key(section)
+        .caused_by(Cause::from_error(error))
 }
 
 /// The grace period for services to re-register with a restarted catalog.

@@ -12,7 +12,7 @@ use provider_api::{
     ConfigFragment, Provider, ProviderContext, ProviderFuture, UnmergedProviderConfig,
 };
 
-use crate::remote_source::{RemoteSource, follow, unreachable};
+use crate::remote_source::{RemoteSource, follow, refused, unreachable};
 
 /// The `http` provider.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,8 +53,8 @@ struct HttpPoller<'a> {
 
 impl<'a> HttpPoller<'a> {
     fn new(settings: &'a Settings) -> Result<Self, Diagnostic> {
-        let refuse = |key: &str, problem: &dyn std::fmt::Display| {
-            Diagnostic::error("invalid-value", format!("providers.http.{key}: {problem}"))
+        let refuse = |key: &str, error: &(dyn std::error::Error + 'static)| {
+            refused(&format!("providers.http.{key}"), error)
         };
         let url: Url = settings.endpoint.parse().map_err(|error| refuse("endpoint", &error))?;
         let tls = settings.tls.as_ref().map(clients::tls_config).transpose();

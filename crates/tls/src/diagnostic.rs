@@ -1,6 +1,6 @@
 //! Non-fatal diagnostics from loading.
 
-use config::{Diagnostic, Severity};
+use config::{Cause, Diagnostic, Severity};
 
 /// A finding about certificates or TLS options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,6 +9,7 @@ pub struct TlsDiagnostic {
     pub subject: DiagnosticSubject,
     /// Names the file, and never includes PEM.
     pub message: String,
+    pub cause: Option<Cause>,
 }
 
 /// The configuration object that a [`TlsDiagnostic`] refers to.
@@ -29,12 +30,18 @@ pub enum DiagnosticSubject {
 impl TlsDiagnostic {
     /// Creates an error.
     pub fn error(subject: DiagnosticSubject, message: impl ToString) -> Self {
-        Self { severity: Severity::Error, subject, message: message.to_string() }
+        Self { severity: Severity::Error, subject, message: message.to_string(), cause: None }
     }
 
     /// Creates a warning.
     pub fn warning(subject: DiagnosticSubject, message: impl ToString) -> Self {
-        Self { severity: Severity::Warning, subject, message: message.to_string() }
+        Self { severity: Severity::Warning, subject, message: message.to_string(), cause: None }
+    }
+
+    /// Records the error behind the message.
+    #[must_use]
+    pub fn caused_by(self, error: &crate::Error) -> Self {
+        Self { cause: Cause::from_error(error), ..self }
     }
 
     /// Converts to a general diagnostic, without object or location.
@@ -48,9 +55,10 @@ impl TlsDiagnostic {
                 "servers-transport"
             }
         };
-        match self.severity {
+        let diagnostic = match self.severity {
             Severity::Error => Diagnostic::error(code, &self.message),
             Severity::Warning => Diagnostic::warning(code, &self.message),
-        }
+        };
+        diagnostic.caused_by(self.cause.clone())
     }
 }

@@ -1,8 +1,9 @@
 //! Errors in certificates, TLS options and transports.
 
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, io};
 
+use config::FileError;
 use rustls::{CertificateError, OtherError};
 
 use crate::RsaSizeError;
@@ -11,7 +12,7 @@ use crate::RsaSizeError;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{what}: {source}")]
-    Read { what: String, source: io::Error },
+    Read { what: String, source: FileError },
     #[error("{what}: not valid PEM: {reason}")]
     Pem { what: String, reason: String },
     #[error("{what}: no certificate found{instead}")]

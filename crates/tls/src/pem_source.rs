@@ -52,7 +52,10 @@ impl<'a> PemSource<'a> {
         match self {
             Self::File(path) => match fs::read(path) {
                 Ok(bytes) => Ok(Cow::Owned(separated(without_mark(bytes)))),
-                Err(source) => Err(Error::Read { what: self.label(), source }),
+                Err(source) => {
+                    let source = config::FileError { path: path.into(), source };
+                    Err(Error::Read { what: self.label(), source })
+                }
             },
             Self::Inline(text) if text.contains(GLUED) => {
                 Ok(Cow::Owned(separated(text.as_bytes().to_vec())))

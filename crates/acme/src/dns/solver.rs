@@ -81,6 +81,11 @@ impl DnsSolver {
         })
     }
 
+    /// Returns `true` if the settings name a known provider.
+    pub(crate) fn supports(settings: &DnsChallenge) -> bool {
+        DnsProviderSpec::find(settings.provider.trim()).is_some()
+    }
+
     /// Journals the resolver's records in the data directory until they are removed.
     pub(crate) fn keep_in(&mut self, data_dir: &Path, resolver: &str) {
         self.journal = Some(RecordJournal::new(data_dir, resolver, &self.settings.provider));

@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use config::{Diagnostic, SourceLocation};
+use config::{Cause, Diagnostic, SourceLocation};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -41,9 +41,10 @@ impl AcmeJson {
     pub(crate) fn open(path: &Path) -> Self {
         let (mut findings, mut is_broken, mut unread) = (Vec::new(), false, None);
         let shown = path.display();
-        let mut find = |message: String, hint: String| {
+        let mut find = |message: String, hint: String, cause: Option<Cause>| {
             let place = SourceLocation::outside_files(shown.to_string());
-            findings.push(Diagnostic::error("acme-storage", message).at(Some(place)).hint(hint));
+            let found = Diagnostic::error("acme-storage", message).caused_by(cause);
+            findings.push(found.at(Some(place)).hint(hint));
         };
         let mode = fs::metadata(path).map_or(0, |metadata| metadata.permissions().mode());
         if mode & 0o077 != 0 {
@@ -51,7 +52,7 @@ impl AcmeJson {
                 "other users can read the private keys in this file (mode {:o})",
                 mode & 0o777
             );
-            find(message, format!("chmod 600 {shown}"));
+            find(message, format!("chmod 600 {shown}"), None);
         }
         let mut is_unfinished = false;
         let mut resolvers: BTreeMap<String, Value> = match safe_write::read(path) {
@@ -67,7 +68,7 @@ impl AcmeJson {
                     let hint =
                         "restore a backup; otherwise the file is set aside and replaced when \
                                 there is a certificate to store";
-                    find(message, hint.to_owned());
+                    find(message, hint.to_owned(), None);
                     BTreeMap::new()
                 })
             }
@@ -75,7 +76,8 @@ impl AcmeJson {
             Err(error) => {
                 let hint =
                     "make the file readable for Ferrovia and restart; until then nothing is stored";
-                find(format!("failed to read the file: {error}"), hint.to_owned());
+                let cause = Some(Cause::io(path, &error));
+                find(format!("failed to read the file: {error}"), hint.to_owned(), cause);
                 unread = Some(error.to_string());
                 BTreeMap::new()
             }

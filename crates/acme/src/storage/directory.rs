@@ -8,7 +8,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use config::{Diagnostic, SourceLocation};
+use config::{Cause, Diagnostic, SourceLocation};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -41,8 +41,8 @@ impl DirectoryStorage {
                 let place = SourceLocation::outside_files(account.display().to_string());
                 let message = format!("failed to read the file: {error}");
                 let hint = "fix the file or make it readable for Ferrovia, and restart; until then no certificate is ordered";
-                findings
-                    .push(Diagnostic::error("acme-storage", message).at(Some(place)).hint(hint));
+                let found = Diagnostic::error("acme-storage", message).at(Some(place)).hint(hint);
+                findings.push(found.caused_by(Cause::io(&account, &error)));
                 unread = Some(error.to_string());
                 None
             }

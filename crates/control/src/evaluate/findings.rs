@@ -146,7 +146,8 @@ impl Collector<'_> {
         let id = ObjectId::new(ConfigObjectKind::Middleware, name);
         for fault in source.faults() {
             let place = self.places.find(&id, source.option);
-            let diagnostic = Diagnostic::error("unreadable-file", fault);
+            let diagnostic =
+                Diagnostic::error("unreadable-file", fault).caused_by(source.read_failure());
             self.diagnostics.push(diagnostic.about(&id).at(place));
         }
     }
@@ -244,7 +245,7 @@ impl Collector<'_> {
                 Diagnostic::warning(error.code, &error.message)
             };
             let place = self.places.find(written, &self.field(written, error));
-            diagnostic = diagnostic.about(id).at(place);
+            diagnostic = diagnostic.about(id).at(place).caused_by(error.cause.as_deref().cloned());
             if let Some(hint) = self.hint(error, written) {
                 add_hint(&mut diagnostic, &hint);
             }

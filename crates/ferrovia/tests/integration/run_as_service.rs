@@ -97,3 +97,50 @@ fn check_expands_the_variables_of_the_service() {
     let told = String::from_utf8_lossy(&output.stdout);
     assert!(told.contains("OF_ROOT is not set") && told.contains("1 error,"), "{told}");
 }
+
+#[test]
+fn the_suggested_command_names_the_unreadable_file() {
+    if !can_run() {
+        return;
+    }
+    let directory = TempDir::create("unreadable").expect("a directory");
+    let folder = directory.0.canonicalize().expect("a path");
+    fs::set_permissions(&folder, Permissions::from_mode(0o755)).expect("changed rights");
+    let write = |name: &str, text: &str, mode: u32| {
+        fs::write(folder.join(name), text).expect("a written file");
+        fs::set_permissions(folder.join(name), Permissions::from_mode(mode))
+            .expect("changed rights");
+    };
+    let unreadable =
+        ["acme.json", "private.yml", "all users", "auth.pem", "upstream.pem", "clients.pem"];
+    unreadable.iter().for_each(|name| write(name, "{}", 0o600));
+    let routes = "
+http:
+  routers:
+    a: {rule: Path(`/a`), service: noop@internal, middlewares: [users]}
+    b: {rule: Path(`/b`), service: noop@internal, middlewares: [auth]}
+    c: {rule: Path(`/c`), service: c}
+  middlewares:
+    users: {basicAuth: {usersFile: all users}}
+    auth: {forwardAuth: {address: 'https://127.0.0.1:0', tls: {ca: auth.pem}}}
+  services: {c: {loadBalancer: {serversTransport: c, servers: [{url: 'https://127.0.0.1:0'}]}}}
+  serversTransports: {c: {rootCAs: [upstream.pem]}}
+tls: {options: {mtls: {clientAuth: {caFiles: [clients.pem]}}}}
+";
+    write("routes.yml", routes, 0o644);
+    let output = Command::new("setpriv")
+        .args(["--reuid=nobody", "--regid=65534", "--clear-groups", "--"])
+        .args([env!("CARGO_BIN_EXE_ferrovia"), "check", "--format", "text"])
+        .args(["--providers.file.directory=.", "--certificatesResolvers.ca.acme.tlsChallenge"])
+        .arg("--certificatesResolvers.ca.acme.caServer=https://127.0.0.1:0/")
+        .env("HOME", &folder)
+        .env_remove("XDG_CONFIG_HOME")
+        .current_dir(&folder)
+        .output();
+    let report = String::from_utf8(output.expect("it runs").stdout).expect("UTF-8");
+    for name in unreadable {
+        let quote = if name.contains(' ') { "'" } else { "" };
+        let command = format!("chmod g+r {quote}{}{quote}", folder.join(name).display());
+        assert!(report.contains(&command), "{command}:\n{report}");
+    }
+}

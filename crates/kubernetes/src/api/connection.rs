@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clients::kubernetes::{ACCOUNT, KubernetesClient, KubernetesToken};
 use clients::{HttpClientOptions, bearer, url_of};
-use config::Diagnostic;
+use config::{Cause, Diagnostic, FileError};
 use tls::ClientSettings;
 
 use super::kubeconfig;
@@ -56,14 +56,19 @@ impl ApiServerSettings {
         let refuse = |problem: String| {
             Diagnostic::error("invalid-value", format!("{}: {problem}", self.section))
         };
+        let refuse_file = |problem: String, file: &Path| {
+            let failure = FileError::probe(file).filter(|_| !file.as_os_str().is_empty());
+            refuse(problem).caused_by(failure.and_then(|error| Cause::from_error(&error)))
+        };
         if around.is_pod {
-            return self.in_pod(account).map_err(refuse);
+            return self.in_pod(account).map_err(|it| refuse_file(it, &account.join("ca.crt")));
         }
         if let Some(files) = &around.kubeconfig {
             if !self.endpoint.is_empty() {
                 tracing::warn!("KUBECONFIG is set, so {}.endpoint has no effect", self.section);
             }
-            return kubeconfig::open(files, options()).map_err(refuse);
+            let first = Path::new(files.split(':').next().unwrap_or_default());
+            return kubeconfig::open(files, options()).map_err(|it| refuse_file(it, first));
         }
         if self.endpoint.is_empty() {
             let message = "outside a pod, an endpoint or KUBECONFIG is required".to_owned();
@@ -73,7 +78,8 @@ impl ApiServerSettings {
             "" => Vec::new(),
             file => vec![file.to_owned()],
         };
-        self.at_endpoint(root_cas, self.written_token().map_err(refuse)?).map_err(refuse)
+        self.at_endpoint(root_cas, self.written_token().map_err(refuse)?)
+            .map_err(|it| refuse_file(it, Path::new(&self.authority)))
     }
 
     /// Creates an in-cluster client. A configured endpoint only overrides the address.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use std::{fs, io};
 
 use clients::{HttpClientOptions, OutboundHttpClient, ResponseStream};
-use config::Diagnostic;
 use config::static_config::{ClientTls, Docker};
+use config::{Cause, Diagnostic};
 use http::{HeaderMap, StatusCode};
 use serde::de::DeserializeOwned;
 
@@ -57,7 +57,8 @@ impl DockerClient {
         let command = ssh(&endpoint).map_err(refuse)?;
         let url = if command.is_empty() { endpoint.as_str() } else { "http://docker" };
         let options = HttpClientOptions {
-            tls: tls.map_err(|error| refuse(error.to_string()))?,
+            tls: tls
+                .map_err(|error| refuse(error.to_string()).caused_by(Cause::from_error(&error)))?,
             authorization,
             timeout: if access.timeout.is_zero() { TIMEOUT } else { access.timeout },
             command,

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use config::decode_dynamic::{DecodedConfig, decode_text};
 use config::dynamic::Configuration;
 use config::parse::{self, FileFormat};
-use config::{Diagnostic, SourceLocation};
+use config::{Cause, Diagnostic, SourceLocation};
 use provider_api::guarded;
 use storage::file_watch::FileFingerprint;
 
@@ -105,7 +105,8 @@ impl ConfigFile {
                 self.fingerprint = None;
                 self.text = None;
                 let message = format!("file {:?}: {error}", &*self.name);
-                return self.fail(Diagnostic::error("unreadable-file", message));
+                let cause = Cause::io(&self.path, &error);
+                return self.fail(Diagnostic::error("unreadable-file", message).caused_by(cause));
             }
         };
         self.fingerprint = fingerprint.filter(|found| found.is_settled(now));

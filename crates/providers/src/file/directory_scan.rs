@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use config::Diagnostic;
 use config::parse::FileFormat;
+use config::{Cause, Diagnostic};
 
 /// The files below a directory, and the directories that were scanned.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -116,7 +116,9 @@ fn unreadable(directory: &Path, error: &std::io::Error) -> Diagnostic {
         std::io::ErrorKind::NotADirectory => "use providers.file.filename for a single file",
         _ => "its previous contents, if any, stay active until it is readable",
     };
-    Diagnostic::error("unreadable-directory", message).hint(hint)
+    Diagnostic::error("unreadable-directory", message)
+        .hint(hint)
+        .caused_by(Cause::io(directory, error))
 }
 
 /// The maximum directory depth, well above any real layout.

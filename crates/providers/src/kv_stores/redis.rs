@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use crate::remote_source::refused;
+
 use clients::{AsyncStream, HttpClientOptions, OutboundHttpClient, url_of};
 use config::Diagnostic;
 use config::static_config::{Redis as Settings, RedisSentinel};
@@ -40,9 +42,7 @@ impl<'a> RedisKvStore<'a> {
             return Err(Diagnostic::error("invalid-value", "providers.redis.endpoints is empty"));
         }
         for endpoint in &settings.endpoints {
-            keys.client(endpoint).map_err(|error| {
-                Diagnostic::error("invalid-value", format!("providers.redis: {error}"))
-            })?;
+            keys.client(endpoint).map_err(|error| refused("providers.redis", &error))?;
         }
         Ok(keys)
     }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use clients::{
     BufferedHttpResponse, HttpClientOptions, OutboundHttpClient, TokenBucket, form_encoded, url_of,
 };
-use config::Diagnostic;
 use config::static_config::{Nomad as Settings, NomadEndpoint};
+use config::{Cause, Diagnostic};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderValue, Request};
 use provider_api::{Provider, ProviderContext, ProviderFuture, UnmergedProviderConfig};
@@ -95,7 +95,7 @@ impl<'a> NomadWatcher<'a> {
         let region = or_variable(&endpoint.region, "", "NOMAD_REGION");
         let token = or_variable(&endpoint.token, "", "NOMAD_TOKEN");
         let tls = endpoint.tls.as_ref().map(clients::tls_config).transpose();
-        let tls = tls.map_err(|error| refuse(&error))?;
+        let tls = tls.map_err(|error| refuse(&error).caused_by(Cause::from_error(&error)))?;
         let wait = endpoint.endpoint_wait_time.as_std();
         let wait = if wait.is_zero() { WAIT } else { wait };
         let scheme = if tls.is_some() { "https" } else { "http" };

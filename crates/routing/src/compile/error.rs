@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use config::Cause;
+
 /// An error of one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompileError {
@@ -17,6 +19,7 @@ pub struct CompileError {
     pub name: String,
     /// A suggested fix, if known.
     pub hint: Option<String>,
+    pub cause: Option<Box<Cause>>,
 }
 
 impl CompileError {
@@ -29,6 +32,7 @@ impl CompileError {
             field: Cow::Borrowed(""),
             name: String::new(),
             hint: None,
+            cause: None,
         }
     }
 
@@ -36,6 +40,12 @@ impl CompileError {
     #[must_use]
     pub(crate) fn at(self, field: impl Into<Cow<'static, str>>) -> Self {
         Self { field: field.into(), ..self }
+    }
+
+    /// Sets the cause.
+    #[must_use]
+    pub(crate) fn caused_by(self, cause: Option<Cause>) -> Self {
+        Self { cause: cause.map(Box::new), ..self }
     }
 
     /// Sets the referenced name.

@@ -3,6 +3,9 @@
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
+use config::dynamic::Middleware;
+use config::secret_resource_refs::LocalResource;
+use config::{Cause, FileError};
 use exchange::{
     DedicatedUpstream, MakeReloadableSource, MakeSharedState, MiddlewareBuildContext, RedisHandle,
     ReloadableSource, ServiceHandle, SharedMiddlewareState,
@@ -27,6 +30,8 @@ pub(super) struct Context<'b, 'a> {
     pub(super) kept: Vec<(String, Arc<dyn SharedMiddlewareState>)>,
     /// The error from resolving its service.
     pub(super) fault: Option<CompileError>,
+    /// Set if a source that it needs is unreadable.
+    pub(super) read_failure: Option<Cause>,
 }
 
 impl MiddlewareBuildContext for Context<'_, '_> {
@@ -75,6 +80,7 @@ impl MiddlewareBuildContext for Context<'_, '_> {
     }
 
     fn wait_for(&mut self, source: ReloadableSource) {
+        self.read_failure = source.read_failure();
         self.sources.push(Arc::new(source));
     }
 
@@ -99,4 +105,17 @@ impl MiddlewareBuildContext for Context<'_, '_> {
     fn is_known(&self) -> bool {
         self.before.is_some()
     }
+}
+
+/// Finds the unreadable file, such as `tls.ca`, that made a middleware fail with `error`.
+///
+/// Build errors are strings. One that does not quote the system's error has another cause.
+pub(super) fn unreadable_file(settings: &Middleware, error: &str) -> Option<Cause> {
+    let mut failures = Vec::new();
+    settings.references(&mut |option| {
+        if let Some(LocalResource::File(path)) = option.outside() {
+            failures.extend(FileError::probe(path));
+        }
+    });
+    Cause::from_error(failures.iter().find(|failure| error.contains(&failure.to_string()))?)
 }

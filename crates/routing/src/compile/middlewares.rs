@@ -17,7 +17,7 @@ use super::error::CompileError;
 use super::runtime_status::{ExposedMiddlewareState, RuntimeStatus};
 use super::services::ServiceBuilder;
 use super::{CompileInput, is_same, nesting_limits};
-use crate::compile::middleware_context::Context;
+use crate::compile::middleware_context::{Context, unreadable_file};
 use crate::{ReplicatedStateHandle, provider_of, qualify};
 
 /// A built middleware and its inputs.
@@ -346,16 +346,20 @@ impl<'a> MiddlewareBuilder<'a> {
             kept: Vec::new(),
             shown: ExposedMiddlewareState::default(),
             fault: None,
+            read_failure: None,
         };
         let built = factory.middleware(&Arc::from(name), settings, &mut context);
-        let Context { parts, sources, kept, shown, fault, .. } = context;
+        let Context { parts, sources, kept, shown, fault, read_failure, .. } = context;
         let built = match built {
             Ok(built) => built,
             Err(error) => {
                 // Retry with the next configuration, or when one of its files appears.
                 let sources = sources.iter().map(|source| (name.to_owned(), Arc::clone(source)));
                 self.awaited.extend(sources);
-                let error = fault.unwrap_or_else(|| error.into());
+                let error = fault.unwrap_or_else(|| {
+                    let cause = read_failure.or_else(|| unreadable_file(settings, &error.message));
+                    CompileError::from(error).caused_by(cause)
+                });
                 // Keep the instance built from the previous file contents.
                 return match known.filter(|_| is_outdated) {
                     Some(cached) => Ok(CachedMiddleware { fault: Some(error), ..cached.clone() }),

@@ -38,7 +38,7 @@ impl TlsCache {
 pub(crate) struct CompiledTls {
     configs: Arc<ServerConfigs>,
     /// The errors of unusable options. `None` means that they do not exist.
-    broken: HashMap<String, Option<String>>,
+    broken: HashMap<String, Option<TlsDiagnostic>>,
     pub(crate) cached: TlsCache,
     pub(crate) problems: Vec<TlsDiagnostic>,
     pub(crate) files: Vec<PathBuf>,
@@ -80,7 +80,7 @@ pub(crate) fn build(input: &CompileInput<'_>, previous: &TlsCache) -> CompiledTl
             (&problem.subject, problem.severity)
             && !configs.is_usable(name)
         {
-            broken.insert(name.clone(), Some(problem.message.clone()));
+            broken.insert(name.clone(), Some(problem.clone()));
         }
     }
     // If two providers define the default options, neither applies. Handshakes that need them are
@@ -112,7 +112,9 @@ impl CompiledTls {
         }
         let error = |message| CompileError::new("unknown-tls-options", message).at("tls.options");
         Some(match self.broken.get(options) {
-            Some(Some(message)) => error(format!("building TLS config: {message}")),
+            Some(Some(TlsDiagnostic { message, cause, .. })) => {
+                error(format!("building TLS config: {message}")).caused_by(cause.clone())
+            }
             Some(None) | None => error(format!("unknown TLS options: {options}")).naming(options),
         })
     }

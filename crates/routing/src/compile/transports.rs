@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use config::Cause;
 use config::dynamic::{ClientTls, ServersTransport, TlsCertificate};
 use foldhash::{HashMap, HashMapExt};
 use tls::{ClientSettings, DiagnosticSubject, PemFileSnapshot, TlsDiagnostic};
@@ -78,8 +79,7 @@ impl<'a> TransportBuilder<'a> {
                 CompileError::new("unknown-servers-transport", message).naming(name)
             })?
         };
-        self.build(name, settings)
-            .map_err(|message| CompileError::new("servers-transport", message))
+        self.build(name, settings).map_err(|error| tls_error(&error))
     }
 
     /// Builds a transport for a server that only one middleware calls.
@@ -100,19 +100,19 @@ impl<'a> TransportBuilder<'a> {
                 }];
             }
         }
-        self.build(name, &settings)
+        self.build(name, &settings).map_err(|error| error.to_string())
     }
 
     fn build(
         &mut self,
         name: &str,
         settings: &ServersTransport,
-    ) -> Result<Arc<HttpServersTransport>, String> {
+    ) -> Result<Arc<HttpServersTransport>, tls::Error> {
         let is_same = |cached: &&CachedTransport| cached.settings == *settings;
         if let Some(cached) = self.built.get(name).filter(is_same) {
             return Ok(Arc::clone(&cached.transport));
         }
-        let tls_settings = tls_settings(settings).map_err(|error| error.to_string())?;
+        let tls_settings = tls_settings(settings)?;
         let previous = self.previous.get(name).filter(is_same).cloned();
         let subject = || DiagnosticSubject::ServersTransport(name.to_owned());
         let kept = previous.as_ref().map(|previous| &previous.tls);
@@ -143,7 +143,7 @@ pub(super) fn client_tls(
     subject: impl Fn() -> DiagnosticSubject,
     problems: &mut Vec<TlsDiagnostic>,
     files: &mut Vec<PathBuf>,
-) -> Result<CachedClientTls, String> {
+) -> Result<CachedClientTls, tls::Error> {
     let contents: Arc<[PemFileSnapshot]> = settings.contents().into();
     files.extend(contents.iter().map(|file| file.path.clone()));
     let previous = previous.filter(|previous| previous.settings == *settings);
@@ -162,11 +162,16 @@ pub(super) fn client_tls(
                 "{error}; the previous file contents stay in use until this is fixed or \
                  Ferrovia restarts"
             );
-            problems.push(TlsDiagnostic::error(subject(), text));
+            problems.push(TlsDiagnostic::error(subject(), text).caused_by(&error));
             Ok(previous.clone())
         }
-        (Err(error), None) => Err(error.to_string()),
+        (Err(error), None) => Err(error),
     }
+}
+
+/// Returns the error of a transport whose TLS settings are unusable.
+pub(super) fn tls_error(error: &tls::Error) -> CompileError {
+    CompileError::new("servers-transport", error.to_string()).caused_by(Cause::from_error(error))
 }
 
 fn tls_settings(settings: &ServersTransport) -> Result<ClientSettings, tls::Error> {

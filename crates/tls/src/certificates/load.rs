@@ -145,7 +145,8 @@ impl<'a> Loader<'a> {
                     None => "it is skipped",
                 };
                 let message = format!("{error}; {outcome}");
-                self.problems.push(TlsDiagnostic::error(subject.clone(), message));
+                self.problems
+                    .push(TlsDiagnostic::error(subject.clone(), message).caused_by(&error));
                 kept
             }
         }

@@ -82,7 +82,7 @@ impl ServerConfigs {
                 Ok((options, kept_for)) => {
                     if let Some(error) = kept_for {
                         let message = format!("{error}; the previous CA certificates stay in use");
-                        problems.push(TlsDiagnostic::error(subject(), message));
+                        problems.push(TlsDiagnostic::error(subject(), message).caused_by(&error));
                     }
                     let authorities = &options.ingredients.authorities;
                     let of_lists = options.revocation.warnings(authorities, UnixTime::now());
@@ -92,7 +92,7 @@ impl ServerConfigs {
                 }
                 Err(error) => {
                     let message = format!("{error}; its hosts are refused");
-                    problems.push(TlsDiagnostic::error(subject(), message));
+                    problems.push(TlsDiagnostic::error(subject(), message).caused_by(&error));
                     None
                 }
             };

@@ -11,7 +11,7 @@ use tls::{ClientSettings, DiagnosticSubject, TlsDiagnostic};
 
 use crate::compile::CompileInput;
 use crate::compile::error::CompileError;
-use crate::compile::transports::{CachedClientTls, client_tls};
+use crate::compile::transports::{CachedClientTls, client_tls, tls_error};
 use crate::layer4::TcpUpstreamTransport;
 use crate::qualify;
 
@@ -90,7 +90,7 @@ impl<'a> TcpTransportBuilder<'a> {
         let subject = || DiagnosticSubject::TcpServersTransport(name.to_owned());
         let kept = previous.as_ref().map(|previous| &previous.tls);
         let built = client_tls(&tls_settings, kept, subject, &mut self.problems, &mut self.files);
-        let built = built.map_err(fault)?;
+        let built = built.map_err(|error| tls_error(&error))?;
         let cached = match previous {
             Some(previous) if Arc::ptr_eq(&previous.tls.config, &built.config) => previous,
             _ => {
