@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use aws_lc_rs::digest::{SHA256, digest};
 use clients::{BufferedHttpResponse, HttpClientOptions, OutboundHttpClient};
 use config::static_config::Acme;
+use control::{IssuanceFailure, IssuanceFailureKind};
 use http::header::{ACCEPT_LANGUAGE, CONTENT_TYPE, HeaderMap, LINK, LOCATION};
 use http::{HeaderValue, Request, StatusCode};
 use rustls::ClientConfig;
@@ -24,13 +25,13 @@ use crate::account_key::{AccountKey, external_binding};
 pub(crate) enum AcmeError {
     /// The server is unreachable or busy. A retry may succeed.
     #[error("{why}")]
-    Unavailable { why: String, retry_after: Option<Duration> },
+    Unavailable { why: String, failure: IssuanceFailure, retry_after: Option<Duration> },
     /// The client has reached one of the CA's rate limits.
     #[error("rate limited by the CA: {why}")]
     RateLimited { why: String, retry_after: Option<Duration> },
     /// The server rejected the request.
     #[error("{why}")]
-    Refused { kind: RejectionKind, why: String },
+    Refused { kind: RejectionKind, why: String, failure: IssuanceFailure },
 }
 
 /// The cause of a rejection, as far as it decides about a retry.
@@ -65,7 +66,20 @@ impl RejectionKind {
 
 impl AcmeError {
     pub(crate) fn unavailable(why: impl ToString) -> Self {
-        Self::Unavailable { why: why.to_string(), retry_after: None }
+        Self::busy(why, None)
+    }
+
+    /// Creates the error of a server that may have requested a delay.
+    pub(crate) fn busy(why: impl ToString, retry_after: Option<Duration>) -> Self {
+        Self::Unavailable { why: why.to_string(), failure: IssuanceFailure::default(), retry_after }
+    }
+
+    /// Returns the cause that selects the advice for operators.
+    pub(crate) fn failure(&self) -> IssuanceFailure {
+        match self {
+            Self::Unavailable { failure, .. } | Self::Refused { failure, .. } => failure.clone(),
+            Self::RateLimited { .. } => IssuanceFailureKind::RateLimited.into(),
+        }
     }
 
     /// Returns the delay that the server requested.
@@ -95,13 +109,27 @@ impl AcmeError {
     }
 
     pub(crate) fn refused(why: impl ToString) -> Self {
-        Self::Refused { kind: RejectionKind::Other, why: why.to_string() }
+        Self::refused_as(RejectionKind::Other, why)
+    }
+
+    pub(crate) fn refused_as(kind: RejectionKind, why: impl ToString) -> Self {
+        Self::Refused { kind, why: why.to_string(), failure: IssuanceFailure::default() }
     }
 }
 
 impl From<clients::HttpRequestError> for AcmeError {
     fn from(error: clients::HttpRequestError) -> Self {
-        Self::Unavailable { why: error.to_string(), retry_after: error.retry_after() }
+        let kind = match error {
+            clients::HttpRequestError::Tls { .. } => IssuanceFailureKind::TlsFailure,
+            clients::HttpRequestError::Resolve { .. }
+            | clients::HttpRequestError::Connect { .. } => IssuanceFailureKind::CaUnreachable,
+            _ => IssuanceFailureKind::Unknown,
+        };
+        Self::Unavailable {
+            why: error.to_string(),
+            failure: kind.into(),
+            retry_after: error.retry_after(),
+        }
     }
 }
 
@@ -268,7 +296,7 @@ impl AcmeClient {
             }
             let error = problem(&response);
             match &error {
-                AcmeError::Refused { kind: RejectionKind::BadNonce, why } => {
+                AcmeError::Refused { kind: RejectionKind::BadNonce, why, .. } => {
                     match nonces < BAD_NONCES_MAX {
                         true => nonces += 1,
                         // The CA has not processed the request, so the order is still valid.
@@ -419,10 +447,12 @@ fn problem(response: &BufferedHttpResponse) -> AcmeError {
     if status.is_server_error() && kind != "badCSR" {
         return AcmeError::Unavailable {
             why: format!("server error at the CA: {why}"),
+            failure: IssuanceFailureKind::CaUnavailable.into(),
             retry_after,
         };
     }
-    AcmeError::Refused { kind: RejectionKind::of_problem(kind), why }
+    let failure = IssuanceFailure::from_problem(&why, None);
+    AcmeError::Refused { kind: RejectionKind::of_problem(kind), why, failure }
 }
 
 /// Maximum number of immediate retries after `badNonce`.

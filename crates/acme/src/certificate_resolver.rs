@@ -385,7 +385,7 @@ pub(crate) async fn work(
         }
     };
     let outcome = match outcome {
-        Err(AcmeError::Refused { kind: RejectionKind::UnknownAccount, why }) => {
+        Err(AcmeError::Refused { kind: RejectionKind::UnknownAccount, why, .. }) => {
             // The CA was reset. The old account's orders are gone too.
             resolver.authority.lock().await.take();
             resolver.has_lost_account.set(true);

@@ -5,8 +5,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use config::{Diagnostic, DiagnosticObjectKind};
-use control::{ControlPlaneState, IssuanceAdvice, IssuanceStatus, ManagedCertificateStatus};
+use config::{Cause, Diagnostic, DiagnosticObjectKind};
+use control::{
+    ControlPlaneState, IssuanceAdvice, IssuanceFailureKind, IssuanceStatus,
+    ManagedCertificateStatus,
+};
 use exchange::AcmeHttpChallenges;
 use util::unix_seconds;
 
@@ -17,7 +20,7 @@ use crate::order_store::OrderKey;
 use crate::provider::{not_orderable, unusable};
 use crate::renewal_info::{ask_ahead, ask_for_renewals};
 use crate::required_domains::{self, RequestedDomains};
-use crate::schedule::OrderState;
+use crate::schedule::{OrderDelay, OrderState};
 use crate::storage::IssuedCertificate;
 
 /// The result of a scan.
@@ -157,7 +160,11 @@ impl CertificateManager {
         let is_new = replaced.is_none() && plan.needs_new_order();
         let unplaced = demands.filter(|_| replaced.is_none() && plan.order.is_none());
         let crowd = demands.filter(|_| is_new).and_then(|demands| demands.pace.crowd(look.now));
-        let crowd = crowd.max(unplaced.and_then(|it| it.pace.domain_pause(&subject.1, look.now)));
+        let crowd = crowd.map(|(until, why)| (until, OrderDelay::limited(why)));
+        let pause = unplaced.and_then(|it| it.pace.domain_pause(&subject.1, look.now));
+        let failure = IssuanceFailureKind::RateLimited.into();
+        let pause = pause.map(|(until, why)| (until, OrderDelay { why, failure }));
+        let crowd = crowd.into_iter().chain(pause).max_by_key(|(until, _)| *until);
         let earliest = crowd.as_ref().map_or(earliest, |(until, _)| earliest.max(*until));
         let at = at.max(earliest);
 
@@ -165,14 +172,13 @@ impl CertificateManager {
         let has_room = self.running_subjects.len() < RUNNING_MAX;
         let begins = !is_running && at <= look.now && has_room;
         let why = match plan.is_failing() {
-            true => Some(plan.why.clone()),
-            false => plan.limit(look.now).filter(|_| good.is_none()),
+            true => Some(plan.delay()),
+            false => plan.limit(look.now).filter(|_| good.is_none()).map(OrderDelay::limited),
         };
         let why = why.or_else(|| crowd.map(|(_, why)| why));
         // Until its turn, a node keeps the order, to respond to another node's challenge.
         let is_waiting_here = !is_running && turn.is_none_or(|turn| turn <= look.now);
-        if is_waiting_here && unplaced.is_some_and(|it| it.abandon(&subject.1, at, why.as_deref()))
-        {
+        if is_waiting_here && unplaced.is_some_and(|it| it.abandon(&subject.1, at, why.as_ref())) {
             return;
         }
         // Keep reporting the last failure while the retry runs: it is not resolved yet.
@@ -229,12 +235,14 @@ impl CertificateManager {
 /// Returns the state of a certificate whose next order starts at `at`. `why` explains a delay.
 fn idle_status(
     good: Option<&IssuedCertificate>,
-    why: Option<String>,
+    why: Option<OrderDelay>,
     next_try: String,
     at: SystemTime,
 ) -> IssuanceStatus {
     match (good, why) {
-        (_, Some(why)) => IssuanceStatus::Waiting { why, next_try },
+        (_, Some(OrderDelay { why, failure })) => {
+            IssuanceStatus::Waiting { why, failure, next_try }
+        }
         (Some(issued), None) => IssuanceStatus::Valid {
             until: tls::rfc3339(unix_seconds(issued.facts.not_after) as i64),
             renewal: tls::rfc3339(unix_seconds(at) as i64),
@@ -253,22 +261,24 @@ fn retry_hint(plan: &OrderState, next_try: &str, now: SystemTime) -> String {
 
 fn failing(
     (resolver, names): &OrderKey,
-    why: &str,
+    OrderDelay { why, failure }: &OrderDelay,
     replaced: Option<&IssuedCertificate>,
     retry_hint: String,
 ) -> Diagnostic {
-    let (why, hint) = match IssuanceAdvice::of(why, names) {
+    let (why, hint) = match failure.advice() {
         Some(IssuanceAdvice { cause, fix }) => {
             (format!("{cause} ({why})"), format!("{fix}; {retry_hint}"))
         }
-        None => (why.to_owned(), retry_hint),
+        None => (why.clone(), retry_hint),
     };
+    let cause = Cause::Certificate { domains: names.clone() };
     let names = names.join(", ");
     let message = match replaced {
         Some(_) => format!("failed to renew the certificate for {names}: {why}"),
         None => format!("no certificate for {names}: {why}"),
     };
     Diagnostic::error("certificate-not-ordered", message)
+        .caused_by(cause)
         .about((DiagnosticObjectKind::CertificateResolver, &resolver))
         .hint(hint)
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use config::static_config::Acme;
+use control::IssuanceFailure;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use util::Backoff;
@@ -201,12 +202,12 @@ impl PollBackoff {
     ) -> Result<(), AcmeError> {
         let retry_after = reply.retry_after();
         if Instant::now() > deadline {
-            return Err(AcmeError::Unavailable { why: why(), retry_after });
+            return Err(AcmeError::busy(why(), retry_after));
         }
         if let Some(asked) = retry_after.filter(|asked| *asked > PAUSE_MAX) {
             let why =
                 format!("the CA is processing the order, and asks to wait {}s", asked.as_secs());
-            return Err(AcmeError::Unavailable { why, retry_after });
+            return Err(AcmeError::busy(why, retry_after));
         }
         let own = POLL_BACKOFF.delay(self.0);
         self.0 += 1;
@@ -223,12 +224,13 @@ fn text<'a>(value: &'a Value, key: &str) -> &'a str {
 fn refusal(failed: &Value, name: Option<&str>) -> AcmeError {
     let (kind, detail) = (text(&failed["error"], "type"), text(&failed["error"], "detail"));
     let kind = kind.rsplit(':').next().filter(|kind| !kind.is_empty()).unwrap_or("unauthorized");
+    let failure = IssuanceFailure::from_problem(detail, name);
     let detail = if detail.is_empty() { "no reason given" } else { detail };
     let why = match name {
         Some(name) => format!("{name}: {detail}"),
         None => detail.to_owned(),
     };
-    AcmeError::Refused { kind: RejectionKind::of_problem(kind), why }
+    AcmeError::Refused { kind: RejectionKind::of_problem(kind), why, failure }
 }
 
 /// The CA may validate repeatedly and from several vantage points.

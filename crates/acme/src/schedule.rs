@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use control::RenewalError;
+use control::{IssuanceFailure, RenewalError};
 use serde::{Deserialize, Serialize};
 use util::{Backoff, unix_seconds};
 
@@ -22,6 +22,9 @@ pub(crate) struct OrderState {
     not_before: u64,
     /// The error of the last attempt.
     pub(crate) why: String,
+    /// Its cause. Unknown in state written by earlier releases.
+    #[serde(skip_serializing_if = "IssuanceFailure::is_unknown")]
+    pub(crate) failure: IssuanceFailure,
     /// The order in flight at the CA.
     pub(crate) order: Option<PendingOrder>,
     /// Recent issuance times for these domains, in Unix seconds.
@@ -44,6 +47,20 @@ pub(crate) struct OrderState {
     /// Whether an operator requested this order, which is then due until it succeeds.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_requested: bool,
+}
+
+/// Why an order waits.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct OrderDelay {
+    pub(crate) why: String,
+    pub(crate) failure: IssuanceFailure,
+}
+
+impl OrderDelay {
+    /// Creates the delay for one of Ferrovia's own limits.
+    pub(crate) fn limited(why: String) -> Self {
+        Self { why, failure: IssuanceFailure::default() }
+    }
 }
 
 /// An order that was created at the CA.
@@ -79,6 +96,7 @@ impl OrderState {
             self.not_before = self.not_before.max(other.retry_after);
             self.failures = self.failures.max(1);
             self.why.clone_from(&other.why);
+            self.failure.clone_from(&other.failure);
             self.authority.clone_from(&other.authority);
         }
     }
@@ -138,6 +156,11 @@ impl OrderState {
         self.order.is_none() && (self.is_counted || !self.is_failing())
     }
 
+    /// Returns the delay that the last failed attempt causes.
+    pub(crate) fn delay(&self) -> OrderDelay {
+        OrderDelay { why: self.why.clone(), failure: self.failure.clone() }
+    }
+
     pub(crate) fn is_failing(&self) -> bool {
         self.failures > 0
     }
@@ -146,7 +169,7 @@ impl OrderState {
     pub(crate) fn failed(&mut self, error: &AcmeError, now: SystemTime) {
         let step = self.failures.min(STEPS_MAX);
         self.failures = self.failures.saturating_add(1);
-        self.why = error.to_string();
+        (self.why, self.failure) = (error.to_string(), error.failure());
         (self.failed_at, self.is_counted, self.is_hurried) =
             (unix_seconds(now), error.is_counted(), false);
         let pause = match error {
@@ -182,7 +205,7 @@ impl OrderState {
         self.issued.push(now);
         (self.failures, self.order, self.is_hurried) = (0, None, false);
         (self.retry_after, self.needs_new_key, self.is_requested) = (0, false, false);
-        self.why.clear();
+        (self.why, self.failure) = Default::default();
         // Without this limit, a lost or read-only storage file would exhaust the CA's rate limit.
         let is_long = lifetime > WEEK;
         self.not_before = match self.issued.len() {
@@ -285,7 +308,7 @@ mod tests {
 
     /// What the authority has refused.
     fn counted() -> AcmeError {
-        AcmeError::Refused { kind: RejectionKind::of_problem("unauthorized"), why: String::new() }
+        AcmeError::refused_as(RejectionKind::of_problem("unauthorized"), "")
     }
 
     #[test]
@@ -308,10 +331,7 @@ mod tests {
         assert_eq!(pauses(&AcmeError::unavailable("x"), 30)[29], 3600);
         assert_eq!(pauses(&counted(), 7), [900, 3600, 10800, 43200, 86400, 86400, 86400]);
         assert_eq!(pauses(&AcmeError::refused("no token"), 8)[5..], [1920, 3600, 3600]);
-        let busy = |seconds| AcmeError::Unavailable {
-            why: String::new(),
-            retry_after: Some(Duration::from_secs(seconds)),
-        };
+        let busy = |seconds| AcmeError::busy("", Some(Duration::from_secs(seconds)));
         assert_eq!(pauses(&busy(13), 2), [13, 13]);
         assert_eq!(pauses(&busy(0), 1), [1]);
     }
@@ -354,8 +374,7 @@ mod tests {
 
     #[test]
     fn a_rejected_key_is_replaced_once_without_backoff() {
-        let bad_key =
-            AcmeError::Refused { kind: RejectionKind::of_problem("badCSR"), why: String::new() };
+        let bad_key = AcmeError::refused_as(RejectionKind::of_problem("badCSR"), "");
         assert_eq!(pauses(&bad_key, 2), [1, 3600]);
         let mut plan = OrderState { order: Some(PendingOrder::default()), ..OrderState::default() };
         plan.failed(&bad_key, NOW);

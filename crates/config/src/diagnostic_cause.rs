@@ -24,7 +24,7 @@ pub enum Cause {
     },
     /// Environment variables are missing or unusable.
     Environment,
-    /// The certificate for these domains is missing, or outside its validity period.
+    /// The certificate for these domains has expired, or its order failed.
     Certificate {
         domains: Vec<String>,
     },

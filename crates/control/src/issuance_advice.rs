@@ -1,7 +1,39 @@
 //! The likely cause of a failed certificate order, and its fix.
 //!
 //! ACME error types are too coarse for this: CAs report a missing DNS record as `dns` or as
-//! `connection`. So the advice depends on the error text, which callers must also show.
+//! `connection`. So a rejection is classified by the CA's own text, which callers must also show.
+
+use serde::{Deserialize, Serialize};
+
+/// The classified cause of a failed order. It is stored with the order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IssuanceFailure {
+    kind: IssuanceFailureKind,
+    /// The domain whose validation failed, if any.
+    domain: String,
+}
+
+/// The failures that have advice.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum IssuanceFailureKind {
+    CaaRecord,
+    MissingTxtRecord,
+    MissingAddress,
+    DnsFailure,
+    SiteUnreachable,
+    WrongResponse,
+    RateLimited,
+    CaUnavailable,
+    ForbiddenName,
+    InvalidContact,
+    TlsFailure,
+    CaUnreachable,
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
 
 /// Why an order failed, in lowercase and without a full stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,90 +42,114 @@ pub struct IssuanceAdvice {
     pub fix: String,
 }
 
-impl IssuanceAdvice {
-    /// Explains the error of an order for `names`. Returns `None` for an unknown error.
-    pub fn of(error: &str, names: &[String]) -> Option<Self> {
-        // Validation errors start with the name that failed.
-        let failed = error.split_once(": ").map(|(name, _)| name);
-        let failed = failed.filter(|it| names.iter().any(|name| bare(name) == *it));
-        let rules = if failed.is_some() { VALIDATION } else { ORDER };
-        let mut text = error.to_ascii_lowercase();
+impl IssuanceFailure {
+    /// Classifies the `detail` of a CA's problem document. `domain` is set for a validation.
+    pub fn from_problem(detail: &str, domain: Option<&str>) -> Self {
+        let rules = if domain.is_some() { VALIDATION } else { ORDER };
+        let domain = domain.unwrap_or_default().to_owned();
         // A hostname such as `timeout.example.com` must not select a rule.
-        names.iter().for_each(|name| text = text.replace(bare(name), ""));
-        let (_, cause, fix) =
-            rules.iter().find(|(patterns, ..)| patterns.iter().any(|it| text.contains(it)))?;
-        let fill = |template: &str| template.replace("NAME", failed.unwrap_or_default());
-        Some(Self { cause: fill(cause), fix: fill(fix) })
+        let text = detail.to_ascii_lowercase().replace(&domain, "");
+        let rule = rules.iter().find(|(patterns, _)| patterns.iter().any(|it| text.contains(it)));
+        Self { kind: rule.map(|(_, kind)| *kind).unwrap_or_default(), domain }
+    }
+
+    /// Returns `true` if there is no advice.
+    pub fn is_unknown(&self) -> bool {
+        self.kind == IssuanceFailureKind::Unknown
+    }
+
+    /// Explains the failure, unless it is unknown.
+    pub fn advice(&self) -> Option<IssuanceAdvice> {
+        let (cause, fix) = match self.kind {
+            IssuanceFailureKind::CaaRecord => (
+                "a CAA record does not allow this CA for NAME",
+                "add the CA to the domain's CAA records",
+            ),
+            IssuanceFailureKind::MissingTxtRecord => (
+                "the CA did not find the challenge's TXT record for NAME",
+                "check that the DNS provider hosts this zone, and allow more time for propagation",
+            ),
+            IssuanceFailureKind::MissingAddress => (
+                "the CA found no DNS record for NAME",
+                "create an A or AAAA record for NAME with this server's public address",
+            ),
+            IssuanceFailureKind::DnsFailure => (
+                "the CA's DNS lookup of NAME failed",
+                "check that NAME has an A or AAAA record, and that its nameservers and DNSSEC work",
+            ),
+            IssuanceFailureKind::SiteUnreachable => (
+                "the CA cannot connect to NAME",
+                "check that its DNS record points to this server, and open port 80 (HTTP-01) or \
+                 443 (TLS-ALPN-01) in the firewall",
+            ),
+            IssuanceFailureKind::WrongResponse => (
+                "another server responded to the CA's challenge for NAME",
+                "point all A and AAAA records of NAME to this server; behind a CDN, use DNS-01",
+            ),
+            IssuanceFailureKind::RateLimited => (
+                "the CA's rate limit is reached",
+                "wait for the next attempt, and use the CA's staging server for tests",
+            ),
+            IssuanceFailureKind::CaUnavailable => {
+                ("the CA is unavailable", "wait for the next attempt")
+            }
+            IssuanceFailureKind::ForbiddenName => (
+                "the CA does not issue certificates for this name",
+                "use a public domain name, or add a certificate from your own CA",
+            ),
+            IssuanceFailureKind::InvalidContact => {
+                ("the CA rejected the account's e-mail address", "correct the resolver's `email`")
+            }
+            IssuanceFailureKind::TlsFailure => (
+                "the TLS connection to the CA or DNS provider failed",
+                "for a private CA, add its root certificate to the resolver's `caCertificates`",
+            ),
+            IssuanceFailureKind::CaUnreachable => (
+                "this server cannot reach the CA or DNS provider",
+                "check the resolver's `caServer`, and this server's DNS and outbound connections",
+            ),
+            IssuanceFailureKind::Unknown => return None,
+        };
+        let fill = |template: &str| template.replace("NAME", &self.domain);
+        Some(IssuanceAdvice { cause: fill(cause), fix: fill(fix) })
     }
 }
 
-fn bare(name: &str) -> &str {
-    name.trim_start_matches("*.")
+impl From<IssuanceFailureKind> for IssuanceFailure {
+    fn from(kind: IssuanceFailureKind) -> Self {
+        Self { kind, domain: String::new() }
+    }
 }
 
-/// Lowercase patterns, the cause and the fix. The first match applies.
-type AdviceRule = (&'static [&'static str], &'static str, &'static str);
+/// Lowercase phrases of CAs, and their meaning. The first match applies.
+type ProblemRule = (&'static [&'static str], IssuanceFailureKind);
 
-const VALIDATION: &[AdviceRule] = &[
-    (
-        &["caa record"],
-        "a CAA record does not allow this CA for NAME",
-        "add the CA to the domain's CAA records",
-    ),
-    (
-        &["txt record", "looking up txt"],
-        "the CA did not find the challenge's TXT record for NAME",
-        "check that the DNS provider hosts this zone, and allow more time for propagation",
-    ),
+const VALIDATION: &[ProblemRule] = &[
+    (&["caa record"], IssuanceFailureKind::CaaRecord),
+    (&["txt record", "looking up txt"], IssuanceFailureKind::MissingTxtRecord),
     (
         &["nxdomain", "no such host", "no valid a records", "no valid ip", "could not resolve"],
-        "the CA found no DNS record for NAME",
-        "create an A or AAAA record for NAME with this server's public address",
+        IssuanceFailureKind::MissingAddress,
     ),
-    (
-        &["dns problem", "servfail", "while resolving", "lookup "],
-        "the CA's DNS lookup of NAME failed",
-        "check that NAME has an A or AAAA record, and that its nameservers and DNSSEC work",
-    ),
+    (&["dns problem", "servfail", "while resolving", "lookup "], IssuanceFailureKind::DnsFailure),
     (
         &["connection refused", "connection reset", "timeout", "unreachable", "failed to connect"],
-        "the CA cannot connect to NAME",
-        "check that its DNS record points to this server, and open port 80 (HTTP-01) or 443 \
-         (TLS-ALPN-01) in the firewall",
+        IssuanceFailureKind::SiteUnreachable,
     ),
     (
         &["invalid response", "non-200", "key authorization", "alpn", "validation certificate"],
-        "another server responded to the CA's challenge for NAME",
-        "point all A and AAAA records of NAME to this server; behind a CDN, use DNS-01",
+        IssuanceFailureKind::WrongResponse,
     ),
 ];
 
-const ORDER: &[AdviceRule] = &[
-    (
-        &["rate limited by the ca"],
-        "the CA's rate limit is reached",
-        "wait for the next attempt, and use the CA's staging server for tests",
-    ),
-    (&["server error at the ca"], "the CA is unavailable", "wait for the next attempt"),
+const ORDER: &[ProblemRule] = &[
     (
         &["cannot issue for", "forbidden by policy", "public suffix"],
-        "the CA does not issue certificates for this name",
-        "use a public domain name, or add a certificate from your own CA",
+        IssuanceFailureKind::ForbiddenName,
     ),
     (
         &["contact email", "invalid contact", "validating contact"],
-        "the CA rejected the account's e-mail address",
-        "correct the resolver's `email`",
-    ),
-    (
-        &["tls handshake with"],
-        "the TLS connection to the CA or DNS provider failed",
-        "for a private CA, add its root certificate to the resolver's `caCertificates`",
-    ),
-    (
-        &["cannot resolve", "cannot connect to"],
-        "this server cannot reach the CA or DNS provider",
-        "check the resolver's `caServer`, and this server's DNS and outbound connections",
+        IssuanceFailureKind::InvalidContact,
     ),
 ];
 
@@ -101,34 +157,37 @@ const ORDER: &[AdviceRule] = &[
 mod tests {
     use super::*;
 
-    fn cause(error: &str) -> String {
-        let names = ["a.example", "*.b.example", "timeout.example"].map(str::to_owned);
-        IssuanceAdvice::of(error, &names).map(|advice| advice.cause).unwrap_or_default()
+    fn cause(domain: &str, detail: &str) -> String {
+        let advice = IssuanceFailure::from_problem(detail, Some(domain)).advice();
+        advice.map(|advice| advice.cause).unwrap_or_default()
     }
 
     #[test]
     fn a_missing_address_differs_from_a_missing_challenge_record() {
         assert_eq!(
-            cause("a.example: DNS problem: NXDOMAIN looking up A for a.example"),
+            cause("a.example", "DNS problem: NXDOMAIN looking up A for a.example"),
             "the CA found no DNS record for a.example"
         );
         assert_eq!(
-            cause("b.example: DNS problem: NXDOMAIN looking up TXT for _acme-challenge.b.example"),
+            cause("b.example", "NXDOMAIN looking up TXT for _acme-challenge.b.example"),
             "the CA did not find the challenge's TXT record for b.example"
         );
     }
 
     #[test]
-    fn an_unreachable_site_differs_from_an_unreachable_ca() {
-        assert_eq!(cause("a.example: Connection refused"), "the CA cannot connect to a.example");
-        assert_eq!(
-            cause("cannot connect to ca.example:443: Connection refused"),
-            "this server cannot reach the CA or DNS provider"
-        );
+    fn only_a_failed_validation_means_an_unreachable_site() {
+        assert_eq!(cause("a.example", "Connection refused"), "the CA cannot connect to a.example");
+        assert!(IssuanceFailure::from_problem("Connection refused", None).is_unknown());
     }
 
     #[test]
     fn a_hostname_selects_no_advice() {
-        assert_eq!(cause("timeout.example: no reason given"), "");
+        assert_eq!(cause("timeout.example", "timeout.example failed"), "");
+    }
+
+    #[test]
+    fn a_kind_of_a_later_release_is_unknown() {
+        let stored = serde_json::from_str::<IssuanceFailure>(r#"{"kind": "new", "more": 1}"#);
+        assert!(stored.expect("a failure").is_unknown());
     }
 }

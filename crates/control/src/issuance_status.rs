@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use crate::issuance_advice::IssuanceFailure;
+
 /// A managed certificate and its issuance status.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -21,6 +23,8 @@ pub enum IssuanceStatus {
     /// The last attempt failed.
     Waiting {
         why: String,
+        #[serde(skip)]
+        failure: IssuanceFailure,
         next_try: String,
     },
     /// No order is placed: the hostname is not allowed, or does not resolve to this server.
@@ -107,7 +111,7 @@ impl std::fmt::Display for ManagedCertificateStatus {
             IssuanceStatus::Ordering => {
                 write!(formatter, "resolver {resolver:?} is ordering a certificate")
             }
-            IssuanceStatus::Waiting { why, next_try } => {
+            IssuanceStatus::Waiting { why, next_try, .. } => {
                 write!(
                     formatter,
                     "resolver {resolver:?} failed to obtain a certificate: {why}; retrying at \

@@ -39,7 +39,7 @@ pub use self::dns_resolver::is_unknown_hostname;
 pub use self::evaluate::{ApiRoute, EvaluatedConfig, evaluate};
 pub use self::grouped_findings::condensed;
 pub use self::health::{ConnectProbe, check_server};
-pub use self::issuance_advice::IssuanceAdvice;
+pub use self::issuance_advice::{IssuanceAdvice, IssuanceFailure, IssuanceFailureKind};
 pub use self::issuance_status::{
     IssuanceStatus, ManagedCertificateStatus, OnDemandCertificateManager, OnDemandCounts,
     RenewalError,

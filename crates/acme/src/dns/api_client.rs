@@ -199,15 +199,14 @@ impl ApiClient {
                             StatusCode::NOT_FOUND => RejectionKind::NotFound,
                             _ => RejectionKind::Other,
                         };
-                        AcmeError::Refused { kind, why: error.to_string() }
+                        AcmeError::refused_as(kind, &error)
                     }
                     _ => AcmeError::from(error),
                 });
             }
             let pause = clients::retry_after(&response.headers).unwrap_or(BUSY_PAUSE);
             if pause > BUSY_MAX {
-                let why = "rate limited by the DNS provider".to_owned();
-                return Err(AcmeError::Unavailable { why, retry_after: Some(pause) });
+                return Err(AcmeError::busy("rate limited by the DNS provider", Some(pause)));
             }
             sleep(pause).await;
         }

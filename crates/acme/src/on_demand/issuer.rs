@@ -28,7 +28,7 @@ use super::{
 use crate::acme_client::AcmeError;
 use crate::cluster_handles::CertReplicationHandles;
 use crate::required_domains::RequestedDomains;
-use crate::schedule::{OrderState, renewal};
+use crate::schedule::{OrderDelay, OrderState, renewal};
 use crate::storage::{CertificateFiles, DomainHash, IssuedCertificate};
 use crate::x509_and_csr::covers;
 
@@ -282,7 +282,12 @@ impl OnDemandIssuer {
     /// Drops a client's order if it cannot start before `start` and no client waits that long.
     /// Otherwise invented hostnames would take every certificate that a rate limit frees. Returns
     /// `true` if it did.
-    pub(crate) fn abandon(&self, names: &[String], start: SystemTime, why: Option<&str>) -> bool {
+    pub(crate) fn abandon(
+        &self,
+        names: &[String],
+        start: SystemTime,
+        why: Option<&OrderDelay>,
+    ) -> bool {
         let Some(mut deadline) = self.orders.deadline(names) else { return false };
         if names.iter().any(|name| self.on_demand_cache.is_awaited(name)) {
             deadline = self.client_deadline();
@@ -296,9 +301,9 @@ impl OnDemandIssuer {
         true
     }
 
-    fn refuse_until(&self, names: &[String], why: &str, until: SystemTime) {
+    fn refuse_until(&self, names: &[String], why: &OrderDelay, until: SystemTime) {
         for name in names {
-            let why = DenialReason::Failed(why.into());
+            let why = DenialReason::Failed(Box::new(why.clone()));
             self.on_demand_cache
                 .refuse(name, NegativeCacheEntry { why, until: unix_seconds(until) });
         }
@@ -360,7 +365,7 @@ impl OnDemandIssuer {
             self.pace.pause_domain(names, why, plan.due(), SystemTime::now());
         }
         if plan.due() > self.client_deadline() {
-            self.refuse_until(names, &error.to_string(), plan.due());
+            self.refuse_until(names, &plan.delay(), plan.due());
         }
     }
 

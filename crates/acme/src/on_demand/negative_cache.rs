@@ -3,8 +3,10 @@
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
-use control::IssuanceStatus;
+use control::{IssuanceFailure, IssuanceStatus};
 use util::unix_seconds;
+
+use crate::schedule::OrderDelay;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct NegativeCacheEntry {
@@ -24,7 +26,7 @@ pub(super) enum DenialReason {
     /// The domain resolves to these other addresses.
     Elsewhere(Box<[IpAddr]>),
     /// The order failed.
-    Failed(Box<str>),
+    Failed(Box<OrderDelay>),
 }
 
 impl NegativeCacheEntry {
@@ -57,11 +59,14 @@ impl NegativeCacheEntry {
                 let addresses: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
                 format!("{name} resolves to {}, which is not this proxy", addresses.join(", "))
             }
-            DenialReason::Failed(why) => why.to_string(),
+            DenialReason::Failed(delay) => {
+                let OrderDelay { why, failure } = OrderDelay::clone(delay);
+                return IssuanceStatus::Waiting { why, failure, next_try };
+            }
         };
         match self.is_final() {
             true => IssuanceStatus::Refused { why, next_try },
-            false => IssuanceStatus::Waiting { why, next_try },
+            false => IssuanceStatus::Waiting { why, failure: IssuanceFailure::default(), next_try },
         }
     }
 }

@@ -46,10 +46,10 @@ export async function attend(place, query, signal) {
 
 /** Failed orders and expired certificates are both findings and alerts. Only the alerts are shown. */
 function withoutAlerts({ items, total }, alerts) {
-  const repeats = ({ code, message }, { code: alertCode, order, sites }) =>
+  const repeats = ({ code, domains = [] }, { code: alertCode, order, sites }) =>
     code === "certificate-not-ordered"
-      ? order && message.includes(` ${order.domains.join(", ")}: `)
-      : code === alertCode && message.split(/,? /).some((word) => sites.includes(word));
+      ? order?.domains.join() === domains.join()
+      : code === alertCode && domains.some((domain) => sites.includes(domain));
   const others = items.filter((one) => !alerts.some((alert) => repeats(one, alert)));
   return { items: others.slice(0, FINDINGS_MAX), total: total - items.length + others.length };
 }

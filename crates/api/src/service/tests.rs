@@ -51,6 +51,7 @@ fn api(base_path: &str) -> StateHandlers {
         names: vec!["shop.example".to_owned()],
         progress: IssuanceStatus::Waiting {
             why: "refused".to_owned(),
+            failure: Default::default(),
             next_try: "soon".to_owned(),
         },
     };

@@ -133,9 +133,11 @@ impl Verdict {
                 let cause = "The certificate renews automatically.";
                 (Self::new(State::Ok, "certificate-valid", cause), None)
             }
-            IssuanceStatus::Waiting { why, next_try }
-            | IssuanceStatus::Refused { why, next_try } => {
-                (failed_order(why, &order.names), Some(next_try.clone()))
+            IssuanceStatus::Waiting { why, failure, next_try } => {
+                (failed_order(why, failure.advice()), Some(next_try.clone()))
+            }
+            IssuanceStatus::Refused { why, next_try } => {
+                (failed_order(why, None), Some(next_try.clone()))
             }
         };
         let (resolver, domains) = (order.resolver.clone(), order.names.clone());
@@ -148,9 +150,9 @@ fn pending() -> Verdict {
     Verdict::new(State::Warning, "certificate-pending", "A certificate is being ordered.")
 }
 
-fn failed_order(why: &str, names: &[String]) -> Verdict {
+fn failed_order(why: &str, advice: Option<IssuanceAdvice>) -> Verdict {
     let failed = |cause: String| Verdict::new(State::Error, "certificate-order-failed", cause);
-    let Some(IssuanceAdvice { cause, fix }) = IssuanceAdvice::of(why, names) else {
+    let Some(IssuanceAdvice { cause, fix }) = advice else {
         return failed(sentence(&format!("the certificate order failed: {why}")));
     };
     let mut verdict = failed(sentence(&cause)).fix(sentence(&fix));

@@ -22,7 +22,8 @@ async fn an_order_that_outlasts_its_client_is_dropped() {
     let _handshake = issuer.on_demand_cache.find(&names[0], Ipv4Addr::LOCALHOST.into());
     issuer.answer(&Arc::from(names[0].as_str())).await;
     assert!(!issuer.abandon(&names, now, None) && issuer.has(&names));
-    assert!(issuer.abandon(&names, now + HOUR, Some("rate limited")) && !issuer.has(&names));
+    let delay = OrderDelay::limited("rate limited".to_owned());
+    assert!(issuer.abandon(&names, now + HOUR, Some(&delay)) && !issuer.has(&names));
     let refusal = issuer.on_demand_cache.refusal(&names[0]).expect("a cached failure");
     assert_eq!(refusal.until, util::unix_seconds(now + HOUR));
     assert!(!issuer.on_demand_cache.is_awaited(&names[0]));

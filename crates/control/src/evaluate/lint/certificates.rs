@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
+use config::Cause;
 use config::decode_dynamic::ConfigObjectKind;
 use config::static_config::Cluster;
 use config::suggest;
@@ -59,6 +60,8 @@ impl Linter<'_> {
         if left < 0 {
             let message = format!("the certificate for {names} expired {} ago", span(-left));
             self.say_certificate("certificate-expired", position, message, renew);
+            let cause = Cause::Certificate { domains: info.names.to_vec() };
+            self.set_last_cause("certificate-expired", cause);
         } else if info.not_before > self.now {
             let message = format!(
                 "the certificate for {names} is not valid for another {}",

@@ -22,7 +22,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::static_config::{EntryPoint, Providers, StaticConfiguration};
-use config::{Diagnostic, DiagnosticObject, SourceLocation};
+use config::{Cause, Diagnostic, DiagnosticObject, SourceLocation};
 use provider_api::MergedProviderConfig;
 use routing::compile::RuntimeStatus;
 
@@ -126,6 +126,15 @@ impl<'a> Linter<'a> {
         };
         let diagnostic = diagnostic.about(about).hint(hint);
         found.diagnostics.push(diagnostic.at(place(&self.places)));
+    }
+
+    /// Sets the cause of the finding that was just added, unless it was only counted.
+    fn set_last_cause(&mut self, code: &str, cause: Cause) {
+        if let Some(FindingGroup { diagnostics, more: 0 }) = self.found.get_mut(code)
+            && let Some(last) = diagnostics.pop()
+        {
+            diagnostics.push(last.caused_by(cause));
+        }
     }
 
     fn finish(self) -> Vec<Diagnostic> {
