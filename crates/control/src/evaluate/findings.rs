@@ -280,9 +280,6 @@ impl Collector<'_> {
         if error.hint.is_some() {
             return error.hint.clone();
         }
-        if error.code == "invalid-rule" {
-            return rule_hint(&error.message).map(str::to_owned);
-        }
         let MergedConfig { routers, configuration, unreadable, .. } = self.merged;
         let Configuration { http, tcp, udp, tls } = configuration;
         let is_tcp = matches!(
@@ -398,26 +395,3 @@ const CLOSED: &str = "until this is fixed, the router fails closed: its requests
 
 /// A nearest-name search over 10,000 names takes milliseconds.
 const SUGGESTIONS_MAX: usize = 50;
-
-/// Returns a hint for a rule syntax error, such as the replacement for a Traefik v2 matcher.
-fn rule_hint(message: &str) -> Option<&'static str> {
-    const HINTS: [(&str, &str); 12] = [
-        ("unsupported function: HeadersRegexp", "use HeaderRegexp in v3 rules"),
-        ("unsupported function: Headers", "use Header in v3 rules"),
-        ("unsupported function: HostHeader", "use Host in v3 rules"),
-        ("adding rule Host: unexpected number", "write Host(`a`) || Host(`b`)"),
-        ("adding rule Path: unexpected number", "write Path(`/a`) || Path(`/b`)"),
-        ("adding rule PathPrefix: unexpected number", "write PathPrefix(`/a`) || PathPrefix(`/b`)"),
-        ("adding rule Method: unexpected number", "write Method(`GET`) || Method(`POST`)"),
-        ("illegal rune literal", BACKTICKS),
-        ("is not defined", BACKTICKS),
-        ("BinaryExpr is not supported", BACKTICKS),
-        (
-            "expected 'EOF', found ':'",
-            "write Host(`example.org`); Host:example.org is Traefik v1 syntax",
-        ),
-        ("expected 'EOF'", "join matchers with && or ||"),
-    ];
-    const BACKTICKS: &str = "enclose values in backticks: Host(`example.org`)";
-    HINTS.iter().find(|(words, _)| message.contains(words)).map(|(_, hint)| *hint)
-}

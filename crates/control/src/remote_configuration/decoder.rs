@@ -3,13 +3,13 @@
 //! An object is decoded completely or rejected. The routers that need a rejected object are closed
 //! when the configuration is evaluated: see [`crate::evaluate::FailClosedPolicy`].
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::Diagnostic;
 use config::decode_dynamic::{ConfigObjectKind, RejectedObject};
 use config::dynamic::Configuration;
-use routing::rule::{ConnectionRule, Rule, RuleSyntax, TcpRuleError};
+use routing::rule::{ConnectionRule, Rule, RuleSyntax};
 use routing::{qualify, split_name};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -32,7 +32,7 @@ pub fn read_providers(
     required: Option<&str>,
 ) -> Result<Vec<ExportedProviderConfig>, ProviderListError> {
     let Value::Array(providers) = providers else { return Err(ProviderListError::NotAList) };
-    let mut reader = Reader { format, required, matchers: HashMap::new() };
+    let reader = Reader { format, required };
     let all: Result<Vec<_>, _> = providers.into_iter().map(|it| reader.provider(it)).collect();
     let mut all = all?;
     if all.iter().map(|it| &it.provider).collect::<BTreeSet<_>>().len() < all.len() {
@@ -73,12 +73,10 @@ pub enum ProviderListError {
 struct Reader<'a> {
     format: WireFormatVersion,
     required: Option<&'a str>,
-    /// Whether a matcher is known, by the kind of router and its name.
-    matchers: HashMap<(ConfigObjectKind, String), bool>,
 }
 
 impl Reader<'_> {
-    fn provider(&mut self, mut value: Value) -> Result<ExportedProviderConfig, ProviderListError> {
+    fn provider(&self, mut value: Value) -> Result<ExportedProviderConfig, ProviderListError> {
         if self.format < WireFormatVersion::CURRENT {
             upgrade(&mut value, self.format);
         }
@@ -115,7 +113,7 @@ impl Reader<'_> {
     }
 
     fn objects(
-        &mut self,
+        &self,
         remote: &mut ExportedProviderConfig,
         kind: ConfigObjectKind,
         objects: Value,
@@ -142,7 +140,7 @@ impl Reader<'_> {
 
     /// Checks what the type of a router cannot express.
     fn check_router(
-        &mut self,
+        &self,
         remote: &ExportedProviderConfig,
         kind: ConfigObjectKind,
         name: &str,
@@ -157,29 +155,14 @@ impl Reader<'_> {
             return Ok(());
         }
         let mut matchers = rule_widening::matchers(object["rule"].as_str().unwrap_or_default());
-        match matchers.find(|matcher| !self.knows(kind, matcher)) {
+        match matchers.find(|matcher| !has_matcher(kind, matcher)) {
             Some(matcher) => Err(FieldError::unknown_word("rule", matcher)),
             None => Ok(()),
         }
     }
 
-    fn knows(&mut self, kind: ConfigObjectKind, matcher: &str) -> bool {
-        *self.matchers.entry((kind, matcher.to_owned())).or_insert_with(|| {
-            let rule = format!("{matcher}(`x`)");
-            let error = |syntax| match kind {
-                ConfigObjectKind::Router => Rule::parse(&rule, syntax).err(),
-                _ => match ConnectionRule::parse(&rule, syntax) {
-                    Err(TcpRuleError::Expression(reason)) => Some(reason),
-                    Ok(_) | Err(TcpRuleError::Argument { .. }) => None,
-                },
-            };
-            let is_known = |syntax| !error(syntax).is_some_and(|it| it.contains(UNKNOWN_MATCHER));
-            is_known(RuleSyntax::V3) || is_known(RuleSyntax::V2)
-        })
-    }
-
     fn reject(
-        &mut self,
+        &self,
         remote: &mut ExportedProviderConfig,
         kind: ConfigObjectKind,
         name: &str,
@@ -197,7 +180,7 @@ impl Reader<'_> {
                 let mut skeleton = router_skeleton(object);
                 skeleton["isUnreadable"] = true.into();
                 let mut legible = Configuration::default();
-                if rule_widening::widen(&mut skeleton, &mut |matcher| self.knows(kind, matcher)) {
+                if rule_widening::widen(&mut skeleton, &mut |matcher| has_matcher(kind, matcher)) {
                     insert_valid_fields(&mut legible, kind, name, skeleton);
                 }
                 let legible = Some(Arc::new(legible));
@@ -308,8 +291,12 @@ fn into_map(value: Value, what: &str) -> Result<Map<String, Value>, ProviderList
     }
 }
 
-/// Part of the rule parser's error message, as in Traefik.
-const UNKNOWN_MATCHER: &str = "unsupported function: ";
+fn has_matcher(kind: ConfigObjectKind, name: &str) -> bool {
+    [RuleSyntax::V3, RuleSyntax::V2].into_iter().any(|syntax| match kind {
+        ConfigObjectKind::Router => Rule::has_matcher(name, syntax),
+        _ => ConnectionRule::has_matcher(name, syntax),
+    })
+}
 
 #[cfg(test)]
 mod tests;

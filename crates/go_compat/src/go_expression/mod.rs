@@ -10,5 +10,5 @@ mod parser;
 mod scanner;
 
 pub use self::operand::{GoOperand, term};
-pub use self::parser::{GoExpression, parse};
+pub use self::parser::{GoExpression, GoSyntaxErrorKind, parse, syntax_error_kind};
 pub use self::scanner::{GoToken, GoTokenKind};

@@ -49,6 +49,34 @@ impl GoExpression<'_> {
 /// # Errors
 /// Formatted like Go's error lists: `1:9: missing ',' in argument list (and 2 more errors)`.
 pub fn parse(source: &str) -> Result<GoExpression<'_>, String> {
+    let (expression, parser) = run(source);
+    let faults = parser.scanner.faults;
+    if faults.is_empty() { Ok(expression) } else { Err(describe(&parser.line_ends, faults)) }
+}
+
+/// The syntax errors that callers tell apart.
+#[derive(Clone, Copy, Debug)]
+pub enum GoSyntaxErrorKind<'a> {
+    /// Single quotes around anything but one character.
+    RuneLiteral,
+    /// A token after the end of the expression.
+    TrailingToken(GoToken<'a>),
+    Other,
+}
+
+/// Classifies the error that [`parse`] reports, if any.
+pub fn syntax_error_kind(source: &str) -> Option<GoSyntaxErrorKind<'_>> {
+    let (_, Parser { scanner, token, .. }) = run(source);
+    let offset = scanner.faults.iter().map(|fault| fault.offset).min()?;
+    let is_token = !matches!(token.kind, GoTokenKind::EndOfFile | GoTokenKind::Illegal);
+    Some(match source.as_bytes().get(offset) {
+        Some(b'\'') => GoSyntaxErrorKind::RuneLiteral,
+        _ if is_token && offset == token.offset => GoSyntaxErrorKind::TrailingToken(token),
+        _ => GoSyntaxErrorKind::Other,
+    })
+}
+
+fn run(source: &str) -> (GoExpression<'_>, Parser<'_>) {
     let mut scanner = Scanner::new(source);
     let token = scanner.next_token();
     // Go does not count an empty final line.
@@ -62,8 +90,7 @@ pub fn parse(source: &str) -> Result<GoExpression<'_>, String> {
     if parser.token.kind != GoTokenKind::EndOfFile {
         parser.fault_expected("'EOF'");
     }
-    let faults = parser.scanner.faults;
-    if faults.is_empty() { Ok(expression) } else { Err(describe(&parser.line_ends, faults)) }
+    (expression, parser)
 }
 
 struct Parser<'a> {

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use config::Cause;
 
+use crate::rule::{RuleSyntax, syntax_hint};
+
 /// An error of one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompileError {
@@ -34,6 +36,12 @@ impl CompileError {
             hint: None,
             cause: None,
         }
+    }
+
+    /// Creates the error for a rule that failed to parse.
+    pub(crate) fn invalid_rule(message: String, rule: &str, syntax: RuleSyntax) -> Self {
+        let hint = syntax_hint(rule, syntax).map(str::to_owned);
+        Self { hint, ..Self::new("invalid-rule", message).at("rule") }
     }
 
     /// Sets the invalid field.

@@ -15,11 +15,11 @@ pub(super) fn look(input: &CompileInput<'_>, runtime: &mut RuntimeStatus) {
     for (name, info) in left_out {
         let router = Arc::clone(&info.router);
         let mut found = Vec::new();
+        let syntax = routers::syntax(&router.rule_syntax, input);
         if !router.rule.is_empty()
-            && let Err(error) =
-                Rule::parse(&router.rule, routers::syntax(&router.rule_syntax, input))
+            && let Err(error) = Rule::parse(&router.rule, syntax)
         {
-            found.push(CompileError::new("invalid-rule", error).at("rule"));
+            found.push(CompileError::invalid_rule(error, &router.rule, syntax));
         }
         for middleware in &router.middlewares {
             let middleware = qualify(middleware, name);

@@ -202,7 +202,8 @@ fn rule(info: &mut RouterInfo, input: &CompileInput<'_>) -> Result<Arc<Rule>, Co
         return Ok(Arc::clone(rule));
     }
     let rule = Rule::parse(&info.router.rule, syntax);
-    let rule = Arc::new(rule.map_err(|error| CompileError::new("invalid-rule", error).at("rule"))?);
+    let invalid = |error| CompileError::invalid_rule(error, &info.router.rule, syntax);
+    let rule = Arc::new(rule.map_err(invalid)?);
     info.rule = Some(Arc::clone(&rule));
     Ok(rule)
 }

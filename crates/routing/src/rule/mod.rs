@@ -16,6 +16,7 @@ mod mismatch;
 pub(crate) mod normal_form;
 mod request_view;
 mod symbolic_condition;
+mod syntax_hints;
 mod syntax_tree;
 mod tcp;
 
@@ -24,6 +25,7 @@ pub use self::lint::{MatcherLint, MatcherLintKind};
 pub use self::mismatch::RuleMismatch;
 pub use self::normal_form::RequiredPathPrefix;
 pub use self::request_view::RequestView;
+pub(crate) use self::syntax_hints::syntax_hint;
 pub use self::tcp::{ConnectionRule, TcpConnectionView, TcpRuleError};
 
 use std::sync::{Arc, OnceLock};
@@ -32,8 +34,10 @@ use go_compat::go_expression;
 use go_compat::go_expression::go_string as go_text;
 
 use self::index_key::IndexKey;
+use self::language::RuleLanguage;
 use self::lint::RuleAnalysis;
 use self::matcher_tree::MatcherNode;
+use self::matchers::HttpLanguage;
 use self::syntax_tree::SyntaxTree;
 
 /// The two rule languages.
@@ -72,6 +76,11 @@ impl Rule {
     pub fn parse(text: &str, syntax: RuleSyntax) -> Result<Self, String> {
         Self::parse_part(text, syntax)
             .map_err(|reason| format!("error while parsing rule {text}: {reason}"))
+    }
+
+    /// Returns `true` if HTTP rules have a matcher with this name.
+    pub fn has_matcher(name: &str, syntax: RuleSyntax) -> bool {
+        HttpLanguage::find(name, syntax).is_some()
     }
 
     fn parse_part(text: &str, syntax: RuleSyntax) -> Result<Self, String> {

@@ -88,7 +88,8 @@ impl Builder<'_, '_, '_, '_> {
             Ok(rule) => rule.names(),
             Err(TcpRuleError::Argument { names, .. }) => names,
             Err(TcpRuleError::Expression(reason)) => {
-                return Err(wrong(format!("invalid rule: {:?} , {reason}", router.rule)));
+                let message = format!("invalid rule: {:?} , {reason}", router.rule);
+                return Err(CompileError::invalid_rule(message, &router.rule, syntax));
             }
         };
         if router.tls.is_none() && names.first().is_some_and(|name| name != "*") {

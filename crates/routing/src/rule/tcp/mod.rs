@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use go_compat::go_expression;
 
 use self::matchers::TcpLanguage;
+use crate::rule::language::RuleLanguage;
 use crate::rule::lint::{MatcherLint, may_have_v2_meaning, v2_meaning};
 use crate::rule::matcher_tree::MatcherNode;
 use crate::rule::syntax_tree::{self, SyntaxTree, Value};
@@ -58,6 +59,11 @@ impl ConnectionRule {
         let takes_everything = matches!(&tree, SyntaxTree::Leaf { definition, arguments }
             if definition.name == matchers::HOST_SNI && *arguments == [b"*"]);
         Ok(Self { text: text.into(), syntax, node, names: names.into(), takes_everything })
+    }
+
+    /// Returns `true` if TCP rules have a matcher with this name.
+    pub fn has_matcher(name: &str, syntax: RuleSyntax) -> bool {
+        TcpLanguage::find(name, syntax).is_some()
     }
 
     /// Returns the rule's source text.

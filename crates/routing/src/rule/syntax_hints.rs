@@ -1,0 +1,77 @@
+//! Hints for invalid rules, such as the replacement for a Traefik v2 matcher.
+
+use go_compat::go_expression::{self, GoExpression, GoSyntaxErrorKind};
+
+use crate::rule::RuleSyntax;
+use crate::rule::language::is_spelling;
+
+/// Returns the fix for a common mistake in a rule that failed to parse.
+pub(crate) fn syntax_hint(rule: &str, syntax: RuleSyntax) -> Option<&'static str> {
+    match go_expression::syntax_error_kind(rule) {
+        None => expression_hint(&go_expression::parse(rule).ok()?, syntax),
+        Some(GoSyntaxErrorKind::RuneLiteral) => Some(BACKTICKS),
+        Some(GoSyntaxErrorKind::TrailingToken(token)) if token.is(":") => {
+            Some("write Host(`example.org`); Host:example.org is Traefik v1 syntax")
+        }
+        Some(GoSyntaxErrorKind::TrailingToken(_)) => Some("join matchers with && or ||"),
+        Some(GoSyntaxErrorKind::Other) => None,
+    }
+}
+
+fn expression_hint(expression: &GoExpression<'_>, syntax: RuleSyntax) -> Option<&'static str> {
+    let hint = |inner| expression_hint(inner, syntax);
+    match expression {
+        GoExpression::Parenthesised(inner) | GoExpression::Unary(_, inner) => hint(inner.as_ref()),
+        GoExpression::Chain(first, rest) => {
+            hint(first.as_ref()).or_else(|| rest.iter().find_map(|(_, operand)| hint(operand)))
+        }
+        GoExpression::Call(_, arguments) if arguments.iter().any(is_unquoted) => Some(BACKTICKS),
+        GoExpression::Call(function, arguments) if syntax == RuleSyntax::V3 => {
+            let GoExpression::Identifier(name) = **function else { return None };
+            let single_value = SINGLE_VALUE.iter().filter(|_| arguments.len() > 1);
+            let mut hints = RENAMED.iter().chain(single_value);
+            hints.find(|(matcher, _)| is_spelling(name, matcher)).map(|(_, hint)| *hint)
+        }
+        other => is_unquoted(other).then_some(BACKTICKS),
+    }
+}
+
+/// Returns `true` for the expressions that `shop`, `shop.example` and `my-shop` parse as.
+fn is_unquoted(value: &GoExpression<'_>) -> bool {
+    matches!(
+        value,
+        GoExpression::Identifier(_) | GoExpression::Selector(..) | GoExpression::Chain(..)
+    )
+}
+
+const BACKTICKS: &str = "enclose values in backticks: Host(`example.org`)";
+const RENAMED: [(&str, &str); 3] = [
+    ("HeadersRegexp", "use HeaderRegexp in v3 rules"),
+    ("Headers", "use Header in v3 rules"),
+    ("HostHeader", "use Host in v3 rules"),
+];
+const SINGLE_VALUE: [(&str, &str); 4] = [
+    ("Host", "write Host(`a`) || Host(`b`)"),
+    ("Path", "write Path(`/a`) || Path(`/b`)"),
+    ("PathPrefix", "write PathPrefix(`/a`) || PathPrefix(`/b`)"),
+    ("Method", "write Method(`GET`) || Method(`POST`)"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hints_follow_the_structure_of_the_rule() {
+        let check =
+            |rule, expected| assert_eq!(syntax_hint(rule, RuleSyntax::V3), expected, "{rule}");
+        check("Path(`/`) && !Headers(`a`, `b`)", Some("use Header in v3 rules"));
+        check("(host(`a`, `b`))", Some("write Host(`a`) || Host(`b`)"));
+        check("Host('a.test')", Some(BACKTICKS));
+        check("Host(my-shop.test)", Some(BACKTICKS));
+        check("Host(`a`) Path(`/`)", Some("join matchers with && or ||"));
+        check("Host:a", Some("write Host(`example.org`); Host:example.org is Traefik v1 syntax"));
+        check("Host(`a`", None);
+        check("Hots(`is not defined`)", None);
+    }
+}
