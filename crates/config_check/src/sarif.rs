@@ -71,14 +71,17 @@ fn result(diagnostic: &Diagnostic, rule: usize, source: &StaticConfigSource) -> 
     // Consumers such as GitHub reject results without a file, so findings without a location are
     // attributed to the static configuration file.
     let (file, region) = match &diagnostic.place {
-        Some(place) if place.line > 0 => match place.file.strip_suffix(" (rendered)") {
-            // Line numbers of a rendered template do not map to the file.
-            Some(template) => (Some(template.to_owned()), json!({"startLine": 1})),
-            None => {
-                let region = json!({"startLine": place.line, "startColumn": place.column.max(1)});
-                (Some(place.file.to_string()), region)
+        Some(place) if place.line > 0 => {
+            match place.file.strip_suffix(config::SourceLocation::RENDERED_SUFFIX) {
+                // Line numbers of a rendered template do not map to the file.
+                Some(template) => (Some(template.to_owned()), json!({"startLine": 1})),
+                None => {
+                    let region =
+                        json!({"startLine": place.line, "startColumn": place.column.max(1)});
+                    (Some(place.file.to_string()), region)
+                }
             }
-        },
+        }
         _ => {
             let file = if let StaticConfigSource::File(path) = source { Some(path) } else { None };
             (file.map(|path| path.display().to_string()), json!({"startLine": 1}))

@@ -93,7 +93,7 @@ impl FileDrafts {
         let update = state.updates.iter().find(|update| *update.provider == *"file");
         let sources = update.map(|update| update.places.sources.as_slice()).unwrap_or_default();
         for source in sources.iter().filter(|source| source.mentions(kind, &name)) {
-            let file = source.file().trim_end_matches(" (rendered)");
+            let file = source.file().trim_end_matches(config::SourceLocation::RENDERED_SUFFIX);
             let Some(file) = folder.name_of(std::path::Path::new(file)) else {
                 let message = format!(
                     "{name:?} is defined in {file}, which is outside the editable directory"

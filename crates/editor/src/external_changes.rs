@@ -24,7 +24,7 @@ pub(crate) fn sources(state: &ControlPlaneState) -> impl Iterator<Item = LoadedF
     let contents = updates.flat_map(|update| &update.places.sources);
     contents.filter(|content| !content.file().is_empty()).map(|content| {
         let name: &str = content.file();
-        let name = name.strip_suffix(" (rendered)").unwrap_or(name);
+        let name = name.strip_suffix(config::SourceLocation::RENDERED_SUFFIX).unwrap_or(name);
         LoadedFile { path: Path::new(name), content }
     })
 }

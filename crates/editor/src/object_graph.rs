@@ -200,7 +200,8 @@ fn invalid_strings(source: &DecodedConfig) -> Vec<(ObjectId, Vec<String>)> {
     let Some(text) = source.text().filter(|_| !source.rejected.is_empty()) else {
         return Vec::new();
     };
-    let root = value_of(source.file().trim_end_matches(" (rendered)"), text);
+    let root =
+        value_of(source.file().trim_end_matches(config::SourceLocation::RENDERED_SUFFIX), text);
     let strings = source.rejected.iter().filter_map(|it| {
         let mut found = Vec::new();
         collect(child(child(&root, "http")?, section(it.kind)?)?.get(&it.name)?, &mut found);

@@ -48,7 +48,8 @@ impl Admission {
             Some((tls, Ok(options))) => (Some(tls), Some(session(asked, options))),
             Some((tls, Err(refusal))) => {
                 let text = format!("the TLS handshake is rejected: {}", refused(refusal));
-                let request = Err(GeneratedResponse { status: None, reason: None, text });
+                let request =
+                    Err(GeneratedResponse { status: None, reason: None, text, has_url: false });
                 let connection = Rc::new(connect(None));
                 return Self { connection, tls: Some(tls), request };
             }
@@ -148,7 +149,7 @@ pub(crate) fn told(own: LocalResponse) -> GeneratedResponse {
         text.push_str(&format!(" ({detail})"));
     }
     let reason = own.reason.map(|reason| reason.word().to_owned());
-    GeneratedResponse { status: Some(own.status.as_u16()), reason, text }
+    GeneratedResponse { status: Some(own.status.as_u16()), reason, text, has_url: false }
 }
 
 /// Describes a request as routers see it.

@@ -169,6 +169,9 @@ pub struct GeneratedResponse {
     /// The reason code from `docs/reasons.md`, or `None` if the response is not an error.
     pub reason: Option<String>,
     pub text: String,
+    /// Whether the text includes the absolute URL of a redirect.
+    #[serde(skip)]
+    pub has_url: bool,
 }
 
 /// A likely problem.

@@ -366,7 +366,8 @@ impl ConnectionWalker<'_> {
         let text = format!("{what}: {why}");
         let reason = Some(reason.word().to_owned());
         self.explanation.summary.clone_from(&text);
-        self.explanation.answer = Some(GeneratedResponse { status: None, reason, text });
+        self.explanation.answer =
+            Some(GeneratedResponse { status: None, reason, text, has_url: false });
     }
 }
 

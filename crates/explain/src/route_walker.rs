@@ -349,13 +349,20 @@ fn answer_of(response: &Response) -> GeneratedResponse {
         if response.is_stand_in { ReasonCode::BrowserCheck } else { ReasonCode::Middleware };
     let reason = Some(reason.word().to_owned());
     if response.is_withheld {
-        return GeneratedResponse { status: None, reason, text: "no response".to_owned() };
+        return GeneratedResponse {
+            status: None,
+            reason,
+            text: "no response".to_owned(),
+            has_url: false,
+        };
     }
     let mut text = format!("{} {}", status.as_u16(), exchange::status_text(status));
-    if let Some(location) = response.headers.get(http::header::LOCATION) {
+    let location = response.headers.get(http::header::LOCATION);
+    let has_url = location.is_some_and(|it| it.as_bytes().starts_with(b"http"));
+    if let Some(location) = location {
         text.push_str(&format!(" to {}", String::from_utf8_lossy(location.as_bytes())));
     }
-    GeneratedResponse { status: Some(status.as_u16()), reason, text }
+    GeneratedResponse { status: Some(status.as_u16()), reason, text, has_url }
 }
 
 /// Describes the response of an internal service.
@@ -364,10 +371,10 @@ fn answer_of_service(
     preview: Preview,
 ) -> Option<GeneratedResponse> {
     let PreviewOutcome::Answers(response) = preview.outcome else { return None };
-    let GeneratedResponse { status, text, .. } = answer_of(&response);
+    let GeneratedResponse { status, text, has_url, .. } = answer_of(&response);
     let is_error = response.status.is_client_error() || response.status.is_server_error();
     let reason = is_error.then(|| service.reason().word().to_owned());
-    Some(GeneratedResponse { status, reason, text: format!("{text}: {}", preview.words) })
+    Some(GeneratedResponse { status, reason, text: format!("{text}: {}", preview.words), has_url })
 }
 
 /// Returns the service type as written in the configuration.

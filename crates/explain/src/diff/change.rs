@@ -110,13 +110,18 @@ fn by_answer(old: &Explanation, new: &Explanation) -> Option<(ChangeKind, Vec<St
         Some(answer) => answer.text.clone(),
         None => "the service's response".to_owned(),
     };
-    let (was, is) = (text(old), text(new));
-    if was == is {
+    if text(old) == text(new) {
         return None;
     }
     // The redirect target varies with the request.
-    let brief = |text: &str| text.split(" to http").next().unwrap_or_default().to_owned();
-    let cause = match (brief(&was), brief(&is)) {
+    let brief = |explanation: &Explanation| {
+        let redirect = explanation.answer.as_ref().filter(|answer| answer.has_url);
+        match redirect.and_then(|answer| http::StatusCode::from_u16(answer.status?).ok()) {
+            Some(status) => format!("{} {}", status.as_u16(), exchange::status_text(status)),
+            None => text(explanation),
+        }
+    };
+    let cause = match (brief(old), brief(new)) {
         (was, is) if was == is => format!("{was} to a different URL"),
         (was, is) => format!("{was} → {is}"),
     };

@@ -167,7 +167,10 @@ impl ConfigFile {
         let (text, name) = match rendered {
             None => (Arc::clone(text), self.name()),
             // Line numbers in the rendered text differ from those in the file.
-            Some(rendered) => (rendered.into(), format!("{} (rendered)", self.name).into()),
+            Some(rendered) => (
+                rendered.into(),
+                format!("{}{}", self.name, SourceLocation::RENDERED_SUFFIX).into(),
+            ),
         };
         match self.good.as_deref() {
             // Usually so after a restart, which then decodes each file only once.

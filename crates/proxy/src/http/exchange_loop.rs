@@ -28,7 +28,7 @@ use crate::http::request_origin::Downstream;
 use crate::http::response_phases::RetryAction;
 use crate::http::subrequest::Subrequests;
 use crate::http::{failover_and_mirroring, local_responses};
-use crate::observe::{self, ServiceCall, spans};
+use crate::observe::{self, SERVICE_PREFIX, ServiceCall, spans};
 use crate::on_demand_tls;
 use crate::worker::Worker;
 
@@ -364,7 +364,9 @@ impl<'s> ExchangeDriver<'s> {
     fn no_healthy_server(&self) -> ProxyError {
         let failure = ProxyError::before_sending(ReasonCode::NoHealthyServer);
         match self.hop {
-            RouteHop::Service(service) => failure.detail(format_args!("service {}", service.name)),
+            RouteHop::Service(service) => {
+                failure.detail(format_args!("{SERVICE_PREFIX}{}", service.name))
+            }
             RouteHop::Route(_) => failure,
         }
     }

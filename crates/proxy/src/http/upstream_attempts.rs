@@ -11,7 +11,7 @@ use telemetry::ReasonCode;
 
 use crate::http::exchange_loop::ExchangeDriver;
 use crate::http::local_responses::failure_response;
-use crate::observe::{ServiceCall, UpstreamTimer, spans};
+use crate::observe::{SERVICE_PREFIX, ServiceCall, UpstreamTimer, spans};
 use crate::upstream::balancer_feedback::{self, RequestTracker};
 use crate::upstream::forward::forward;
 use crate::upstream::watched_forward::forward_watched;
@@ -117,7 +117,7 @@ impl<'s> ExchangeDriver<'s> {
         };
         let Some((pick, in_flight)) = picked else {
             return Err(ProxyError::before_sending(ReasonCode::NoHealthyServer)
-                .detail(format_args!("service {}", service.name)));
+                .detail(format_args!("{SERVICE_PREFIX}{}", service.name)));
         };
         let server = pick.picked;
         self.failed_server = Some(server.endpoint.id);

@@ -17,4 +17,4 @@ pub(crate) use self::access_record::{UpstreamTimer, note_child, note_request, no
 pub(crate) use self::local_response_reason::{set_reason_header, unread_reason};
 pub(crate) use self::observers::Observers;
 pub(crate) use self::secondary_service_calls::ServiceCall;
-pub(crate) use self::upstream_failure_log::FailureLog;
+pub(crate) use self::upstream_failure_log::{FailureLog, SERVICE_PREFIX};

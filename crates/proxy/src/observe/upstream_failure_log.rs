@@ -46,6 +46,8 @@ enum Outcome {
     Connection,
 }
 
+/// Precedes the name in the detail of an HTTP service without a healthy server.
+pub(crate) const SERVICE_PREFIX: &str = "service ";
 /// Interval between log lines per server and reason: short enough to be noticed, and at most 1,440
 /// lines for a server that is down for a day.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -153,7 +155,7 @@ impl FailureDetails {
     fn warn(&self, requests: u64) {
         let Self { server, service, reason, outcome, error } = self;
         let without = error.as_deref().filter(|_| *reason == ReasonCode::NoHealthyServer);
-        if let Some(service) = without.and_then(|error| error.strip_prefix("service ")) {
+        if let Some(service) = without.and_then(|error| error.strip_prefix(SERVICE_PREFIX)) {
             let (reason, status) = (reason.word(), outcome.status());
             tracing::error!(reason, status, requests, "service {service:?} has no healthy server");
             return;

@@ -126,6 +126,9 @@ pub(super) fn schema(reference: &Reference) -> String {
         if let Some(documented) = documented.filter(|it| Some(it.trim_matches('`')) != default) {
             text["defaultText"] = documented.into();
         }
+        if entry.is_switch {
+            text["mayBeEmpty"] = true.into();
+        }
         let values = form_hints::values(entry);
         if !values.is_empty() {
             text["values"] = values.into();

@@ -64,6 +64,5 @@ function told({ text, example, ...option }) {
     example: plain(example),
     default: ['""', "[]", "{}", "nil"].includes(option.default) ? null : option.default,
     defaultText: plain(option.defaultText),
-    mayBeEmpty: text?.includes("May be empty"),
   };
 }
