@@ -24,6 +24,7 @@ mod reference;
 mod seclang_diff;
 mod simulate;
 mod soak;
+mod text_decisions;
 mod tidy;
 
 use std::process::ExitCode;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::cli_args::Options;
 use crate::external_programs::repository;
-use crate::{doc_links, import_cycles};
+use crate::{doc_links, import_cycles, text_decisions};
 
 /// Checks crate dependencies, source files, recordings and documentation pages, and prints all
 /// problems.
@@ -249,6 +249,7 @@ fn source_file(path: &Path, text: &str, problems: &mut Vec<String>) {
     }
     let is_in = |name: &str| path.to_string_lossy().contains(&format!("/crates/{name}/"));
     let uses_utilities = !["system", "testkit", "util", "xtask"].into_iter().any(is_in);
+    let is_product = uses_utilities && !path.to_string_lossy().ends_with("_tests.rs");
     let is_pure = PURE_CRATES.iter().any(|name| path.to_string_lossy().contains(name));
     let is_hot = code.iter().any(|line| line.starts_with("//! hot path"));
     let forbidden: &[&str] = match (is_pure, is_hot) {
@@ -259,6 +260,9 @@ fn source_file(path: &Path, text: &str, problems: &mut Vec<String>) {
     for line in code.iter().filter(|line| !line.trim_start().starts_with("//")) {
         if let Some(word) = forbidden.iter().find(|word| line.contains(**word)) {
             report(format!("uses {word}, which ARCHITECTURE.md forbids here"));
+        }
+        if let Some(problem) = text_decisions::check(line).filter(|_| is_product) {
+            report(problem.to_owned());
         }
         if let Some((_, utility)) =
             UTILITY_COPIES.iter().find(|(text, _)| uses_utilities && line.contains(text))
