@@ -6,10 +6,10 @@ use std::sync::Arc;
 use serde::{Serialize, Serializer};
 
 use crate::confusables;
-use crate::decode_dynamic::ConfigObjectKind;
 use crate::diagnostic_cause::Cause;
 use crate::diagnostic_codes::CODES;
 use crate::diagnostic_object::DiagnosticObject;
+use crate::object_kind::ConfigObjectKind;
 use crate::redact::without_credentials;
 use crate::unknown_key::UnknownKey;
 

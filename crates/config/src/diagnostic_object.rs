@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
-use crate::decode_dynamic::ConfigObjectKind;
+use crate::object_kind::ConfigObjectKind;
 
 /// The identity of an object. Dereferences to its label, such as `router "web@file"`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

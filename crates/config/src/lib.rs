@@ -27,6 +27,7 @@ pub mod labels;
 pub mod line_nesting;
 pub mod load_static;
 pub mod located_tree;
+mod object_kind;
 pub mod parse;
 pub mod redact;
 pub mod secret_resource_refs;

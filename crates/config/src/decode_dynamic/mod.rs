@@ -13,7 +13,6 @@ mod recovery;
 mod section_decoder;
 mod source_index;
 
-use std::fmt;
 use std::sync::Arc;
 
 pub use self::incremental::decode_text;
@@ -23,6 +22,7 @@ use self::source_index::{Origin, SourceIndex};
 use crate::diagnostic::{Diagnostic, SourceLocation};
 use crate::dynamic::Configuration;
 use crate::located_tree::ConfigTreeNode;
+pub use crate::object_kind::ConfigObjectKind;
 
 /// The result of decoding one dynamic configuration source.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -139,81 +139,6 @@ impl RejectedObject {
         let is_router = matches!(kind, ConfigObjectKind::Router | ConfigObjectKind::TcpRouter)
             && legible.has(kind, name);
         Self { legible: is_router.then(|| Arc::new(legible)), ..Self::new(kind, name) }
-    }
-}
-
-/// The kind of a dynamic configuration object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum ConfigObjectKind {
-    Router,
-    Service,
-    Middleware,
-    ServersTransport,
-    TcpRouter,
-    TcpService,
-    TcpMiddleware,
-    TcpServersTransport,
-    UdpRouter,
-    UdpService,
-    TlsOptions,
-    TlsStore,
-    Certificate,
-}
-
-impl ConfigObjectKind {
-    pub const ALL: [Self; 13] = [
-        Self::Router,
-        Self::Service,
-        Self::Middleware,
-        Self::ServersTransport,
-        Self::TcpRouter,
-        Self::TcpService,
-        Self::TcpMiddleware,
-        Self::TcpServersTransport,
-        Self::UdpRouter,
-        Self::UdpService,
-        Self::TlsOptions,
-        Self::TlsStore,
-        Self::Certificate,
-    ];
-
-    /// Returns the key path of the section for this kind.
-    pub(crate) fn section(self) -> [&'static str; 2] {
-        match self {
-            Self::Router => ["http", "routers"],
-            Self::Service => ["http", "services"],
-            Self::Middleware => ["http", "middlewares"],
-            Self::ServersTransport => ["http", "serversTransports"],
-            Self::TcpRouter => ["tcp", "routers"],
-            Self::TcpService => ["tcp", "services"],
-            Self::TcpMiddleware => ["tcp", "middlewares"],
-            Self::TcpServersTransport => ["tcp", "serversTransports"],
-            Self::UdpRouter => ["udp", "routers"],
-            Self::UdpService => ["udp", "services"],
-            Self::TlsOptions => ["tls", "options"],
-            Self::TlsStore => ["tls", "stores"],
-            Self::Certificate => ["tls", "certificates"],
-        }
-    }
-}
-
-impl fmt::Display for ConfigObjectKind {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::Router => "router",
-            Self::Service => "service",
-            Self::Middleware => "middleware",
-            Self::ServersTransport => "servers transport",
-            Self::TcpRouter => "TCP router",
-            Self::TcpService => "TCP service",
-            Self::TcpMiddleware => "TCP middleware",
-            Self::TcpServersTransport => "TCP servers transport",
-            Self::UdpRouter => "UDP router",
-            Self::UdpService => "UDP service",
-            Self::TlsOptions => "TLS options",
-            Self::TlsStore => "TLS store",
-            Self::Certificate => "certificate",
-        })
     }
 }
 
