@@ -21,7 +21,7 @@ providers:
 api:
   # Serves the API and the dashboard on the `traefik` entry point.
   insecure: true
-  # Editing needs a login. So does reading, except directly on localhost.
+  # Editing and reading need a login, also on localhost.
   editor: {requireLogin: true}
 ping: {}
 

@@ -162,7 +162,7 @@ impl ApiService {
             let response = api.and_then(|api| self.dashboard.below(api, request));
             return response.unwrap_or_else(|| ApiResponse::not_found().into());
         };
-        if let Err(denied) = self.check_read_access(exchange, &configuration).await {
+        if let Err(denied) = self.check_read_access(exchange, &route, &configuration).await {
             return denied.into();
         }
         let request = &mut exchange.request;

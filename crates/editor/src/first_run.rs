@@ -23,8 +23,12 @@ struct ContactRequest {
 
 impl Editor {
     /// Publishes the setup link in the log and in `dataDir`, if no owner, user or token exists.
+    /// Also creates the explain token.
     pub fn announce(&self, configuration: &StaticConfiguration) {
         let Some((api, settings)) = editor_of(configuration) else { return };
+        if settings.require_login {
+            self.ensure_explain_token();
+        }
         let _ = fs::remove_file(&self.setup_link_file);
         let Some(key) = self.accounts.first_key(api, settings) else { return };
         let (origin, base_path) = (origin(configuration, api), api.base_path.trim_end_matches('/'));
@@ -108,7 +112,7 @@ fn origin(configuration: &StaticConfiguration, api: &Api) -> String {
     format!("http://{host}:{}", address.port)
 }
 
-fn write_private(path: &Path, line: &str) -> io::Result<()> {
+pub(crate) fn write_private(path: &Path, line: &str) -> io::Result<()> {
     if let Some(directory) = path.parent() {
         system::create_private_directory(directory)?;
     }

@@ -21,6 +21,7 @@ mod drafts;
 mod edit_request;
 mod edit_response;
 mod error;
+mod explain_token;
 mod external_changes;
 mod first_run;
 mod history;
@@ -58,6 +59,7 @@ use self::drafts::{FileDrafts, IfMatchHashes, shown, shown_for_repair};
 use self::edit_request::EditRequest;
 use self::edit_response::outcome;
 use self::error::EditorError;
+pub use self::explain_token::read_explain_token;
 use self::history::{EditHistory, HistoryEntry};
 use self::object_graph::ObjectGraph;
 pub use self::validate::{CallerRoute, ConfigValidator, ValidationReport};
@@ -67,6 +69,7 @@ pub struct Editor {
     state: watch::Receiver<Arc<ControlPlaneState>>,
     judge: Arc<dyn ConfigValidator>,
     store: store::DirectoryStore,
+    data_dir: PathBuf,
     /// Holds the setup link while it is valid, for the package's installation script.
     setup_link_file: PathBuf,
     runtime: Handle,
@@ -108,7 +111,7 @@ impl Editor {
         runtime: Handle,
     ) -> Self {
         let setup_link_file = data_dir.join("setup-link");
-        let store = store::DirectoryStore::new(data_dir);
+        let store = store::DirectoryStore::new(&data_dir);
         let shared = nodes.as_ref().map(|nodes| nodes.store().clone());
         Self {
             accounts: AccountStore::new(store.clone(), shared.clone(), runtime.clone()),
@@ -121,6 +124,7 @@ impl Editor {
             state,
             judge,
             store,
+            data_dir,
             setup_link_file,
             runtime,
         }

@@ -32,6 +32,9 @@ pub struct Request {
     pub expects_continue: bool,
     /// Whether the request uses connection-based authentication (NTLM or Negotiate).
     pub logs_connection_in: bool,
+    /// Whether it arrived on the internal entry point without any forwarding header. Admission
+    /// replaces those headers, so later stages cannot tell.
+    pub is_direct_internal: bool,
     /// Whether a middleware has authenticated a user, so the response may be user-specific.
     pub is_personal: bool,
     /// The authenticated identity: the username first, then email addresses and groups. Never taken
@@ -135,6 +138,7 @@ impl Request {
             plain_connection: "",
             expects_continue: false,
             logs_connection_in: false,
+            is_direct_internal: false,
             is_personal: false,
             identity: None,
             auth_type: None,
@@ -287,6 +291,7 @@ impl Request {
             plain_connection: self.plain_connection,
             expects_continue: self.expects_continue,
             logs_connection_in: self.logs_connection_in,
+            is_direct_internal: self.is_direct_internal,
             is_personal: self.is_personal,
             identity: self.identity.clone(),
             auth_type: self.auth_type,

@@ -1,4 +1,4 @@
-//! `api.editor.requireLogin`: denies the API to anonymous clients from outside this machine.
+//! `api.editor.requireLogin`: denies the API to anonymous clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use http::header::{CACHE_CONTROL, HeaderValue};
 use http::uri::Authority;
 
 use super::ApiService;
+use crate::routes::ApiRoute;
 
 /// An event stream ends after this time, so that it does not outlive a logout. Clients reconnect.
 pub(super) const STREAM_LIFETIME: Duration = Duration::from_secs(60);
@@ -21,15 +22,22 @@ impl ApiService {
     pub(super) async fn check_read_access(
         &self,
         exchange: &Exchange,
+        route: &ApiRoute<'_>,
         configuration: &StaticConfiguration,
     ) -> Result<(), ApiResponse> {
         if !configuration.api_requires_login()
             || exchange.request.identity.is_some()
-            || is_direct_loopback(exchange, configuration)
+            || is_exempt(exchange, configuration)
         {
             return Ok(());
         }
         match &self.editor {
+            Some(editor)
+                if matches!(route, ApiRoute::Explain)
+                    && editor.has_explain_token(exchange).await =>
+            {
+                Ok(())
+            }
             Some(editor) => editor.check_login(exchange).await,
             // A reload has enabled the editor, and is about to replace this service.
             None => Err(ApiResponse::empty(StatusCode::SERVICE_UNAVAILABLE)),
@@ -48,18 +56,22 @@ impl ApiService {
     }
 }
 
-/// Returns `true` for a request to the `api.insecure` entry point that did not come from outside.
-fn is_direct_loopback(exchange: &Exchange, configuration: &StaticConfiguration) -> bool {
+/// Returns `true` if `anonymousLoopback` applies. It is opt-in, because a proxy that adds no header
+/// looks exactly like a local script.
+fn is_exempt(exchange: &Exchange, configuration: &StaticConfiguration) -> bool {
+    let api = configuration.api.as_ref().filter(|api| api.insecure);
+    if !api.and_then(|api| api.editor.as_ref()).is_some_and(|it| it.anonymous_loopback) {
+        return false;
+    }
     let connection = &exchange.connection;
     let entry_point = configuration.entry_points.get(INTERNAL_ENTRY_POINT);
     // Container runtimes forward published ports from a loopback address, so the listener counts.
-    let listens_on_loopback = configuration.api.as_ref().is_some_and(|api| api.insecure)
-        && *connection.entry_point == *INTERNAL_ENTRY_POINT
-        && entry_point
-            .and_then(|it| it.listen_address().ok())
-            .is_some_and(|it| util::is_loopback_host(&it.host));
+    let listens_on_loopback = entry_point
+        .and_then(|it| it.listen_address().ok())
+        .is_some_and(|it| util::is_loopback_host(&it.host));
     // Ferrovia recognizes its own connections only if both ends have the same IP address.
-    let is_direct = connection.peer.ip().to_canonical().is_loopback()
+    let is_direct = exchange.request.is_direct_internal
+        && connection.peer.ip().to_canonical().is_loopback()
         && connection.peer.ip() == connection.local.ip()
         && connection.proxy.is_none()
         && connection.rounds.is_none();

@@ -61,7 +61,7 @@ impl StaticConfiguration {
         api || ping || prometheus || rest
     }
 
-    /// Returns `true` if reading the API from outside this machine needs authentication.
+    /// Returns `true` if reading the API needs authentication.
     pub fn api_requires_login(&self) -> bool {
         self.api.as_ref().and_then(|api| api.editor.as_ref()).is_some_and(|it| it.require_login)
     }

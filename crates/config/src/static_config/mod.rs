@@ -194,9 +194,13 @@ section! {
         /// Lockout protection: time to confirm a change that blocks API access before it is rolled
         /// back. Default: `60s`. Not in Traefik. Example: `5m`.
         pub confirm: Duration = Duration::from_secs(60),
-        /// Requires a login or the token to read the API and the dashboard too, except directly on
-        /// a loopback `api.insecure` entry point. Default: false. Not in Traefik.
+        /// Requires a login or the token to read the API and the dashboard too. Default: false.
+        /// Not in Traefik.
         pub require_login: bool,
+        /// Exempts local scripts from `requireLogin`: requests without forwarding headers to a
+        /// loopback `api.insecure` entry point. Unsafe if a proxy or tunnel leads there. Default:
+        /// false. Not in Traefik.
+        pub anonymous_loopback: bool,
     }
 }
 

@@ -29,15 +29,25 @@ pub(super) enum ApiClientCredentials {
     Token(String),
 }
 
-/// Queries the API at the base URL `url`, such as `http://localhost:8080`.
+/// Queries the API at the base URL `url`, such as `http://localhost:8080`. If it requires credentials
+/// and none were given, retries with the result of `local_token`.
 pub(super) fn ask(
     url: &str,
     access: &ApiClientOptions,
     question: &ExplainRequest,
+    local_token: impl FnOnce(&Url) -> Option<String>,
 ) -> Result<Explanation, String> {
     let url: Url = url.parse().map_err(|error| format!("--url {error}"))?;
     let body = serde_json::to_vec(question).map_err(|error| error.to_string())?;
-    let response = access.post(url.clone(), body).map_err(|error| match &error {
+    let mut response = access.post(url.clone(), body.clone());
+    if access.login.is_none()
+        && response.as_ref().is_ok_and(|it| it.status == StatusCode::UNAUTHORIZED)
+        && let Some(token) = local_token(&url)
+    {
+        let login = Some(ApiClientCredentials::Token(token));
+        response = ApiClientOptions { login, ..access.clone() }.post(url.clone(), body);
+    }
+    let response = response.map_err(|error| match &error {
         HttpRequestError::Tls { .. } if !access.is_insecure => {
             format!("{error} (use --cacert to trust a CA, or --insecure to skip verification)")
         }
@@ -45,9 +55,10 @@ pub(super) fn ask(
     })?;
     match response.status {
         StatusCode::OK => response.json().map_err(|error| error.to_string()),
-        StatusCode::UNAUTHORIZED => {
-            Err(format!("{url} requires authentication: use --user name:password"))
-        }
+        StatusCode::UNAUTHORIZED => Err(format!(
+            "{url} requires authentication: use --user name:password or --oauth2-bearer, or \
+             --running as a user who can read dataDir"
+        )),
         status => Err(match response.json::<ApiErrorBody>() {
             Ok(refusal) => refusal.message,
             Err(_) => format!("{url} returned {status}; check that it is Ferrovia's API"),

@@ -4,9 +4,11 @@ mod api_client;
 
 use std::process::ExitCode;
 
+use clients::Url;
+use config::load_static::{LoadedStaticConfig, StaticConfigSource};
 use config::static_config::StaticConfiguration;
 use config::static_config::effective::INTERNAL_ENTRY_POINT;
-use config_check::{load_config, offline_evaluation, run_as_service};
+use config_check::{load_config, of_the_container, offline_evaluation, run_as_service};
 use explain::{ExplainRequest, Explanation, OutputStyle};
 
 use self::api_client::{ApiClientCredentials, ApiClientOptions};
@@ -41,16 +43,25 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         Err(problem) => return cli_options::refuse("explain", &problem),
     };
     let answered = match &wish.of {
-        ExplainSource::Url(url) => api_client::ask(url, &wish.access, &wish.question),
+        ExplainSource::Url(url) => api_client::ask(url, &wish.access, &wish.question, |url| {
+            local_token(&load_running(&wish.others).configuration?, url)
+        }),
         of => {
             run_as_service::stand_in(&wish.own(args), &wish.others);
-            let configuration = match crate::or_explain(load_config::load(&wish.others)) {
+            let loaded = match of {
+                ExplainSource::Running => load_running(&wish.others),
+                _ => load_config::load(&wish.others),
+            };
+            let configuration = match crate::or_explain(loaded) {
                 Ok(configuration) => configuration,
                 Err(code) => return code,
             };
             match of {
-                ExplainSource::Running => api_of(&configuration)
-                    .and_then(|url| api_client::ask(&url, &wish.access, &wish.question)),
+                ExplainSource::Running => api_of(&configuration).and_then(|url| {
+                    api_client::ask(&url, &wish.access, &wish.question, |url| {
+                        local_token(&configuration, url)
+                    })
+                }),
                 _ => explain_offline(&configuration, &wish.question),
             }
         }
@@ -87,6 +98,33 @@ fn written(explanation: &Explanation, is_json: bool) -> String {
     }
     let style = if crate::has_colours() { OutputStyle::Colour } else { OutputStyle::Plain };
     explain::render(explanation, style)
+}
+
+/// Loads the configuration of the running instance, which in a container is the first process.
+fn load_running(args: &[String]) -> LoadedStaticConfig {
+    let loaded = load_config::load(args);
+    let container = (loaded.source == StaticConfigSource::Defaults).then(of_the_container);
+    container.flatten().map_or(loaded, |args| load_config::load(&args))
+}
+
+/// Returns a token for the instance with this configuration, unless `url` leads elsewhere.
+fn local_token(configuration: &StaticConfiguration, url: &Url) -> Option<String> {
+    let own: Url = api_of(configuration).ok()?.parse().ok()?;
+    let is_loopback = util::is_loopback_host(&url.host) && util::is_loopback_host(&own.host);
+    if url.effective_port() != own.effective_port() || !is_loopback && url.host != own.host {
+        return None;
+    }
+    let state_directory = std::env::var("STATE_DIRECTORY").ok();
+    let data_dir = configuration.effective_data_dir(state_directory.as_deref());
+    editor::read_explain_token(&data_dir).or_else(|| {
+        // The API token can change things, so it never leaves this machine unasked.
+        let api = configuration.api.as_ref().filter(|_| is_loopback)?;
+        let token = match api.token_file.as_str() {
+            "" => api.token.clone(),
+            file => std::fs::read_to_string(file).ok()?.trim().to_owned(),
+        };
+        Some(token).filter(|token| !token.is_empty())
+    })
 }
 
 /// Returns the API URL of a running instance with this configuration.

@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use codec::{BodyLength, RequestHead};
+use config::static_config::effective::INTERNAL_ENTRY_POINT;
 use exchange::header_names::{
     X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PORT, X_FORWARDED_PROTO, remove_claims,
 };
@@ -86,6 +87,8 @@ pub(crate) fn admit(
         // resource).
         return Err(AdmissionError::Answered(Box::new(Response::new(StatusCode::OK)), None));
     }
+    let is_direct_internal = *context.connection.entry_point == *INTERNAL_ENTRY_POINT
+        && !headers.keys().any(is_forwarding_header);
     aliases(context.settings.header_aliases, &mut headers)?;
     if context.settings.join_headers {
         join_lines(&mut headers);
@@ -121,6 +124,7 @@ pub(crate) fn admit(
     request.expects_continue = expects_continue;
     request.accepts_trailers = accepts_trailers;
     request.logs_connection_in = logs_connection_in;
+    request.is_direct_internal = is_direct_internal;
     request.notes = notes;
     if resolved.is_some() {
         // Allocates: where paths are resolved for rules, and only for one that is not plain.
@@ -309,6 +313,13 @@ fn is_secure_proto(headers: &HeaderList) -> bool {
 fn remove_managed(headers: &mut HeaderList) {
     // Most clients send none and pay only for a first-letter check.
     headers.retain(|name, _| !is_managed(name.as_str()));
+}
+
+/// Returns `true` for the headers by which proxies and CDNs describe the original request.
+#[cold]
+fn is_forwarding_header(name: &HeaderName) -> bool {
+    let mut words = name.as_str().split(['-', '_']);
+    words.any(|word| matches!(word, "forwarded" | "via" | "ip" | "original" | "envoy" | "cdn"))
 }
 
 fn is_managed(name: &str) -> bool {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 use serde_json::json;
 
@@ -11,8 +12,12 @@ use crate::running_proxy::{Directory, Setup, Site};
 
 const CSRF: &str = "Content-Type: application/json\nX-Ferrovia-Edit: 1";
 
+/// The fixture polls the API anonymously, so it starts with the exemption.
 fn start() -> Stage {
-    Stage::start("token: s3cret, editor: {requireLogin: true}", &[("r.yml", SHOP)])
+    Stage::start(
+        "token: s3cret, editor: {requireLogin: true, anonymousLoopback: true}",
+        &[("r.yml", SHOP)],
+    )
 }
 
 fn read_status(to: SocketAddr, headers: &str) -> u16 {
@@ -20,7 +25,57 @@ fn read_status(to: SocketAddr, headers: &str) -> u16 {
 }
 
 #[test]
-fn every_endpoint_needs_a_login_except_directly_on_loopback() {
+fn loopback_needs_a_login_by_default_but_commands_work() {
+    let stage = start();
+    stage.0.reload_static(|it| {
+        it.replace(", anonymousLoopback: true", "").replace("token: s3cret, ", "")
+    });
+    let (api, directory) = (stage.0.api(), stage.0.directory());
+    assert_eq!(read_status(api, &format!("Host: {api}")), 401);
+    let succeeds = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+        command
+            .args(line.split(' '))
+            .arg(format!("--configFile={}", directory.static_file().display()));
+        command.output().expect("ferrovia runs").status.success()
+    };
+    let by_url = format!("explain http://r/ --entryPoint web --url http://{api}");
+    for line in ["explain http://r/ --entryPoint web --running", &by_url, "healthcheck"] {
+        assert!(succeeds(line), "{line}");
+    }
+
+    let file = directory.path().join("data/explain-token");
+    assert_eq!(fs::metadata(&file).expect("the token").permissions().mode() & 0o777, 0o600);
+    let bearer = format!("Authorization: Bearer {}", fs::read_to_string(&file).expect("the token"));
+    assert_eq!(read_status(api, &bearer), 401);
+    assert_eq!(stage.call("GET files", &bearer, &json!(null)).0, 401);
+    assert_eq!(send(api, "POST /api/explain\nAuthorization: Bearer wrong", "").0.0, 401);
+    fs::write(file, "\n").expect("a file");
+    assert!(!succeeds(&by_url));
+}
+
+#[test]
+fn a_forwarding_header_ends_the_exemption() {
+    let stage = start();
+    for header in [
+        "X-Forwarded-For: 127.0.0.1",
+        "X-Forwarded-For:",
+        "X_FORWARDED_PROTO: http",
+        "X-Real-IP: 127.0.0.1",
+        "CF-Connecting-IP: 192.0.2.1",
+        "Via: 1.1 front",
+        "Forwarded: for=192.0.2.1\nConnection: forwarded",
+    ] {
+        assert_eq!(
+            read_status(stage.0.api(), &format!("Host: 127.0.0.1\n{header}")),
+            401,
+            "{header}"
+        );
+    }
+}
+
+#[test]
+fn every_endpoint_needs_a_login_except_for_exempt_scripts() {
     let stage = start();
     let api = stage.0.api();
     for call in [
@@ -48,10 +103,10 @@ fn a_route_to_the_api_does_not_count_as_loopback() {
     let routes = format!(
         "http:
   routers:
-    internal: {{rule: 'Header(`via`, `internal`)', service: api@internal}}
-    http: {{rule: 'Header(`via`, `http`)', service: http}}
-    h2c: {{rule: 'Header(`via`, `h2c`)', service: h2c}}
-    basic: {{rule: 'Header(`via`, `basic`)', service: api@internal, middlewares: [users]}}
+    internal: {{rule: 'Header(`route`, `internal`)', service: api@internal}}
+    http: {{rule: 'Header(`route`, `http`)', service: http}}
+    h2c: {{rule: 'Header(`route`, `h2c`)', service: h2c}}
+    basic: {{rule: 'Header(`route`, `basic`)', service: api@internal, middlewares: [users]}}
   middlewares:
     users: {{basicAuth: {{users: ['kim:{HASH}']}}}}
   services:
@@ -61,11 +116,11 @@ fn a_route_to_the_api_does_not_count_as_loopback() {
     stage.0.replace("api.yml", &routes);
     stage.0.wait_for(&["h2c@file"], &[]);
     for via in ["internal", "http", "h2c"] {
-        let headers = format!("Host: 127.0.0.1\nVia: {via}");
+        let headers = format!("Host: 127.0.0.1\nRoute: {via}");
         assert_eq!(read_status(stage.0.web(), &headers), 401, "{via}");
         assert_eq!(read_status(stage.0.web(), &format!("{headers}\n{TOKEN}")), 200, "{via}");
     }
-    let kim = "Via: basic\nAuthorization: Basic a2ltOnNlY3JldC1vZi1raW0=";
+    let kim = "Route: basic\nAuthorization: Basic a2ltOnNlY3JldC1vZi1raW0=";
     assert_eq!(read_status(stage.0.web(), kim), 200);
 
     let tcp = format!(

@@ -8,7 +8,8 @@ pub(super) const EDITOR: &str =
 
 #[test]
 fn a_link_from_outside_opens_after_the_login() {
-    let Some(mut desk) = Desk::start("{requireLogin: true}", &[("r.yml", SHOP)]) else { return };
+    let Some(mut desk) = Desk::start("{requireLogin: false}", &[("r.yml", SHOP)]) else { return };
+    desk.site.reload_static(|it| it.replace("requireLogin: false", "requireLogin: true"));
     desk.begin();
     let port = desk.site.api().port();
     desk.browser.open(&format!("http://proxy.localhost:{port}/dashboard/#/http/routers/r%40file"));
