@@ -29,6 +29,7 @@ use crate::health::HealthCheckTasks;
 use crate::lint_task::LintTask;
 use crate::middleware_file_reload::FileReloader;
 use crate::middleware_tasks::BackgroundTasks;
+use crate::protected_files;
 use crate::provider_throttle::UpdateThrottle;
 use crate::requested_entry_points::{asked, with_entry_points};
 use crate::retry_backoff::RetryBackoff;
@@ -271,6 +272,7 @@ impl ControlLoop {
         self.throttle
             .set_interval(static_configuration.providers.providers_throttle_duration.as_std());
         self.names.set_resolvers(&static_configuration.resolvers);
+        protected_files::add_static(&static_configuration);
         self.static_configuration = static_configuration;
         self.built_in = Arc::new(built_in);
         let mut before: BTreeMap<Arc<str>, ProviderSupervisor> =
@@ -426,6 +428,7 @@ impl ControlLoop {
         }
         self.generation = generation;
         self.resolver.serve(&evaluated.compiled.endpoints, RESOLVE_BOUND).await;
+        protected_files::set_dynamic(&evaluated, self.updates.values().cloned().collect());
         self.publisher.prepare(&evaluated.runtime);
         self.publisher.publish(Arc::clone(&evaluated.compiled.snapshot));
         let compiled = &evaluated.compiled;

@@ -24,6 +24,7 @@ mod lint_task;
 mod middleware_file_reload;
 mod middleware_tasks;
 mod object_locations;
+pub mod protected_files;
 mod provider_throttle;
 mod remote_configuration;
 mod requested_entry_points;

@@ -80,7 +80,9 @@ impl ConfigOrigin {
     fn load(&self) -> LoadedStaticConfig {
         match self {
             Self::Arguments(args) => {
-                load_config::load(&load_config::or_image_defaults(args.clone()))
+                let loaded = load_config::load(&load_config::or_image_defaults(args.clone()));
+                control::protected_files::add_source(&loaded.source);
+                loaded
             }
             Self::Fixed(configuration) => {
                 let configuration = Some(StaticConfiguration::clone(configuration));

@@ -1,7 +1,7 @@
 //! hot path
 //!
 //! Files by absolute path, for a service that maps requests to paths itself. The caller decides
-//! which paths a client may read. Symlinks are followed.
+//! which paths a client may read. Symlinks are followed. [`protected`] files count as missing.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -19,6 +19,7 @@ use crate::file_lookup::{CachedFile, FileResolver, KNOWN_BYTES_MAX, LookupOutcom
 use crate::hidden::HideRules;
 use crate::listing;
 use crate::precompressed::AcceptedCodings;
+use crate::protected;
 use crate::response::html;
 use crate::root_dir::RootDir;
 use crate::service::{KNOWN_MS, THREADS_MAX};
@@ -76,8 +77,8 @@ impl FileSystem {
 
     fn open(&self, path: &str) -> Result<(Arc<CachedFile>, Option<Arc<File>>), FileKind> {
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-        let file = rustix::fs::open(path, flags, Mode::empty());
-        let file = File::from(file.map_err(|error| kind(Err(error.into())))?);
+        let open = || Ok(File::from(rustix::fs::open(path, flags, Mode::empty())?));
+        let file = protected::open(path.as_ref(), open).map_err(|error| kind(Err(error)))?;
         let metadata = match file.metadata() {
             Ok(metadata) if metadata.is_file() => metadata,
             other => return Err(kind(other)),
@@ -91,7 +92,10 @@ impl FileSystem {
 
 impl FileAccess<'_> {
     pub async fn kind(self, path: &str) -> FileKind {
-        let found = self.lookup(path, |files| &files.kinds, |path| kind(fs::metadata(path)));
+        let read = |path: &str| {
+            kind(fs::metadata(path).and_then(|it| protected::check(path).map(|()| it)))
+        };
+        let found = self.lookup(path, |files| &files.kinds, read);
         found.await.unwrap_or(FileKind::Forbidden)
     }
 

@@ -16,6 +16,7 @@ mod listing;
 mod media_types;
 mod php_scripts;
 mod precompressed;
+pub mod protected;
 mod request_path_mapping;
 mod response;
 mod root_dir;

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Dir, Mode, OFlags, openat, readlinkat};
 use rustix::io::Errno;
 
+use crate::protected;
+
 /// The directory whose files are served. It is reopened for each lookup, because the path may be a
 /// symlink that is switched to a new release.
 #[derive(Debug)]
@@ -20,6 +22,7 @@ pub(crate) struct RootDir {
 /// An open handle to the root directory.
 pub(crate) struct OpenRootDir {
     handle: OwnedFd,
+    root: PathBuf,
     follows_symlinks: bool,
     /// Whether a path was denied because of a symlink.
     pub(crate) has_denied_symlink: Cell<bool>,
@@ -38,6 +41,7 @@ impl RootDir {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         Ok(OpenRootDir {
             handle: rustix::fs::open(&self.root, flags, Mode::empty())?,
+            root: self.root.clone(),
             follows_symlinks: self.follows_symlinks,
             has_denied_symlink: Cell::new(false),
         })
@@ -59,6 +63,10 @@ impl OpenRootDir {
     fn open_for(&self, path: &str, flags: OFlags) -> io::Result<File> {
         let path = path.trim_start_matches('/');
         let path = if path.is_empty() { "." } else { path };
+        protected::open(&self.root.join(path), || self.open_unchecked(path, flags))
+    }
+
+    fn open_unchecked(&self, path: &str, flags: OFlags) -> io::Result<File> {
         if self.follows_symlinks {
             return Ok(File::from(self.open_step_by_step(path, flags)?));
         }

@@ -1,9 +1,10 @@
 //! State on disk: a [`store`] for objects that outlive the process, and a watcher for
 //! [`file_watch`].
 //!
-//! Apart from [`acme_contact`], this crate does not know what the objects and files mean.
+//! Apart from [`acme_contact`] and [`data_dir`], this crate does not know what the files mean.
 
 pub mod acme_contact;
+pub mod data_dir;
 pub mod file_watch;
 pub mod store;
 

@@ -18,7 +18,7 @@ mod own;
 
 pub use datagrams::{ReceivedDatagram, receive_datagram, send_datagram, tell_destinations};
 pub use own::files::{
-    HAS_FILE_EVENTS, TO_LOOK_AT, has_name, is_mounted, open_beneath, read_at_hand,
+    HAS_FILE_EVENTS, TO_LOOK_AT, has_name, is_mounted, open_beneath, path_of, read_at_hand,
 };
 pub use own::packets::{STEERS_PACKETS, steer_packets};
 pub use own::processes::{

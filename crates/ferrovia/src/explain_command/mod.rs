@@ -3,12 +3,14 @@
 mod api_client;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clients::Url;
 use config::load_static::{LoadedStaticConfig, StaticConfigSource};
 use config::static_config::StaticConfiguration;
 use config::static_config::effective::INTERNAL_ENTRY_POINT;
 use config_check::{load_config, of_the_container, offline_evaluation, run_as_service};
+use control::protected_files;
 use explain::{ExplainRequest, Explanation, OutputStyle};
 
 use self::api_client::{ApiClientCredentials, ApiClientOptions};
@@ -52,6 +54,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
                 ExplainSource::Running => load_running(&wish.others),
                 _ => load_config::load(&wish.others),
             };
+            protected_files::add_source(&loaded.source);
             let configuration = match crate::or_explain(loaded) {
                 Ok(configuration) => configuration,
                 Err(code) => return code,
@@ -81,7 +84,9 @@ fn explain_offline(
     let storage_error = stored.diagnostics.first().map(ToString::to_string);
     let mut updates = offline_evaluation::updates(providers::from_static(configuration));
     updates.extend(Some(stored).filter(|it| !it.configuration.tls.certificates.is_empty()));
-    let evaluated = offline_evaluation::evaluate_updates(configuration, &updates);
+    protected_files::add_static(configuration);
+    let evaluated = Arc::new(offline_evaluation::evaluate_updates(configuration, &updates));
+    protected_files::set_dynamic(&evaluated, updates.into_iter().map(Arc::new).collect());
     let mut explanation =
         explain::explain(&offline_evaluation::site(configuration, &evaluated), request)?;
     if let Some(tls) = explanation.tls.as_mut().filter(|tls| tls.is_default_certificate)

@@ -52,6 +52,7 @@ mod openid;
 mod package;
 mod php;
 mod plugins;
+mod protected_files;
 mod real_clients;
 mod recent_requests;
 mod reload;

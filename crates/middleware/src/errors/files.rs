@@ -57,6 +57,7 @@ pub(super) fn pages(
 
 fn page(path: &str, content: io::Result<Bytes>) -> io::Result<Option<Page>> {
     let bytes = content?;
+    static_files::protected::check(path)?;
     if bytes.len() > PAGE_BYTES_MAX {
         return Err(io::Error::other("larger than 1 MiB"));
     }

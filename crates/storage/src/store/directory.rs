@@ -72,6 +72,13 @@ impl DirectoryStore {
             .fold(self.root.to_path_buf(), |path, segment| path.join(key::to_file_name(segment)))
     }
 
+    /// The root is `dataDir` or one of its directories.
+    fn is_reserved(&self, path: &Path) -> bool {
+        let first = path.strip_prefix(&self.root).ok().and_then(|it| it.iter().next());
+        let mut names = first.into_iter().chain(self.root.file_name());
+        names.any(|name| crate::data_dir::is_reserved(&name.to_string_lossy()))
+    }
+
     fn get_now(&self, key: &str) -> Result<Option<StoredObject>, StoreError> {
         key::check(key)?;
         let path = self.path(key);
@@ -99,6 +106,7 @@ impl DirectoryStore {
             return Err(StoreError::TooLarge { key: key.to_owned(), length });
         }
         let path = self.path(key);
+        debug_assert!(cfg!(test) || self.is_reserved(&path), "list {key} in storage::data_dir");
         create_directories(path.parent().unwrap_or(&self.root))?;
         let mut revision = Revision::lock(&self.root)?;
         let before = current(&path, &revision)?.map(|stored| stored.version);

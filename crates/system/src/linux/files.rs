@@ -2,8 +2,8 @@
 
 use std::fs::File;
 use std::io::IoSliceMut;
-use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{
     AtFlags, CWD, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, openat2, statx,
@@ -20,6 +20,14 @@ pub const TO_LOOK_AT: OFlags = OFlags::PATH;
 /// case-sensitive.
 pub fn has_name(_: impl AsFd, _: &str) -> bool {
     true
+}
+
+/// Returns the path of an open file without symlinks, or its last path if it was deleted. Returns
+/// `None` without `/proc`.
+pub fn path_of(file: &File) -> Option<PathBuf> {
+    let path = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()?;
+    let deleted = path.to_str().and_then(|it| it.strip_suffix(" (deleted)")).map(PathBuf::from);
+    deleted.or(Some(path))
 }
 
 /// Reads from the page cache without blocking. Returns `None` if the data is not cached, or if that

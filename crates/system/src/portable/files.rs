@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -17,6 +17,11 @@ pub const TO_LOOK_AT: OFlags = OFlags::NONBLOCK;
 
 /// Always returns `None`: there is no portable way to read only from the page cache.
 pub fn read_at_hand(_: &File, _: &mut [u8], _: u64) -> Option<usize> {
+    None
+}
+
+/// Always returns `None`: there is no portable way to get the path of an open file.
+pub fn path_of(_: &File) -> Option<PathBuf> {
     None
 }
 

@@ -1,0 +1,119 @@
+//! Lists the files of a configuration that must never be served.
+
+use std::path::{Path, PathBuf, absolute};
+use std::sync::Arc;
+use std::{env, fs};
+
+use config::SourceLocation;
+use config::dynamic::{Configuration, Middleware};
+use config::load_static::StaticConfigSource;
+use config::secret_resource_refs::{LocalResource, StringOptionKind};
+use config::static_config::StaticConfiguration;
+use provider_api::MergedProviderConfig;
+use serde_json::Value;
+use static_files::protected::{self, ProtectedPath};
+
+use crate::evaluate::EvaluatedConfig;
+
+/// Protects the static configuration file.
+pub fn add_source(source: &StaticConfigSource) {
+    if let StaticConfigSource::File(path) = source {
+        protected::add_static([ProtectedPath::File(path.clone())]);
+    }
+}
+
+/// Protects the state, the dynamic configuration and the secrets that static options name.
+pub fn add_static(configuration: &StaticConfiguration) {
+    let data_dir = configuration.effective_data_dir(env::var("STATE_DIRECTORY").ok().as_deref());
+    let mut paths = logs_in(&data_dir, configuration);
+    paths.push(ProtectedPath::DataDir(data_dir));
+    for acme in configuration.certificates_resolvers.values().flat_map(|it| &it.acme) {
+        match acme.storage.ends_with('/') {
+            true => paths.push(ProtectedPath::KeyDir(PathBuf::from(&acme.storage))),
+            false => paths.extend(file(&acme.storage)),
+        }
+    }
+    paths.extend(env::var("ACME_DNS_STORAGE_PATH").ok().as_deref().and_then(file));
+    if let Some(provider) = &configuration.providers.file {
+        paths.push(ProtectedPath::ConfigDir(PathBuf::from(&provider.directory)));
+        paths.extend(file(&provider.filename));
+    }
+    paths.extend(configuration.api.as_ref().and_then(|it| file(&it.token_file)));
+    paths.extend(configuration.cluster.as_ref().and_then(|it| file(&it.secret_file)));
+    add_client_keys(&serde_json::to_value(configuration).unwrap_or_default(), &mut paths);
+    protected::add_static(paths);
+}
+
+/// Protects the files of the dynamic configuration, and the keys and secrets that it names.
+pub fn set_dynamic(evaluated: &Arc<EvaluatedConfig>, updates: Vec<Arc<MergedProviderConfig>>) {
+    let evaluated = Arc::clone(evaluated);
+    protected::set_dynamic(move || {
+        let configuration = &evaluated.merged().configuration;
+        let mut paths = private_keys(configuration);
+        for (name, middleware) in configuration.http.middlewares.iter() {
+            add_secrets(evaluated.compiled.plugin(name).unwrap_or(middleware), &mut paths);
+        }
+        // These may be symlinks that leave the provider's directory.
+        let updates = updates.iter().filter(|update| *update.provider == *"file");
+        let sources = updates.flat_map(|update| &update.places.sources);
+        paths
+            .extend(sources.filter_map(|it| {
+                file(it.file().trim_end_matches(SourceLocation::RENDERED_SUFFIX))
+            }));
+        paths
+    });
+}
+
+/// Logs elsewhere may be published on purpose.
+fn logs_in(data_dir: &Path, configuration: &StaticConfiguration) -> Vec<ProtectedPath> {
+    let log = configuration.log.iter().map(|it| &it.file_path);
+    let logs = log.chain(configuration.access_log.iter().map(|it| &it.file_path));
+    let is_inside = |log: &PathBuf| absolute(data_dir).is_ok_and(|it| log.starts_with(it));
+    let inside = logs.filter_map(|it| absolute(it).ok()).filter(is_inside);
+    // Rotated files have a timestamp before the extension.
+    inside.map(|log| ProtectedPath::File(log.with_extension(""))).collect()
+}
+
+/// Adds `tls.key` of all providers and exporters.
+fn add_client_keys(section: &Value, paths: &mut Vec<ProtectedPath>) {
+    paths.extend(section["tls"]["key"].as_str().and_then(file));
+    for (_, child) in section.as_object().into_iter().flatten() {
+        add_client_keys(child, paths);
+    }
+}
+
+fn private_keys(Configuration { http, tcp, tls, .. }: &Configuration) -> Vec<ProtectedPath> {
+    let tcp = tcp.servers_transports.values().filter_map(|it| it.tls.as_ref());
+    let others = (tls.stores.values().filter_map(|it| it.default_certificate.as_ref()))
+        .chain(http.servers_transports.values().flat_map(|it| &it.certificates))
+        .chain(tcp.flat_map(|it| &it.certificates));
+    let served = tls.certificates.iter().map(|it| (&it.cert_file, &it.key_file));
+    let mut paths = Vec::new();
+    for (certificate, key) in served.chain(others.map(|it| (&it.cert_file, &it.key_file))) {
+        if !key.is_empty() {
+            paths.extend(file(key));
+        } else if let Ok(entries) = fs::read_dir(certificate) {
+            paths.push(ProtectedPath::KeyDir(certificate.into()));
+            // The entries may be symlinks that leave the directory.
+            paths.extend(entries.flatten().map(|it| ProtectedPath::File(it.path())));
+        } else {
+            paths.extend(file(certificate));
+        }
+    }
+    paths
+}
+
+fn add_secrets(middleware: &Middleware, paths: &mut Vec<ProtectedPath>) {
+    middleware.references(&mut |reference| {
+        let Some(LocalResource::File(path)) = reference.outside() else { return };
+        let option = reference.option.rsplit('.').next().unwrap_or_default();
+        let is_secret = reference.role == StringOptionKind::Secret
+            || option != "publicKey" && config::redact::is_secret(option.trim_end_matches("File"));
+        paths.extend(file(path).filter(|_| is_secret));
+    });
+}
+
+/// Returns `None` for an option that is unset or has inline content.
+fn file(text: &str) -> Option<ProtectedPath> {
+    (!text.is_empty() && !text.contains("-----BEGIN")).then(|| ProtectedPath::File(text.into()))
+}

@@ -1,0 +1,152 @@
+//! No service publishes Ferrovia's state, configuration or keys.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use serde_json::json;
+use testkit::client::RawClientConnection;
+
+use crate::running_proxy::{Setup, Site, answer, eventually, text_of};
+
+/// All paths are relative to the working directory. The sites `r`, `links` and `nginx` serve it.
+fn start() -> Site {
+    let sections = "dataDir: data
+accessLog: {filePath: data/access.log}
+certificatesResolvers:
+  file: {acme: {storage: ca/le.json, caServer: 'https://127.0.0.1:9', tlsChallenge: {}}}
+  directory: {acme: {storage: issued/, caServer: 'https://127.0.0.1:9', tlsChallenge: {}}}
+";
+    let setup = Setup { sections, api: ", editor: {}", ..Setup::default() };
+    let root = setup.directory.path().display();
+    let nginx = format!(
+        "server {{ root {root}; autoindex on; location /alias/ {{ alias {root}/data/editor/; }}
+         location /ssi/ {{ ssi on; default_type text/html; }} }}"
+    );
+    let services = json!({
+        "r": {"files": {"root": ".", "allowHidden": true, "listing": true, "precompressed": ["gzip"]}},
+        "links": {"files": {"root": ".", "followSymlinks": true}},
+        "nginx": {"nginx": {"config": nginx}},
+        "equal": {"files": {"root": "dynamic/../data"}},
+        "inside": {"files": {"root": "data/editor", "listing": true}},
+    });
+    let mut http = json!({"services": services});
+    for name in ["r", "links", "nginx", "equal", "inside"] {
+        http["routers"][name] = json!({"rule": format!("Host(`{name}`)"), "service": name});
+    }
+    let routes = json!({"http": http}).to_string();
+    Site::start_with(Setup { files: &[("r.yml", &routes)], ..setup })
+}
+
+fn write(site: &Site, name: &str, text: &str) {
+    let path = site.directory().path().join(name);
+    fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+    fs::write(path, text).expect("a file");
+}
+
+#[track_caller]
+fn check(site: &Site, name: &str, status: &str) {
+    for host in ["r", "links", "nginx"] {
+        assert_eq!(site.get(host, &format!("/{name}")).0, status, "{host}/{name}");
+    }
+}
+
+#[test]
+fn own_files_are_missing_and_their_neighbors_are_served() {
+    let site = start();
+    for name in [
+        "data/www/editor/a.json",
+        "data/editor.html",
+        "data/a.yml",
+        "ca/root.json",
+        "issued/de/a.html",
+        "dynamic/a.html",
+    ] {
+        write(&site, name, "public");
+        check(&site, name, "200");
+    }
+    for name in [
+        "data/editor/later.json",
+        "data/overrides.damaged-1",
+        "data/access-2026-01-01.log.gz",
+        "ca/le.json",
+        "ca/.le.json.next",
+        "ca/le.json.broken-1",
+        "issued/account.json",
+        "issued/ab/ab0123456789abcdef.json",
+        "dynamic/r.yml~",
+    ] {
+        write(&site, name, "{}");
+        check(&site, name, "404");
+    }
+    let file = site.directory().static_file();
+    let file = file.file_name().expect("a name").to_string_lossy();
+    for name in
+        [&*file, "dynamic/r.yml", "data/setup-link", "data//%65ditor/later.json", "data/editor/"]
+    {
+        check(&site, name, "404");
+    }
+    for (host, path) in [
+        ("equal", "/editor/later.json"),
+        ("inside", "/later.json"),
+        ("inside", "/"),
+        ("nginx", "/alias/later.json"),
+    ] {
+        assert_eq!(site.get(host, path).0, "404", "{host}{path}");
+    }
+    assert_eq!(site.get("equal", "/editor.html"), answer("200", "public"));
+    for host in ["r", "nginx"] {
+        let listing = site.get(host, "/data/").1;
+        assert_eq!(listing.matches("href=\"./").count(), 3, "{listing}");
+    }
+    site.reload_static(|it| it.replace("dataDir: data", "dataDir: moved"));
+    check(&site, "data/editor/later.json", "404");
+}
+
+#[test]
+fn links_variants_and_includes_reveal_nothing() {
+    let site = start();
+    let root = site.directory().path();
+    write(&site, "data/editor/a.html", "private");
+    write(&site, "ca/le.json", "{}");
+    write(&site, "page.txt", "public");
+    symlink("data/editor", root.join("directory")).expect("a link");
+    symlink("data/editor/a.html", root.join("page.txt.gz")).expect("a link");
+    fs::hard_link(root.join("ca/le.json"), root.join("hard")).expect("a link");
+    for name in ["directory/a.html", "page.txt.gz", "hard"] {
+        check(&site, name, "404");
+    }
+    let mut connection = RawClientConnection::plain(site.web()).expect("a connection");
+    connection.send(b"GET /page.txt HTTP/1.1\r\nHost: r\r\nAccept-Encoding: gzip\r\n\r\n");
+    assert_eq!(text_of(&connection.response("GET", b"", b"")), answer("200", "public"));
+    let includes =
+        ["/page.txt", "/alias/a.html"].map(|it| format!("<!--# include virtual=\"{it}\" -->"));
+    write(&site, "ssi/a.html", &includes.concat());
+    let page = site.get("nginx", "/ssi/a.html").1;
+    assert!(page.contains("public") && !page.contains("private"), "{page}");
+}
+
+#[test]
+fn a_reload_protects_newly_configured_secrets() {
+    let mut site = start();
+    for name in ["archive/1.pem", "site.crt", "users", "users.html"] {
+        write(&site, name, "");
+        check(&site, name, "200");
+    }
+    symlink("archive/1.pem", site.directory().path().join("site.key")).expect("a link");
+    let routes = "tls: {certificates: [{certFile: site.crt, keyFile: site.key}]}
+http:
+  routers: {page: {rule: 'Host(`page`)', service: r, middlewares: [page]}}
+  middlewares:
+    login: {basicAuth: {usersFile: users}}
+    page: {errors: {status: ['404'], file: data/setup-link}}";
+    site.replace("more.yml", routes);
+    site.wait_for(&["login@file"], &[]);
+    for host in ["r", "nginx"] {
+        for path in ["/archive/1.pem", "/site.key", "/users"] {
+            eventually(path, || site.get(host, path).0 == "404");
+        }
+    }
+    check(&site, "site.crt", "200");
+    check(&site, "users.html", "200");
+    assert!(!site.get("page", "/none").1.contains("first="));
+}

@@ -1,0 +1,166 @@
+//! Decides whether a file is among the protected paths.
+//!
+//! Names are compared first, and then directories by device and inode, at the time of the lookup.
+//! That covers files that are created later, and a volume that is mounted twice. Names are
+//! case-insensitive, as on some volumes.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ffi::OsStr;
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use storage::data_dir;
+
+/// A location of Ferrovia's own files. It need not exist.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProtectedPath {
+    /// A file, and the temporary and backup copies beside it.
+    File(PathBuf),
+    /// The reserved names in `dataDir`.
+    DataDir(PathBuf),
+    /// The YAML and TOML files in a directory tree, and their copies.
+    ConfigDir(PathBuf),
+    /// The files directly in a directory of certificates, and those in ACME's hashed subdirectories.
+    KeyDir(PathBuf),
+    /// A directory with everything in it.
+    Tree(PathBuf),
+}
+
+#[derive(Default)]
+pub(super) struct PathMatcher {
+    /// Grouped by file name, and then by the identity of the directory if it exists. Thousands of
+    /// keys may have the same name.
+    directories_of_files: HashMap<String, HashMap<Option<FileIdentity>, Vec<PathBuf>>>,
+    /// Finds hard links, and files that are mounted singly.
+    files: HashMap<FileIdentity, PathBuf>,
+    /// The paths that each lookup resolves again.
+    tracked: Vec<ProtectedPath>,
+}
+
+/// Device and inode.
+type FileIdentity = (u64, u64);
+
+impl PathMatcher {
+    /// For many files, whose replacement causes a reload.
+    pub(super) fn new(paths: Vec<ProtectedPath>) -> Self {
+        let mut matcher = Self::default();
+        for path in BTreeSet::from_iter(paths) {
+            match &path {
+                ProtectedPath::File(file) => {
+                    matcher.add_file(file);
+                    continue;
+                }
+                ProtectedPath::DataDir(directory) => {
+                    let entries = data_dir::DIRECTORIES.iter().map(|name| directory.join(name));
+                    let links = entries.filter(|it| it.is_symlink() || system::is_mounted(it));
+                    matcher.tracked.extend(links.map(ProtectedPath::Tree));
+                }
+                _ => {}
+            }
+            matcher.tracked.push(path);
+        }
+        matcher
+    }
+
+    /// For a few files, which may be created, replaced or relinked at any time.
+    pub(super) fn tracking(paths: Vec<ProtectedPath>) -> Self {
+        let mut matcher = Self::new(paths.clone());
+        matcher.tracked.extend(paths.into_iter().filter(|it| matches!(it, ProtectedPath::File(_))));
+        matcher
+    }
+
+    /// `real` is absolute, and has no symlinks.
+    pub(super) fn matches(&self, real: &Path, metadata: &Metadata) -> bool {
+        let (name, file) = (lowercase(real.file_name()), identity(metadata));
+        let is_file = !metadata.is_dir();
+        let is_below = |directory: &Path| is_among(directory, real.ancestors());
+        let is_tracked = |path: &ProtectedPath| match path {
+            ProtectedPath::File(path) => is_file && is_at(path, file),
+            ProtectedPath::DataDir(directory) => {
+                let is_reserved = |it: &&Path| data_dir::is_reserved(&lowercase(it.file_name()));
+                is_among(directory, real.ancestors().filter(is_reserved).filter_map(Path::parent))
+            }
+            ProtectedPath::ConfigDir(directory) => {
+                is_file && is_config(&name) && is_below(directory)
+            }
+            ProtectedPath::KeyDir(directory) => {
+                let hash = name.split('.').next().unwrap_or_default();
+                let is_hashed = hash.len() >= 16 && hash.bytes().all(|it| it.is_ascii_hexdigit());
+                let parents = real.ancestors().skip(1).take(1 + usize::from(is_hashed));
+                is_file && is_among(directory, parents)
+            }
+            ProtectedPath::Tree(directory) => is_below(directory),
+        };
+        // The inode of a deleted file may have been reused.
+        let is_link = || self.files.get(&file).is_some_and(|path| is_at(path, file));
+        self.tracked.iter().any(is_tracked)
+            || is_file && (is_link() || real.parent().is_some_and(|it| self.has_name(it, &name)))
+    }
+
+    fn add_file(&mut self, file: &Path) {
+        self.files.extend(identity_of(file).map(|it| (it, file.to_owned())));
+        let paths = [std::path::absolute(file), fs::canonicalize(file)].into_iter().flatten();
+        for path in paths.collect::<BTreeSet<_>>() {
+            let Some(directory) = path.parent() else { continue };
+            let name = without_prefix(&lowercase(path.file_name())).to_owned();
+            let directories = self.directories_of_files.entry(name).or_default();
+            directories.entry(identity_of(directory)).or_default().push(directory.to_owned());
+        }
+    }
+
+    fn has_name(&self, directory: &Path, name: &str) -> bool {
+        originals(name).filter_map(|name| self.directories_of_files.get(name)).any(|known| {
+            // A directory that has just vanished cannot be ruled out.
+            let Some(own) = identity_of(directory) else { return true };
+            // A few directories are all resolved again, in case one has been replaced.
+            let few = known.values().take(RESOLVED_DIRECTORIES_MAX);
+            let candidates = known.get(&Some(own)).into_iter().chain(known.get(&None)).chain(few);
+            candidates.flatten().any(|path| is_at(path, own))
+        })
+    }
+}
+
+/// Returns the names that a file may be a copy of: `a.json` for `.a.json.next` or `a.json~`.
+fn originals(name: &str) -> impl Iterator<Item = &str> {
+    let name = without_prefix(name);
+    let is_public = name.rsplit('.').next().is_some_and(|it| PUBLIC_EXTENSIONS.contains(&it));
+    let ends = name.match_indices(['.', '-', '_', '~', '#']).filter(move |_| !is_public);
+    ends.map(move |(end, _)| &name[..end]).chain([name])
+}
+
+/// Strips what Ferrovia and text editors put before the name of a temporary file.
+fn without_prefix(name: &str) -> &str {
+    name.strip_prefix(".#ferrovia-").unwrap_or(name).trim_start_matches(['.', '#'])
+}
+
+fn is_config(name: &str) -> bool {
+    originals(name).any(|it| matches!(it.rsplit_once('.'), Some((_, "yml" | "yaml" | "toml"))))
+}
+
+fn lowercase(name: Option<&OsStr>) -> String {
+    name.unwrap_or_default().to_string_lossy().to_lowercase()
+}
+
+fn is_among<'a>(directory: &Path, candidates: impl Iterator<Item = &'a Path>) -> bool {
+    let mut candidates = candidates.peekable();
+    candidates.peek().is_some()
+        && identity_of(directory).is_some_and(|own| candidates.any(|path| is_at(path, own)))
+}
+
+pub(super) fn is_at(path: &Path, file: FileIdentity) -> bool {
+    identity_of(path) == Some(file)
+}
+
+fn identity_of(path: &Path) -> Option<FileIdentity> {
+    fs::metadata(path).ok().as_ref().map(identity)
+}
+
+pub(super) fn identity(metadata: &Metadata) -> FileIdentity {
+    (metadata.dev(), metadata.ino())
+}
+
+const RESOLVED_DIRECTORIES_MAX: usize = 16;
+/// `users.html` is no copy of `users`.
+const PUBLIC_EXTENSIONS: [&str; 9] =
+    ["crt", "css", "htm", "html", "jpg", "js", "png", "pub", "svg"];
