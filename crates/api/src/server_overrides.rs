@@ -44,7 +44,7 @@ pub struct OverrideChange {
     pub weight: Option<Option<u32>>,
 }
 
-/// Applies a change on all nodes. The future ends when it is durable.
+/// Applies a change. The future ends when it is durable.
 pub type OverrideWriter = Arc<
     dyn Fn(OverrideChange) -> Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>
         + Send
@@ -115,7 +115,7 @@ async fn carry_out<'a>(
     if found.is_empty() {
         return Err((StatusCode::NOT_FOUND, format!("server not found: {url}")));
     }
-    let message = "a data node gets its overrides from the control nodes: send the request to one";
+    let message = "server overrides are not enabled";
     let write = writer.ok_or((StatusCode::CONFLICT, message.to_owned()))?;
     let mut result = Ok(());
     for server in found {

@@ -1,10 +1,11 @@
 //! Server overrides on data nodes.
 //!
-//! A data node must not write overrides, but it may know some that its next control node has missed.
+//! A data node must not write shared overrides, but may know some that its next control node missed.
 //! So it also gets their records, encrypted with the cluster secret, which it does not have. It
 //! returns them with each request, and the control node merges them before it responds. A replayed
 //! record changes nothing.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -28,6 +29,9 @@ pub struct OverrideSet {
     /// Random, and new after each change on that node.
     version: u64,
     pub values: Vec<Value>,
+    /// The version of each record by key, including tombstones. Earlier releases send none.
+    #[serde(default)]
+    pub versions: Option<BTreeMap<String, u64>>,
     /// The records with their tombstones, encrypted, in Base64.
     records: String,
 }
@@ -72,8 +76,9 @@ impl OverrideSource {
         let Some(encrypted) = self.cipher.get().and_then(|cipher| cipher.seal(&plain)) else {
             return (StatusCode::INTERNAL_SERVER_ERROR, Bytes::new());
         };
+        let versions = Some(records.iter().map(|it| (it.key.clone(), it.version)).collect());
         let values = records.into_iter().filter(|it| !it.is_deleted()).map(|it| it.value).collect();
-        let set = OverrideSet { version, values, records: STANDARD.encode(encrypted) };
+        let set = OverrideSet { version, values, versions, records: STANDARD.encode(encrypted) };
         (StatusCode::OK, serde_json::to_vec(&set).unwrap_or_default().into())
     }
 

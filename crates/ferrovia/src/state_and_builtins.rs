@@ -253,17 +253,15 @@ fn action_handlers(process: &ProcessState) -> ActionHandlers {
             result.map_err(|error| (error.status(), error.to_string()))
         })
     });
-    let overrides = override_writer(&process.durable.overrides);
+    let overrides = Some(override_writer(process.durable.overrides.clone()));
     ActionHandlers { overrides, renewals: Some(renewals), drains: Some(drains) }
 }
 
-/// Returns `None` if this node cannot change server overrides.
-fn override_writer(overrides: &ServerOverrides) -> Option<OverrideWriter> {
-    let overrides = overrides.is_writable().then(|| overrides.clone())?;
-    Some(Arc::new(move |OverrideChange { service, server, state, weight }| {
+fn override_writer(overrides: ServerOverrides) -> OverrideWriter {
+    Arc::new(move |OverrideChange { service, server, state, weight }| {
         let overrides = overrides.clone();
         Box::pin(async move { overrides.change(&service, &server, state, weight).await })
-    }))
+    })
 }
 
 /// Returns the handler that explains requests against the active configuration. It holds a weak

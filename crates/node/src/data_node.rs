@@ -205,7 +205,8 @@ impl DataNode {
         let received = self.cluster.received_overrides().borrow().clone();
         let in_message = self.active.as_ref().map(|(message, _)| &message.envelope.orders);
         let values = received.as_ref().map(|it| &it.values).or(in_message);
-        self.overrides.set_all(values.into_iter().flatten().filter_map(ServerOverride::read));
+        let all = values.into_iter().flatten().filter_map(ServerOverride::read);
+        self.overrides.set_shared(all, received.as_ref().and_then(|it| it.versions.clone()));
     }
 
     fn read(&self, name: &str) -> Option<ConfigSnapshot> {

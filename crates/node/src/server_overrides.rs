@@ -1,7 +1,9 @@
 //! Server overrides (drain, maintenance, weight).
 //!
 //! The replicated store is their only source: the API writes a record, and the record is applied to
-//! the server. Data nodes get the list from their control node.
+//! the server. Data nodes get the list from their control node, and add their [`local`] ones.
+
+mod local;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,6 +18,8 @@ use routing::compile::RuntimeStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
+
+use self::local::DataNodeOverrides;
 
 /// An operator's override of one server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -48,6 +52,8 @@ struct State {
     removed: BTreeMap<String, ServerOverride>,
     /// The keys of the overrides whose server this process has had.
     used: BTreeSet<String>,
+    /// On a data node, the sources of `overrides`.
+    data_node: DataNodeOverrides,
 }
 
 impl ServerOverride {
@@ -127,7 +133,9 @@ impl ServerOverrides {
     pub(crate) fn start(cluster: &Cluster) -> Self {
         let (state, changes) = (Arc::default(), watch::Sender::new(()));
         let own = Self { cluster: cluster.clone(), state, changes };
-        if !cluster.is_data() {
+        if cluster.is_data() {
+            own.follow_local();
+        } else {
             let listener = own.clone();
             cluster.records().listen(OVERRIDES, move |event| {
                 if let Event::Changed(record) = event {
@@ -146,13 +154,8 @@ impl ServerOverrides {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns `false` on a data node, whose overrides come from the control nodes.
-    pub fn is_writable(&self) -> bool {
-        !self.cluster.is_data()
-    }
-
     /// Changes the state or the weight of a server on all nodes, and waits until that is durable.
-    /// `None` keeps the current value.
+    /// On a data node, it affects only that node. `None` keeps the current value.
     pub async fn change(
         &self,
         service: &str,
@@ -161,6 +164,9 @@ impl ServerOverrides {
         weight: Option<Option<u32>>,
     ) -> Result<(), WriteError> {
         let none = ServerOverride::none(service, server);
+        if self.cluster.is_data() {
+            return self.change_local(none, state, weight).await;
+        }
         let key = none.key();
         let change = move |current: Option<&Record>| {
             let current = current.and_then(|record| ServerOverride::read(&record.value));
@@ -193,7 +199,10 @@ impl ServerOverrides {
             wanted.apply(runtime);
         }
         drop(guard);
-        for old in outdated.into_iter().filter(|_| self.is_writable()) {
+        if self.cluster.is_data() {
+            return self.expire_local(&before);
+        }
+        for old in outdated {
             let next = ServerOverride { weight: None, ..old.clone() }.to_value();
             drop(self.replace(old, next));
         }
@@ -205,14 +214,6 @@ impl ServerOverrides {
         self.cluster.records().update(&old.key(), move |current| {
             (ServerOverride::read(&current?.value)? == old).then(|| next.clone().into())
         })
-    }
-
-    /// Applies exactly these overrides, on a data node.
-    pub(crate) fn set_all(&self, all: impl Iterator<Item = ServerOverride>) {
-        let mut all: BTreeMap<String, ServerOverride> = all.map(|it| (it.key(), it)).collect();
-        let mut state = self.state();
-        let keys: BTreeSet<String> = state.overrides.keys().chain(all.keys()).cloned().collect();
-        keys.into_iter().for_each(|key| state.set(&key, all.remove(&key)));
     }
 
     pub(crate) fn all(&self) -> Vec<ServerOverride> {

@@ -6,6 +6,8 @@ use serde_json::Value;
 pub const DRAINS: &str = "nodes/";
 /// Server overrides, by a hash of service and URL.
 pub const OVERRIDES: &str = "servers/";
+/// A data node's own server overrides. They are outside [`Scope::DataNodes`], so they stay there.
+pub const LOCAL_OVERRIDES: &str = "local-servers/";
 /// Session revocations. The value is a number, which only grows.
 pub const REVOCATIONS: &str = "sessions/";
 /// Banned clients. The value is the Unix time at which the ban ends.
@@ -92,6 +94,7 @@ pub(crate) static KINDS: [Kind; KIND_COUNT] = [
     ),
     Kind { prefix: DRAINS, rank: |value| u64::from(!value.is_null()), ..CAUSAL },
     Kind { prefix: OVERRIDES, rank: override_restriction, ..CAUSAL },
+    Kind { prefix: LOCAL_OVERRIDES, is_legacy: false, ..OTHER },
     Kind { prefix: EDITOR_USERS, rank: |it| u64::from(it.is_null()), is_legacy: false, ..CAUSAL },
     Kind { prefix: EDITOR, is_legacy: false, ..CAUSAL },
     // The oldest account wins, because certificates and rate limits depend on it.
@@ -100,7 +103,7 @@ pub(crate) static KINDS: [Kind; KIND_COUNT] = [
     Kind { prefix: "certificates/", rank: |value| number(&value["notAfter"]), ..OTHER },
     OTHER,
 ];
-pub(crate) const KIND_COUNT: usize = 10;
+pub(crate) const KIND_COUNT: usize = 11;
 
 pub(crate) fn index_of(key: &str) -> usize {
     KINDS.iter().position(|kind| key.starts_with(kind.prefix)).unwrap_or(KIND_COUNT - 1)

@@ -24,7 +24,6 @@ use crate::{OverrideWriter, cache_purge, server_overrides};
 /// Carries out the actions that the API cannot take itself.
 #[derive(Clone, Default)]
 pub struct ActionHandlers {
-    /// `None` on a data node.
     pub overrides: Option<OverrideWriter>,
     pub renewals: Option<CertificateRenewer>,
     pub drains: Option<NodeDrainer>,

@@ -3,6 +3,7 @@
 mod config_drift;
 mod failover;
 mod forward_compatibility;
+mod local_overrides;
 mod protocol_replay;
 mod release_upgrades;
 

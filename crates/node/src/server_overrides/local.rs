@@ -1,0 +1,157 @@
+//! Overrides through a data node's own API, on top of those from its control node.
+//!
+//! They are records in its store that are never sent to another node. For the state and for the
+//! weight of a server, the later change wins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use balance::AdminState;
+use replication::kinds::{LOCAL_OVERRIDES, OVERRIDES};
+use replication::{Event, Record, WriteError};
+use routing::compile::RuntimeStatus;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{ServerOverride, ServerOverrides, State};
+
+/// All maps have the keys of the shared records.
+#[derive(Default)]
+pub(super) struct DataNodeOverrides {
+    shared: BTreeMap<String, ServerOverride>,
+    versions: Option<BTreeMap<String, u64>>,
+    local: BTreeMap<String, LocalOverride>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct LocalOverride {
+    value: ServerOverride,
+    /// The shared override that `value` replaces, and the version of its record.
+    base: ServerOverride,
+    version: Option<u64>,
+}
+
+impl ServerOverrides {
+    /// Applies exactly these overrides of the control node.
+    pub(crate) fn set_shared(
+        &self,
+        all: impl Iterator<Item = ServerOverride>,
+        versions: Option<BTreeMap<String, u64>>,
+    ) {
+        let mut state = self.state();
+        state.data_node.shared = all.map(|it| (it.key(), it)).collect();
+        state.data_node.versions = versions;
+        let keys = state.overrides.keys().chain(state.data_node.shared.keys());
+        let keys: BTreeSet<String> = keys.cloned().collect();
+        keys.iter().for_each(|key| state.combine(key));
+        drop(state);
+        self.rewrite_local(|state, local| local.rebased(state.data_node.unchanged(&local.base)));
+    }
+
+    pub(super) fn follow_local(&self) {
+        let overrides = self.clone();
+        self.cluster.records().listen(LOCAL_OVERRIDES, move |event| {
+            let Event::Changed(record) = event else { return };
+            let key = record.key.replacen(LOCAL_OVERRIDES, OVERRIDES, 1);
+            let mut state = overrides.state();
+            match LocalOverride::read(record) {
+                Some(local) => state.data_node.local.insert(key.clone(), local),
+                None => state.data_node.local.remove(&key),
+            };
+            state.combine(&key);
+        });
+    }
+
+    pub(super) async fn change_local(
+        &self,
+        server: ServerOverride,
+        state: Option<AdminState>,
+        weight: Option<Option<u32>>,
+    ) -> Result<(), WriteError> {
+        let shared = self.state().data_node.unchanged(&server);
+        let key = shared.key();
+        let change = move |current: Option<&Record>| {
+            let current = current.and_then(LocalOverride::read);
+            let mut next = current.as_ref().unwrap_or(&shared).rebased(shared.clone());
+            next.value.state = state.map_or(next.value.state, |state| state.as_str().to_owned());
+            next.value.weight = weight.unwrap_or(next.value.weight);
+            Some(next.to_value().into())
+        };
+        self.cluster.records().update(&key, change).await.map(drop)
+    }
+
+    /// Ends the overrides whose server has left the configuration, and the weights that it changed.
+    pub(super) fn expire_local(&self, before: &RuntimeStatus) {
+        self.rewrite_local(|state, local| {
+            let mut next = local.clone();
+            let weights = [before, &*state.runtime].map(|it| local.value.configured_weight(it));
+            if state.used.contains(&local.value.key()) && local.value.is_unused(&state.runtime) {
+                next.value.clone_from(&local.base);
+            } else if matches!(weights, [Some(old), Some(new)] if old != new) {
+                next.value.weight = local.base.weight;
+            }
+            next
+        });
+    }
+
+    /// Stores a new version of each local override, unless the API has changed it meanwhile.
+    fn rewrite_local(&self, rewrite: impl Fn(&State, &LocalOverride) -> LocalOverride) {
+        let state = self.state();
+        let pairs = state.data_node.local.values().map(|it| (it.clone(), rewrite(&state, it)));
+        let changed: Vec<_> = pairs.filter(|(old, next)| old != next).collect();
+        drop(state);
+        for (old, next) in changed {
+            drop(self.cluster.records().update(&old.key(), move |current| {
+                (LocalOverride::read(current?)? == old).then(|| next.to_value().into())
+            }));
+        }
+    }
+}
+
+impl State {
+    fn combine(&mut self, key: &str) {
+        let node = &self.data_node;
+        let local = node.local.get(key).map(|it| it.rebased(node.unchanged(&it.base)).value);
+        let wanted = local.or_else(|| node.shared.get(key).cloned());
+        self.set(key, wanted);
+    }
+}
+
+impl DataNodeOverrides {
+    /// Returns the shared override of a server, as a local one that changes nothing.
+    fn unchanged(&self, server: &ServerOverride) -> LocalOverride {
+        let (key, none) = (server.key(), ServerOverride::none(&server.service, &server.server));
+        let base = self.shared.get(&key).cloned().unwrap_or(none);
+        let version = self.versions.as_ref().map(|it| it.get(&key).copied().unwrap_or_default());
+        LocalOverride { value: base.clone(), base, version }
+    }
+}
+
+impl LocalOverride {
+    fn read(record: &Record) -> Option<Self> {
+        Self::deserialize(&record.value).ok()
+    }
+
+    fn key(&self) -> String {
+        self.value.key().replacen(OVERRIDES, LOCAL_OVERRIDES, 1)
+    }
+
+    fn to_value(&self) -> Value {
+        if self.value == self.base { Value::Null } else { json!(self) }
+    }
+
+    /// Keeps the fields that no control node has changed since. A write there that repeats the
+    /// shared value, such as `ready`, resets both.
+    fn rebased(&self, mut shared: Self) -> Self {
+        let is_written = self.version.zip(shared.version).is_some_and(|(old, new)| new > old);
+        if is_written && shared.base == self.base {
+            return shared;
+        }
+        if shared.base.state == self.base.state {
+            shared.value.state.clone_from(&self.value.state);
+        }
+        if shared.base.weight == self.base.weight {
+            shared.value.weight = self.value.weight;
+        }
+        shared
+    }
+}
