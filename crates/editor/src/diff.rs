@@ -74,6 +74,29 @@ pub(crate) fn taken_back(text: &str, hunks: &[Hunk]) -> Option<String> {
     Some(lines.concat())
 }
 
+/// Reverts hunks in the version that they produced, at the positions in their [`unified`] diff
+/// without its two header lines. The caller verifies the result.
+pub(crate) fn revert_exactly(text: &str, hunks: &[Hunk], unified: &str) -> Option<String> {
+    let (lines, mut hunks, mut reverted) = (split(text), hunks.iter(), String::new());
+    let (mut position, mut copied, mut is_in_hunk) = (0_usize, 0, false);
+    for line in unified.lines() {
+        let is_change = line.starts_with(['+', '-']);
+        if line.starts_with('@') {
+            let start: u32 = line.split_once('+')?.1.split(',').next()?.parse().ok()?;
+            position = start.saturating_sub(1) as usize;
+        } else if !is_change {
+            position += 1;
+        } else if !is_in_hunk {
+            let Some(hunk) = hunks.next() else { break };
+            reverted.extend([lines.get(copied..position)?.concat(), hunk.old.concat()]);
+            position += hunk.new.len();
+            copied = position;
+        }
+        is_in_hunk = is_change;
+    }
+    Some(reverted + &lines.get(copied..)?.concat())
+}
+
 impl Hunk {
     /// Locates the hunk's new lines at the position with the most matching context.
     fn find(&self, lines: &[String], comparisons_left: &mut usize) -> Option<usize> {
@@ -182,6 +205,24 @@ mod tests {
     use crate::drafts::changed_paths;
 
     const OLD: &str = "a:\n  x: 1\n  y: 2\nb:\n  x: 1\n  y: 2\nc:\n  x: 1\n";
+
+    #[test]
+    fn repetitive_files_are_reverted_exactly() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..2000 {
+            let [old, new] = [(); 2].map(|()| {
+                let count = random.usize(..40);
+                let line =
+                    |_| ["a\n", "-- b\n", "@\n"][random.usize(..12).saturating_sub(9)].to_owned();
+                (0..count).map(line).collect::<Vec<_>>()
+            });
+            let (before, after) = (old.concat(), new.concat());
+            // The diffs of other files may follow.
+            let diff = unified("f", (&before, &after), (&old, &new)).repeat(2);
+            let diff = diff.strip_prefix("--- f\n+++ f\n").expect("a header");
+            assert_eq!(revert_exactly(&after, &hunks(&before, &after), diff), Some(before));
+        }
+    }
 
     #[test]
     fn differences_are_shown_as_diff_does() {

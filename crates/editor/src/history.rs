@@ -1,18 +1,20 @@
 //! The edit history: an audit log of changes, with the data to undo them.
 
+mod legacy_diffs;
+mod legacy_lines;
 mod shared;
 
 use std::collections::BTreeSet;
 
-use config_edit::skeleton;
 use replication::ReplicatedStore;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use storage::store::{DirectoryStore, Store, StoredObject, WriteCondition};
 use tokio::runtime::Handle;
 
+use self::legacy_diffs::LegacyDiffs;
 use self::shared::SharedHistory;
-use crate::config_dir::{FileReplacement, hash};
+use crate::config_dir::{ConfigDir, FileReplacement, hash};
 use crate::diff::{self, Hunk};
 use crate::drafts::{changed_paths, shown_lines};
 use crate::error::EditorError;
@@ -23,6 +25,7 @@ use crate::{now, written};
 pub(crate) struct EditHistory {
     store: DirectoryStore,
     shared: Option<SharedHistory>,
+    legacy_diffs: LegacyDiffs,
     runtime: Handle,
 }
 
@@ -91,7 +94,12 @@ impl EditHistory {
         shared: Option<ReplicatedStore>,
         runtime: Handle,
     ) -> Self {
-        Self { store, shared: shared.map(SharedHistory::new), runtime }
+        Self {
+            store,
+            shared: shared.map(SharedHistory::new),
+            legacy_diffs: LegacyDiffs::default(),
+            runtime,
+        }
     }
 
     /// Returns all changes, newest first.
@@ -101,6 +109,18 @@ impl EditHistory {
             None => self.local_entries()?,
         };
         entries.sort_by(|one, other| (other.number, &other.node).cmp(&(one.number, &one.node)));
+        Ok(entries)
+    }
+
+    /// Like [`Self::list`], and rebuilds the diffs of earlier releases from the files in `folder`.
+    pub(crate) fn list_readable(&self, folder: &str) -> Result<Vec<HistoryEntry>, EditorError> {
+        let mut entries = self.list()?;
+        self.legacy_diffs.rebuild(&mut entries, |file| {
+            let current = ConfigDir::new(folder).and_then(|it| it.place(file)?.read());
+            let current = current.ok().and_then(|bytes| String::from_utf8(bytes).ok());
+            let seen = self.seen(file).ok().flatten().and_then(|(_, text)| text);
+            current.into_iter().chain(seen).collect()
+        });
         Ok(entries)
     }
 
@@ -266,7 +286,7 @@ impl HistoryEntry {
             "from": self.from.as_ref().filter(|_| shows_addresses),
             "summary": self.summary,
             "files": self.files.iter().map(file).collect::<Value>(),
-            "lines": if self.is_redacted { self.lines.clone() } else { self.skeleton() },
+            "lines": if self.is_redacted { self.lines.clone() } else { legacy_lines::redact(self) },
             "undoes": self.undoes,
         });
         if let Some(until) = self.keep_before {
@@ -279,21 +299,6 @@ impl HistoryEntry {
             }
         }
         view
-    }
-
-    /// Redacts a diff whose source files are no longer available.
-    fn skeleton(&self) -> String {
-        let line = |line: &str| {
-            let name = line.strip_prefix("--- ").or_else(|| line.strip_prefix("+++ "));
-            let is_file = self.files.iter().any(|it| name.map(str::trim_end) == Some(&it.file));
-            match line.split_at_checked(1) {
-                Some((mark @ ("+" | "-" | " "), rest)) if !is_file => {
-                    mark.to_owned() + &skeleton(rest)
-                }
-                _ => line.to_owned(),
-            }
-        };
-        self.lines.split_inclusive('\n').map(line).collect()
     }
 }
 
@@ -337,9 +342,12 @@ pub(crate) fn changed_file(
 }
 
 pub(crate) fn difference(FileReplacement { place, before, text }: &FileReplacement) -> String {
-    let before = String::from_utf8_lossy(before);
-    let shown = [&before, text.as_str()].map(|text| shown_lines(&place.name, text));
-    diff::unified(&place.name, (&before, text), (&shown[0], &shown[1]))
+    redacted_diff(&place.name, &String::from_utf8_lossy(before), text)
+}
+
+fn redacted_diff(file: &str, before: &str, after: &str) -> String {
+    let shown = [before, after].map(|text| shown_lines(file, text));
+    diff::unified(file, (before, after), (&shown[0], &shown[1]))
 }
 
 #[cfg(test)]

@@ -223,7 +223,8 @@ impl Editor {
             ("GET", ["files"]) => self.files(asked, &person()?, settings)?,
             ("GET", ["history"]) => {
                 let shows_addresses = person()?.role > Role::Viewer;
-                self.history.list()?.iter().map(|entry| entry.view(shows_addresses)).collect()
+                let entries = self.history.list_readable(&settings.folder)?;
+                entries.iter().map(|entry| entry.view(shows_addresses)).collect()
             }
             ("GET", ["users"]) => {
                 person_as(Role::Owner)?;

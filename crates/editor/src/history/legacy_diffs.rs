@@ -1,0 +1,145 @@
+//! Rebuilds the diffs of earlier releases, which may contain secrets.
+//!
+//! Redaction by option type needs whole files. Reverting the history from the current files yields
+//! them, and the stored hashes prove them right.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Mutex, PoisonError};
+
+use super::{ChangedFile, HistoryEntry, redacted_diff};
+use crate::config_dir::hash;
+use crate::diff;
+
+/// The rebuilt diffs by entry reference; `None` if the entry's files are lost.
+#[derive(Default)]
+pub(super) struct LegacyDiffs(Mutex<HashMap<String, Option<String>>>);
+
+/// File contents by hash.
+#[derive(Default)]
+struct FileVersions {
+    texts: HashMap<String, String>,
+    bytes: usize,
+}
+
+impl LegacyDiffs {
+    /// `entries` is the whole history, newest first. `latest` returns the known contents of a file.
+    pub(super) fn rebuild(
+        &self,
+        entries: &mut [HistoryEntry],
+        latest: impl Fn(&str) -> Vec<String>,
+    ) {
+        let mut diffs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let legacy = || entries.iter().filter(|it| !it.is_redacted);
+        if legacy().any(|it| !diffs.contains_key(&it.reference())) {
+            let names: HashSet<&str> =
+                legacy().flat_map(|it| &it.files).map(|it| &*it.file).collect();
+            let mut versions = FileVersions::default();
+            names.into_iter().flat_map(latest).for_each(|text| versions.add(text));
+            for entry in &*entries {
+                entry.files.iter().for_each(|file| versions.revert(file, &entry.lines));
+            }
+            *diffs = legacy().map(|it| (it.reference(), versions.diff(it))).collect();
+        }
+        for entry in entries.iter_mut().filter(|it| !it.is_redacted) {
+            if let Some(Some(lines)) = diffs.get(&entry.reference()) {
+                (entry.lines, entry.is_redacted) = (lines.clone(), true);
+            }
+        }
+    }
+}
+
+impl FileVersions {
+    fn add(&mut self, text: String) {
+        self.bytes += text.len();
+        if self.bytes <= BYTES_MAX {
+            self.texts.insert(hash(text.as_bytes()), text);
+        }
+    }
+
+    /// Adds the version before a change. A wrong result has a hash that no entry refers to.
+    fn revert(&mut self, ChangedFile { file, after, hunks, .. }: &ChangedFile, lines: &str) {
+        if let Some(text) = self.texts.get(after)
+            && let Some((_, lines)) = lines.split_once(&format!("--- {file}\n+++ {file}\n"))
+            && let Some(before) = diff::revert_exactly(text, hunks, lines)
+        {
+            self.add(before);
+        }
+    }
+
+    fn diff(&self, entry: &HistoryEntry) -> Option<String> {
+        let diff = |it: &ChangedFile| {
+            Some(redacted_diff(&it.file, self.texts.get(&it.before)?, self.texts.get(&it.after)?))
+        };
+        entry.files.iter().filter(|it| it.before != it.after).map(diff).collect()
+    }
+}
+
+/// Allows the default of 200 changes to a file of 160 KiB.
+const BYTES_MAX: usize = 32 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::drafts::changed_paths;
+
+    fn version(number: u64) -> String {
+        format!(
+            "http:
+  middlewares:
+    lan:
+      ipAllowList:
+        sourceRange:
+          - 10.{number}.0.0/16
+    prefix: {{addPrefix: {{prefix: /v{number}}}}}
+    login:
+      basicAuth:
+        realm: realm{number}
+        users:
+          - hunter{number}
+    api:
+      headers:
+        customRequestHeaders:
+          Authorization: hunter{number}
+tls:
+  certificates:
+    - keyFile: |
+        hunter{number}
+        hunter
+"
+        )
+    }
+
+    /// Shows the first of two changes that were stored without any redaction.
+    fn shown(current: &str) -> String {
+        let mut entries = [2, 1].map(|number| {
+            let (old, new) = (version(number - 1), version(number));
+            let lines = [&old, &new].map(|it| it.lines().map(str::to_owned).collect::<Vec<_>>());
+            let file = ChangedFile {
+                file: "a.yml".to_owned(),
+                before: hash(old.as_bytes()),
+                after: hash(new.as_bytes()),
+                paths: changed_paths("a.yml", &old, &new),
+                hunks: diff::hunks(&old, &new),
+            };
+            let lines = diff::unified("a.yml", (&old, &new), (&lines[0], &lines[1]));
+            HistoryEntry { number, files: vec![file], lines, ..HistoryEntry::default() }
+        });
+        LegacyDiffs::default().rebuild(&mut entries, |_| vec![current.to_owned()]);
+        let lines = entries[1].view(true)["lines"].as_str().expect("a diff").to_owned();
+        assert!(!lines.contains("hunter"), "{lines}");
+        lines
+    }
+
+    #[test]
+    fn an_old_entry_looks_like_a_new_one() {
+        assert_eq!(shown(&version(2)), redacted_diff("a.yml", &version(0), &version(1)));
+    }
+
+    #[test]
+    fn public_options_stay_readable_without_the_file() {
+        let lines = shown("");
+        for text in ["10.0.0.0/16", "10.1.0.0/16", "realm: realm1"] {
+            assert!(lines.contains(text), "{lines}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Redacts a diff of an earlier release whose files are lost. It becomes a skeleton, except for the
+//! simple values of changed options that the schema knows to be public.
+
+use config::decode::schema::{OptionKind, OptionTree};
+use config::redact::SchemaPosition;
+use config_edit::{OPTIONS, skeleton};
+
+use super::HistoryEntry;
+
+pub(super) fn redact(entry: &HistoryEntry) -> String {
+    let paths: Vec<&str> =
+        entry.files.iter().flat_map(|it| &it.paths).map(String::as_str).collect();
+    let mut shown = String::new();
+    // The key of the current list, in the old and in the new version.
+    let mut lists = [""; 2];
+    for line in entry.lines.split_inclusive('\n') {
+        let name = line.strip_prefix("--- ").or_else(|| line.strip_prefix("+++ "));
+        let is_file = entry.files.iter().any(|it| name.map(str::trim_end) == Some(&it.file));
+        let (Some((mark @ ("+" | "-" | " "), rest)), false) = (line.split_at_checked(1), is_file)
+        else {
+            lists = [""; 2];
+            shown.push_str(line);
+            continue;
+        };
+        let (content, side) = (rest.trim(), usize::from(mark == "+"));
+        let pair = match content.strip_prefix("- ") {
+            Some(item) => Some((lists[side], item)),
+            None => {
+                let key = content.strip_suffix(':').unwrap_or_default();
+                if mark == " " {
+                    lists = [key; 2]
+                } else {
+                    lists[side] = key
+                }
+                content.split_once(": ").or_else(|| content.split_once(" = "))
+            }
+        };
+        match mark != " " && pair.is_some_and(|(key, value)| is_public(&paths, key, value)) {
+            true => shown.push_str(line),
+            false => shown.extend([mark, &skeleton(rest)]),
+        }
+    }
+    shown
+}
+
+fn is_public(paths: &[&str], key: &str, value: &str) -> bool {
+    let value = value.strip_prefix("url: ").filter(|_| key == "servers").unwrap_or(value);
+    // Anything else may start another option, a comment, an anchor or an escape.
+    let is_plain = |it: char| it.is_alphanumeric() || " \"',-./:@[]_".contains(it);
+    let mut paths = paths.iter().filter(|path| path.rsplit('.').next() == Some(key)).peekable();
+    value.chars().all(is_plain)
+        && ![": ", "\":", "':"].iter().any(|it| value.contains(it))
+        && paths.peek().is_some()
+        && paths.all(|path| is_public_at(path, value))
+}
+
+fn is_public_at(path: &str, value: &str) -> bool {
+    let root: &OptionTree = &OPTIONS;
+    let keys = || path.split('.').skip(1);
+    let position = keys().fold(SchemaPosition::root(root), SchemaPosition::entry);
+    keys().try_fold(root, OptionTree::child).is_some_and(|option| {
+        let is_list = option.kind == Some(OptionKind::List);
+        let position = if is_list { position.item() } else { position };
+        let position = if path.ends_with(".servers") { position.entry("url") } else { position };
+        !option.takes_secret() && !option.item().takes_secret() && position.mask(value).is_none()
+    })
+}
