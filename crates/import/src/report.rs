@@ -43,6 +43,10 @@ pub struct ReportLine {
     /// Whether requests that the original served now fail, closed or otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub breaks: bool,
+    /// The statuses of requests that fail because of this line, other than by failing closed.
+    /// 0 stands for a closed connection.
+    #[serde(rename = "deniedWith", skip_serializing_if = "BTreeSet::is_empty")]
+    pub denied_with: BTreeSet<u16>,
 }
 
 /// Whether the imported configuration will serve its sites.
@@ -129,6 +133,13 @@ impl ImportReport {
         }
     }
 
+    /// Adds to [`ReportLine::denied_with`] of a line that is already reported.
+    pub(crate) fn denies_with(&mut self, span: &SourceSpan, status: u16) {
+        if let Some(line) = self.lines.get_mut(&(Arc::clone(&span.file), span.line)) {
+            line.denied_with.insert(status);
+        }
+    }
+
     /// Reports a line whose access control cannot be translated and that therefore fails closed.
     pub(crate) fn closed(&mut self, span: &SourceSpan, reason: &str, hint: &str) {
         self.missing(span, reason, hint);
@@ -153,7 +164,10 @@ impl ImportReport {
     pub(crate) fn hides_dotfiles(&mut self, span: &SourceSpan, example: Option<&str>) {
         let effect = "return 404, unless you set allowHidden in the service";
         match example {
-            Some(path) => self.close(span, &format!("dotfiles such as {path:?} {effect}")),
+            Some(path) => {
+                self.close(span, &format!("dotfiles such as {path:?} {effect}"));
+                self.denies_with(span, 404);
+            }
             None => self.hint(format!("dotfiles, if you serve any: they {effect}")),
         }
     }
@@ -200,6 +214,7 @@ impl ImportReport {
                     hint: None,
                     closed: false,
                     breaks: false,
+                    denied_with: BTreeSet::new(),
                 });
             for option in to {
                 if !line.to.iter().any(|known| known == option) {

@@ -306,6 +306,8 @@ fn summarize(
         proof.differences.push(ResponseDifference {
             request: ask.text(),
             authority: ask.authority.clone(),
+            port: ask.listen_socket.address.port(),
+            target: target.to_owned(),
             what: bypass
                 .into_iter()
                 .flatten()

@@ -24,6 +24,10 @@ pub struct ResponseDifference {
     pub(crate) request: String,
     /// The requested host and port.
     pub(crate) authority: String,
+    /// The port of the listener.
+    pub(crate) port: u16,
+    /// The request target. Empty for protocols other than HTTP.
+    pub(crate) target: String,
     pub(crate) what: Vec<String>,
     /// Whether a client gets something that the original denied.
     pub(crate) opens: bool,
@@ -116,6 +120,8 @@ mod tests {
         let difference = |request: &str, opens| ResponseDifference {
             request: request.to_owned(),
             authority: "a.org".to_owned(),
+            port: 80,
+            target: String::new(),
             what: vec!["403, now 200".to_owned()],
             opens,
             denied_with: None,

@@ -161,7 +161,9 @@ impl Reader<'_> {
         };
         let reason = format!("{does}: {unknown} is not supported");
         match &item.effect {
-            FlowEffect::Steps(_) => self.report.missing(&line.span, &reason, ""),
+            FlowEffect::Steps(steps) if !steps.iter().any(MiddlewareStep::changes_host) => {
+                self.report.missing(&line.span, &reason, "")
+            }
             _ if !is_kept => self.report.missing(&line.span, &reason, ""),
             _ => self.report.closed(
                 &line.span,
@@ -212,6 +214,7 @@ impl Reader<'_> {
             self.report.denied(rejected, &cause);
             if rejected != span {
                 self.report.missing(span, "returns 403 because of a line in its block", "");
+                self.report.denies_with(span, 403);
             }
             let effect = FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)]);
             return vec![FlowItem::new(condition.at_most(), effect, span)];
@@ -293,6 +296,7 @@ impl Reader<'_> {
     pub(super) fn other_methods(&mut self, line: &Directive) -> FlowItem {
         let span = &line.span;
         self.report.close(span, "other methods get a 405, because the method is not rewritten");
+        self.report.denies_with(span, 405);
         let method = line.word(1).to_uppercase();
         let others = Condition::is("Method", method).negated();
         FlowItem::new(others, FlowEffect::Answer(vec![MiddlewareStep::respond(405, span)]), span)
@@ -353,6 +357,7 @@ impl Reader<'_> {
             None => {
                 let reason = "returns 404: the redirect target depends on an unsupported value";
                 self.report.broken(&line.span, reason, "add a redirectRegex middleware");
+                self.report.denies_with(&line.span, 404);
                 FlowEffect::Answer(vec![MiddlewareStep::respond(404, &line.span)])
             }
         }

@@ -84,6 +84,7 @@ impl Reader<'_> {
                 span,
                 "scripts with path info return 403, because try_files rewrites such paths",
             );
+            self.report.denies_with(span, 403);
             items.push(FlowItem::new(
                 denied,
                 FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)]),

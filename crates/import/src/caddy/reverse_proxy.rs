@@ -97,6 +97,7 @@ impl Reader<'_> {
         if servers.is_empty() {
             let reason = "returns 503: no upstream could be translated";
             self.report.broken(span, reason, "");
+            self.report.denies_with(span, 503);
             return vec![item(FlowEffect::Answer(vec![MiddlewareStep::respond(503, span)]))];
         }
         let is_tls = servers.iter().any(|server| server.is_tls);

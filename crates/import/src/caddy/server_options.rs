@@ -115,6 +115,7 @@ impl Reader<'_> {
                 ("listener_wrappers", _) if line.line("proxy_protocol").is_some() => {
                     let reason = "connections that start with a PROXY protocol header get a 400";
                     self.report.missing(span, reason, "see entryPoints.*.proxyProtocol");
+                    self.report.denies_with(span, 400);
                     unneeded(&mut self.report, line.lines());
                 }
                 _ => {

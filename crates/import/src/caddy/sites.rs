@@ -118,6 +118,7 @@ impl Reader<'_> {
             }) {
                 let reason = "returns 404: the root is Caddy's working directory";
                 self.report.broken(span, reason, "set services.*.files.root");
+                self.report.denies_with(span, 404);
             }
         }
         for span in std::mem::take(&mut self.model.lost) {

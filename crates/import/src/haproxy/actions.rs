@@ -247,6 +247,7 @@ impl Reader<'_> {
         self.report.same(&line.span, &["http.middlewares.*.rateLimit"]);
         if line.after("deny_status") != Some("429") {
             self.report.close(&line.span, "clients over the rate limit get a 429");
+            self.report.denies_with(&line.span, 429);
         }
         // Treat the limit as reached and keep the other conditions.
         let condition = with_load(condition, &Condition::Always).at_most();
@@ -296,6 +297,7 @@ impl Reader<'_> {
             "set-method" => {
                 self.report
                     .close(span, "other methods get a 405, because the method is not rewritten");
+                self.report.denies_with(span, 405);
                 return Some(FlowEffect::Answer(vec![MiddlewareStep::respond(405, span)]));
             }
             "replace-header" | "replace-value" => {

@@ -86,6 +86,7 @@ impl Reader<'_> {
             }
             "deny" => {
                 self.report.close(span, "returns 403 without contacting the server");
+                self.report.denies_with(span, 403);
                 Some(FlowEffect::Answer(vec![MiddlewareStep::respond(403, span)]))
             }
             _ => {

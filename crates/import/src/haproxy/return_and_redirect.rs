@@ -96,6 +96,7 @@ impl Reader<'_> {
         if step.is_none() {
             let reason = "returns 404: the redirect target depends on an unsupported value";
             self.report.broken(span, reason, "add a redirectRegex middleware");
+            self.report.denies_with(span, 404);
             return Some(MiddlewareStep::respond(404, span));
         }
         step

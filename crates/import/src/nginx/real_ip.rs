@@ -21,6 +21,9 @@ impl Reader<'_> {
             false => "connections without a PROXY header are also accepted",
         };
         self.report.close(&line.span, reason);
+        if is_required {
+            self.report.denies_with(&line.span, 0);
+        }
         YamlValue::from_config(&ProxyProtocol {
             trusted_ips: balancers,
             required: is_required,

@@ -78,6 +78,7 @@ impl Reader<'_> {
                     let reason =
                         "connections are closed: the upstream depends on an unsupported value";
                     self.report.broken(&pass.span, reason, "add a router for each upstream");
+                    self.report.denies_with(&pass.span, 0);
                 }
             }
             // nginx checks exact names first.

@@ -196,6 +196,7 @@ impl Reader<'_> {
             ("on", true) => {
                 let reason = "names not in server_name get a 403: client certificates are requested per name";
                 self.report.close(&line.span, reason);
+                self.report.denies_with(&line.span, 403);
             }
             ("on", false) => {
                 let reason = "returns 403 for all requests: client certificates are requested per name, and other servers \

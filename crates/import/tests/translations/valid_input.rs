@@ -148,3 +148,10 @@ fn a_file_server_needs_a_root_only_if_requests_reach_it() {
     caddy("file_server").line(2, LineOutcome::Same);
     caddy("handle /a {\n file_server\n }").line(3, LineOutcome::Missing);
 }
+
+#[test]
+fn the_report_has_the_status_of_failing_requests() {
+    let translation = haproxy("http-request redirect location /%[rand]");
+    let line = translation.import.report.lines().find(|it| it.line == 4).expect("a line");
+    assert_eq!(Vec::from_iter(&line.denied_with), [&404]);
+}

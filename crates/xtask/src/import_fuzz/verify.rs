@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use serde::Deserialize;
 use testkit::temp_dir::TempDir;
 
@@ -54,6 +54,7 @@ impl VerificationResult {
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct AccessChange {
     pub(super) request: String,
+    port: usize,
     pub(super) what: Vec<String>,
     #[serde(default)]
     pub(super) opens: bool,
@@ -72,15 +73,15 @@ struct Report {
 struct ReportLine {
     line: usize,
     closed: bool,
-    reason: String,
+    #[serde(rename = "deniedWith")]
+    denied_with: Vec<u16>,
 }
 
 impl ReportLine {
     /// Returns `true` if the line announces responses with this status. A widened deny rule keeps its
     /// own status, but never fails with a server error. 0 stands for a closed connection.
     fn announces(&self, status: u16) -> bool {
-        let effect = if status == 0 { "are closed".to_owned() } else { status.to_string() };
-        self.closed && status < 500 || self.reason.contains(&effect)
+        self.closed && status < 500 || self.denied_with.contains(&status)
     }
 }
 
@@ -108,13 +109,15 @@ impl ImportVerifier {
         };
         proved.requests = proof.asked;
         // Global lines belong to no site, and concern all.
-        let lines = lines.into_iter().filter(|it| !it.reason.is_empty());
-        let lines: Vec<_> =
-            lines.map(|it| (first_lines.iter().rposition(|first| *first <= it.line), it)).collect();
+        let lines: Vec<_> = lines
+            .into_iter()
+            .map(|it| (first_lines.iter().rposition(|first| *first <= it.line), it))
+            .collect();
         for change in
             proof.differences.into_iter().filter(|it| it.opens || it.denied_with.is_some())
         {
-            let site = site_of(&change.request).filter(|it| *it < proved.sites.len()).unwrap_or(0);
+            let site = change.port.checked_sub(8000 + FIRST_SITE);
+            let site = site.filter(|it| *it < proved.sites.len()).unwrap_or(0);
             let causes: Vec<usize> = (lines.iter())
                 .filter(|(owner, _)| owner.is_none_or(|it| it == site))
                 .filter(|(_, it)| change.denied_with.is_some_and(|status| it.announces(status)))
@@ -140,19 +143,6 @@ impl ImportVerifier {
         if let Ok(report) = serde_json::from_slice::<Report>(&output.stdout) {
             return Ok(Ok(report));
         }
-        let problem = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        if problem.contains("namespaces") || problem.contains("is not installed") {
-            bail!("{problem}");
-        }
-        Ok(Err(problem))
+        Ok(Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
     }
-}
-
-/// Returns the index of the site that a request targets, from its port.
-fn site_of(request: &str) -> Option<usize> {
-    // `GET http://other/ at http://site:8010 | …`
-    let asked = request.split(" | ").next()?;
-    let authority = asked.rsplit_once("://")?.1.split(['/', ' ']).next()?;
-    let port: usize = authority.rsplit_once(':')?.1.parse().ok()?;
-    port.checked_sub(8000 + FIRST_SITE)
 }

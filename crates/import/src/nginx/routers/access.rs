@@ -23,6 +23,7 @@ impl Reader<'_> {
         for line in [scope.all(&["limit_req"]), scope.all(&["limit_conn"])].concat() {
             if scope.word(&format!("{}_status", line.name())) != Some("429") {
                 self.report.close(&line.span, "clients over the limit get a 429 instead of a 503");
+                self.report.denies_with(&line.span, 429);
             }
             items
                 .push(steps(Vec::from_iter(self.limit((line, scope), scope, context)), &line.span));
