@@ -31,6 +31,13 @@ fn imports_allow_and_deny_what_the_originals_do() {
             false => testkit::skip(original.name()),
         }
     }
+    if SourceProxy::Caddy.is_installed() {
+        // Caddy 2.6 also aborts the probe `/staff/keys%20`.
+        let lines = ["abort /staff/keys", "reverse_proxy 10.0.0.5:80"].map(directive::line);
+        let site = directive::block(format!("http://a.test:{PORT}"), lines.to_vec());
+        let file = GeneratedConfig::new(SourceProxy::Caddy, 1, 0).with(vec![vec![site]]);
+        search.compare(&file, "an exact path").expect("a comparison");
+    }
     assert!(search.found.is_empty(), "{}", search.summary());
     assert!(search.failures.is_empty(), "{:?}", search.failures);
 }

@@ -10,7 +10,7 @@ use testkit::temp_dir::TempDir;
 
 use super::PORT;
 use super::directive::{BlockStyle, Directive, places_by_line, places_of, without};
-use super::source_proxy::{FIRST_SITE, GeneratedConfig};
+use super::source_proxy::{FIRST_SITE, GeneratedConfig, SourceProxy};
 
 /// Checks that an imported configuration allows and denies what the original does.
 pub(super) struct ImportVerifier {
@@ -55,6 +55,7 @@ impl VerificationResult {
 pub(super) struct AccessChange {
     pub(super) request: String,
     port: usize,
+    target: String,
     pub(super) what: Vec<String>,
     #[serde(default)]
     pub(super) opens: bool,
@@ -103,11 +104,14 @@ impl ImportVerifier {
         let output = self.import(&configuration, &folder.0)?;
         let first_lines = configuration.first_lines();
         proved.sites = configuration.sites;
-        let Report { lines, proof } = match output {
+        let Report { lines, mut proof } = match output {
             Ok(report) => report,
             Err(failure) => return Ok(VerificationResult { failure: Some(failure), ..proved }),
         };
         proved.requests = proof.asked;
+        if configuration.original == SourceProxy::Caddy && caddy_trims_paths()? {
+            proof.differences.retain(|it| !has_trailing_space(&it.target));
+        }
         // Global lines belong to no site, and concern all.
         let lines: Vec<_> = lines
             .into_iter()
@@ -145,4 +149,15 @@ impl ImportVerifier {
         }
         Ok(Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
     }
+}
+
+/// Returns `true` if the installed Caddy ignores trailing dots and spaces in `path` matchers. The
+/// import follows current releases, which do so only on Windows.
+fn caddy_trims_paths() -> Result<bool> {
+    let version = Command::new("caddy").arg("version").output()?.stdout;
+    Ok(String::from_utf8_lossy(&version).trim_start_matches('v').starts_with("2.6."))
+}
+
+fn has_trailing_space(target: &str) -> bool {
+    target.split('?').next().is_some_and(|path| path.ends_with("%20"))
 }
