@@ -12,8 +12,9 @@ use crate::upstream_tls::{UNVERIFIABLE_NAME, report_unverifiable};
 
 impl Reader<'_> {
     pub(super) fn upstream_tls(&mut self, server: &BackendServer<'_>) -> TcpTlsClientConfig {
-        let [verify, ca_file, certificate, sni, verify_host] =
-            ["verify", "ca-file", "crt", "sni", "verifyhost"].map(|it| server.after(it));
+        let [verify, ca_file, certificate, sni, verify_host, crl_file] =
+            ["verify", "ca-file", "crt", "sni", "verifyhost", "crl-file"]
+                .map(|it| server.after(it));
         let (mut tls, span) = (TcpTlsClientConfig::default(), &server.line.span);
         if !server.is_tls() {
             return tls;
@@ -26,6 +27,12 @@ impl Reader<'_> {
             tls.certificates.push(TlsCertificate { cert_file: file.clone(), key_file: file });
         }
         match (sni.map(fixed_name), verify_host) {
+            _ if is_verified && crl_file.is_some() => {
+                let reason = "upstream connections fail: crl-file is not supported for servers";
+                let hint = "to accept revoked certificates, remove crl-file and import again";
+                self.report.closed(span, reason, hint);
+                UNVERIFIABLE_NAME.clone_into(&mut tls.server_name);
+            }
             (Some(Some(name)), _) => name.clone_into(&mut tls.server_name),
             (None, _) if !is_verified => {}
             (Some(None), _) if !is_verified => {

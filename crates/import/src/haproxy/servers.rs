@@ -232,7 +232,6 @@ impl Reader<'_> {
         for (word, reason) in [
             ("track", "the server has its own health check instead of tracking another server"),
             ("agent-check", "the agent is not queried, so it cannot change the server's weight"),
-            ("crl-file", "the server's certificate is not checked against a revocation list"),
             ("observe", "failed requests do not mark the server as down"),
             ("on-marked-up", "connections to backup servers stay open when the server recovers"),
             ("source", "connections to the server use the system's default source address"),

@@ -155,3 +155,10 @@ fn the_report_has_the_status_of_failing_requests() {
     let line = translation.import.report.lines().find(|it| it.line == 4).expect("a line");
     assert_eq!(Vec::from_iter(&line.denied_with), [&404]);
 }
+
+#[test]
+fn a_server_with_a_revocation_list_fails_closed() {
+    let translation = haproxy("server b b:443 ssl ca-file /ca.pem verifyhost b crl-file /r.pem");
+    translation.mentions("unverifiable.invalid");
+    assert!(translation.import.report.lines().any(|it| it.line == 4 && it.closed));
+}

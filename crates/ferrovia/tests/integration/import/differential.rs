@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use fastrand::Rng;
-use testkit::certificates::TestPki;
+use testkit::certificates::{LEAF_SERIAL, TestPki};
 use testkit::client::RawClientConnection;
 use testkit::ports::ReservedPort;
 use testkit::proxy_process::ProxyProcess;
@@ -60,6 +60,9 @@ fn haproxy_upstreams_are_verified_against_the_same_name() {
         "server a NUMBERED sni req.hdr(host)",
         "server a NAMED verify none verifyhost other.test",
         "default-server verifyhost app.test\n server a NAMED",
+        "server a NAMED verifyhost app.test crl-file REVOKED",
+        "server a NAMED verify none crl-file REVOKED",
+        "mode tcp\n default-server crl-file REVOKED\n server a NAMED sni str(app.test)",
         "mode tcp\n server a NAMED verifyhost app.test",
         "mode tcp\n server a NUMBERED verifyhost app.test",
         "server a NAMED verifyhost app.test\n server b NUMBERED verifyhost b.test",
@@ -78,6 +81,8 @@ fn nginx_upstreams_are_verified_against_the_same_name() {
         "other.test; rewrite ^ /a break",
         "NAMED; proxy_ssl_name app.test:443",
         "NUMBERED; proxy_ssl_name $host",
+        // nginx would resume the session of another site without verification.
+        "app.test; proxy_ssl_session_reuse off; proxy_ssl_crl REVOKED",
     ];
     let start = "listen 127.0.0.1:PORT; proxy_ssl_verify on; proxy_ssl_trusted_certificate ROOT;";
     let mut sites =
@@ -220,6 +225,7 @@ enum Aspect {
 
 /// Expects the same from a proxy and its import. Each site has its own `PORT`. `APP` is a plaintext
 /// upstream. The CA `ROOT` certifies `NAMED` for `app.test`, and `NUMBERED` for its address and `b.test`.
+/// The CRL `REVOKED` lists both.
 fn check(program: &str, sites: &[String], aspect: Aspect) {
     let Some(path) = testkit::require(program) else { return };
     let (folder, log) = (Folder::new("main", ""), RequestLog::default());
@@ -254,6 +260,9 @@ fn check(program: &str, sites: &[String], aspect: Aspect) {
         text = text.replace(name, &upstream.address().to_string());
         upstream
     });
+    let crl = directory.join("revoked.pem");
+    fs::write(&crl, pki.revocation_list("ca", &[LEAF_SERIAL]).expect("a CRL")).expect("a file");
+    let text = text.replace("REVOKED", &crl.display().to_string());
     let root = pki.authority_path("ca").expect("a CA").display().to_string();
     fs::write(folder.path("main"), text.replace("ROOT", &root)).expect("a file");
 
