@@ -37,6 +37,7 @@ impl Reader<'_> {
             (_, Some(_)) => format(&format!(": {value}"), entry),
             _ => format(value, entry),
         };
+        self.report_copied_header(line, &value);
         for part in value.0.iter_mut().filter(|_| side != HeaderTarget::Request) {
             // In a response rule, `hdr` reads the response.
             if let TemplatePart::Variable(
@@ -80,6 +81,21 @@ impl Reader<'_> {
             value,
             span: span.clone(),
         })])
+    }
+
+    /// Reports `%[hdr(name)]`, because a template cannot select among the values of a header.
+    pub(super) fn report_copied_header(&mut self, line: &Line, value: &StringTemplate) {
+        for part in &value.0 {
+            if let TemplatePart::Variable(
+                RequestVariable::RequestHeader(name) | RequestVariable::LastRequestHeader(name),
+            ) = part
+            {
+                let reason = format!(
+                    "copies the whole first {name} header; HAProxy defaults to the last value"
+                );
+                self.report.close(&line.span, &reason);
+            }
+        }
     }
 
     /// Translates `option forwardfor`, which HAProxy applies after the rules of both sections.

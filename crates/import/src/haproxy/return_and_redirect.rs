@@ -55,6 +55,7 @@ impl Reader<'_> {
         let (kind, to) = (line.word(at), line.word(at + 1));
         let is_permanent = matches!(line.after("code"), Some("301" | "308"));
         let target = format(to, entry);
+        self.report_copied_header(line, &target);
         let keeps_query = !line.has("drop-query");
         let rest = if keeps_query { RequestVariable::Uri } else { RequestVariable::Path };
         let is_slashed = line.has("append-slash") && !keeps_query;

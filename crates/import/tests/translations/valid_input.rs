@@ -162,3 +162,10 @@ fn a_server_with_a_revocation_list_fails_closed() {
     translation.mentions("unverifiable.invalid");
     assert!(translation.import.report.lines().any(|it| it.line == 4 && it.closed));
 }
+
+#[test]
+fn a_copy_of_a_repeatable_header_is_approximated() {
+    haproxy("http-request set-header X-A %[hdr(x-forwarded-for)]").line(4, LineOutcome::Close);
+    haproxy("http-response set-header X-A %[hdr(x-b,2)]").line(4, LineOutcome::Close);
+    haproxy("http-request set-header X-A %[hdr(host)]").line(4, LineOutcome::Same);
+}
