@@ -16,7 +16,16 @@ use testkit::upstream::{MockReply, MockUpstream, RequestLog, UpstreamSpec};
 use crate::import::Folder;
 
 #[test]
-fn nginx_keeps_its_ip_families() {
+fn imports_keep_their_ip_families() {
+    // In parallel they would share a temporary directory, because both run as PID 1.
+    in_own_network("nginx", "nginx_ip_families");
+    in_own_network("haproxy", "haproxy_ip_families");
+}
+
+#[test]
+#[ignore = "needs namespaces, which another test makes"]
+fn nginx_ip_families() {
+    enable_loopback();
     let servers = [
         "listen PORT;",
         "listen [::0]:PORT;",
@@ -35,7 +44,9 @@ fn nginx_keeps_its_ip_families() {
 }
 
 #[test]
-fn haproxy_keeps_its_ip_families() {
+#[ignore = "needs namespaces, which another test makes"]
+fn haproxy_ip_families() {
+    enable_loopback();
     let binds = [
         ":PORT",
         "[::0]:PORT v6only",
@@ -194,6 +205,20 @@ fn nginx_header_operations_keep_their_order() {
     check("nginx", &sites, Aspect::Headers);
 }
 
+/// Runs a test that binds wildcard addresses in its own network namespace.
+fn in_own_network(program: &str, test: &str) {
+    if [program, "ip"].into_iter().all(|it| testkit::require(it).is_some())
+        && testkit::require_that("IPv6", Path::new("/proc/net/if_inet6").exists())
+    {
+        crate::namespaces::run_test(module_path!(), test);
+    }
+}
+
+fn enable_loopback() {
+    let mut ip = Command::new(testkit::require("ip").expect("iproute2"));
+    assert!(ip.args(["link", "set", "lo", "up"]).status().expect("ip runs").success());
+}
+
 /// Generates sites. `IMPORT_SEED` selects other ones.
 fn seeded(site: impl Fn(&mut Rng) -> String) -> Vec<String> {
     let seed = std::env::var("IMPORT_SEED").map_or(1, |it| it.parse().expect("a number"));
@@ -271,9 +296,10 @@ fn check(program: &str, sites: &[String], aspect: Aspect) {
             RawClientConnection::plain(([127, 0, 0, 1], port.number()).into())
         };
         let is_ready = || {
-            connect(&ready).is_ok_and(|mut it| it.get("a.test", "/").is_ok_and(|it| it.status == 200))
-// Caddy starts its servers in random order.
-&& (program != "caddy" || ports.iter().all(|it| connect(it).is_ok()))
+            let response = connect(&ready).ok().and_then(|mut it| it.get("a.test", "/").ok());
+            // Caddy starts its servers in random order.
+            response.is_some_and(|it| it.status == 200)
+                && (program != "caddy" || ports.iter().all(|it| connect(it).is_ok()))
         };
         process.await_ready(Duration::from_secs(60), is_ready).expect("it serves");
         ports.iter().map(|it| observe(program, it.number(), aspect, &log)).collect::<Vec<_>>()
