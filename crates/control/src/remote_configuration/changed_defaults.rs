@@ -11,6 +11,7 @@ pub fn write_changed_defaults(providers: &mut [Value]) {
     for transport in objects(providers, ConfigObjectKind::ServersTransport) {
         transport.entry(IDLE_MAX).or_insert(ServersTransport::DEFAULT_IDLE_MAX.into());
     }
+    write_encodings(providers);
 }
 
 /// Writes these options as earlier releases do, so that an upgrade does not look like drift.
@@ -18,6 +19,11 @@ pub(super) fn normalize(providers: &mut [Value]) {
     for transport in objects(providers, ConfigObjectKind::ServersTransport) {
         transport.retain(|option, value| option != IDLE_MAX || *value != 0);
     }
+    write_encodings(providers);
+}
+
+/// Build `5b1dc4e0` prefers zstd unless `encodings` is set.
+fn write_encodings(providers: &mut [Value]) {
     for middleware in objects(providers, ConfigObjectKind::Middleware) {
         if let Some(Value::Object(options)) = middleware.get_mut("compress") {
             options.entry("encodings").or_insert_with(|| Value::from_iter(Compress::ENCODINGS));
@@ -54,6 +60,12 @@ mod tests {
         let check = |it, expected| check(write_changed_defaults, "serversTransports", it, expected);
         check(json!({}), json!({IDLE_MAX: 200}));
         check(json!({IDLE_MAX: 0}), json!({IDLE_MAX: 0}));
+    }
+
+    #[test]
+    fn data_nodes_get_the_default_order_of_encodings() {
+        let listed = json!({"compress": {"encodings": ["gzip", "br", "zstd"]}});
+        check(write_changed_defaults, "middlewares", json!({"compress": {}}), listed);
     }
 
     #[test]

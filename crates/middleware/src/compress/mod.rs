@@ -26,8 +26,6 @@ use crate::shared::implicit_vary;
 
 pub(crate) struct Compress {
     negotiation: Negotiation,
-    /// Finds the clients that rate zstd as high as any encoding. `None` if `encodings` is set.
-    zstd_first: Option<Negotiation>,
     body_bytes_min: u64,
     types: ContentTypeFilter,
     /// The `Vary: Accept-Encoding` header.
@@ -45,14 +43,6 @@ enum ContentTypeFilter {
 struct EncodingChoice {
     /// `None` if `Vary` must be set but the response is not compressed.
     encoding: Option<Encoding>,
-}
-
-/// The state that the request phase passes to the response phase.
-struct CompressionPlan {
-    /// Decides which responses are compressed, because Traefik's rules differ by encoding.
-    negotiated: Option<Encoding>,
-    /// A cheaper encoding to send instead.
-    substitute: Option<Encoding>,
 }
 
 const ACCEPT_ENCODING_VARIES: HeaderValue = HeaderValue::from_static("Accept-Encoding");
@@ -79,11 +69,8 @@ impl Compress {
         };
         let all = Settings::ENCODINGS.map(str::to_owned);
         let encodings = settings.encodings.as_deref().unwrap_or(&all);
-        // Traefik: prefers gzip, which takes twice the CPU time. `*` does not select zstd here.
-        let zstd_first = || Negotiation::new(&["zstd", "gzip", "br"].map(str::to_owned), "gzip");
         Ok(Self {
             negotiation: Negotiation::new(encodings, &settings.default_encoding)?,
-            zstd_first: settings.encodings.is_none().then(zstd_first).transpose()?,
             body_bytes_min: match u64::try_from(settings.min_response_body_bytes) {
                 Ok(0) | Err(_) => 1024,
                 Ok(bytes) => bytes,
@@ -161,17 +148,14 @@ impl Middleware for Compress {
         }
         let choice = self.negotiation.choose(&request.headers);
         if let Some(chosen) = choice {
-            let cheapest =
-                self.zstd_first.as_ref().and_then(|it| it.choose(&request.headers)?.encoding);
-            let substitute = cheapest.filter(|encoding| *encoding == Encoding::Zstd);
-            // Allocates two bytes, and only if the response may change.
-            *state = Some(Box::new(CompressionPlan { negotiated: chosen.encoding, substitute }));
+            // Allocates one byte, and only if the response may change.
+            *state = Some(Box::new(chosen));
         }
         MiddlewareFlow::Continue
     }
 
     fn on_response(&self, exchange: &mut Exchange, state: &mut StageState) -> MiddlewareFlow {
-        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<CompressionPlan>());
+        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<EncodingChoice>());
         let response = &mut exchange.response;
         if response.upgrade.is_some() {
             return MiddlewareFlow::Continue;
@@ -183,13 +167,13 @@ impl Middleware for Compress {
         };
         self.tell_caches(&mut response.headers);
         // Check the length first, which skips the header checks for most small responses.
-        if let Some(encoding) = chosen.negotiated
+        if let Some(encoding) = chosen.encoding
             // The request ID is appended to such a page later.
             && !(response.is_error_page && exchange.record.request_id.is_some())
             && self.is_large_enough(response, encoding)
             && self.accepts(&response.headers, encoding)
         {
-            encode(response, chosen.substitute.unwrap_or(encoding));
+            encode(response, encoding);
             if encoding == Encoding::Gzip {
                 response.headers.remove(ACCEPT_RANGES);
             }
@@ -201,8 +185,8 @@ impl Middleware for Compress {
     fn preview(&self, scratch: &mut Exchange) -> Preview {
         let mut state = None;
         self.on_request(scratch, &mut state);
-        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<CompressionPlan>());
-        match chosen.and_then(|plan| plan.negotiated.map(|it| plan.substitute.unwrap_or(it))) {
+        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<EncodingChoice>());
+        match chosen.and_then(|chosen| chosen.encoding) {
             None => Preview::passes("does not compress, because the client does not request it"),
             Some(encoding) => {
                 let (name, bytes) = (encoding.name(), self.body_bytes_min);

@@ -304,23 +304,15 @@ fn check_choice(encodings: Option<&[&str]>, accepted: &str, expected: &str) {
 const BROWSER: &str = "gzip, deflate, br, zstd";
 
 #[test]
-fn zstd_wins_a_tie_unless_an_order_is_set() {
-    check_choice(None, BROWSER, "zstd");
-    check_choice(None, "br, zstd", "zstd");
+fn gzip_wins_a_tie_unless_an_order_is_set() {
+    check_choice(None, BROWSER, "gzip");
+    check_choice(None, "zstd, br", "br");
     check_choice(None, "br, gzip", "gzip");
-    check_choice(None, "gzip, zstd;q=0.9", "gzip");
+    check_choice(None, "gzip;q=0.9, zstd", "zstd");
     check_choice(None, "br, zstd;q=0.9, gzip;q=0.9", "br");
     check_choice(None, "gzip, *", "gzip");
     check_choice(None, "gzip, zstd;q=0, *", "gzip");
-    check_choice(Some(&["gzip", "br", "zstd"]), BROWSER, "gzip");
-}
-
-#[test]
-fn zstd_in_place_of_gzip_follows_the_rules_of_gzip() {
-    let response = |header| fixture::response(200, &[header], BIG);
-    check_plain(BROWSER, response(("No-Gzip-Compression", "1")), &[VARY_LINE]);
-    let sent = accept(response(("Accept-Ranges", "bytes")), BROWSER);
-    assert_eq!(fixture::lines(&sent.headers), ["content-encoding: zstd", VARY_LINE]);
+    check_choice(Some(&["zstd", "gzip"]), BROWSER, "zstd");
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(super) fn traefik(site: &BenchFixture) -> String {
 {routers}    plain: {{rule: 'Host(`{HOST}`)', service: site, entryPoints: [web]}}
   middlewares:
     hsts: {{headers: {{stsSeconds: {HSTS_SECONDS}}}}}
-    compress: {{compress: {{}}}}
+    compress: {{compress: {{encodings: [zstd, gzip]}}}}
   serversTransports:
     unverified: {{insecureSkipVerify: true}}
   services:

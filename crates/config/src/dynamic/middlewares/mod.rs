@@ -337,8 +337,8 @@ pub struct Compress {
     /// Minimum body size to compress, in bytes. Default: 1024. Example: `512`.
     #[serde(skip_serializing_if = "is_zero")]
     pub min_response_body_bytes: i64,
-    /// Encodings in order of preference: `gzip`, `br`, `zstd`. Default: zstd if the client names
-    /// it, then gzip, then br. Example: `[zstd, br]`.
+    /// Encodings in order of preference: `gzip`, `br`, `zstd`. Default: all three, in this
+    /// order. Example: `[zstd, br]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encodings: Option<Vec<String>>,
     /// Encoding for clients without Accept-Encoding. Default: none. Example: `gzip`.
