@@ -13,4 +13,5 @@ mod state_channel;
 pub mod supervisor;
 pub mod systemd;
 pub mod systemd_environment;
+pub mod takeover;
 pub mod upgrade_features;
