@@ -49,6 +49,10 @@ impl Provider for OcspProvider {
         "ocsp".into()
     }
 
+    fn provides_routers(&self) -> bool {
+        false
+    }
+
     fn run(&self, mut context: ProviderContext) -> ProviderFuture<'_> {
         Box::pin(async move {
             let mut state = self.state.clone();

@@ -78,6 +78,10 @@ impl Provider for AcmeProvider {
         "acme".into()
     }
 
+    fn provides_routers(&self) -> bool {
+        false
+    }
+
     fn run(&self, context: ProviderContext) -> ProviderFuture<'_> {
         Box::pin(async move {
             let manager = CertificateManager::new(self).await;

@@ -35,7 +35,8 @@ use crate::requested_entry_points::{asked, with_entry_points};
 use crate::retry_backoff::RetryBackoff;
 use crate::snapshot_publisher::SnapshotPublisher;
 use crate::{
-    BuiltInServices, ControlPlaneState, ExportableEvaluation, ExportedProviderConfig, LastGoodStore,
+    BuiltInServices, ControlPlaneState, ExportableEvaluation, ExportedProviderConfig,
+    LastGoodStore, Readiness,
 };
 
 /// The inputs of a control plane.
@@ -173,6 +174,7 @@ async fn changed<T>(told: &mut Option<watch::Receiver<T>>) {
 struct ControlLoop {
     publisher: Arc<dyn SnapshotPublisher>,
     state: watch::Sender<Arc<ControlPlaneState>>,
+    readiness: Readiness,
     static_configuration: Arc<StaticConfiguration>,
     built_in: Arc<BuiltInServices>,
     providers: Vec<ProviderSupervisor>,
@@ -220,9 +222,11 @@ impl ControlLoop {
         news: Arc<Notify>,
         built_in: Arc<BuiltInServices>,
     ) -> Self {
+        let readiness = state.borrow().readiness.clone();
         Self {
             publisher,
             state,
+            readiness,
             static_configuration: Arc::default(),
             built_in,
             providers: Vec::new(),
@@ -447,6 +451,7 @@ impl ControlLoop {
         self.replaced.clear();
         self.diagnostics.clone_from(&evaluated.diagnostics);
         self.reporter.report(&self.findings());
+        self.update_readiness();
         self.state.send_replace(Arc::new(ControlPlaneState {
             runtime: Arc::clone(&evaluated.runtime),
             diagnostics: self.all_diagnostics(),
@@ -454,7 +459,7 @@ impl ControlLoop {
             generation,
             published: Some(SystemTime::now()),
             has_last_good: self.has_last_good(),
-            lacks_parts: self.lacks_parts(),
+            readiness: self.readiness.clone(),
             providers: self.provider_states(),
             updates: self.updates.values().cloned().collect(),
             static_configuration,

@@ -26,9 +26,11 @@ mod middleware_tasks;
 mod object_locations;
 pub mod protected_files;
 mod provider_throttle;
+mod readiness;
 mod remote_configuration;
 mod requested_entry_points;
 mod retry_backoff;
+mod router_summary;
 mod snapshot_publisher;
 mod state;
 #[cfg(test)]
@@ -48,6 +50,7 @@ pub use self::issuance_status::{
 pub use self::last_good_store::{LastGoodError, LastGoodStore};
 pub use self::middleware_tasks::in_words;
 pub use self::object_locations::ObjectLocator;
+pub use self::readiness::Readiness;
 pub use self::remote_configuration::{
     ConfigInventory, DowngradedConfig, ExportedConfig, ExportedFileTimes, ExportedProviderConfig,
     ObjectDifference, ProviderListError, WireFormatVersion, detach_optional_fields, downgrade,

@@ -10,8 +10,8 @@ use provider_api::{EntryPointsByName, MergedProviderConfig, ProviderStatusReport
 use routing::compile::RuntimeStatus;
 use tokio::sync::Notify;
 
-use crate::ObjectLocator;
 use crate::evaluate::EvaluatedConfig;
+use crate::{ObjectLocator, Readiness};
 
 /// The active configuration, with object statuses and diagnostics. Replaced as a whole on every
 /// change.
@@ -30,8 +30,8 @@ pub struct ControlPlaneState {
     pub published: Option<SystemTime>,
     /// Whether a last known good version is active.
     pub has_last_good: bool,
-    /// Whether any source failed to load, in part or completely.
-    pub lacks_parts: bool,
+    /// Shared by all states of a process.
+    pub readiness: Readiness,
     /// In the order of the settings.
     pub providers: Vec<ProviderStatusReport>,
     pub static_configuration: Arc<StaticConfiguration>,

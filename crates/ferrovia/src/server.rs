@@ -8,7 +8,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use acme::{AcmeProvider, OcspProvider, TailscaleProvider};
@@ -52,7 +51,7 @@ pub(crate) struct ProxyServer {
     asked: Arc<EntryPointsByName>,
     lasting: ProcessState,
     monitoring: RequestObservers,
-    duty: Arc<HookState>,
+    hooks: Arc<HookState>,
     /// Ports bound by systemd socket activation.
     held: Vec<SystemdPort>,
 }
@@ -72,11 +71,6 @@ impl ProxyServer {
         let goes_on = taken_over.as_ref().is_some_and(|it| !it.sockets.is_empty());
         let mut lasting = ProcessState::start(&configuration, goes_on).await?;
         cluster_tasks::start(&configuration, &mut lasting).await;
-        let drained = lasting.terminating.drained();
-        let duty = Arc::new(HookState::new(goes_on && !drained.load(Ordering::Relaxed)));
-        if let Some(hooks) = configuration.hooks.clone() {
-            tokio::spawn(lifecycle_hooks::follow_drain(hooks, Arc::clone(&duty), drained));
-        }
         let entry_points: BTreeMap<_, _> = wanted(&configuration, &lasting)
             .map(|(name, settings)| match settings {
                 Ok(settings) => Ok((name, settings)),
@@ -138,6 +132,7 @@ impl ProxyServer {
         }
         held.iter().for_each(|held| held.tell_if_idle(&ports(&entry_points)));
         monitoring.attach(&data_plane);
+        let hooks = HookState::new(lasting.readiness(), lasting.terminating.drained(), goes_on);
         Ok(Self {
             data_plane,
             control,
@@ -147,7 +142,7 @@ impl ProxyServer {
             asked: Arc::default(),
             lasting,
             monitoring,
-            duty,
+            hooks: Arc::new(hooks),
             held,
         })
     }
@@ -161,11 +156,9 @@ impl ProxyServer {
         addresses
     }
 
-    /// Runs the `onReady` hook, unless the node is drained.
-    pub(crate) async fn announce(&self) {
-        if !self.lasting.terminating.drained().load(Ordering::Relaxed) {
-            self.duty.take_up(self.configuration.hooks.as_ref()).await;
-        }
+    /// Runs `onReady` and `preDrain` from now on, as the node enters and leaves service.
+    pub(crate) async fn start_hooks(&self) {
+        Arc::clone(&self.hooks).start(self.configuration.hooks.clone()).await;
     }
 
     /// Logs the listen addresses and a summary of the configuration.
@@ -234,7 +227,7 @@ impl ProxyServer {
     pub(crate) async fn end(mut self) -> usize {
         self.lasting.terminating.begin();
         let hooks = self.configuration.hooks.clone();
-        self.duty.give_up(hooks.as_ref()).await;
+        self.hooks.shut_down(hooks.as_ref()).await;
         self.lasting.cluster.end();
         let GracePeriod { accept, drain } = GracePeriod::new(&self.configuration);
         if !accept.is_zero() {
@@ -298,6 +291,7 @@ impl UpgradableServer for ProxyServer {
     }
 
     async fn retire(mut self, phase: watch::Receiver<RetirementPhase>) {
+        self.hooks.stop();
         self.lasting.cluster.leave();
         self.lasting.stop_editing();
         self.lasting.journal.close();

@@ -179,7 +179,6 @@ async fn serve(
     if !is_first {
         events.expect_forwarded();
     }
-    let is_new = taken_over.as_ref().is_none_or(|it| it.sockets.is_empty());
     let supervisor_channel = taken_over.as_mut().and_then(|it| it.supervisor_channel.0.take());
     let supervisor_channel = SupervisorChannel(supervisor_channel);
     if let Some(beside) = beside {
@@ -202,9 +201,7 @@ async fn serve(
         supervisor_channel.tell(server.sockets());
         InheritedState::serves();
     }
-    if is_new {
-        server.announce().await;
-    }
+    server.start_hooks().await;
     systemd::ready();
     tokio::spawn(systemd::watch());
     let mut wishes = server.reloads();

@@ -16,7 +16,7 @@ use config::static_config::StaticConfiguration;
 use config_check::edit_validator::ActiveConfigValidator;
 use control::{
     BuiltInServices, ControlPlaneState, ExportedProviderConfig, LastGoodStore,
-    ManagedCertificateStatus,
+    ManagedCertificateStatus, Readiness,
 };
 use editor::{ControlNodes, Editor};
 use exchange::{AcmeHttpChallenges, InternalService};
@@ -117,6 +117,10 @@ impl ProcessState {
             editor: Arc::default(),
             outside_changes: JoinSet::new(),
         })
+    }
+
+    pub(crate) fn readiness(&self) -> Readiness {
+        self.state.borrow().readiness.clone()
     }
 
     /// Starts or stops the editor according to the configuration.
@@ -222,9 +226,12 @@ pub(crate) fn built_in(
         }
     }
     if let Some(ping) = &configuration.ping {
-        let ping = PingService::new(lasting.terminating.clone(), ping.terminating_status_code)
-            .watching_listeners(data_plane.stalled_listeners())
-            .awaiting_routes(lasting.state.subscribe());
+        let ping = PingService::new(
+            lasting.readiness(),
+            lasting.terminating.clone(),
+            ping.terminating_status_code,
+        )
+        .watching_listeners(data_plane.stalled_listeners());
         services.insert("ping@internal".to_owned(), Arc::new(ping));
     }
     if configuration.providers.rest.is_some() {

@@ -10,7 +10,7 @@ use config::dynamic::{
 };
 use config::{Diagnostic, SourceLocation};
 use foldhash::{HashMap, HashMapExt};
-use provider_api::{ConfigFragment, EntryPointsByName};
+use provider_api::{ConfigFragment, EntryPointsByName, NOT_SERVED};
 
 use crate::managed_objects::ManagedObject;
 use crate::object_store::{ClusterState, ClusterView, DependencyKey, DependencySet};
@@ -101,7 +101,6 @@ impl TranslationOutput {
     }
 }
 
-pub(crate) const NOT_SERVED: &str = "not-served";
 const REFUSED: &str = "refused-path";
 
 /// The parts of a translator and their cached translations.

@@ -6,33 +6,63 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use config::static_config::Hooks;
+use control::Readiness;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
-/// Whether this node is in service, as last reported to the hooks. Some hooks count calls, so
-/// `onReady` and `preDrain` strictly alternate.
+/// Tells the hooks whether this node is in service: ready, and not drained. Some hooks count calls,
+/// so `onReady` and `preDrain` strictly alternate.
 pub struct HookState {
-    has_work: Mutex<bool>,
+    readiness: Readiness,
+    is_drained: Arc<AtomicBool>,
+    /// The state that the hooks know. Locked while a hook runs.
+    is_in_service: Mutex<bool>,
+    is_stopped: AtomicBool,
 }
 
 impl HookState {
-    pub fn new(has_work: bool) -> Self {
-        Self { has_work: Mutex::new(has_work) }
+    /// `was_ready` is the readiness of the previous process, which has run its hooks.
+    pub fn new(readiness: Readiness, is_drained: Arc<AtomicBool>, was_ready: bool) -> Self {
+        let is_in_service = Mutex::new(was_ready && !is_drained.load(Ordering::Relaxed));
+        Self { readiness, is_drained, is_in_service, is_stopped: AtomicBool::new(false) }
     }
 
-    /// Runs `onReady`, unless the node is already in service.
-    pub async fn take_up(&self, hooks: Option<&Hooks>) {
-        let mut has_work = self.has_work.lock().await;
-        if !std::mem::replace(&mut *has_work, true) {
-            run(hooks, "onReady", |hooks| &hooks.on_ready).await;
+    /// Runs the hook that is due now, and follows later changes in the background.
+    pub async fn start(self: Arc<Self>, hooks: Option<Hooks>) {
+        self.update(hooks.as_ref()).await;
+        tokio::spawn(async move {
+            self.readiness.wait().await;
+            self.update(hooks.as_ref()).await;
+            while hooks.is_some() && !self.is_stopped.load(Ordering::Relaxed) {
+                tokio::time::sleep(PAUSE).await;
+                self.update(hooks.as_ref()).await;
+            }
+        });
+    }
+
+    /// Stops following changes, as when another process has taken over.
+    pub fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    /// Runs `preDrain` for a shutdown, unless the node is out of service.
+    pub async fn shut_down(&self, hooks: Option<&Hooks>) {
+        self.stop();
+        if *self.is_in_service.lock().await {
+            run(hooks, "preDrain", |hooks| &hooks.pre_drain).await;
         }
     }
 
-    /// Runs `preDrain` on a drain or shutdown, unless the node is already out of service.
-    pub async fn give_up(&self, hooks: Option<&Hooks>) {
-        let mut has_work = self.has_work.lock().await;
-        if std::mem::replace(&mut *has_work, false) {
-            run(hooks, "preDrain", |hooks| &hooks.pre_drain).await;
+    async fn update(&self, hooks: Option<&Hooks>) {
+        let mut known = self.is_in_service.lock().await;
+        let current = self.readiness.is_ready() && !self.is_drained.load(Ordering::Relaxed);
+        if *known == current || self.is_stopped.load(Ordering::Relaxed) {
+            return;
+        }
+        *known = current;
+        match current {
+            true => run(hooks, "onReady", |hooks| &hooks.on_ready).await,
+            false => run(hooks, "preDrain", |hooks| &hooks.pre_drain).await,
         }
     }
 }
@@ -55,21 +85,6 @@ pub async fn run(hooks: Option<&Hooks>, name: &str, choose: fn(&Hooks) -> &Vec<S
         Err(_) => format!("timed out after {limit:?}"),
     };
     tracing::error!("hooks.{name}: {program}: {problem}");
-}
-
-/// Runs the hooks when an operator drains or undrains this node.
-pub async fn follow_drain(hooks: Hooks, duty: Arc<HookState>, is_drained: Arc<AtomicBool>) {
-    let mut was_drained = is_drained.load(Ordering::Relaxed);
-    loop {
-        tokio::time::sleep(PAUSE).await;
-        let now = is_drained.load(Ordering::Relaxed);
-        if std::mem::replace(&mut was_drained, now) != now {
-            match now {
-                true => duty.give_up(Some(&hooks)).await,
-                false => duty.take_up(Some(&hooks)).await,
-            }
-        }
-    }
 }
 
 const PAUSE: Duration = Duration::from_millis(100);

@@ -24,8 +24,8 @@ pub use self::local_sources::{LastGoodSource, LocalSources};
 pub use self::merged_config::{MergedProviderConfig, ObjectLocations};
 pub use self::pausable_clock::{now, sleep_until};
 pub use self::provider::{
-    ConfigFragment, DuplicateNamePolicy, EntryPointsByName, Provider, ProviderEq, ProviderFuture,
-    UnmergedProviderConfig,
+    ConfigFragment, DuplicateNamePolicy, EntryPointsByName, NOT_SERVED, Provider, ProviderEq,
+    ProviderFuture, UnmergedProviderConfig,
 };
 pub use self::sources::{SourceSet, without_invalid_objects};
 pub use self::status::{ProviderHealth, ProviderStatusReport};

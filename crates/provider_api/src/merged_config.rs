@@ -52,6 +52,12 @@ impl MergedProviderConfig {
         }
     }
 
+    /// Returns the diagnostics of sources that failed to load, whose objects are therefore unknown.
+    pub fn source_failures(&self) -> impl Iterator<Item = &Diagnostic> {
+        let of_sources = self.diagnostics.iter().filter(|it| it.object.is_none());
+        of_sources.filter(|it| it.is_error() || it.code == "unreachable-provider")
+    }
+
     /// Returns `true` if `other` is equivalent, ignoring source locations.
     pub fn says_the_same(&self, other: &Self) -> bool {
         let Configuration { http, tcp, udp, tls } = &self.configuration;

@@ -28,6 +28,11 @@ pub trait Provider: ProviderEq + Send + Sync {
     /// last configuration stays active. It runs on its own thread and may block.
     fn run(&self, context: ProviderContext) -> ProviderFuture<'_>;
 
+    /// Returns `false` for a provider that only manages certificates. Readiness does not wait for it.
+    fn provides_routers(&self) -> bool {
+        true
+    }
+
     /// Returns the file or directory that holds all sources, if they are local files named by their
     /// paths. Only such sources keep their last known good version across a restart.
     fn local_root(&self) -> Option<&Path> {
@@ -60,6 +65,9 @@ pub struct UnmergedProviderConfig {
     /// Entry points that stay open as long as the provider requests them.
     pub entry_points: EntryPointsByName,
 }
+
+/// The service to which the Kubernetes providers send the requests of a route that fails closed.
+pub const NOT_SERVED: &str = "not-served";
 
 /// Entry points by name.
 pub type EntryPointsByName = BTreeMap<String, EntryPoint>;

@@ -7,20 +7,21 @@ use provider_api::{MergedProviderConfig, ProviderStatusReport};
 
 use crate::control_loop::{ControlLoop, now};
 use crate::lint_task::LintInput;
+use crate::readiness::has_site;
 use crate::{ControlPlaneState, ObjectLocator};
 
 impl ControlLoop {
     /// Refreshes diagnostics and source locations after an update that changed no object.
     pub(super) fn relocate(&mut self) {
         if let Some(origins) = self.look_again() {
-            let (has_last_good, lacks_parts) = (self.has_last_good(), self.lacks_parts());
+            let has_last_good = self.has_last_good();
             let updates = self.updates.values().cloned().collect();
             self.state.send_modify(|state| {
                 let state = Arc::make_mut(state);
                 (state.origins, state.has_last_good) = (origins, has_last_good);
                 state.updates = updates;
-                state.lacks_parts = lacks_parts;
             });
+            self.update_readiness();
         }
     }
 
@@ -30,9 +31,26 @@ impl ControlLoop {
             || self.updates.values().any(|update| update.has_last_good)
     }
 
-    /// Returns `true` if any source failed to load completely.
-    pub(super) fn lacks_parts(&self) -> bool {
-        self.updates.values().any(|it| it.diagnostics.iter().any(Diagnostic::is_error))
+    /// Applies the [readiness rule](crate::readiness) to the active configuration.
+    pub(super) fn update_readiness(&self) {
+        let Some(evaluated) = &self.evaluated else { return };
+        if self.readiness.is_ready() || self.is_outdated {
+            return;
+        }
+        let own = self.providers.iter().filter(|it| it.provider().provides_routers());
+        let names = own.map(|it| &it.state().name).chain(&self.given_providers).map(|it| &**it);
+        let (mut incomplete, silent): (Vec<&str>, Vec<&str>) =
+            names.partition(|name| self.updates.contains_key(*name));
+        incomplete.retain(|name| self.updates[*name].source_failures().next().is_some());
+        incomplete.extend(&silent);
+        if incomplete.is_empty() || has_site(&evaluated.runtime, &silent) {
+            self.readiness.set_ready();
+        } else if self.generation == 1 {
+            let providers = incomplete.join(", ");
+            tracing::warn!(
+                "not ready: no site to serve until these providers deliver: {providers}"
+            );
+        }
     }
 
     /// Recomputes the diagnostics of the active configuration. Returns the source locations of its

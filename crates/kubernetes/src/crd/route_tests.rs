@@ -1,12 +1,12 @@
 //! Tests of route protection, and of routes that fail closed without it.
 
 use config::static_config::KubernetesCrd as Settings;
+use provider_api::NOT_SERVED;
 use serde_json::{Value, json};
 
 use super::tests::{Outcome, object, service, translate};
 use crate::names::hash;
 use crate::object_store::{Kind, Object};
-use crate::translator::NOT_SERVED;
 
 fn outcome(spec: Value, more: impl IntoIterator<Item = Object>) -> Outcome {
     let route = object(Kind::IngressRoute, "admin", spec);

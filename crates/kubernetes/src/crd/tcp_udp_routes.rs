@@ -7,6 +7,7 @@ use config::dynamic::{
     TlsDomain, UdpRouter, UdpServer, UdpServersLoadBalancer, UdpService,
 };
 use config::located_tree::ConfigTreeNode;
+use provider_api::NOT_SERVED;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -15,7 +16,6 @@ use super::spec_to_nodes;
 use super::tcp_udp_services::ResolvedL4Service;
 use super::translation::CrdTranslation;
 use crate::object_store::{Kind, ServicePortRef};
-use crate::translator::NOT_SERVED;
 
 /// The spec fields that apply to all routes.
 #[derive(Debug, Default, Deserialize)]

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::static_config::KubernetesCrd as Settings;
-use provider_api::ConfigFragment;
+use provider_api::{ConfigFragment, NOT_SERVED};
 use serde_json::{Map, Value, json};
 
 use super::translation_units::CrdTranslator;
 use crate::names::hash;
 use crate::object_store::{ClusterState, DependencySet, Kind, Object, ObjectChange};
-use crate::translator::{NOT_SERVED, TranslationCache};
+use crate::translator::TranslationCache;
 
 /// Makes an object in the namespace `shop`, or in another one.
 pub(super) fn object(kind: Kind, name: &str, spec: Value) -> Object {

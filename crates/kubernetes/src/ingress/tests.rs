@@ -1,10 +1,11 @@
 //! Tests that translate Ingresses to routers.
 
 use config::dynamic::{HttpConfiguration, Router};
+use provider_api::NOT_SERVED;
 
 use super::*;
 use crate::object_store::{ClusterState, DependencySet, ObjectChange};
-use crate::translator::{NOT_SERVED, TranslationCache};
+use crate::translator::TranslationCache;
 
 /// What becomes of some objects of the namespace `shop`, which has the Service `web` too.
 fn translate(

@@ -1,10 +1,11 @@
 use std::collections::HashSet;
 
 use config::dynamic::{Configuration, HttpConfiguration, NginxAnnotationAction};
+use provider_api::NOT_SERVED;
 
 use super::*;
 use crate::object_store::{ClusterState, DependencySet, Object, ObjectChange};
-use crate::translator::{NOT_SERVED, TranslationCache};
+use crate::translator::TranslationCache;
 
 /// A cluster with the service `web`, and what becomes of its Ingresses.
 struct Rig {
