@@ -55,18 +55,24 @@ impl InternalService for RestService {
     }
 }
 
+/// Decodes a configuration for the provider. Fails with its first error.
+pub fn decode_rest_config(text: String) -> Result<DecodedConfig, String> {
+    let decoded = decode_text(text.into(), "PUT /api/providers/rest", FileFormat::Yaml, None);
+    let decoded = decoded.map_err(|error| error.to_string())?;
+    match decoded.diagnostics.iter().find(|finding| finding.is_error()) {
+        Some(error) => Err(error.to_string()),
+        None => Ok(decoded),
+    }
+}
+
 /// Validates a configuration and publishes it to the provider.
 fn take(put: &RestConfigSender, body: Vec<u8>) -> ApiResponse {
     let refuse = |message: &str| ApiResponse::text(StatusCode::BAD_REQUEST, message);
     let Ok(text) = text_of(body) else { return refuse("the request body is not valid text") };
-    let decoded = match decode_text(text.into(), "PUT /api/providers/rest", FileFormat::Yaml, None)
-    {
+    let decoded = match decode_rest_config(text) {
         Ok(decoded) => decoded,
-        Err(error) => return refuse(&error.to_string()),
+        Err(error) => return refuse(&error),
     };
-    if let Some(error) = decoded.diagnostics.iter().find(|finding| finding.is_error()) {
-        return refuse(&error.to_string());
-    }
     let mut answer = ApiResponse::json(&decoded.configuration);
     answer.headers.insert(
         http::header::CONTENT_TYPE,

@@ -31,6 +31,7 @@ mod remote_configuration;
 mod requested_entry_points;
 mod retry_backoff;
 mod router_summary;
+mod served_inventory;
 mod snapshot_publisher;
 mod state;
 #[cfg(test)]
@@ -57,6 +58,7 @@ pub use self::remote_configuration::{
     modified, read_providers, unknown_section, write_changed_defaults, write_providers,
 };
 pub use self::requested_entry_points::with_entry_points;
+pub use self::served_inventory::ServedInventory;
 pub use self::snapshot_publisher::SnapshotPublisher;
 pub use self::state::ControlPlaneState;
 pub use self::state::ExportableEvaluation;

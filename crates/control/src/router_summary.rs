@@ -46,3 +46,6 @@ impl<'a> RouterSummary<'a> {
 pub(crate) fn is_kubernetes(provider: &str) -> bool {
     provider.starts_with("kubernetes")
 }
+
+pub(crate) const ROUTERS: [ConfigObjectKind; 3] =
+    [ConfigObjectKind::Router, ConfigObjectKind::TcpRouter, ConfigObjectKind::UdpRouter];

@@ -129,6 +129,15 @@ pub(crate) fn reload(args: &[String]) -> ExitCode {
     }
 }
 
+/// Returns the path of the command socket of the instance that runs with this configuration.
+pub(crate) fn socket_path(args: &[String]) -> Result<String, ExitCode> {
+    let running = LocalNode::find(args)?;
+    match running.source {
+        StaticConfigSource::Defaults => Err(crate::complain(NO_CONFIGURATION)),
+        _ => Ok(running.socket),
+    }
+}
+
 const NO_CONFIGURATION: &str = "\
 ferrovia: no configuration file, flags or environment variables found, so the instance cannot be identified; pass
 --configFile=<path>";

@@ -82,6 +82,7 @@ pub(crate) fn usual_forms(args: Vec<String>) -> Vec<String> {
                     | "node"
                     | "cluster"
                     | "reload"
+                    | "upgrade"
             )
     });
     if !is_for_program {

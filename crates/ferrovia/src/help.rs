@@ -21,6 +21,7 @@ pub(crate) fn text(topic: HelpTopic) -> String {
         HelpTopic::Healthcheck => HEALTHCHECK.to_owned(),
         HelpTopic::Nodes | HelpTopic::Node | HelpTopic::Cluster => NODES.to_owned(),
         HelpTopic::Reload => RELOAD.to_owned(),
+        HelpTopic::Upgrade => UPGRADE.to_owned(),
         HelpTopic::HashPassword => HASH_PASSWORD.to_owned(),
         HelpTopic::Logs => LOGS.to_owned(),
         HelpTopic::Version => VERSION.to_owned(),
@@ -87,6 +88,7 @@ Commands:
   import          Convert an nginx, HAProxy or Caddy configuration, and verify the result
   healthcheck     Check the health of a running instance through /ping
   reload          Reload the configuration of a running instance
+  upgrade         Switch a running instance to a new binary, with zero downtime
   cluster         List, drain and undrain cluster nodes
   hash-password   Hash a password for the basicAuth middleware
   logs            Show, filter and follow the access log
@@ -147,6 +149,21 @@ Usage:
 Exit status:
   0   The configuration was applied
   1   A change was rejected, and its previous settings stay active";
+
+const UPGRADE: &str = "\
+Switches the local instance that runs with this configuration to the binary now at its path, with
+zero downtime. Unlike SIGUSR2, it waits for the result. Run it as root or as Ferrovia's user.
+
+Usage:
+  ferrovia upgrade [--force] [--pid=<number> | --configFile=<path> | flags]
+
+Flags:
+  --force          Switch even if the new process cannot serve everything that the old one serves
+  --pid=<number>   The process to upgrade, instead of finding it through its dataDir
+
+Exit status:
+  0   The new process serves
+  1   The upgrade was refused or failed, and the old process keeps serving";
 
 const LOGS: &str = "\
 Shows an access log in color. Supports JSON and the common format. A line is shown if it matches
@@ -369,6 +386,7 @@ mod tests {
             VERSION,
             NODES,
             RELOAD,
+            UPGRADE,
             LOGS,
         ] {
             assert!(page.lines().all(|line| line.chars().count() <= 100), "{page}");

@@ -23,6 +23,7 @@ mod quickstart;
 mod server;
 mod startup;
 mod state_and_builtins;
+mod upgrade_command;
 mod version;
 
 use std::io::{IsTerminal, Write};
@@ -62,6 +63,7 @@ fn main() -> ExitCode {
         Subcommand::Node(args) => admin_socket_commands::order(args),
         Subcommand::Cluster(args) => admin_socket_commands::run(args),
         Subcommand::Reload(args) => admin_socket_commands::reload(args),
+        Subcommand::Upgrade(args) => upgrade_command::run(args),
         Subcommand::HashPassword(args) => hash_password::run(args),
         Subcommand::Logs(args) => logs_command::run(args),
         Subcommand::Version => say(&version::text()),

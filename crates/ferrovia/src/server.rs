@@ -2,6 +2,7 @@
 
 mod cluster_tasks;
 mod reconcile_entry_points;
+mod succession;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -96,16 +97,16 @@ impl ProxyServer {
         if !is_applied(&configuration, lasting.state.subscribe()).await {
             tracing::warn!("no configuration received from the providers yet; requests get a 404");
         }
-        if let Some(taken_over) = &mut taken_over {
-            taken_over.await_routes(lasting.state.subscribe()).await?;
-            // The handover is newer than the disk, so it must be applied last.
-            lasting.durable.flush().await;
-            taken_over.check_last_good(&lasting.last_good)?;
-            let state = Arc::clone(&lasting.state.borrow());
-            taken_over
-                .import_state(state, lasting.cluster.clone(), Arc::clone(&lasting.traffic))
-                .await;
-        }
+        let was_ready = match taken_over.as_mut().and_then(|it| it.predecessor.take()) {
+            Some(predecessor) => succession::succeed(predecessor, &lasting).await?,
+            None => {
+                // Stored overrides and bans must apply to the first request after a crash.
+                if taken_over.is_some() {
+                    lasting.durable.flush().await;
+                }
+                goes_on
+            }
+        };
         if goes_on {
             lasting.cluster.follow_previous_process().await;
         }
@@ -132,7 +133,7 @@ impl ProxyServer {
         }
         held.iter().for_each(|held| held.tell_if_idle(&ports(&entry_points)));
         monitoring.attach(&data_plane);
-        let hooks = HookState::new(lasting.readiness(), lasting.terminating.drained(), goes_on);
+        let hooks = HookState::new(lasting.readiness(), lasting.terminating.drained(), was_ready);
         Ok(Self {
             data_plane,
             control,
@@ -279,10 +280,15 @@ impl UpgradableServer for ProxyServer {
         let (state, cluster) = (self.lasting.state.subscribe(), self.lasting.cluster.clone());
         let (traffic, data_plane) =
             (self.lasting.traffic_store.clone(), Arc::clone(&self.data_plane));
+        let rest = self.lasting.put.subscribe();
         Box::new(move || {
             let archive = tokio::runtime::Handle::current().block_on(traffic.collect(&data_plane));
             let state = Arc::clone(&state.borrow());
-            handover::export(&state, &cluster, archive)
+            let mut handover = handover::export(&state, &cluster, archive);
+            if let Some(text) = rest.borrow().as_ref().and_then(|it| it.text()) {
+                handover.insert(handover::REST, text);
+            }
+            handover
         })
     }
 

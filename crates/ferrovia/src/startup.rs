@@ -17,7 +17,7 @@ use lifecycle::binary_upgrade::Executable;
 use lifecycle::signals::{SignalEvent, SignalListener};
 use lifecycle::supervisor::SupervisorChannel;
 use lifecycle::takeover::InheritedState;
-use lifecycle::{binary_upgrade, systemd};
+use lifecycle::{binary_upgrade, systemd, takeover};
 use monitoring::logging::LogHandle;
 use provider_api::Provider;
 
@@ -103,11 +103,12 @@ pub(crate) fn run(plan: StartupPlan) -> ExitCode {
     let Some(configuration) = configuration else {
         let (findings, summary) =
             (diagnostic_output::render(&diagnostics), diagnostic_output::summary(&diagnostics));
+        takeover::report_failure(&format!("invalid static configuration:\n{findings}{summary}"));
         return crate::complain(&format!("{findings}ferrovia: failed to start: {summary}"));
     };
     let (logging, collected) = match LogHandle::start(configuration.log.as_ref(), VERSION) {
         Ok(started) => started,
-        Err(error) => return crate::complain(&format!("ferrovia: failed to start: {error}")),
+        Err(error) => return fail(&error.to_string()),
     };
     if matches!(plan.origin, ConfigOrigin::Arguments(_)) {
         tracing::info!("Ferrovia {VERSION}, configured by {source}");
@@ -161,8 +162,13 @@ pub(crate) fn run(plan: StartupPlan) -> ExitCode {
     logging.settle();
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => crate::complain(&format!("ferrovia: failed to start: {error:#}")),
+        Err(error) => fail(&format!("{error:#}")),
     }
+}
+
+fn fail(cause: &str) -> ExitCode {
+    takeover::report_failure(cause);
+    crate::complain(&format!("ferrovia: failed to start: {cause}"))
 }
 
 /// Serves until shutdown. After a binary upgrade, may return the supervisor command to exec.
@@ -199,7 +205,7 @@ async fn serve(
     }
     if !is_first {
         supervisor_channel.tell(server.sockets());
-        InheritedState::serves();
+        takeover::report_serving().await;
     }
     server.start_hooks().await;
     systemd::ready();

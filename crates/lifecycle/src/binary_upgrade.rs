@@ -1,7 +1,8 @@
 //! Zero-downtime binary upgrade (SIGUSR2).
 //!
 //! The binary now at this executable's path starts as a child and receives the listening sockets.
-//! Before it accepts connections, it imports the runtime state through a [`StateChannel`].
+//! Before it accepts connections, it imports the runtime state through a [`StateChannel`], and
+//! checks that it serves what this process serves ([`takeover`](crate::takeover)).
 //! Once it is serving, this process stops accepting and drains its in-flight requests. The original
 //! process keeps its PID and remains as the supervisor for as long as the service runs
 //! ([`supervisor_channel`](crate::supervisor)).
@@ -18,8 +19,6 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail, ensure};
 use control::{ControlPlaneState, LastGoodError, LastGoodStore};
 use node::handover::Handover;
-use routing::compile::RuntimeStatus;
-use routing::provider_of;
 use rustix::net::SendFlags;
 use rustix::process::{Pid, getpid};
 use tokio::sync::watch;
@@ -33,6 +32,7 @@ use crate::supervisor::{
     LOOK_PAUSE, SUPERVISES, ServingProcess, SocketQueue, SupervisorChannel, forwarded,
 };
 use crate::upgrade_features;
+use crate::upgrade_request::UpgradeRequest;
 
 /// What a binary upgrade needs from the running server.
 pub trait UpgradableServer {
@@ -141,16 +141,6 @@ fn serves(child: &UnixStream) -> anyhow::Result<()> {
     }
 }
 
-/// Returns the providers that define routers, services or middlewares.
-fn providers_of(runtime: &RuntimeStatus) -> BTreeSet<&str> {
-    let http = runtime.routers.keys().chain(runtime.services.keys());
-    let http = http.chain(runtime.middlewares.keys());
-    let tcp = runtime.tcp_routers.keys().chain(runtime.tcp_services.keys());
-    let tcp = tcp.chain(runtime.tcp_middlewares.keys());
-    let udp = runtime.udp_routers.keys().chain(runtime.udp_services.keys());
-    http.chain(tcp).chain(udp).map(|name| provider_of(name)).collect()
-}
-
 /// The new process, and its socket channel if this process becomes its supervisor.
 pub struct NewProcess {
     child: Child,
@@ -163,17 +153,32 @@ pub async fn hand_over(
     server: &impl UpgradableServer,
     supervisor_channel: &SupervisorChannel,
 ) -> anyhow::Result<NewProcess> {
-    ensure!(
-        system::ADOPTS_CHILDREN,
-        "binary upgrades are not supported on this system, because its service manager would \
-         lose the process; restart the service instead"
-    );
+    let request = UpgradeRequest::find().await;
+    let outcome = start_successor(program, server, supervisor_channel, &request).await;
+    if outcome.is_err() {
+        // The new process may have replaced the stored versions with its own.
+        let _ = server.last_good().prepare_upgrade(server.state()).await;
+    }
+    request
+        .report(outcome.as_ref().map(|next| next.child.id()).map_err(|it| format!("{it:#}")))
+        .await;
+    outcome
+}
+
+async fn start_successor(
+    program: &Executable,
+    server: &impl UpgradableServer,
+    supervisor_channel: &SupervisorChannel,
+    request: &UpgradeRequest,
+) -> anyhow::Result<NewProcess> {
+    ensure!(system::ADOPTS_CHILDREN, UNSUPPORTED);
     let last_good = store_last_good(program, server).await.map_err(|reason| {
         anyhow!(
             "the configuration has errors, and the new process would lose the last known good \
              version ({reason}); run `ferrovia check`"
         )
-    })?;
+    });
+    let last_good = request.unless_forced(last_good)?;
     let (queue, channel) = match &supervisor_channel.0 {
         Some(channel) => (None, channel.try_clone()?),
         None => {
@@ -185,8 +190,7 @@ pub async fn hand_over(
     let (state, mut sockets) = (server.state(), server.sockets_for_next()?);
     // The task ends when the new process closes the channel.
     tokio::spawn(StateChannel::offer(&mut sockets)?.send(server.state_exporter()));
-    let child =
-        program.start_next(&providers_of(&state.runtime), last_good, sockets, channel).await?;
+    let child = program.start_next(&state.providers_in_use(), last_good, sockets, channel).await?;
     Ok(NewProcess { child, queue })
 }
 
@@ -319,9 +323,12 @@ fn supervisor_command(
     command
 }
 
+pub(crate) const UNSUPPORTED: &str = "binary upgrades are not supported on this system, because its \
+    service manager would lose the process; restart the service instead";
 /// The environment variable that holds the previous process's PID.
 pub(crate) const TAKES_OVER: &str = "FERROVIA_TAKES_OVER";
 /// The environment variable that lists the previous process's providers, separated by commas.
+/// Every release sets it for an upgrade, and none for a restart after a crash.
 pub(crate) const AWAITS: &str = "FERROVIA_AWAITS";
 /// The environment variable that names the directory from which the new process must restore the
 /// last known good configuration.
@@ -329,6 +336,6 @@ pub(crate) const LAST_GOOD: &str = "FERROVIA_LAST_GOOD";
 /// The name of the supervisor channel in the socket list. No entry point can have it.
 pub(crate) const SUPERVISOR_SOCKET: &str = "";
 /// The time within which the new process must be serving.
-const START_TIME: Duration = Duration::from_secs(60);
+pub(crate) const START_TIME: Duration = Duration::from_secs(60);
 /// Longer than the signal debounce time.
 const LAST_MOMENT: Duration = Duration::from_millis(150);

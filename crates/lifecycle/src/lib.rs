@@ -15,3 +15,4 @@ pub mod systemd;
 pub mod systemd_environment;
 pub mod takeover;
 pub mod upgrade_features;
+pub mod upgrade_request;

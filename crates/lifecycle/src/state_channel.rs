@@ -6,14 +6,10 @@
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream as StdUnixStream;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use cluster::Cluster;
-use control::ControlPlaneState;
-use node::handover::{self, BYTES_MAX, Handover};
-use telemetry::traffic::TrafficStats;
+use node::handover::{BYTES_MAX, Handover};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::task::spawn_blocking;
@@ -51,24 +47,10 @@ impl StateChannel {
         }
     }
 
-    /// Requests the state and imports it. After a failure, this process starts without it.
-    pub(crate) async fn import(
-        self,
-        state: Arc<ControlPlaneState>,
-        cluster: Cluster,
-        traffic: Arc<TrafficStats>,
-    ) {
-        let imported = async {
-            let received = self.receive(TIMEOUT).await?;
-            let import = move || handover::import(&received, &state, &cluster, traffic.archive());
-            anyhow::Ok(spawn_blocking(import).await?)
-        };
-        match imported.await {
-            Ok(()) => tracing::debug!("imported the runtime state of the previous process"),
-            Err(error) => {
-                tracing::warn!("starting without the previous process's runtime state: {error:#}");
-            }
-        }
+    /// Requests the state. After a failure, this process continues without it.
+    pub(crate) async fn request(self) -> Option<Handover> {
+        let report = |error| tracing::warn!("failed to receive the runtime state: {error:#}");
+        self.receive(TIMEOUT).await.map_err(report).ok()
     }
 
     async fn receive(self, timeout: Duration) -> anyhow::Result<Handover> {

@@ -5,61 +5,95 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use cluster::Cluster;
-use control::{ControlPlaneState, LastGoodStore};
+use control::{ControlPlaneState, LastGoodStore, ServedInventory};
+use node::handover::{Handover, SERVED};
 use rustix::net::RecvFlags;
 use rustix::process::getppid;
-use telemetry::traffic::TrafficStats;
 use tokio::sync::watch;
 
 use crate::binary_upgrade::{AWAITS, LAST_GOOD, SUPERVISOR_SOCKET, TAKES_OVER};
 use crate::socket_passing::{self, NamedSocket};
 use crate::state_channel::StateChannel;
 use crate::supervisor::SupervisorChannel;
+use crate::upgrade_request::UpgradeRequest;
 
 /// The state inherited from the previous process.
 pub struct InheritedState {
     /// Empty on the first start.
     pub sockets: Vec<NamedSocket>,
     pub supervisor_channel: SupervisorChannel,
-    /// The providers whose routes the previous process serves. Empty after a crash.
-    awaited: Vec<String>,
-    /// Where the previous process stored its last known good versions, if any is active.
-    last_good: Option<PathBuf>,
-    /// `None` after a crash, or if the previous release hands over no state.
-    state_channel: Option<StateChannel>,
+    /// `None` on the first start and after a crash, when there is nothing to lose.
+    pub predecessor: Option<Predecessor>,
 }
 
 impl InheritedState {
     /// Receives the state, if this process was started to take over from its parent.
     pub fn find() -> Option<Self> {
-        let parent: i32 = std::env::var(TAKES_OVER).ok()?.parse().ok()?;
-        if getppid().is_none_or(|own| own.as_raw_nonzero().get() != parent) {
+        if !is_successor() {
             return None;
         }
         let mut received = socket_passing::receive(std::io::stdin(), RecvFlags::empty())?;
         let state_channel = StateChannel::take(&mut received);
-        let (keepers, sockets): (Vec<NamedSocket>, _) =
+        let (channels, sockets): (Vec<NamedSocket>, _) =
             received.into_iter().partition(|(name, _)| name == SUPERVISOR_SOCKET);
-        let supervisor_channel = keepers.into_iter().next().map(|(_, channel)| channel);
-        let awaited = std::env::var(AWAITS).unwrap_or_default();
-        let awaited =
-            awaited.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        let supervisor_channel = SupervisorChannel(supervisor_channel);
-        let last_good = std::env::var_os(LAST_GOOD).map(PathBuf::from);
-        Some(Self { sockets, supervisor_channel, awaited, last_good, state_channel })
+        let supervisor_channel = SupervisorChannel(channels.into_iter().next().map(|(_, it)| it));
+        let predecessor = std::env::var(AWAITS).ok().map(|names| Predecessor {
+            providers: names.split_terminator(',').map(str::to_owned).collect(),
+            last_good: std::env::var_os(LAST_GOOD).map(PathBuf::from),
+            state_channel,
+        });
+        Some(Self { sockets, supervisor_channel, predecessor })
     }
+}
 
-    /// Waits until all providers that the previous process serves have loaded. On error, which
-    /// names the missing ones, the previous process keeps serving.
+/// Tells the previous process and `ferrovia upgrade` that this process accepts connections.
+pub async fn report_serving() {
+    // Connect first: once the previous process has reported, the next command may be listening.
+    let request =
+        if is_upgrade() { UpgradeRequest::find().await } else { UpgradeRequest::default() };
+    let _ = rustix::io::write(std::io::stdin(), b"!");
+    request.report(Ok(std::process::id())).await;
+}
+
+/// Tells `ferrovia upgrade` why this process failed to start. Must be called outside a runtime.
+pub fn report_failure(cause: &str) {
+    if is_upgrade()
+        && let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build()
+    {
+        runtime
+            .block_on(async { UpgradeRequest::find().await.report(Err(cause.to_owned())).await });
+    }
+}
+
+fn is_successor() -> bool {
+    let parent = std::env::var(TAKES_OVER).ok().and_then(|pid| pid.parse().ok());
+    getppid().is_some_and(|own| Some(own.as_raw_nonzero().get()) == parent)
+}
+
+fn is_upgrade() -> bool {
+    is_successor() && std::env::var_os(AWAITS).is_some()
+}
+
+/// The old process of a binary upgrade. It keeps serving if this one fails to start.
+pub struct Predecessor {
+    /// The providers whose objects it serves.
+    pub providers: Vec<String>,
+    /// Where it stored its last known good versions, if any is active.
+    last_good: Option<PathBuf>,
+    /// `None` if its release hands over no state.
+    state_channel: Option<StateChannel>,
+}
+
+impl Predecessor {
+    /// Waits until all its providers have loaded here. The error names the missing ones.
     pub async fn await_routes(
         &self,
         state: watch::Receiver<Arc<ControlPlaneState>>,
     ) -> anyhow::Result<()> {
-        await_providers(&self.awaited, state, PROVIDERS_TIME).await
+        await_providers(&self.providers, state, PROVIDERS_TIME).await
     }
 
-    /// Fails unless this process has the last known good versions that the previous one serves.
+    /// Fails unless this process has the last known good versions that it serves.
     pub fn check_last_good(&self, store: &LastGoodStore) -> anyhow::Result<()> {
         match self.last_good.as_deref() {
             Some(directory) if store.restored_from() != Some(directory) => bail!(
@@ -70,21 +104,33 @@ impl InheritedState {
         }
     }
 
-    /// Imports the previous process's runtime state. Must be the last slow step before accepting.
-    pub async fn import_state(
-        &mut self,
-        state: Arc<ControlPlaneState>,
-        cluster: Cluster,
-        traffic: Arc<TrafficStats>,
-    ) {
-        if let Some(channel) = self.state_channel.take() {
-            channel.import(state, cluster, traffic).await;
-        }
+    /// Returns its runtime state, or an empty one. Must be the last slow step before accepting.
+    pub async fn request_state(&mut self) -> Handover {
+        let Some(channel) = self.state_channel.take() else { return Handover::default() };
+        channel.request().await.unwrap_or_default()
     }
 
-    /// Signals readiness to the previous process.
-    pub fn serves() {
-        let _ = rustix::io::write(std::io::stdin(), b"!");
+    /// Fails unless this process serves the routers and certificates that it serves.
+    pub fn check_routers(
+        &self,
+        handover: &Handover,
+        own: &ControlPlaneState,
+    ) -> anyhow::Result<()> {
+        let (summary, mut losses) = match handover.section::<ServedInventory>(SERVED) {
+            Some(served) => {
+                ("the new process cannot serve what the old one serves", served.lost_in(own))
+            }
+            None => (
+                "the old process cannot tell what it serves, and the new one cannot build everything",
+                ServedInventory::possibly_lost_in(own, &self.providers),
+            ),
+        };
+        if losses.len() > LOSSES_SHOWN {
+            let more = losses.split_off(LOSSES_SHOWN).len();
+            losses.push(format!("and {more} more"));
+        }
+        ensure!(losses.is_empty(), "{summary}:\n  {}", losses.join("\n  "));
+        Ok(())
     }
 }
 
@@ -93,9 +139,6 @@ async fn await_providers(
     mut state: watch::Receiver<Arc<ControlPlaneState>>,
     limit: Duration,
 ) -> anyhow::Result<()> {
-    if awaited.is_empty() {
-        return Ok(());
-    }
     // The new configuration may have different providers.
     let missing = |state: &ControlPlaneState| {
         let silent = state.providers.iter().filter(|provider| provider.updated.is_none());
@@ -111,6 +154,7 @@ async fn await_providers(
     bail!("routes would be missing, because these providers sent no configuration: {missing}")
 }
 
+const LOSSES_SHOWN: usize = 10;
 /// How long the new process waits for its providers. The old one waits twice as long.
 const PROVIDERS_TIME: Duration = Duration::from_secs(30);
 

@@ -16,6 +16,8 @@ pub struct RestProvider {
 }
 
 impl RestProvider {
+    pub const NAME: &str = "rest";
+
     pub fn new(put: watch::Receiver<Option<Arc<DecodedConfig>>>) -> Self {
         Self { put }
     }
@@ -29,7 +31,7 @@ impl PartialEq for RestProvider {
 
 impl Provider for RestProvider {
     fn name(&self) -> Arc<str> {
-        "rest".into()
+        Self::NAME.into()
     }
 
     fn run(&self, mut context: ProviderContext) -> ProviderFuture<'_> {

@@ -7,12 +7,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use config::decode_dynamic::ConfigObjectKind;
 use routing::provider_of;
 
 use super::last_good::reachable;
 use crate::ExportedProviderConfig;
 use crate::aggregate::{MergedConfig, ObjectId};
+use crate::router_summary::ROUTERS;
 
 /// Decides which routers fail closed. The default is none.
 #[derive(Debug, Default, PartialEq)]
@@ -72,6 +72,3 @@ impl FailClosedPolicy {
         closed.flat_map(|id| reachable(id, merged).into_iter().chain([id.clone()])).collect()
     }
 }
-
-const ROUTERS: [ConfigObjectKind; 3] =
-    [ConfigObjectKind::Router, ConfigObjectKind::TcpRouter, ConfigObjectKind::UdpRouter];

@@ -1,6 +1,8 @@
 //! Binary upgrades under load, keeping the same PID.
 
 mod last_good;
+mod readiness;
+mod refusal;
 mod runtime_state;
 mod shutdown;
 

@@ -234,7 +234,8 @@ fn systemd_runs_the_service_through_updates_and_crashes() {
         read(&directory, "said"),
         "systemd runs\ninstalled: 404\nlink: 200\nedit: 200\n\
          errors: ERR\nrefused: 404\nmoved: 404\n\
-         systemd listens on port 80\nuser ferrovia\nupdated: 404\ncrashed: 404\nlate: 404\nback: 404\n\
+         systemd listens on port 80\nuser ferrovia\nupdated: 404\n\
+         kept: 401\nupgrade refused\nshop@file\nNOT running\nforced\ncrashed: 404\nlate: 404\nback: 404\n\
          beside another: disabled\nlater: 404\nremoved: inactive\n",
         "{}",
         String::from_utf8_lossy(&output.stderr)

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use balance::CoarseInstant;
 use cluster::Cluster;
-use control::ControlPlaneState;
+use control::{ControlPlaneState, ServedInventory};
 use telemetry::traffic::TrafficArchive;
 
 pub use self::format::{BYTES_MAX, Handover};
@@ -25,6 +25,8 @@ use crate::waf_findings_store::recorders;
 pub fn export(state: &ControlPlaneState, cluster: &Cluster, traffic: &TrafficArchive) -> Handover {
     let (pools, now) = (pools::all(&state.runtime), CoarseInstant::of(Instant::now()));
     let mut handover = Handover::default();
+    handover.insert(READY, &state.readiness.is_ready());
+    handover.insert(SERVED, &ServedInventory::new(state));
     handover.insert(RECORDS, &cluster.traffic_rules());
     handover.insert(HEALTH, &health::export(&pools, now));
     handover.insert(STICK_TABLES, &stick_tables::export(&pools, now));
@@ -80,6 +82,12 @@ fn limit_entries<T, R: Ord>(mut tables: Vec<&mut Vec<T>>, rank: impl Fn(&T) -> R
     }
 }
 
+/// Whether the process has become ready.
+pub const READY: &str = "ready";
+/// A [`ServedInventory`].
+pub const SERVED: &str = "served";
+/// The text that was last submitted to the REST provider.
+pub const REST: &str = "rest";
 /// Server overrides and bans that are not on disk.
 const RECORDS: &str = "records";
 const HEALTH: &str = "health";

@@ -62,6 +62,20 @@ systemctl reload ferrovia
 dpkg -i /ferrovia.deb > /dev/null
 until_true sh -c "journalctl -u ferrovia | grep 'serves now'"
 [ "$(main)" = "$first" ] && echo "updated: $(web)"
+# Only the running process still has these users.
+echo 'ann:{SHA}x' > /etc/ferrovia/users
+cat > /etc/ferrovia/dynamic/shop.yml <<'SHOP'
+http:
+  routers: {shop: {rule: 'Path(`/`)', entryPoints: [web], service: noop@internal, middlewares: [login]}}
+  middlewares: {login: {basicAuth: {usersFile: /etc/ferrovia/users}}}
+SHOP
+has_login() { [ "$(web)" = 401 ]; }
+until_true has_login
+rm /etc/ferrovia/users
+dpkg -i /ferrovia.deb > /printed 2>&1 && echo "kept: $(web)"
+grep -o -e 'upgrade refused' -e 'shop@file' -e 'NOT running' /printed
+ferrovia upgrade --force > /dev/null && echo forced
+rm /etc/ferrovia/dynamic/shop.yml
 kill -KILL "$first"
 echo "crashed: $(web)"
 # More failures than systemd allows by itself, with a client that waits.

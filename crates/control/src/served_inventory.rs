@@ -1,0 +1,194 @@
+//! What a process serves, and what its successor in a binary upgrade would lose.
+//!
+//! An object that the successor lacks was either removed by the operator, or is in a source that
+//! failed to load. Only the second is a loss.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::Configuration;
+use config::{Diagnostic, Severity};
+use provider_api::MergedProviderConfig;
+use routing::compile::ObjectStatus;
+use routing::provider_of;
+use serde::{Deserialize, Serialize};
+use tls::DiagnosticSubject;
+
+use crate::ControlPlaneState;
+use crate::router_summary::{ROUTERS, RouterSummary};
+
+/// The routers and certificates that a process serves. Other releases read its JSON form.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ServedInventory {
+    http: Vec<ServedRouter>,
+    tcp: Vec<ServedRouter>,
+    udp: Vec<ServedRouter>,
+    /// The hostnames that have a certificate.
+    hostnames: BTreeSet<String>,
+    /// The providers that supply certificates.
+    issuers: BTreeSet<Arc<str>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct ServedRouter {
+    name: String,
+    /// The configured name, which differs for the copies of a router per entry point.
+    written: String,
+    /// The local file that defines it.
+    file: Option<Arc<str>>,
+}
+
+impl ServedInventory {
+    pub fn new(state: &ControlPlaneState) -> Self {
+        let [http, tcp, udp] = ROUTERS.map(|kind| {
+            let files = router_files(state, kind);
+            let all = RouterSummary::all(&state.runtime);
+            let served = all.filter(|it| it.kind == kind && it.is_served()).map(|router| {
+                let written = written_name(state, &router).to_owned();
+                let file = files.get(&written).cloned();
+                ServedRouter { name: router.name.to_owned(), written, file }
+            });
+            served.collect()
+        });
+        let issuers =
+            state.updates.iter().filter(|it| !it.configuration.tls.certificates.is_empty());
+        let issuers = issuers.map(|update| Arc::clone(&update.provider)).collect();
+        Self { http, tcp, udp, hostnames: hostnames(state), issuers }
+    }
+
+    /// Describes each router and certificate that `next` fails to serve, with the cause.
+    pub fn lost_in(&self, next: &ControlPlaneState) -> Vec<String> {
+        let lists = ROUTERS.into_iter().zip([&self.http, &self.tcp, &self.udp]);
+        let mut losses: Vec<_> =
+            lists.flat_map(|(kind, served)| lost_routers(kind, served, next)).collect();
+        let kept = hostnames(next);
+        if let Some(hostname) = self.hostnames.difference(&kept).next()
+            && let Some(cause) = self.certificate_failure(next)
+        {
+            losses.push(format!("certificate for {hostname:?}: {cause}"));
+        }
+        losses
+    }
+
+    /// Describes what may be lost if the previous process has no inventory: each router that fails
+    /// to build, and each source of its `providers` that fails to load.
+    pub fn possibly_lost_in(next: &ControlPlaneState, providers: &[String]) -> Vec<String> {
+        let broken =
+            RouterSummary::all(&next.runtime).filter(|it| it.status == ObjectStatus::Disabled);
+        let mut losses: Vec<_> = broken.map(|router| build_failure(&router)).collect();
+        for update in next.updates.iter().filter(|it| providers.contains(&it.provider.to_string()))
+        {
+            let failures = load_failures(update).filter(|it| !has_stand_in(update, it));
+            losses.extend(failures.map(|it| format!("provider {:?}: {it}", update.provider)));
+        }
+        losses
+    }
+
+    fn certificate_failure(&self, next: &ControlPlaneState) -> Option<String> {
+        use DiagnosticSubject::{Certificate, DefaultStore};
+        let problems = &next.evaluated.0.as_ref()?.compiled.problems;
+        let invalid = problems.iter().find(|it| {
+            it.severity == Severity::Error && matches!(it.subject, Certificate(_) | DefaultStore)
+        });
+        invalid.map(|problem| problem.message.clone()).or_else(|| {
+            let issuers = next.updates.iter().filter(|it| self.issuers.contains(&it.provider));
+            issuers.flat_map(|it| &it.diagnostics).find(|it| it.is_error()).map(ToString::to_string)
+        })
+    }
+}
+
+impl ControlPlaneState {
+    /// Returns the providers that define any object or certificate.
+    pub fn providers_in_use(&self) -> BTreeSet<&str> {
+        let empty = Configuration::default();
+        let updates = self.updates.iter();
+        let used = updates.filter(|it| it.configuration != empty || !it.rejected.is_empty());
+        used.map(|update| &*update.provider).collect()
+    }
+}
+
+fn lost_routers(
+    kind: ConfigObjectKind,
+    served: &[ServedRouter],
+    next: &ControlPlaneState,
+) -> Vec<String> {
+    let routers: Vec<_> = RouterSummary::all(&next.runtime).filter(|it| it.kind == kind).collect();
+    // The copies of a router may have other names now. A broken one then stands for all.
+    let by_name: HashMap<_, _> = routers.iter().map(|it| (it.name, it)).collect();
+    let broken_last = routers.iter().chain(routers.iter().filter(|it| !it.is_served()));
+    let by_written: HashMap<_, _> = broken_last.map(|it| (written_name(next, it), it)).collect();
+    let failures: BTreeMap<&str, Vec<_>> =
+        next.updates.iter().map(|it| (&*it.provider, load_failures(it).collect())).collect();
+    let loss = |old: &ServedRouter| {
+        let load_failure = || {
+            let mut failures = failures.get(provider_of(&old.name))?.iter();
+            let cause = failures.find(|it| match (&it.place, &old.file) {
+                (Some(place), Some(file)) => place.file == *file,
+                _ => true,
+            })?;
+            Some(format!("{kind} {:?}: {cause}", old.name))
+        };
+        match by_name.get(&*old.name).or_else(|| by_written.get(&*old.written)) {
+            Some(new) if new.is_served() => None,
+            Some(new) if new.errors.is_empty() => {
+                load_failure().or_else(|| Some(build_failure(new)))
+            }
+            Some(new) => Some(build_failure(new)),
+            None => load_failure(),
+        }
+    };
+    served.iter().filter_map(loss).collect()
+}
+
+fn build_failure(router: &RouterSummary<'_>) -> String {
+    let causes: Vec<&str> = router.errors.iter().map(|error| &*error.message).collect();
+    let cause = if causes.is_empty() { "its provider rejects it" } else { &causes.join("; ") };
+    format!("{} {:?}: {cause}", router.kind, router.name)
+}
+
+/// Returns the diagnostics that may stand for routers which the provider did not deliver.
+fn load_failures(update: &MergedProviderConfig) -> impl Iterator<Item = &Diagnostic> {
+    // The Kubernetes providers skip an invalid route with this warning.
+    let skipped =
+        update.diagnostics.iter().filter(|it| !it.is_error() && it.code == "invalid-router");
+    update.source_failures().chain(skipped)
+}
+
+/// Returns `true` if a last known good version replaces what failed to load from a file.
+fn has_stand_in(update: &MergedProviderConfig, failure: &Diagnostic) -> bool {
+    let mut sources = update.local.iter().flat_map(|local| &local.sources);
+    sources.any(|source| {
+        (source.is_stale || !source.hidden.is_empty())
+            && failure.place.as_ref().is_none_or(|place| place.file == *source.content.file())
+    })
+}
+
+/// Maps the qualified names of routers to the local files that define them.
+fn router_files(state: &ControlPlaneState, kind: ConfigObjectKind) -> HashMap<String, Arc<str>> {
+    let mut files = HashMap::new();
+    for update in state.updates.iter().filter(|update| update.local.is_some()) {
+        // The first source takes precedence.
+        for source in update.places.sources.iter().rev() {
+            for name in source.configuration.names(kind) {
+                files.insert(format!("{name}@{}", update.provider), Arc::clone(source.file()));
+            }
+        }
+    }
+    files
+}
+
+fn written_name<'a>(state: &'a ControlPlaneState, router: &RouterSummary<'a>) -> &'a str {
+    match router.kind {
+        ConfigObjectKind::Router => state.origins.written_name(router.name),
+        _ => router.name,
+    }
+}
+
+fn hostnames(state: &ControlPlaneState) -> BTreeSet<String> {
+    let certificates = state.runtime.certificates.iter().flat_map(|store| store.configured());
+    certificates.flat_map(|(certificate, _)| certificate.info().names.clone()).collect()
+}

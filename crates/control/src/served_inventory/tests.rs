@@ -1,0 +1,83 @@
+use super::*;
+use crate::testing::{built_in, static_configuration, update};
+use crate::{ExportableEvaluation, evaluate};
+
+/// Each router gets a copy per entry point, and the one for `guarded` needs the middleware `m`.
+const SETTINGS: &str = "entryPoints: {web: {address: ':80'}, dns: {address: ':53/udp'}, \
+    guarded: {address: ':81', http: {middlewares: [m@kubernetes]}}}";
+const GOOD: &str = "
+http:
+  routers: {r: {rule: 'Path(`/`)', service: app}}
+  services: {app: {answer: {status: 200}}, not-served: {answer: {status: 404}}}
+  middlewares: {m: {ipAllowList: {sourceRange: [10.0.0.0/8]}}}
+tcp:
+  routers: {t: {rule: 'HostSNI(`*`)', service: db}}
+  services: {db: {loadBalancer: {servers: [{address: '127.0.0.1:1'}]}}}
+udp:
+  routers: {u: {entryPoints: [dns], service: bind}}
+  services: {bind: {loadBalancer: {servers: [{address: '127.0.0.1:1'}]}}}
+";
+
+fn state(text: &str) -> ControlPlaneState {
+    let updates = [update("kubernetes", text)];
+    let evaluated = evaluate(&static_configuration(SETTINGS), &updates, &built_in());
+    ControlPlaneState {
+        runtime: Arc::clone(&evaluated.runtime),
+        origins: evaluated.origins.clone(),
+        updates: updates.map(Arc::new).into(),
+        evaluated: ExportableEvaluation(Some(Arc::new(evaluated))),
+        ..ControlPlaneState::default()
+    }
+}
+
+/// Expects this many losses after a replacement, and none if the old process has it too.
+#[track_caller]
+fn check(old: &str, new: &str, expected: usize) {
+    assert!(GOOD.contains(old));
+    let next = state(&GOOD.replace(old, new));
+    let losses = ServedInventory::new(&state(GOOD)).lost_in(&next);
+    assert_eq!(losses.len(), expected, "{losses:?}");
+    assert_eq!(ServedInventory::new(&next).lost_in(&next), [""; 0]);
+}
+
+#[test]
+fn routers_of_every_protocol_can_be_lost() {
+    check("service: app", "service: typo", 2);
+    check("service: db", "service: typo", 1);
+    check("service: bind", "service: typo", 1);
+}
+
+#[test]
+fn a_router_can_be_lost_on_one_entry_point() {
+    check("10.0.0.0/8", "typo", 1);
+}
+
+#[test]
+fn a_router_that_its_provider_cannot_deliver_is_lost() {
+    check("service: app", "service: app, priority: high", 2);
+    check("service: app", "service: not-served", 2);
+    check("routers: {t:", "ruoters: {t:", 1);
+}
+
+#[test]
+fn a_removed_router_is_no_loss_even_beside_a_new_invalid_one() {
+    check("{r: {", "{other: {", 0);
+    check("{r: {", "{other: {priority: high, ", 0);
+}
+
+#[test]
+fn without_an_inventory_every_failure_counts() {
+    let providers = ["kubernetes".to_owned()];
+    let count = |text: &str| ServedInventory::possibly_lost_in(&state(text), &providers).len();
+    assert_eq!(count(GOOD), 0);
+    assert_eq!(count(&GOOD.replace("service: db", "service: typo")), 1);
+    assert_eq!(count(&GOOD.replace("routers: {t:", "ruoters: {t:")), 1);
+}
+
+#[test]
+fn the_first_format_is_read() {
+    let json = r#"{"http": [], "udp": [], "hostnames": [], "issuers": [], "later": 1,
+        "tcp": [{"name": "t@kubernetes", "written": "t@kubernetes", "file": null}]}"#;
+    let inventory: ServedInventory = serde_json::from_str(json).expect("an inventory");
+    assert_eq!(inventory.lost_in(&state(&GOOD.replace("service: db", "service: typo"))).len(), 1);
+}

@@ -1,0 +1,72 @@
+//! The steps between loading the configuration and accepting connections in a binary upgrade.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use control::ControlPlaneState;
+use lifecycle::takeover::Predecessor;
+use lifecycle::upgrade_request::UpgradeRequest;
+use node::handover::{self, Handover};
+use providers::RestProvider;
+
+use crate::state_and_builtins::ProcessState;
+
+/// Checks that this process can replace the old one, and imports its runtime state. Returns whether
+/// the old process was ready.
+pub(super) async fn succeed(mut old: Predecessor, process: &ProcessState) -> anyhow::Result<bool> {
+    let request = UpgradeRequest::find().await;
+    let routes = old.await_routes(process.state.subscribe()).await;
+    let has_all_providers = routes.is_ok();
+    request.unless_forced(routes)?;
+    // The handover is newer than the disk, so it must be applied last.
+    process.durable.flush().await;
+    request.unless_forced(old.check_last_good(&process.last_good))?;
+    let handover = old.request_state().await;
+    request.unless_forced(restore_rest(&old, &handover, process).await)?;
+    let state = Arc::clone(&process.state.borrow());
+    let routers = old.check_routers(&handover, &state);
+    let is_complete = has_all_providers && routers.is_ok();
+    request.unless_forced(routers)?;
+    let was_ready = handover.section(handover::READY);
+    if was_ready == Some(true) && is_complete {
+        state.readiness.set_ready();
+    }
+    let (cluster, traffic) = (process.cluster.clone(), Arc::clone(&process.traffic));
+    let import = move || handover::import(&handover, &state, &cluster, traffic.archive());
+    match tokio::task::spawn_blocking(import).await {
+        Ok(()) => tracing::debug!("imported the runtime state of the previous process"),
+        Err(error) => tracing::warn!(%error, "failed to import the runtime state"),
+    }
+    // Releases without that section run `onReady` at startup.
+    Ok(was_ready.unwrap_or(true))
+}
+
+/// Activates the configuration of the REST provider, which exists only in the old process's memory.
+async fn restore_rest(
+    old: &Predecessor,
+    handover: &Handover,
+    process: &ProcessState,
+) -> anyhow::Result<()> {
+    const LOST: &str = "the configuration of the REST provider would be lost";
+    let mut state = process.state.subscribe();
+    if state.borrow().static_configuration.providers.rest.is_none() {
+        return Ok(());
+    }
+    let Some(text) = handover.section::<String>(handover::REST) else {
+        let is_in_use = old.providers.iter().any(|name| name == RestProvider::NAME);
+        ensure!(!is_in_use, "{LOST}, because the old process does not hand it over");
+        return Ok(());
+    };
+    let decoded = api::decode_rest_config(text).map_err(|error| anyhow!("{LOST}: {error}"))?;
+    process.put.send_replace(Some(Arc::new(decoded)));
+    let is_active = |state: &Arc<ControlPlaneState>| {
+        let mut updates = state.updates.iter();
+        updates.any(|it| &*it.provider == RestProvider::NAME && !it.places.sources.is_empty())
+    };
+    tokio::time::timeout(REST_TIMEOUT, state.wait_for(is_active)).await.context(LOST)??;
+    Ok(())
+}
+
+/// Includes `providersThrottleDuration`.
+const REST_TIMEOUT: Duration = Duration::from_secs(20);

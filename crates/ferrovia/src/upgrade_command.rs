@@ -1,0 +1,81 @@
+//! `ferrovia upgrade`: starts a binary upgrade, and waits for its result.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use lifecycle::upgrade_request::{self, UpgradeMode};
+use rustix::process::Pid;
+use tokio::net::UnixStream;
+
+use crate::{admin_socket_commands, cli_options};
+
+/// The instance to upgrade.
+enum Target {
+    Process(Pid),
+    /// The path of its command socket.
+    Socket(String),
+}
+
+pub(crate) fn run(args: &[String]) -> ExitCode {
+    let (target, mode) = match parse(args) {
+        Ok(parsed) => parsed,
+        Err(code) => return code,
+    };
+    match upgrade(target, mode) {
+        Ok(pid) => crate::say(&format!("upgraded: process {pid} serves now")),
+        Err(error) => crate::complain(&format!("ferrovia: {error:#}")),
+    }
+}
+
+fn parse(args: &[String]) -> Result<(Target, UpgradeMode), ExitCode> {
+    let usage = |problem: &str| cli_options::refuse("upgrade", problem);
+    let (own, flags) = cli_options::taken_out(args, &["force", "pid"]);
+    let (mut pid, mut mode) = (None, UpgradeMode::Checked);
+    for (name, value) in own {
+        match (name, value) {
+            ("force", None) => mode = UpgradeMode::Forced,
+            ("force", Some(_)) => return Err(usage("--force takes no value")),
+            (_, value) => {
+                let number = value.and_then(|it| it.parse().ok()).filter(|it| *it > 0);
+                pid = Some(
+                    number
+                        .and_then(Pid::from_raw)
+                        .ok_or_else(|| usage("--pid needs a process ID"))?,
+                );
+            }
+        }
+    }
+    match (pid, flags.first()) {
+        (Some(pid), None) => Ok((Target::Process(pid), mode)),
+        (Some(_), Some(flag)) => Err(usage(&format!("unexpected argument {flag:?} beside --pid"))),
+        (None, _) => Ok((Target::Socket(admin_socket_commands::socket_path(&flags)?), mode)),
+    }
+}
+
+fn upgrade(target: Target, mode: UpgradeMode) -> anyhow::Result<u32> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let pid = match target {
+            Target::Process(pid) => pid,
+            Target::Socket(path) => listening_process(&path).await.with_context(|| {
+                format!("found no running instance at {path} (to name one, pass --pid)")
+            })?,
+        };
+        upgrade_request::send(pid, mode).await
+    })
+}
+
+async fn listening_process(path: &str) -> anyhow::Result<Pid> {
+    let start = Instant::now();
+    let stream = loop {
+        match UnixStream::connect(path).await {
+            // Right after an upgrade, the new process has not opened the socket yet.
+            Err(_) if start.elapsed() < CONNECT_TIMEOUT => tokio::time::sleep(RETRY_DELAY).await,
+            connected => break connected?,
+        }
+    };
+    stream.peer_cred()?.pid().and_then(Pid::from_raw).context("it runs in another container")
+}
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(50);

@@ -1,0 +1,83 @@
+//! The readiness rule for `/ping` and the hooks, at startup and across upgrades.
+
+use super::*;
+
+/// Starts with a second provider, and hooks that record their calls.
+fn start(site: &Site, provider: &str) -> ProxyProcess {
+    let hook = "[/bin/sh, -c, 'printenv FERROVIA_HOOK >> hooks']";
+    let settings = format!(
+        "ping: {{entryPoint: web}}\nhooks: {{onReady: {hook}, preDrain: {hook}}}\n\
+         providers: {{{provider}, "
+    );
+    site.configure("providers: {", &settings);
+    let directory = &site.directory.0;
+    let proxy = ProxyProcess::start(&site.program, &directory.join("static.yml"), directory);
+    let mut proxy = proxy.expect("a process");
+    proxy.await_ready(TIMEOUT, || site.status("/ping").is_some()).expect("it listens");
+    proxy
+}
+
+/// A node whose only routers point to an internal service and to the other provider.
+fn without_a_site() -> Site {
+    let site = Site::prepare();
+    let routers = "http: {routers: {own: {rule: 'Path(`/own`)', service: noop@internal}, \
+                   app: {rule: 'Path(`/app`)', service: far@http}}}";
+    site.write("d.yml", routers);
+    site
+}
+
+fn hooks(site: &Site) -> String {
+    fs::read_to_string(site.directory.0.join("hooks")).unwrap_or_default()
+}
+
+#[test]
+fn a_silent_catalog_holds_back_only_a_node_without_a_site() {
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = silent.local_addr().expect("a bound socket");
+    for name in ["nomad", "consulCatalog"] {
+        let provider = format!("{name}: {{endpoint: {{address: 'http://{address}'}}}}");
+        for (site, status, calls) in
+            [(without_a_site(), 503, ""), (Site::prepare(), 200, "onReady\npreDrain\n")]
+        {
+            let proxy = start(&site, &provider);
+            assert_eq!(site.status("/ping"), Some(status), "{}", proxy.log());
+            proxy.stop().expect("it ends well");
+            assert_eq!(hooks(&site), calls);
+        }
+    }
+}
+
+#[test]
+fn a_node_becomes_ready_once_and_stays_ready() {
+    if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
+        return;
+    }
+    let site = without_a_site();
+    let (is_away, failures) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
+    let address = far_away(Arc::clone(&is_away), Arc::clone(&failures));
+    let proxy =
+        start(&site, &format!("http: {{endpoint: 'http://{address}/page', pollInterval: 50ms}}"));
+    upgrade(&proxy);
+    eventually("a supervisor", &proxy, || is_keeper(proxy.id()));
+    assert_eq!((site.status("/ping"), &*hooks(&site)), (Some(503), ""));
+    is_away.store(false, Ordering::Relaxed);
+    eventually("onReady", &proxy, || hooks(&site) == "onReady\n");
+    upgrade(&proxy);
+    failures.store(0, Ordering::Relaxed);
+    is_away.store(true, Ordering::Relaxed);
+    eventually("failures", &proxy, || failures.load(Ordering::Relaxed) > 2);
+    assert_eq!(site.status("/ping"), Some(200));
+    proxy.stop().expect("it ends well");
+    assert_eq!(hooks(&site), "onReady\npreDrain\n");
+}
+
+#[test]
+fn a_file_that_fails_to_load_is_not_delivered_but_an_empty_one_is() {
+    let site = Site::prepare();
+    site.write("d.yml", "http: [");
+    let proxy = start(&site, "rest: {}");
+    assert_eq!((site.status("/ping"), &*hooks(&site)), (Some(503), ""));
+    site.write("d.yml", "http: {}");
+    eventually("onReady", &proxy, || hooks(&site) == "onReady\n");
+    assert_eq!(site.status("/ping"), Some(200));
+}

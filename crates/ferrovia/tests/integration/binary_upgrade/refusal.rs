@@ -1,0 +1,155 @@
+//! A new process takes over only if it can serve what the old one serves.
+
+use testkit::certificates::TestPki;
+
+use super::*;
+
+const RULE: &str = "SecRule ARGS \"@contains evil\" \"id:1,phase:2,deny,status:403\"\n";
+
+/// A site whose path `/x` is behind a WAF with the rules in `own.conf`. No file is watched.
+fn prepare() -> Option<Site> {
+    testkit::require_that("Linux", system::ADOPTS_CHILDREN).then_some(())?;
+    let site = Site::prepare();
+    let root = &site.directory.0;
+    for name in ["routes", "rules", "data"] {
+        fs::create_dir(root.join(name)).expect("a directory");
+    }
+    fs::rename(root.join("d.yml"), root.join("routes/d.yml")).expect("a file");
+    let root = root.display();
+    site.configure(&format!("filename: {root}/d.yml"), "directory: routes, watch: false");
+    site.write("rules/own.conf", RULE);
+    let routes = format!(
+        "http:
+  routers:
+    x: {{rule: 'Path(`/x`)', service: s, middlewares: [waf], priority: 99}}
+  middlewares:
+    waf: {{waf: {{rules: {root}/rules, mode: block, directives: ['Include own.conf']}}}}
+"
+    );
+    site.write("routes/x.yml", &routes);
+    Some(site)
+}
+
+fn start(site: &Site) -> ProxyProcess {
+    let proxy = site.start();
+    assert_eq!(site.status("/x?q=evil"), Some(403), "{}", proxy.log());
+    proxy
+}
+
+/// Runs `ferrovia upgrade`. Returns the new PID, or the error output.
+fn command(site: &Site, arguments: &[&str]) -> Result<i32, String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrovia"));
+    command.arg("upgrade").args(arguments).current_dir(&site.directory.0);
+    let output = command.output().expect("it runs");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let pid = text.split(' ').find_map(|word| word.parse().ok());
+    pid.filter(|_| output.status.success()).ok_or(String::from_utf8_lossy(&output.stderr).into())
+}
+
+const CONFIG: &str = "--configFile=static.yml";
+
+#[track_caller]
+fn check_refused(site: &Site, causes: &[&str]) {
+    let error = command(site, &[CONFIG]).expect_err("a refusal");
+    assert!(causes.iter().all(|cause| error.contains(cause)), "{error}");
+    assert_eq!((site.status("/x"), site.status("/x?q=evil")), (Some(200), Some(403)));
+}
+
+#[test]
+fn a_router_that_fails_to_build_blocks_the_upgrade_unless_it_is_forced() {
+    let Some(site) = prepare() else { return };
+    let proxy = start(&site);
+    command(&site, &[CONFIG, "--force"]).expect("an upgrade");
+    site.write("rules/own.conf", "SecRul typo\n");
+    proxy.signal("USR2").expect("a signal");
+    eventually("a refusal", &proxy, || proxy.log().contains("this process keeps serving"));
+    check_refused(&site, &["router \"x@file\"", "SecRul", "--force"]);
+    command(&site, &["--force", "--pid", &proxy.id().to_string()]).expect("an upgrade");
+    eventually("a closed router", &proxy, || site.status("/x") == Some(404));
+    command(&site, &[CONFIG]).expect("a router that already fails does not block");
+    proxy.stop().expect("it ends well");
+}
+
+#[test]
+fn a_restart_after_a_crash_is_never_refused() {
+    let Some(site) = prepare() else { return };
+    let proxy = start(&site);
+    let pid = command(&site, &[CONFIG]).expect("an upgrade");
+    eventually("a supervisor", &proxy, || is_keeper(proxy.id()));
+    upgrade(&proxy);
+    eventually("one process", &proxy, || system::process(pid).is_none());
+    site.write("rules/own.conf", "SecRul typo\n");
+    let mut all = system::list_processes().into_iter();
+    let serving = all.find(|it| it.parent.cast_unsigned() == proxy.id()).expect("a child");
+    kill_process(Pid::from_raw(serving.id).expect("a PID"), Signal::KILL).expect("a signal");
+    eventually("a replacement", &proxy, || site.status("/x") == Some(404));
+    assert_eq!(site.status("/"), Some(200));
+    proxy.stop().expect("it ends well");
+}
+
+#[test]
+fn a_removed_router_does_not_block_even_beside_a_new_invalid_file() {
+    let Some(site) = prepare() else { return };
+    let proxy = start(&site);
+    fs::remove_file(site.directory.0.join("routes/x.yml")).expect("a file");
+    site.write("routes/new.yml", "http: [");
+    command(&site, &[CONFIG]).expect("an upgrade");
+    eventually("no WAF", &proxy, || site.status("/x?q=evil") == Some(200));
+    proxy.stop().expect("it ends well");
+}
+
+#[test]
+fn a_file_that_fails_to_load_is_not_taken_for_removed() {
+    let Some(site) = prepare() else { return };
+    // Prevents a stored last known good version.
+    site.write("data/last-good", "");
+    let _proxy = start(&site);
+    site.write("routes/x.yml", "http: [");
+    check_refused(&site, &["router \"x@file\"", "x.yml:1"]);
+}
+
+#[test]
+fn a_certificate_that_fails_to_load_blocks_the_upgrade() {
+    let Some(site) = prepare() else { return };
+    let mut pki = TestPki::new(&site.directory.0);
+    let issued = pki.issue("shop.test").expect("a certificate");
+    let (chain, key) = (issued.certificate_path.display(), issued.key_path.display());
+    let tls = format!("tls: {{certificates: [{{certFile: '{chain}', keyFile: '{key}'}}]}}");
+    site.write("routes/tls.yml", &tls);
+    let _proxy = start(&site);
+    fs::remove_file(&issued.key_path).expect("a file");
+    check_refused(&site, &["certificate for \"shop.test\""]);
+}
+
+#[test]
+fn the_command_reports_why_the_new_process_did_not_start() {
+    let Some(site) = prepare() else { return };
+    let proxy = start(&site);
+    site.configure("entryPoints:", "entryPoints: x");
+    let pid = format!("--pid={}", proxy.id());
+    let error = command(&site, &[&pid]).expect_err("a failure");
+    assert!(error.contains("invalid static configuration"), "{error}");
+    site.install(Path::new("/bin/false"));
+    let error = command(&site, &[&pid]).expect_err("a failure");
+    assert!(error.contains("the new process"), "{error}");
+    assert_eq!(site.status("/"), Some(200));
+}
+
+#[test]
+fn the_configuration_of_the_rest_provider_survives() {
+    let Some(site) = prepare() else { return };
+    site.configure("providers: {", "providers: {rest: {}, ");
+    let api = "http: {routers: {put: {rule: 'PathPrefix(`/api`)', service: rest@internal}}}";
+    site.write("routes/api.yml", api);
+    let proxy = start(&site);
+    let body = r#"{"http": {"routers": {"t": {"rule": "PathPrefix(`/tea`)", "service": "noop@internal"}}}}"#;
+    let head = "PUT /api/providers/rest HTTP/1.1\r\nHost: a\r\nContent-Length";
+    let mut connection = RawClientConnection::plain(site.web).expect("a connection");
+    connection.send(format!("{head}: {}\r\n\r\n{body}", body.len()).as_bytes());
+    eventually("the route", &proxy, || site.status("/tea") == Some(418));
+    upgrade(&proxy);
+    upgrade(&proxy);
+    eventually("a supervisor", &proxy, || is_keeper(proxy.id()));
+    assert_eq!(site.status("/tea"), Some(418));
+    proxy.stop().expect("it ends well");
+}

@@ -1,0 +1,143 @@
+//! Connects `ferrovia upgrade` to the processes of a binary upgrade.
+//!
+//! SIGUSR2 has no argument and no result, and either process may be of a release that knows nothing
+//! else. So the command listens on the abstract socket `ferrovia-upgrade/<PID>` while it signals
+//! that PID. Both processes look for such a socket under their own PID and those of their ancestors.
+//! They read one byte, `f` for a forced upgrade, and write the result as JSON. The first result
+//! counts. The socket vanishes with the command, so `--force` cannot affect a later upgrade.
+
+use std::io;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use rustix::process::{Pid, Signal, geteuid, getpid, kill_process};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::binary_upgrade::{START_TIME, UNSUPPORTED};
+
+/// Whether an upgrade may lose routes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum UpgradeMode {
+    #[default]
+    Checked,
+    Forced,
+}
+
+/// The PID of the new serving process, or the cause of the failure.
+type UpgradeResult = Result<u32, String>;
+
+/// Upgrades a running instance, and returns the PID of its new serving process.
+pub async fn send(process: Pid, mode: UpgradeMode) -> anyhow::Result<u32> {
+    ensure!(system::ADOPTS_CHILDREN, UNSUPPORTED);
+    let pid = process.as_raw_nonzero().get();
+    let listener = UnixListener::bind(socket_name(pid))
+        .context("failed to listen for the result; another upgrade may be in progress")?;
+    kill_process(process, Signal::USR2)
+        .with_context(|| format!("failed to signal process {pid}"))?;
+    let result = timeout(RESULT_TIMEOUT, first_result(&listener, pid, mode)).await;
+    let result = result.map_err(|_| anyhow!("process {pid} reported no result; see its log"))??;
+    result.map_err(|cause| anyhow!("upgrade refused; the old process keeps serving: {cause}"))
+}
+
+async fn first_result(
+    listener: &UnixListener,
+    pid: i32,
+    mode: UpgradeMode,
+) -> io::Result<UpgradeResult> {
+    let mut results = JoinSet::new();
+    loop {
+        tokio::select! {
+            accepted = listener.accept() => {
+                let (stream, _) = accepted?;
+                // Any local process can connect to an abstract socket.
+                let peer = stream.peer_cred()?.pid();
+                if peer.is_some_and(|peer| lineage(peer).any(|it| it == pid)) {
+                    results.spawn(read_result(stream, mode));
+                }
+            }
+            Some(result) = results.join_next() => {
+                if let Ok(Some(result)) = result {
+                    return Ok(result);
+                }
+            }
+        }
+    }
+}
+
+async fn read_result(mut stream: UnixStream, mode: UpgradeMode) -> Option<UpgradeResult> {
+    stream.write_u8(if mode == UpgradeMode::Forced { FORCED } else { b'-' }).await.ok()?;
+    let mut json = Vec::new();
+    stream.take(RESULT_BYTES_MAX).read_to_end(&mut json).await.ok()?;
+    serde_json::from_slice(&json).ok()
+}
+
+/// The request that caused the current upgrade. The default stands for a plain SIGUSR2.
+#[derive(Default)]
+pub struct UpgradeRequest {
+    mode: UpgradeMode,
+    command: Option<UnixStream>,
+}
+
+impl UpgradeRequest {
+    /// Connects to the command that waits for this instance, if there is one.
+    pub async fn find() -> Self {
+        for pid in lineage(getpid().as_raw_nonzero().get()) {
+            if let Ok(Some(request)) = timeout(COMMAND_TIMEOUT, Self::connect(pid)).await {
+                return request;
+            }
+        }
+        Self::default()
+    }
+
+    async fn connect(pid: i32) -> Option<Self> {
+        let mut stream = UnixStream::connect(socket_name(pid)).await.ok()?;
+        // Any user can listen there. Trust only those who may send the signal.
+        if ![0, geteuid().as_raw()].contains(&stream.peer_cred().ok()?.uid()) {
+            return None;
+        }
+        let mode = match stream.read_u8().await.ok()? {
+            FORCED => UpgradeMode::Forced,
+            _ => UpgradeMode::Checked,
+        };
+        Some(Self { mode, command: Some(stream) })
+    }
+
+    /// Returns the result of a check. A forced upgrade only logs its failure.
+    pub fn unless_forced<T: Default>(&self, check: anyhow::Result<T>) -> anyhow::Result<T> {
+        check.or_else(|error| match self.mode {
+            UpgradeMode::Checked => {
+                Err(anyhow!("{error:#}\nTo accept this, run: ferrovia upgrade --force"))
+            }
+            UpgradeMode::Forced => {
+                tracing::warn!("forcing the upgrade, although {error:#}");
+                Ok(T::default())
+            }
+        })
+    }
+
+    /// Sends the result to the command.
+    pub(crate) async fn report(self, result: UpgradeResult) {
+        if let (Some(mut command), Ok(json)) = (self.command, serde_json::to_vec(&result)) {
+            let _ = timeout(COMMAND_TIMEOUT, command.write_all(&json)).await;
+        }
+    }
+}
+
+/// Returns a PID and those of its ancestors.
+fn lineage(pid: i32) -> impl Iterator<Item = i32> {
+    let parent = |pid: &i32| Some(system::process(*pid)?.parent);
+    std::iter::successors(Some(pid), parent).take_while(|pid| *pid > 0)
+}
+
+fn socket_name(pid: i32) -> String {
+    format!("\0ferrovia-upgrade/{pid}")
+}
+
+const FORCED: u8 = b'f';
+const RESULT_BYTES_MAX: u64 = 1 << 20;
+const RESULT_TIMEOUT: Duration = START_TIME.saturating_add(Duration::from_secs(15));
+/// Bounds the delay that a suspended command causes.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
