@@ -175,10 +175,23 @@ fn upgrade(proxy: &ProxyProcess) {
 
 #[test]
 fn a_new_program_takes_over_without_a_lost_request() {
+    check_upgrades_under_load(env!("CARGO_BIN_EXE_ferrovia"));
+}
+
+#[test]
+#[ignore = "needs FERROVIA_BASELINES=<binary>:<binary>"]
+fn a_baseline_upgrades_and_rolls_back_without_a_lost_request() {
+    let binaries = std::env::var("FERROVIA_BASELINES").expect("FERROVIA_BASELINES");
+    binaries.split(':').for_each(check_upgrades_under_load);
+}
+
+/// Switches from another binary to this build, back, and to this build again.
+fn check_upgrades_under_load(other: &str) {
     if !testkit::require_that("Linux", system::ADOPTS_CHILDREN) {
         return;
     }
     let site = Site::prepare();
+    site.install(Path::new(other));
     let mut proxy = site.start();
     let (is_over, answered) = (AtomicBool::new(false), AtomicUsize::new(0));
     let serving = |proxy: &ProxyProcess| proxy.log().matches(" serves now").count();
@@ -197,7 +210,7 @@ fn a_new_program_takes_over_without_a_lost_request() {
         for number in 1..=3 {
             let before = answered.load(Ordering::Relaxed);
             eventually("requests", &proxy, || answered.load(Ordering::Relaxed) > before + 20);
-            site.install(Path::new(env!("CARGO_BIN_EXE_ferrovia")));
+            site.install(Path::new([other, env!("CARGO_BIN_EXE_ferrovia")][number % 2]));
             proxy.signal("USR2").expect("a signal");
             eventually("another process", &proxy, || serving(&proxy) >= number);
         }

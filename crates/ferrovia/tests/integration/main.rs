@@ -65,5 +65,6 @@ mod traces;
 mod troubleshooting;
 mod two_tier_proxy;
 mod udp_routers;
+mod upgrade_corpus;
 mod web_application_firewall;
 mod wsgi;
