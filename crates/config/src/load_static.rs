@@ -318,7 +318,7 @@ fn finish(
         }
     }
     let mut configuration = decoded.value;
-    let mut node = node.clone();
+    let (written, mut node) = (node, node.clone());
     while let Some(rest) = unsupported::without_known_errors(&node, &mut found) {
         let mut decoded = decode::decode::<StaticConfiguration>(&rest, None, "");
         // Decoding stops at an invalid value, so another one may follow the dropped section.
@@ -346,6 +346,7 @@ fn finish(
     diagnostics.extend(deprecated);
     if let Some(configuration) = &mut configuration {
         configuration.set_effective();
+        configuration.providers.rejected = unsupported::dropped_providers(written, node);
         diagnostics.extend(validate::validate(configuration, node));
     }
     diagnostics.extend(unsupported::unsupported(node));

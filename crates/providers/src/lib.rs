@@ -45,6 +45,7 @@ pub fn from_static(static_configuration: &StaticConfiguration) -> Vec<Arc<dyn Pr
         file,
         providers_throttle_duration: _,
         precedence: _,
+        rejected: _,
         docker,
         swarm,
         // Created together, because they share watches.

@@ -72,6 +72,15 @@ pub fn without_known_errors(
     Some(served)
 }
 
+/// Returns the names of the providers whose sections [`without_known_errors`] has dropped.
+pub(crate) fn dropped_providers(written: &ConfigTreeNode, kept: &ConfigTreeNode) -> Vec<String> {
+    let dropped = super::PROVIDER_KINDS.iter().filter(|kind| {
+        let path = format!("providers.{}", kind.section);
+        kind.is_served && written.find(&path).is_some() && kept.find(&path).is_none()
+    });
+    dropped.map(|kind| kind.name.to_owned()).collect()
+}
+
 /// Returns `true` for an unknown key that cannot stand for a restriction.
 fn is_ignorable(diagnostic: &Diagnostic) -> bool {
     let Some(unknown) = diagnostic.unknown_key() else { return false };

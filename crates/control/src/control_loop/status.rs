@@ -43,6 +43,7 @@ impl ControlLoop {
             names.partition(|name| self.updates.contains_key(*name));
         incomplete.retain(|name| self.updates[*name].source_failures().next().is_some());
         incomplete.extend(&silent);
+        incomplete.extend(self.static_configuration.providers.rejected.iter().map(String::as_str));
         if incomplete.is_empty() || has_site(&evaluated.runtime, &silent) {
             self.readiness.set_ready();
         } else if self.generation == 1 {

@@ -81,3 +81,10 @@ fn a_file_that_fails_to_load_is_not_delivered_but_an_empty_one_is() {
     eventually("onReady", &proxy, || hooks(&site) == "onReady\n");
     assert_eq!(site.status("/ping"), Some(200));
 }
+
+#[test]
+fn a_provider_with_invalid_settings_has_not_delivered() {
+    let site = without_a_site();
+    let _proxy = start(&site, "kubernetesingress: {namespace: shop}");
+    assert_eq!((site.status("/ping"), &*hooks(&site)), (Some(503), ""));
+}
