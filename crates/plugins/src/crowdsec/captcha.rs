@@ -57,6 +57,8 @@ const FORM_BYTES_MAX: u64 = 64 << 10;
 /// cannot be sandboxed, because the provider's frames would inherit that. Forging the field gains
 /// another site nothing: the redirect of its own POST stays cross-site.
 const FIRST_PARTY: &str = "ferrovia_first_party";
+/// Marks every other CAPTCHA.
+const CROSS_SITE: &str = "ferrovia_cross_site";
 const DEFAULT_FILE: &str = "/captcha.html";
 
 impl Captcha {
@@ -165,17 +167,25 @@ impl Captcha {
         };
         let mut response = self.page.load().response(status, 0, &words);
         // A failed attempt is always same-origin, so it only passes on the mark that it has.
-        if interstitial::is_first_party(&exchange.request)
-            && form.is_none_or(|form| field(&form, FIRST_PARTY).is_some())
-        {
-            mark_first_party(&mut response);
-        }
+        let is_first_party = interstitial::is_first_party(&exchange.request)
+            && form.is_none_or(|form| field(&form, FIRST_PARTY).is_some());
+        mark_forms(&mut response, if is_first_party { FIRST_PARTY } else { CROSS_SITE });
         response.headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         (response, "captcha")
     }
 
     /// Returns the response to a solution that is not needed. Other requests keep their bodies.
     pub(super) async fn intercept_solution(&self, exchange: &mut Exchange) -> Option<Response> {
+        Self::intercept_form(exchange, &self.provider.field).await
+    }
+
+    /// Returns the response to a CAPTCHA that outlived its decision. Forwarding its form would turn
+    /// another site's link into a same-origin POST.
+    pub(super) async fn intercept_cross_site(exchange: &mut Exchange) -> Option<Response> {
+        Self::intercept_form(exchange, CROSS_SITE).await
+    }
+
+    async fn intercept_form(exchange: &mut Exchange, name: &str) -> Option<Response> {
         let request = &mut exchange.request;
         let is_form = request.headers.has_media_type("application/x-www-form-urlencoded");
         if request.method != Method::POST || !is_form {
@@ -186,7 +196,7 @@ impl Captcha {
         match request.body.take().buffer(FORM_BYTES_MAX).await {
             Ok(BufferOutcome::Whole(form)) => {
                 request.body = form.clone().into();
-                field(&form, &self.provider.field).map(|_| resume(exchange, &form))
+                field(&form, name).map(|_| resume(exchange, &form))
             }
             Ok(BufferOutcome::TooLarge(body)) => {
                 request.body = body;
@@ -232,11 +242,11 @@ fn resume(exchange: &Exchange, form: &[u8]) -> Response {
     }
 }
 
-fn mark_first_party(page: &mut Response) {
+fn mark_forms(page: &mut Response, name: &str) {
     if let Body::Full(bytes) = &mut page.body
         && let Ok(html) = std::str::from_utf8(bytes)
     {
-        let end = format!("<input type=hidden name={FIRST_PARTY} value=1></form>");
+        let end = format!("<input type=hidden name={name} value=1></form>");
         *bytes = html.replace("</form>", &end).into();
     }
 }

@@ -128,6 +128,9 @@ impl Crowdsec {
         };
         self.api.count(refusal.is_some());
         match refusal {
+            None if self.captcha.is_some() => Captcha::intercept_cross_site(exchange)
+                .await
+                .map_or(MiddlewareFlow::Continue, MiddlewareFlow::respond),
             None => MiddlewareFlow::Continue,
             Some(why) => MiddlewareFlow::respond(self.refusal.response(exchange, client, why)),
         }

@@ -7,6 +7,7 @@ use testkit::browser::Browser;
 use testkit::upstream::{MockReply, MockUpstream, RequestLog, UpstreamSpec};
 
 use crate::browser_check::{Checked, FIREFOX, field, options};
+use crate::running_proxy::eventually;
 
 /// Headers that would undo or break the sandbox.
 const POLICY: &str = ", policy: {headers: {contentSecurityPolicy: \"default-src 'self'\", \
@@ -91,20 +92,45 @@ fn a_browser_that_keeps_no_pass_arrives_as_cross_site() {
     assert_eq!(arrival(&mut browser, &site), CROSS_SITE);
 }
 
-#[test]
-fn a_captcha_resumes_a_navigation_with_its_own_trust() {
-    let Some(mut browser) = Browser::start() else { return };
-    let decisions =
-        mock(r#"[{"duration": "1h", "scope": "Ip", "type": "captcha", "value": "127.0.0.1"}]"#);
-    let provider = mock(r#"{"success": true}"#);
-    let more = format!(
+fn captcha(decisions: &MockUpstream, provider: &MockUpstream) -> String {
+    format!(
         ", captcha: {{crowdsec: {{enabled: true, crowdsecMode: live, crowdsecLapiKey: k, \
          crowdsecLapiHost: '{}', captchaProvider: custom, captchaSiteKey: a, captchaSecretKey: b, \
          captchaCustomJsURL: 'data:,', captchaCustomValidateURL: 'http://{}/', \
          captchaCustomKey: c, captchaCustomResponse: solution}}}}",
         decisions.address(),
         provider.address(),
-    );
+    )
+}
+
+#[test]
+fn a_captcha_that_outlives_its_decision_is_not_posted_to_the_upstream() {
+    let Some(mut browser) = Browser::start() else { return };
+    let decision =
+        r#"[{"duration": "1h", "scope": "Ip", "type": "captcha", "value": "127.0.0.1"}]"#;
+    let (decisions, none) = (mock(decision), mock("null"));
+    let more = captcha(&decisions, &none);
+    let site = Checked::start(&options(&json!({"when": "report"})), "captcha, ", &more);
+    follow_link(&mut browser, &site, "127.0.0.1");
+    browser.wait_for_page("Are you human?");
+    let file =
+        std::fs::read_to_string(site.site.directory().dynamic().join("r.yml")).expect("a file");
+    let [old, new] = [&decisions, &none].map(|it| it.address().to_string());
+    site.site.replace("r.yml", &file.replace(&old, &new));
+    let status = || super::code(&site.ask("GET", "/", "Sec-Fetch-Dest: empty\r\n")).to_owned();
+    eventually("the decision has ended", || status() == "200");
+    site.served(1);
+    browser.evaluate("solved()");
+    assert_eq!(arrival(&mut browser, &site), CROSS_SITE);
+}
+
+#[test]
+fn a_captcha_resumes_a_navigation_with_its_own_trust() {
+    let Some(mut browser) = Browser::start() else { return };
+    let decisions =
+        mock(r#"[{"duration": "1h", "scope": "Ip", "type": "captcha", "value": "127.0.0.1"}]"#);
+    let provider = mock(r#"{"success": true}"#);
+    let more = captcha(&decisions, &provider);
     for (from, expected) in [("127.0.0.1", CROSS_SITE), (OWN, "same-origin lax strict referer")] {
         let site = Checked::start(&options(&json!({"when": "report"})), "captcha, ", &more);
         assert_eq!(super::code(&site.ask("GET", "/", "Sec-Fetch-Dest: empty\r\n")), "403");
