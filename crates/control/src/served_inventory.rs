@@ -7,6 +7,7 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::Path;
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tls::DiagnosticSubject;
 
 use crate::ControlPlaneState;
+use crate::aggregate::DEFAULT;
 use crate::router_summary::{ROUTERS, RouterSummary};
 
 /// The routers and certificates that a process serves. Other releases read its JSON form.
@@ -31,6 +33,8 @@ pub struct ServedInventory {
     hostnames: BTreeSet<String>,
     /// The providers that supply certificates.
     issuers: BTreeSet<Arc<str>>,
+    /// The `certFile` of each certificate that fails to load, and has no last known good version.
+    invalid: BTreeSet<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,7 +61,14 @@ impl ServedInventory {
         let issuers =
             state.updates.iter().filter(|it| !it.configuration.tls.certificates.is_empty());
         let issuers = issuers.map(|update| Arc::clone(&update.provider)).collect();
-        Self { http, tcp, udp, hostnames: hostnames(state), issuers }
+        let served = state.runtime.certificates.iter().flat_map(|store| store.configured());
+        // `certFile` may be a directory.
+        let served: BTreeSet<_> =
+            served.flat_map(|(_, file)| Path::new(file).ancestors()).collect();
+        let invalid =
+            invalid_certificates(state).filter(|(file, _)| !served.contains(Path::new(file)));
+        let invalid = invalid.map(|(file, _)| file.to_owned()).collect();
+        Self { http, tcp, udp, hostnames: hostnames(state), issuers, invalid }
     }
 
     /// Describes each router and certificate that `next` fails to serve, with the cause.
@@ -75,7 +86,7 @@ impl ServedInventory {
     }
 
     /// Describes what may be lost if the previous process has no inventory: each router that fails
-    /// to build, and each source of its `providers` that fails to load.
+    /// to build, and each certificate and source of its `providers` that fails to load.
     pub fn possibly_lost_in(next: &ControlPlaneState, providers: &[String]) -> Vec<String> {
         let broken =
             RouterSummary::all(&next.runtime).filter(|it| it.status == ObjectStatus::Disabled);
@@ -85,18 +96,25 @@ impl ServedInventory {
             let failures = load_failures(update).filter(|it| !has_stand_in(update, it));
             losses.extend(failures.map(|it| format!("provider {:?}: {it}", update.provider)));
         }
+        losses.extend(invalid_certificates(next).map(|(_, cause)| format!("certificate: {cause}")));
         losses
     }
 
     fn certificate_failure(&self, next: &ControlPlaneState) -> Option<String> {
-        use DiagnosticSubject::{Certificate, DefaultStore};
-        let problems = &next.evaluated.0.as_ref()?.compiled.problems;
-        let invalid = problems.iter().find(|it| {
-            it.severity == Severity::Error && matches!(it.subject, Certificate(_) | DefaultStore)
-        });
-        invalid.map(|problem| problem.message.clone()).or_else(|| {
-            let issuers = next.updates.iter().filter(|it| self.issuers.contains(&it.provider));
-            issuers.flat_map(|it| &it.diagnostics).find(|it| it.is_error()).map(ToString::to_string)
+        let new = invalid_certificates(next).find(|(file, _)| !self.invalid.contains(*file));
+        new.map(|(_, cause)| cause.to_owned()).or_else(|| {
+            let mut issuers = next.updates.iter().filter(|it| self.issuers.contains(&it.provider));
+            issuers.find_map(|update| {
+                let rejects_nothing = update.rejected.is_empty();
+                let rejects_certificate = update.rejected.iter().any(|it| {
+                    matches!(it.kind, ConfigObjectKind::Certificate | ConfigObjectKind::TlsStore)
+                });
+                // Otherwise the errors about objects are those of routers or services.
+                let is_cause = |it: &&Diagnostic| {
+                    it.is_error() && (it.object.is_none() || rejects_nothing || rejects_certificate)
+                };
+                update.diagnostics.iter().find(is_cause).map(ToString::to_string)
+            })
         })
     }
 }
@@ -186,6 +204,26 @@ fn written_name<'a>(state: &'a ControlPlaneState, router: &RouterSummary<'a>) ->
         ConfigObjectKind::Router => state.origins.written_name(router.name),
         _ => router.name,
     }
+}
+
+/// Returns the `certFile` of each certificate that fails to load, and the cause.
+fn invalid_certificates(state: &ControlPlaneState) -> impl Iterator<Item = (&str, &str)> {
+    state.evaluated.0.iter().flat_map(|evaluated| {
+        let tls = &evaluated.configuration().tls;
+        let errors = evaluated.compiled.problems.iter().filter(|it| it.severity == Severity::Error);
+        errors.filter_map(move |problem| {
+            let file = match problem.subject {
+                DiagnosticSubject::Certificate(position) => {
+                    &tls.certificates.get(position)?.cert_file
+                }
+                DiagnosticSubject::DefaultStore => {
+                    &tls.stores.get(DEFAULT)?.default_certificate.as_ref()?.cert_file
+                }
+                _ => return None,
+            };
+            Some((file.as_str(), problem.message.as_str()))
+        })
+    })
 }
 
 fn hostnames(state: &ControlPlaneState) -> BTreeSet<String> {

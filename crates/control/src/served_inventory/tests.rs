@@ -70,14 +70,15 @@ fn without_an_inventory_every_failure_counts() {
     let providers = ["kubernetes".to_owned()];
     let count = |text: &str| ServedInventory::possibly_lost_in(&state(text), &providers).len();
     assert_eq!(count(GOOD), 0);
+    assert_eq!(count("tls: {certificates: [{certFile: gone.pem, keyFile: gone.key}]}"), 1);
     assert_eq!(count(&GOOD.replace("service: db", "service: typo")), 1);
     assert_eq!(count(&GOOD.replace("routers: {t:", "ruoters: {t:")), 1);
 }
 
 #[test]
 fn the_first_format_is_read() {
-    let json = r#"{"http": [], "udp": [], "hostnames": [], "issuers": [], "later": 1,
-        "tcp": [{"name": "t@kubernetes", "written": "t@kubernetes", "file": null}]}"#;
+    let json = r#"{"http": [], "udp": [], "hostnames": [], "issuers": [], "invalid": [],
+        "later": 1, "tcp": [{"name": "t@kubernetes", "written": "t@kubernetes", "file": null}]}"#;
     let inventory: ServedInventory = serde_json::from_str(json).expect("an inventory");
     assert_eq!(inventory.lost_in(&state(&GOOD.replace("service: db", "service: typo"))).len(), 1);
 }

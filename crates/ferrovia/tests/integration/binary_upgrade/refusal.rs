@@ -116,9 +116,13 @@ fn a_certificate_that_fails_to_load_blocks_the_upgrade() {
     let (chain, key) = (issued.certificate_path.display(), issued.key_path.display());
     let tls = format!("tls: {{certificates: [{{certFile: '{chain}', keyFile: '{key}'}}]}}");
     site.write("routes/tls.yml", &tls);
-    let _proxy = start(&site);
+    site.write("routes/a.yml", "tls: {certificates: [{certFile: gone.pem, keyFile: gone.key}]}");
+    let proxy = start(&site);
     fs::remove_file(&issued.key_path).expect("a file");
     check_refused(&site, &["certificate for \"shop.test\""]);
+    fs::remove_file(site.directory.0.join("routes/tls.yml")).expect("a file");
+    command(&site, &[CONFIG]).expect("neither a removed nor an already invalid certificate blocks");
+    proxy.stop().expect("it ends well");
 }
 
 #[test]
