@@ -32,6 +32,7 @@ pub async fn offer(
         // Before all providers have loaded, an offer would remove routes that other control nodes
         // still have.
         let is_complete = current.generation > 0
+            && current.readiness.is_ready()
             && current.providers.iter().all(|provider| provider.updated.is_some());
         let inputs = OfferInputs {
             generation: current.generation,

@@ -184,3 +184,15 @@ fn the_first_offer_of_an_earlier_release_is_not_trusted() {
     data.wait_until("a response", || data.status("app") != 0);
     stays_protected_until(&data, "the next version", || data.status("third") == OPEN);
 }
+
+#[test]
+fn a_control_node_that_is_not_ready_offers_no_configuration() {
+    let [mut broken, mut working] = ["one", "two"].map(Node::control);
+    broken.write("dynamic.yml", "http: [");
+    working.write("dynamic.yml", sites(&[("app", Value::Null)]).to_string());
+    let mut data = Node::data(&[broken.address(), working.address()]);
+    for node in [&mut broken, &mut working, &mut data] {
+        node.start();
+    }
+    data.wait_for_status("app", OPEN);
+}
