@@ -9,7 +9,7 @@ use config::dynamic::{Configuration, Middleware};
 use config::load_static::StaticConfigSource;
 use config::secret_resource_refs::{LocalResource, StringOptionKind};
 use config::static_config::StaticConfiguration;
-use provider_api::MergedProviderConfig;
+use provider_api::{MergedProviderConfig, without_invalid_objects};
 use serde_json::Value;
 use static_files::protected::{self, ProtectedPath};
 
@@ -53,6 +53,14 @@ pub fn set_dynamic(evaluated: &Arc<EvaluatedConfig>, updates: Vec<Arc<MergedProv
         for (name, middleware) in configuration.http.middlewares.iter() {
             add_secrets(evaluated.compiled.plugin(name).unwrap_or(middleware), &mut paths);
         }
+        // A typo in an object must not publish the secrets that it names.
+        let invalid = updates.iter().filter(|update| !update.rejected.is_empty());
+        for legible in invalid.filter_map(|update| without_invalid_objects(update)) {
+            paths.extend(private_keys(&legible.configuration));
+            for middleware in legible.configuration.http.middlewares.values() {
+                add_secrets(middleware, &mut paths);
+            }
+        }
         // These may be symlinks that leave the provider's directory.
         let updates = updates.iter().filter(|update| *update.provider == *"file");
         let sources = updates.flat_map(|update| &update.places.sources);
@@ -71,7 +79,7 @@ fn logs_in(data_dir: &Path, configuration: &StaticConfiguration) -> Vec<Protecte
     let is_inside = |log: &PathBuf| absolute(data_dir).is_ok_and(|it| log.starts_with(it));
     let inside = logs.filter_map(|it| absolute(it).ok()).filter(is_inside);
     // Rotated files have a timestamp before the extension.
-    inside.map(|log| ProtectedPath::File(log.with_extension(""))).collect()
+    inside.flat_map(|log| [log.with_extension(""), log]).map(ProtectedPath::File).collect()
 }
 
 /// Adds `tls.key` of all providers and exporters.
@@ -95,7 +103,8 @@ fn private_keys(Configuration { http, tcp, tls, .. }: &Configuration) -> Vec<Pro
         } else if let Ok(entries) = fs::read_dir(certificate) {
             paths.push(ProtectedPath::KeyDir(certificate.into()));
             // The entries may be symlinks that leave the directory.
-            paths.extend(entries.flatten().map(|it| ProtectedPath::File(it.path())));
+            let links = entries.flatten().map(|it| it.path()).filter(|it| it.is_symlink());
+            paths.extend(links.map(ProtectedPath::File));
         } else {
             paths.extend(file(certificate));
         }

@@ -59,6 +59,8 @@ fn own_files_are_missing_and_their_neighbors_are_served() {
         "data/a.yml",
         "ca/root.json",
         "issued/de/a.html",
+        "issued/index.html",
+        "data/access-1.2.zip",
         "dynamic/a.html",
     ] {
         write(&site, name, "public");
@@ -68,6 +70,7 @@ fn own_files_are_missing_and_their_neighbors_are_served() {
         "data/editor/later.json",
         "data/overrides.damaged-1",
         "data/access-2026-01-01.log.gz",
+        "data/access.log.1",
         "ca/le.json",
         "ca/.le.json.next",
         "ca/le.json.broken-1",
@@ -96,7 +99,7 @@ fn own_files_are_missing_and_their_neighbors_are_served() {
     assert_eq!(site.get("equal", "/editor.html"), answer("200", "public"));
     for host in ["r", "nginx"] {
         let listing = site.get(host, "/data/").1;
-        assert_eq!(listing.matches("href=\"./").count(), 3, "{listing}");
+        assert_eq!(listing.matches("href=\"./").count(), 4, "{listing}");
     }
     site.reload_static(|it| it.replace("dataDir: data", "dataDir: moved"));
     check(&site, "data/editor/later.json", "404");
@@ -128,7 +131,7 @@ fn links_variants_and_includes_reveal_nothing() {
 #[test]
 fn a_reload_protects_newly_configured_secrets() {
     let mut site = start();
-    for name in ["archive/1.pem", "site.crt", "users", "users.html"] {
+    for name in ["archive/1.pem", "site.crt", "users", "users.bak", "users.json", "staff"] {
         write(&site, name, "");
         check(&site, name, "200");
     }
@@ -138,15 +141,16 @@ http:
   routers: {page: {rule: 'Host(`page`)', service: r, middlewares: [page]}}
   middlewares:
     login: {basicAuth: {usersFile: users}}
+    typo: {basicAuth: {usersFile: staff, relm: x}}
     page: {errors: {status: ['404'], file: data/setup-link}}";
     site.replace("more.yml", routes);
     site.wait_for(&["login@file"], &[]);
     for host in ["r", "nginx"] {
-        for path in ["/archive/1.pem", "/site.key", "/users"] {
+        for path in ["/archive/1.pem", "/site.key", "/users", "/users.bak", "/staff"] {
             eventually(path, || site.get(host, path).0 == "404");
         }
     }
     check(&site, "site.crt", "200");
-    check(&site, "users.html", "200");
+    check(&site, "users.json", "200");
     assert!(!site.get("page", "/none").1.contains("first="));
 }

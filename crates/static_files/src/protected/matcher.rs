@@ -88,7 +88,7 @@ impl PathMatcher {
                 let hash = name.split('.').next().unwrap_or_default();
                 let is_hashed = hash.len() >= 16 && hash.bytes().all(|it| it.is_ascii_hexdigit());
                 let parents = real.ancestors().skip(1).take(1 + usize::from(is_hashed));
-                is_file && is_among(directory, parents)
+                is_file && !is_asset(&name) && is_among(directory, parents)
             }
             ProtectedPath::Tree(directory) => is_below(directory),
         };
@@ -124,9 +124,24 @@ impl PathMatcher {
 /// Returns the names that a file may be a copy of: `a.json` for `.a.json.next` or `a.json~`.
 fn originals(name: &str) -> impl Iterator<Item = &str> {
     let name = without_prefix(name);
-    let is_public = name.rsplit('.').next().is_some_and(|it| PUBLIC_EXTENSIONS.contains(&it));
-    let ends = name.match_indices(['.', '-', '_', '~', '#']).filter(move |_| !is_public);
-    ends.map(move |(end, _)| &name[..end]).chain([name])
+    let is_public = is_asset(name) || name.ends_with(".crt") || name.ends_with(".pub");
+    let splits = name.match_indices(SEPARATORS).map(move |(end, _)| name.split_at(end));
+    // Many unrelated names start with one that has no extension, such as `users`.
+    let copies = splits.filter(move |(original, suffix)| {
+        !is_public && (original.contains('.') || is_backup_suffix(suffix))
+    });
+    copies.map(|(original, _)| original).chain([name])
+}
+
+fn is_backup_suffix(suffix: &str) -> bool {
+    let has_date = suffix.bytes().filter(u8::is_ascii_digit).count() >= 8;
+    let mut words =
+        suffix.split(SEPARATORS).map(|it| it.trim_end_matches(|c: char| c.is_ascii_digit()));
+    has_date || words.all(|word| word.is_empty() || BACKUP_WORDS.contains(&word))
+}
+
+fn is_asset(name: &str) -> bool {
+    name.rsplit_once('.').is_some_and(|(_, extension)| ASSET_EXTENSIONS.contains(&extension))
 }
 
 /// Strips what Ferrovia and text editors put before the name of a temporary file.
@@ -161,6 +176,13 @@ pub(super) fn identity(metadata: &Metadata) -> FileIdentity {
 }
 
 const RESOLVED_DIRECTORIES_MAX: usize = 16;
-/// `users.html` is no copy of `users`.
-const PUBLIC_EXTENSIONS: [&str; 9] =
-    ["crt", "css", "htm", "html", "jpg", "js", "png", "pub", "svg"];
+const SEPARATORS: [char; 5] = ['.', '-', '_', '~', '#'];
+const BACKUP_WORDS: &[&str] = &[
+    "backup", "bak", "broken", "copy", "damaged", "gz", "new", "next", "old", "orig", "save",
+    "swp", "tmp",
+];
+/// Files with these extensions are neither keys nor backups.
+const ASSET_EXTENSIONS: &[&str] = &[
+    "css", "gif", "htm", "html", "ico", "jpeg", "jpg", "js", "pdf", "png", "svg", "wasm", "webp",
+    "woff2",
+];
