@@ -137,13 +137,7 @@ fn action(
                 _ => return Err(format!("invalid allow:{value}: expected phase or request")),
             }))
         }
-        "status" => RuleAction::Status(
-            value
-                .parse()
-                .ok()
-                .filter(|status| (200..=599).contains(status))
-                .ok_or_else(|| format!("invalid status {value:?}"))?,
-        ),
+        "status" => RuleAction::Status(status(&value, warnings)?),
         "t" if value.eq_ignore_ascii_case("none") => RuleAction::NoTransforms,
         "t" => RuleAction::Transform(Step::named(&value)?),
         "setvar" => RuleAction::Set(VariableAction::setvar(&value, warnings)?),
@@ -193,6 +187,16 @@ fn location(url: &str, warnings: &mut Vec<String>) -> MacroTemplate {
     };
     warnings.push(format!("{error}; the rule responds with 403"));
     MacroTemplate(Vec::new())
+}
+
+/// Any number is accepted, because the rule denies the same requests with every status.
+fn status(value: &str, warnings: &mut Vec<String>) -> Result<u16, String> {
+    let status = value.parse().map_err(|_| format!("invalid status {value:?}"))?;
+    if (200..=599).contains(&status) {
+        return Ok(status);
+    }
+    warnings.push(format!("invalid status {status}; using 403"));
+    Ok(403)
 }
 
 fn is_among(names: &[&str], name: &str) -> bool {

@@ -19,6 +19,7 @@ fn input_that_decides_no_access_loads_with_a_warning() {
         "SecAction id:1,ctl:hashEngine=On",
         "SecAction id:1,ctl:ruleRemoveByMsg=",
         "SecAction id:1,phase:5,exec:a.lua",
+        "SecRule ARGS bad id:1,deny,status:44",
         "SecRule ARGS bad id:1,deny,exec:a.lua",
         "SecRule ARGS bad id:1,redirect:https://%{ENV.host}/",
         "SecRule ARGS bad \"id:1,deny,msg:shall not pass\"",
