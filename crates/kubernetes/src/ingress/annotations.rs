@@ -81,8 +81,23 @@ fn read<T: Default + serde::de::DeserializeOwned>(object: &Object) -> ParsedAnno
     let value = decoded.value.take();
     // Traefik: any unknown key drops the whole Ingress.
     let are_safe = value.is_some() && decoded.diagnostics.iter().all(is_ignorable);
+    decoded.diagnostics.extend(unknown_sections(object));
     let annotations = value.unwrap_or_default();
     ParsedAnnotations { annotations, are_safe, found: decoded.diagnostics }
+}
+
+/// Warns about annotations outside `router` and `service`. Traefik ignores them, and many clusters
+/// still have those of its version 1.
+fn unknown_sections(object: &Object) -> impl Iterator<Item = Diagnostic> {
+    object.annotations.keys().filter_map(|name| {
+        let section = name.strip_prefix(PREFIX)?.strip_prefix('/')?.split('.').next()?;
+        let is_known = ["router", "service"].iter().any(|it| it.eq_ignore_ascii_case(section));
+        (!is_known).then(|| {
+            Diagnostic::warning("unknown-key", format!("the annotation {name} has no effect"))
+                .hint("the key after the slash must start with \"router.\" or \"service.\"")
+                .at(Some(object.place(name)))
+        })
+    })
 }
 
 /// Returns `true` if ignoring the annotation cannot lift a restriction.

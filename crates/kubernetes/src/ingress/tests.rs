@@ -52,6 +52,15 @@ fn priority(router: &Router) -> usize {
 }
 
 #[test]
+fn an_annotation_outside_the_known_sections_is_reported() {
+    let annotations = json!({"traefik.ingress.kubernetes.io/routers.middlewares": "login"});
+    let admin = ingress(annotations, "a.test", &[("/admin", "Prefix")]);
+    let (http, messages) = translate(&settings(), &[(Kind::Ingress, "admin", admin)]);
+    assert_eq!(http.routers.values().next().map(|it| &*it.service), Some("shop-web-80"));
+    assert!(matches!(&messages[..], [it] if it.contains("routers.middlewares")), "{messages:?}");
+}
+
+#[test]
 fn a_path_without_its_protection_is_closed() {
     let check = |annotation: &str, service: &str, expected: Option<&str>| {
         let annotation = format!("traefik.ingress.kubernetes.io/router.{annotation}");
