@@ -142,15 +142,17 @@ fn an_edge_in_nomad_gives_its_address_away_before_it_ends() {
     if !can_run(&["curl", "ip"]) {
         return;
     }
+    let Some(consul) = testkit::require("consul") else { return };
     let directory = TempDir::create("nomad").expect("a folder");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/examples/nomad.sh");
     let mut command = Command::new("unshare");
     command.args(NAMESPACES).arg("bash").arg(script).arg(repository().join("examples/nomad"));
-    command.arg(env!("CARGO_BIN_EXE_ferrovia")).current_dir(&directory.0);
+    command.arg(env!("CARGO_BIN_EXE_ferrovia")).arg(consul).current_dir(&directory.0);
     let output = command.output().expect("a shell");
     assert_eq!(
         String::from_utf8_lossy(&output.stdout),
-        "it leaves: -g carp carpdemote; clients get 301\nit has ended\nit is back: -g carp -carpdemote\n",
+        "without Consul: Service Unavailable, 0 hooks\n\
+         it leaves: -g carp carpdemote; clients get 301\nit has ended\nit is back: -g carp -carpdemote\n",
         "{}",
         std::fs::read_to_string(directory.0.join("log")).unwrap_or_default()
     );
