@@ -22,8 +22,9 @@ impl TempDir {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
 
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        // PIDs repeat, and the default data directory keeps configurations by their path.
-        let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() & 0xff_ffff;
+        // PIDs repeat, in namespaces even at the same time, and the default data directory keeps
+        // configurations by their path.
+        let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() & 0xff_ffff;
         let name = format!("ferrovia-{name}-{}-{number}-{time:x}", std::process::id());
         let path = parent.join(name);
         let _ = fs::remove_dir_all(&path);
