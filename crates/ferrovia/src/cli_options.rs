@@ -68,30 +68,10 @@ fn format_valid_flags(names: &[&str]) -> String {
 }
 
 /// Normalizes flag aliases: `--config=x` and `-c x` become `--configFile=x`.
-pub(crate) fn normalize_aliases(args: Vec<String>) -> Vec<String> {
+pub(crate) fn normalize_aliases(args: &[String]) -> Vec<String> {
     const CONFIG_FLAG_ALIASES: [&str; 4] = ["--config", "-config", "--config-file", "-c"];
-    let is_for_program = args.first().is_none_or(|first| {
-        first.starts_with('-')
-            || matches!(
-                first.as_str(),
-                "check"
-                    | "explain"
-                    | "healthcheck"
-                    | "logs"
-                    | "nodes"
-                    | "node"
-                    | "cluster"
-                    | "reload"
-                    | "upgrade"
-                    | "backup"
-                    | "restore"
-            )
-    });
-    if !is_for_program {
-        return args;
-    }
     let mut usual = Vec::with_capacity(args.len());
-    let mut args = args.into_iter().peekable();
+    let mut args = args.iter().cloned().peekable();
     while let Some(argument) = args.next() {
         let (name, value) = match argument.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
@@ -138,14 +118,13 @@ mod tests {
     #[test]
     fn the_file_may_be_given_as_elsewhere() {
         let check = |line: &str, expected: &str| {
-            let args = line.split(' ').map(str::to_owned).collect();
-            assert_eq!(normalize_aliases(args).join(" "), expected, "{line}");
+            let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(normalize_aliases(&args).join(" "), expected, "{line}");
         };
         check("--config=a.yml --ping", "--configFile=a.yml --ping");
         check("-c a.yml", "--configFile=a.yml");
         check("check -c a.yml", "check --configFile=a.yml");
         check("-c --ping", "-c --ping");
         check("logs -c a", "logs --configFile=a");
-        check("import -c a", "import -c a");
     }
 }

@@ -1,135 +1,83 @@
-//! Parses the subcommand from the command line.
+//! The table of commands, and the choice of one from the command line.
 
-use config::diagnostic_codes::CODES;
+use std::process::ExitCode;
 
-/// A subcommand and its remaining arguments.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Subcommand<'a> {
-    /// No subcommand: run the proxy.
-    Start(&'a [String]),
-    Check(&'a [String]),
-    Diff(&'a [String]),
-    Explain(&'a [String]),
-    Import(&'a [String]),
-    Proxy(&'a [String]),
-    Quickstart(&'a [String]),
-    Healthcheck(&'a [String]),
-    Nodes(&'a [String]),
-    Node(&'a [String]),
-    Cluster(&'a [String]),
-    Reload(&'a [String]),
-    Upgrade(&'a [String]),
-    Backup(&'a [String]),
-    Restore(&'a [String]),
-    HashPassword(&'a [String]),
-    Logs(&'a [String]),
-    Version,
-    /// Show help.
-    Help(HelpTopic),
-    Unknown(&'a str),
+use lifecycle::supervisor;
+
+use crate::startup::{self, StartupPlan};
+use crate::{
+    admin_socket_commands, backup_commands, check, diff, explain_command, hash_password,
+    healthcheck, help, import_command, logs_command, proxy_command, quickstart, upgrade_command,
+    version,
+};
+
+/// A command of the binary.
+pub(crate) struct Command {
+    pub(crate) name: &'static str,
+    pub(crate) help: &'static str,
+    /// Takes the arguments after the name.
+    pub(crate) run: fn(&[String]) -> ExitCode,
+    /// Whether it accepts `--configFile`.
+    pub(crate) reads_config: bool,
 }
 
-/// A help topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HelpTopic {
-    Program,
-    /// All flags.
-    Flags,
-    Check,
-    Diff,
-    Explain,
-    Import,
-    /// The code of a finding.
-    Finding(&'static str),
-    Proxy,
-    Quickstart,
-    Healthcheck,
-    Nodes,
-    Node,
-    Cluster,
-    Reload,
-    Upgrade,
-    Backup,
-    Restore,
-    HashPassword,
-    Logs,
-    Version,
-}
+pub(crate) const COMMANDS: &[Command] = &[
+    Command::new("", help::MAIN_USAGE, start).with_config(),
+    Command::new("quickstart", help::QUICKSTART, quickstart::run),
+    Command::new("proxy", help::PROXY, proxy_command::run),
+    Command::new("check", help::CHECK, check::run).with_config(),
+    Command::new("diff", help::DIFF, diff::run).with_config(),
+    Command::new("explain", help::EXPLAIN, explain_command::run).with_config(),
+    Command::new("import", help::IMPORT, import_command::run),
+    Command::new("healthcheck", help::HEALTHCHECK, healthcheck::run).with_config(),
+    Command::new("reload", help::RELOAD, admin_socket_commands::reload).with_config(),
+    Command::new("upgrade", help::UPGRADE, upgrade_command::run).with_config(),
+    Command::new("cluster", help::NODES, admin_socket_commands::run).with_config(),
+    Command::new("nodes", help::NODES, admin_socket_commands::list_nodes).with_config(),
+    Command::new("list-nodes", help::NODES, admin_socket_commands::list_nodes).with_config(),
+    Command::new("node", help::NODES, admin_socket_commands::run_drain_command).with_config(),
+    Command::new("backup", help::BACKUP, backup_commands::back_up).with_config(),
+    Command::new("restore", help::BACKUP, backup_commands::restore).with_config(),
+    Command::new("hash-password", help::HASH_PASSWORD, hash_password::run),
+    Command::new("logs", help::LOGS, logs_command::run).with_config(),
+    Command::new("version", help::VERSION, version::run),
+    Command::new("help", help::MAIN_USAGE, show_help),
+];
 
-impl<'a> Subcommand<'a> {
-    /// Parses the arguments after the program name.
-    pub(crate) fn parse(args: &'a [String]) -> Self {
-        if let [only] = args
-            && matches!(only.as_str(), "--version" | "-version" | "-v" | "-V")
-        {
-            return Self::Version;
-        }
-        let (name, rest) = match args.split_first() {
-            Some((first, rest)) if !first.starts_with('-') => (first.as_str(), rest),
-            _ => ("", args),
-        };
-        if name == "help" {
-            let topic =
-                rest.first().map_or(Some(HelpTopic::Program), |name| HelpTopic::parse(name));
-            return match (topic, rest.first()) {
-                (Some(topic), _) => Self::Help(topic),
-                (None, Some(unknown)) => Self::Unknown(unknown),
-                (None, None) => Self::Help(HelpTopic::Program),
-            };
-        }
-        let Some(topic) = HelpTopic::parse(name) else { return Self::Unknown(name) };
-        if has_help_flag(rest) {
-            return Self::Help(topic);
-        }
-        match topic {
-            HelpTopic::Program => Self::Start(rest),
-            HelpTopic::Flags | HelpTopic::Finding(_) => Self::Unknown(name),
-            HelpTopic::Check => Self::Check(rest),
-            HelpTopic::Diff => Self::Diff(rest),
-            HelpTopic::Explain => Self::Explain(rest),
-            HelpTopic::Import => Self::Import(rest),
-            HelpTopic::Proxy => Self::Proxy(rest),
-            HelpTopic::Quickstart => Self::Quickstart(rest),
-            HelpTopic::Healthcheck => Self::Healthcheck(rest),
-            HelpTopic::Nodes => Self::Nodes(rest),
-            HelpTopic::Node => Self::Node(rest),
-            HelpTopic::Cluster => Self::Cluster(rest),
-            HelpTopic::Reload => Self::Reload(rest),
-            HelpTopic::Upgrade => Self::Upgrade(rest),
-            HelpTopic::Backup => Self::Backup(rest),
-            HelpTopic::Restore => Self::Restore(rest),
-            HelpTopic::HashPassword => Self::HashPassword(rest),
-            HelpTopic::Logs => Self::Logs(rest),
-            // Traefik: ignores every flag of `version`.
-            HelpTopic::Version => Self::Version,
-        }
+/// Runs the command that the arguments after the program name select.
+pub(crate) fn run(args: &[String]) -> ExitCode {
+    let (name, args) = split_name(args);
+    let Some(command) = find(name) else { return report_unknown(name) };
+    if name != "help" && has_help_flag(args) {
+        return crate::print_output(command.help);
+    }
+    match command.reads_config {
+        true => (command.run)(&crate::cli_options::normalize_aliases(args)),
+        false => (command.run)(args),
     }
 }
 
-impl HelpTopic {
-    fn parse(name: &str) -> Option<Self> {
-        Some(match name {
-            "" | "help" => Self::Program,
-            "flags" => Self::Flags,
-            "check" => Self::Check,
-            "diff" => Self::Diff,
-            "explain" => Self::Explain,
-            "import" => Self::Import,
-            "proxy" => Self::Proxy,
-            "quickstart" => Self::Quickstart,
-            "healthcheck" => Self::Healthcheck,
-            "nodes" | "list-nodes" => Self::Nodes,
-            "node" => Self::Node,
-            "cluster" => Self::Cluster,
-            "reload" => Self::Reload,
-            "upgrade" => Self::Upgrade,
-            "backup" => Self::Backup,
-            "restore" => Self::Restore,
-            "hash-password" => Self::HashPassword,
-            "logs" => Self::Logs,
-            "version" => Self::Version,
-            _ => Self::Finding(CODES.iter().copied().find(|code| *code == name)?),
-        })
+impl Command {
+    const fn new(name: &'static str, help: &'static str, run: fn(&[String]) -> ExitCode) -> Self {
+        Self { name, help, run, reads_config: false }
+    }
+
+    const fn with_config(self) -> Self {
+        Self { reads_config: true, ..self }
+    }
+}
+
+fn find(name: &str) -> Option<&'static Command> {
+    COMMANDS.iter().find(|command| command.name == name)
+}
+
+fn split_name(args: &[String]) -> (&str, &[String]) {
+    match args {
+        [only] if matches!(only.as_str(), "--version" | "-version" | "-v" | "-V") => {
+            ("version", &[])
+        }
+        [first, rest @ ..] if !first.starts_with('-') => (first, rest),
+        _ => ("", args),
     }
 }
 
@@ -138,43 +86,52 @@ fn has_help_flag(args: &[String]) -> bool {
     before_end.any(|argument| matches!(argument.as_str(), "-h" | "--help" | "-help"))
 }
 
+fn start(args: &[String]) -> ExitCode {
+    supervisor::supervise_if_pid1().unwrap_or_else(|| startup::run(StartupPlan::from_args(args)))
+}
+
+fn show_help(args: &[String]) -> ExitCode {
+    let topic = args.first().map_or("", String::as_str);
+    match find(topic).map(|command| command.help.to_owned()).or_else(|| help::topic_text(topic)) {
+        Some(text) => crate::print_output(&text),
+        None => report_unknown(topic),
+    }
+}
+
+fn report_unknown(name: &str) -> ExitCode {
+    crate::print_error(&help::unknown_command_message(name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn check(args: &[&str], expected: Subcommand<'_>) {
-        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-        assert_eq!(Subcommand::parse(&args), expected, "{args:?}");
+    fn words(line: &str) -> Vec<String> {
+        line.split_whitespace().map(str::to_owned).collect()
     }
 
     #[test]
     fn flags_alone_start_the_program() {
-        check(&[], Subcommand::Start(&[]));
-        let flags = ["--api".to_owned(), "--ping".to_owned()];
-        check(&["--api", "--ping"], Subcommand::Start(&flags));
-        check(&["check", "--api"], Subcommand::Check(&flags[..1]));
-        check(&["version", "--nonsense"], Subcommand::Version);
-        check(&["--version"], Subcommand::Version);
-        check(&["-v"], Subcommand::Version);
+        let check = |line, name, rest| {
+            assert_eq!(split_name(&words(line)), (name, &words(rest)[..]), "{line}");
+        };
+        check("", "", "");
+        check("--api --ping", "", "--api --ping");
+        check("check --api", "check", "--api");
+        check("--version", "version", "");
+        check("-v", "version", "");
     }
 
     #[test]
-    fn help_is_given_wherever_it_is_asked_for() {
-        check(&["--api", "-h"], Subcommand::Help(HelpTopic::Program));
-        check(&["help"], Subcommand::Help(HelpTopic::Program));
-        check(&["help", "help"], Subcommand::Help(HelpTopic::Program));
-        check(&["help", "flags"], Subcommand::Help(HelpTopic::Flags));
-        check(&["quickstart", "--help"], Subcommand::Help(HelpTopic::Quickstart));
-        let flags = ["--".to_owned(), "-h".to_owned()];
-        check(&["--", "-h"], Subcommand::Start(&flags));
+    fn a_help_flag_counts_until_the_end_of_the_flags() {
+        assert!(has_help_flag(&words("--api -h")));
+        assert!(!has_help_flag(&words("-- -h")));
     }
 
     #[test]
-    fn other_words_are_unknown() {
-        check(&["foo", "--api"], Subcommand::Unknown("foo"));
-        check(&["help", "foo"], Subcommand::Unknown("foo"));
-        check(&["help", "unused-service"], Subcommand::Help(HelpTopic::Finding("unused-service")));
-        check(&["unused-service"], Subcommand::Unknown("unused-service"));
-        check(&["flags"], Subcommand::Unknown("flags"));
+    fn no_line_of_help_is_too_long() {
+        for line in COMMANDS.iter().flat_map(|command| command.help.lines()) {
+            assert!(line.chars().count() <= 100, "{line}");
+        }
     }
 }

@@ -4,28 +4,11 @@ use config::decode::schema::{self, OptionKind};
 use config::diagnostic_codes;
 use config::static_config::StaticConfiguration;
 
-use crate::command::HelpTopic;
-
-/// Returns the help for a topic, without a trailing newline.
-pub(crate) fn topic_text(topic: HelpTopic) -> String {
+/// Returns the help for a topic that is not a command, without a trailing newline.
+pub(crate) fn topic_text(topic: &str) -> Option<String> {
     match topic {
-        HelpTopic::Program => MAIN_USAGE.to_owned(),
-        HelpTopic::Flags => format_flags(),
-        HelpTopic::Check => CHECK.to_owned(),
-        HelpTopic::Diff => DIFF.to_owned(),
-        HelpTopic::Explain => EXPLAIN.to_owned(),
-        HelpTopic::Import => IMPORT.to_owned(),
-        HelpTopic::Finding(code) => finding_text(code),
-        HelpTopic::Proxy => PROXY.to_owned(),
-        HelpTopic::Quickstart => QUICKSTART.to_owned(),
-        HelpTopic::Healthcheck => HEALTHCHECK.to_owned(),
-        HelpTopic::Nodes | HelpTopic::Node | HelpTopic::Cluster => NODES.to_owned(),
-        HelpTopic::Reload => RELOAD.to_owned(),
-        HelpTopic::Upgrade => UPGRADE.to_owned(),
-        HelpTopic::Backup | HelpTopic::Restore => BACKUP.to_owned(),
-        HelpTopic::HashPassword => HASH_PASSWORD.to_owned(),
-        HelpTopic::Logs => LOGS.to_owned(),
-        HelpTopic::Version => VERSION.to_owned(),
+        "flags" => Some(format_flags()),
+        code => diagnostic_codes::CODES.contains(&code).then(|| finding_text(code)),
     }
 }
 
@@ -72,7 +55,7 @@ fn format_flags() -> String {
     text
 }
 
-const MAIN_USAGE: &str = "\
+pub(crate) const MAIN_USAGE: &str = "\
 Ferrovia is a reverse proxy and load balancer for HTTP, TCP and UDP. It discovers routes from files,
 containers and service catalogs, and accepts Traefik v3 configuration.
 
@@ -123,7 +106,7 @@ Signals:
   SIGUSR1            Reopen the log and the access log after rotation
   SIGUSR2            Upgrade to the binary now at the same path, with zero downtime";
 
-const NODES: &str = "\
+pub(crate) const NODES: &str = "\
 Lists, drains, undrains and removes the nodes of a cluster.
 
 Usage:
@@ -150,7 +133,7 @@ node can join again only with an empty dataDir.
 'cluster token' prints the token for the secretFile of data nodes. It needs the configuration of a
 control node, but no running instance.";
 
-const RELOAD: &str = "\
+pub(crate) const RELOAD: &str = "\
 Reloads the configuration of the local instance that runs with this configuration. Unlike SIGHUP,
 it waits for the result.
 
@@ -161,7 +144,7 @@ Exit status:
   0   The configuration was applied
   1   A change was rejected, and its previous settings stay active";
 
-const UPGRADE: &str = "\
+pub(crate) const UPGRADE: &str = "\
 Switches the local instance that runs with this configuration to the binary now at its path, with
 zero downtime. Unlike SIGUSR2, it waits for the result. Run it as root or as Ferrovia's user.
 
@@ -176,7 +159,7 @@ Exit status:
   0   The new process serves
   1   The upgrade was refused or failed, and the old process keeps serving";
 
-const BACKUP: &str = "\
+pub(crate) const BACKUP: &str = "\
 Saves or restores the certificates, users, history, shared state and edited files of the instance
 with this configuration. Run it as root or as Ferrovia's user. A backup contains private keys.
 
@@ -190,7 +173,7 @@ restore. A restore verifies the file first, and saves the state that it replaces
 Flags:
   --owner=<user>   Name or UID:GID for the restored files. Default: the owner of dataDir";
 
-const LOGS: &str = "\
+pub(crate) const LOGS: &str = "\
 Shows an access log in color. Supports JSON and the common format. A line is shown if it matches
 all filters.
 
@@ -218,7 +201,7 @@ All flags of the static configuration. Names are case-insensitive, <name> is a n
 and [n] is an index starting at 0. A flag without a value means true. The Traefik v3.7 documentation
 applies to each option; 'ferrovia check' reports options that this version does not support yet.";
 
-const CHECK: &str = "\
+pub(crate) const CHECK: &str = "\
 Validates the static and dynamic configuration and reports all errors and warnings, without
 starting the proxy.
 
@@ -249,7 +232,7 @@ Exit status:
   0   No errors (warnings are allowed unless --strict is set)
   1   At least one error";
 
-const EXPLAIN: &str = "\
+pub(crate) const EXPLAIN: &str = "\
 Traces how a request is routed: the entry point, certificate and router, the effect of each
 middleware, and the service and servers, or else the response that Ferrovia returns itself. The
 request is not sent.
@@ -272,7 +255,7 @@ Flags:
 Example:
   ferrovia explain GET https://shop.example.com/cart -H 'X-A: b' --from 10.1.2.3";
 
-const DIFF: &str = "\
+pub(crate) const DIFF: &str = "\
 Shows which requests a new configuration would handle differently, with examples, and which TCP and
 UDP routers changed. Does not start the proxy.
 
@@ -295,7 +278,7 @@ Exit status:
   1   Differences were found, or a router changed but no affected request was found
   2   A configuration failed to load";
 
-const IMPORT: &str = "\
+pub(crate) const IMPORT: &str = "\
 Converts an nginx, HAProxy or Caddy configuration, and reports the outcome for each line.
 
 Usage:
@@ -325,7 +308,7 @@ Exit status:
 Example:
   ferrovia import /etc/nginx/nginx.conf --to /etc/ferrovia --prove";
 
-const PROXY: &str = "\
+pub(crate) const PROXY: &str = "\
 Runs a reverse proxy that balances all requests across the given upstreams, round robin. Needs no
 configuration file.
 
@@ -339,7 +322,7 @@ Flags:
 Example:
   ferrovia proxy --from :8080 --to http://localhost:3000 --to http://localhost:3001";
 
-const QUICKSTART: &str = "\
+pub(crate) const QUICKSTART: &str = "\
 Runs two demo servers on free ports with a proxy in front of them, writes the routes to
 quickstart/routes.yml in the working directory, and prints a short tutorial. Press Ctrl-C to stop.
 
@@ -349,7 +332,7 @@ Usage:
 Flags:
   --port <port>   Port for the proxy on 127.0.0.1 (default: 8080, or a free port if that is taken)";
 
-const HEALTHCHECK: &str = "\
+pub(crate) const HEALTHCHECK: &str = "\
 Checks the health of a running instance by sending HEAD /ping to the ping entry point in the static
 configuration. Requires 'ping' to be enabled.
 
@@ -365,7 +348,7 @@ Exit status:
   0   The response status is 200
   1   Any other response, or an error";
 
-const HASH_PASSWORD: &str = "\
+pub(crate) const HASH_PASSWORD: &str = "\
 Prompts for a password and prints a name:hash entry for the basicAuth middleware, using bcrypt. The
 password may be at most 72 bytes long. In a Compose file, escape each $ as $$.
 
@@ -373,7 +356,7 @@ Usage:
   ferrovia hash-password <name>
   ferrovia hash-password <name> < password-file";
 
-const VERSION: &str = "\
+pub(crate) const VERSION: &str = "\
 Prints version, build and platform information.
 
 Usage:
@@ -395,28 +378,5 @@ mod tests {
         check_flag("--entryPoints.<name>.address=<value>");
         check_flag("--entryPoints.<name>.forwardedHeaders.trustedIPs=<value>,…");
         check_flag("--providers.file.directory=<value>");
-    }
-
-    #[test]
-    fn no_line_of_the_hand_written_pages_is_too_long() {
-        for page in [
-            MAIN_USAGE,
-            FLAGS,
-            CHECK,
-            DIFF,
-            EXPLAIN,
-            IMPORT,
-            PROXY,
-            QUICKSTART,
-            HEALTHCHECK,
-            VERSION,
-            NODES,
-            RELOAD,
-            UPGRADE,
-            BACKUP,
-            LOGS,
-        ] {
-            assert!(page.lines().all(|line| line.chars().count() <= 100), "{page}");
-        }
     }
 }

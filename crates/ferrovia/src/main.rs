@@ -43,9 +43,6 @@ use config_check::diagnostic_output;
 use lifecycle::{supervisor, upgrade_features};
 use monitoring::logging::journal;
 
-use crate::command::Subcommand;
-use crate::startup::StartupPlan;
-
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -57,30 +54,7 @@ fn main() -> ExitCode {
     }
     let args: Vec<String> =
         std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
-    let args = cli_options::normalize_aliases(args);
-    match Subcommand::parse(&args) {
-        Subcommand::Start(args) => supervisor::supervise_if_pid1()
-            .unwrap_or_else(|| startup::run(StartupPlan::from_args(args))),
-        Subcommand::Check(args) => check::run(args),
-        Subcommand::Diff(args) => diff::run(args),
-        Subcommand::Explain(args) => explain_command::run(args),
-        Subcommand::Import(args) => import_command::run(args),
-        Subcommand::Proxy(args) => proxy_command::run(args),
-        Subcommand::Quickstart(args) => quickstart::run(args),
-        Subcommand::Healthcheck(args) => healthcheck::run(args),
-        Subcommand::Nodes(args) => admin_socket_commands::list_nodes(args),
-        Subcommand::Node(args) => admin_socket_commands::run_drain_command(args),
-        Subcommand::Cluster(args) => admin_socket_commands::run(args),
-        Subcommand::Reload(args) => admin_socket_commands::reload(args),
-        Subcommand::Upgrade(args) => upgrade_command::run(args),
-        Subcommand::Backup(args) => backup_commands::back_up(args),
-        Subcommand::Restore(args) => backup_commands::restore(args),
-        Subcommand::HashPassword(args) => hash_password::run(args),
-        Subcommand::Logs(args) => logs_command::run(args),
-        Subcommand::Version => print_output(&version::text()),
-        Subcommand::Help(topic) => print_output(&help::topic_text(topic)),
-        Subcommand::Unknown(name) => print_error(&help::unknown_command_message(name)),
-    }
+    command::run(&args)
 }
 
 /// Returns `true` if standard output should be colored.

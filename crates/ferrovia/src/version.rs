@@ -1,5 +1,6 @@
 //! Version information for `ferrovia version` and the API.
 
+use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use monitoring::timestamp;
@@ -8,6 +9,11 @@ use monitoring::timestamp;
 pub(crate) const VERSION: &str = env!("FERROVIA_BUILD_VERSION");
 /// Each minor version is named after a railway pass or tunnel.
 pub(crate) const CODENAME: &str = "gotthard";
+
+/// Runs the command. Like Traefik's, it ignores every flag.
+pub(crate) fn run(_args: &[String]) -> ExitCode {
+    crate::print_output(&text())
+}
 
 /// Returns the five lines of `ferrovia version`, in Traefik's format.
 pub(crate) fn text() -> String {
