@@ -109,7 +109,7 @@ fn layer(name: &str) -> Option<usize> {
 const LAYERS: [&[&str]; 9] = [
     &["header_list", "system", "util"],
     &["codec", "config", "go_compat", "replication", "telemetry", "testkit", "waf"],
-    &["balance", "cache", "config_edit", "exchange", "provider_api", "storage", "tls"],
+    &["balance", "cache", "config_edit", "exchange", "provider_api", "settings", "storage", "tls"],
     &[
         "api_http",
         "clients",
