@@ -22,7 +22,7 @@ pub(crate) struct TrustStore {
     anchors: Arc<TrustAnchors>,
     /// The configured certificates. webpki rejects a CA certificate as an end-entity certificate,
     /// but `openssl req -x509` creates exactly those, and Go trusts them.
-    configured_certificates: Vec<(CertificateDer<'static>, UsageConstraints)>,
+    configured_certificates: Arc<[(CertificateDer<'static>, UsageConstraints)]>,
     revocation_lists: Arc<RevocationLists>,
 }
 
@@ -42,7 +42,8 @@ impl TrustStore {
         warnings: &mut Vec<String>,
     ) -> Result<Self, Error> {
         let all = listed.len();
-        let (anchors, listed) = TrustAnchors::new(listed);
+        let store = Self::from_certificates(listed);
+        let listed = &*store.configured_certificates;
         if listed.is_empty() {
             return Err(Error::Authorities("the list of certificate authorities".to_owned()));
         }
@@ -50,17 +51,22 @@ impl TrustStore {
             let ignored = all - listed.len();
             warnings.push(format!("{ignored} certificate authorities are unusable and ignored"));
         }
-        for (certificate, _) in &listed {
+        for (certificate, _) in listed {
             if let Some(size) = RsaSizeError::from_certificate(certificate) {
                 let subject = crate::format_subject(certificate).unwrap_or_default();
                 warnings.push(format!("CA {subject:?} cannot verify any certificate: {size}"));
             }
         }
-        Ok(Self {
+        Ok(store)
+    }
+
+    fn from_certificates(listed: Vec<CertificateDer<'static>>) -> Self {
+        let (anchors, listed) = TrustAnchors::new(listed);
+        Self {
             anchors: Arc::new(anchors),
-            configured_certificates: listed,
+            configured_certificates: listed.into(),
             revocation_lists: Arc::default(),
-        })
+        }
     }
 
     /// Also checks every chain against these lists.
@@ -70,12 +76,11 @@ impl TrustStore {
 
     /// Returns the system's root certificates, loaded once per process.
     pub(crate) fn system(warnings: &mut Vec<String>) -> Self {
-        let anchors = Arc::clone(&SYSTEM_ANCHORS);
-        if anchors.constraints.is_empty() {
+        if SYSTEM_STORE.configured_certificates.is_empty() {
             let message = "the system has no certificate authorities: no certificate will verify";
             warnings.push(message.to_owned());
         }
-        Self { anchors, configured_certificates: Vec::new(), revocation_lists: Arc::default() }
+        Self::clone(&SYSTEM_STORE)
     }
 
     /// Returns the subjects of all listed certificates.
@@ -277,11 +282,11 @@ pub(crate) fn file_paths(sources: &[String]) -> impl Iterator<Item = PathBuf> + 
     sources.iter().filter_map(|text| PemSource::new(text).path().map(PathBuf::from))
 }
 
-static SYSTEM_ANCHORS: LazyLock<Arc<TrustAnchors>> =
-    LazyLock::new(|| Arc::new(TrustAnchors::new(rustls_native_certs::load_native_certs().certs).0));
+static SYSTEM_STORE: LazyLock<TrustStore> =
+    LazyLock::new(|| TrustStore::from_certificates(rustls_native_certs::load_native_certs().certs));
 
 /// Returns `true` if the system trusts a CA with this subject.
 pub(crate) fn is_system_ca(name: &[u8]) -> bool {
-    let mut subjects = SYSTEM_ANCHORS.store.subjects().into_iter();
+    let mut subjects = SYSTEM_STORE.anchors.store.subjects().into_iter();
     subjects.any(|subject| subject.as_ref() == name)
 }

@@ -66,6 +66,7 @@ mod server_pool;
 mod server_state;
 mod site_status;
 mod srv_discovery;
+mod system_trust_store;
 mod tcp_udp_routers;
 mod traces;
 mod troubleshooting;
