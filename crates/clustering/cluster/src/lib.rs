@@ -7,7 +7,7 @@
 //! Start at `lifecycle.rs`, which joins and leaves. docs/stored-formats.md lists the messages.
 //!
 //! - Membership: `membership.rs`, `member_records.rs`, `member_reconciler.rs`, `heartbeats.rs`
-//! - Finding peers: `peer_table.rs`, `peer_seeds.rs`, `discovery.rs`
+//! - Finding peers: `peer_table.rs`, `peer_seeds.rs`, `kubernetes_seeds.rs`, `discovery.rs`
 //! - Leaving: `member_eviction.rs`, `member_removal.rs`
 //! - Tokens: `data_node_enrollment.rs`
 //! - Transport: `node_http_server.rs`, `peer_transport.rs`, `rpc.rs`
@@ -29,6 +29,7 @@ mod deferred_sticks;
 mod discovery;
 mod documents;
 mod heartbeats;
+mod kubernetes_seeds;
 mod kv_store;
 mod legacy;
 mod lifecycle;

@@ -9,6 +9,8 @@ use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::kubernetes_seeds::ServiceLookup;
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Seed {
     /// `host:port`, as configured.
@@ -107,12 +109,20 @@ impl PeerSeeds {
 
     /// Has no timeout, because an abandoned lookup would keep its thread.
     async fn follow_entry(&self, entry: &str) {
+        let service = ServiceLookup::new(entry);
         loop {
-            let found: Vec<_> = lookup_host(entry).await.into_iter().flatten().collect();
+            let mut found: Vec<_> = lookup_host(entry).await.into_iter().flatten().collect();
+            let fallback = service.as_ref().filter(|_| found.is_empty());
+            if let Some(service) = fallback {
+                found = service.addresses().await;
+            }
             self.seeds.send_if_modified(|seeds| {
                 let before = seeds.clone();
-                let matching = seeds.iter_mut().filter(|seed| seed.entry == entry);
-                matching.for_each(|seed| seed.record_lookup(found.clone()));
+                for seed in seeds.iter_mut().filter(|seed| seed.entry == entry) {
+                    seed.record_lookup(found.clone());
+                    // Even a single pod cannot be reached by a name that does not resolve.
+                    seed.is_group |= fallback.is_some() && !found.is_empty();
+                }
                 *seeds != before
             });
             if entry.parse::<SocketAddr>().is_ok() {
