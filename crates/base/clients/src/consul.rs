@@ -54,6 +54,21 @@ pub struct ConsulResponse {
 }
 
 impl ConsulClient {
+    /// Like [`Self::new`], with `CONSUL_HTTP_AUTH` and `CONSUL_NAMESPACE` as defaults. The cluster
+    /// store does not use them: another namespace would hide its data.
+    pub fn for_provider(settings: &ConsulSettings<'_>) -> Result<Self, HttpRequestError> {
+        let login = env_variable("CONSUL_HTTP_AUTH").map(|login| {
+            let (username, password) = login.split_once(':').unwrap_or((login.as_str(), ""));
+            HttpAuth { username: username.to_owned(), password: password.to_owned() }
+        });
+        let namespace = env_variable("CONSUL_NAMESPACE");
+        Self::new(&ConsulSettings {
+            basic_auth: settings.basic_auth.filter(|it| !it.username.is_empty()).or(login.as_ref()),
+            namespace: settings.namespace.filter(|it| !it.is_empty()).or(namespace.as_deref()),
+            ..*settings
+        })
+    }
+
     pub fn new(settings: &ConsulSettings<'_>) -> Result<Self, HttpRequestError> {
         let login = settings.basic_auth.filter(|login| !login.username.is_empty());
         let written: Vec<String> =

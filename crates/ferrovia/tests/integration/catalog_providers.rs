@@ -573,3 +573,25 @@ fn service_definitions_can_be_checked() {
     let place = "Consul service shop, tag traefik.http.routers.shop.priority";
     assert!(!is_good && text.contains(place), "{text}");
 }
+
+#[test]
+fn consul_variables_supply_the_login_and_namespace_that_are_not_configured() {
+    let check = |providers: fn(SocketAddr) -> Value, login: &str, namespace: &str| {
+        let (sender, heads) = std::sync::mpsc::channel();
+        let consul = serve(move |_, head| {
+            let _ = sender.send(head.to_owned());
+            (500, String::new())
+        });
+        let proxy = ferrovia().env("CONSUL_HTTP_AUTH", "env:a:b").env("CONSUL_NAMESPACE", "env");
+        let _proxy = proxy.providers(providers(consul)).start_listening();
+        let head = heads.recv_timeout(TIMEOUT).expect("a request");
+        assert!(head.contains(&STANDARD.encode(login)) && head.contains(namespace), "{head}");
+    };
+    check(|at| json!({"consul": {"endpoints": [at]}}), "env:a:b", "&ns=env");
+    check(|at| json!({"consulCatalog": {"endpoint": {"address": at}}}), "env:a:b", "&ns=env");
+    let configured = |at: SocketAddr| {
+        let endpoint = json!({"address": at, "httpAuth": {"username": "own", "password": "c"}});
+        json!({"consulCatalog": {"endpoint": endpoint, "namespaces": ["own"]}})
+    };
+    check(configured, "own:c", "&ns=own");
+}

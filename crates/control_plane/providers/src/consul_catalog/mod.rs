@@ -103,7 +103,7 @@ impl<'a> CatalogWatcher<'a> {
     fn new(settings: &'a Settings, namespace: Option<&'a str>) -> Result<Self, Diagnostic> {
         let unwritten = ConsulCatalogEndpoint::default();
         let endpoint = settings.endpoint.as_ref().unwrap_or(&unwritten);
-        let consul = ConsulClient::new(&ConsulSettings {
+        let consul = ConsulClient::for_provider(&ConsulSettings {
             endpoints: std::slice::from_ref(&endpoint.address),
             scheme: &endpoint.scheme,
             token: &endpoint.token,

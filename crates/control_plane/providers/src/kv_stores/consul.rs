@@ -26,7 +26,7 @@ impl ConsulKvStore {
     ) -> Result<Self, Diagnostic> {
         // `CONSUL_HTTP_SSL` must not apply to the default endpoint, which is Consul's HTTP port.
         let is_plain = settings.tls.is_none() && settings.endpoints.iter().any(|it| !it.is_empty());
-        let consul = ConsulClient::new(&ConsulSettings {
+        let consul = ConsulClient::for_provider(&ConsulSettings {
             endpoints: &settings.endpoints,
             scheme: if is_plain { "http" } else { "" },
             token: &settings.token,
