@@ -32,6 +32,9 @@ check_rendering() {
     expect_output kubernetesIngress.namespaces=shop,blog 'namespaces={shop,blog}'
     expect_output watchNamespace=shop 'providers.ingressNginx=true,namespaces={shop}'
     expect_output "one namespace or all" 'providers.ingressNginx=true,namespaces={shop,blog}'
+    expect_output "cpu: 750m" resources.limits.cpu=750m
+    expect_output "memory: 64Mi" resources.limits=null
+    [[ $(render -f - <<<'image: {tag: 20260101}') == *ferrovia:20260101* ]] || fail "a numeric tag is garbled"
     expect_output "must be true, false or auto" cluster.enabled=off
     expect_output "set cluster.existingTokenSecret" cluster.controlReplicas=3,cluster.existingSecret=own
     expect_output "set dashboard.enabled=false" 'dashboard.enabled=true,arguments={--api.insecure}'
@@ -61,6 +64,9 @@ check_upgrade_from_baseline() {
     expect "the rights after --reuse-values" "$rights" "$(rights_of old)"
     helm -n chart upgrade old $CHART -f "$baseline/values.yaml" "${values[@]}"
     expect "the rights with the old values file" "$rights" "$(rights_of old)"
+    helm -n chart install fresh $CHART -f "$baseline/values.yaml" --set replicas=0,ingressClass.name=fresh
+    wait_for 60 kubectl auth can-i list services --as system:serviceaccount:chart:fresh
+    expect "the rights of a new release with the old values file" "$rights" "$(rights_of fresh)"
 
     helm -n chart upgrade old $CHART --reuse-values --set cluster.enabled=true
     wait_for 60 may_write_store old
@@ -69,7 +75,7 @@ check_upgrade_from_baseline() {
     may_write_store old
     expect "the secrets after an upgrade" "$secrets" "$(secrets_in chart)"
 
-    helm -n chart install second $CHART --set replicas=0,ingressClass.name=second
+    helm -n chart install second $CHART --set replicas=0,ingressClass.name=second,cluster.enabled=true
     ! may_write_store second || fail "two releases share a store"
-    helm -n chart uninstall old second
+    helm -n chart uninstall old fresh second
 }

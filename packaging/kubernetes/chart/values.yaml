@@ -1,4 +1,4 @@
-# The container image. `scripts/image` builds it.
+# The container image. `scripts/image` builds it. Quote a tag such as "1.10", which YAML would read as 1.1.
 image: {repository: ferrovia, tag: "", pullPolicy: IfNotPresent}
 
 # The pods that serve requests.
@@ -9,8 +9,8 @@ cluster:
   # `controlReplicas`, `existingSecret` or `acme.email`. Otherwise an upgrade keeps what it has, and `helm template` is off.
   enabled: auto
   # Keeps the shared state in encrypted ConfigMaps, so that it outlives all pods. This grants write access to the ConfigMaps
-  # of the release's namespace. `auto` is off if another release has its store there, or if you set `namespaces` and did not
-  # ask for a cluster.
+  # of the release's namespace. `auto` is on if the cluster is created with `enabled: true` or one of the three values above,
+  # unless another release has its store there.
   store: auto
   # Runs this many separate control nodes. The `replicas` then are data nodes, without API access or the cluster secret.
   controlReplicas: 0
@@ -78,6 +78,7 @@ environment: {}
 # The same for data nodes, which do not get `environment`.
 dataEnvironment: {}
 
+# The container's resources. `limits: null` removes the limit.
 resources:
   requests: {cpu: 100m, memory: 64Mi}
   limits: {memory: 512Mi}

@@ -27,7 +27,8 @@ Any section may be missing: `helm upgrade --reuse-values` ignores this chart's d
 {{- $isRequested := include "ferrovia.switch" (list "cluster.enabled" $cluster.enabled $isImplied) }}
 {{- $isCluster := include "ferrovia.switch" (list "cluster.enabled" $cluster.enabled (or $isImplied $isNew $installedMode)) }}
 
-{{- $autoStore := and (not $storeOwner) (or $isRequested (not .Values.namespaces)) }}
+{{- /* The store needs write access, so a value must ask for it. */}}
+{{- $autoStore := and $isRequested (not $storeOwner) }}
 {{- if $installedMode }}
   {{- $autoStore = eq $installedMode "store" }}
 {{- end }}

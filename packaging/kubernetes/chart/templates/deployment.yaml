@@ -49,7 +49,8 @@ spec:
           {{- end }}
       containers:
         - name: ferrovia
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          {{- /* Without toJson, the number 20260101 would print as 2.0260101e+07. */}}
+          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - --entryPoints.web.address=:8000
@@ -128,8 +129,7 @@ spec:
           {{- end }}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           resources:
-            requests: {cpu: {{ .Values.resources.requests.cpu }}, memory: {{ .Values.resources.requests.memory }}}
-            limits: {memory: {{ .Values.resources.limits.memory }}}
+            {{- .Values.resources | default dict | toYaml | nindent 12 }}
           {{- $hasRoutes := hasKey $volumes "dashboard" }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
