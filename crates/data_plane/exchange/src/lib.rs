@@ -36,6 +36,7 @@ mod ip_ranges;
 mod middleware;
 mod middleware_factory;
 mod middleware_preview;
+mod packaged_rules;
 pub mod plain_path;
 pub mod preconditions;
 pub mod range_requests;
@@ -72,6 +73,7 @@ pub use self::middleware_factory::{
     StageConstructor,
 };
 pub use self::middleware_preview::{Preview, PreviewOutcome};
+pub use self::packaged_rules::resolve_rules_directory;
 pub use self::redis::{RedisHandle, RedisScript, RedisScriptError};
 pub use self::reloadable::{
     BuildTimeFileContent, Reloadable, ReloadableSource, RuntimeDiagnostics,

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::digest;
 use bytes::Bytes;
 
+use crate::packaged_rules::resolve_rules_directory;
+
 /// The file or directory that a value is loaded from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchedPath {
@@ -29,7 +31,7 @@ impl WatchedPath {
             Self::Folder(path) => {
                 // On a data node, the directory is bundled into one file.
                 if !path.is_file() {
-                    fs::read_dir(path)?;
+                    fs::read_dir(resolve_rules_directory(path))?;
                 }
                 let mut listing = String::new();
                 for file in self.paths_to_watch().iter().filter(|file| file.is_file()) {
@@ -46,7 +48,7 @@ impl WatchedPath {
     /// Returns the paths to watch: the file, or the directory, its immediate subdirectories and
     /// their rule files and lists.
     pub fn paths_to_watch(&self) -> Vec<PathBuf> {
-        let dir = match self {
+        let configured = match self {
             Self::File(path) => return vec![path.clone()],
             Self::Folder(path) => path,
         };
@@ -54,7 +56,8 @@ impl WatchedPath {
             let entries = fs::read_dir(dir).into_iter().flatten().flatten();
             entries.map(|entry| entry.path()).take(FILES_MAX).collect()
         };
-        let mut paths = entries(dir);
+        let dir = resolve_rules_directory(configured);
+        let mut paths = entries(&dir);
         let subdirs: Vec<PathBuf> = paths.iter().filter(|path| path.is_dir()).cloned().collect();
         paths.extend(subdirs.iter().flat_map(|dir| entries(dir)));
         paths.retain(|path| path.is_file());
@@ -67,8 +70,9 @@ impl WatchedPath {
                 || path.file_name().is_some_and(|it| lists.contains(it))
         });
         paths.extend(subdirs);
-        paths.push(dir.clone());
+        paths.extend([dir, configured.clone()]);
         paths.sort();
+        paths.dedup();
         paths.truncate(FILES_MAX);
         paths
     }

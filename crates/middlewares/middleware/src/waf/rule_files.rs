@@ -26,7 +26,7 @@ pub(super) struct RuleDirectory {
 
 impl RuleDirectory {
     pub(super) fn read(path: &str) -> RuleDirectory {
-        let path = PathBuf::from(path);
+        let path = exchange::resolve_rules_directory(Path::new(path));
         if path.is_file() {
             let text = fs::read(&path).unwrap_or_default();
             return serde_json::from_slice(&text)
@@ -302,7 +302,7 @@ fn override_directives(settings: &Settings) -> String {
 }
 
 const SETUP_FILES: [&str; 2] = ["crs-setup.conf", "crs-setup.conf.example"];
-const CRS_RELEASES_URL: &str = "https://github.com/coreruleset/coreruleset/releases";
+pub(super) const CRS_RELEASES_URL: &str = "https://github.com/coreruleset/coreruleset/releases";
 const PLUGINS_URL: &str = "https://github.com/coreruleset";
 /// A rule ID that no rule set uses.
 const OVERRIDE_RULE_ID: u32 = 4_000_000_000;

@@ -11,7 +11,7 @@ use waf::{CompiledRules, RuleSource};
 
 use super::WafMode;
 use super::exclusions;
-use super::rule_files::{RuleDirectory, RuleSources};
+use super::rule_files::{CRS_RELEASES_URL, RuleDirectory, RuleSources};
 
 /// The rules of a middleware, or its behavior without them.
 #[derive(Clone, Debug)]
@@ -80,8 +80,7 @@ pub(super) fn load_and_watch(
                         known.get_or_compile(&String::from_utf8_lossy(&listing), &settings)
                     }
                     Err(error) => {
-                        let message =
-                            format!("failed to read directory {}: {error}", settings.rules);
+                        let message = describe_unreadable(&settings.rules, &error.to_string());
                         let folder = RuleDirectory::read(&settings.rules);
                         Err(LoadError::new(vec![message], &folder.ordered_sources(&settings)))
                     }
@@ -141,6 +140,16 @@ impl LoadError {
         let sources: Vec<RuleSource> =
             is_complete.then_some(default).into_iter().chain(layout.sources.clone()).collect();
         Self { messages, is_detection_only: CompiledRules::is_detection_only(&sources, layout) }
+    }
+}
+
+fn describe_unreadable(directory: &str, error: &str) -> String {
+    match std::fs::exists(directory) {
+        Ok(false) => format!(
+            "failed to read directory {directory}: it does not exist; unpack a Core Rule Set 4 \
+             release from {CRS_RELEASES_URL} there"
+        ),
+        _ => format!("failed to read directory {directory}: {error}"),
     }
 }
 

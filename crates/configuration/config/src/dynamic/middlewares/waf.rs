@@ -11,7 +11,8 @@ use crate::secret_resource_refs::RulesFolder;
 #[serde(rename_all = "camelCase", default)]
 pub struct Waf {
     /// Directory of a Core Rule Set 4 release, with `crs-setup.conf` and `rules/*.conf`. Reloaded
-    /// on change. Empty: only `directives` apply. Default: `/etc/ferrovia/crs`.
+    /// on change. Empty: only `directives` apply. If the default directory does not exist, the
+    /// rules of the package or image apply. Default: `/etc/ferrovia/crs`.
     pub rules: RulesFolder,
     /// `detect` only writes matches to the access log; `block` also denies the request. Default:
     /// what `SecRuleEngine` says, or else `detect`. Example: `block`.
