@@ -18,6 +18,7 @@ mod cli_options;
 mod command;
 mod command_line_provider;
 mod control_plane;
+mod dashboard_settings;
 mod diff;
 mod editor_nodes;
 mod explain_command;

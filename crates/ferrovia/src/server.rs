@@ -2,12 +2,14 @@
 
 mod cluster_tasks;
 mod reconcile_entry_points;
+mod stored_settings;
 mod succession;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,15 +67,17 @@ impl ProxyServer {
     /// # Errors
     /// Fails if an entry point cannot be opened.
     pub(crate) async fn start(
-        configuration: StaticConfiguration,
+        mut configuration: StaticConfiguration,
+        config_file: Option<PathBuf>,
         extra_providers: Vec<Arc<dyn Provider>>,
         mut inherited: Option<InheritedState>,
     ) -> anyhow::Result<Self> {
-        let configuration = Arc::new(configuration);
         // The previous process has already caught up and run the hooks.
         let goes_on = inherited.as_ref().is_some_and(|it| !it.sockets.is_empty());
         let cluster_section = node::ActiveClusterSection::new(&configuration);
-        let mut process = ProcessState::start(&configuration, goes_on).await?;
+        let mut process = ProcessState::start(&configuration, config_file, goes_on).await?;
+        acme::sync_dashboard_resolvers(&mut configuration, &process.settings);
+        let configuration = Arc::new(configuration);
         cluster_tasks::start(&configuration, &mut process).await;
         let entry_points: BTreeMap<_, _> = desired_entry_points(&configuration, &process)
             .map(|(name, settings)| match settings {
@@ -193,6 +197,7 @@ impl ProxyServer {
     pub(crate) async fn reload(&mut self, mut configuration: StaticConfiguration) -> Vec<String> {
         let cluster_refusal =
             self.cluster_section.reload(&self.process.cluster, &mut configuration).await;
+        acme::sync_dashboard_resolvers(&mut configuration, &self.process.settings);
         let configuration = Arc::new(configuration);
         let refused = self
             .reload_entry_points(&with_entry_points(&configuration, &self.requested_entry_points))
@@ -202,15 +207,7 @@ impl ProxyServer {
             .reconfigure(&configuration, &self.process.monitoring_handles(), &self.data_plane)
             .await;
         self.process.reconcile_editor(&configuration).await;
-        self.control_plane.apply_settings(build_control_settings(
-            &configuration,
-            &self.extra_providers,
-            &self.process,
-            &self.observers,
-            &self.data_plane,
-        ));
-        wait_until_applied(&configuration, self.process.control_state.subscribe()).await;
-        self.configuration = configuration;
+        self.activate(configuration).await;
         refused.into_iter().chain(cluster_refusal).collect()
     }
 

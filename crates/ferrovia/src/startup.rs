@@ -136,7 +136,7 @@ pub(crate) fn run(plan: StartupPlan) -> ExitCode {
                 if let Some(collected) = collected {
                     exporters.spawn_batch_exporter(collected);
                 }
-                let outcome = serve(plan, configuration, &logging).await;
+                let outcome = serve(plan, configuration, source, &logging).await;
                 // Stop the exporters last, so that they send the shutdown messages.
                 exporters.stop().await;
                 outcome
@@ -180,6 +180,7 @@ fn report_startup_failure(cause: &str) -> ExitCode {
 async fn serve(
     plan: StartupPlan,
     configuration: StaticConfiguration,
+    source: StaticConfigSource,
     logging: &LogHandle,
 ) -> anyhow::Result<Option<Command>> {
     let StartupPlan { origin, providers, background_task: beside, startup_message: announcement } =
@@ -197,8 +198,9 @@ async fn serve(
     if let Some(beside) = beside {
         tokio::spawn(beside);
     }
+    let file = if let StaticConfigSource::File(path) = source { Some(path) } else { None };
     let mut server = tokio::select! {
-        server = ProxyServer::start(configuration, providers, taken_over) => server?,
+        server = ProxyServer::start(configuration, file, providers, taken_over) => server?,
         () = events.wait_for_termination() => return Ok(None),
     };
     // An interactive demo has no configuration to reload.
@@ -217,7 +219,7 @@ async fn serve(
     server.start_hooks().await;
     systemd::notify_ready();
     tokio::spawn(systemd::run_watchdog());
-    let mut wishes = server.reload_requests();
+    let (mut wishes, mut settings_changes) = (server.reload_requests(), server.settings_changes());
     loop {
         // `ferrovia reload` waits on this channel for the result.
         let mut wish = None;
@@ -226,6 +228,10 @@ async fn serve(
             Some(asked) = wishes.recv(), if !is_trial => {
                 wish = Some(asked);
                 SignalEvent::Reload
+            }
+            Ok(()) = settings_changes.changed() => {
+                server.apply_stored_settings().await;
+                continue;
             }
             () = server.await_entry_point_requests() => {
                 server.sync_requested_entry_points().await;

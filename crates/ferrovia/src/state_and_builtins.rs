@@ -1,6 +1,7 @@
 //! Process-wide state, and the internal services that the static configuration enables.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
@@ -27,6 +28,7 @@ use node::{DurableState, ServerOverrides, TrafficStore};
 use proxy::DataPlane;
 use registry::MiddlewareAndServiceFactory;
 use request_log::RequestLog;
+use settings::SettingsStore;
 use telemetry::traffic::TrafficStats;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -65,6 +67,10 @@ pub(crate) struct ProcessState {
     pub(crate) rest_config: RestConfigSender,
     /// This node's cluster membership.
     pub(crate) cluster: Cluster,
+    /// The entries of the Settings page.
+    pub(crate) settings: SettingsStore,
+    /// The static configuration file, which backups omit.
+    pub(crate) config_file: Option<PathBuf>,
     /// Server overrides, revocations, bans and purges.
     pub(crate) durable_state: DurableState,
     /// On a data node, the configuration received from control nodes.
@@ -87,6 +93,7 @@ impl ProcessState {
     /// Creates the state at process start, and catches up with the cluster.
     pub(crate) async fn start(
         configuration: &StaticConfiguration,
+        config_file: Option<PathBuf>,
         is_takeover: bool,
     ) -> anyhow::Result<Self> {
         let (started_at, shutdown) = (SystemTime::now(), ShutdownState::default());
@@ -111,6 +118,8 @@ impl ProcessState {
             renewals: RenewalRequests::default(),
             probes: Arc::default(),
             rest_config: RestConfigSender::default(),
+            settings: SettingsStore::new(cluster.replicated_store().clone()),
+            config_file,
             durable_state: DurableState::start(&cluster, configuration),
             editor_nodes: is_control.then(|| Arc::new(EditorNodes(cluster.clone()))),
             cluster,
@@ -132,9 +141,7 @@ impl ProcessState {
         if configuration.api.as_ref().is_none_or(|api| api.editor.is_none()) {
             return self.stop_editor_tasks();
         }
-        let create =
-            || create_editor(configuration, &self.control_state, self.editor_nodes.clone());
-        let editor = self.editor.get_or_init(create);
+        let editor = self.editor.get_or_init(|| create_editor(configuration, self));
         editor.configure(Some(configuration));
         if self.editor_tasks.is_empty() {
             editor.recover(configuration).await;
@@ -338,17 +345,21 @@ fn cert_replication_handles(cluster: Cluster) -> CertReplicationHandles {
 }
 
 /// Creates the configuration editor of this process.
-fn create_editor(
-    configuration: &StaticConfiguration,
-    state: &watch::Sender<Arc<ControlPlaneState>>,
-    nodes: Option<Arc<EditorNodes>>,
-) -> Arc<Editor> {
+fn create_editor(configuration: &StaticConfiguration, process: &ProcessState) -> Arc<Editor> {
+    let (state, nodes) = (&process.control_state, process.editor_nodes.clone());
+    let services = crate::dashboard_settings::services(process);
     let state_directory = std::env::var("STATE_DIRECTORY").ok();
     let data_dir = configuration.effective_data_dir(state_directory.as_deref());
     let judge = Arc::new(ActiveConfigValidator { state: state.subscribe() });
     let shared = nodes.clone().map(|nodes| nodes as Arc<dyn ControlNodes>);
-    let editor =
-        Arc::new(Editor::new(state.subscribe(), judge, data_dir, shared, Handle::current()));
+    let editor = Arc::new(Editor::new(
+        state.subscribe(),
+        judge,
+        data_dir,
+        shared,
+        services,
+        Handle::current(),
+    ));
     nodes.inspect(|nodes| nodes.serve(&editor));
     editor
 }

@@ -2,6 +2,8 @@
 
 mod account;
 mod login_throttle;
+mod password_reset;
+mod passwords;
 mod request_bodies;
 mod sessions;
 mod totp;
@@ -22,6 +24,7 @@ use tokio::runtime::Handle;
 
 use self::account::{Account, Users};
 use self::login_throttle::LoginThrottle;
+pub use self::password_reset::PasswordReset;
 pub(crate) use self::request_bodies::SetupRequest;
 use self::request_bodies::{LoginRequest, PasswordChangeRequest, TotpRequest, UserUpdateRequest};
 use self::sessions::{Session, SessionCookies};
@@ -377,43 +380,6 @@ impl AccountStore {
         self.list_users()
     }
 
-    /// Verifies the caller's password and returns their account.
-    fn reauthenticate(
-        &self,
-        request: &EditorRequest,
-        principal: &Principal,
-        password: &str,
-    ) -> Result<Account, EditorError> {
-        if principal.auth_method != AuthMethod::Password {
-            return Err(EditorError::forbidden("this user has no local account"));
-        }
-        self.verify_password(request, &principal.name, password)
-    }
-
-    fn verify_password(
-        &self,
-        request: &EditorRequest,
-        name: &str,
-        password: &str,
-    ) -> Result<Account, EditorError> {
-        let account = self.users()?.get(name).cloned();
-        self.login_throttle.run_attempt(
-            &[name, &request.client_ip.to_string()],
-            Instant::now(),
-            || {
-                // Verify against a decoy for unknown users, so that timing does not reveal which
-                // users exist.
-                let hash =
-                    account.as_ref().map_or_else(|| self.decoy_hash(), |it| it.password.as_str());
-                let is_right = password.len() <= PASSWORD_BYTES_MAX
-                    && bcrypt::verify(password, hash).unwrap_or(false);
-                account
-                    .filter(|_| is_right)
-                    .ok_or_else(|| EditorError::unauthenticated("invalid username or password"))
-            },
-        )
-    }
-
     fn start_session(
         &self,
         request: &EditorRequest,
@@ -424,12 +390,6 @@ impl AccountStore {
         let cookies = cookies
             .ok_or_else(|| EditorError::internal("failed to generate a random session ID"))?;
         Ok((account.to_principal(name), cookies))
-    }
-
-    fn decoy_hash(&self) -> &str {
-        self.decoy_hash.get_or_init(|| {
-            bcrypt::hash(random_id().unwrap_or_default(), BCRYPT_COST).unwrap_or_default()
-        })
     }
 
     fn users(&self) -> Result<Users, EditorError> {

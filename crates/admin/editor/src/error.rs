@@ -124,6 +124,11 @@ impl EditorError {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, "certificate", message)
     }
 
+    /// A setting does not work with its service.
+    pub(crate) fn test_failed(message: String) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, "test", message)
+    }
+
     /// The file cannot be edited at this location.
     pub(crate) fn not_editable(
         reason: &'static str,

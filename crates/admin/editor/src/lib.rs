@@ -8,6 +8,7 @@
 //! - On all control nodes: `cluster/publish.rs` commits a revision, `cluster/checkout.rs` writes it
 //!   to each node's files, `cluster/progress.rs` waits for the other nodes
 //! - Merging users: `accounts/user_records.rs`, `accounts/account.rs`; first run: `first_run.rs`
+//! - The Settings page and the backup download: `settings_handlers.rs`
 
 mod accounts;
 mod api_access;
@@ -31,6 +32,7 @@ mod history;
 mod host_scope;
 mod object_graph;
 mod records;
+mod settings_handlers;
 mod validate;
 
 use std::path::PathBuf;
@@ -50,6 +52,7 @@ use storage::store;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+pub use self::accounts::PasswordReset;
 use self::accounts::{AccountStore, NewSession};
 pub use self::api_request::CSRF_HEADER;
 use self::api_request::EditorRequest;
@@ -59,6 +62,7 @@ pub use self::cluster::{ControlNodes, PeerError};
 use self::error::EditorError;
 pub use self::explain_token::read_explain_token;
 use self::history::{EditHistory, HistoryEntry};
+pub use self::settings_handlers::{BackupWriter, SettingsServices};
 pub use self::validate::{CallerRoute, ConfigValidator, ValidationReport};
 
 /// Edits configuration files on behalf of users. Lives as long as the process.
@@ -81,6 +85,9 @@ pub struct Editor {
     write_pool: ResponseOffloader,
     /// Pool for edits, so that logins do not wait for previews.
     edit_pool: ResponseOffloader,
+    /// Pool for backups and for tests of settings, which may take many seconds.
+    settings_pool: ResponseOffloader,
+    settings_services: SettingsServices,
 }
 
 /// The author of a change and the route by which they reach the API.
@@ -105,6 +112,7 @@ impl Editor {
         validator: Arc<dyn ConfigValidator>,
         data_dir: PathBuf,
         nodes: Option<Arc<dyn ControlNodes>>,
+        settings_services: SettingsServices,
         runtime: Handle,
     ) -> Self {
         let setup_link_file = data_dir.join("setup-link");
@@ -120,6 +128,8 @@ impl Editor {
             read_pool: ResponseOffloader::new(runtime.clone()),
             write_pool: ResponseOffloader::new(runtime.clone()),
             edit_pool: ResponseOffloader::new(runtime.clone()),
+            settings_pool: ResponseOffloader::new(runtime.clone()),
+            settings_services,
             state,
             validator,
             store,
@@ -155,6 +165,7 @@ impl Editor {
         let is_edit = matches!(path, "preview" | "apply" | "sync") || path.ends_with("/undo");
         let pool = match (is_change, is_edit) {
             (false, _) => &self.read_pool,
+            _ if path == "backup" || path.starts_with("settings/") => &self.settings_pool,
             (true, false) => &self.write_pool,
             (true, true) => &self.edit_pool,
         };
@@ -213,9 +224,7 @@ impl Editor {
         let answer = match (request.method.as_str(), &segments[..]) {
             ("GET", ["me"]) => {
                 let mut me = principal_to_json(&principal()?);
-                // Choices for the new site form.
-                let configuration = Arc::clone(&self.state.borrow().static_configuration);
-                me["resolvers"] = configuration.certificates_resolvers.keys().cloned().collect();
+                self.add_form_choices(&mut me);
                 me["file"] = settings.file.clone().into();
                 self.cluster.iter().for_each(|cluster| me["node"] = cluster.node_name().into());
                 me
@@ -246,6 +255,12 @@ impl Editor {
             }
             ("POST", ["acme-contact"]) => {
                 principal_with_role(Role::Owner).and_then(|_| self.set_acme_contact(request))?
+            }
+            (_, ["settings", id, rest @ ..]) => {
+                return self.handle_settings(request, &principal_with_role(Role::Owner)?, id, rest);
+            }
+            ("POST", ["backup"]) => {
+                return self.download_backup(request, &principal_with_role(Role::Owner)?, api);
             }
             ("GET", ["factor"]) => self.accounts.totp_status(&principal()?)?,
             ("POST", ["first"]) => {

@@ -43,8 +43,8 @@ impl NodeLayout {
     /// Resolves the paths of a configuration that was loaded from `config_file`.
     pub fn new(configuration: &StaticConfiguration, config_file: Option<&Path>) -> Result<Self> {
         let mut storages: Vec<AcmeStorage> = Vec::new();
-        for (name, resolver) in &configuration.certificates_resolvers {
-            let Some(acme) = &resolver.acme else { continue };
+        // The storage of the dashboard's resolvers is part of `dataDir`.
+        for (name, acme) in configuration.configured_acme_resolvers() {
             let path = files::resolve(Path::new(&acme.storage))?;
             let (is_directory, resolvers) = (acme.storage.ends_with('/'), vec![name.to_string()]);
             match storages.iter_mut().find(|it| it.path == path) {

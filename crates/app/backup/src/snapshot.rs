@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use acme::safe_write;
+use acme::{DASHBOARD_STORAGE, safe_write};
 use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 use storage::snapshot_lock::{SNAPSHOT_DURATION_MAX, lock_for_snapshot};
@@ -64,7 +64,13 @@ pub(crate) fn write_archive(layout: &NodeLayout, output: impl Write) -> Result<B
     };
     let mut archive = ArchiveWriter::new(output, &manifest)?;
     // These files come first, so that they refer to nothing that the journal lacks.
-    let others = layout.list_data(|name| !["editor", "journal"].contains(&name))?;
+    let mut others = layout.list_data(|name| !["editor", "journal"].contains(&name))?;
+    if let Some(path) = others.remove(DASHBOARD_STORAGE)
+        && let Some(bytes) = read_acme_json(&path)?
+    {
+        others.retain(|_, it| *it != safe_write::staging_path(&path));
+        archive.add(&format!("data/{DASHBOARD_STORAGE}"), &FileContent::private(bytes))?;
+    }
     add_files(&mut archive, "data", others)?;
     let (edited, segments) = capture_edits(layout)?;
     edited.iter().try_for_each(|(name, content)| archive.add(name, content))?;

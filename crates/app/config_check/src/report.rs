@@ -48,6 +48,9 @@ impl CheckReport {
                 diagnostics
                     .extend(run_as_service::check_unused_sockets(&tcp_ports(&configuration)));
             }
+            if !target.unavailable_sources.is_containerized {
+                acme::load_dashboard_resolvers(&mut configuration);
+            }
             let mut updates =
                 offline_evaluation::collect_updates(target.build_providers(&configuration));
             assumed_objects =

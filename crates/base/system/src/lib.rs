@@ -91,6 +91,15 @@ pub fn effective_uid_gid() -> (u32, u32) {
     (user.as_raw(), group.as_raw())
 }
 
+/// Makes all threads of this process run as another user and group. Needs root.
+pub fn switch_user(uid: u32, gid: u32) -> std::io::Result<()> {
+    // A user namespace may deny this call.
+    #[cfg(not(target_os = "macos"))]
+    let _ = nix::unistd::setgroups(&[]);
+    nix::unistd::setgid(gid.into())?;
+    Ok(nix::unistd::setuid(uid.into())?)
+}
+
 /// A process on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessInfo {

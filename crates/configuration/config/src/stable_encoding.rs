@@ -134,13 +134,31 @@ stable_record!(ExternalAccountBinding as "ExternalAccountBinding" {
     hmac_encoded: "hmac_encoded",
 });
 
-stable_record!(DnsChallenge as "DnsChallenge" {
-    provider: "provider",
-    delay_before_check: "delay_before_check",
-    resolvers: "resolvers",
-    disable_propagation_check: "disable_propagation_check",
-    propagation: "propagation",
-});
+impl StableEncode for DnsChallenge {
+    fn stable_encode(&self) -> String {
+        let Self {
+            provider,
+            delay_before_check,
+            resolvers,
+            disable_propagation_check,
+            propagation,
+            dashboard_values,
+        } = self;
+        let values = dashboard_values.iter().flatten();
+        let values = Vec::from_iter(values.map(|(key, it)| format!("{key}={}", it.as_str())));
+        let mut fields: Vec<(&str, &dyn StableEncode)> = vec![
+            ("provider", provider),
+            ("delay_before_check", delay_before_check),
+            ("resolvers", resolvers),
+            ("disable_propagation_check", disable_propagation_check),
+            ("propagation", propagation),
+        ];
+        if !values.is_empty() {
+            fields.push(("dashboard_values", &values));
+        }
+        encode_record("DnsChallenge", &fields)
+    }
+}
 
 stable_record!(DnsPropagation as "DnsPropagation" {
     disable_checks: "disable_checks",

@@ -91,6 +91,10 @@ impl CertificateResolver {
         http: &Arc<AcmeHttpChallenges>,
         alpn_certificates: &Rc<TlsAlpnCertificates>,
     ) -> Self {
+        if settings.dns_challenge.as_ref().is_some_and(|it| it.dashboard_values.is_some()) {
+            // If this fails, storing the account reports the error.
+            let _ = Path::new(&settings.storage).parent().map(system::create_private_directory);
+        }
         let key = storage.account(name).and_then(|account| account.key());
         let mut solver = ChallengeSolver::new(settings, http, alpn_certificates);
         if let Ok(ChallengeSolver::Dns(dns)) = &mut solver {

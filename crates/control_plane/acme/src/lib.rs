@@ -13,6 +13,7 @@
 //! - Scheduling and orders: `schedule.rs`, `order.rs`, `acme_client.rs`
 //! - Challenges: `challenge_solvers.rs`, `dns/`
 //! - Adding a DNS-01 provider: `dns/declarative_providers.rs`, `dns/provider_registry.rs`
+//! - DNS providers from the Settings page: `dashboard_resolvers.rs`, `dns/provider_forms.rs`
 //! - Which node orders a certificate: `replication.rs` derives it from the hostnames; the others
 //!   wait
 //! - On-demand TLS: `on_demand/cert_cache.rs` for the handshake, `on_demand/issuer.rs` for issuance
@@ -26,6 +27,7 @@ mod certificate_resolver;
 mod challenge_readiness;
 mod challenge_solvers;
 mod cluster_handles;
+mod dashboard_resolvers;
 mod dns;
 mod due_order_scan;
 mod http01_self_check;
@@ -46,6 +48,9 @@ mod tailscale;
 mod x509_and_csr;
 
 pub use self::cluster_handles::{CertReplicationHandles, PeerFetchHandler};
+pub use self::dashboard_resolvers::{
+    DASHBOARD_STORAGE, DnsProviderSection, load_dashboard_resolvers, sync_dashboard_resolvers,
+};
 pub use self::manual_renewal::RenewalRequests;
 pub use self::ocsp_stapling::OcspProvider;
 pub use self::on_demand::{

@@ -85,6 +85,9 @@ fn explain_offline(
     configuration: &StaticConfiguration,
     request: &ExplainRequest,
 ) -> Result<Explanation, String> {
+    let mut configuration = configuration.clone();
+    acme::load_dashboard_resolvers(&mut configuration);
+    let configuration = &configuration;
     let stored = acme::load_stored_certificates(configuration, &request.hostname());
     let storage_error = stored.diagnostics.first().map(ToString::to_string);
     let mut updates =

@@ -43,6 +43,10 @@ impl LoginThrottle {
         }
         Ok(judged)
     }
+
+    pub(super) fn clear(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
 }
 
 const WINDOW: Duration = Duration::from_secs(60);

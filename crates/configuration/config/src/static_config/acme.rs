@@ -1,6 +1,8 @@
 //! Certificate resolvers.
 
+use super::{Named, StaticConfiguration};
 use crate::Duration;
+use crate::secret_resource_refs::Secret;
 
 section! {
     /// A certificate resolver: either ACME or Tailscale.
@@ -16,6 +18,20 @@ impl CertificateResolver {
     /// Returns `true` if on-demand TLS is enabled.
     pub fn is_on_demand(&self) -> bool {
         self.acme.as_ref().is_some_and(|acme| acme.on_demand.is_some())
+    }
+
+    /// Returns `true` if an owner added this resolver on the Settings page.
+    pub fn is_from_dashboard(&self) -> bool {
+        let challenge = self.acme.as_ref().and_then(|acme| acme.dns_challenge.as_ref());
+        challenge.is_some_and(|it| it.dashboard_values.is_some())
+    }
+}
+
+impl StaticConfiguration {
+    /// Returns the ACME resolvers with their names, except those from the Settings page.
+    pub fn configured_acme_resolvers(&self) -> impl Iterator<Item = (&str, &Acme)> {
+        let configured = self.certificates_resolvers.iter().filter(|it| !it.1.is_from_dashboard());
+        configured.filter_map(|(name, it)| Some((name.as_str(), it.acme.as_ref()?)))
     }
 }
 
@@ -121,6 +137,9 @@ section! {
         pub disable_propagation_check: bool,
         /// DNS propagation checks.
         pub propagation: Option<DnsPropagation>,
+        /// The values from the Settings page, which replace the environment variables.
+        #[serde(skip)]
+        pub dashboard_values: Option<Named<Secret>>,
     }
 }
 

@@ -38,6 +38,7 @@ mod namecheap;
 mod netcup;
 mod ovh;
 mod pdns;
+pub(crate) mod provider_forms;
 mod provider_registry;
 mod record_sets;
 mod regru;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::static_config::DnsChallenge;
 use config::suggest;
+use settings::Entry;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -13,7 +14,7 @@ use super::api_client::ProviderEnv;
 use super::cleanup_journal::{JournalEntry, RecordJournal};
 use super::lookup::{DnsLookup, PropagationChecks};
 use super::provider_registry::DnsProviderSpec;
-use super::{ChallengeRecord, DnsProvider, RecordNameForm, ZoneRecord};
+use super::{ChallengeRecord, DnsProvider, RecordNameForm, ZoneRecord, provider_forms};
 use crate::acme_client::AcmeError;
 
 /// Solves DNS-01 challenges.
@@ -41,7 +42,13 @@ impl DnsSolver {
     /// # Errors
     /// Fails if the provider is unknown or one of its variables is missing.
     pub(crate) fn new(settings: &DnsChallenge) -> Result<Self, String> {
-        Self::with_env(settings, &|name| std::env::var(name).ok())
+        let Some(entry) = dashboard_entry(settings) else {
+            return Self::with_env(settings, &|name| std::env::var(name).ok());
+        };
+        // The entry may come from a backup or another release.
+        provider_forms::validate(&entry)?;
+        Self::with_env(settings, &|name| provider_forms::variable(&entry, name))
+            .map_err(|error| entry.redact(provider_forms::FORMS, &error))
     }
 
     pub(super) fn with_env(
@@ -116,7 +123,7 @@ impl DnsSolver {
     pub(crate) async fn present(&self, records: &[ChallengeRecord]) -> Result<(), AcmeError> {
         self.journal_loaded.get_or_init(|| self.load_journal()).await;
         for record in records {
-            self.add_record(record).await?;
+            self.add_record(record).await.map_err(|error| self.redact(error))?;
         }
         let propagation = self.settings.propagation.clone().unwrap_or_default();
         let delay = propagation.delay_before_checks.as_std();
@@ -169,6 +176,17 @@ impl DnsSolver {
             self.save_journal().await;
         }
         Ok(())
+    }
+
+    /// Removes the dashboard's secrets from an error, which may quote the provider's response.
+    fn redact(&self, mut error: AcmeError) -> AcmeError {
+        let (AcmeError::Unavailable { reason, .. }
+        | AcmeError::RateLimited { reason, .. }
+        | AcmeError::Refused { reason, .. }) = &mut error;
+        if let Some(entry) = dashboard_entry(&self.settings) {
+            *reason = entry.redact(provider_forms::FORMS, reason);
+        }
+        error
     }
 
     /// Loads the records left by an earlier run.
@@ -232,7 +250,7 @@ impl DnsSolver {
                     Err(AcmeError::rejected("the record already existed and its ID is unknown"))
                 }
             };
-            if let Err(error) = removed
+            if let Err(error) = removed.map_err(|error| self.redact(error))
                 && !error.is_not_found()
             {
                 tracing::warn!(%error, record = entry.name, "failed to remove a DNS challenge record");
@@ -240,6 +258,12 @@ impl DnsSolver {
         }
         self.save_journal().await;
     }
+}
+
+fn dashboard_entry(challenge: &DnsChallenge) -> Option<Entry> {
+    let values = challenge.dashboard_values.as_ref()?.iter();
+    let values = values.map(|(key, value)| (key.clone(), value.as_str().to_owned())).collect();
+    Some(Entry { name: String::new(), kind: challenge.provider.clone(), values })
 }
 
 /// Adds a record. An existing one, from an earlier run or another program, counts as success.

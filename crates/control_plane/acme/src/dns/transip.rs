@@ -19,13 +19,17 @@ struct TransIp {
 
 pub(super) fn new(variables: &ProviderEnv<'_>) -> Result<Box<dyn DnsProvider>, String> {
     let account = variables.required(&["TRANSIP_ACCOUNT_NAME"])?;
-    let file = variables.required(&["TRANSIP_PRIVATE_KEY_PATH"])?;
-    let key = std::fs::read_to_string(&file).map_err(|error| format!("{file}: {error}"))?;
+    let (key, source) = match variables.required(&["TRANSIP_PRIVATE_KEY_PATH"]) {
+        Ok(file) => (std::fs::read_to_string(&file).map_err(|it| format!("{file}: {it}"))?, file),
+        Err(missing) => {
+            (variables.optional(&["TRANSIP_PRIVATE_KEY"]).ok_or(missing)?, "private key".to_owned())
+        }
+    };
     Ok(Box::new(TransIp {
         api: variables.api_client("https://api.transip.nl/v6", &[])?,
         token: CachedToken::default(),
         account,
-        key: AccountKey::from_pem(&key).map_err(|problem| format!("{file}: {problem}"))?,
+        key: AccountKey::from_pem(&key).map_err(|problem| format!("{source}: {problem}"))?,
     }))
 }
 
