@@ -75,8 +75,6 @@ pub use server::{
     build_server_config,
 };
 pub use session::{SessionInfo, session_info};
-pub use session_tickets::{
-    set_ticket_seed, set_ticket_seeds, shared_ticket_seed, shared_ticket_seeds,
-};
+pub use session_tickets::{set_ticket_seeds, shared_ticket_seed, shared_ticket_seeds};
 pub use subject::{attribute_text, format_issuer, format_subject};
 pub use thread_rng_init::init_thread_rng;

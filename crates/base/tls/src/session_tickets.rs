@@ -21,11 +21,6 @@ pub fn set_ticket_seeds(seeds: &[[u8; 32]]) {
     SEEDS.store((!seeds.is_empty()).then(|| Arc::new(seeds.to_vec())));
 }
 
-/// Sets a single seed.
-pub fn set_ticket_seed(seed: [u8; 32]) {
-    set_ticket_seeds(&[seed]);
-}
-
 /// Returns this process's seeds, for nodes that cannot derive them. The primary one is first.
 pub fn shared_ticket_seeds() -> Vec<[u8; 32]> {
     SEEDS.load().as_deref().cloned().unwrap_or_default()
