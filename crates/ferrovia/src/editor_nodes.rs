@@ -3,30 +3,48 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, RpcError};
+use cluster::{Cluster, LegacyEditors, RpcError};
 use editor::{ControlNodes, Editor, PeerError};
+use exchange::LocalFuture;
 use replication::{BoxFuture, ReplicatedStore};
+use revisions::{Repository, Revision};
 use serde_json::Value;
+use tokio::sync::Notify;
 
-pub(crate) struct EditorNodes(pub(crate) Cluster);
+pub(crate) struct EditorNodes {
+    cluster: Cluster,
+    repository: Arc<Repository>,
+    legacy: LegacyEditors,
+}
 
 impl EditorNodes {
+    pub(crate) fn new(cluster: Cluster) -> Self {
+        let repository = Arc::new(Repository::new(cluster.replicated_store().clone()));
+        let legacy =
+            LegacyEditors::new(cluster.clone(), Arc::clone(&repository), ANNOUNCEMENT_TOPIC);
+        Self { cluster, repository, legacy }
+    }
+
     /// Passes the requests of other nodes to the editor.
     pub(crate) fn serve(&self, editor: &Arc<Editor>) {
         let editor = Arc::clone(editor);
-        self.0
+        self.cluster
             .add_rpc_route(REQUEST_PATH_PREFIX, Arc::new(move |path| editor.respond_to_peer(path)));
     }
 }
 
 impl ControlNodes for EditorNodes {
     fn store(&self) -> &ReplicatedStore {
-        self.0.replicated_store()
+        self.cluster.replicated_store()
+    }
+
+    fn repository(&self) -> Arc<Repository> {
+        Arc::clone(&self.repository)
     }
 
     fn peer_names(&self) -> Vec<String> {
-        let controls = self.0.nodes().into_iter().filter(|node| node.role == "control");
-        controls.map(|node| node.name).filter(|name| *name != self.0.node_name()).collect()
+        let controls = self.cluster.nodes().into_iter().filter(|node| node.role == "control");
+        controls.map(|node| node.name).filter(|name| *name != self.cluster.node_name()).collect()
     }
 
     fn query_all<'a>(
@@ -38,18 +56,40 @@ impl ControlNodes for EditorNodes {
             RpcError::NotFound => PeerError::NoEditor,
         };
         Box::pin(async move {
-            let responses =
-                self.0.query_each_peer(&format!("{REQUEST_PATH_PREFIX}{path}")).await.into_iter();
+            let responses = self
+                .cluster
+                .query_each_peer(&format!("{REQUEST_PATH_PREFIX}{path}"))
+                .await
+                .into_iter();
             responses.map(|(node, response)| (node, response.map_err(cause))).collect()
         })
     }
 
     fn announce(&self, value: Value) {
-        self.0.announce(ANNOUNCEMENT_TOPIC, value);
+        self.cluster.announce(ANNOUNCEMENT_TOPIC, value);
     }
 
     fn announcements(&self) -> Vec<(String, Option<Value>)> {
-        self.0.announcements(ANNOUNCEMENT_TOPIC)
+        self.cluster.announcements(ANNOUNCEMENT_TOPIC)
+    }
+
+    fn sync_older_nodes(&self) -> LocalFuture<'_, ()> {
+        Box::pin(async {
+            self.legacy.import().await;
+            self.legacy.export_for_live_nodes().await;
+        })
+    }
+
+    fn store_for_older_nodes(&self) -> LocalFuture<'_, ()> {
+        Box::pin(async { self.legacy.export_for_unknown_nodes(&self.peer_names()).await })
+    }
+
+    fn watch_older_nodes<'a>(&'a self, signal: &'a Notify) -> BoxFuture<'a, ()> {
+        Box::pin(self.legacy.watch(move || signal.notify_one()))
+    }
+
+    fn has_older_change(&self, revision: &Revision, number: u64, node: &str, file: &str) -> bool {
+        LegacyEditors::is_imported(revision, number, node, file)
     }
 }
 

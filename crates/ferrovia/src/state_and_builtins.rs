@@ -121,7 +121,7 @@ impl ProcessState {
             settings: SettingsStore::new(cluster.replicated_store().clone()),
             config_file,
             durable_state: DurableState::start(&cluster, configuration),
-            editor_nodes: is_control.then(|| Arc::new(EditorNodes(cluster.clone()))),
+            editor_nodes: is_control.then(|| Arc::new(EditorNodes::new(cluster.clone()))),
             cluster,
             received_config: None,
             cluster_diagnostics: watch::Sender::new([].into()),

@@ -116,7 +116,7 @@ async fn send_heartbeats(cluster: Cluster, address: String, client: OutboundHttp
             Ok(PeerMessage { hello, .. }) => {
                 cluster.rate_limit_sync.record_peer_protocol(hello.protocol);
                 let is_own = hello.id == message.hello.id;
-                let has_started = membership.lock_table().record_heartbeat(&address, hello);
+                let has_started = membership.record_heartbeat(&address, hello);
                 if has_started {
                     membership.change_signal.notify_one();
                 }

@@ -82,9 +82,13 @@ use self::data_node_overrides::OverrideSource;
 pub use self::data_node_server::CONFIG_FORMAT_VERSION;
 use self::data_node_server::{DATA_ROLE, DataNodeRegistry};
 use self::documents::Documents;
+pub use self::legacy::edited_files::LegacyEditors;
 use self::legacy::files::LegacyFiles;
+pub use self::legacy::snapshot_builder::{
+    EncodedSnapshot, SnapshotEncoder, SnapshotPublisher, SnapshotWriter,
+};
 pub use self::legacy::snapshot_files::SnapshotFiles;
-pub use self::legacy::snapshot_offer::{EncodedConfig, PublishedConfiguration, SnapshotRoutes};
+pub use self::legacy::snapshot_offer::EncodedConfig;
 pub use self::lifecycle::StartError;
 pub use self::local_storage::Persistence;
 use self::membership::Membership;
@@ -263,16 +267,6 @@ impl Cluster {
     /// Returns `true` if the cluster has data nodes. Any of them may fail over to this node.
     pub fn has_data_nodes(&self) -> bool {
         self.data_nodes.has_nodes()
-    }
-
-    /// Returns `true` if a data node that reports no format follows this node.
-    pub fn has_legacy_data_nodes(&self) -> bool {
-        self.data_nodes.has_legacy_nodes()
-    }
-
-    /// Returns `true` if the cluster has a data node that needs whole configurations.
-    pub fn has_snapshot_data_nodes(&self) -> bool {
-        self.data_nodes.has_snapshot_nodes()
     }
 
     /// Subscribes to the configuration that control nodes publish for this data node.

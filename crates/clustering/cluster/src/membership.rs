@@ -140,6 +140,8 @@ pub(crate) struct Membership {
     pub(crate) file: MemberFile,
     /// Notified when the peers may have changed.
     pub(crate) change_signal: Notify,
+    /// Changes when a peer returns, restarts or announces something new.
+    pub(crate) announcement_changes: watch::Sender<()>,
     pub(crate) is_removed: watch::Sender<bool>,
     /// Of a control node's secrets.
     pub(crate) key_ids: OnceLock<Vec<String>>,
@@ -173,6 +175,7 @@ impl Membership {
             seeds: Arc::default(),
             file,
             change_signal: Notify::new(),
+            announcement_changes: watch::Sender::default(),
             is_removed: watch::Sender::new(local.is_removed && is_cluster_control_node),
             key_ids: OnceLock::new(),
         });
@@ -247,6 +250,20 @@ impl Membership {
         if hello.status != NodeStatus::Draining {
             hello.status = status;
         }
+    }
+
+    /// Records a peer's response to a heartbeat. Returns `true` if it is a new process.
+    pub(crate) fn record_heartbeat(&self, address: &str, hello: NodeHello) -> bool {
+        let mut table = self.lock_table();
+        let live = table.peers.iter().find(|it| it.address == address && it.is_alive());
+        let last = live.and_then(|it| it.hello.as_ref());
+        let is_known = last.is_some_and(|it| it.announcements == hello.announcements);
+        let has_started = table.record_heartbeat(address, hello);
+        drop(table);
+        if has_started || !is_known {
+            self.announcement_changes.send_replace(());
+        }
+        has_started
     }
 
     /// Records a heartbeat that another node has sent. It is listed even without a known address.

@@ -5,7 +5,6 @@
 //! middlewares watch are written as files on the data node too.
 
 mod file_sync;
-mod legacy;
 mod message;
 mod objects;
 mod publisher;
@@ -15,7 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acme::{DataNodeOnDemandCaches, FetchCertificateFn};
-use cluster::{Cluster, ConfigStatus, ReceivedConfig, SnapshotFiles, content_version};
+use cluster::{
+    Cluster, ConfigStatus, ReceivedConfig, SnapshotFiles, SnapshotWriter, content_version,
+};
 use control::{ControlPlaneState, ExportedProviderConfig, FragmentDecoder};
 use exchange::AcmeHttpChallenges;
 use tokio::sync::watch;
@@ -23,7 +24,6 @@ use tokio::sync::watch;
 pub use self::publisher::run_publisher;
 
 use self::file_sync::{FileCopies, FileLocations, prefers_own_file};
-use self::legacy::SnapshotWriter;
 use self::message::ConfigMessage;
 use crate::server_overrides::{ServerOverride, ServerOverrides};
 use crate::session_secret;
@@ -75,7 +75,7 @@ impl DataNode {
             active: None,
             decode_error: None,
             decoder: FragmentDecoder::default(),
-            snapshots: SnapshotWriter::new(SnapshotFiles::new(data_dir)),
+            snapshots: SnapshotWriter::new(SnapshotFiles::new(data_dir), ConfigMessage::encode),
             locations: FileLocations::default(),
             conflicting_files: Vec::new(),
             overrides: overrides.clone(),

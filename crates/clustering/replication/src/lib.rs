@@ -12,7 +12,8 @@
 //!
 //! Start at `store.rs`.
 //!
-//! - Conflict resolution: `kinds.rs` has the rules; `record.rs` and `causality.rs` merge
+//! - Conflict resolution: `kinds.rs` has the rules; `record.rs` and `causality.rs` merge;
+//!   `items.rs` keeps all concurrent writes
 //! - Acknowledgement of writes: `write.rs`, `strict.rs`
 //! - Synchronization: `link.rs`, `sync_protocol.rs`
 //! - Persistence: `journal.rs`, `engine.rs`, `eviction.rs`
@@ -21,6 +22,7 @@
 mod causality;
 mod engine;
 mod eviction;
+pub mod items;
 mod journal;
 pub mod kinds;
 mod link;

@@ -12,18 +12,21 @@
 //!
 //! - Stored formats: `revision.rs`, `blobs.rs`
 //! - Forks: `rebase.rs` decides which edits lose, `merge.rs` merges one file, with `diff.rs`
+//! - What a checkout may overwrite: `pending.rs`
 //! - Removing old revisions: `garbage.rs`
 
 mod blobs;
 pub mod diff;
 mod garbage;
 mod merge;
+mod pending;
 mod rebase;
 mod repository;
 mod revision;
 
 pub use self::blobs::sha256_hex;
 pub use self::garbage::GarbageCollector;
+pub use self::pending::{LOG_LENGTH_MAX, PendingEdits};
 pub use self::repository::{Draft, Head, Repository, StorePolicy};
 pub use self::revision::{
     Change, Edit, EditRef, FileState, Lineage, LostEdit, Revision, VersionVector,

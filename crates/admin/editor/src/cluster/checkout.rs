@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use config::static_config::Editor as Settings;
 use config_edit::check_editable;
-use revisions::{FileState, Head, Revision};
+use revisions::{FileState, Head, LOG_LENGTH_MAX, PendingEdits, Revision};
 use serde_json::json;
 use storage::store::{Store, WriteCondition};
 
@@ -28,56 +28,12 @@ pub(super) enum MissingFiles {
     Keep,
 }
 
-/// The edits that lead from this node's version of a file to the head's.
-#[derive(Default)]
-pub(super) struct PendingEdits {
-    /// The hashes of the texts that they build on.
-    pub(super) ancestors: BTreeSet<String>,
-    /// The hashes of the texts that an owner has decided against.
-    pub(super) discarded: BTreeSet<String>,
-    /// All their files.
-    files: BTreeSet<String>,
-}
-
 struct IncomingFile {
     replacement: FileReplacement,
     /// The files that must change with it.
     siblings: BTreeSet<String>,
     /// Whether the head does not build on the local text, so that the history must keep it.
     discards_local: bool,
-}
-
-impl PendingEdits {
-    pub(super) fn new(
-        log: &[Arc<Revision>],
-        (name, state): (&String, &FileState),
-        checked_out: Option<&FileState>,
-    ) -> Self {
-        let mut pending = Self::default();
-        // A node that has left the origin behind can only have it again by hand.
-        let same_lineage = checked_out.filter(|it| it.lineage == state.lineage);
-        pending.ancestors.insert(same_lineage.map_or(&state.lineage.origin, |it| &it.hash).clone());
-        for revision in log {
-            let earlier = revision.files.get(name).filter(|it| it.lineage == state.lineage);
-            let Some(earlier) = earlier else { break };
-            pending.ancestors.insert(earlier.hash.clone());
-            for edit in revision.edits.iter().rev() {
-                let Some(change) = edit.changes.get(name) else { continue };
-                pending.files.extend(edit.changes.keys().cloned());
-                if change.lineage == state.lineage {
-                    pending.ancestors.insert(change.after.clone());
-                }
-                let list =
-                    if edit.is_choice { &mut pending.discarded } else { &mut pending.ancestors };
-                list.extend(change.replaces.iter().cloned());
-            }
-            let parent = log.iter().find(|it| it.id == revision.parent);
-            if checked_out.is_some() && parent.and_then(|it| it.files.get(name)) == checked_out {
-                break;
-            }
-        }
-        pending
-    }
 }
 
 impl Editor {
@@ -134,6 +90,20 @@ impl Editor {
             }
         }
         let _ = self.runtime.block_on(self.store.delete(INTENT_KEY, WriteCondition::Any));
+    }
+
+    /// Migrates the checkout that build `5b1dc4e0` has stored, so that changes by hand stay.
+    pub(super) fn migrate_checkout(&self, cluster: &ClusterState) {
+        let objects = self.runtime.block_on(self.store.list("editor/applied/")).unwrap_or_default();
+        let head = cluster.repository.head().revision;
+        for applied in objects.iter().map(|it| &it.value) {
+            let name = applied["file"].as_str().unwrap_or_default();
+            let is_known = lock(&cluster.checkout).contains_key(name);
+            let file = head.files.get_key_value(name);
+            if let Some(file) = file.filter(|(_, it)| applied["hash"] == it.hash && !is_known) {
+                self.mark_checked_out(cluster, file);
+            }
+        }
     }
 
     pub(super) fn mark_checked_out(&self, cluster: &ClusterState, file: (&String, &FileState)) {
@@ -278,5 +248,3 @@ impl FileReplacement {
 /// The versions that are being written.
 const INTENT_KEY: &str = "editor/checkout-intent";
 const CHECKOUT_PREFIX: &str = "editor/checkout/";
-/// A node without a record of its checkout recognizes the texts of this many revisions.
-pub(super) const LOG_LENGTH_MAX: usize = 100;

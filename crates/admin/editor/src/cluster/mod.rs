@@ -6,7 +6,6 @@
 //! finding ([`status`]) until an owner chooses a version ([`resolve`]).
 
 mod checkout;
-mod legacy;
 mod manual_changes;
 mod progress;
 mod publish;
@@ -20,9 +19,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::static_config::{Editor as Settings, StaticConfiguration};
+use futures_util::future::LocalBoxFuture;
 use replication::kinds::EDITOR_PREFIX;
 use replication::{BoxFuture, ReplicatedStore};
-use revisions::{FileState, GarbageCollector, Repository, StorePolicy};
+use revisions::{FileState, GarbageCollector, Repository, Revision, StorePolicy};
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
@@ -35,6 +35,8 @@ use crate::{Editor, editor_settings};
 /// The editor's view of the cluster. The binary implements it.
 pub trait ControlNodes: Send + Sync {
     fn store(&self) -> &ReplicatedStore;
+
+    fn repository(&self) -> Arc<Repository>;
 
     /// Returns the names of the other control nodes, also of those that are down.
     fn peer_names(&self) -> Vec<String>;
@@ -51,6 +53,18 @@ pub trait ControlNodes: Send + Sync {
 
     /// Returns the name of each other live control node, and what it announces.
     fn announcements(&self) -> Vec<(String, Option<Value>)>;
+
+    /// Commits the edits of nodes without revisions, and passes the head to those that run.
+    fn sync_older_nodes(&self) -> LocalBoxFuture<'_, ()>;
+
+    /// Stores the head for the nodes that may be without revisions, also if they are down.
+    fn store_for_older_nodes(&self) -> LocalBoxFuture<'_, ()>;
+
+    /// Notifies `signal` whenever [`Self::sync_older_nodes`] has a new reason to run.
+    fn watch_older_nodes<'a>(&'a self, signal: &'a Notify) -> BoxFuture<'a, ()>;
+
+    /// Returns `true` if a revision has such a node's change to a file.
+    fn has_older_change(&self, revision: &Revision, number: u64, node: &str, file: &str) -> bool;
 }
 
 /// Why a control node did not respond to the editor.
@@ -72,8 +86,6 @@ pub(crate) struct ClusterState {
     checkout: Mutex<BTreeMap<String, FileState>>,
     /// Whether a file may have been changed by hand since the last check.
     has_local_changes: AtomicBool,
-    /// The peers that are known not to need [`legacy`].
-    nodes_with_revisions: Mutex<BTreeSet<String>>,
     /// Sent after every attempt to apply the records.
     status: watch::Sender<SyncStatus>,
     /// Notified when a record or a local file changes.
@@ -86,13 +98,12 @@ impl ClusterState {
         let listener = Arc::clone(&change_signal);
         nodes.store().subscribe(EDITOR_PREFIX, move |_| listener.notify_one());
         Self {
-            repository: Arc::new(Repository::new(nodes.store().clone())),
+            repository: nodes.repository(),
             store_policy: Mutex::default(),
             nodes,
             settings: Mutex::default(),
             checkout: Mutex::default(),
             has_local_changes: true.into(),
-            nodes_with_revisions: Mutex::default(),
             status: watch::Sender::default(),
             change_signal,
         }
@@ -149,8 +160,8 @@ impl Editor {
         self.load_checkout(cluster, &settings);
         let is_new = lock(&cluster.checkout).is_empty() && !self.history.has_snapshots();
         self.runtime.block_on(cluster.repository.sync());
-        self.runtime.block_on(cluster.import_legacy_edits());
-        self.import_legacy_checkout(cluster);
+        self.runtime.block_on(cluster.nodes.sync_older_nodes());
+        self.migrate_checkout(cluster);
         self.import_standalone_edits(cluster, &settings)
             .unwrap_or_else(|error| log("files", error));
         self.history.import_local_entries().unwrap_or_else(|error| log("history", error));
@@ -167,12 +178,9 @@ impl Editor {
         let Some(cluster) = &self.cluster else { return };
         let Some(settings) = cluster.settings() else { return };
         self.runtime.block_on(cluster.repository.sync());
-        self.runtime.block_on(cluster.import_legacy_edits());
+        self.runtime.block_on(cluster.nodes.sync_older_nodes());
         let head = cluster.repository.head();
         let held_files = self.check_out(cluster, &head, missing, &settings);
-        if cluster.detect_legacy_nodes() {
-            self.runtime.block_on(cluster.export_legacy_files(true));
-        }
         cluster.publish_status(SyncStatus {
             modified_files: cluster.modified_files(&head.revision, &settings),
             user_disagreements: self.accounts.user_disagreements(),
@@ -194,16 +202,7 @@ impl Editor {
                 }
             }
         };
-        let watch_releases = async {
-            let mut had_legacy_nodes = false;
-            loop {
-                let has_legacy_nodes = cluster.detect_legacy_nodes();
-                if has_legacy_nodes != std::mem::replace(&mut had_legacy_nodes, has_legacy_nodes) {
-                    cluster.change_signal.notify_one();
-                }
-                tokio::time::sleep(RELEASE_CHECK_INTERVAL).await;
-            }
-        };
+        let watch_releases = cluster.nodes.watch_older_nodes(&cluster.change_signal);
         tokio::join!(self.follow_head(cluster), collect_garbage, watch_releases);
     }
 
@@ -242,4 +241,3 @@ const BACKOFF_MIN: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// Much longer than an edit takes.
 const GARBAGE_INTERVAL: Duration = Duration::from_secs(2 * 60);
-const RELEASE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::manual_changes::APPLIED_FILES_PATH;
 use super::status::NO_EDITOR_MESSAGE;
-use super::{ClusterState, PeerError, legacy};
+use super::{ClusterState, PeerError};
 use crate::Editor;
 use crate::config_dir::ConfigDir;
 use crate::external_changes::is_applied;
@@ -133,7 +133,9 @@ impl Editor {
         }
         let has_arrived = match &entry.edit {
             Some(edit) => head.seen.contains(edit),
-            None => legacy::is_imported(entry, head),
+            None => entry.files.iter().all(|it| {
+                cluster.nodes.has_older_change(head, entry.number, &entry.node, &it.file)
+            }),
         };
         if !has_arrived {
             return Progress::Pending;

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use replication::items::{decode_items, replace_items};
 use replication::{PendingWrite, ReplicatedStore};
 use revisions::Repository;
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,6 @@ use serde_json::json;
 
 use super::{ENTRIES_PREFIX, HistoryEntry};
 use crate::config_dir::sha256_hex;
-use crate::records::{decode_items, replace_items};
 
 pub(super) struct SharedHistory {
     store: ReplicatedStore,

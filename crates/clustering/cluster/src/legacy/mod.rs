@@ -4,13 +4,16 @@
 //! certificates, drains and overrides through `/v1/exchange`, and revocations as rate limit counts.
 //!
 //! Up to `5b1dc4e0`, data nodes get whole configurations instead of revisions: `snapshot_offer.rs`,
-//! `snapshot_client.rs`, `snapshot_order.rs`, `snapshot_files.rs`.
+//! `snapshot_client.rs`, `snapshot_order.rs`, `snapshot_files.rs`, `snapshot_builder.rs`. Editors
+//! replicate whole files: `edited_files.rs`.
 
+pub(crate) mod edited_files;
 pub(crate) mod files;
 pub(crate) mod members;
 pub(crate) mod peers;
 pub(crate) mod revocations;
 pub(crate) mod single_bans;
+pub(crate) mod snapshot_builder;
 pub(crate) mod snapshot_client;
 pub(crate) mod snapshot_files;
 pub(crate) mod snapshot_offer;

@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// Records where this data node's revision stands among snapshots.
-    pub async fn order_revision(&self, name: String, routes: &SnapshotRoutes) {
+    pub(super) async fn order_revision(&self, name: String, routes: &SnapshotRoutes) {
         let snapshots = &self.data_node_client.snapshots;
         if snapshots.known_routes_hash().as_ref() != Some(&routes.hash) {
             snapshots.store_order(Some(routes.to_order(""))).await;

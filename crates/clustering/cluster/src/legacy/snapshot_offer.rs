@@ -17,7 +17,7 @@ use crate::{Cluster, content_version};
 
 /// A snapshot in each format that data nodes need.
 #[derive(Clone, Debug)]
-pub struct PublishedConfiguration {
+pub(crate) struct PublishedConfiguration {
     pub current: EncodedConfig,
     /// For data nodes that report no format, the most likely first. Empty if there are none.
     pub legacy_configs: Vec<EncodedConfig>,
@@ -32,7 +32,7 @@ pub struct PublishedConfiguration {
 
 /// What earlier releases order snapshots by.
 #[derive(Clone, Debug)]
-pub struct SnapshotRoutes {
+pub(crate) struct SnapshotRoutes {
     /// The hash of the routes and their files.
     pub hash: String,
     /// Whether each router has access control.
@@ -77,7 +77,7 @@ pub(crate) struct SnapshotOffer {
 
 impl Cluster {
     /// Offers a snapshot, or none. The caller must keep it up to date.
-    pub async fn offer_snapshot(&self, snapshot: Option<PublishedConfiguration>) {
+    pub(super) async fn offer_snapshot(&self, snapshot: Option<PublishedConfiguration>) {
         let offer = &self.data_nodes.snapshots;
         let new = snapshot.as_ref().map(|it| it.routes.to_order(&self.node_name()));
         let order = {

@@ -40,7 +40,7 @@ impl Cluster {
     }
 
     /// Returns the revision that this control node offers, unless its first read is still held back.
-    pub fn joined_revision(&self) -> Option<Revision> {
+    pub(crate) fn joined_revision(&self) -> Option<Revision> {
         let (revision, _) = self.head.offer()?;
         (!self.head.view.borrow().announcement.output.is_joining).then_some(revision)
     }

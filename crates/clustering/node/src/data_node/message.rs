@@ -5,10 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{EncodedConfig, Revision};
+use cluster::{ConfigObject, EncodedConfig, EncodedSnapshot, Revision};
 use control::{
-    DowngradedConfig, ExportedProviderConfig, FragmentDecoder, WireFormatVersion, decode_providers,
-    downgrade,
+    DowngradedConfig, ExportedProviderConfig, FragmentDecoder, WireFormatVersion,
+    assemble_providers, decode_providers, downgrade,
 };
 use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
@@ -85,6 +85,27 @@ impl ConfigMessage {
         Ok(Self::new(envelope, providers, files))
     }
 
+    /// Is a [`cluster::SnapshotEncoder`].
+    pub(super) fn encode(
+        objects: &[(&str, &ConfigObject)],
+        overrides: Vec<Value>,
+        needs_all_formats: bool,
+    ) -> serde_json::Result<EncodedSnapshot> {
+        let SortedObjects { mut envelope, fragments, files, format } =
+            SortedObjects::new(objects.iter().copied())?;
+        let providers = assemble_providers(&fragments);
+        envelope.orders = overrides;
+        Ok(EncodedSnapshot {
+            current: encode(&envelope.build_message(&providers, format)),
+            earlier: match needs_all_formats {
+                true => envelope.encode_legacy(&providers),
+                false => Default::default(),
+            },
+            hash: cluster::content_version(&serde_json::to_vec(&(&providers, &envelope.files))?),
+            files,
+        })
+    }
+
     fn new(
         envelope: ConfigEnvelope,
         mut providers: Vec<ExportedProviderConfig>,
@@ -100,15 +121,10 @@ impl ConfigMessage {
 }
 
 impl ConfigEnvelope {
-    /// Encodes a snapshot for data nodes that report their format.
-    pub(super) fn encode(&self, providers: &[Value], format: WireFormatVersion) -> EncodedConfig {
-        encode(&self.build_message(providers, format))
-    }
-
     /// Encodes the message for data nodes that report no format, and lists the objects that fail
     /// closed on them. If the formats need different documents, each is unreadable in the other
     /// format.
-    pub(super) fn encode_legacy(&self, providers: &[Value]) -> (Vec<EncodedConfig>, Vec<String>) {
+    fn encode_legacy(&self, providers: &[Value]) -> (Vec<EncodedConfig>, Vec<String>) {
         let [first, mut second] = [WireFormatVersion::FIRST, WireFormatVersion::SECOND]
             .map(|it| downgrade(providers, it));
         let reasons = |it: &DowngradedConfig, WireFormatVersion(number)| -> Vec<String> {

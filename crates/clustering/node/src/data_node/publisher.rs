@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use cluster::{Cluster, ProviderOutput};
+use cluster::{Cluster, ProviderOutput, SnapshotPublisher};
 use control::{ControlPlaneState, FragmentExporter, WireFormatVersion, modified_at};
 use exchange::AcmeHttpChallenges;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use super::legacy::SnapshotPublisher;
+use super::message::ConfigMessage;
 use super::{FILE_CHECK_INTERVAL, objects};
 use crate::server_overrides::ServerOverrides;
 
@@ -24,7 +24,7 @@ pub async fn run_publisher(
     overrides: ServerOverrides,
 ) {
     let mut override_changes = overrides.subscribe();
-    let (mut last, mut snapshots) = (None::<Read>, SnapshotPublisher::default());
+    let (mut last, mut snapshots) = (None::<Read>, SnapshotPublisher::new(ConfigMessage::encode));
     loop {
         let current = Arc::clone(&state.borrow_and_update());
         let read_at = current.published_at.unwrap_or_else(SystemTime::now);
@@ -45,7 +45,8 @@ pub async fn run_publisher(
             }
         }
         if let Some(read) = &last {
-            snapshots.update(&cluster, &read.output, &overrides, read_at).await;
+            let list = || overrides.list().iter().map(|it| json!(it)).collect();
+            snapshots.update(&cluster, &read.output, list, read_at).await;
         }
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },

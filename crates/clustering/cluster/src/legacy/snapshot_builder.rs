@@ -1,23 +1,38 @@
 //! Whole configurations for earlier releases: the snapshot that a control node offers to their data
-//! nodes, and the one that a data node stores. `crates/clustering/cluster/src/legacy/` has the rest.
+//! nodes, and the one that a data node stores.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use cluster::{
-    Cluster, ConfigObject, ProviderOutput, PublishedConfiguration, ReceivedConfig, SnapshotFiles,
-    SnapshotRoutes, content_version, split_object_key,
-};
-use control::assemble_providers;
-use serde_json::{Value, json};
+use bytes::Bytes;
+use serde_json::Value;
 use tokio::task::spawn_blocking;
 
-use super::objects::SortedObjects;
-use crate::server_overrides::ServerOverrides;
+use super::snapshot_files::SnapshotFiles;
+use super::snapshot_offer::{EncodedConfig, PublishedConfiguration, SnapshotRoutes};
+use crate::{Cluster, ConfigObject, ProviderOutput, ReceivedConfig, split_object_key};
+
+/// Encodes objects and server overrides as one message. This crate does not know their schema.
+pub type SnapshotEncoder = fn(
+    objects: &[(&str, &ConfigObject)],
+    overrides: Vec<Value>,
+    needs_all_formats: bool,
+) -> serde_json::Result<EncodedSnapshot>;
+
+pub struct EncodedSnapshot {
+    pub current: EncodedConfig,
+    /// The first two formats, and the objects that fail closed in them.
+    pub earlier: (Vec<EncodedConfig>, Vec<String>),
+    /// The hash of the routes and their files.
+    pub hash: String,
+    /// The contents of referenced files, by version.
+    pub files: HashMap<String, Bytes>,
+}
 
 /// Keeps a control node's snapshot up to date while a data node needs one.
-#[derive(Default)]
-pub(super) struct SnapshotPublisher {
+pub struct SnapshotPublisher {
+    encode: SnapshotEncoder,
     offered: Option<(Arc<ProviderOutput>, SnapshotInputs)>,
     reported: Vec<String>,
 }
@@ -30,36 +45,40 @@ struct SnapshotInputs {
 }
 
 impl SnapshotPublisher {
+    pub fn new(encode: SnapshotEncoder) -> Self {
+        Self { encode, offered: None, reported: Vec::new() }
+    }
+
     /// A node that is still joining offers its own output, and leaves the decision to the data nodes.
-    pub(super) async fn update(
+    pub async fn update(
         &mut self,
         cluster: &Cluster,
         output: &Arc<ProviderOutput>,
-        overrides: &ServerOverrides,
+        overrides: impl FnOnce() -> Vec<Value>,
         read_at: SystemTime,
     ) {
-        if !cluster.has_snapshot_data_nodes() {
+        if !cluster.data_nodes.has_snapshot_nodes() {
             self.offered = None;
             return cluster.offer_snapshot(None).await;
         }
         let revision = cluster.joined_revision();
         let inputs = SnapshotInputs {
             revision: revision.as_ref().map(|it| it.name()).unwrap_or_default(),
-            overrides: overrides.list().iter().map(|it| json!(it)).collect(),
-            needs_all_formats: cluster.has_legacy_data_nodes(),
+            overrides: overrides(),
+            needs_all_formats: cluster.data_nodes.has_legacy_nodes(),
         };
         let changed_at = match self.offered.replace((Arc::clone(output), inputs.clone())) {
             Some(before) if Arc::ptr_eq(&before.0, output) && before.1 == inputs => return,
             Some(_) => SystemTime::now(),
             None => read_at,
         };
-        let output = Arc::clone(output);
+        let (output, encode) = (Arc::clone(output), self.encode);
         let built = spawn_blocking(move || {
             let objects: Vec<_> = match &revision {
                 Some(revision) => revision.objects().collect(),
                 None => output.objects().iter().map(|(key, it)| (key.as_str(), it)).collect(),
             };
-            let (snapshot, closed) = inputs.build(&objects, changed_at).ok()?;
+            let (snapshot, closed) = inputs.build(encode, &objects, changed_at).ok()?;
             let ready_challenges = output.ready_challenges.clone();
             Some((PublishedConfiguration { ready_challenges, ..snapshot }, closed))
         });
@@ -76,17 +95,12 @@ impl SnapshotInputs {
     /// Also lists the objects that fail closed in the first two formats.
     fn build(
         self,
+        encode: SnapshotEncoder,
         objects: &[(&str, &ConfigObject)],
         changed_at: SystemTime,
     ) -> serde_json::Result<(PublishedConfiguration, Vec<String>)> {
-        let SortedObjects { mut envelope, fragments, files, format } =
-            SortedObjects::new(objects.iter().copied())?;
-        let providers = assemble_providers(&fragments);
-        envelope.orders = self.overrides;
-        let (legacy_configs, closed) = match self.needs_all_formats {
-            true => envelope.encode_legacy(&providers),
-            false => Default::default(),
-        };
+        let EncodedSnapshot { current, earlier: (legacy_configs, closed), hash, files } =
+            encode(objects, self.overrides, self.needs_all_formats)?;
         let protection = objects.iter().filter_map(|(key, object)| {
             let (is_protected, (provider, section, name)) =
                 (object.is_protected?, split_object_key(key));
@@ -97,9 +111,8 @@ impl SnapshotInputs {
             };
             Some((format!("{kind} {name}@{provider}"), is_protected))
         });
-        let hash = content_version(&serde_json::to_vec(&(&providers, &envelope.files))?);
         let snapshot = PublishedConfiguration {
-            current: envelope.encode(&providers, format),
+            current,
             legacy_configs,
             routes: SnapshotRoutes { hash, protection: protection.collect(), changed_at },
             revision: self.revision,
@@ -112,8 +125,9 @@ impl SnapshotInputs {
 
 /// Stores a data node's configuration as a snapshot. A revision is on the disk already, so the copy
 /// of a large one waits, and covers many changes.
-pub(super) struct SnapshotWriter {
-    pub(super) files: SnapshotFiles,
+pub struct SnapshotWriter {
+    pub files: SnapshotFiles,
+    encode: SnapshotEncoder,
     /// The configuration that is not stored yet, when it arrived, and when to store it.
     pending: Option<(ReceivedConfig, SystemTime, Instant)>,
     delay: Duration,
@@ -121,11 +135,11 @@ pub(super) struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    pub(super) fn new(files: SnapshotFiles) -> Self {
-        Self { files, pending: None, delay: Duration::ZERO, has_failed: false }
+    pub fn new(files: SnapshotFiles, encode: SnapshotEncoder) -> Self {
+        Self { files, encode, pending: None, delay: Duration::ZERO, has_failed: false }
     }
 
-    pub(super) fn schedule(&mut self, config: ReceivedConfig) {
+    pub fn schedule(&mut self, config: ReceivedConfig) {
         let due_at = match (&config, &self.pending) {
             (ReceivedConfig::Revision(_), Some((.., due_at))) => *due_at,
             (ReceivedConfig::Revision(_), None) => Instant::now() + self.delay,
@@ -134,7 +148,7 @@ impl SnapshotWriter {
         self.pending = Some((config, SystemTime::now(), due_at));
     }
 
-    pub(super) async fn store_if_due(&mut self, cluster: &Cluster) {
+    pub async fn store_if_due(&mut self, cluster: &Cluster) {
         let due = self.pending.clone().filter(|(.., due_at)| *due_at <= Instant::now());
         let Some((config, changed_at, _)) = due else { return };
         let (result, delay) = match config {
@@ -148,10 +162,11 @@ impl SnapshotWriter {
                     overrides,
                     needs_all_formats: false,
                 };
-                let files = self.files.clone();
+                let (files, encode) = (self.files.clone(), self.encode);
                 let stored = spawn_blocking(move || {
-                    let (snapshot, _) =
-                        inputs.build(&Vec::from_iter(revision.objects()), changed_at).ok()?;
+                    let (snapshot, _) = inputs
+                        .build(encode, &Vec::from_iter(revision.objects()), changed_at)
+                        .ok()?;
                     Some((files.store_copy(&snapshot.current.content), snapshot))
                 });
                 let Ok(Some((result, snapshot))) = stored.await else { return };

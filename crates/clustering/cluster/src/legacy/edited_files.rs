@@ -4,20 +4,30 @@
 //! run that build, the head's files are exported in its format. Afterwards, an edit of a file deletes
 //! its old records, so that a rollback finds nothing stale.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use futures_util::future::join_all;
 use replication::ReplicatedStore;
-use revisions::{Change, Draft, Edit, EditRef, FileState, Revision, StorePolicy, VersionVector};
+use replication::items::{decode_items, replace_items};
+use revisions::{
+    Change, Draft, Edit, EditRef, FileState, LOG_LENGTH_MAX, PendingEdits, Repository, Revision,
+    StorePolicy, VersionVector, sha256_hex,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use storage::store::Store;
 
-use super::checkout::{LOG_LENGTH_MAX, PendingEdits};
-use super::{ClusterState, lock};
-use crate::Editor;
-use crate::config_dir::sha256_hex;
-use crate::history::HistoryEntry;
-use crate::records::{await_writes, decode_items, replace_items};
+use crate::Cluster;
+
+/// Exchanges edits with the editors of that build. Imports and exports must not overlap a commit.
+pub struct LegacyEditors {
+    cluster: Cluster,
+    repository: Arc<Repository>,
+    /// The topic of the editors' announcements.
+    topic: &'static str,
+    /// The peers that are known to need no export.
+    nodes_with_revisions: Mutex<BTreeSet<String>>,
+}
 
 /// The result of one change to one file. The highest number, node and ID win.
 #[derive(Clone, Serialize, Deserialize)]
@@ -79,12 +89,6 @@ fn reference(id: &str, number: u64, node: &str, file: &str) -> EditRef {
     EditRef { id: id.to_owned(), number, node: node.to_owned(), writer, sequence: number }
 }
 
-/// Returns `true` if a revision has an edit that an older node has made.
-pub(super) fn is_imported(entry: &HistoryEntry, revision: &Revision) -> bool {
-    let mut files = entry.files.iter();
-    files.all(|it| revision.seen.contains(&reference("", entry.number, &entry.node, &it.file)))
-}
-
 /// Returns the concurrent versions of each file, the winner last.
 fn list_versions(store: &ReplicatedStore) -> BTreeMap<String, Vec<FileVersion>> {
     let files = store.list(FILES_PREFIX).into_iter().filter_map(|record| {
@@ -107,11 +111,49 @@ fn is_superseded(versions: &[FileVersion], head: &Revision) -> bool {
     find_unimported(versions, head).is_none() && exports.all(|seen| head.seen.includes(seen))
 }
 
-impl ClusterState {
+impl LegacyEditors {
+    pub fn new(cluster: Cluster, repository: Arc<Repository>, topic: &'static str) -> Self {
+        Self { cluster, repository, topic, nodes_with_revisions: Mutex::default() }
+    }
+
+    /// Returns `true` if a revision has an older node's change to a file.
+    pub fn is_imported(revision: &Revision, number: u64, node: &str, file: &str) -> bool {
+        revision.seen.contains(&reference("", number, node, file))
+    }
+
+    /// Calls `notify` whenever an older node may need an export. It never returns.
+    pub async fn watch(&self, notify: impl Fn()) {
+        let mut changes = self.cluster.membership.announcement_changes.subscribe();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            if self.detect_legacy_nodes() {
+                notify();
+            }
+        }
+    }
+
+    /// Exports the head if an older node runs.
+    pub async fn export_for_live_nodes(&self) {
+        if self.detect_legacy_nodes() {
+            self.export(true).await;
+        }
+    }
+
+    /// A node that is down may run the older build, and must find an edit when it starts.
+    pub async fn export_for_unknown_nodes(&self, peers: &[String]) {
+        self.lock_known().retain(|node| peers.contains(node));
+        let is_needed = peers.iter().any(|it| !self.lock_known().contains(it));
+        self.export(is_needed).await;
+    }
+
+    fn lock_known(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.nodes_with_revisions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns `true` if a live node has an editor without revisions. Also records the other nodes.
-    pub(super) fn detect_legacy_nodes(&self) -> bool {
-        let mut known = lock(&self.nodes_with_revisions);
-        let editors = self.nodes.announcements().into_iter();
+    fn detect_legacy_nodes(&self) -> bool {
+        let mut known = self.lock_known();
+        let editors = self.cluster.announcements(self.topic).into_iter();
         let editors = editors.filter_map(|(node, it)| Some((node, it.filter(Value::is_object)?)));
         let (current, legacy): (Vec<_>, Vec<_>) =
             editors.partition(|it| it.1["revision"].is_string());
@@ -120,8 +162,9 @@ impl ClusterState {
         !legacy.is_empty()
     }
 
-    pub(super) async fn import_legacy_edits(&self) {
-        let (store, head) = (self.nodes.store(), self.repository.head());
+    /// Commits the older nodes' versions that the head lacks.
+    pub async fn import(&self) {
+        let (store, head) = (self.cluster.replicated_store(), self.repository.head());
         let (files, mut draft) = (list_versions(store), self.repository.draft());
         let new = files.values().filter_map(|versions| find_unimported(versions, &head.revision));
         let new: BTreeMap<_, _> = new.map(|it| (&it.file, (it, it.text(store)))).collect();
@@ -180,8 +223,8 @@ impl ClusterState {
     }
 
     /// Replaces the outdated versions: by the head's if `is_needed`, and otherwise by nothing.
-    pub(super) async fn export_legacy_files(&self, is_needed: bool) {
-        let (store, head) = (self.nodes.store(), self.repository.head().revision);
+    async fn export(&self, is_needed: bool) {
+        let (store, head) = (self.cluster.replicated_store(), self.repository.head().revision);
         let files = list_versions(store);
         let versions_of = |name: &str| files.get(name).map_or(&[][..], Vec::as_slice);
         let outdated = head.files.iter().filter(|(name, state)| {
@@ -225,7 +268,7 @@ impl ClusterState {
             writes.extend(chunks.map(|key| replace_items(store, &key, ids.clone(), None)));
         }
         // The store reports and retries a failure.
-        let _ = await_writes(writes).await;
+        join_all(writes).await;
     }
 
     fn list_ancestors(
@@ -256,29 +299,6 @@ impl ClusterState {
         }
         ancestors.drain(1..=ancestors.len().saturating_sub(ANCESTORS_MAX));
         ancestors
-    }
-}
-
-impl Editor {
-    /// A node that is down may run the older build, and must find an edit when it starts.
-    pub(super) fn export_for_unknown_nodes(&self, cluster: &ClusterState) {
-        let peers = cluster.nodes.peer_names();
-        lock(&cluster.nodes_with_revisions).retain(|node| peers.contains(node));
-        let is_needed = peers.iter().any(|it| !lock(&cluster.nodes_with_revisions).contains(it));
-        self.runtime.block_on(cluster.export_legacy_files(is_needed));
-    }
-
-    /// Takes over which versions the older build has written, so that changes by hand stay.
-    pub(super) fn import_legacy_checkout(&self, cluster: &ClusterState) {
-        let objects = self.runtime.block_on(self.store.list("editor/applied/")).unwrap_or_default();
-        let head = cluster.repository.head().revision;
-        for version in objects.iter().filter_map(|it| FileVersion::deserialize(&it.value).ok()) {
-            let file = head.files.get_key_value(&version.file);
-            let is_known = lock(&cluster.checkout).contains_key(&version.file);
-            if let Some(file) = file.filter(|(_, it)| it.hash == version.hash && !is_known) {
-                self.mark_checked_out(cluster, file);
-            }
-        }
     }
 }
 
