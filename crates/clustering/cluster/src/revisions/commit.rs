@@ -1,10 +1,9 @@
 //! Decides what a read of the providers changes in the head.
 //!
 //! A node commits only what changed since its last read. A change to a value that lies ahead of the
-//! node in the object's history is a replay, and commits nothing. A new node has no last read: it
-//! adds objects at once, and replaces or removes others only when it takes over.
+//! node in the object's history is a replay, and commits nothing. `takeover.rs` covers new nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::checkout::{Checkout, Divergence, Order};
@@ -29,12 +28,12 @@ pub(super) fn is_disputed(provider: &str, own: &ProviderDigests, peers: &[PeerOu
 
 /// A commit in preparation.
 pub(super) struct Commit<'a> {
-    head: &'a Revision,
-    output: &'a ProviderOutput,
-    peers: &'a [PeerOutput],
-    checkout: Checkout,
+    pub(super) head: &'a Revision,
+    pub(super) output: &'a ProviderOutput,
+    pub(super) peers: &'a [PeerOutput],
+    pub(super) checkout: Checkout,
     /// The keys that get this node's value, and whether it is tentative.
-    writes: BTreeMap<String, bool>,
+    pub(super) writes: BTreeMap<String, bool>,
     /// Whether it replaces a value that this node never had.
     pub(super) is_contested: bool,
 }
@@ -75,32 +74,6 @@ impl<'a> Commit<'a> {
             commit.confirm_additions();
         }
         commit
-    }
-
-    fn read_first(&mut self, key: &str, value: u64) {
-        let Some(entry) = self.head.get(key) else {
-            self.writes.insert(key.to_owned(), true);
-            return;
-        };
-        let (provider, section, _) = split_object_key(key);
-        let replaced_in = entry.find_replaced(value, 0).filter(|_| value != ABSENT);
-        // New files may switch back to earlier upstreams, or use a deleted middleware again.
-        let decides_access = match entry.object {
-            Some(_) => !section.ends_with(".services") && !is_derived(key),
-            None => self.own(key).is_some_and(|it| it.is_protected.is_some()),
-        };
-        let is_stale = is_deployed(provider)
-            && (replaced_in.is_some() && decides_access || self.is_known_output(provider));
-        let order = if is_stale { Order::Behind } else { Order::Unknown };
-        self.hold(key, Divergence { value, version: replaced_in.unwrap_or(0), order });
-    }
-
-    fn is_known_output(&self, provider: &str) -> bool {
-        let key = digest_key(provider);
-        let value = fingerprint(self.own(&key));
-        self.head
-            .get(&key)
-            .is_some_and(|it| it.value() == value || it.find_replaced(value, 0).is_some())
     }
 
     /// Returns `true` if a provider's whole output lies ahead of this node in its history.
@@ -158,64 +131,6 @@ impl<'a> Commit<'a> {
         }
     }
 
-    /// Applies the values of unknown order, for each provider whose objects no running node stands
-    /// for. It fails closed: they may be older than any history.
-    fn take_over(&mut self) {
-        let keys: Vec<String> = self.checkout.unordered_keys().cloned().collect();
-        let is_router =
-            |key: &str| self.head.get(key).is_some_and(|it| it.is_protected().is_some());
-        let is_shared_router = |it: &Arc<Entry>| {
-            it.is_protected().is_some() && !it.lineage.is_tentative && self.own(&it.key).is_some()
-        };
-        let removes_all_routers = keys.iter().any(|key| is_router(key) && self.own(key).is_none())
-            && !self.head.entries().any(is_shared_router);
-        let providers: BTreeSet<&str> = keys.iter().map(|key| split_object_key(key).0).collect();
-        // Certificates come last: they stay while routers do that this node lacks.
-        let (certificates, others): (Vec<_>, Vec<_>) =
-            providers.into_iter().partition(|it| *it == "acme");
-        for provider in others.into_iter().chain(certificates) {
-            let is_own = |key: &&str| split_object_key(key).0 == provider;
-            let is_held = is_disputed(provider, &self.output.digests, self.peers)
-                || removes_all_routers && provider != ProviderOutput::INTERNAL
-                || self.checkout.is_migrated && is_deployed(provider)
-                || self.head.objects().map(|it| it.0).filter(is_own).any(|key| self.exposes(key));
-            if is_held {
-                continue;
-            }
-            // The requests of a removed router may go to one without access control.
-            let lacks_protected_router = keys.iter().any(|key| {
-                is_deployed(split_object_key(key).0)
-                    && self.own(key).is_none()
-                    && self.head.get(key).is_some_and(|it| it.is_protected() == Some(true))
-            });
-            let is_partial = self.output.failing_providers.contains(provider)
-                || (provider == "acme" || is_deployed(provider))
-                    && (lacks_protected_router || self.has_later_routers());
-            for key in keys.iter().map(String::as_str).filter(is_own) {
-                if !is_partial || self.own(key).is_some() {
-                    self.overwrite(key);
-                }
-            }
-        }
-    }
-
-    /// Returns `true` if the head has routers that may need objects which this node lacks.
-    fn has_later_routers(&self) -> bool {
-        let behind = self.checkout.divergences.iter().filter(|(_, it)| it.order == Order::Behind);
-        let deployed = behind.filter(|(key, _)| is_deployed(split_object_key(key).0));
-        deployed.filter_map(|(key, _)| self.head.get(key)).any(|it| it.is_protected().is_some())
-    }
-
-    fn confirm_additions(&mut self) {
-        self.checkout.is_migrated = false;
-        self.writes.values_mut().for_each(|is_tentative| *is_tentative = false);
-        for entry in self.head.entries().filter(|it| it.lineage.is_tentative) {
-            if entry.is_protected().is_some() && entry.object.as_ref() == self.own(&entry.key) {
-                self.writes.insert(entry.key.to_string(), false);
-            }
-        }
-    }
-
     /// Makes the head equal to this node's output.
     pub(super) fn overwrite_all(&mut self) {
         for key in std::mem::take(&mut self.checkout.divergences).keys() {
@@ -224,20 +139,20 @@ impl<'a> Commit<'a> {
         self.confirm_additions();
     }
 
-    fn own(&self, key: &str) -> Option<&'a ConfigObject> {
+    pub(super) fn own(&self, key: &str) -> Option<&'a ConfigObject> {
         self.output.objects.get(key)
     }
 
-    fn exposes(&self, key: &str) -> bool {
+    pub(super) fn exposes(&self, key: &str) -> bool {
         self.own(key).is_some_and(|it| it.is_protected == Some(false))
             && self.head.get(key).is_some_and(|it| it.is_protected() == Some(true))
     }
 
-    fn hold(&mut self, key: &str, divergence: Divergence) {
+    pub(super) fn hold(&mut self, key: &str, divergence: Divergence) {
         self.checkout.divergences.insert(key.to_owned(), divergence);
     }
 
-    fn overwrite(&mut self, key: &str) {
+    pub(super) fn overwrite(&mut self, key: &str) {
         self.is_contested |= !is_derived(key);
         self.checkout.divergences.remove(key);
         self.writes.insert(key.to_owned(), false);

@@ -5,7 +5,7 @@
 //! changes nothing. No clock takes part in that order, and neither does `cluster.store`.
 //!
 //! - Without I/O: `tree.rs`, `merge.rs`, `delta.rs`; `checkout.rs` and `commit.rs` decide what a
-//!   control node's providers change
+//!   control node's providers change, and `takeover.rs` those of a new node
 //! - On disk and on the wire: `log_file.rs`, `transfer.rs`
 //! - Control nodes: `head.rs`, `peer_sync.rs`. Data nodes: `follower.rs`
 
@@ -18,6 +18,7 @@ mod log_file;
 mod merge;
 pub(crate) mod output;
 pub(crate) mod peer_sync;
+mod takeover;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transfer;

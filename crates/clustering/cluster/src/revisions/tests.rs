@@ -123,6 +123,13 @@ fn a_reinstalled_node_applies_only_new_files() {
 }
 
 #[test]
+fn containers_do_not_make_up_for_missing_files() {
+    let (old, mut new) = (Node::after(&["a0 x0 y0"]), Node::default());
+    new.read("x0", Some(&old));
+    assert_eq!(new.read("x0", None), "a0 x0");
+}
+
+#[test]
 fn new_nodes_take_over_when_the_last_old_one_is_gone() {
     let (old, mut one, mut two) = (Node::after(&["a0 b0"]), Node::default(), Node::default());
     assert_eq!(one.read("a1 c1", Some(&old)), "a0 b0 c1");
