@@ -30,14 +30,23 @@ impl Revision {
         self.with_changes(self.header.merge(&other.header), changes.collect())
     }
 
-    /// Returns a descendant of two unrelated revisions, in which `other` only adds objects. The
-    /// control nodes of `other` then count as new.
+    /// Returns a descendant of two unrelated revisions, in which `other` only adds objects and
+    /// access control. The control nodes of `other` then count as new.
     pub(super) fn graft(&self, other: &Self) -> Self {
         let number = self.header.number.max(other.header.number) + 1;
         let mut grafted = Header { number, ..other.header.clone() };
         grafted.origins.values_mut().for_each(|it| *it = number);
         let header = self.header.merge(&grafted);
         let changes = self.differences(other).filter_map(|(key, ours, theirs)| {
+            if let Some((ours, theirs)) = ours.zip(theirs).filter(|it| adds_protection(it.0, it.1))
+            {
+                let mut lineage = Lineage { revision: number, ..ours.lineage.clone() };
+                lineage.history.push((lineage.version, ours.value()));
+                lineage.version =
+                    lineage.version.max(theirs.lineage.version).max(header.horizon) + 1;
+                let entry = Entry::new(Arc::clone(key), theirs.object.clone(), lineage);
+                return Some((Arc::clone(key), Some(entry)));
+            }
             let kept = match (ours, theirs) {
                 (Some(ours), Some(theirs)) if rank(ours) > rank(theirs) => return None,
                 (Some(ours), None) if ours.lineage.revision > other.header.horizon => return None,
@@ -88,6 +97,13 @@ impl Header {
             origins,
         }
     }
+}
+
+/// The trunk may be the older chain, as that of a data node that was off during a reinstallation.
+fn adds_protection(trunk: &Entry, other: &Entry) -> bool {
+    (trunk.is_protected(), other.is_protected()) == (Some(false), Some(true))
+        && trunk.value() != other.value()
+        && trunk.find_replaced(other.value(), 0).is_none()
 }
 
 /// The side with more changes to the object wins, then a router with access control.

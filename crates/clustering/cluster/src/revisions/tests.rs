@@ -130,6 +130,13 @@ fn containers_do_not_make_up_for_missing_files() {
 }
 
 #[test]
+fn a_chain_from_before_a_reinstallation_removes_no_access_control() {
+    let mut node = Node::after(&["a1! b1"]);
+    node.merge(&Node::after(&["a0 b0!"]).head);
+    assert_eq!(node.read("a1! b1", None), "a1! b0!");
+}
+
+#[test]
 fn new_nodes_take_over_when_the_last_old_one_is_gone() {
     let (old, mut one, mut two) = (Node::after(&["a0 b0"]), Node::default(), Node::default());
     assert_eq!(one.read("a1 c1", Some(&old)), "a0 b0 c1");
