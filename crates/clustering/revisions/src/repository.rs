@@ -173,6 +173,7 @@ impl Repository {
     /// [`WriteError::Declined`] if the head in the store has moved: the caller starts over. After
     /// [`WriteError::EngineUnavailable`], the store may still have received the draft.
     pub async fn commit(&self, draft: &Draft, policy: StorePolicy) -> Result<bool, WriteError> {
+        self.check_parent(draft, policy).await?;
         let result = match self.store.has_engine() {
             false => self.swap_head(draft, false).await,
             true => match self.swap_head(draft, true).await {
@@ -200,6 +201,24 @@ impl Repository {
             }
         }
         result
+    }
+
+    /// Keeps a draft from forking the chain in the store because a part of the head was missing.
+    async fn check_parent(&self, draft: &Draft, policy: StorePolicy) -> Result<(), WriteError> {
+        let is_choice = draft.edits.iter().any(|edit| edit.is_choice);
+        if !self.store.has_engine() || draft.parent.incomplete.is_empty() || is_choice {
+            return Ok(());
+        }
+        self.fetch(policy).await?;
+        if self.sync().await.incomplete != draft.parent.incomplete {
+            return Err(WriteError::Declined(HEAD_KEY.to_owned()));
+        }
+        match policy {
+            StorePolicy::Accept => Ok(()),
+            StorePolicy::Refuse => {
+                Err(WriteError::EngineUnavailable("it lacks a part of the latest edit".to_owned()))
+            }
+        }
     }
 
     async fn swap_head(&self, draft: &Draft, in_engine: bool) -> Result<bool, WriteError> {

@@ -220,3 +220,16 @@ fn old_revisions_leave_all_nodes_and_the_engine_but_not_during_a_partition() {
         assert_eq!(entries.values().filter(|(_, record)| record.is_some()).count(), records);
     });
 }
+
+#[test]
+fn a_required_store_takes_no_edit_beside_a_head_that_it_has_in_part() {
+    block_on(async {
+        let world = World::new(1, NODES, 0, true);
+        let repositories = start_all(&world).await;
+        let store = world.store(0).expect("a node");
+        store.put("editor/head", serde_json::json!(["missing"])).await.expect("a write");
+        let refused = edit(&repositories[1], "e0", true, StorePolicy::Refuse).await;
+        assert!(matches!(refused, Err(WriteError::EngineUnavailable(_))), "{refused:?}");
+        assert_eq!(edit(&repositories[1], "e1", true, StorePolicy::Accept).await, Ok(true));
+    });
+}
