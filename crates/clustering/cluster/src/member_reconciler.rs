@@ -48,6 +48,8 @@ impl MemberReconciler {
             table.rebuild(&seeds);
             table.peers.clone()
         });
+        let unlisted = membership.lock_table().unlisted_addresses();
+        self.cluster.replicated_store.set_non_members(unlisted);
     }
 
     /// Follows the seeds and the records for the life of the process.

@@ -63,6 +63,8 @@ pub(crate) struct MemberDirectory {
 struct DirectoryEntry {
     /// `None` for a tombstone.
     member: Option<Member>,
+    /// Outlasts an eviction, so that the node can still be removed.
+    last_id: Option<u64>,
     /// When the member last responded or registered.
     seen_at: Instant,
 }
@@ -83,13 +85,18 @@ impl MemberDirectory {
         let Some(value) = value else { return self.expired_names.push(key.1) };
         let member = Member::deserialize(value).ok();
         let is_down = member.as_ref().is_some_and(|it| it.down_since.is_some());
+        let last_id = member.as_ref().map_or_else(|| before.as_ref()?.last_id, |it| it.id);
         let seen_at = before.filter(|_| is_down).map_or_else(Instant::now, |it| it.seen_at);
-        self.entries.insert(key, DirectoryEntry { member, seen_at });
+        self.entries.insert(key, DirectoryEntry { member, last_id, seen_at });
     }
 
     pub(crate) fn get(&self, role: Role, name: &str) -> Option<&Member> {
         let member = self.entries.get(&(role, name.to_owned()))?.member.as_ref();
         member.filter(|member| !self.is_removed(member.id))
+    }
+
+    pub(crate) fn last_id(&self, role: Role, name: &str) -> Option<u64> {
+        self.entries.get(&(role, name.to_owned()))?.last_id
     }
 
     /// Returns `true` if a former member has been evicted or removed.

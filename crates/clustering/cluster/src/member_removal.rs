@@ -56,7 +56,7 @@ impl Cluster {
         };
         let (id, tombstone) = {
             let table = self.membership.lock_table();
-            (table.directory.get(role, name).and_then(|member| member.id), tombstone(&table))
+            (table.directory.last_id(role, name), tombstone(&table))
         };
         let stopped = async {
             while id.is_none() && find().is_some_and(|node| node.status != NodeStatus::Down) {

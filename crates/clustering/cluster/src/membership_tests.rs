@@ -86,6 +86,45 @@ async fn a_removed_node_is_fenced_until_it_has_a_new_data_directory() {
 }
 
 #[tokio::test]
+async fn an_evicted_node_in_peers_is_fenced_by_its_removal_and_not_awaited() {
+    let mut one = Host::new("one", None);
+    let two = Host::new("two", Some(&one));
+    one.peers().addresses.push(two.address.clone());
+    let (first, second) = (one.start().await, two.start().await);
+    wait_until_ready(&first, "two").await;
+    second.close().await;
+    let store = first.replicated_store.clone();
+    store.put(&member_records::Role::Control.key("two"), Value::Null).await.expect("an eviction");
+    let waiting = store.clone();
+    eventually_async("the silence", move || !waiting.is_connected()).await;
+    first.remove_member("two").await.expect("a removal");
+    eventually_async("garbage collection", move || store.is_connected()).await;
+    assert!(two.start().await.is_removed());
+}
+
+#[tokio::test]
+async fn a_data_node_carries_a_removal_but_not_the_changes_of_the_removed_node() {
+    let hosts = ["one", "two"].map(|name| Host::new(name, None));
+    let (kept, removed) = (hosts[0].start().await, hosts[1].start().await);
+    for (node, key) in [(&kept, "file/http.services/a"), (&removed, "file/http.services/late")] {
+        let objects = [(key.to_owned(), ConfigObject::new(Bytes::new()))];
+        node.commit_output(ProviderOutput::new(objects.into()).into()).await;
+    }
+    let removal = json!({"ids": [removed.membership.member_id]});
+    kept.replicated_store.put("members/removed/two", removal).await.expect("a removal");
+    let (directory, before) = (TempDir::new("member"), kept.joined_revision().map(|it| it.name()));
+    let follower = crate::revisions::follower::Follower::open(directory.path(), true);
+    let tls = tls::data_node_config(&["old".into()]).expect("a token");
+    for (index, is_followed) in [(1, true), (0, true), (1, false)] {
+        let url = format!("https://{}", hosts[index].address).parse().expect("a URL");
+        let client = heartbeats::build_client(&url, &tls, heartbeats::TRANSFER_TIMEOUT);
+        assert_eq!(follower.sync(&client, &mut None).await.is_ok(), is_followed);
+    }
+    assert_eq!(Some(follower.received.borrow().version()), before);
+    assert!(removed.is_removed() && !kept.is_removed());
+}
+
+#[tokio::test]
 async fn a_data_node_is_remembered_and_keeps_the_token_that_it_received() {
     let mut control = Host::new("control", None);
     control.peers().secrets.insert(0, b"new".to_vec());

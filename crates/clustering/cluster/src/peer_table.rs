@@ -208,6 +208,13 @@ impl PeerTable {
         peers.filter(|(index, peer)| self.is_listed(peer, &self.peers[..*index])).map(|it| it.1)
     }
 
+    /// Returns the addresses that lead to no member, or to one that is listed under another.
+    pub(crate) fn unlisted_addresses(&self) -> BTreeSet<String> {
+        let mut all: BTreeSet<_> = self.peers.iter().map(|it| it.address.clone()).collect();
+        self.nodes().for_each(|it| _ = all.remove(&it.address));
+        all
+    }
+
     fn is_listed(&self, peer: &Peer, earlier: &[Peer]) -> bool {
         let directory = &self.directory;
         if !peer.is_own && directory.is_removed(peer.hello.as_ref().and_then(|it| it.member)) {

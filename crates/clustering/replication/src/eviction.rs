@@ -3,6 +3,8 @@
 //! Each node evicts on its own, and ignores the same record from nodes that have not done so yet. A
 //! new write to the key is another record, and is accepted.
 
+use std::collections::BTreeSet;
+
 use crate::record::Record;
 use crate::store::ReplicatedStore;
 
@@ -16,6 +18,11 @@ impl ReplicatedStore {
     /// Accepts the evicted records again, because one of them may be needed.
     pub fn readmit_evicted(&self) {
         self.0.state.modify(|state| state.replica.readmit_evicted());
+    }
+
+    /// Names the peers that [`Self::is_connected`] ignores, such as a removed node's address.
+    pub fn set_non_members(&self, names: BTreeSet<String>) {
+        self.0.sync_sources.modify(|sources| sources.non_members = names);
     }
 
     /// Returns `true` if this node reaches the engine, or has none and reaches all its peers.

@@ -1,6 +1,6 @@
 //! The link to one peer: commits, anti-entropy in both directions, and catching up at startup.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -43,6 +43,8 @@ pub trait Transport: Send + Sync {
 #[derive(Default)]
 pub(crate) struct Sources {
     peers: BTreeMap<String, Peer>,
+    /// The names of the peers that lead to no member.
+    pub(crate) non_members: BTreeSet<String>,
     pub(crate) engine: Option<EngineStatus>,
 }
 
@@ -101,7 +103,9 @@ impl Sources {
             |it: &Peer| matches!(it.status, LinkStatus::Synced { .. } | LinkStatus::Own);
         match &self.engine {
             Some(engine) => engine.is_reachable,
-            None => self.peers.values().all(is_synced),
+            None => {
+                self.peers.iter().all(|(name, it)| is_synced(it) || self.non_members.contains(name))
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! A data node's revision. It is only replaced by a descendant. A control node that has none first
-//! gets this node's revision, and merges it.
+//! gets this node's revision, and merges it, unless that came from a removed node.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +13,7 @@ use tokio::task::spawn_blocking;
 use super::delta::encode_between;
 use super::log_file::LogFile;
 use super::output::describe;
-use super::transfer::{Relay, TransferError, fetch, post};
+use super::transfer::{Relay, Summary, TransferError, fetch, post};
 use super::tree::Revision;
 
 /// The configuration that a data node is to serve.
@@ -44,6 +45,8 @@ pub(crate) struct Follower {
     /// Locked only on blocking threads, for the whole of a replacement.
     file: Mutex<LogFile>,
     state: Mutex<State>,
+    /// The sealed notice of each removed control node, by member ID.
+    removals: Mutex<BTreeMap<u64, Arc<str>>>,
 }
 
 #[derive(Clone, Default)]
@@ -72,7 +75,7 @@ impl Follower {
             false => ReceivedConfig::Revision(revision.clone()),
         });
         let state = Mutex::new(State { revision, seal, disk_error: None });
-        Arc::new(Self { received, file: Mutex::new(file), state })
+        Arc::new(Self { received, file: Mutex::new(file), state, removals: Mutex::default() })
     }
 
     fn lock_state(&self) -> MutexGuard<'_, State> {
@@ -96,6 +99,11 @@ impl Follower {
         let head = partial.get_or_insert_with(|| self.lock_state().revision.clone());
         for _ in 0..ATTEMPTS_MAX {
             let summary = fetch(client, head).await?;
+            if let Some(notice) = self.find_removal(&summary) {
+                post(client, "removal", notice.as_bytes().to_vec()).await?;
+                let reason = "its control node was removed".to_owned();
+                return Err(SyncError::Rejected { name: head.name(), reason });
+            }
             let State { revision: own, seal, .. } = self.lock_state().clone();
             if !head.descends_from(&own) {
                 let rejected = |reason| SyncError::Rejected { name: head.name(), reason };
@@ -105,8 +113,13 @@ impl Follower {
                 }
                 match post(client, "relay", delta).await {
                     Ok(_) => continue,
-                    Err(TransferError::Status(StatusCode::FORBIDDEN)) => {
-                        check_other_cluster(&own, head).map_err(rejected)?;
+                    Err(TransferError::Status(StatusCode::FORBIDDEN)) if own.is_related(head) => {
+                        return Err(rejected(
+                            "the control node lacks the secret to merge them".to_owned(),
+                        ));
+                    }
+                    Err(TransferError::Status(StatusCode::FORBIDDEN | StatusCode::CONFLICT)) => {
+                        check_takeover(&own, head).map_err(rejected)?;
                     }
                     Err(error) => return Err(error.into()),
                 }
@@ -117,6 +130,17 @@ impl Follower {
             }
         }
         Err(TransferError::Timeout.into())
+    }
+
+    /// Returns the notice for a control node that was removed. Otherwise records its removals.
+    fn find_removal(&self, summary: &Summary) -> Option<Arc<str>> {
+        let mut removals = self.removals.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = removals.get(&summary.member?).cloned();
+        if let (None, Some(notice)) = (&found, &summary.removals) {
+            let seal: Arc<str> = notice.seal.as_str().into();
+            removals.extend(notice.ids.iter().map(|id| (*id, Arc::clone(&seal))));
+        }
+        found
     }
 
     /// Stores a revision before it is served, so that a crash cannot undo it. Returns `false` if
@@ -161,12 +185,9 @@ impl Follower {
     }
 }
 
-/// Control nodes that were reinstalled with another secret cannot verify this node's revision. So
+/// Control nodes do not merge the revision of a removed node, or of a cluster with another secret. So
 /// this node makes the checks of a takeover itself.
-fn check_other_cluster(own: &Revision, head: &Revision) -> Result<(), String> {
-    if own.is_related(head) {
-        return Err("the control node lacks the secret to merge them".to_owned());
-    }
+fn check_takeover(own: &Revision, head: &Revision) -> Result<(), String> {
     let routers = own.entries().filter(|it| it.is_protected().is_some());
     let routers: Vec<_> =
         routers.map(|it| (it, head.get(&it.key).and_then(|it| it.is_protected()))).collect();

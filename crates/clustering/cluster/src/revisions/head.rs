@@ -7,8 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -20,6 +18,7 @@ use super::commit::{Commit, PeerOutput, is_disputed};
 use super::delta::Delta;
 use super::log_file::LogFile;
 use super::output::{ProviderOutput, describe, is_deployed, is_derived, split_object_key};
+use super::seal::{self, RemovalNotice};
 use super::transfer::{ObjectsRequest, PAGE_BYTES, Relay, Summary};
 use super::tree::Revision;
 use crate::Cluster;
@@ -212,6 +211,7 @@ pub(crate) async fn handle_request(
     let response = match operation {
         "head" => serve_summary(cluster, &body),
         "objects" => run_blocking(cluster, body, serve_objects).await,
+        "removal" => RemovalNotice::apply(cluster, &body).map(|()| Vec::new()),
         "relay" => merge_relayed(cluster, body).await,
         _ => Err(StatusCode::NOT_FOUND),
     };
@@ -231,10 +231,11 @@ async fn run_blocking<T: Send + 'static>(
 
 fn serve_summary(cluster: &Cluster, known_id: &[u8]) -> Result<Vec<u8>, StatusCode> {
     let head = cluster.head.view.borrow().head.clone();
-    let seal = cluster.override_source.cipher.get().and_then(|it| it.seal(&sealed_text(&head.id)));
-    let seal = STANDARD.encode(seal.ok_or(StatusCode::INTERNAL_SERVER_ERROR)?);
-    let summary =
+    let seal = seal::seal(cluster, seal::REVISION, &head.id)?;
+    let mut summary =
         Summary::new(&head, known_id, seal, cluster.head.is_served.load(Ordering::Relaxed));
+    summary.member = Some(cluster.membership.member_id);
+    summary.removals = RemovalNotice::new(cluster);
     Ok(serde_json::to_vec(&summary).unwrap_or_default())
 }
 
@@ -253,20 +254,14 @@ async fn merge_relayed(cluster: &Cluster, body: Bytes) -> Result<Vec<u8>, Status
     Ok(Vec::new())
 }
 
-/// A data node can pass on only a revision that a control node has made, whole and unchanged.
+/// A data node can pass on only a revision that a member has served, whole and unchanged.
 fn verify_relayed(cluster: &Cluster, body: &Bytes) -> Result<Revision, StatusCode> {
     let delta = Delta::<Relay>::decode(body).ok_or(StatusCode::BAD_REQUEST)?;
-    let seal = STANDARD.decode(&delta.context.seal).unwrap_or_default();
-    let opened = cluster.override_source.cipher.get().and_then(|it| it.open(&seal));
-    if opened != Some(sealed_text(&delta.id)) {
+    if seal::open(cluster, seal::REVISION, delta.context.seal.as_bytes())? != delta.id {
         return Err(StatusCode::FORBIDDEN);
     }
     let base = cluster.head.find(&delta.context.base)?;
     delta.apply(&base).filter(|it| it.id == delta.id).ok_or(StatusCode::BAD_REQUEST)
-}
-
-fn sealed_text(id: &str) -> Vec<u8> {
-    format!("revision {id}").into_bytes()
 }
 
 pub(super) const TOPIC: &str = "dataRevision";

@@ -6,7 +6,7 @@
 //!
 //! - Without I/O: `tree.rs`, `merge.rs`, `delta.rs`; `checkout.rs` and `commit.rs` decide what a
 //!   control node's providers change, and `takeover.rs` those of a new node
-//! - On disk and on the wire: `log_file.rs`, `transfer.rs`
+//! - On disk and on the wire: `log_file.rs`, `transfer.rs`, `seal.rs`
 //! - Control nodes: `head.rs`, `peer_sync.rs`. Data nodes: `follower.rs`
 
 mod checkout;
@@ -18,6 +18,7 @@ mod log_file;
 mod merge;
 pub(crate) mod output;
 pub(crate) mod peer_sync;
+mod seal;
 mod takeover;
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,7 @@ use http::{Request, StatusCode};
 use serde::{Deserialize, Serialize};
 
 use super::delta::{self, Delta};
+use super::seal::RemovalNotice;
 use super::tree::{Revision, shorten};
 
 /// The top level of a head.
@@ -26,6 +27,9 @@ pub(super) struct Summary {
     pub(super) seal: String,
     /// Whether a data node has requested this node's head.
     pub(super) is_served: bool,
+    /// The control node's member ID.
+    pub(super) member: Option<u64>,
+    pub(super) removals: Option<RemovalNotice>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,6 +66,8 @@ impl Summary {
             buckets: pack(buckets.map(|it| shorten(&it.digest))),
             seal,
             is_served,
+            member: None,
+            removals: None,
         }
     }
 }
@@ -151,7 +157,7 @@ fn unpack(text: &str) -> Vec<u64> {
     bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
 }
 
-/// Followed by `head`, `objects` or `relay`.
+/// Followed by `head`, `objects`, `relay` or `removal`.
 pub(crate) const PATH: &str = "/v3/revisions/";
 pub(super) const PAGE_BYTES: usize = 4 << 20;
 const PAGES_MAX: usize = 1024;
