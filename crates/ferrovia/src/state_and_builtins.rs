@@ -75,6 +75,8 @@ pub(crate) struct ProcessState {
     pub(crate) durable_state: DurableState,
     /// On a data node, the configuration received from control nodes.
     pub(crate) received_config: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
+    /// Set on a control node.
+    pub(crate) cluster_access_rules: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
     /// Diagnostics about other nodes.
     pub(crate) cluster_diagnostics: watch::Sender<Arc<[Diagnostic]>>,
     /// Runs while the API is enabled.
@@ -124,6 +126,7 @@ impl ProcessState {
             editor_nodes: is_control.then(|| Arc::new(EditorNodes::new(cluster.clone()))),
             cluster,
             received_config: None,
+            cluster_access_rules: None,
             cluster_diagnostics: watch::Sender::new([].into()),
             event_recorder: JoinSet::new(),
             traffic_sampler: JoinSet::new(),

@@ -68,10 +68,14 @@ impl Cluster {
             } else {
                 cluster.spawn(cluster.clone().fence_on_removal(Arc::clone(&is_drained)));
                 let members = cluster.join(peers, &settings.revoked_secrets).await?;
+                let needs_sync = cluster.membership.file.get().await.needs_sync;
                 let joined = async {
                     cluster.wait_for_first_sync(peers).await;
                     cluster.catch_up(settings.is_binary_upgrade).await;
                     members.register().await;
+                    if needs_sync {
+                        cluster.fetch_first_head().await;
+                    }
                 };
                 cluster.while_member(joined).await;
             }
@@ -105,7 +109,10 @@ impl Cluster {
         let membership = Membership::open(settings, &replicated_store).await;
         let (data_dir, data_nodes) = (&settings.data_dir, DataNodeRegistry::open(offered).await);
         let is_control_node = settings.peers.is_some() && !settings.is_data_node;
-        let head = Head::open(data_dir, is_control_node, data_nodes.snapshots.has_history());
+        let mut head = Head::open(data_dir, is_control_node, data_nodes.snapshots.has_history());
+        if membership.file.get().await.needs_sync {
+            head.mark_restored();
+        }
         let has_revision =
             settings.is_data_node && !SnapshotFiles::new(data_dir).supersedes_revision();
         let (follower, snapshots) =

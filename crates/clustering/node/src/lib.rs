@@ -9,12 +9,13 @@
 //! - The `cluster` section: `cluster_secrets.rs`, `cluster_reload.rs`
 //! - Sessions: `session_secret.rs`, `session_revocations.rs`
 //! - Configuration for data nodes: `data_node.rs`, `revision_findings.rs`
-//! - Configuration drift between nodes: `config_drift.rs`,
+//! - Configuration drift between nodes: `config_drift.rs`, `access_rules.rs`,
 //!   `crates/control_plane/control/src/remote_configuration/inventory.rs`
 //! - State that an upgrade hands over: `handover/`; a middleware implements `HandoverState`,
 //!   `crates/control_plane/control/src/handover.rs` has the format, and
 //!   `crates/app/lifecycle/src/state_channel.rs` carries it
 
+pub mod access_rules;
 mod bans;
 mod cache_purges;
 pub mod cluster_findings;

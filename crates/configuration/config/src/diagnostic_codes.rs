@@ -99,6 +99,7 @@ pub const CODES: &[&str] = &[
     "clock-skew",
     "revision-rejected",
     "revision-held-back",
+    "missing-access-control",
     "configuration-drift",
     "scheme-of-other-port",
     // Certificates.

@@ -50,6 +50,8 @@ pub struct ControlPlaneSettings {
     pub providers: Vec<Arc<dyn Provider>>,
     /// Configurations of providers on a control node. Empty until the first one arrives.
     pub remote_configs: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
+    /// Other control nodes' routers with access control, and their default TLS options.
+    pub cluster_access_rules: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
     /// Diagnostics unrelated to the configuration, such as unreachable nodes.
     pub external_diagnostics: Option<watch::Receiver<Arc<[Diagnostic]>>>,
     /// Persists the last known good configuration. Only the first settings are read for it.
@@ -94,6 +96,7 @@ async fn run(
             }
             () = update_notify.notified() => running.process_provider_updates(),
             () = wait_for_change(&mut running.remote_configs) => running.process_remote_configs(),
+            () = wait_for_change(&mut running.cluster_access_rules) => running.process_access_rules(),
             () = wait_for_change(&mut running.external_diagnostics) => running.publish_status(),
             _ = running.certificate_files.changed() => running.is_outdated = true,
             () = names.changed.notified() => running.is_outdated = true,
@@ -168,6 +171,7 @@ struct ControlLoop {
     received_configs: Arc<Vec<ExportedProviderConfig>>,
     /// The names of the providers in `remote_configs`.
     remote_providers: Vec<Arc<str>>,
+    cluster_access_rules: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
     fail_closed: Arc<FailClosedPolicy>,
     external_diagnostics: Option<watch::Receiver<Arc<[Diagnostic]>>>,
 }
@@ -210,6 +214,7 @@ impl ControlLoop {
             remote_configs: None,
             received_configs: Arc::default(),
             remote_providers: Vec::new(),
+            cluster_access_rules: None,
             fail_closed: Arc::default(),
             external_diagnostics: None,
         }
@@ -237,6 +242,8 @@ impl ControlLoop {
             ..
         } = settings;
         (self.remote_configs, self.external_diagnostics) = (remote_configs, external_diagnostics);
+        self.cluster_access_rules = settings.cluster_access_rules;
+        self.process_access_rules();
         self.throttle
             .set_interval(static_configuration.providers.providers_throttle_duration.as_std());
         self.dns_watcher.set_resolvers(&static_configuration.resolvers);
@@ -295,6 +302,13 @@ impl ControlLoop {
             self.queue_update(remote.to_update());
         }
         self.received_configs = given;
+    }
+
+    fn process_access_rules(&mut self) {
+        let Some(rules) = &mut self.cluster_access_rules else { return };
+        let policy = FailClosedPolicy::for_control_node(&rules.borrow_and_update());
+        self.is_outdated |= *self.fail_closed != policy;
+        self.fail_closed = Arc::new(policy);
     }
 
     /// Processes pending provider updates.

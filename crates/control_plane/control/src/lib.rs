@@ -21,6 +21,7 @@
 //! - Files and tasks of middlewares: `middleware_file_reload.rs`, `middleware_tasks.rs`
 //! - Explanations of ACME errors: `issuance_advice.rs`
 //! - Configuration for data nodes: `remote_configuration/`
+//! - Access rules that a control node has joined without: `evaluate/missing_access.rs`
 //! - Binary upgrades: `handover.rs`, `served_inventory.rs`
 
 mod aggregate;

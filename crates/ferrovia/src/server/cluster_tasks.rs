@@ -24,6 +24,7 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
             (Some(node.subscribe_provider_configs()), Some(node.cert_caches()));
         tokio::spawn(node.run(state));
     } else {
+        process.cluster_access_rules = Some(node::access_rules::subscribe(&cluster));
         tokio::spawn(config_drift::monitor(cluster.clone(), state.clone()));
         tokio::spawn(data_node::run_publisher(cluster.clone(), state, challenges, overrides));
         let caches = Arc::clone(&process.on_demand_certs);

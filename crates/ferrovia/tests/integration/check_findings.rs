@@ -158,6 +158,7 @@ fn a_planted_fault_of_each_code_is_found() {
         "clock-skew",
         "revision-rejected",
         "revision-held-back",
+        "missing-access-control",
         "configuration-drift",
         "ask-allows-everything",
         "ask-unreachable",

@@ -1,10 +1,10 @@
 //! A control node's last read of its providers, stored as its differences from the head.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::output::{ProviderDigests, is_deployed, split_object_key};
+use super::output::{AccessRules, ProviderDigests, is_deployed, split_object_key};
 use super::tree::{ABSENT, HISTORY_MAX, Revision};
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -17,6 +17,10 @@ pub(super) struct Checkout {
     pub(super) digests: ProviderDigests,
     /// Whether the node has run an earlier release, so that its first read is no new deployment.
     pub(super) is_migrated: bool,
+    /// Whether the read is from a backup, so that what differs in the next one is no change.
+    pub(super) is_restored: bool,
+    /// The divergences that the node has had since it joined. The others are rollouts in progress.
+    pub(super) initial_keys: BTreeSet<String>,
 }
 
 /// A value that this node has, and the head has not.
@@ -44,15 +48,38 @@ impl Checkout {
         self.origin.is_some_and(|it| head.header.origins.get(&it) == Some(&0))
     }
 
+    /// Returns `true` if the next read is the first since the node has joined this chain.
+    pub(super) fn is_new_to(&self, head: &Revision) -> bool {
+        self.is_restored || !self.belongs_to(head)
+    }
+
+    /// Returns the head's access rules that the node may have joined without: routers with access
+    /// control, and the default TLS options.
+    pub(super) fn unconfirmed_access_rules(&self, head: &Revision) -> AccessRules {
+        let entries: Vec<_> = match self.is_new_to(head) && !self.is_migrated {
+            true => head.entries().collect(),
+            false => self.initial_keys.iter().filter_map(|key| head.get(key)).collect(),
+        };
+        let rules = entries.into_iter().filter(|it| {
+            it.is_protected() == Some(true) && is_deployed(split_object_key(&it.key).0)
+                || &*it.key == "file/tls.options/default"
+        });
+        rules.filter_map(|it| Some((it.key.to_string(), it.object.clone()?))).collect()
+    }
+
     /// Follows a change to the head that another node made.
     pub(super) fn rebase(&mut self, old: &Revision, new: &Revision) {
         if !self.belongs_to(new) {
             return self.divergences.clear();
         }
+        let is_graft = old.header.origins != new.header.origins;
         for (key, old, new) in old.differences(new) {
             let [value, new_value] = [old, new].map(|it| it.map_or(ABSENT, |it| it.value()));
             if value == new_value {
                 continue;
+            }
+            if is_graft && old.is_none() {
+                self.initial_keys.insert(key.to_string());
             }
             let version = old.map_or(0, |it| it.lineage.version);
             let has_lost = old.and(new).is_some_and(|new| {

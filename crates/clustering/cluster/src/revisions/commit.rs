@@ -45,8 +45,11 @@ impl<'a> Commit<'a> {
         output: &'a ProviderOutput,
         peers: &'a [PeerOutput],
     ) -> Self {
-        let checkout =
-            Checkout { digests: output.digests.clone(), divergences: BTreeMap::new(), ..*before };
+        let checkout = Checkout {
+            digests: output.digests.clone(),
+            is_migrated: before.is_migrated,
+            ..Checkout::default()
+        };
         let mut commit =
             Self { head, output, peers, checkout, writes: BTreeMap::new(), is_contested: false };
         let removed = head.objects().filter(|(key, _)| !output.objects.contains_key(*key));
@@ -60,6 +63,7 @@ impl<'a> Commit<'a> {
                     reclassified.extend((entry.is_protected() != is_protected).then_some(key));
                 }
                 _ if !before.belongs_to(head) => commit.read_first(key, value),
+                _ if differs_from_backup(before, key, value) => commit.read_first(key, value),
                 _ => commit.read_again(key, value, before),
             }
         }
@@ -70,7 +74,12 @@ impl<'a> Commit<'a> {
                 .retain(|key| commit.checkout.divergences.is_empty() || !commit.exposes(key));
             commit.writes.extend(reclassified.into_iter().map(|key| (key.to_owned(), false)));
         }
-        if (before.is_joining() || !before.belongs_to(head)) && !commit.checkout.is_joining() {
+        let is_new = before.is_new_to(head);
+        let is_initial =
+            |key: &&String| is_new && !before.is_migrated || before.initial_keys.contains(*key);
+        commit.checkout.initial_keys =
+            commit.checkout.divergences.keys().filter(is_initial).cloned().collect();
+        if (before.is_joining() || is_new) && !commit.checkout.is_joining() {
             commit.confirm_additions();
         }
         commit
@@ -136,6 +145,7 @@ impl<'a> Commit<'a> {
         for key in std::mem::take(&mut self.checkout.divergences).keys() {
             self.overwrite(key);
         }
+        self.checkout.initial_keys.clear();
         self.confirm_additions();
     }
 
@@ -190,6 +200,13 @@ impl<'a> Commit<'a> {
         let changes = changes.collect();
         (self.head.with_changes(header, changes).limit_tombstones(TOMBSTONES_MAX), self.checkout)
     }
+}
+
+/// A restored node may lack the files that its backup has no copy of. `value` is not the head's.
+fn differs_from_backup(before: &Checkout, key: &str, value: u64) -> bool {
+    before.is_restored
+        && is_deployed(split_object_key(key).0)
+        && before.divergences.get(key).is_none_or(|last| last.value != value)
 }
 
 const TOMBSTONES_MAX: usize = 20_000;

@@ -17,7 +17,9 @@ use super::checkout::Checkout;
 use super::commit::{Commit, PeerOutput, is_disputed};
 use super::delta::Delta;
 use super::log_file::LogFile;
-use super::output::{ProviderOutput, describe, is_deployed, is_derived, split_object_key};
+use super::output::{
+    AccessRules, ProviderOutput, describe, is_deployed, is_derived, split_object_key,
+};
 use super::seal::{self, RemovalNotice};
 use super::transfer::{ObjectsRequest, PAGE_BYTES, Relay, Summary};
 use super::tree::Revision;
@@ -28,6 +30,7 @@ pub(crate) struct Head {
     /// Locked only on blocking threads.
     writer: Mutex<Writer>,
     pub(super) view: watch::Sender<View>,
+    pub(super) access_rules: watch::Sender<AccessRules>,
     pub(super) is_served: AtomicBool,
 }
 
@@ -81,8 +84,24 @@ impl Head {
         let (head, checkout) = is_used.then(|| file.load()).flatten().unwrap_or_else(new);
         let writer =
             Writer { head: head.clone(), checkout, output: None, file, contested_since: None };
+        let access_rules = watch::Sender::new(writer.checkout.unconfirmed_access_rules(&head));
         let view = View { head, announcement: writer.announcement(&[]), ..View::default() };
-        Self { writer: Mutex::new(writer), view: watch::Sender::new(view), is_served: false.into() }
+        Self {
+            writer: Mutex::new(writer),
+            view: watch::Sender::new(view),
+            access_rules,
+            is_served: false.into(),
+        }
+    }
+
+    /// Records that the stored head, if there is one, is from a backup. Blocks.
+    pub(crate) fn mark_restored(&mut self) {
+        let writer = self.writer.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if !writer.head.is_empty() {
+            writer.checkout.is_restored = true;
+            writer.file.store(&writer.head, &writer.checkout);
+            self.access_rules.send_replace(writer.checkout.unconfirmed_access_rules(&writer.head));
+        }
     }
 
     /// Returns the revision for data nodes, and the output that went into it.
@@ -179,6 +198,8 @@ pub(super) async fn update(cluster: &Cluster, update: Update) -> bool {
         if id != writer.head.id || checkout != writer.checkout || writer.file.error.is_some() {
             writer.file.store(&writer.head, &writer.checkout);
         }
+        let rules = writer.checkout.unconfirmed_access_rules(&writer.head);
+        cluster.head.access_rules.send_if_modified(|it| std::mem::replace(it, rules) != *it);
         let announcement = writer.announcement(&peers);
         cluster.announce(TOPIC, serde_json::json!(announcement));
         cluster.head.view.send_modify(|view| {

@@ -18,6 +18,9 @@ pub struct ProviderOutput {
     pub ready_challenges: Value,
 }
 
+/// Objects that decide access, by key.
+pub type AccessRules = BTreeMap<String, ConfigObject>;
+
 /// A hash of the objects of each provider.
 pub(super) type ProviderDigests = BTreeMap<String, u64>;
 

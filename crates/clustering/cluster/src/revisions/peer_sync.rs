@@ -8,35 +8,54 @@ use std::time::Duration;
 
 use clients::OutboundHttpClient;
 use futures_util::future::join_all;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::head::{TOPIC, Update, announcements, update};
-use super::output::ProviderOutput;
+use super::output::{AccessRules, ProviderOutput};
 use super::transfer::{TransferError, fetch};
 use super::tree::Revision;
 use crate::Cluster;
+use crate::heartbeats::TIMEOUT;
 use crate::membership::{NodeInfo, NodeStatus};
 
 impl Cluster {
     /// Commits what has changed since this control node's last read of its providers.
     pub async fn commit_output(&self, output: Arc<ProviderOutput>) {
-        self.fetch_peer_heads().await;
+        self.fetch_peer_heads(FETCH_BEFORE_COMMIT_TIMEOUT).await;
         update(self, Update::Read(output)).await;
     }
 
     /// Makes this node's output the head. Returns its name, or `None` if there is no output.
     pub(crate) async fn publish_output(&self) -> Option<String> {
-        self.fetch_peer_heads().await;
+        self.fetch_peer_heads(FETCH_BEFORE_COMMIT_TIMEOUT).await;
         update(self, Update::Overwrite).await.then(|| self.head.view.borrow().head.name())
     }
 
+    /// Subscribes to the cluster's access rules that this control node may have joined without.
+    pub fn subscribe_access_rules(&self) -> watch::Receiver<AccessRules> {
+        self.head.access_rules.subscribe()
+    }
+
+    /// Gives a new or restored node those rules before its first request.
+    pub(crate) async fn fetch_first_head(&self) {
+        let is_probed = || self.membership.lock_table().peers.iter().all(|it| it.is_probed);
+        let probed = async {
+            while announcements(self).is_empty() && !is_probed() {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        let _ = timeout(TIMEOUT, probed).await;
+        self.fetch_peer_heads(FIRST_FETCH_TIMEOUT).await;
+    }
+
     /// Avoids most forks. A slow peer's head is merged later.
-    async fn fetch_peer_heads(&self) {
+    async fn fetch_peer_heads(&self, time_limit: Duration) {
         let peers = announcements(self);
         let clients = peers.iter().filter_map(|(name, _)| client_for(self, name));
         let fetches =
             clients.map(|client| async move { merge_head(self, &client, &mut None).await });
-        let _ = timeout(FETCH_BEFORE_COMMIT_TIMEOUT, join_all(fetches)).await;
+        let _ = timeout(time_limit, join_all(fetches)).await;
     }
 
     /// Returns the revision that this control node offers, unless its first read is still held back.
@@ -78,9 +97,12 @@ pub(crate) fn start(cluster: Cluster) -> impl Future<Output = ()> {
 
 async fn follow_heads(cluster: &Cluster) {
     let (mut merged, mut partial) = (BTreeMap::new(), None);
+    let mut changes = cluster.membership.announcement_changes.subscribe();
     loop {
+        let peers = announcements(cluster);
+        let peer_count = peers.len();
         let before = std::mem::take(&mut merged);
-        for (name, announcement) in announcements(cluster) {
+        for (name, announcement) in peers {
             let theirs = announcement.revision;
             let own = cluster.head.view.borrow().head.name();
             if !theirs.is_empty() && theirs != own && before.get(&name) != Some(&theirs) {
@@ -101,7 +123,10 @@ async fn follow_heads(cluster: &Cluster) {
             }
             merged.insert(name, theirs);
         }
-        sleep(INTERVAL).await;
+        match merged.len() == peer_count {
+            true => _ = changes.changed().await,
+            false => sleep(INTERVAL).await,
+        }
     }
 }
 
@@ -147,4 +172,5 @@ fn client_for(cluster: &Cluster, name: &str) -> Option<Arc<OutboundHttpClient>> 
 }
 
 const INTERVAL: Duration = Duration::from_millis(250);
+const FIRST_FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 const FETCH_BEFORE_COMMIT_TIMEOUT: Duration = Duration::from_millis(300);

@@ -137,6 +137,25 @@ fn a_chain_from_before_a_reinstallation_removes_no_access_control() {
 }
 
 #[test]
+fn a_restore_without_the_files_is_no_change() {
+    for files in ["", "b0", "a1 b0"] {
+        let mut node = Node::after(&["a0! b0"]);
+        node.checkout.is_restored = true;
+        assert_eq!(node.read(files, None), "a0! b0");
+        assert_eq!(node.checkout.unconfirmed_access_rules(&node.head).len(), 1);
+        node.read("a0! b0", None);
+        assert_eq!(node.read("b0", None), "b0");
+    }
+}
+
+#[test]
+fn a_rollout_in_progress_is_no_missing_access_rule() {
+    let (one, mut two) = pair("a0", &["a0 b0!"]);
+    two.read("a0", Some(&one));
+    assert!(two.checkout.unconfirmed_access_rules(&two.head).is_empty());
+}
+
+#[test]
 fn new_nodes_take_over_when_the_last_old_one_is_gone() {
     let (old, mut one, mut two) = (Node::after(&["a0 b0"]), Node::default(), Node::default());
     assert_eq!(one.read("a1 c1", Some(&old)), "a0 b0 c1");

@@ -202,6 +202,7 @@ fn settings(static_text: &str, scripts: &[&Script]) -> ControlPlaneSettings {
         static_configuration: Arc::new(parse_static_config(static_text)),
         built_in: built_in_services(),
         remote_configs: None,
+        cluster_access_rules: None,
         external_diagnostics: None,
         last_good: None,
         providers: scripts.iter().map(|script| Arc::clone(&script.provider)).collect(),

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use routing::provider_of;
 
 use super::last_good::transitive_dependencies;
+use super::missing_access::ClusterAccessRules;
 use crate::ExportedProviderConfig;
 use crate::aggregate::{MergedConfig, ObjectId};
 use crate::router_summary::ROUTER_KINDS;
@@ -23,9 +24,14 @@ pub(crate) struct FailClosedPolicy {
     disabled_routers: BTreeSet<ObjectId>,
     /// Objects with settings that this release does not support.
     unsupported: BTreeSet<ObjectId>,
+    pub(super) cluster_rules: ClusterAccessRules,
 }
 
 impl FailClosedPolicy {
+    pub(crate) fn for_control_node(rules: &[ExportedProviderConfig]) -> Self {
+        Self { cluster_rules: ClusterAccessRules::new(rules), ..Self::default() }
+    }
+
     pub(crate) fn new(all: &[ExportedProviderConfig]) -> Self {
         let mut new = Self::default();
         for remote in all {

@@ -10,6 +10,7 @@ mod findings;
 mod last_good;
 mod last_good_status;
 mod lint;
+mod missing_access;
 mod reference_queries;
 mod references;
 #[cfg(test)]
@@ -121,14 +122,16 @@ pub(crate) fn evaluate_with_policy(
     let good = known.zip(not_good.as_deref());
     let good = good.map(|((merged, _), broken)| PreviousConfig { merged, broken_objects: broken });
     let before = previous.map(|previous| &previous.compiled);
-    let compile = |merged: &MergedConfig| {
+    let mut missing_access = Vec::new();
+    let mut compile = |merged: &MergedConfig| {
+        let configuration;
+        (configuration, missing_access) =
+            fail_closed.cluster_rules.enforce(merged, &inputs, updates);
         let fails_closed = |kind, name: &str| {
             fail_closed.applies_to(&ObjectId::new(kind, merged.configured_name(name)), merged)
         };
-        let input = CompileInput {
-            fails_closed: &fails_closed,
-            ..inputs.compile_input(&merged.configuration)
-        };
+        let input =
+            CompileInput { fails_closed: &fails_closed, ..inputs.compile_input(&configuration) };
         compile(&input, before, generation)
     };
     let mut merged = merge(&inputs, updates, good.as_ref());
@@ -162,6 +165,7 @@ pub(crate) fn evaluate_with_policy(
             broken = last_good::broken_objects(&compiled.runtime_status, &merged);
         }
     }
+    merged.diagnostics.extend(missing_access);
     let uses_last_good = !replaced.is_empty() || merged.uses_last_good();
     let rolled_back = replaced.keys().chain(&merged.last_good_ids).cloned().collect();
     let mut runtime = Arc::clone(&compiled.runtime_status);

@@ -52,3 +52,33 @@ fn a_data_node_gets_the_changes_of_control_nodes_that_do_not_see_each_other() {
     data.wait_for_status("blog", OPEN);
     data.wait_for_status("app", 401);
 }
+
+#[test]
+fn a_control_node_without_a_protecting_file_never_serves_its_requests() {
+    let [mut one, mut two] = ["one", "two"].map(Node::control);
+    two.settings["cluster"]["peers"] = json!([one.address()]);
+    let rest = json!({"rule": "PathPrefix(`/`)", "service": "noop@internal"});
+    let [mut whole, mut partial] = [sites(&[("admin", password())]), sites(&[])];
+    for (node, routes) in [(&one, &mut whole), (&two, &mut partial)] {
+        routes["http"]["routers"]["rest"] = rest.clone();
+        node.write("dynamic.yml", routes.to_string());
+    }
+    one.start();
+    eventually_within("a revision", LIMIT, || one.entry_of("one")["revision"].is_string());
+    let start_closed = |node: &mut Node| {
+        node.start();
+        node.wait_for_status("blog", OPEN);
+        assert_eq!(node.status("admin"), 404);
+    };
+    start_closed(&mut two);
+    two.kill();
+    start_closed(&mut two);
+    two.write("dynamic.yml", whole.to_string());
+    two.wait_for_status("admin", 401);
+    two.write("dynamic.yml", partial.to_string());
+    eventually_within("the rollout", LIMIT, || {
+        crate::data_nodes::command_output(&two.directory.0, &["cluster", "publish"]);
+        two.status("admin") == OPEN
+    });
+    assert_eq!(one.status("admin"), 401);
+}

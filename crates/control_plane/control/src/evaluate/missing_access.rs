@@ -1,0 +1,275 @@
+//! Keeps a control node that has joined without some files from serving protected requests openly.
+//!
+//! The requests of a missing router would go to a wider one, which the editor or another provider
+//! supplies. That router's rule excludes them. Only the compiled configuration changes: what the
+//! node exports stays its providers' output.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use config::Diagnostic;
+use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::{Configuration, Router, TcpRouter, TlsOptions};
+use provider_api::MergedProviderConfig;
+use routing::compile::{AccessControlSearch, CompileInput};
+use routing::rule::{ConnectionRule, Rule, RuleSyntax, default_priority};
+use routing::{provider_of, qualify};
+
+use crate::ExportedProviderConfig;
+use crate::aggregate::{DEFAULT_TLS_NAME, INTERNAL_PROVIDER, MergedConfig, StaticInputs};
+
+/// The cluster's routers with access control, by qualified name.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct ClusterAccessRules {
+    http: BTreeMap<String, Arc<Router>>,
+    tcp: BTreeMap<String, TcpRouter>,
+    /// The default TLS options, if they require client certificates.
+    tls: Option<TlsOptions>,
+}
+
+impl ClusterAccessRules {
+    pub(super) fn new(providers: &[ExportedProviderConfig]) -> Self {
+        let mut rules = Self::default();
+        for remote in providers {
+            let qualified = |name: &str| format!("{name}@{}", remote.provider);
+            let partial = remote.unsupported.iter().filter_map(|it| it.valid_part.as_deref());
+            for Configuration { http, tcp, tls, .. } in partial.chain([&remote.configuration]) {
+                rules
+                    .http
+                    .extend(http.routers.iter().map(|it| (qualified(it.0), Arc::clone(it.1))));
+                rules.tcp.extend(tcp.routers.iter().map(|it| (qualified(it.0), it.1.clone())));
+                let options = tls.options.get(DEFAULT_TLS_NAME);
+                if let Some(options) = options.filter(|it| it.client_auth.is_required()) {
+                    rules.tls = Some(options.clone());
+                }
+            }
+        }
+        // The router of another node's dashboard protects nothing here.
+        rules
+            .http
+            .retain(|_, it| !it.service.ends_with("@internal") || it.service == "noop@internal");
+        rules
+    }
+
+    /// Returns the configuration to compile, and a finding for each object that differs in it.
+    pub(super) fn enforce<'a>(
+        &self,
+        merged: &'a MergedConfig,
+        inputs: &StaticInputs<'_>,
+        updates: &[&MergedProviderConfig],
+    ) -> (Cow<'a, Configuration>, Vec<Diagnostic>) {
+        let own = &merged.configuration;
+        let (mut result, mut findings) = (Cow::Borrowed(own), Vec::new());
+        let input = inputs.compile_input(own);
+        let missing = self.http.iter().filter(|it| !merged.routers.contains_key(it.0));
+        let missing: Vec<_> = missing.filter_map(|it| Route::http(it.0, it.1, &input)).collect();
+        for (name, router) in own.http.routers.iter().take_while(|_| !missing.is_empty()) {
+            let Some(route) = Route::http(name, router, &input) else { continue };
+            let Some((rule, message)) = route.exclude(&missing, merged) else { continue };
+            let router = Router { rule, priority: route.priority, ..Router::clone(router) };
+            result.to_mut().http.routers.insert(name.clone(), router.into());
+            findings.push(finding(ConfigObjectKind::Router, merged.configured_name(name), message));
+        }
+        let missing = self.tcp.iter().filter(|it| !own.tcp.routers.contains_key(it.0));
+        let missing: Vec<_> = missing.filter_map(|it| Route::tcp(it.0, it.1, &input)).collect();
+        for (name, router) in own.tcp.routers.iter().take_while(|_| !missing.is_empty()) {
+            let Some(route) = Route::tcp(name, router, &input) else { continue };
+            let Some((rule, message)) = route.exclude(&missing, merged) else { continue };
+            let router = TcpRouter { rule, priority: route.priority, ..router.clone() };
+            result.to_mut().tcp.routers.insert(name.clone(), router);
+            findings.push(finding(ConfigObjectKind::TcpRouter, name, message));
+        }
+        if let Some(options) = &self.tls
+            && !updates.iter().any(|it| it.configuration.tls.options.contains_key(DEFAULT_TLS_NAME))
+        {
+            result.to_mut().tls.options.insert(DEFAULT_TLS_NAME.to_owned(), options.clone());
+            let message =
+                "this node has none, and requires client certificates as the cluster does";
+            findings.push(finding(ConfigObjectKind::TlsOptions, DEFAULT_TLS_NAME, message.into()));
+        }
+        (result, findings)
+    }
+}
+
+/// What an HTTP or TCP router matches, and what it requires of clients.
+struct Route<'a> {
+    name: &'a str,
+    rule: &'a str,
+    syntax: RuleSyntax,
+    http_rule: Option<Rule>,
+    /// Empty if the rule may match any.
+    hosts: Vec<String>,
+    priority: i64,
+    entry_points: &'a [String],
+    is_child: bool,
+    tls_options: Option<&'a str>,
+    middlewares: BTreeSet<String>,
+    is_protected: bool,
+}
+
+impl<'a> Route<'a> {
+    fn http(name: &'a str, router: &'a Router, input: &CompileInput<'_>) -> Option<Self> {
+        let syntax = rule_syntax(&router.rule_syntax, input);
+        let rule = Rule::parse(&router.rule, syntax).ok()?;
+        let search =
+            AccessControlSearch::new(input.configuration, input.experimental, input.factory);
+        Some(Self {
+            name,
+            rule: &router.rule,
+            syntax,
+            hosts: rule.matched_hostnames().unwrap_or_default(),
+            http_rule: Some(rule),
+            priority: match router.priority {
+                0 => default_priority(&router.rule),
+                priority => priority,
+            },
+            entry_points: &router.entry_points,
+            is_child: !router.parent_refs.is_empty(),
+            tls_options: router.tls.as_ref().map(|it| it.options.as_str()),
+            middlewares: router
+                .middlewares
+                .iter()
+                .map(|it| qualify(it, name).into_owned())
+                .collect(),
+            is_protected: search.search_router(name, router),
+        })
+    }
+
+    fn tcp(name: &'a str, router: &'a TcpRouter, input: &CompileInput<'_>) -> Option<Self> {
+        let syntax = rule_syntax(&router.rule_syntax, input);
+        let rule = ConnectionRule::parse(&router.rule, syntax).ok()?;
+        let names = rule.server_names().iter().filter(|_| !router.rule.contains(['!', '|']));
+        Some(Self {
+            name,
+            rule: &router.rule,
+            syntax,
+            http_rule: None,
+            hosts: names.map(|it| it.to_lowercase()).collect(),
+            priority: match router.priority {
+                0 if rule.is_catch_all() => -1,
+                0 => default_priority(&router.rule),
+                priority => priority,
+            },
+            entry_points: &router.entry_points,
+            is_child: false,
+            tls_options: router.tls.as_ref().map(|it| it.options.as_str()),
+            middlewares: router
+                .middlewares
+                .iter()
+                .map(|it| qualify(it, name).into_owned())
+                .collect(),
+            is_protected: !router.middlewares.is_empty(),
+        })
+    }
+
+    /// Returns the rule without the requests of missing routers, and the reason.
+    fn exclude(&self, missing: &[Route<'_>], merged: &MergedConfig) -> Option<(String, String)> {
+        let exposed = missing.iter().filter(|it| self.inherits(it, merged) && !self.replaces(it));
+        let exposed: Vec<_> = exposed.collect();
+        let first = exposed.first()?.name;
+        // A rule cannot contain one of another syntax, so it then matches nothing.
+        let rules =
+            exposed.iter().map(|it| if it.syntax == self.syntax { it.rule } else { self.rule });
+        Some((
+            format!("({}) && !({})", self.rule, rules.collect::<Vec<_>>().join(" || ")),
+            format!("does not serve the requests that router {first} protects: this node lacks it"),
+        ))
+    }
+
+    /// Returns `true` if this router may get requests because the other is missing.
+    fn inherits(&self, missing: &Route<'_>, merged: &MergedConfig) -> bool {
+        let is_wide =
+            |hosts: &[String]| hosts.is_empty() || hosts.iter().any(|it| it.contains('*'));
+        let entry_points = match missing.entry_points {
+            [] => &merged.models.default_entry_points[..],
+            listed => listed,
+        };
+        let rules = self.http_rule.as_ref().zip(missing.http_rule.as_ref());
+        self.priority <= missing.priority
+            && self.is_child == missing.is_child
+            && (is_wide(&self.hosts)
+                || is_wide(&missing.hosts)
+                || self.hosts.iter().any(|it| missing.hosts.contains(it)))
+            && (self.is_child || self.entry_points.iter().any(|it| entry_points.contains(it)))
+            && (self.tls_options.is_some() || missing.tls_options.is_none())
+            && provider_of(self.name) != INTERNAL_PROVIDER
+            && rules.is_none_or(|(own, other)| !own.is_disjoint(other))
+    }
+
+    /// Returns `true` if this router has the access control of the other, as after a renaming.
+    fn replaces(&self, missing: &Route<'_>) -> bool {
+        let has_options = missing.tls_options.is_none_or(|it| self.tls_options == Some(it));
+        let is_same_rule = self.rule == missing.rule;
+        let has_middlewares = missing.middlewares.is_subset(&self.middlewares);
+        has_options
+            && match self.is_protected {
+                true => {
+                    has_middlewares && !missing.middlewares.is_empty()
+                        || is_same_rule && self.priority == missing.priority
+                }
+                false => has_middlewares && is_same_rule && self.tls_options.is_some(),
+            }
+    }
+}
+
+fn rule_syntax(name: &str, input: &CompileInput<'_>) -> RuleSyntax {
+    if name.is_empty() { input.default_rule_syntax } else { RuleSyntax::from_name(name) }
+}
+
+fn finding(kind: ConfigObjectKind, name: &str, message: String) -> Diagnostic {
+    Diagnostic::warning("missing-access-control", message)
+        .with_object((kind, name))
+        .with_hint("give this node all its files, or run `ferrovia cluster publish` on it")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::aggregate::merge;
+    use crate::testing::{built_in_services, parse_static_config, provider_update};
+
+    #[track_caller]
+    fn check(cluster: &str, own: &str, is_restricted: bool) {
+        let settings =
+            parse_static_config("entryPoints: {web: {address: ':80'}, lan: {address: ':81'}}");
+        let (built_in, own) = (built_in_services(), provider_update("file", own));
+        let inputs = StaticInputs::new(&settings, &built_in);
+        let rules = ClusterAccessRules::new(&[ExportedProviderConfig {
+            provider: "file".to_owned(),
+            configuration: provider_update("file", cluster).configuration,
+            ..ExportedProviderConfig::default()
+        }]);
+        let merged = merge(&inputs, &[&own], None);
+        let (result, findings) = rules.enforce(&merged, &inputs, &[&own]);
+        assert_eq!([*result != merged.configuration, !findings.is_empty()], [is_restricted; 2]);
+    }
+
+    #[test]
+    fn only_routers_that_would_bypass_a_missing_one_are_restricted() {
+        let http =
+            |router: &str| format!("http: {{routers: {{{router}, service: noop@internal}}}}}}");
+        let admin =
+            http("admin: {rule: Host(`a`) && Path(`/in`), entryPoints: [web], middlewares: [pw]");
+        check(&admin, &http("site: {rule: Host(`a`)"), true);
+        check(&admin, &http("site: {rule: PathPrefix(`/`), middlewares: [waf]"), true);
+        check(&admin, &http("site: {rule: Host(`a`), middlewares: [pw]"), false);
+        check(&admin, &http("site: {rule: Host(`b`)"), false);
+        check(&admin, &http("site: {rule: Host(`a`), priority: 99"), false);
+        check(&admin, &http("site: {rule: Host(`a`), entryPoints: [lan]"), false);
+        check(&admin, &http("admin: {rule: Host(`a`)"), false);
+        check(&admin, &admin.replace("admin", "renamed").replace("pw", "login"), false);
+    }
+
+    #[test]
+    fn tcp_routers_and_default_client_certificates_count_too() {
+        let tcp = |router: &str| format!("tcp: {{routers: {{{router}, service: s, tls: {{}}}}}}}}");
+        let database = tcp("database: {rule: HostSNI(`a`), middlewares: [office]");
+        check(&database, &tcp("rest: {rule: HostSNI(`*`)"), true);
+        check(&database, &tcp("rest: {rule: HostSNI(`b`)"), false);
+        let mtls =
+            "tls: {options: {default: {clientAuth: {clientAuthType: RequireAnyClientCert}}}}";
+        check(mtls, &database, true);
+        check(mtls, "tls: {options: {default: {sniStrict: true}}}", false);
+    }
+}
