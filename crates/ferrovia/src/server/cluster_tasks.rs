@@ -26,7 +26,17 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
     } else {
         process.cluster_access_rules = Some(node::access_rules::subscribe(&cluster));
         tokio::spawn(config_drift::monitor(cluster.clone(), state.clone()));
-        tokio::spawn(data_node::run_publisher(cluster.clone(), state, challenges, overrides));
+        let editor = Arc::clone(&process.editor);
+        let lacks_files = move |state: &control::ControlPlaneState| {
+            editor.get().is_some_and(|it| it.has_only_replicated_files(state))
+        };
+        tokio::spawn(data_node::run_publisher(
+            cluster.clone(),
+            state,
+            challenges,
+            overrides,
+            lacks_files,
+        ));
         let caches = Arc::clone(&process.on_demand_certs);
         cluster.set_certificate_handler(Arc::new(move |path: String| {
             let caches = Arc::clone(&caches);

@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use config::static_config::Editor as Settings;
+use control::ControlPlaneState;
 use revisions::Revision;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, lock};
 use crate::Editor;
 use crate::config_dir::{ConfigDir, sha256_hex};
+use crate::external_changes::loaded_files;
 
 /// The last change that a node has applied to a file, and the hash that the file has now.
 #[derive(Serialize, Deserialize)]
@@ -50,6 +52,21 @@ impl ClusterState {
 }
 
 impl Editor {
+    /// Returns `true` if all active files are the cluster's copies, so that none was deployed here.
+    pub fn has_only_replicated_files(&self, state: &ControlPlaneState) -> bool {
+        let Some(cluster) = &self.cluster else { return false };
+        let directory = cluster.settings().and_then(|it| ConfigDir::new(&it.folder).ok());
+        let (Some(directory), head) = (directory, cluster.repository.head().revision) else {
+            return false;
+        };
+        loaded_files(state).all(|source| {
+            directory.relative_name(source.path).is_some_and(|name| {
+                head.files.contains_key(&name)
+                    && !cluster.status.borrow().held_files.contains_key(&name)
+            })
+        })
+    }
+
     /// Counts a missed change as applied if the file is the same as on all nodes that applied it.
     pub(super) fn skip_superseded_changes(&self, cluster: &ClusterState, settings: &Settings) {
         let mut missed = cluster.repository.head().revision.files.clone();

@@ -12,7 +12,7 @@ use super::tree::{ConfigObject, fingerprint};
 pub struct ProviderOutput {
     pub(super) objects: HashMap<String, ConfigObject>,
     pub(super) digests: ProviderDigests,
-    /// The providers that fail, or have a source that does. Their objects may be outdated.
+    /// The providers that fail, or may lack a source. Their objects may be outdated.
     pub failing_providers: BTreeSet<String>,
     /// The ACME challenges that a node with these objects can respond to.
     pub ready_challenges: Value,

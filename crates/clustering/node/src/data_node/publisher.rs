@@ -16,12 +16,14 @@ use super::{FILE_CHECK_INTERVAL, objects};
 use crate::server_overrides::ServerOverrides;
 
 /// Runs for the life of the process. It also runs without data nodes, because the first one needs
-/// to know which control node has missed a change.
+/// to know which control node has missed a change. `lacks_own_files` returns `true` if the editor
+/// has supplied all files.
 pub async fn run_publisher(
     cluster: Cluster,
     mut state: watch::Receiver<Arc<ControlPlaneState>>,
     challenges: Arc<AcmeHttpChallenges>,
     overrides: ServerOverrides,
+    lacks_own_files: impl Fn(&ControlPlaneState) -> bool,
 ) {
     let mut override_changes = overrides.subscribe();
     let (mut last, mut snapshots) = (None::<Read>, SnapshotPublisher::new(ConfigMessage::encode));
@@ -37,9 +39,12 @@ pub async fn run_publisher(
                 .all(|it| current.updates.iter().any(|update| update.provider == it.name));
         let inputs = Inputs::new(&current, &challenges);
         if is_complete && !last.as_ref().is_some_and(|it| it.is_current(&inputs)) {
-            last = spawn_blocking(move || last.unwrap_or_default().repeat(&current, inputs))
-                .await
-                .ok();
+            let lacks_files = lacks_own_files(&current);
+            last = spawn_blocking(move || {
+                last.unwrap_or_default().repeat(&current, inputs, lacks_files)
+            })
+            .await
+            .ok();
             if let Some(read) = &last {
                 cluster.commit_output(Arc::clone(&read.output)).await;
             }
@@ -99,7 +104,7 @@ impl Read {
     }
 
     /// Blocks on file reads.
-    fn repeat(mut self, state: &ControlPlaneState, inputs: Inputs) -> Self {
+    fn repeat(mut self, state: &ControlPlaneState, inputs: Inputs, lacks_files: bool) -> Self {
         self.exporter.update(state);
         let settings = json!({
             "format": WireFormatVersion::CURRENT,
@@ -114,6 +119,7 @@ impl Read {
         let mut output = ProviderOutput::new(objects);
         output.ready_challenges = json!({"accounts": accounts, "names": names});
         output.failing_providers.clone_from(&inputs.failing_providers);
+        output.failing_providers.extend(lacks_files.then(|| "file".to_owned()));
         Self { inputs, exporter: self.exporter, output: Arc::new(output) }
     }
 }
