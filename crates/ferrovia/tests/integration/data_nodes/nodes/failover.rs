@@ -137,6 +137,40 @@ fn a_reinstalled_control_node_neither_exposes_nor_removes_routes() {
 }
 
 #[test]
+fn a_new_control_node_with_only_edited_files_removes_no_site() {
+    let (mut control, api) = (Node::control("one"), crate::external_programs::reserve_port());
+    control.settings["providers"] = json!({"file": {"directory": "dynamic"}});
+    control.settings["entryPoints"]["traefik"] = json!({"address": api.1});
+    control.settings["api"] = json!({"insecure": true, "token": "s3cret", "editor": {}});
+    control.write("dynamic/own.yml", sites(&[("app", Value::Null)]).to_string());
+    let mut data = Node::data(&[control.address()]);
+    for node in [&mut control, &mut data] {
+        node.start();
+        node.wait_for_status("app", OPEN);
+    }
+    let router = json!({"rule": "Host(`blog.test`)", "service": "noop@internal"});
+    let change = json!({"file": "new.yml", "path": ["http", "routers", "blog"], "value": router});
+    let body = json!({"changes": [change]}).to_string();
+    let request = format!(
+        "POST /api/edit/apply HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer s3cret\r\n\
+         X-Ferrovia-Edit: 1\r\nIf-Match: *\r\nContent-Type: application/json\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut connection = RawClientConnection::connect(api.1).expect("a connection");
+    connection.send(request.as_bytes());
+    assert_eq!(connection.read_response().expect("a response").status, 200);
+    data.wait_for_status("blog", OPEN);
+    control.kill();
+    for file in ["dynamic/own.yml", "state/revisions/head"] {
+        std::fs::remove_file(control.path(file)).expect("a file");
+    }
+    control.start();
+    eventually_within("the refusal", LIMIT, || holds_back(&control, "one", "app@file"));
+    assert_eq!(data.status("app"), OPEN);
+}
+
+#[test]
 fn a_failover_to_a_control_node_that_was_cut_off_keeps_overrides() {
     const SERVERS: &str = "/api/http/services/app@file/servers";
     const TOKEN: &str = "0123456789abcdef0123";
