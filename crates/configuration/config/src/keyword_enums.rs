@@ -48,6 +48,19 @@ words! {
         /// A data node: receives the configuration from control nodes.
         Data = "data",
     }
+    /// The type of an alert destination.
+    DestinationKind {
+        Webhook = "webhook",
+        Slack = "slack",
+        Ntfy = "ntfy",
+        Email = "email",
+    }
+    /// The encryption of an SMTP connection.
+    SmtpEncryption {
+        StartTls = "starttls",
+        Tls = "tls",
+        None = "none",
+    }
     /// A load balancing strategy.
     BalancerStrategy {
         /// Weighted round robin.

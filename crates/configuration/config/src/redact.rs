@@ -54,7 +54,9 @@ fn looks_like_pem_body(line: &str) -> bool {
 }
 
 fn is_secret_key(key: &str) -> bool {
-    is_secret_header(key) || key.eq_ignore_ascii_case("params")
+    // The URL of an alert destination is its credential.
+    let is_listed = ["params", "destinations"].iter().any(|it| key.eq_ignore_ascii_case(it));
+    is_listed || is_secret_header(key)
 }
 
 /// Returns `true` if the values nested under `line` are secret.

@@ -309,6 +309,7 @@ const STATIC_SECTIONS: &[&str] = &[
     "core",
     "spiffe",
     "ocsp",
+    "alerts",
     "dataDir",
     "cluster",
     "hooks",

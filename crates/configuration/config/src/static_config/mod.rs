@@ -7,6 +7,7 @@
 
 mod acme;
 pub mod address;
+mod alerts;
 pub mod deprecated;
 pub mod effective;
 mod entry_points;
@@ -29,6 +30,7 @@ pub use acme::{
     Acme, CertificateResolver, DnsChallenge, DnsPropagation, ExternalAccountBinding, HttpChallenge,
     OnDemand, Tailscale, TlsChallenge,
 };
+pub use alerts::{AlertDestination, Alerts, InvalidDestination};
 pub use entry_points::{
     ClientAddress, EncodedCharacters, EntryPoint, EntryPointDomain, EntryPointHttp,
     EntryPointObservability, EntryPointTls, ForwardedHeaders, Http2, Http3, LifeCycle,
@@ -89,6 +91,8 @@ section! {
         pub api: Option<Api>,
         /// Metrics exporters. Default: none.
         pub metrics: Option<Metrics>,
+        /// Notifications about outages, by webhook and email. Not in Traefik.
+        pub alerts: Alerts,
         /// Health check endpoint `/ping`. Default: off.
         pub ping: Option<Ping>,
         /// Ferrovia's application log.

@@ -179,6 +179,7 @@ fn every_key_is_a_flag_of_traefik() {
         .filter(|(path, _)| !ours.contains(&path.as_str()))
         .filter(|(path, _)| !path.starts_with("providers.rancher"))
         .filter(|(path, _)| !path.starts_with("api.editor"))
+        .filter(|(path, _)| !path.starts_with("alerts."))
         .filter(|(path, _)| !flags.iter().any(|(flag, _)| flag == path))
         .map(|(path, _)| path)
         .collect();

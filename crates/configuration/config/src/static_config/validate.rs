@@ -21,6 +21,7 @@ pub fn validate(configuration: &StaticConfiguration, node: &ConfigTreeNode) -> V
     check_providers(configuration, &mut findings);
     check_observability(configuration, &mut findings);
     check_log_rotation(configuration, &mut findings);
+    check_alerts(configuration, &mut findings);
     check_cluster(configuration, &mut findings);
     if configuration.global.expand_env && node.location.line == 0 {
         findings.report_warning("global.expandEnv", "has no effect outside a configuration file");
@@ -52,6 +53,16 @@ impl Findings<'_> {
             node = child;
         }
         self.diagnostics.push(diagnostic.with_location(Some(node.location.clone())));
+    }
+}
+
+/// Only warns, because a mistake here must not stop the sites.
+fn check_alerts(configuration: &StaticConfiguration, findings: &mut Findings<'_>) {
+    for (name, destination) in &configuration.alerts.destinations {
+        if let Err((option, problem)) = destination.validate() {
+            let path = format!("alerts.destinations.{name}.{option}");
+            findings.report_warning(&path, format!("{problem}; this destination gets no alerts"));
+        }
     }
 }
 
