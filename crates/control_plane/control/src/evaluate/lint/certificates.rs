@@ -81,6 +81,8 @@ impl Linter<'_> {
             let message =
                 format!("the certificate for {names} expires in {}", format_duration(left));
             self.report_certificate("certificate-expires-soon", position, message, renew);
+            let cause = Cause::Certificate { domains: info.server_names.to_vec() };
+            self.set_last_cause("certificate-expires-soon", cause);
         }
     }
 

@@ -1,0 +1,163 @@
+//! A group of alerts that were raised or resolved together, and its wording.
+
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+
+use crate::format_time;
+use crate::observation::AlertKind;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Message {
+    /// The Unix time in milliseconds, or more to keep IDs ascending.
+    pub(crate) id: u64,
+    pub(crate) firing: usize,
+    pub(crate) resolved: usize,
+    /// At most [`CHANGES_MAX`].
+    pub(crate) changes: Vec<AlertChange>,
+}
+
+/// An alert that was raised or resolved.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct AlertChange {
+    pub(crate) kind: AlertKind,
+    /// A hostname, a node, an object or a file.
+    pub(crate) subject: String,
+    pub(crate) state: AlertTransition,
+    /// When the problem was first seen.
+    pub(crate) since: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) cause: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) fix: String,
+    /// In a cluster, a node that had the problem.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) node: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum AlertTransition {
+    Firing,
+    Flapping,
+    Recovered,
+    Maintenance,
+    Removed,
+}
+
+/// A message in the API, in Events and in a generic webhook.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MessageView {
+    /// Stays the same when a delivery is repeated.
+    pub(crate) id: String,
+    pub(crate) time: String,
+    /// `firing`, `resolved` or `test`.
+    pub(crate) status: &'static str,
+    /// One line of ASCII without markup.
+    pub(crate) title: String,
+    /// Plain text, a paragraph per alert.
+    pub(crate) text: String,
+    pub(crate) firing_count: usize,
+    pub(crate) resolved_count: usize,
+    /// At most 20.
+    pub(crate) alerts: Vec<AlertChange>,
+}
+
+impl MessageView {
+    pub fn time(&self) -> SystemTime {
+        util::rfc3339::parse(&self.time).unwrap_or(SystemTime::UNIX_EPOCH)
+    }
+
+    pub(crate) fn for_test(now: u64) -> Self {
+        Self {
+            status: TEST,
+            title: "Test notification".to_owned(),
+            text: "Ferrovia can deliver alerts to this destination.".to_owned(),
+            ..Message { id: now, ..Message::default() }.view()
+        }
+    }
+}
+
+impl Message {
+    /// Combines a backlog into one message, which lists its latest changes.
+    pub(crate) fn combine<'a>(messages: impl Iterator<Item = &'a Self>) -> Option<Self> {
+        messages.cloned().reduce(|mut all, next| {
+            all.changes.extend(next.changes);
+            all.changes.drain(..all.changes.len().saturating_sub(CHANGES_MAX));
+            let (firing, resolved) = (all.firing + next.firing, all.resolved + next.resolved);
+            Self { id: next.id, firing, resolved, changes: all.changes }
+        })
+    }
+
+    pub(crate) fn view(&self) -> MessageView {
+        let mut paragraphs: Vec<_> = self.changes.iter().map(AlertChange::paragraph).collect();
+        if let more @ 1.. = (self.firing + self.resolved).saturating_sub(self.changes.len()) {
+            paragraphs.push(format!("And {more} more. The dashboard lists all current problems."));
+        }
+        MessageView {
+            id: self.id.to_string(),
+            time: format_time(self.id),
+            status: if self.firing > 0 { FIRING } else { "resolved" },
+            title: self.title(),
+            text: paragraphs.join("\n\n"),
+            firing_count: self.firing,
+            resolved_count: self.resolved,
+            alerts: self.changes.clone(),
+        }
+    }
+
+    /// Titles become headers and Markdown, so they quote nothing but a plain hostname.
+    fn title(&self) -> String {
+        let Some(first) = self.changes.first() else { return String::new() };
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
+        let is_named = first.subject.len() <= 100 && first.subject.bytes().all(is_plain);
+        let headline = first.headline(if is_named { &first.subject } else { "" });
+        match (self.firing, self.resolved) {
+            (1, 0) | (0, 1) => headline,
+            (count, 0) | (0, count) => format!("{headline} (and {} more)", count.saturating_sub(1)),
+            (firing, resolved) => format!("Alerts: {firing} raised, {resolved} resolved"),
+        }
+    }
+}
+
+impl AlertChange {
+    fn headline(&self, subject: &str) -> String {
+        let (noun, failure, recovery) = match self.kind {
+            AlertKind::Node => ("Node", "is down", "has recovered"),
+            AlertKind::Site => ("Site", "is down", "has recovered"),
+            AlertKind::Certificate => ("Certificate", "needs attention", "is no longer at risk"),
+            AlertKind::Configuration => ("Configuration", "was rejected", "is no longer rejected"),
+            AlertKind::System => ("Dependency", "is failing", "has recovered"),
+        };
+        let predicate = match self.state {
+            AlertTransition::Firing => failure,
+            AlertTransition::Flapping => "is flapping",
+            AlertTransition::Recovered => recovery,
+            AlertTransition::Maintenance => "is in maintenance mode",
+            AlertTransition::Removed => "was removed",
+        };
+        match (subject, self.kind) {
+            ("", _) => format!("{noun} {predicate}"),
+            (_, AlertKind::Configuration) => format!("{noun} of {subject} {predicate}"),
+            _ => format!("{noun} {subject} {predicate}"),
+        }
+    }
+
+    fn paragraph(&self) -> String {
+        let mut lines = vec![format!("{}.", self.headline(&self.subject))];
+        let Self { cause, fix, since, node, .. } = self;
+        let fields = [("Cause", cause), ("Fix", fix), ("Began", since), ("Seen by", node)];
+        let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
+        lines.extend(fields.map(|(label, value)| format!("{label}: {value}")));
+        if self.state == AlertTransition::Flapping {
+            lines.push("The next message follows once it is stable.".to_owned());
+        }
+        lines.join("\n")
+    }
+}
+
+pub(crate) const CHANGES_MAX: usize = 20;
+pub(crate) const FIRING: &str = "firing";
+pub(crate) const TEST: &str = "test";

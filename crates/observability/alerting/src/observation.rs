@@ -1,0 +1,121 @@
+//! The problems that nodes observe.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::MessageView;
+
+/// This node's sites, certificates and configuration. No method may block.
+pub trait AlertSource: Send + Sync {
+    /// Returns the current problems, and the condition of each of these alerts.
+    fn observe(&self, open: &[AlertKey]) -> LocalReport;
+
+    /// Looks for the recovery of these sites, even without traffic.
+    fn watch_sites(&self, hostnames: Vec<String>);
+
+    /// Starts or stops the work that `observe` needs.
+    fn set_enabled(&self, is_enabled: bool);
+
+    /// Adds a message to the event journal.
+    fn record(&self, message: &MessageView);
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AlertKind {
+    Node,
+    Site,
+    Certificate,
+    Configuration,
+    /// A provider or the storage. Also the kinds of later releases.
+    #[serde(other)]
+    System,
+}
+
+impl AlertKind {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Certificate, Self::Configuration, Self::Node, Self::Site, Self::System];
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Site => "site",
+            Self::Certificate => "certificate",
+            Self::Configuration => "configuration",
+            Self::System => "system",
+        }
+    }
+}
+
+/// The identity of an alert. A problem whose cause changes remains the same alert.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AlertKey {
+    pub kind: AlertKind,
+    /// A hostname, a node, an object or a file.
+    pub subject: String,
+}
+
+impl AlertKey {
+    pub fn new(kind: AlertKind, subject: &str) -> Self {
+        Self { kind, subject: single_line(subject, SUBJECT_BYTES_MAX) }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Problem {
+    pub(crate) cause: String,
+    pub(crate) fix: String,
+    /// In a cluster, a node that has the problem.
+    #[serde(skip)]
+    pub(crate) node: String,
+}
+
+impl Problem {
+    pub fn new(cause: &str, fix: &str) -> Self {
+        let [cause, fix] = [cause, fix].map(|text| single_line(text, TEXT_BYTES_MAX));
+        Self { cause, fix, node: String::new() }
+    }
+}
+
+/// The state of an open alert's subject. Among nodes, the last variant wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Condition {
+    Removed,
+    /// There is no evidence, as after a restart.
+    Unknown,
+    Maintenance,
+    Recovered,
+    Failing,
+}
+
+/// One node's observations, which are also its reply to a control node.
+#[derive(Default, Serialize, Deserialize)]
+pub struct LocalReport {
+    /// In the order of the queried alerts.
+    pub conditions: Vec<Condition>,
+    pub problems: Vec<(AlertKey, Problem)>,
+}
+
+/// The observations of all nodes.
+#[derive(Default)]
+pub(crate) struct Observations {
+    pub(crate) conditions: BTreeMap<AlertKey, Condition>,
+    pub(crate) problems: BTreeMap<AlertKey, Problem>,
+}
+
+/// Shortens untrusted text, and replaces the characters that break or reorder lines.
+pub(crate) fn single_line(text: &str, bytes_max: usize) -> String {
+    let is_unsafe = |it: char| {
+        it.is_control() || matches!(it, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    if text.len() <= bytes_max {
+        return text.replace(is_unsafe, " ");
+    }
+    text[..text.floor_char_boundary(bytes_max - 3)].replace(is_unsafe, " ") + "..."
+}
+
+pub(crate) const SUBJECT_BYTES_MAX: usize = 255;
+pub(crate) const TEXT_BYTES_MAX: usize = 400;

@@ -1,0 +1,261 @@
+//! The background task: polls, advances the ledger, and starts deliveries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use config::static_config::AlertDestination;
+use serde_json::{Value, json};
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::delivery::{DELIVERIES_PREFIX, DeliveryState, delivery_key};
+use crate::ledger::{LEDGER_KEY, Ledger};
+use crate::manager::{AlertManager, Destinations};
+use crate::message::Message;
+use crate::observation::Observations;
+use crate::roles::{Announcement, Roles};
+use crate::tracker::{Tick, Tracker};
+use crate::{channels, polling, unix_millis};
+
+struct Runner {
+    manager: Arc<AlertManager>,
+    tracker: Tracker,
+    roles: Roles,
+    /// Until then, another process may act under this node's name.
+    active_from: Instant,
+    /// Whether the stored ledger may differ from the one in memory.
+    needs_sync: Arc<AtomicBool>,
+    destinations: Destinations,
+    /// The highest cursor of each destination. After a partition, the stored one may be lower.
+    cursors: BTreeMap<String, u64>,
+    in_flight: BTreeMap<String, AbortHandle>,
+    deliveries: JoinSet<()>,
+}
+
+/// Runs until the manager stops. For the first `wait`, it only observes.
+pub(crate) async fn run(manager: Arc<AlertManager>, wait: Duration) {
+    let (mut configuration, mut settings, mut is_stopping) = (
+        manager.configuration.subscribe(),
+        manager.inputs.settings.changes(),
+        manager.is_stopping.subscribe(),
+    );
+    let mut runner = Runner::new(Arc::clone(&manager), wait);
+    let rounds = async {
+        loop {
+            let active = Arc::clone(&configuration.borrow_and_update());
+            let delay = active.alerts.delay.as_std();
+            runner.update_destinations();
+            let is_enabled = active.records_traffic()
+                || active.metrics.is_some()
+                || !runner.destinations.is_empty();
+            manager.inputs.source.set_enabled(is_enabled);
+            if is_enabled {
+                runner.run_round(delay).await;
+            }
+            let interval = (delay / 6).clamp(INTERVAL_MIN, INTERVAL_MAX);
+            let slept_at = Instant::now();
+            tokio::select! {
+                () = tokio::time::sleep(interval), if is_enabled => {}
+                _ = configuration.changed() => {}
+                _ = settings.changed() => {}
+            }
+            if slept_at.elapsed() > interval + TAKEOVER_DELAY {
+                // The process was suspended, so another node may have taken over.
+                runner.roles.held_since.clear();
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = is_stopping.wait_for(|it| *it) => {}
+        () = rounds => {}
+    }
+    while runner.deliveries.join_next().await.is_some() {}
+    if let Some(cluster) = &manager.inputs.cluster {
+        cluster.announce(Value::Null);
+    }
+}
+
+impl Runner {
+    fn new(manager: Arc<AlertManager>, wait: Duration) -> Self {
+        let (inputs, needs_sync) = (&manager.inputs, Arc::new(AtomicBool::new(true)));
+        let flag = Arc::clone(&needs_sync);
+        inputs.store.subscribe(LEDGER_KEY, move |_| flag.store(true, Ordering::Relaxed));
+        let takeover_delay = if inputs.cluster.is_some() { TAKEOVER_DELAY } else { Duration::ZERO };
+        Self {
+            tracker: Tracker::default(),
+            roles: Roles::new(inputs.store.node_name(), takeover_delay),
+            active_from: Instant::now() + wait,
+            needs_sync,
+            destinations: manager.destinations(),
+            cursors: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
+            deliveries: JoinSet::new(),
+            manager,
+        }
+    }
+
+    fn update_destinations(&mut self) {
+        let current = self.manager.destinations();
+        for (id, destination) in &current {
+            if self.destinations.get(id) != Some(destination) {
+                self.manager.retry_now(id);
+                self.needs_sync.store(true, Ordering::Relaxed);
+            }
+            if !self.cursors.contains_key(id) {
+                // A new destination gets no old messages.
+                let stored = DeliveryState::load(&self.manager.inputs.store, id);
+                let cursor = stored.map_or(self.manager.ledger().last_id(), |it| it.cursor);
+                self.cursors.insert(id.clone(), cursor);
+            }
+        }
+        self.cursors.retain(|id, _| current.contains_key(id));
+        self.destinations = current;
+    }
+
+    async fn run_round(&mut self, delay: Duration) {
+        if self.manager.inputs.cluster.as_ref().is_some_and(|it| it.is_removed()) {
+            return;
+        }
+        self.sync_ledger().await;
+        let ledger = self.manager.ledger();
+        let observations = self.poll(&ledger).await;
+        self.exchange_announcements();
+        let tick = Tick { now: Instant::now(), unix_millis: unix_millis(), delay };
+        let next = self.tracker.step(&ledger, observations, tick);
+        if tick.now < self.active_from {
+            return;
+        }
+        // Another node may have written during the poll.
+        if self.roles.is_leader(tick.now) && !self.needs_sync.load(Ordering::Relaxed) {
+            if let Some(next) = next {
+                next.messages.last().into_iter().for_each(log_message);
+                self.manager.set_ledger(next);
+                self.needs_sync.store(true, Ordering::Relaxed);
+                self.sync_ledger().await;
+            }
+            self.delete_unused_records().await;
+        }
+        self.start_deliveries();
+        self.exchange_announcements();
+    }
+
+    /// Merges the stored ledger with the one in memory, and updates both.
+    async fn sync_ledger(&self) {
+        let needs_sync = self.needs_sync.swap(false, Ordering::Relaxed);
+        let Some(stored) = needs_sync.then(|| self.manager.stored_ledger()).flatten() else {
+            return;
+        };
+        let mut merged = stored.clone();
+        merged.merge(&self.manager.ledger());
+        let value = (merged != stored).then(|| json!(merged));
+        self.manager.set_ledger(merged);
+        if let Some(value) = value {
+            self.manager.write(LEDGER_KEY, value).await;
+        }
+    }
+
+    async fn poll(&self, ledger: &Ledger) -> Observations {
+        let (manager, name) = (&self.manager, self.manager.inputs.store.node_name());
+        let observe = || {
+            let open: Vec<_> = ledger.open_alerts().map(|it| it.key.clone()).collect();
+            manager.watch_sites(&open);
+            manager.observe(&open)
+        };
+        match manager.inputs.cluster.as_deref() {
+            None => polling::combine(ledger, vec![(String::new(), observe())], &[]),
+            Some(cluster) if cluster.is_data_node() => polling::poll_control_nodes(cluster, name),
+            Some(cluster) => polling::poll_cluster(cluster, ledger, (name.into(), observe())).await,
+        }
+    }
+
+    fn exchange_announcements(&mut self) {
+        let cluster = self.manager.inputs.cluster.as_ref();
+        let Some(cluster) = cluster.filter(|it| !it.is_data_node()) else { return };
+        cluster.announce(json!(Announcement {
+            destinations: self.destinations.keys().cloned().collect(),
+            sending: self.in_flight.keys().cloned().collect(),
+        }));
+        let peers = cluster.announcements().into_iter();
+        self.roles.peers = peers
+            .filter_map(|(name, it)| Some((name, serde_json::from_value(it?).ok()?)))
+            .collect();
+    }
+
+    /// Runs one task per destination, so that a silent one delays no other.
+    fn start_deliveries(&mut self) {
+        while self.deliveries.try_join_next().is_some() {}
+        self.in_flight.retain(|_, task| !task.is_finished());
+        let ledger = self.manager.ledger();
+        for (id, destination) in &self.destinations {
+            let stored = DeliveryState::load(&self.manager.inputs.store, id);
+            let cursor = self.cursors.entry(id.clone()).or_default();
+            let state = stored.clone().filter(|it| it.cursor >= *cursor);
+            let state = state.unwrap_or(DeliveryState { cursor: *cursor, ..Default::default() });
+            *cursor = state.cursor;
+            let is_sender = self.roles.is_sender(id, state.failures, Instant::now());
+            if self.in_flight.contains_key(id) {
+                continue;
+            }
+            let (manager, key) = (Arc::clone(&self.manager), delivery_key(id));
+            let task = if stored.as_ref() != Some(&state) {
+                self.deliveries.spawn(async move { manager.write(&key, json!(state)).await })
+            } else if is_sender
+                && state.is_due(unix_millis())
+                && let Some(message) = Message::combine(state.backlog(&ledger).iter())
+            {
+                let delivery = deliver(manager, id.clone(), destination.clone(), message, state);
+                self.deliveries.spawn(delivery)
+            } else {
+                continue;
+            };
+            self.in_flight.insert(id.clone(), task);
+        }
+    }
+
+    /// Forgets removed destinations. A node that is down or starting may still have a static one.
+    async fn delete_unused_records(&self) {
+        let (inputs, peers) = (&self.manager.inputs, &self.roles.peers);
+        let has_all_nodes = || {
+            inputs.cluster.as_ref().is_none_or(|it| {
+                it.announcements().len() == peers.len() && it.members().iter().all(|it| !it.is_down)
+            })
+        };
+        for record in inputs.store.list(DELIVERIES_PREFIX) {
+            let id = &record.key[DELIVERIES_PREFIX.len()..];
+            let is_used = self.destinations.contains_key(id)
+                || peers.values().any(|it| it.destinations.contains(id));
+            if !is_used && !record.is_deleted() && !inputs.shares_data_dir && has_all_nodes() {
+                self.manager.write(&record.key, Value::Null).await;
+            }
+        }
+    }
+}
+
+async fn deliver(
+    manager: Arc<AlertManager>,
+    id: String,
+    destination: AlertDestination,
+    message: Message,
+    state: DeliveryState,
+) {
+    let result = channels::send(&destination, &message.view()).await;
+    if let Err(error) = &result {
+        tracing::warn!(destination = id, error = error.message, "failed to deliver an alert");
+    }
+    let state = state.after_attempt(message.id, result, unix_millis());
+    manager.write(&delivery_key(&id), json!(state)).await;
+}
+
+fn log_message(message: &Message) {
+    match message.firing {
+        0 => tracing::info!("alert: {}", message.view().title),
+        _ => tracing::warn!("alert: {}", message.view().title),
+    }
+}
+
+const INTERVAL_MIN: Duration = Duration::from_millis(200);
+const INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// Several heartbeats.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(2);

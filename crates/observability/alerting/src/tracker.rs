@@ -1,0 +1,196 @@
+//! The state machine that decides when observations become a message.
+//!
+//! A problem is raised once it has lasted for the delay, and takes younger ones along, so that a
+//! mass failure is one message. Recoveries work the same way. The timers follow from the ledger
+//! and the observations alone, so a node that does not write the ledger has the same ones.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use crate::format_time;
+use crate::ledger::{Ledger, StoredAlert, json_bytes};
+use crate::message::{AlertChange, AlertTransition, CHANGES_MAX, Message};
+use crate::observation::{AlertKey, AlertKind, Condition, Observations, Problem};
+
+#[derive(Default)]
+pub(crate) struct Tracker {
+    /// When each problem without an open alert was first and last seen.
+    failing: BTreeMap<AlertKey, (Instant, Instant)>,
+    /// Since when, and why, each open alert has had no problem.
+    clearing: BTreeMap<AlertKey, (Instant, AlertTransition)>,
+}
+
+/// The time of one evaluation.
+#[derive(Clone, Copy)]
+pub(crate) struct Tick {
+    pub(crate) now: Instant,
+    pub(crate) unix_millis: u64,
+    /// The option `alerts.delay`.
+    pub(crate) delay: Duration,
+}
+
+/// Problems without an open alert, each with the number of problems that it stands for.
+type Candidates = BTreeMap<AlertKey, (Problem, usize)>;
+type Changes = Vec<(StoredAlert, AlertTransition, Problem)>;
+
+impl Tracker {
+    /// Advances the timers. Returns the next ledger if a message is due.
+    pub(crate) fn step(
+        &mut self,
+        ledger: &Ledger,
+        Observations { mut conditions, problems }: Observations,
+        tick: Tick,
+    ) -> Option<Ledger> {
+        let candidates = admit(ledger, problems, &mut conditions);
+        let mut changes = self.raise(ledger, candidates, tick);
+        changes.extend(self.resolve(ledger, &conditions, tick));
+        (!changes.is_empty()).then(|| apply(ledger, changes, tick))
+    }
+
+    fn raise(&mut self, ledger: &Ledger, candidates: Candidates, tick: Tick) -> Changes {
+        let Tick { now, unix_millis, delay } = tick;
+        for key in candidates.keys() {
+            self.failing.entry(key.clone()).or_insert((now, now)).1 = now;
+        }
+        // A short break does not restart the timer, or rapid flapping would go unreported.
+        self.failing.retain(|key, (_, last)| now - *last <= delay && !ledger.is_open(key));
+        let age = |key: &AlertKey| self.failing.get(key).map_or(Duration::ZERO, |it| now - it.0);
+        let is_due = |key: &AlertKey| match key.kind {
+            AlertKind::Node => age(key) >= delay.mul_f32(NODE_DELAYS),
+            _ => age(key) >= delay,
+        };
+        let due: Vec<_> = candidates.keys().filter(|it| is_due(it)).map(|it| it.kind).collect();
+        let has_node = due.contains(&AlertKind::Node);
+        let joins = |key: &AlertKey| !due.is_empty() && (has_node || key.kind != AlertKind::Node);
+        let raise = |(key, (problem, count)): (AlertKey, (Problem, usize))| {
+            let since = unix_millis.saturating_sub(age(&key).as_millis() as u64);
+            let previous = ledger.get(&key).filter(|it| {
+                Duration::from_millis(since.saturating_sub(it.message)) < delay * STABLE_DELAYS
+            });
+            let (streak, node) = (previous.map_or(1, |it| it.streak + 1), problem.node.clone());
+            let state = match streak >= FLAPPING_STREAK {
+                true => AlertTransition::Flapping,
+                false => AlertTransition::Firing,
+            };
+            let alert = StoredAlert { key, node, since, message: 0, is_open: true, streak, count };
+            (alert, state, problem)
+        };
+        candidates.into_iter().filter(|(key, _)| joins(key)).map(raise).collect()
+    }
+
+    fn resolve(
+        &mut self,
+        ledger: &Ledger,
+        conditions: &BTreeMap<AlertKey, Condition>,
+        Tick { now, delay, .. }: Tick,
+    ) -> Changes {
+        let before = std::mem::take(&mut self.clearing);
+        let (mut ready, mut is_due) = (Vec::new(), false);
+        for alert in ledger.open_alerts() {
+            let known = before.get(&alert.key);
+            let state = match (conditions.get(&alert.key), known) {
+                // The evidence for an idle site expires, which does not undo its recovery.
+                (Some(Condition::Recovered), _)
+                | (Some(Condition::Unknown), Some((_, AlertTransition::Recovered))) => {
+                    AlertTransition::Recovered
+                }
+                (Some(Condition::Maintenance), _) => AlertTransition::Maintenance,
+                (Some(Condition::Removed), _) => AlertTransition::Removed,
+                _ => continue,
+            };
+            let since = known.map_or(now, |it| it.0);
+            self.clearing.insert(alert.key.clone(), (since, state));
+            // A flapping alert joins the others for the last of its delays.
+            let extra = if alert.streak >= FLAPPING_STREAK { STABLE_DELAYS - 1 } else { 0 };
+            if let Some(age) = (now - since).checked_sub(delay * extra) {
+                is_due |= age >= delay;
+                let alert = StoredAlert { is_open: false, ..alert.clone() };
+                ready.push((alert, state, Problem::default()));
+            }
+        }
+        if is_due { ready } else { Vec::new() }
+    }
+}
+
+/// Selects the new problems that fit in the ledger. The rest of each kind share one alert.
+fn admit(
+    ledger: &Ledger,
+    problems: BTreeMap<AlertKey, Problem>,
+    conditions: &mut BTreeMap<AlertKey, Condition>,
+) -> Candidates {
+    let mut used = BTreeMap::<AlertKind, usize>::new();
+    let mut reserve = |key: &AlertKey, node: &str| {
+        let limit = if key.kind == AlertKind::Site { SITE_BYTES_MAX } else { KIND_BYTES_MAX };
+        let used = used.entry(key.kind).or_default();
+        if *used <= limit {
+            *used += json_bytes(&(&key.subject, node)) + ALERT_BYTES;
+        }
+        *used <= limit
+    };
+    for alert in ledger.open_alerts() {
+        reserve(&alert.key, &alert.node);
+    }
+    let (mut candidates, mut excess) = (Candidates::new(), BTreeMap::<_, usize>::new());
+    for (key, problem) in problems.into_iter().filter(|(key, _)| !ledger.is_open(key)) {
+        if reserve(&key, &problem.node) {
+            candidates.insert(key, (problem, 1));
+        } else {
+            *excess.entry(key.kind).or_default() += 1;
+        }
+    }
+    for kind in AlertKind::ALL {
+        let (key, count) = (AlertKey::new(kind, OVERFLOW_SUBJECT), excess.get(&kind));
+        if ledger.is_open(&key) {
+            // A restart forgets the excess, so it lasts until other alerts have made room.
+            let others = conditions.iter().filter(|(it, _)| it.kind == kind && **it != key);
+            let is_unknown = others.map(|it| *it.1).max() == Some(Condition::Unknown);
+            let stays = count.is_some() || is_unknown;
+            conditions.insert(key, if stays { Condition::Failing } else { Condition::Recovered });
+        } else if let Some(count) = count {
+            let cause = format!("{count} more problems are not tracked one by one.");
+            candidates.insert(key, (Problem::new(&cause, ""), *count));
+        }
+    }
+    candidates
+}
+
+fn apply(ledger: &Ledger, changes: Changes, tick: Tick) -> Ledger {
+    let id = tick.unix_millis.max(ledger.last_id() + 1);
+    // One alert of each kind comes first, so that many sites do not hide their cause.
+    let mut previous = None;
+    let (mut ordered, rest): (Changes, Changes) = changes.into_iter().partition(|(alert, ..)| {
+        let group = (alert.is_open, alert.key.kind);
+        previous.replace(group) != Some(group)
+    });
+    ordered.extend(rest);
+    let (mut message, mut alerts) = (Message { id, ..Message::default() }, Vec::new());
+    for (alert, state, Problem { cause, fix, node }) in ordered {
+        match alert.is_open {
+            true => message.firing += alert.count,
+            false => message.resolved += alert.count,
+        }
+        if message.changes.len() < CHANGES_MAX {
+            let (AlertKey { kind, subject }, since) = (alert.key.clone(), format_time(alert.since));
+            message.changes.push(AlertChange { kind, subject, state, since, cause, fix, node });
+        }
+        alerts.push(StoredAlert { message: id, ..alert });
+    }
+    let mut next = ledger.clone();
+    next.append(message, alerts);
+    next
+}
+
+/// A node that leaves on purpose is listed as down for a minute, which is two default delays.
+const NODE_DELAYS: f32 = 2.5;
+/// Outages closer than this many delays form a streak.
+const STABLE_DELAYS: u32 = 10;
+const FLAPPING_STREAK: u32 = 3;
+/// Sorts after every hostname.
+pub(crate) const OVERFLOW_SUBJECT: &str = "{others}";
+/// The size of a stored alert without its subject and node.
+const ALERT_BYTES: usize = 125;
+const SITE_BYTES_MAX: usize = 160 << 10;
+const KIND_BYTES_MAX: usize = 32 << 10;
+
+#[cfg(test)]
+mod tests;
