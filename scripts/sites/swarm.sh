@@ -38,7 +38,7 @@ docker_on() { "$TOOLS/docker/usr/bin/docker" --host "unix://$SITE_DIR/$1/docker.
 # build_image [VARIANT]
 build_image() {
     install --strip "$FERROVIA" "$SITE_DIR/ferrovia"
-    CARGO_NET_OFFLINE=true BINARY="$SITE_DIR/ferrovia" scripts/image "$@" >"$SITE_DIR/image.tar"
+    CORE_RULE_SET=none CARGO_NET_OFFLINE=true BINARY="$SITE_DIR/ferrovia" scripts/image "$@" >"$SITE_DIR/image.tar"
 }
 
 load_image() { docker_on "$1" load --quiet --input "$SITE_DIR/image.tar"; }

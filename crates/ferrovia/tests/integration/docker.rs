@@ -424,7 +424,7 @@ fn an_image_of_this_program() {
 /// The image of the program under test.
 fn image() -> Vec<u8> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/image");
-    let output = Command::new(script).env("BINARY", BINARY).output();
+    let output = Command::new(script).env("BINARY", BINARY).env("CORE_RULE_SET", "none").output();
     let output = output.expect("a script");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     output.stdout

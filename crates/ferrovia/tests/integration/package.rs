@@ -85,7 +85,8 @@ const OPTIONS: [&str; 3] = ["-nmpuf", "--mount-proc", "--kill-child"];
 fn package(directory: &TempDir) -> PathBuf {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/package");
     let mut command = Command::new(script);
-    command.arg("deb").env("BINARY", BINARY);
+    let rules = std::env::var("CORE_RULE_SET").unwrap_or_else(|_| "none".to_owned());
+    command.arg("deb").env("BINARY", BINARY).env("CORE_RULE_SET", rules);
     let built = command.env("CARGO_TARGET_DIR", &directory.0).output().expect("the script runs");
     let log = String::from_utf8_lossy(&built.stderr);
     assert!(built.status.success(), "{log}");
