@@ -1,5 +1,6 @@
 // Starts the dashboard: pages by address, the menu, colours, and whether Ferrovia answers.
 
+import { restoreAccount, showAccount } from "./account-menu.js";
 import { changes, connection, get, keep, list } from "./api.js";
 import { h, put, write } from "./dom.js";
 import { count, exactTime } from "./format.js";
@@ -10,6 +11,7 @@ import * as certificates from "./pages/certificates.js";
 import * as changesPage from "./pages/changes.js";
 import * as explain from "./pages/explain.js";
 import * as findingPage from "./pages/finding.js";
+import * as help from "./pages/help.js";
 import * as lists from "./pages/lists.js";
 import * as middleware from "./pages/middleware.js";
 import * as nodes from "./pages/nodes.js";
@@ -32,8 +34,10 @@ const MENU = [
   ["nodes", "Nodes", ["nodes"]],
   ["diagnostics", "Diagnostics", ["diagnostics"], true],
   ["changes", "Events", ["changes"]],
+  ["help", "Help", ["help"], true],
 ];
 const EDIT = ["edit", "Editor", ["editor"]];
+const SETTINGS = ["settings", "Settings", ["settings"], true];
 
 /** The page for an address: what shows it, and its entry in the menu. */
 function find(segments) {
@@ -47,7 +51,9 @@ function find(segments) {
     requests: requests.show,
     diagnostics: lists.diagnostics,
     changes: changesPage.show,
+    help: help.show,
   };
+  if (first === "settings") return [showEditor, first];
   if (first === "editor") return [showEditor, kind === "sites" ? kind : "edit"];
   if (first === "sites" && segments.length <= 2) return [sites.show, first];
   if (segments.length <= 1) return [plain[first ?? ""], first || "overview"];
@@ -102,12 +108,9 @@ function open(isFirst) {
   main.replaceChildren();
   toggleMenu(false);
   document.querySelector("#search").close();
-  for (const one of document.querySelectorAll("#nav a")) {
-    if (one.dataset.entry === entry) one.setAttribute("aria-current", "page");
-    else one.removeAttribute("aria-current");
-  }
+  markCurrent(entry);
   const bar = document.querySelector("#node-bar");
-  showNodeBar(bar, segments[0] === "editor" ? "edit" : entry, control.signal);
+  showNodeBar(bar, show === showEditor ? "edit" : entry, control.signal);
   if (show) show({ main, segments, query: new URLSearchParams(query), signal: control.signal });
   else noSuchPage();
   linkToEditor(segments, control.signal);
@@ -122,6 +125,13 @@ function decode(segment) {
     return decodeURIComponent(segment);
   } catch {
     return segment;
+  }
+}
+
+function markCurrent(entry) {
+  for (const one of document.querySelectorAll("#nav a")) {
+    if (one.dataset.entry === entry) one.setAttribute("aria-current", "page");
+    else one.removeAttribute("aria-current");
   }
 }
 
@@ -154,11 +164,14 @@ let hasEditor = false;
 function offerEditor() {
   if (hasEditor) return;
   hasEditor = true;
-  const entry = menuEntry(EDIT);
-  document.querySelector("#nav .begins").before(entry);
+  document.querySelector("#nav .begins").before(menuEntry(EDIT));
+  const last = document.querySelector("#nav").lastChild;
+  last.classList.remove("begins");
+  last.before(menuEntry(SETTINGS));
+  restoreAccount();
   const [path] = location.hash.slice(2).split("?");
   const segments = path.split("/").map(decode);
-  if (find(segments)[1] === "edit") entry.firstChild.setAttribute("aria-current", "page");
+  markCurrent(find(segments)[1]);
   linkToEditor(segments, control.signal);
 }
 
@@ -271,6 +284,7 @@ function pulse() {
 if (!location.pathname.endsWith("/"))
   history.replaceState(null, "", `${location.pathname}/${location.search}${location.hash}`);
 menu();
+showAccount(document.querySelector("#account"));
 finder();
 colours();
 staleness();

@@ -7,7 +7,7 @@ let token = null;
 /** @type {string | null} The page to open after the login. */
 let interrupted = null;
 
-/** Fires `logout` when the API asks for a login. */
+/** Fires `login` with the user once that is known, and `logout` when the session has ended. */
 export const session = new EventTarget();
 
 /** @param {string | null} text */
@@ -21,7 +21,7 @@ export const tokenHeaders = () => (token ? { "x-api-token": token } : {});
 /** Opens the login page. The editor's pages show it by themselves, and keep unsaved input. */
 export function requireLogin() {
   session.dispatchEvent(new Event("logout"));
-  if (location.hash.startsWith("#/editor")) return;
+  if (/^#\/(editor|settings)/.test(location.hash)) return;
   interrupted = location.hash || "#/";
   location.replace("#/editor");
 }

@@ -28,6 +28,9 @@ pub(crate) struct VersionView<'a> {
     /// Whether the configuration editor is enabled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     editor: bool,
+    /// The URL of the manual, if the project has a website.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    documentation: &'a str,
 }
 
 impl<'a> VersionView<'a> {
@@ -41,6 +44,7 @@ impl<'a> VersionView<'a> {
             disable_dashboard_ad: api.is_some_and(|api| api.disable_dashboard_ad),
             dashboard_name: api.map_or("", |api| api.dashboard_name.as_str()),
             editor: api.is_some_and(|api| api.editor.is_some()),
+            documentation: env!("CARGO_PKG_HOMEPAGE"),
         }
     }
 }

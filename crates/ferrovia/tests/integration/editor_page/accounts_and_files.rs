@@ -57,7 +57,7 @@ fn allowed_hosts_are_rejected_for_an_owner() {
 fn two_factor_setup_shows_a_qr_code() {
     let Some(mut desk) = Desk::start(json!({}), SHOP) else { return };
     desk.begin();
-    desk.open("editor/users");
+    desk.open("settings/account");
     desk.browser.wait_for_text("Two-factor authentication is disabled.");
     desk.browser
         .evaluate("document.querySelectorAll('[autocomplete=current-password]')[1].focus()");

@@ -31,16 +31,23 @@ export const call = (path, body, signal, hashes) =>
 const noticed = (answer) =>
   answer.catch((problem) => {
     if (problem.answer?.reason === "login") person = null;
+    // A wrong password has the same reason, but does not end the session.
+    if (problem.answer?.ways) session.dispatchEvent(new Event("logout"));
     throw problem;
   });
 
 export async function me(signal) {
-  person ??= await ask(["me"], {}, signal);
+  if (person) return person;
+  person = await ask(["me"], {}, signal);
+  session.dispatchEvent(new CustomEvent("login", { detail: person }));
   return person;
 }
 
+/** Makes the next page load the choices of its forms again. */
+export const refreshMe = () => void (person = null);
+
 export const forget = () => {
-  person = null;
+  session.dispatchEvent(new Event("logout"));
   setToken(null);
 };
 

@@ -4,7 +4,7 @@ import { connection } from "../../api.js";
 import { h, put } from "../../dom.js";
 import { failure, heading, nothing, page } from "../../parts.js";
 import { resumeAfterLogin } from "../../session.js";
-import { call, forget, me } from "./calls.js";
+import { me } from "./calls.js";
 import * as certificates from "./certificates.js";
 import * as cluster from "./cluster.js";
 import * as create from "./create.js";
@@ -14,14 +14,13 @@ import { look } from "./keep.js";
 import { isObject, reopen } from "./link.js";
 import * as login from "./login.js";
 import * as object from "./object.js";
+import * as settings from "./settings/page.js";
 import * as site from "./site/page.js";
-import * as users from "./users.js";
 
 const TABS = [
   ["", "New site", site.show],
   ["files", "Files", files.show],
   ["history", "Edit history", history.show],
-  ["users", "Users", users.show],
   ["cluster", "Cluster", cluster.show],
 ];
 
@@ -35,7 +34,7 @@ const styled = new Promise((resolve) => {
 });
 document.head.append(styles);
 
-export async function show({ main, segments: [, ...path], query, signal }) {
+export async function show({ main, segments: [area, ...path], query, signal }) {
   await styled;
   let person;
   try {
@@ -45,7 +44,7 @@ export async function show({ main, segments: [, ...path], query, signal }) {
     const again = () => {
       // Repeats the requests that were denied before the login.
       connection.dispatchEvent(new Event("change"));
-      if (!resumeAfterLogin()) show({ main, segments: ["editor", ...path], query, signal });
+      if (!resumeAfterLogin()) show({ main, segments: [area, ...path], query, signal });
     };
     if (problem.answer?.reason === "login")
       return login.show({ main, query, ways: problem.answer.ways ?? [], signal, done: again });
@@ -59,22 +58,23 @@ export async function show({ main, segments: [, ...path], query, signal }) {
     );
   const context = { main, path, query, signal, person };
   const [first, kind] = path;
+  if (area === "settings") return settings.show(context);
+  if (first === "users") return location.replace(page(["settings"]));
   if (isObject(path)) return path.length > 2 ? object.show(context) : create.show(context);
   if (first === "sites" && kind) return site.show(context);
   if (first === "tls" && kind === "certificates") return certificates.show(context);
   const tabs = tabsFor(person);
   const tab = first ? tabs.find(([sign]) => sign === first) : tabs[0];
   if (!tab) return void put(main, heading("Page not found"), nothing("This page does not exist."));
-  put(main, heading("Editor", { marks: account(person) }), menu(tabs, tab));
+  put(main, heading("Editor"), menu(tabs, tab));
   tab[2](context);
 }
 
-/** Viewers make no sites, and only owners and those with a password here have to do with users. */
-const tabsFor = ({ role, by, node }) =>
+/** Viewers make no sites, and only owners resolve differences between nodes. */
+const tabsFor = ({ role, node }) =>
   TABS.filter(([sign]) => {
     if (sign === "") return role !== "viewer";
-    if (sign === "cluster") return role === "owner" && Boolean(node);
-    return sign !== "users" || role === "owner" || by === "password";
+    return sign !== "cluster" || (role === "owner" && Boolean(node));
   });
 
 const menu = (tabs, current) =>
@@ -94,20 +94,3 @@ const menu = (tabs, current) =>
       ),
     ),
   );
-
-/** Who is logged in, and the way out for those who have logged in here. */
-function account({ name, by }) {
-  const leave = async () => {
-    if (by === "password") await call(["logout"], {}).catch(() => {});
-    forget();
-    location.hash = "#/";
-  };
-  return h(
-    "span",
-    { class: "marks account" },
-    h("span", { class: "muted" }, by === "token" ? "Using API token" : name),
-    by === "login"
-      ? null
-      : h("button", { type: "button", class: "button", click: leave }, "Log out"),
-  );
-}

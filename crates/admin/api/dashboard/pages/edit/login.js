@@ -107,6 +107,8 @@ function enter({ main, signal, done }) {
       done();
     },
   });
+  const reset = "Ask an owner, or run `ferrovia reset-password NAME` on the server";
+  main.append(h("details", {}, h("summary", {}, "Forgot your password?"), sentence(reset)));
 }
 
 function withToken({ main, signal, done }) {

@@ -2,11 +2,11 @@
 
 import { h, put, write } from "../../dom.js";
 import { section } from "../../parts.js";
-import { showContact } from "./acme-contact.js";
 import { ask, call } from "./calls.js";
 import { field, input } from "./fields.js";
 import { sentence } from "./panel.js";
 import { form, secret } from "./row-form.js";
+import { confirmRemoval } from "./settings/confirm.js";
 import { twoFactor } from "./two-factor.js";
 
 const ROLES = [
@@ -15,12 +15,11 @@ const ROLES = [
   ["viewer", "Viewer"],
 ];
 
-export function show({ main, signal, person }) {
-  if (person.by === "password")
-    main.append(section("Your account", {}, password(signal), twoFactor(signal)));
-  if (person.role !== "owner") return;
-  people(main, signal, person);
-  showContact(main, signal);
+export function showOwnAccount({ main, signal }) {
+  main.append(
+    section("Password", {}, password(signal)),
+    section("Two-factor authentication", {}, twoFactor(signal)),
+  );
 }
 
 const password = (signal) =>
@@ -38,7 +37,7 @@ const password = (signal) =>
     signal,
   );
 
-function people(main, signal, person) {
+export function show({ main, signal, person }) {
   const body = h("tbody");
   const trouble = h("p", { class: "bad", role: "alert" });
   const load = async () => {
@@ -55,6 +54,8 @@ function people(main, signal, person) {
       await load();
     }
   };
+  const remove = (name) =>
+    confirmRemoval("user", name, () => call(["users"], { name, remove: true }, signal).then(load));
   const row = ({ name, role, hosts, factor: hasFactor }) =>
     h(
       "tr",
@@ -80,7 +81,7 @@ function people(main, signal, person) {
               " ",
               h(
                 "button",
-                { type: "button", class: "button", click: () => manage({ name, remove: true }) },
+                { type: "button", class: "button", click: () => remove(name) },
                 "Remove",
               ),
             ],
@@ -130,7 +131,7 @@ function people(main, signal, person) {
   const head = ["Username", "Role"].map((title) => h("th", { scope: "col" }, title));
   const table = h(
     "table",
-    {},
+    { class: "users" },
     h(
       "thead",
       {},
@@ -142,13 +143,13 @@ function people(main, signal, person) {
     section(
       "Users",
       {
-        note: "Local accounts. Owners manage users, editors change the configuration, and viewers have read-only access.",
+        note: "Owners manage the settings, editors change the configuration, and viewers only read.",
       },
       table,
       trouble,
       editing,
-      add,
     ),
+    section("New user", {}, add),
   );
   load().catch((problem) => signal.aborted || put(trouble, sentence(problem.message)));
 }
