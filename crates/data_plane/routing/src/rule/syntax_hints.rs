@@ -1,6 +1,6 @@
 //! Hints for invalid rules, such as the replacement for a Traefik v2 matcher.
 
-use go_compat::go_expression::{self, GoExpression, GoSyntaxErrorKind};
+use go_compat::go_expression::{self, GoExpression, GoSyntaxErrorKind, GoTokenKind};
 
 use crate::rule::RuleSyntax;
 use crate::rule::language::is_accepted_spelling;
@@ -14,7 +14,9 @@ pub(crate) fn syntax_hint(rule: &str, syntax: RuleSyntax) -> Option<&'static str
             Some("write Host(`example.org`); Host:example.org is Traefik v1 syntax")
         }
         Some(GoSyntaxErrorKind::TrailingToken(_)) => Some("join matchers with && or ||"),
-        Some(GoSyntaxErrorKind::Other) => None,
+        Some(GoSyntaxErrorKind::Other) => {
+            (rule.contains('(') && !rule.contains(['`', '"'])).then_some(BACKTICKS_HINT)
+        }
     }
 }
 
@@ -38,12 +40,12 @@ fn expression_hint(expression: &GoExpression<'_>, syntax: RuleSyntax) -> Option<
     }
 }
 
-/// Returns `true` for the expressions that `shop`, `shop.example` and `my-shop` parse as.
+/// Returns `true` for the expressions that `shop`, `shop.example`, `my-shop` and `'a'` parse as.
 fn is_unquoted(value: &GoExpression<'_>) -> bool {
     matches!(
         value,
         GoExpression::Identifier(_) | GoExpression::Selector(..) | GoExpression::Chain(..)
-    )
+    ) || matches!(value, GoExpression::Literal(token) if token.kind == GoTokenKind::Character)
 }
 
 const BACKTICKS_HINT: &str = "enclose values in backticks: Host(`example.org`)";
@@ -69,7 +71,11 @@ mod tests {
             |rule, expected| assert_eq!(syntax_hint(rule, RuleSyntax::V3), expected, "{rule}");
         check("Path(`/`) && !Headers(`a`, `b`)", Some("use Header in v3 rules"));
         check("(host(`a`, `b`))", Some("write Host(`a`) || Host(`b`)"));
-        check("Host('a.test')", Some(BACKTICKS_HINT));
+        for rule in
+            ["Host('a.test')", "Host('a')", "Host(`a`) && !Path('/')", "Host(‘a’)", "Path(/a)"]
+        {
+            check(rule, Some(BACKTICKS_HINT));
+        }
         check("Host(my-shop.test)", Some(BACKTICKS_HINT));
         check("Host(`a`) Path(`/`)", Some("join matchers with && or ||"));
         check("Host:a", Some("write Host(`example.org`); Host:example.org is Traefik v1 syntax"));
