@@ -9,6 +9,7 @@
 //!
 //! Start at `routes.rs`, which maps paths to endpoints, and `service.rs`, which dispatches them.
 //!
+//! - The endpoint table, which is also the source of the OpenAPI document: `endpoints.rs`
 //! - Reading objects and their traffic: `service/object_reads.rs`
 //! - JSON of each object kind: `views/`; search and pagination: `list_query.rs`
 //! - Runtime actions and their authorization: `service/writes.rs`, `service/action_scope.rs`
@@ -32,6 +33,7 @@ mod certificate_orders;
 mod cluster_view;
 mod dashboard;
 mod debug;
+mod endpoints;
 mod events;
 mod list_query;
 mod node_drain;
@@ -52,6 +54,7 @@ pub use self::background_tasks::{run_event_recorder, run_traffic_sampler};
 pub use self::certificate_orders::CertificateRenewer;
 pub use self::cluster_view::{ClusterNodes, MissingReason};
 pub use self::dashboard::DashboardService;
+pub use self::endpoints::OPENAPI;
 pub use self::events::EventJournal;
 pub use self::node_drain::{NodeAdminState, NodeDrainer};
 pub use self::ping::{PingCondition, PingService, ShutdownState};

@@ -15,6 +15,7 @@ pub(crate) enum ApiRoute<'a> {
     RawData,
     Overview,
     Version,
+    OpenApi,
     SupportDump,
     Diagnostics,
     /// Documentation of a finding code.
@@ -105,6 +106,7 @@ impl<'a> ApiRoute<'a> {
             ["rawdata"] => Self::RawData,
             ["overview"] => Self::Overview,
             ["version"] => Self::Version,
+            ["openapi.json"] => Self::OpenApi,
             ["support-dump"] => Self::SupportDump,
             ["diagnostics"] => Self::Diagnostics,
             ["diagnostics", code] => Self::Explanation(code),

@@ -9,6 +9,7 @@ mod object_reads;
 mod read_access;
 mod responses;
 mod status_reads;
+mod status_report;
 mod writes;
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -46,7 +47,7 @@ use crate::views::overview::OverviewView;
 use crate::views::{
     self, RawData, certificates, diagnostics, entry_points, layer4, search, servers,
 };
-use crate::{EventJournal, debug, events, server_overrides, support_dump};
+use crate::{EventJournal, debug, endpoints, events, server_overrides, support_dump};
 
 /// Handler for `/api/explain`. Takes a JSON query and returns a JSON explanation or an error
 /// message.
@@ -165,17 +166,22 @@ impl ApiService {
         let configuration = Arc::clone(&self.state_handlers.state.borrow().static_configuration);
         let request = &mut exchange.request;
         let path = request.path().to_owned();
+        let unlisted = endpoints::reject_unlisted(&configuration, &request.method, &path);
         if let Some((editor, path)) =
             self.editor.as_ref().zip(editor_subpath(&configuration, &path))
         {
-            return editor.respond(exchange, path).await;
+            return match unlisted {
+                Some(rejection) => rejection.into(),
+                None => editor.respond(exchange, path).await,
+            };
         }
         let Some(route) = resolve_route(&configuration, &path) else {
             let api = configuration.api.as_ref().filter(|api| api.dashboard);
             let response = api.and_then(|api| self.dashboard.serve_under_api(api, request));
             return response.unwrap_or_else(|| ApiResponse::not_found().into());
         };
-        if let Err(denied) = self.check_read_access(exchange, &route, &configuration).await {
+        let access = self.check_read_access(exchange, &route, &configuration).await;
+        if let Some(denied) = access.err().or(unlisted) {
             return denied.into();
         }
         let request = &mut exchange.request;
@@ -187,7 +193,7 @@ impl ApiService {
             _ if route.is_action(&request.method) => {
                 self.handle_action(exchange).await.unwrap_or_else(|denied| denied).into()
             }
-            ApiRoute::Explain if request.method == Method::POST => {
+            ApiRoute::Explain => {
                 let Some(explainer) = self.explainer.clone() else {
                     return ApiResponse::not_found().into();
                 };
@@ -198,11 +204,6 @@ impl ApiService {
                     Err(refused) => refused,
                 };
                 answer.into()
-            }
-            ApiRoute::Explain => ApiResponse::empty(StatusCode::METHOD_NOT_ALLOWED).into(),
-            // Traefik's API does not treat HEAD as GET.
-            _ if request.method != Method::GET => {
-                ApiResponse::empty(StatusCode::METHOD_NOT_ALLOWED).into()
             }
             _ if covers_cluster(&route, request.query()) => {
                 self.read_cluster(exchange, &route).await.unwrap_or_else(|error| error).into()
@@ -293,6 +294,7 @@ impl StateHandlers {
             ApiRoute::Version => {
                 ApiResponse::json_without_newline(&VersionView::new(&self.version, configuration))
             }
+            ApiRoute::OpenApi => ApiResponse::from_body(endpoints::OPENAPI, "application/json"),
             ApiRoute::Overview => ApiResponse::json(&OverviewView::new(&state)),
             ApiRoute::RawData => {
                 let index = self.used_by_index(runtime);

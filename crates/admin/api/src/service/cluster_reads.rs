@@ -90,7 +90,7 @@ impl ApiService {
         Ok(self.offloader.run(respond).await)
     }
 
-    async fn collect_replies(
+    pub(super) async fn collect_replies(
         &self,
         mut read: ForwardedRead,
         node: Option<String>,

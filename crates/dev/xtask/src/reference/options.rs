@@ -39,6 +39,7 @@ pub(super) struct OptionEntry {
     /// The path as written in files: `entryPoints.<name>.address`, `servers[n].url`.
     pub(super) path: String,
     pub(super) kind: EntryKind,
+    pub(super) field_type: FieldType,
     pub(super) doc: DocComment,
     /// As YAML. Empty for sections.
     pub(super) default: String,
@@ -64,7 +65,7 @@ impl OptionEntry {
 pub(super) enum EntryKind {
     /// One or many sections.
     Section,
-    /// A value, with its type name as displayed.
+    /// A value, with its type name in `/api/edit/schema`.
     Value(String),
 }
 
@@ -176,6 +177,7 @@ impl Walk<'_> {
         let mut entry = OptionEntry {
             path: format!("{path}{suffix}"),
             kind,
+            field_type: key.field_type.clone(),
             default: String::new(),
             example: String::new(),
             doc,
@@ -253,7 +255,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns the displayed type name.
+    /// Returns the type name.
     fn type_name(&self, field_type: &FieldType) -> String {
         match field_type {
             FieldType::Optional(inner) => self.type_name(inner),

@@ -158,6 +158,7 @@ pub(super) fn render_schema(reference: &Reference) -> String {
 
 fn write_row(text: &mut String, entry: &OptionEntry) {
     let EntryKind::Value(kind) = &entry.kind else { return };
+    let kind = kind.replace("text", "string").replace("anything", "any values");
     let _ = writeln!(
         text,
         "| `{}`<br>{} | {kind} | {} | {} | {} |",
@@ -170,7 +171,7 @@ fn write_row(text: &mut String, entry: &OptionEntry) {
 }
 
 /// Returns the description and its caveats.
-fn format_description(entry: &OptionEntry) -> String {
+pub(super) fn format_description(entry: &OptionEntry) -> String {
     let mut text = entry.doc.description.clone();
     if entry.allows_empty {
         text.push_str(" May be empty: `{}`.");
@@ -217,7 +218,7 @@ fn escape_cell(text: &str) -> String {
 }
 
 /// Returns the section that contains a key. `<name>` and `[n]` are part of their section's path.
-fn parent_section(path: &str) -> &str {
+pub(super) fn parent_section(path: &str) -> &str {
     let path = path.strip_suffix(".<name>").unwrap_or(path);
     path.rsplit_once('.').map_or("", |(parent, _)| parent)
 }
@@ -226,7 +227,7 @@ fn parent_section(path: &str) -> &str {
 pub(super) const INDEX_PAGE: &str = "reference.md";
 const MIDDLEWARES_PATH: &str = "reference/middlewares";
 
-const GENERATED_NOTICE: &str = "\
+pub(super) const GENERATED_NOTICE: &str = "\
 <!-- Generated from the doc comments of crates/configuration/config by `cargo xtask reference`: change those. -->
 ";
 
@@ -234,6 +235,8 @@ const INDEX_INTRO: &str = "\
 <!-- Generated from the doc comments of crates/configuration/config by `cargo xtask reference`: change those. -->
 
 # Reference
+
+See also the [commands](reference/commands.md), and the [schemas](reference/schemas.md) for editors and API clients.
 
 These pages list every option of the static configuration, loaded at startup and on SIGHUP, and of the dynamic
 configuration, reloaded on every change. Options are listed by their path in a YAML, TOML or JSON file.
@@ -259,7 +262,7 @@ that may be empty: `--api`. Container labels are `traefik.` plus the dynamic con
 `traefik.http.routers.shop.rule`.
 
 **Types.** A *duration* is a number of seconds, or Go syntax: `1m30s`, `100ms`. A *map* has keys of your
-choice: `{X-Name: value}`. *Text* is a string, and needs no quotes if it looks like a number or boolean.
+choice: `{X-Name: value}`. A *string* needs no quotes, even if it looks like a number or boolean.
 
 **Default** applies if the section is present and the option is omitted. `unset: …` describes the behavior if
 there is no default value.

@@ -11,6 +11,8 @@ use syn::{
     Attribute, Expr, Field, Fields, GenericArgument, Item, PathArguments, Token, Type, Visibility,
 };
 
+use super::serde_index::attribute_keys;
+
 /// The structs and enums in a source directory, by name.
 #[derive(Debug, Default)]
 pub(super) struct ConfigTypes {
@@ -83,7 +85,7 @@ impl ConfigTypes {
                 }
                 Item::Enum(item) if derives_deserialize(&item.attrs) => {
                     let name = item.ident.to_string();
-                    let case = Serde::from_attributes(&item.attrs)?.rename_all;
+                    let case = Serde::from_attributes(&item.attrs).rename_all;
                     let words = item.variants.iter().map(|word| convert_case(&word.ident, &case));
                     self.enum_values.insert(name, words.collect::<Result<_>>()?);
                 }
@@ -98,7 +100,7 @@ impl ConfigTypes {
     }
 
     fn insert_struct(&mut self, name: &str, attrs: &[Attribute], fields: Vec<Field>) -> Result<()> {
-        let case = Serde::from_attributes(attrs)?.rename_all;
+        let case = Serde::from_attributes(attrs).rename_all;
         self.insert_with_case(name, &case, fields)
     }
 
@@ -106,7 +108,7 @@ impl ConfigTypes {
         let mut keys = Vec::new();
         for field in fields {
             let Some(ident) = &field.ident else { continue };
-            let serde = Serde::from_attributes(&field.attrs)?;
+            let serde = Serde::from_attributes(&field.attrs);
             if serde.is_skipped || is_hidden(&field.attrs) {
                 continue;
             }
@@ -147,12 +149,15 @@ impl FieldType {
             "Named" | "ObjectMap" | "BTreeMap" => Self::Map(Box::new(inner()?)),
             "Arc" | "Box" => inner()?,
             name if SCALAR_TYPES.contains(&name) => Self::Value(name.to_owned()),
-            name if StringOptionKind::from_type_name(name) != StringOptionKind::Text => {
-                Self::Value("String".to_owned())
-            }
+            name if is_string_newtype(name) => Self::Value("String".to_owned()),
             name => Self::Named(name.to_owned()),
         })
     }
+}
+
+/// Returns `true` for the types of secrets and references.
+pub(super) fn is_string_newtype(name: &str) -> bool {
+    StringOptionKind::from_type_name(name) != StringOptionKind::Text
 }
 
 /// The scalar types. `Value` is any JSON value.
@@ -186,7 +191,6 @@ impl Parse for Section {
 }
 
 /// The attributes for serde.
-#[derive(Default)]
 struct Serde {
     rename: Option<String>,
     rename_all: String,
@@ -196,28 +200,14 @@ struct Serde {
 }
 
 impl Serde {
-    fn from_attributes(attrs: &[Attribute]) -> Result<Self> {
-        let mut serde = Self::default();
-        for attribute in attrs.iter().filter(|attribute| attribute.path().is_ident("serde")) {
-            attribute.parse_nested_meta(|meta| {
-                let value = match meta.value() {
-                    Ok(value) => value.parse::<syn::LitStr>()?.value(),
-                    Err(_) => {
-                        serde.is_skipped |= meta.path.is_ident("skip");
-                        return Ok(());
-                    }
-                };
-                if meta.path.is_ident("rename") {
-                    serde.rename = Some(value);
-                } else if meta.path.is_ident("rename_all") {
-                    serde.rename_all = value;
-                } else if meta.path.is_ident("serialize_with") {
-                    serde.has_custom_serializer = true;
-                }
-                Ok(())
-            })?;
+    fn from_attributes(attrs: &[Attribute]) -> Self {
+        let mut keys = attribute_keys(attrs, "serde");
+        Self {
+            rename: keys.remove("rename"),
+            rename_all: keys.remove("rename_all").unwrap_or_default(),
+            has_custom_serializer: keys.contains_key("serialize_with"),
+            is_skipped: keys.contains_key("skip"),
         }
-        Ok(serde)
     }
 }
 
@@ -228,17 +218,10 @@ fn is_hidden(attrs: &[Attribute]) -> bool {
 }
 
 fn derives_deserialize(attrs: &[Attribute]) -> bool {
-    attrs.iter().filter(|attribute| attribute.path().is_ident("derive")).any(|attribute| {
-        let mut found = false;
-        let _ = attribute.parse_nested_meta(|meta| {
-            found |= meta.path.is_ident("Deserialize");
-            Ok(())
-        });
-        found
-    })
+    attribute_keys(attrs, "derive").contains_key("Deserialize")
 }
 
-fn doc_comment(attrs: &[Attribute]) -> String {
+pub(super) fn doc_comment(attrs: &[Attribute]) -> String {
     let lines = attrs.iter().filter_map(|attribute| {
         let syn::Meta::NameValue(meta) = &attribute.meta else { return None };
         let Expr::Lit(value) = &meta.value else { return None };
@@ -250,20 +233,18 @@ fn doc_comment(attrs: &[Attribute]) -> String {
     lines.map(|line| line.trim().to_owned()).collect::<Vec<_>>().join(" ").trim().to_owned()
 }
 
-/// Applies serde's `rename_all`. Supports only the cases that the configuration uses.
-fn convert_case(ident: &syn::Ident, case: &str) -> Result<String> {
+/// Applies serde's `rename_all` to a field or variant. Supports only the cases in use.
+pub(super) fn convert_case(ident: &syn::Ident, case: &str) -> Result<String> {
     let name = ident.to_string();
+    let separate = |it: char| it.is_uppercase().then_some('_').into_iter().chain(it.to_lowercase());
+    let snake: String = name.chars().flat_map(separate).collect();
+    let words: Vec<_> = snake.split('_').filter(|it| !it.is_empty()).collect();
+    let pascal: String = words.iter().map(|it| it[..1].to_uppercase() + &it[1..]).collect();
     match case {
-        "camelCase" => {
-            let mut words = name.split('_');
-            let first = words.next().unwrap_or_default().to_owned();
-            Ok(words.fold(first, |mut camel, word| {
-                let mut letters = word.chars();
-                camel.extend(letters.next().map(|letter| letter.to_ascii_uppercase()));
-                camel.push_str(letters.as_str());
-                camel
-            }))
-        }
+        "PascalCase" => Ok(pascal),
+        "camelCase" => Ok(pascal[..1].to_lowercase() + &pascal[1..]),
+        "kebab-case" => Ok(words.join("-")),
+        "snake_case" => Ok(words.join("_")),
         "lowercase" => Ok(name.to_lowercase()),
         _ => bail!("serde case {case:?} of {name} is not supported"),
     }

@@ -30,7 +30,7 @@ fn every_option_says_what_the_page_needs() {
 #[test]
 fn the_pages_are_up_to_date() {
     let (written, fresh) =
-        (read_existing_pages(&workspace_root().join(DOCS_DIR)), page::render(&collected()));
+        (read_generated_pages(&workspace_root().join(DOCS_DIR)), page::render(&collected()));
     let written = written.expect("pages");
     let stale: Vec<&String> = written
         .keys()
@@ -41,9 +41,23 @@ fn the_pages_are_up_to_date() {
 }
 
 #[test]
+fn hand_written_files_are_left_alone() {
+    let docs = testkit::temp_dir::TempDir::new("reference");
+    fs::create_dir(docs.join("reference")).expect("a directory");
+    docs.write("reference/commands.md", "# Commands");
+    docs.write("reference/log.md", page::GENERATED_NOTICE);
+    fs::write(docs.join("reference/screenshot.png"), b"\x89PNG").expect("a file");
+    let pages = read_generated_pages(&docs.0).expect("pages");
+    assert_eq!(Vec::from_iter(pages.into_keys()), ["reference/log.md"]);
+}
+
+#[test]
 fn the_options_for_programs_are_up_to_date() {
     let written = fs::read_to_string(workspace_root().join(SCHEMA_PATH)).expect("the options");
-    assert!(written == page::render_schema(&collected()), "run `cargo xtask reference`");
+    for (name, fresh) in render_schemas(&collected()).expect("the schemas") {
+        let written = fs::read_to_string(workspace_root().join(name)).expect(name);
+        assert!(written == fresh, "run `cargo xtask reference`: {name}");
+    }
     let options: serde_json::Value = serde_json::from_str(&written).expect("JSON");
     let options = options["options"].as_array().expect("a list");
     let find = |path: &str| options.iter().find(|option| option["path"] == path).expect(path);
