@@ -9,6 +9,12 @@ use config::static_config::StaticConfiguration;
 use config_check::{container_proxy_args, load_config};
 use http::Request;
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+
+use crate::cli_options::{report_unknown_subcommand, report_usage_error};
+use crate::help;
+use crate::output::{OutputFormat, format_table};
+use crate::unknown_flag::{check_config_flags, warn_about_config_flags};
 
 /// Runs `ferrovia cluster <subcommand>`.
 pub(crate) fn run(args: &[String]) -> ExitCode {
@@ -18,8 +24,9 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         Some((word, rest)) if word == "publish" => publish(rest),
         Some((word, rest)) if word == "remove" => remove_node(rest),
         Some((word, rest)) if word == "token" => print_token(rest),
-        _ => crate::print_error(
-            "ferrovia: expected a subcommand: ferrovia cluster nodes, drain, undrain, remove, publish or token",
+        _ => report_unknown_subcommand(
+            args.first(),
+            &["nodes", "drain", "undrain", "remove", "publish", "token"],
         ),
     }
 }
@@ -32,25 +39,13 @@ pub(crate) fn list_nodes(args: &[String]) -> ExitCode {
             "ferrovia: to {order} a node, run: ferrovia cluster {line}"
         ));
     }
-    let mut rest = Vec::new();
-    let mut is_json = false;
-    let mut words = args.iter().peekable();
-    while let Some(word) = words.next() {
-        match word.as_str() {
-            "--json" | "-ojson" | "-o=json" => is_json = true,
-            "-o" if words.peek().is_some_and(|format| *format == "json") => {
-                words.next();
-                is_json = true;
-            }
-            _ => rest.push(word.clone()),
-        }
-    }
-    let asked = LocalNode::find(&rest).and_then(|it| it.fetch_text(Request::get("/nodes")));
+    let (format, rest) = OutputFormat::extract(args);
+    let asked = find_cluster_node(&rest).and_then(|it| it.fetch_text(Request::get("/nodes")));
     let nodes = match asked {
         Ok(nodes) => nodes,
         Err(code) => return code,
     };
-    if is_json {
+    if format == OutputFormat::Json {
         return crate::print_output(nodes.trim());
     }
     match serde_json::from_str::<Vec<NodeInfo>>(&nodes) {
@@ -63,9 +58,10 @@ pub(crate) fn list_nodes(args: &[String]) -> ExitCode {
 
 /// Drains or undrains a node.
 pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
+    let (format, args) = OutputFormat::extract(args);
     let Some((order, rest)) = args.split_first().filter(|(order, _)| is_drain_command(order))
     else {
-        return crate::print_error("ferrovia: expected a subcommand: drain or undrain");
+        return report_unknown_subcommand(args.first(), &["drain", "undrain"]);
     };
     let (name, flags) = match rest.split_first() {
         Some((name, flags)) if !name.starts_with('-') => (Some(name), flags),
@@ -75,7 +71,7 @@ pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
         Some(name) => format!("/nodes/{}/{order}", form_encode(name)),
         None => format!("/nodes/{order}"),
     };
-    let running = match LocalNode::find(flags) {
+    let running = match find_cluster_node(flags) {
         Ok(running) => running,
         Err(code) => return code,
     };
@@ -86,6 +82,8 @@ pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
         Ok(who) => {
             // The response is `edge1 (process 812)` for the local node, and empty from older
             // releases.
+            let node = who.split(" (process ").next();
+            let json = json!({"node": node, "drained": order == "drain"});
             let who = match who.strip_suffix(')') {
                 Some(own) => format!("{own}, {})", running.config_name()),
                 None if who.is_empty() => {
@@ -94,7 +92,7 @@ pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
                 None => who,
             };
             let what = if order == "drain" { "is drained" } else { "is back in service" };
-            crate::print_output(&format!("{who} {what}"))
+            format.print(&format!("{who} {what}"), &json)
         }
         Err(code) => code,
     }
@@ -102,30 +100,39 @@ pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
 
 /// Makes the local control node's configuration that of the data nodes.
 fn publish(args: &[String]) -> ExitCode {
-    let published = LocalNode::find(args).and_then(|node| match node.source {
+    let (format, args) = OutputFormat::extract(args);
+    let published = find_cluster_node(&args).and_then(|node| match node.source {
         StaticConfigSource::Defaults => Err(crate::print_error(NO_CONFIG_MESSAGE)),
         _ => node.fetch_text(Request::post("/publish")),
     });
-    published
-        .map_or_else(|code| code, |it| crate::print_output(&format!("published revision {it}")))
+    published.map_or_else(
+        |code| code,
+        |it| format.print(&format!("published revision {it}"), &json!({"revision": it})),
+    )
 }
 
 fn remove_node(args: &[String]) -> ExitCode {
+    let (format, args) = OutputFormat::extract(args);
     let Some((name, flags)) = args.split_first().filter(|(name, _)| !name.starts_with('-')) else {
         return crate::print_error(
             "ferrovia: missing node name; run: ferrovia cluster remove <name>",
         );
     };
-    let removed = LocalNode::find(flags).and_then(|running| match running.source {
+    let removed = find_cluster_node(flags).and_then(|running| match running.source {
         StaticConfigSource::Defaults => Err(crate::print_error(NO_CONFIG_MESSAGE)),
         _ => running.fetch_text(Request::post(format!("/nodes/{}/remove", form_encode(name)))),
     });
-    removed.map_or_else(|code| code, |name| crate::print_output(&format!("{name} is removed")))
+    removed.map_or_else(
+        |code| code,
+        |name| format.print(&format!("{name} is removed"), &json!({"node": name, "removed": true})),
+    )
 }
 
 /// Reloads the running instance and waits for the result.
 pub(crate) fn reload(args: &[String]) -> ExitCode {
-    let loaded = load_config::load_partial(args, &["dataDir"]);
+    let (format, args) = OutputFormat::extract(args);
+    warn_about_config_flags(help::RELOAD, &args);
+    let loaded = load_config::load_partial(&args, &["dataDir"]);
     // An invalid configuration does not reveal its data directory, and another instance may use the
     // default one.
     if loaded.configuration.is_none() && std::env::var_os("STATE_DIRECTORY").is_none() {
@@ -148,15 +155,33 @@ pub(crate) fn reload(args: &[String]) -> ExitCode {
             let process =
                 std::env::var("MAINPID").ok().and_then(|it| Pid::from_raw(it.parse().ok()?));
             return match process.map(|process| kill_process(process, Signal::HUP)) {
+                Some(Ok(())) if format == OutputFormat::Json => {
+                    format.print("", &json!({"reloaded": null, "message": "sent SIGHUP"}))
+                }
                 Some(Ok(())) => ExitCode::SUCCESS,
                 _ => running.report_error(&error),
             };
         }
     };
-    match answer.status.is_success() {
-        true => crate::print_output(&format!("configuration reloaded: {}", running.source)),
-        false => crate::print_error(String::from_utf8_lossy(&answer.body).trim_end()),
+    let is_applied = answer.status.is_success();
+    let message = match is_applied {
+        true => format!("configuration reloaded: {}", running.source),
+        false => String::from_utf8_lossy(&answer.body).trim_end().to_owned(),
+    };
+    if !is_applied && format == OutputFormat::Text {
+        return crate::print_error(&message);
     }
+    format.print(&message, &json!({"reloaded": is_applied, "message": message}));
+    ExitCode::from(u8::from(!is_applied))
+}
+
+fn find_cluster_node(flags: &[String]) -> Result<LocalNode, ExitCode> {
+    check_cluster_flags(flags).and_then(|()| LocalNode::find(flags))
+}
+
+fn check_cluster_flags(flags: &[String]) -> Result<(), ExitCode> {
+    check_config_flags(help::NODES, flags)
+        .map_err(|unknown| report_usage_error("cluster", &unknown.to_string()))
 }
 
 /// Returns the path of the command socket of the instance that runs with this configuration.
@@ -174,11 +199,15 @@ ferrovia: no configuration file, flags or environment variables found, so the in
 
 /// Prints the data node token derived from the cluster secret.
 fn print_token(rest: &[String]) -> ExitCode {
+    let (format, rest) = OutputFormat::extract(rest);
     let usage = "ferrovia: missing role; run: ferrovia cluster token --role=data";
     let (role, flags): (Vec<_>, Vec<_>) =
-        rest.iter().cloned().partition(|word| word.trim_start_matches('-') == "role=data");
+        rest.into_iter().partition(|word| word.trim_start_matches('-') == "role=data");
     if role.is_empty() {
         return crate::print_error(usage);
+    }
+    if let Err(code) = check_cluster_flags(&flags) {
+        return code;
     }
     let loaded = load_config::load_partial(&flags, &["cluster"]);
     let configuration: StaticConfiguration = match crate::require_config(loaded) {
@@ -188,7 +217,7 @@ fn print_token(rest: &[String]) -> ExitCode {
     let secrets = node::read_secrets(&configuration.cluster.unwrap_or_default());
     let token = secrets.and_then(|secrets| Ok(tls::derive_data_node_token(&secrets[0])?));
     match token {
-        Ok(token) => crate::print_output(&token),
+        Ok(token) => format.print(&token, &json!({"token": token})),
         Err(error) => crate::print_error(&format!("ferrovia: {error:#}")),
     }
 }
@@ -198,13 +227,13 @@ fn is_drain_command(word: &str) -> bool {
 }
 
 /// The running node for a configuration.
-struct LocalNode {
+pub(crate) struct LocalNode {
     source: StaticConfigSource,
     socket_path: String,
 }
 
 impl LocalNode {
-    fn find(args: &[String]) -> Result<Self, ExitCode> {
+    pub(crate) fn find(args: &[String]) -> Result<Self, ExitCode> {
         let mut loaded = load_config::load_partial(args, &["dataDir"]);
         if loaded.source == StaticConfigSource::Defaults
             && let Some(arguments) = container_proxy_args()
@@ -229,9 +258,13 @@ impl LocalNode {
         }
     }
 
-    fn send(&self, request: http::request::Builder) -> anyhow::Result<BufferedHttpResponse> {
+    pub(crate) fn send(
+        &self,
+        request: http::request::Builder,
+    ) -> anyhow::Result<BufferedHttpResponse> {
         let url = format!("unix://{}", self.socket_path).parse()?;
-        let client = OutboundHttpClient::new(url, HttpClientOptions::default());
+        let options = HttpClientOptions { response_bytes_max: 256 << 20, ..Default::default() };
+        let client = OutboundHttpClient::new(url, options);
         Ok(client.send_blocking(request.body("")?)?)
     }
 
@@ -244,7 +277,7 @@ impl LocalNode {
         }
     }
 
-    fn report_error(&self, error: &anyhow::Error) -> ExitCode {
+    pub(crate) fn report_error(&self, error: &anyhow::Error) -> ExitCode {
         crate::print_error(&format!(
             "ferrovia: {error}\nCheck that Ferrovia is running with this configuration ({}) and \
              that dataDir exists.",
@@ -256,14 +289,14 @@ impl LocalNode {
 /// The age, in seconds, from which a data node's configuration is shown as stale.
 const STALE_AGE_SECONDS: u64 = 5;
 
-fn format_node_table(nodes: &[NodeInfo]) -> String {
+pub(crate) fn format_node_table(nodes: &[NodeInfo]) -> String {
     let status = |node: &NodeInfo| match node.status {
         NodeStatus::Ready => "ready",
         NodeStatus::Draining => "draining",
         NodeStatus::Drained => "drained",
         NodeStatus::Down => "down",
     };
-    let head = ["NAME", "STATUS", "ROLE", "ADDRESS", "VERSION", "REVISION"].map(str::to_owned);
+    let head = ["NAME", "STATUS", "ROLE", "ADDRESS", "VERSION", "REVISION"];
     let row = |node: &NodeInfo| {
         let [name, role, address, version] =
             [&node.name, &node.role, &node.address, &node.version].map(String::clone);
@@ -279,13 +312,7 @@ fn format_node_table(nodes: &[NodeInfo]) -> String {
         let revision = format!("{} {result}", node.config.revision.as_deref().unwrap_or_default());
         [name, status, role, address, version, revision.trim().to_owned()]
     };
-    let rows: Vec<[String; 6]> = std::iter::once(head).chain(nodes.iter().map(row)).collect();
-    let widths: [usize; 6] =
-        std::array::from_fn(|column| rows.iter().map(|row| row[column].len()).max().unwrap_or(0));
-    let line = |row: &[String; 6]| {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
+    let table = format_table(head, nodes.iter().map(row));
     let drift = nodes.iter().filter_map(|node| {
         let drift = node.drift.as_ref()?;
         Some(format!("\n{} differs from {}: {}", node.name, drift.from, drift.summary(usize::MAX)))
@@ -293,7 +320,7 @@ fn format_node_table(nodes: &[NodeInfo]) -> String {
     let rejections = nodes.iter().filter(|it| !it.config.rejections.is_empty());
     let rejections =
         rejections.map(|it| format!("\n{} rejects: {}", it.name, it.config.rejections.join("; ")));
-    rows.iter().map(line).chain(drift).chain(rejections).collect::<Vec<_>>().join("\n")
+    std::iter::once(table).chain(drift).chain(rejections).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

@@ -10,29 +10,38 @@ use config::load_static::StaticConfigSource;
 use config::parse::{self, FileFormat};
 use config_check::diagnostic_output::pluralize;
 use config_check::{container_proxy_args, load_config};
+use serde_json::json;
 
 use crate::cli_options::{extract_options, report_usage_error};
+use crate::help;
+use crate::output::OutputFormat;
+use crate::unknown_flag::check_config_flags;
 
 pub(crate) fn back_up(args: &[String]) -> ExitCode {
-    run("backup", args, |layout, file| {
+    let (format, args) = OutputFormat::extract(args);
+    run("backup", &args, |layout, file| {
         let report = match file {
+            "-" if format == OutputFormat::Json => Err(anyhow!("--json needs a file name")),
             "-" if io::stdout().is_terminal() => Err(anyhow!("standard output is a terminal")),
             "-" => backup::write_backup(layout, io::stdout().lock()),
             _ => backup::save_backup(layout, Path::new(file)),
         }?;
-        for warning in report.warnings {
+        for warning in &report.warnings {
             crate::print_error(&format!("warning: {warning}"));
         }
         if file != "-" {
             let count = pluralize(report.file_count, "file");
-            crate::print_output(&format!("saved {count} in {file}; keep it secret"));
+            let json =
+                json!({"file": file, "fileCount": report.file_count, "warnings": report.warnings});
+            format.print(&format!("saved {count} in {file}; keep it secret"), &json);
         }
         Ok(())
     })
 }
 
 pub(crate) fn restore(args: &[String]) -> ExitCode {
-    let (mut own, args) = extract_options(args, &["owner"]);
+    let (format, args) = OutputFormat::extract(args);
+    let (mut own, args) = extract_options(&args, &["owner"]);
     let owner = own.pop().map(|(_, user)| user.unwrap_or_default().parse());
     run("restore", &args, |layout, file| {
         let mut bytes = Vec::new();
@@ -41,13 +50,16 @@ pub(crate) fn restore(args: &[String]) -> ExitCode {
             _ => bytes = std::fs::read(file)?,
         }
         let report = backup::restore(layout, &bytes, owner.transpose()?)?;
-        crate::print_output(&format!(
-            "restored {} of {} for the user {}\nthe previous state is in {}",
+        let created = util::rfc3339::format(report.created.cast_signed());
+        let (user, previous) = (&report.user, report.replaced.display().to_string());
+        let text = format!(
+            "restored {} of {created} for the user {user}\nthe previous state is in {previous}",
             pluralize(report.file_count, "file"),
-            util::rfc3339::format(report.created.cast_signed()),
-            report.user,
-            report.replaced.display()
-        ));
+        );
+        let json = json!({
+            "fileCount": report.file_count, "created": created, "user": user, "previous": previous,
+        });
+        format.print(&text, &json);
         Ok(())
     })
 }
@@ -59,12 +71,14 @@ fn run(
 ) -> ExitCode {
     let is_flag = |word: &str| word.starts_with('-') && word != "-";
     let is_value = |at: usize| at > 0 && is_flag(&args[at - 1]) && !args[at - 1].contains('=');
-    let positions = (0..args.len()).filter(|at| !is_flag(&args[*at]) && !is_value(*at));
-    let [position] = Vec::from_iter(positions)[..] else {
-        return report_usage_error(command, "expected one file");
-    };
-    let mut flags = args.to_vec();
-    let file = flags.remove(position);
+    let (files, flags): (Vec<_>, Vec<_>) =
+        (0..args.len()).partition(|at| !is_flag(&args[*at]) && !is_value(*at));
+    let mut flags = Vec::from_iter(flags.into_iter().map(|at| args[at].clone()));
+    if let Err(unknown) = check_config_flags(help::BACKUP, &flags) {
+        return report_usage_error(command, &unknown.to_string());
+    }
+    let [position] = files[..] else { return report_usage_error(command, "expected one file") };
+    let file = args[position].clone();
     // A mistyped path must not fall back to the defaults, and select another node.
     let (named, _) = extract_options(&flags, &["configFile"]);
     if let Some(path) = named.into_iter().filter_map(|it| it.1).find(|it| !Path::new(it).exists()) {

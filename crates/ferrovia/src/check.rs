@@ -4,12 +4,22 @@ use std::process::ExitCode;
 
 use config_check::{CheckReport, InputFiles, run_as_service};
 
-use crate::{cli_options, version};
+use crate::output::OutputFormat;
+use crate::unknown_flag::check_config_flags;
+use crate::{cli_options, help, version};
 
 /// Runs the command.
 pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (named, args) = InputFiles::extract_from_args(args);
-    let (own, rest) = cli_options::extract_options(&args, &["format", "strict"]);
+    let (format, args) = OutputFormat::extract(args);
+    let (named, args) = InputFiles::extract_from_args(&args);
+    let (mut own, rest) = cli_options::extract_options(&args, &["format", "strict"]);
+    own.extend((format == OutputFormat::Json).then(|| ("format", Some("json".to_owned()))));
+    // Other unknown flags are findings.
+    if let Err(unknown) = check_config_flags(help::CHECK, &rest)
+        && unknown.resembles_own_flag
+    {
+        return cli_options::report_usage_error("check", &unknown.to_string());
+    }
     let own_words = own.iter().map(|(name, value)| match value {
         Some(value) => format!("--{name}={value}"),
         None => format!("--{name}"),

@@ -2,10 +2,13 @@
 
 use std::process::ExitCode;
 
+use crate::unknown_flag::{UnknownFlag, nearest_word};
+
 /// Parses `--name value` and `--name=value`, also with a single dash, for the given names.
 pub(crate) fn parse_pairs<'a>(
     args: &'a [String],
     names: &'a [&'static str],
+    help: &'a str,
 ) -> impl Iterator<Item = Result<(&'static str, &'a str), String>> {
     let mut rest = args.iter();
     std::iter::from_fn(move || {
@@ -18,7 +21,7 @@ pub(crate) fn parse_pairs<'a>(
             None => (flag, None),
         };
         let Some(known) = names.iter().find(|known| known.eq_ignore_ascii_case(name)) else {
-            return Some(Err(format!("unknown flag --{name} ({})", format_valid_flags(names))));
+            return Some(Err(UnknownFlag::new(name, help).into()));
         };
         let value = value.or_else(|| rest.next().map(String::as_str));
         Some(value.map(|value| (*known, value)).ok_or_else(|| format!("--{known} needs a value")))
@@ -59,12 +62,13 @@ pub(crate) fn report_usage_error(command: &str, message: &str) -> ExitCode {
     ))
 }
 
-fn format_valid_flags(names: &[&str]) -> String {
-    let names: Vec<_> = names.iter().map(|name| format!("--{name}")).collect();
-    match names.as_slice() {
-        [only] => format!("valid flag: {only}"),
-        _ => format!("valid flags: {}", names.join(" and ")),
-    }
+/// Prints the error for a missing or unknown subcommand.
+pub(crate) fn report_unknown_subcommand(word: Option<&String>, known: &[&str]) -> ExitCode {
+    let nearest = word.and_then(|word| nearest_word(word, known.iter().copied()));
+    crate::print_error(&match word.zip(nearest) {
+        Some((word, it)) => format!("ferrovia: unknown subcommand {word:?} (did you mean {it:?}?)"),
+        None => format!("ferrovia: expected a subcommand: {}", known.join(", ")),
+    })
 }
 
 /// Normalizes flag aliases: `--config=x` and `-c x` become `--configFile=x`.

@@ -2,13 +2,15 @@
 
 use std::process::ExitCode;
 
+use config::diagnostic_codes::CODES;
 use lifecycle::supervisor;
 
 use crate::startup::{self, StartupPlan};
+use crate::unknown_flag::{check_config_flags, nearest_word};
 use crate::{
     admin_socket_commands, backup_commands, check, diff, explain_command, hash_password,
-    healthcheck, help, import_command, logs_command, proxy_command, quickstart, upgrade_command,
-    version,
+    healthcheck, help, import_command, logs_command, proxy_command, quickstart, schema_command,
+    status_command, upgrade_command, version,
 };
 
 /// A command of the binary.
@@ -29,6 +31,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("diff", help::DIFF, diff::run).with_config(),
     Command::new("explain", help::EXPLAIN, explain_command::run).with_config(),
     Command::new("import", help::IMPORT, import_command::run),
+    Command::new("status", help::STATUS, status_command::run).with_config(),
     Command::new("healthcheck", help::HEALTHCHECK, healthcheck::run).with_config(),
     Command::new("reload", help::RELOAD, admin_socket_commands::reload).with_config(),
     Command::new("upgrade", help::UPGRADE, upgrade_command::run).with_config(),
@@ -40,6 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("restore", help::BACKUP, backup_commands::restore).with_config(),
     Command::new("hash-password", help::HASH_PASSWORD, hash_password::run),
     Command::new("logs", help::LOGS, logs_command::run).with_config(),
+    Command::new("schema", help::SCHEMA, schema_command::run),
     Command::new("version", help::VERSION, version::run),
     Command::new("help", help::MAIN_USAGE, show_help),
 ];
@@ -47,7 +51,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 /// Runs the command that the arguments after the program name select.
 pub(crate) fn run(args: &[String]) -> ExitCode {
     let (name, args) = split_name(args);
-    let Some(command) = find(name) else { return report_unknown(name) };
+    let Some(command) = find(name) else { return report_unknown(name, &[]) };
     if name != "help" && has_help_flag(args) {
         return crate::print_output(command.help);
     }
@@ -87,19 +91,33 @@ fn has_help_flag(args: &[String]) -> bool {
 }
 
 fn start(args: &[String]) -> ExitCode {
-    supervisor::supervise_if_pid1().unwrap_or_else(|| startup::run(StartupPlan::from_args(args)))
+    supervisor::supervise_if_pid1().unwrap_or_else(|| {
+        // Loading the configuration reports all other unknown flags.
+        if let Err(unknown) = check_config_flags("--configFile --version", args)
+            && unknown.resembles_own_flag
+        {
+            crate::print_error(&format!("warning: {unknown}"));
+        }
+        startup::run(StartupPlan::from_args(args))
+    })
 }
 
 fn show_help(args: &[String]) -> ExitCode {
     let topic = args.first().map_or("", String::as_str);
     match find(topic).map(|command| command.help.to_owned()).or_else(|| help::topic_text(topic)) {
         Some(text) => crate::print_output(&text),
-        None => report_unknown(topic),
+        None => report_unknown(topic, &[&["flags"][..], CODES].concat()),
     }
 }
 
-fn report_unknown(name: &str) -> ExitCode {
-    crate::print_error(&help::unknown_command_message(name))
+fn report_unknown(name: &str, topics: &[&str]) -> ExitCode {
+    let suggestion = match name {
+        // Caddy's names.
+        "validate" => Some("check"),
+        "reverse-proxy" => Some("proxy"),
+        _ => nearest_word(name, COMMANDS.iter().map(|it| it.name).chain(topics.iter().copied())),
+    };
+    crate::print_error(&help::unknown_command_message(name, suggestion))
 }
 
 #[cfg(test)]
@@ -126,6 +144,18 @@ mod tests {
     fn a_help_flag_counts_until_the_end_of_the_flags() {
         assert!(has_help_flag(&words("--api -h")));
         assert!(!has_help_flag(&words("-- -h")));
+    }
+
+    #[test]
+    fn the_reference_has_every_command_and_flag() {
+        let page = include_str!("../../../docs/reference/commands.md");
+        for Command { name, help, .. } in COMMANDS.iter().filter(|it| !it.name.is_empty()) {
+            assert!(page.contains(&format!("ferrovia {name}")), "{name}");
+            let words = help.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
+            for flag in words.filter(|it| it.starts_with("--") && *name != "help") {
+                assert!(page.contains(flag), "{name} {flag}");
+            }
+        }
     }
 
     #[test]

@@ -17,8 +17,8 @@ pub(crate) struct CommandLineProvider {
 }
 
 impl CommandLineProvider {
-    /// Creates a provider that sends all requests to these servers, round robin.
-    pub(crate) fn from_server_urls(urls: &[String]) -> Self {
+    /// Creates a provider whose routers all send their requests to these servers, round robin.
+    pub(crate) fn new(routers: Vec<(String, Router)>, urls: &[String]) -> Self {
         // A path on the command line is intentional, so `preservePath` is implied.
         let server =
             |url: &String| Server { url: url.clone(), preserve_path: true, ..Server::default() };
@@ -26,13 +26,11 @@ impl CommandLineProvider {
         let balancer =
             ServersLoadBalancer { servers: servers.collect(), ..ServersLoadBalancer::default() };
         let service = Service { load_balancer: Some(balancer), ..Service::default() };
-        let router = Router {
-            rule: "PathPrefix(`/`)".to_owned(),
-            service: SERVICE_NAME.to_owned(),
-            ..Router::default()
+        let with_service = |(name, router): (String, Router)| {
+            (name, Arc::new(Router { service: SERVICE_NAME.to_owned(), ..router }))
         };
         let http = HttpConfiguration {
-            routers: [("all".to_owned(), router.into())].into(),
+            routers: routers.into_iter().map(with_service).collect(),
             services: [(SERVICE_NAME.to_owned(), service.into())].into(),
             ..HttpConfiguration::default()
         };

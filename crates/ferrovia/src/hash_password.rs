@@ -4,16 +4,21 @@ use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use serde_json::json;
 
-use crate::cli_options;
+use crate::output::OutputFormat;
+use crate::unknown_flag::UnknownFlag;
+use crate::{cli_options, help};
 
 /// Runs the command.
 pub(crate) fn run(args: &[String]) -> ExitCode {
-    let [name] = args else {
-        return cli_options::report_usage_error(
-            "hash-password",
-            "expected one username, such as ann",
-        );
+    let (format, args) = OutputFormat::extract(args);
+    let [name] = &args[..] else {
+        let problem = match args.iter().find_map(|it| it.strip_prefix("--")) {
+            Some(flag) => UnknownFlag::new(flag, help::HASH_PASSWORD).to_string(),
+            None => "expected one username, such as ann".to_owned(),
+        };
+        return cli_options::report_usage_error("hash-password", &problem);
     };
     if name.is_empty() || name.contains(':') {
         return cli_options::report_usage_error(
@@ -27,7 +32,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         Err(error) => return crate::print_error(&format!("failed to read the password: {error}")),
     };
     match hash(&password) {
-        Ok(hash) => crate::print_output(&format!("{name}:{hash}")),
+        Ok(hash) => format.print(&format!("{name}:{hash}"), &json!({"name": name, "hash": hash})),
         Err(error) => crate::print_error(&format!("failed to hash the password: {error}")),
     }
 }

@@ -15,12 +15,21 @@ use clients::{HttpClientOptions, HttpRequestError, OutboundHttpClient, load_tls_
 use config::static_config::{ClientTls, StaticConfiguration};
 use config_check::load_config;
 use http::{Request, StatusCode};
+use serde_json::json;
 
-use crate::cli_options;
+use crate::output::OutputFormat;
+use crate::unknown_flag::warn_about_config_flags;
+use crate::{cli_options, help};
 
 /// Runs the command. The messages match Traefik's.
 pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (own, args) = cli_options::extract_options(args, &["condition"]);
+    let (format, args) = OutputFormat::extract(args);
+    let report = |is_healthy: bool, message: &str| {
+        format.print(message, &json!({"healthy": is_healthy, "message": message}));
+        ExitCode::from(u8::from(!is_healthy))
+    };
+    let (own, args) = cli_options::extract_options(&args, &["condition"]);
+    warn_about_config_flags(help::HEALTHCHECK, &args);
     let condition = own.last().map(|(_, value)| parse_condition(value.as_deref()));
     let condition = match condition.transpose() {
         Ok(condition) => condition,
@@ -35,22 +44,14 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     };
     if container.is_some() && configuration.ping.is_none() && condition.is_none() {
         // Otherwise Docker would replace a healthy container.
-        return crate::print_output(
-            "OK: the process is running; enable `ping` for a full health check",
-        );
+        return report(true, "OK: the process is running; enable `ping` for a full health check");
     }
     let asked = Ping::from_config(&configuration, condition)
         .and_then(|ping| Ok((ping.fetch_status()?, ping)));
     match asked {
-        Ok((StatusCode::OK, ping)) => crate::print_output(&format!("OK: {ping}")),
-        Ok((status, _)) => {
-            crate::print_output(&format!("Bad healthcheck status: {status}"));
-            ExitCode::FAILURE
-        }
-        Err(problem) => {
-            crate::print_output(&format!("Error calling healthcheck: {problem}"));
-            ExitCode::FAILURE
-        }
+        Ok((StatusCode::OK, ping)) => report(true, &format!("OK: {ping}")),
+        Ok((status, _)) => report(false, &format!("Bad healthcheck status: {status}")),
+        Err(problem) => report(false, &format!("Error calling healthcheck: {problem}")),
     }
 }
 

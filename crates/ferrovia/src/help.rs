@@ -13,7 +13,8 @@ pub(crate) fn topic_text(topic: &str) -> Option<String> {
 }
 
 /// Returns the error message for an unknown command.
-pub(crate) fn unknown_command_message(name: &str) -> String {
+pub(crate) fn unknown_command_message(name: &str, suggestion: Option<&str>) -> String {
+    let hint = suggestion.map(|it| format!(" (did you mean {it:?}?)")).unwrap_or_default();
     let is_file = [".yml", ".yaml", ".toml"].iter().any(|end| name.ends_with(end));
     match is_file {
         true => format!(
@@ -21,7 +22,7 @@ pub(crate) fn unknown_command_message(name: &str) -> String {
              ferrovia --configFile={name}"
         ),
         false => format!(
-            "ferrovia: command not found: {name}\nRun 'ferrovia help' for a list of commands."
+            "ferrovia: command not found: {name}{hint}\nRun 'ferrovia help' for a list of commands."
         ),
     }
 }
@@ -65,11 +66,12 @@ Usage:
 
 Commands:
   quickstart      Run a demo proxy with two upstream servers
-  proxy           Run a simple reverse proxy without a configuration file
+  proxy           Run a reverse proxy, also for HTTPS, without a configuration file
   check           Validate the configuration without starting the proxy
   diff            Show which requests a new configuration would handle differently
   explain         Trace how a request is routed
   import          Convert an nginx, HAProxy or Caddy configuration, and verify the result
+  status          Show the sites, nodes and alerts of a running instance
   healthcheck     Check the health of a running instance through /ping
   reload          Reload the configuration of a running instance
   upgrade         Switch a running instance to a new binary, with zero downtime
@@ -78,8 +80,11 @@ Commands:
   restore         Restore a stopped instance from a backup
   hash-password   Hash a password for the basicAuth middleware
   logs            Show, filter and follow the access log
+  schema          Print a JSON Schema for configuration files, or the OpenAPI document
   version         Print version and build information
   help            Show help for a command, all flags or a finding code
+
+With --json, a command prints its result as JSON.
 
 Static configuration is loaded from the first source found. Sources are not merged.
   1. A file: --configFile=<path>, or {ferrovia,traefik}.{toml,yaml,yml} in /etc/ferrovia,
@@ -111,11 +116,11 @@ Lists, drains, undrains and removes the nodes of a cluster.
 
 Usage:
   ferrovia cluster nodes [--json] [--configFile=<path> | flags]
-  ferrovia cluster drain [name] [--configFile=<path> | flags]
-  ferrovia cluster undrain [name] [--configFile=<path> | flags]
-  ferrovia cluster publish [--configFile=<path> | flags]
-  ferrovia cluster remove <name> [--configFile=<path> | flags]
-  ferrovia cluster token --role=data [--configFile=<path> | flags]
+  ferrovia cluster drain [name] [--json] [--configFile=<path> | flags]
+  ferrovia cluster undrain [name] [--json] [--configFile=<path> | flags]
+  ferrovia cluster publish [--json] [--configFile=<path> | flags]
+  ferrovia cluster remove <name> [--json] [--configFile=<path> | flags]
+  ferrovia cluster token --role=data [--json] [--configFile=<path> | flags]
 
 These commands connect to the local instance that runs with this configuration, through a Unix
 socket in its dataDir. The name defaults to the local node. 'ferrovia nodes' and
@@ -138,7 +143,7 @@ Reloads the configuration of the local instance that runs with this configuratio
 it waits for the result.
 
 Usage:
-  ferrovia reload [--configFile=<path> | flags]
+  ferrovia reload [--json] [--configFile=<path> | flags]
 
 Exit status:
   0   The configuration was applied
@@ -149,7 +154,7 @@ Switches the local instance that runs with this configuration to the binary now 
 zero downtime. Unlike SIGUSR2, it waits for the result. Run it as root or as Ferrovia's user.
 
 Usage:
-  ferrovia upgrade [--force] [--pid=<number> | --configFile=<path> | flags]
+  ferrovia upgrade [--json] [--force] [--pid=<number> | --configFile=<path> | flags]
 
 Flags:
   --force          Switch even if the new process cannot serve everything that the old one serves
@@ -164,8 +169,8 @@ Saves or restores the certificates, users, history, shared state and edited file
 with this configuration. Run it as root or as Ferrovia's user. A backup contains private keys.
 
 Usage:
-  ferrovia backup <file> [--configFile=<path> | flags]
-  ferrovia restore <file> [--owner=<user>] [--configFile=<path> | flags]
+  ferrovia backup <file> [--json] [--configFile=<path> | flags]
+  ferrovia restore <file> [--json] [--owner=<user>] [--configFile=<path> | flags]
 
 The file - is standard output or input. The instance may run during a backup, but not during a
 restore. A restore verifies the file first, and saves the state that it replaces in dataDir.
@@ -186,6 +191,7 @@ it. A file may be compressed with gzip. Use - for standard input.
 Flags:
   -f, --follow               Show the last lines, then follow the file across rotations
   --configFile=<path>        Static configuration file (default: the same as at startup)
+  --json                     Print one JSON object per request
   --since=<time>             Show requests since a time, such as 10m, 2h or 2026-12-22T07:00
   --host=<text>              Filter by a substring of the host
   --status=<statuses>        Filter by status, such as 404, 500-599 or 5xx; separate with commas
@@ -226,6 +232,7 @@ it could define are assumed to exist, and are listed at the end.
 
 Flags:
   --format=<format>   Output format: text, json, or sarif for code scanning tools (default: text)
+  --json              The same as --format=json
   --strict            Exit with status 1 on warnings too
 
 Exit status:
@@ -310,17 +317,52 @@ Example:
 
 pub(crate) const PROXY: &str = "\
 Runs a reverse proxy that balances all requests across the given upstreams, round robin. Needs no
-configuration file.
+configuration file. For a hostname, it serves HTTPS on port 443 with a certificate from Let's
+Encrypt, and redirects port 80. IP addresses and local names get a self-signed certificate.
 
 Usage:
-  ferrovia proxy --from <address> --to <url> [--to <url>…]
+  ferrovia proxy --from <hostname or address> --to <url> [--to <url>…] [flags]
 
 Flags:
-  --from <address>   Listen address: :8080, 127.0.0.1:8080 or 8080 (default: :8080)
-  --to <url>         Upstream: http://localhost:3000, https://example.org, localhost:3000 or 3000
+  --from <hostname>     example.org, https://example.org:8443 or http://example.org; may be repeated
+  --from <address>      Plain HTTP for all hostnames: :8080, 127.0.0.1:8080 or 8080 (default: :8080)
+  --to <url>            Upstream: http://localhost:3000, https://example.org, app:3000 or :3000
+  --bind <ip>           Listen address for hostnames (default: all)
+  --dataDir <path>      Directory for certificates (default: ~/.local/share/ferrovia)
 
-Example:
+Flags for HTTPS:
+  --email <address>     Contact address for the CA
+  --ca-server <url>     ACME directory of another CA
+  --cacert <file>       Verify that CA's server with this certificate instead of the system roots
+  --http-port <port>    Port for redirects and HTTP-01 (default: 80), or off to use TLS-ALPN-01
+
+Examples:
+  ferrovia proxy --from example.org --to :9000
   ferrovia proxy --from :8080 --to http://localhost:3000 --to http://localhost:3001";
+
+pub(crate) const STATUS: &str = "\
+Shows the sites, nodes, alerts and configuration errors of the local instance that runs with this
+configuration. A control node reports its whole cluster. Run it as root or as Ferrovia's user: it
+connects to a Unix socket in dataDir, and needs no API.
+
+Usage:
+  ferrovia status [--json] [--strict] [--configFile=<path> | flags]
+
+Flags:
+  --strict   Exit with status 1 on warnings too, such as a certificate that expires soon
+
+Exit status:
+  0   No errors
+  1   A site or node is down, an alert is an error, or the configuration has an error
+  2   The status is unknown: the instance does not respond, or the arguments are invalid";
+
+pub(crate) const SCHEMA: &str = "\
+Prints a schema of this version, for editors, validators and client generators.
+
+Usage:
+  ferrovia schema static    JSON Schema of the static configuration file
+  ferrovia schema dynamic   JSON Schema of dynamic configuration files
+  ferrovia schema openapi   OpenAPI document of the API";
 
 pub(crate) const QUICKSTART: &str = "\
 Runs two demo servers on free ports with a proxy in front of them, writes the routes to
@@ -337,7 +379,7 @@ Checks the health of a running instance by sending HEAD /ping to the ping entry 
 configuration. Requires 'ping' to be enabled.
 
 Usage:
-  ferrovia healthcheck [--condition=<name>] [--configFile=<path> | flags]
+  ferrovia healthcheck [--json] [--condition=<name>] [--configFile=<path> | flags]
 
 Flags:
   --condition=<name>   Request /ping?condition=<name>, which ignores ping.terminatingStatusCode:
@@ -353,14 +395,14 @@ Prompts for a password and prints a name:hash entry for the basicAuth middleware
 password may be at most 72 bytes long. In a Compose file, escape each $ as $$.
 
 Usage:
-  ferrovia hash-password <name>
+  ferrovia hash-password <name> [--json]
   ferrovia hash-password <name> < password-file";
 
 pub(crate) const VERSION: &str = "\
 Prints version, build and platform information.
 
 Usage:
-  ferrovia version";
+  ferrovia version [--json]";
 
 #[cfg(test)]
 mod tests {

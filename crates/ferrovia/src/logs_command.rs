@@ -12,7 +12,9 @@ use monitoring::log_reader::follow::{self, FileFollower};
 use monitoring::log_reader::render;
 use telemetry::log_file::decompressing_reader;
 
-use crate::cli_options;
+use crate::output::OutputFormat;
+use crate::unknown_flag::UnknownFlag;
+use crate::{cli_options, help};
 
 /// The parsed arguments.
 #[derive(Debug, Default, PartialEq)]
@@ -21,6 +23,7 @@ struct LogsArgs {
     /// The configuration that specifies the log file if none is given.
     config_file: Option<String>,
     follow: bool,
+    format: OutputFormat,
     filter: AccessLogFilter,
 }
 
@@ -39,7 +42,8 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
 }
 
 fn parse_args(args: &[String]) -> Result<LogsArgs, String> {
-    let mut options = LogsArgs::default();
+    let (format, args) = OutputFormat::extract(args);
+    let mut options = LogsArgs { format, ..LogsArgs::default() };
     let mut rest = args.iter();
     while let Some(argument) = rest.next() {
         let Some(flag) = argument.strip_prefix('-').filter(|_| argument != "-") else {
@@ -59,10 +63,7 @@ fn parse_args(args: &[String]) -> Result<LogsArgs, String> {
         };
         let is_configuration = name.eq_ignore_ascii_case("configFile");
         if !is_configuration && !filter::FLAG_NAMES.contains(&name) {
-            let known = filter::FLAG_NAMES.map(|name| format!("--{name}")).join(", ");
-            return Err(format!(
-                "unknown flag --{name} (valid flags: --follow, --configFile, {known})"
-            ));
+            return Err(UnknownFlag::new(name, help::LOGS).into());
         }
         let value = value.or_else(|| rest.next().map(String::as_str));
         let value = value.ok_or_else(|| format!("--{name} needs a value"))?;
@@ -75,7 +76,7 @@ fn parse_args(args: &[String]) -> Result<LogsArgs, String> {
 }
 
 fn print_log(options: &LogsArgs) -> io::Result<()> {
-    let mut printer = Printer::new(&options.filter);
+    let mut printer = Printer::new(&options.filter, options.format);
     if options.file.as_deref() == Some("-") {
         return printer.print_all(&mut io::stdin().lock());
     }
@@ -117,13 +118,15 @@ fn configured_log_path(options: &LogsArgs) -> Option<PathBuf> {
 /// Filters lines and writes them to standard output.
 struct Printer<'a> {
     filter: &'a AccessLogFilter,
+    is_json: bool,
     has_colors: bool,
     out: io::BufWriter<io::Stdout>,
 }
 
 impl<'a> Printer<'a> {
-    fn new(filter: &'a AccessLogFilter) -> Self {
+    fn new(filter: &'a AccessLogFilter, format: OutputFormat) -> Self {
         Self {
+            is_json: format == OutputFormat::Json,
             filter,
             has_colors: crate::should_use_colors(),
             out: io::BufWriter::new(io::stdout()),
@@ -143,6 +146,10 @@ impl<'a> Printer<'a> {
         let text = String::from_utf8_lossy(line);
         let text = text.trim_end();
         match AccessLogEntry::parse(text) {
+            Some(entry) if self.is_json && self.filter.matches(&entry) => {
+                writeln!(self.out, "{}", entry.to_json())
+            }
+            _ if self.is_json => Ok(()),
             Some(entry) if self.filter.matches(&entry) => {
                 writeln!(self.out, "{}", render::format_entry(&entry, self.has_colors))
             }
@@ -183,10 +190,6 @@ mod tests {
         check(&["--configFile=a.yml"], Ok(LogsArgs { config_file, ..LogsArgs::default() }));
         check(&["--status"], Err("--status needs a value"));
         check(&["a", "b"], Err("only one file can be shown"));
-        check(
-            &["--colour"],
-            Err("unknown flag --colour (valid flags: --follow, --configFile, --since, --host, \
-                 --status, --router, --service, --path, --reason, --min-duration, --request-id)"),
-        );
+        check(&["--folow"], Err("unknown flag --folow (did you mean --follow?)"));
     }
 }

@@ -7,6 +7,7 @@
 //! Start at `startup.rs`, which has the main event loop.
 //!
 //! - Command line: `command.rs`, `help.rs`; each command has a file or directory
+//! - Shared by commands: `cli_options.rs`, `unknown_flag.rs`, `output.rs`
 //! - The running server: `server.rs`, `control_plane.rs`
 //! - Process-wide state and internal services: `state_and_builtins.rs`
 
@@ -27,11 +28,16 @@ mod healthcheck;
 mod help;
 mod import_command;
 mod logs_command;
+mod output;
 mod proxy_command;
 mod quickstart;
+mod schema_command;
 mod server;
 mod startup;
 mod state_and_builtins;
+mod status_command;
+mod status_handler;
+mod unknown_flag;
 mod upgrade_command;
 mod version;
 

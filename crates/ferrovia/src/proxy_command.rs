@@ -1,38 +1,72 @@
-//! `ferrovia proxy --from :8080 --to http://localhost:3000`: a reverse proxy without a
-//! configuration file.
+//! `ferrovia proxy --from example.org --to :9000`: a reverse proxy without a configuration file.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use config::dynamic::{Router, RouterTls};
+use config::load_static;
 use config::static_config::{EntryPoint, StaticConfiguration};
 use util::url::split_scheme;
 
-use crate::cli_options;
 use crate::command_line_provider::CommandLineProvider;
 use crate::startup::{self, StartupPlan};
+use crate::{cli_options, help};
 
 /// Runs the command.
 pub(crate) fn run(args: &[String]) -> ExitCode {
-    match ProxyArgs::parse(args) {
-        Ok(wanted) => startup::run(wanted.into_plan()),
-        Err(problem) => cli_options::report_usage_error("proxy", &problem),
+    let parsed = ProxyArgs::parse(args).and_then(|it| Ok((it.static_flags()?, it)));
+    let (flags, parsed) = match parsed {
+        Ok(parsed) => parsed,
+        Err(problem) => return cli_options::report_usage_error("proxy", &problem),
+    };
+    let configuration = match crate::require_config(load_static::load_without_search(&flags, &[])) {
+        Ok(configuration) => configuration,
+        Err(code) => return code,
+    };
+    // Without storage, every start would order again, until the CA's rate limit is reached.
+    let data_dir = &configuration.data_dir;
+    if !data_dir.is_empty()
+        && let Err(error) = system::create_private_directory(data_dir.as_ref())
+    {
+        return crate::print_error(&format!(
+            "ferrovia proxy: failed to create {data_dir}: {error}"
+        ));
     }
+    for host in parsed.hostnames.iter().filter(|it| parsed.is_https && !parsed.uses_ca(it)) {
+        crate::print_error(&format!(
+            "warning: {host} is no public hostname, so its certificate is self-signed"
+        ));
+    }
+    let provider = CommandLineProvider::new(parsed.routers(), &parsed.upstream_urls);
+    startup::run(StartupPlan::from_config(configuration, vec![Arc::new(provider)]))
 }
 
 /// The parsed arguments.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default)]
 struct ProxyArgs {
     listen_address: String,
+    /// If empty, all hostnames are served.
+    hostnames: Vec<String>,
+    is_https: bool,
     upstream_urls: Vec<String>,
+    /// The other flags, by name.
+    options: BTreeMap<&'static str, String>,
 }
 
 impl ProxyArgs {
     fn parse(args: &[String]) -> Result<Self, String> {
-        let mut parsed = Self { listen_address: String::new(), upstream_urls: Vec::new() };
-        for option in cli_options::parse_pairs(args, &["from", "to"]) {
+        let names =
+            [&["from", "to", "bind", "dataDir", "http-port"][..], &ACME_FLAGS.map(|it| it.0)]
+                .concat();
+        let mut parsed = Self::default();
+        for option in cli_options::parse_pairs(args, &names, help::PROXY) {
             match option? {
-                ("from", address) => parsed.listen_address = parse_listen_address(address)?,
-                (_, url) => parsed.upstream_urls.push(parse_server_url(url)?),
+                ("from", text) => parsed.add_source(text)?,
+                ("to", url) => parsed.upstream_urls.push(parse_server_url(url)?),
+                (name, "") => return Err(format!("--{name} needs a value")),
+                (name, value) => _ = parsed.options.insert(name, value.to_owned()),
             }
         }
         if parsed.listen_address.is_empty() {
@@ -41,20 +75,136 @@ impl ProxyArgs {
         if parsed.upstream_urls.is_empty() {
             return Err("missing upstream, such as --to http://localhost:3000".to_owned());
         }
+        let has_effect = |name: &str| match name {
+            "dataDir" => true,
+            "bind" => !parsed.hostnames.is_empty(),
+            "http-port" => parsed.is_https,
+            _ => parsed.hostnames.iter().any(|it| parsed.uses_ca(it)),
+        };
+        if let Some(name) = parsed.options.keys().find(|it| !has_effect(it)) {
+            return Err(format!("--{name} needs a site such as --from example.org"));
+        }
         Ok(parsed)
     }
 
-    fn into_plan(self) -> StartupPlan {
-        let entry_point = EntryPoint { address: self.listen_address, ..EntryPoint::default() };
-        let configuration = StaticConfiguration {
-            entry_points: [("web".to_owned(), entry_point)].into(),
-            ..StaticConfiguration::default()
-        };
-        StartupPlan::from_config(
-            configuration,
-            vec![Arc::new(CommandLineProvider::from_server_urls(&self.upstream_urls))],
-        )
+    fn add_source(&mut self, text: &str) -> Result<(), String> {
+        let is_address =
+            text.is_empty() || is_port(text) || text.contains(':') && !text.contains("://");
+        if is_address && self.hostnames.is_empty() {
+            self.listen_address = parse_listen_address(text)?;
+            return Ok(());
+        }
+        let mismatch =
+            || "--from: all values must be hostnames with one scheme and port".to_owned();
+        if is_address {
+            return Err(mismatch());
+        }
+        let (is_https, hostname, port) = parse_site(text).ok_or_else(|| {
+            format!("--from: invalid site {text:?}; use an ASCII hostname without wildcard or path")
+        })?;
+        let address = format!(":{port}");
+        let is_alike = !self.hostnames.is_empty()
+            && (self.is_https, &self.listen_address) == (is_https, &address);
+        if !self.listen_address.is_empty() && !is_alike {
+            return Err(mismatch());
+        }
+        (self.is_https, self.listen_address) = (is_https, address);
+        self.hostnames.push(hostname);
+        Ok(())
     }
+
+    fn uses_ca(&self, hostname: &str) -> bool {
+        let is_public = hostname.parse::<IpAddr>().is_err()
+            && hostname.rsplit_once('.').is_some_and(|(_, tld)| !PRIVATE_TLDS.contains(&tld));
+        self.is_https && (is_public || self.options.contains_key("ca-server"))
+    }
+
+    fn entry_point(&self) -> &'static str {
+        if self.is_https { "websecure" } else { "web" }
+    }
+
+    /// Returns the equivalent flags of the static configuration.
+    fn static_flags(&self) -> Result<Vec<String>, String> {
+        let option = |name: &str| self.options.get(name).map(String::as_str);
+        let ip = match option("bind").map(str::parse) {
+            None => String::new(),
+            Some(Ok(IpAddr::V4(ip))) => ip.to_string(),
+            Some(Ok(IpAddr::V6(ip))) => format!("[{ip}]"),
+            Some(Err(error)) => return Err(format!("--bind: {error}")),
+        };
+        let (name, address) = (self.entry_point(), &self.listen_address);
+        let mut flags = vec![format!("--entryPoints.{name}.address={ip}{address}")];
+        let mut challenge = "tlsChallenge";
+        let port = option("http-port").unwrap_or("80");
+        if self.is_https && port != "off" {
+            port.parse::<u16>().map_err(|_| format!("--http-port: invalid port {port:?}"))?;
+            flags.push(format!("--entryPoints.web.address={ip}:{port}"));
+            flags.push(format!("--entryPoints.web.http.redirections.entryPoint.to={name}"));
+            challenge = "httpChallenge.entryPoint=web";
+        }
+        let mut data_dir = option("dataDir").map(str::to_owned);
+        if self.hostnames.iter().any(|it| self.uses_ca(it)) {
+            let storage =
+                format!("storage={}/acme.json", data_dir.get_or_insert_with(default_data_dir));
+            let given = ACME_FLAGS
+                .iter()
+                .filter_map(|(flag, key)| Some(format!("{key}={}", option(flag)?)));
+            let settings = given.chain([storage, "keyType=EC256".to_owned(), challenge.to_owned()]);
+            flags
+                .extend(settings.map(|it| format!("--certificatesResolvers.{RESOLVER}.acme.{it}")));
+        }
+        flags.extend(data_dir.map(|it| format!("--dataDir={it}")));
+        Ok(flags)
+    }
+
+    /// Each hostname has its own router and certificate, so that a wrong one does not fail the rest.
+    fn routers(&self) -> Vec<(String, Router)> {
+        let entry_points = vec![self.entry_point().to_owned()];
+        let any = Router { rule: "PathPrefix(`/`)".to_owned(), entry_points, ..Router::default() };
+        if self.hostnames.is_empty() {
+            return vec![("all".to_owned(), any)];
+        }
+        let router = |hostname: &String| {
+            let cert_resolver = if self.uses_ca(hostname) { RESOLVER } else { "" }.to_owned();
+            let tls = self.is_https.then(|| RouterTls { cert_resolver, ..RouterTls::default() });
+            (hostname.clone(), Router { rule: format!("Host(`{hostname}`)"), tls, ..any.clone() })
+        };
+        self.hostnames.iter().map(router).collect()
+    }
+}
+
+/// A user's own directory, which the packaged service does not share. A service or container uses
+/// its usual one.
+fn default_data_dir() -> String {
+    let variable = |name| std::env::var(name).ok().filter(|it| it.starts_with('/') && it != "/");
+    let state_directory = variable("STATE_DIRECTORY");
+    let own = variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")? + "/.local/share"));
+    match own.filter(|_| state_directory.is_none() && std::process::id() != 1) {
+        Some(directory) => directory + "/ferrovia",
+        None => {
+            let usual =
+                StaticConfiguration::default().effective_data_dir(state_directory.as_deref());
+            usual.display().to_string()
+        }
+    }
+}
+
+/// Returns whether a hostname or URL uses HTTPS, its hostname and its port.
+fn parse_site(text: &str) -> Option<(bool, String, u16)> {
+    let text = text.to_ascii_lowercase();
+    let (is_https, rest) = match split_scheme(&text).unwrap_or(("https", &text)) {
+        (scheme @ ("http" | "https"), rest) => (scheme == "https", rest.trim_end_matches('/')),
+        _ => return None,
+    };
+    let (hostname, port) =
+        rest.split_once(':').unwrap_or((rest, if is_https { "443" } else { "80" }));
+    let hostname = hostname.strip_suffix('.').unwrap_or(hostname);
+    let is_label = |label: &str| {
+        (1..64).contains(&label.len())
+            && !label.starts_with('-')
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    };
+    hostname.split('.').all(is_label).then_some((is_https, hostname.to_owned(), port.parse().ok()?))
 }
 
 /// Parses a listen address. A bare port listens on all interfaces.
@@ -71,11 +221,15 @@ fn parse_listen_address(text: &str) -> Result<String, String> {
 
 /// Parses an upstream URL. A bare port means localhost, and the default scheme is HTTP.
 fn parse_server_url(text: &str) -> Result<String, String> {
-    if is_port(text) {
-        return Ok(format!("http://localhost:{text}"));
-    }
     let (scheme, rest) = split_scheme(text).unwrap_or(("http", text));
-    let url = format!("{scheme}://{rest}");
+    let port = rest.strip_prefix(':').or(Some(text)).filter(|it| is_port(it));
+    let url = match port {
+        Some(port) if port.parse::<u16>().is_err() => {
+            return Err(format!("--to: invalid port {port:?}"));
+        }
+        Some(port) => format!("{scheme}://localhost:{port}"),
+        None => format!("{scheme}://{rest}"),
+    };
     let uri: Result<http::Uri, _> = url.parse();
     match uri {
         Ok(uri) if uri.host().is_none_or(str::is_empty) => {
@@ -92,6 +246,14 @@ fn parse_server_url(text: &str) -> Result<String, String> {
 fn is_port(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
+
+const RESOLVER: &str = "default";
+/// Flags, and the options of the resolver that they set.
+const ACME_FLAGS: [(&str, &str); 3] =
+    [("email", "email"), ("ca-server", "caServer"), ("cacert", "caCertificates")];
+/// No public CA issues certificates for these top-level domains.
+const PRIVATE_TLDS: [&str; 9] =
+    ["localhost", "local", "internal", "test", "example", "invalid", "arpa", "lan", "home"];
 
 #[cfg(test)]
 mod tests {
@@ -124,10 +286,43 @@ mod tests {
     }
 
     #[test]
+    fn only_public_https_sites_use_a_ca() {
+        let check = |from: &str, address: &str, resolver: Option<&str>| {
+            let parsed =
+                ProxyArgs::parse(&[format!("--from={from}"), "--to=:1".to_owned()]).unwrap();
+            let found = parsed.routers().remove(0).1.tls.map(|it| it.cert_resolver);
+            assert_eq!((&*parsed.listen_address, found.as_deref()), (address, resolver), "{from}");
+            assert_eq!(parsed.upstream_urls, ["http://localhost:1"]);
+        };
+        check("Example.org.", ":443", Some(RESOLVER));
+        check("https://example.org:8443/", ":8443", Some(RESOLVER));
+        check("http://example.org", ":80", None);
+        check("localhost:8080", "localhost:8080", None);
+        for local in ["localhost", "nas.lan", "192.0.2.1"] {
+            check(local, ":443", Some(""));
+        }
+    }
+
+    #[test]
+    fn no_site_can_change_its_rule() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let parts = ["a", ".", "https://", ":", "1", "/", "`", "*", "é", " ", "@", "-"];
+        for _ in 0..5000 {
+            let text: String = (0..4).map(|_| parts[random.usize(..parts.len())]).collect();
+            let hostname = parse_site(&text).map(|it| it.1).unwrap_or_default();
+            assert!(!hostname.contains(['`', '*', '/', ':', ' ', '@', 'é']), "{text}");
+        }
+    }
+
+    #[test]
     fn mistakes_are_named() {
         check(&[], Err("missing upstream, such as --to http://localhost:3000"));
         check(&["--from"], Err("--from needs a value"));
-        check(&["--form=1"], Err("unknown flag --form (valid flags: --from and --to)"));
+        check(&["--form=1"], Err("unknown flag --form (did you mean --from?)"));
+        check(&["--to=1", "--email=a@b"], Err("--email needs a site such as --from example.org"));
+        let mismatch = "--from: all values must be hostnames with one scheme and port";
+        check(&["--from=a.org", "--from=http://b.org"], Err(mismatch));
+        check(&["--from=a.org", "--from=:1"], Err(mismatch));
         check(&["x"], Err("unexpected argument \"x\""));
         check(&["--from=70000", "--to=1"], Err("--from: invalid port \"70000\""));
         check(&["--from=:1/udp", "--to=1"], Err("--from: UDP is not supported yet"));

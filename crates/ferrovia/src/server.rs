@@ -147,6 +147,7 @@ impl ProxyServer {
         }
         held.iter().for_each(|held| held.warn_if_unused(&tcp_ports(&entry_points)));
         observers.attach(&data_plane);
+        crate::status_handler::serve(&process);
         let hooks = HookState::new(process.readiness(), process.shutdown.drain_flag(), was_ready);
         Ok(Self {
             data_plane,

@@ -62,7 +62,7 @@ pub(crate) struct ProcessState {
     /// Requests to retry or renew a certificate.
     renewals: RenewalRequests,
     /// The results of site checks.
-    probes: Arc<StatusProbes>,
+    pub(crate) probes: Arc<StatusProbes>,
     /// The configuration received through the REST provider.
     pub(crate) rest_config: RestConfigSender,
     /// This node's cluster membership.

@@ -6,9 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use lifecycle::upgrade_request::{self, UpgradeMode};
 use rustix::process::Pid;
+use serde_json::json;
 use tokio::net::UnixStream;
 
-use crate::{admin_socket_commands, cli_options};
+use crate::output::OutputFormat;
+use crate::unknown_flag::check_config_flags;
+use crate::{admin_socket_commands, cli_options, help};
 
 /// The instance to upgrade.
 enum Target {
@@ -18,12 +21,15 @@ enum Target {
 }
 
 pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (target, mode) = match parse(args) {
+    let (format, args) = OutputFormat::extract(args);
+    let (target, mode) = match parse(&args) {
         Ok(parsed) => parsed,
         Err(code) => return code,
     };
     match upgrade(target, mode) {
-        Ok(pid) => crate::print_output(&format!("upgraded: process {pid} serves now")),
+        Ok(pid) => {
+            format.print(&format!("upgraded: process {pid} serves now"), &json!({"pid": pid}))
+        }
         Err(error) => crate::print_error(&format!("ferrovia: {error:#}")),
     }
 }
@@ -31,6 +37,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
 fn parse(args: &[String]) -> Result<(Target, UpgradeMode), ExitCode> {
     let usage = |problem: &str| cli_options::report_usage_error("upgrade", problem);
     let (own, flags) = cli_options::extract_options(args, &["force", "pid"]);
+    check_config_flags(help::UPGRADE, &flags).map_err(|unknown| usage(&unknown.to_string()))?;
     let (mut pid, mut mode) = (None, UpgradeMode::Checked);
     for (name, value) in own {
         match (name, value) {

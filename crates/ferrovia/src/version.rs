@@ -4,20 +4,39 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use monitoring::timestamp;
+use serde_json::json;
+
+use crate::help;
+use crate::output::OutputFormat;
+use crate::unknown_flag::warn_about_config_flags;
 
 /// The release, plus the commit for a non-release build; see `scripts/version`.
 pub(crate) const VERSION: &str = env!("FERROVIA_BUILD_VERSION");
 /// Each minor version is named after a railway pass or tunnel.
 pub(crate) const CODENAME: &str = "gotthard";
 
-/// Runs the command. Like Traefik's, it ignores every flag.
-pub(crate) fn run(_args: &[String]) -> ExitCode {
-    crate::print_output(&text())
+/// Runs the command. Like Traefik's, it succeeds with any flag.
+pub(crate) fn run(args: &[String]) -> ExitCode {
+    let (format, others) = OutputFormat::extract(args);
+    warn_about_config_flags(help::VERSION, &others);
+    let json = json!({
+        "version": VERSION,
+        "codename": CODENAME,
+        "rustVersion": env!("FERROVIA_RUST_VERSION"),
+        "built": build_time(),
+        "os": go_name(std::env::consts::OS),
+        "arch": go_name(std::env::consts::ARCH),
+    });
+    format.print(&text(), &json)
+}
+
+fn build_time() -> String {
+    let seconds = env!("FERROVIA_BUILT").parse().unwrap_or(0);
+    timestamp::format_rfc3339(UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
 /// Returns the five lines of `ferrovia version`, in Traefik's format.
 pub(crate) fn text() -> String {
-    let built = UNIX_EPOCH + Duration::from_secs(env!("FERROVIA_BUILT").parse().unwrap_or(0));
     format!(
         "Version:      {VERSION}\n\
          Codename:     {CODENAME}\n\
@@ -25,7 +44,7 @@ pub(crate) fn text() -> String {
          Built:        {}\n\
          OS/Arch:      {}/{}",
         env!("FERROVIA_RUST_VERSION"),
-        timestamp::format_rfc3339(built),
+        build_time(),
         go_name(std::env::consts::OS),
         go_name(std::env::consts::ARCH),
     )

@@ -11,12 +11,27 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
+use replication::BoxFuture;
 use serde::Serialize;
 use tokio::net::UnixListener;
 
 use crate::membership::NodeInfo;
 use crate::node_http_server::serve_connection;
 use crate::{COMMAND_SOCKET_NAME, Cluster, NodeSettings, Persistence};
+
+/// Builds the report of `ferrovia status`.
+pub type StatusHandler = Box<dyn Fn(Cluster) -> BoxFuture<'static, Option<Vec<u8>>> + Send + Sync>;
+
+impl Cluster {
+    /// Sets the handler, once the node has started.
+    pub fn set_status_handler(&self, handler: StatusHandler) {
+        let _ = self.status_handler.set(handler);
+    }
+
+    async fn status_report(&self) -> Option<Vec<u8>> {
+        self.status_handler.get()?(self.clone()).await
+    }
+}
 
 /// Opens the command socket. It creates the data directory, except the default one of a standalone
 /// node, which unrelated instances would share.
@@ -80,6 +95,12 @@ async fn handle_command(
     let parts: Vec<&str> = parts.iter().map(|part| &**part).collect();
     match (method, &parts[..]) {
         (&Method::GET, ["nodes"]) => (StatusCode::OK, list_nodes(cluster)),
+        (&Method::GET, ["status"]) => match cluster.status_report().await {
+            Some(report) => (StatusCode::OK, report.into()),
+            None => {
+                (StatusCode::SERVICE_UNAVAILABLE, "the instance is starting or stopping".into())
+            }
+        },
         (&Method::POST, ["nodes", "drain"]) => {
             handle_drain(cluster, &cluster.membership.node_name(), true).await
         }

@@ -133,6 +133,7 @@ impl Cluster {
             head: Arc::new(head),
             data_node_client: Arc::new(DataNodeClient::new(follower, snapshots, overrides)),
             reload_sender: Arc::default(),
+            status_handler: Arc::default(),
         };
         cluster.spawn(Arc::clone(&cluster.membership.file.file).run_retry_loop());
         cluster.spawn(cluster.legacy_files.clone().into_mirror_task());

@@ -14,6 +14,10 @@ use control::EvaluatedConfig;
 use explain::ExplainableConfig;
 use explain::diff::{ConfigDiff, DiffInput, compare};
 
+use crate::help;
+use crate::output::OutputFormat;
+use crate::unknown_flag::check_config_flags;
+
 /// Runs the command. Exits with 0 if nothing differs, 1 if something does or may, and 2 if a
 /// configuration fails to load.
 pub(crate) fn run(args: &[String]) -> ExitCode {
@@ -56,8 +60,9 @@ struct Options {
 
 impl Options {
     fn parse(args: &[String]) -> Result<Self, String> {
-        let is_json = |argument: &&String| matches!(argument.as_str(), "--json" | "-json");
-        let mut rest: Vec<String> = args.iter().filter(|it| !is_json(it)).cloned().collect();
+        let (format, mut rest) = OutputFormat::extract(args);
+        let first_flag = rest.iter().position(|it| it.starts_with('-')).unwrap_or_default();
+        check_config_flags(help::DIFF, &rest[first_flag..])?;
         // A flag's value may be a separate argument, as in `--configFile ferrovia.yml`.
         if rest.last().is_some_and(|last| last.starts_with('-')) {
             return Err("the two configurations must be the last arguments".to_owned());
@@ -74,7 +79,7 @@ impl Options {
                 "unexpected argument {extra}: only two configurations can be compared"
             ));
         }
-        let is_json = args.iter().any(|argument| is_json(&argument));
+        let is_json = format == OutputFormat::Json;
         Ok(Self { is_json, flags: rest, old_path: old.clone(), new_path: new.clone() })
     }
 }

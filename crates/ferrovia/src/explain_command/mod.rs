@@ -14,7 +14,8 @@ use control::protected_files;
 use explain::{ExplainRequest, Explanation, OutputStyle};
 
 use self::api_client::{ApiClientCredentials, ApiClientOptions};
-use crate::cli_options;
+use crate::unknown_flag::check_config_flags;
+use crate::{cli_options, help};
 
 /// The parsed arguments.
 #[derive(Debug, Default, PartialEq)]
@@ -57,6 +58,10 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
                 _ => load_config::load(&parsed.config_flags),
             };
             protected_files::protect_config_file(&loaded.source);
+            let warnings = loaded.diagnostics.iter().filter(|_| loaded.configuration.is_some());
+            for ignored in warnings.filter(|it| it.code == "ignored-source") {
+                crate::print_error(&ignored.to_string());
+            }
             let configuration = match crate::require_config(loaded) {
                 Ok(configuration) => configuration,
                 Err(code) => return code,
@@ -170,6 +175,8 @@ impl ExplainArgs {
         while let Some(argument) = rest.next() {
             let flag = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'));
             let Some(flag) = flag else {
+                // The argument may be the value of a misspelled flag.
+                check_config_flags(help::EXPLAIN, &parsed.config_flags)?;
                 parsed.add_positional(argument)?;
                 continue;
             };
@@ -212,6 +219,7 @@ impl ExplainArgs {
                 }
             }
         }
+        check_config_flags(help::EXPLAIN, &parsed.config_flags)?;
         if parsed.request.url.is_empty() {
             return Err("missing request URL, such as GET https://shop.example.com/cart".to_owned());
         }

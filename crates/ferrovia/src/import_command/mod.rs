@@ -15,6 +15,9 @@ use import::{GeneratedFile, ImportOptions, ImportResult, LineOutcome, SourceFile
 use import_verify::VerificationReport;
 use serde_json::json;
 
+use crate::help;
+use crate::unknown_flag::UnknownFlag;
+
 /// Runs the command. Exits with 0 if the result is equivalent, 1 if it is not, and 2 if the
 /// conversion fails or allows a request that the original denies.
 pub(crate) fn run(args: &[String]) -> ExitCode {
@@ -82,7 +85,7 @@ impl Options {
                     let value = value.ok_or_else(|| format!("--{name} needs a value"))?;
                     options.set_option(name, value)?;
                 }
-                _ => return Err(format!("unknown flag --{name}")),
+                _ => return Err(UnknownFlag::new(name, help::IMPORT).into()),
             }
         }
         // A path may include the `--root` prefix.

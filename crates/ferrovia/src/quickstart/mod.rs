@@ -12,8 +12,8 @@ use config::static_config::{
     Api, EntryPoint, FileProvider, Providers, RecentRequests, StaticConfiguration,
 };
 
-use crate::cli_options;
 use crate::startup::{self, StartupPlan};
+use crate::{cli_options, help};
 
 /// Runs the command.
 pub(crate) fn run(args: &[String]) -> ExitCode {
@@ -30,7 +30,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
 /// Returns `None` if any port may be used.
 fn parse_port(args: &[String]) -> Result<Option<u16>, String> {
     let mut port = None;
-    for option in cli_options::parse_pairs(args, &["port"]) {
+    for option in cli_options::parse_pairs(args, &["port"], help::QUICKSTART) {
         let (_, text) = option?;
         port = Some(text.parse().map_err(|_| format!("--port: {text:?} is not a port"))?);
     }
@@ -232,7 +232,7 @@ mod tests {
         check_port(&[], Ok(None));
         check_port(&["--port=81"], Ok(Some(81)));
         check_port(&["--port", "x"], Err("--port: \"x\" is not a port"));
-        check_port(&["--prt", "1"], Err("unknown flag --prt (valid flag: --port)"));
+        check_port(&["--prt", "1"], Err("unknown flag --prt (did you mean --port?)"));
     }
 
     /// Expects the routes to be read without complaint.

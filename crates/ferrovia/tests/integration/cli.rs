@@ -1,5 +1,8 @@
 //! The command line: output, exit codes and signals.
 
+mod https_proxy;
+mod reports;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

@@ -62,6 +62,7 @@ mod reload;
 mod request_id;
 mod run_as_service;
 mod runtime_api;
+mod schemas;
 mod server_pool;
 mod server_state;
 mod site_status;

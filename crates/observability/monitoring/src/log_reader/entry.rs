@@ -49,6 +49,19 @@ impl AccessLogEntry {
         })
     }
 
+    /// Returns the same fields for every log format. The duration is in seconds.
+    pub fn to_json(&self) -> Value {
+        let converted = self.started_at().filter(|_| util::rfc3339::parse(&self.time).is_none());
+        serde_json::json!({
+            "time": converted.map_or_else(|| self.time.clone(), crate::timestamp::format_rfc3339),
+            "status": self.status, "method": self.method, "host": self.host, "path": self.path,
+            "duration": self.duration.as_secs_f64(), "responseBytes": self.response_bytes,
+            "client": self.client, "user": self.user, "router": self.router,
+            "service": self.service, "server": self.server, "reason": self.reason,
+            "failedAttempts": self.failed_attempts, "requestId": self.request_id,
+        })
+    }
+
     fn from_json(fields: &Map<String, Value>) -> Option<Self> {
         let text = |name: &str| match fields.get(name) {
             Some(Value::String(text)) if text != "-" => text.clone(),

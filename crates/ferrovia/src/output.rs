@@ -1,0 +1,57 @@
+//! The output of commands: text, tables, or JSON with `--json`.
+
+use std::process::ExitCode;
+
+use serde_json::Value;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum OutputFormat {
+    #[default]
+    Text,
+    Json,
+}
+
+impl OutputFormat {
+    /// Returns the format that the arguments select, and the other arguments.
+    pub(crate) fn extract(args: &[String]) -> (Self, Vec<String>) {
+        let (mut format, mut others) = (Self::Text, Vec::new());
+        let mut words = args.iter().peekable();
+        while let Some(word) = words.next() {
+            match word.as_str() {
+                "--json" | "-json" | "--json=true" | "-ojson" | "-o=json" => format = Self::Json,
+                "-o" if words.next_if(|it| *it == "json").is_some() => format = Self::Json,
+                "--json=false" => format = Self::Text,
+                _ => others.push(word.clone()),
+            }
+        }
+        (format, others)
+    }
+
+    /// Prints one form of a result.
+    pub(crate) fn print(self, text: &str, json: &Value) -> ExitCode {
+        match self {
+            Self::Text => crate::print_output(text),
+            Self::Json => crate::print_output(&format!("{json:#}")),
+        }
+    }
+}
+
+/// Aligns rows in columns.
+pub(crate) fn format_table<const N: usize>(
+    head: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
+    let rows = rows.map(|row| row.map(|cell| cell.replace(char::is_control, " ")));
+    let rows: Vec<_> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    // Rust panics on a width above 65,535.
+    let widths: [usize; N] = std::array::from_fn(|it| width(it).unwrap_or(0).min(WIDTH_MAX));
+    let line = |row: &[String; N]| {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// A longer cell shifts only its own row.
+const WIDTH_MAX: usize = 80;

@@ -1,0 +1,33 @@
+//! The running instance's side of `ferrovia status`.
+
+use std::sync::Arc;
+
+use api::ApiService;
+use cluster::Cluster;
+use tokio::runtime::Handle;
+
+use crate::api_nodes::ApiNodes;
+use crate::state_and_builtins::ProcessState;
+use crate::version;
+
+/// Serves the status on the command socket. Each call builds its own API service, so that a node
+/// without the `api` section keeps none.
+pub(crate) fn serve(process: &ProcessState) {
+    let (state, orders) =
+        (process.control_state.subscribe(), process.certificate_statuses.subscribe());
+    let (traffic, probes) = (Arc::clone(&process.traffic), Arc::clone(&process.probes));
+    let (journal, on_demand) = (process.journal.clone(), Arc::clone(&process.on_demand_certs));
+    let started_at = process.started_at;
+    process.cluster.set_status_handler(Box::new(move |cluster: Cluster| {
+        let (version, runtime) = (version::info(started_at), Handle::current());
+        let service =
+            ApiService::new(version, state.clone(), journal.clone(), Arc::clone(&traffic), runtime)
+                .with_certificate_orders(orders.clone(), on_demand.clone())
+                .with_probes(Arc::clone(&probes))
+                .with_cluster(Arc::new(ApiNodes(cluster.clone())))
+                .with_nodes(Arc::new(move || {
+                    serde_json::to_vec(&cluster.nodes()).unwrap_or_default()
+                }));
+        Box::pin(async move { service.status_report().await })
+    }));
+}
