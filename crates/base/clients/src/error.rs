@@ -37,6 +37,9 @@ pub enum HttpRequestError {
     Grpc { address: String, code: String, text: String, retry_after: Option<Duration> },
     #[error("{address}: failed to parse the response: {source}")]
     Json { address: String, source: serde_json::Error },
+    /// The credentials or the region for signing the request are unavailable.
+    #[error("{0}")]
+    Credentials(String),
 }
 
 impl HttpRequestError {

@@ -1,7 +1,9 @@
 //! AWS credentials and request signing (Signature Version 4).
 
 mod credentials;
+mod process;
 mod profile;
+mod source;
 
 use std::time::SystemTime;
 
@@ -10,7 +12,8 @@ use aws_lc_rs::hmac;
 use http::{HeaderName, HeaderValue};
 use util::hex;
 
-pub use self::credentials::{AwsCredentialProvider, AwsCredentials, resolve_region};
+pub use self::credentials::{AwsCredentialProvider, resolve_region};
+pub use self::source::AwsCredentials;
 
 use crate::HttpRequestError;
 

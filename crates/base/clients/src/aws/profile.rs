@@ -23,10 +23,14 @@ impl Profile {
             let mut is_own = false;
             for line in text.lines().map(str::trim) {
                 if let Some(header) = line.strip_prefix('[') {
-                    let header = header.trim_end_matches(']').trim();
+                    let header = header.split(']').next().unwrap_or_default().trim();
                     is_own = header == section || header == name && name == "default";
                 } else if let Some((key, value)) = line.split_once('=').filter(|_| is_own) {
-                    fields.push((key.trim().to_owned(), value.trim().to_owned()));
+                    let key = key.trim().to_ascii_lowercase();
+                    // A command may contain the characters that start a comment.
+                    let comment = [" #", " ;"].iter().filter_map(|it| value.find(it)).min();
+                    let end = comment.filter(|_| key != "credential_process");
+                    fields.push((key, value[..end.unwrap_or(value.len())].trim().to_owned()));
                 }
             }
         }
