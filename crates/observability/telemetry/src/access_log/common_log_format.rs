@@ -22,12 +22,12 @@ pub(super) fn write_line(
     let keeps = |field| settings.fields.contains(field);
     let kept = |field, value: &str, out: &mut Vec<u8>| {
         let value = if keeps(field) && !value.is_empty() { value } else { "-" };
-        out.extend_from_slice(value.as_bytes());
+        write_escaped(out, value.as_bytes());
     };
     let request = &record.request;
     match request.forwarded_for.as_ref().filter(|value| !value.is_empty()) {
         _ if !keeps(Field::ClientHost) => out.push(b'-'),
-        Some(forwarded) => out.extend_from_slice(forwarded.as_bytes()),
+        Some(forwarded) => write_escaped(out, forwarded.as_bytes()),
         None => out.extend_from_slice(client.ip.as_bytes()),
     }
     out.extend_from_slice(b" - ");
@@ -74,7 +74,7 @@ pub(super) fn write_line(
     if keeps(Field::RouterName) {
         for child in &route.child_routers {
             out.extend_from_slice(b" -> ");
-            out.extend_from_slice(child.name.as_bytes());
+            write_escaped(out, child.name.as_bytes());
         }
     }
     out.extend_from_slice(b"\" \"");
@@ -87,7 +87,7 @@ pub(super) fn write_line(
         && let Some(id) = record.request_id.as_ref().filter(|_| keeps(Field::RequestId))
     {
         out.extend_from_slice(b" \"");
-        out.extend_from_slice(id.as_str().as_bytes());
+        write_escaped(out, id.as_str().as_bytes());
         out.push(b'"');
     }
     out.push(b'\n');
@@ -105,14 +105,32 @@ fn write_header(
     match (value, settings.headers.mode(name)) {
         (None, _) | (_, HeaderLogMode::Drop) => out.push(b'-'),
         (Some(_), HeaderLogMode::Redact) => out.extend_from_slice(REDACTED),
-        (Some(value), HeaderLogMode::Keep) => {
-            for byte in value.as_bytes() {
-                if *byte == b'"' {
-                    out.push(b'\\');
-                }
-                out.push(*byte);
-            }
-        }
+        (Some(value), HeaderLogMode::Keep) => write_escaped(out, value.as_bytes()),
     }
     out.push(b'"');
+}
+
+/// Escapes quotes and backslashes, as Apache does, so that a value cannot end its field.
+fn write_escaped(out: &mut Vec<u8>, value: &[u8]) {
+    let is_special = |byte: &u8| matches!(byte, b'"' | b'\\');
+    // Without an early exit, the compiler vectorizes this scan.
+    if !value.iter().fold(false, |found, byte| found | is_special(byte)) {
+        return out.extend_from_slice(value);
+    }
+    for byte in value {
+        out.extend(is_special(byte).then_some(b'\\'));
+        out.push(*byte);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_cannot_end_its_field() {
+        let mut out = Vec::new();
+        write_escaped(&mut out, br#"a\" b\"#);
+        assert_eq!(out, br#"a\\\" b\\"#);
+    }
 }
