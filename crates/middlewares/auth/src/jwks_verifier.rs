@@ -159,11 +159,24 @@ pub fn jwks_source_from_url(
     client: RetryingClient,
     spawner: ControlPlaneSpawner,
 ) -> JwksSource {
+    jwks_source(url, false, client, spawner)
+}
+
+/// With `is_optional`, a URL that publishes no keys yields an empty set instead of an error.
+pub(crate) fn jwks_source(
+    url: &str,
+    is_optional: bool,
+    client: RetryingClient,
+    spawner: ControlPlaneSpawner,
+) -> JwksSource {
     let keys = CachedRemoteDocument::new(
         client,
         url.to_owned(),
         spawner,
-        |response: &BufferedHttpResponse| {
+        move |response: &BufferedHttpResponse| {
+            if is_optional && matches!(response.status.as_u16(), 200 | 204 | 404) {
+                return Ok(DocumentOrRedirect::Value(parse_jwks(response).unwrap_or_default()));
+            }
             let response =
                 response.clone().error_for_status().map_err(|error| error.to_string())?;
             parse_jwks(&response).map(DocumentOrRedirect::Value)

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::{OidcClientSettings, microsoft};
 use crate::claims::Claims;
-use crate::jwks_verifier::{DISCOVERY_PATH, TokenVerifier, VerifyError, jwks_source_from_url};
+use crate::jwks_verifier::{DISCOVERY_PATH, TokenVerifier, VerifyError, jwks_source};
 use crate::{
     BackgroundRefreshable, CachedRemoteDocument, ControlPlaneSpawner, DocumentOrRedirect,
     DocumentRefreshOutcome, KeySet, encode_form, unix_now,
@@ -67,7 +67,7 @@ pub(super) fn build_metadata_cache(
         url.push_str(&encode_form(as_str_pairs(&settings.discovery_params)));
     }
     // Cached keys survive a metadata refresh.
-    let keys: Mutex<Option<(String, Arc<TokenVerifier>)>> = Mutex::default();
+    let keys: Mutex<Option<(String, bool, Arc<TokenVerifier>)>> = Mutex::default();
     let (client, own) = (settings.http_client.clone(), spawner.clone());
     let (client_secret, checks_issuer) = (settings.client_secret.clone(), settings.checks_issuer);
     let (expected, trusted) = (settings.issuer.clone(), settings.trusted_issuer.clone());
@@ -87,16 +87,24 @@ pub(super) fn build_metadata_cache(
             );
         }
         let url = found.jwks_uri.clone().unwrap_or_default();
+        // Authentik without a signing key has only HS256, and publishes `{}`.
+        let algorithms = found.id_token_signing_alg_values_supported.as_deref().unwrap_or_default();
+        let is_hmac_only =
+            !algorithms.is_empty() && algorithms.iter().all(|it| it.starts_with("HS"));
         let mut known = keys.lock().unwrap_or_else(PoisonError::into_inner);
         let keys = match &*known {
-            Some((known, keys)) if *known == url => Arc::clone(keys),
+            Some((known, was_hmac_only, keys))
+                if *known == url && *was_hmac_only == is_hmac_only =>
+            {
+                Arc::clone(keys)
+            }
             _ => {
                 let fetched = (!url.is_empty())
-                    .then(|| jwks_source_from_url(&url, client.clone(), own.clone()));
+                    .then(|| jwks_source(&url, is_hmac_only, client.clone(), own.clone()));
                 Arc::new(TokenVerifier::new(fetched.into_iter().collect()))
             }
         };
-        *known = Some((url, Arc::clone(&keys)));
+        *known = Some((url, is_hmac_only, Arc::clone(&keys)));
         Ok(DocumentOrRedirect::Value(ProviderMetadata::new(found, keys, &client_secret)))
     };
     CachedRemoteDocument::new(settings.http_client.clone(), url, spawner.clone(), read)

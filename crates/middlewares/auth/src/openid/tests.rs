@@ -323,3 +323,17 @@ async fn a_provider_may_have_another_name() {
     check("", "https://staff.test", false);
     check("https://staff.test", "https://staff.test", true);
 }
+
+#[tokio::test]
+async fn only_a_provider_with_public_key_algorithms_needs_keys() {
+    let fake = Fake::start();
+    for keys in [json!({}), json!({"keys": []})] {
+        fake.says("/keys", 200, keys);
+        for (algorithm, is_available) in [("HS256", true), ("RS256", false)] {
+            let mut description = fake.description(&[algorithm]);
+            description["jwks_uri"] = json!(format!("{}/keys", fake.url));
+            fake.says("/.well-known/openid-configuration", 200, description);
+            assert_eq!(fake.provider(|_| {}).prefetch().await.error.is_none(), is_available);
+        }
+    }
+}
