@@ -189,6 +189,8 @@ pub struct HttpServersTransport {
     pub http1_tls: Arc<rustls::ClientConfig>,
     /// Whether HTTP/2 is disabled for `https` servers.
     pub is_http2_disabled: bool,
+    /// Whether a TLS connection may end a body without `close_notify`.
+    pub allows_missing_close_notify: bool,
     /// The PROXY protocol version to send.
     pub proxy_protocol: Option<ProxyProtocolVersion>,
     /// Name to send as SNI and to verify; default: the server URL's host.

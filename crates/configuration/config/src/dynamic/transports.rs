@@ -46,6 +46,10 @@ pub struct ServersTransport {
     /// Disables HTTP/2 to upstreams. Default: false.
     #[serde(rename = "disableHTTP2", skip_serializing_if = "is_false")]
     pub disable_http2: bool,
+    /// Accepts a response without a length as complete if its TLS connection ends without
+    /// `close_notify`. Truncation then goes unnoticed. Default: false. Not in Traefik.
+    #[serde(skip_serializing_if = "is_false")]
+    pub allow_missing_close_notify: bool,
     /// Sends the PROXY protocol upstream. Each client connection then has its own upstream
     /// connections. Default: off. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]

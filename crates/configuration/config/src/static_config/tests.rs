@@ -170,6 +170,7 @@ fn every_key_is_a_flag_of_traefik() {
         "resolvers.<name>.nameservers",
         "resolvers.<name>.retries",
         "resolvers.<name>.timeout",
+        "serverstransport.allowmissingclosenotify",
     ];
     let is_leaf =
         |option: &OptionInfo| !matches!(option.kind, OptionKind::Section | OptionKind::Map);

@@ -16,6 +16,9 @@ section! {
         pub root_cas: Vec<String>,
         /// Maximum idle connections per server. Default: 200.
         pub max_idle_conns_per_host: i64 = ServersTransport::DEFAULT_IDLE_CONNS_MAX,
+        /// Accepts a response without a length as complete if its TLS connection ends without
+        /// `close_notify`. Truncation then goes unnoticed. Default: false. Not in Traefik.
+        pub allow_missing_close_notify: bool,
         /// Upstream timeouts.
         pub forwarding_timeouts: Option<StaticForwardingTimeouts>,
         /// Accepted SPIFFE identities.
@@ -86,6 +89,7 @@ impl From<&StaticServersTransport> for ServersTransport {
         Self {
             insecure_skip_verify: settings.insecure_skip_verify,
             root_cas: settings.root_cas.clone(),
+            allow_missing_close_notify: settings.allow_missing_close_notify,
             max_idle_conns_per_host: Some(settings.max_idle_conns_per_host),
             forwarding_timeouts: settings.forwarding_timeouts.as_ref().map(timeouts),
             ..Self::default()

@@ -73,6 +73,7 @@ fn transport() -> Arc<HttpServersTransport> {
         tls,
         proxy_protocol: None,
         is_http2_disabled: false,
+        allows_missing_close_notify: false,
         read_idle_timeout: None,
         ping_timeout: Duration::from_secs(15),
         server_name: None,

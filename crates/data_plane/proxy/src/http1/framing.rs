@@ -2,6 +2,7 @@
 //!
 //! Body framing for HTTP/1.1 requests and responses.
 
+use std::io;
 use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
@@ -14,7 +15,9 @@ use crate::net::{BufferedSocket, ReadSize};
 pub(crate) enum BodyFraming {
     Fixed(u64),
     Chunked(Box<ChunkedDecoder>),
-    UntilClose,
+    UntilClose {
+        allows_missing_close_notify: bool,
+    },
     /// The framing of another protocol.
     Coded(Box<dyn BodyDecoder>),
     Done,
@@ -36,7 +39,7 @@ impl BodyFraming {
             BodyLength::None | BodyLength::Fixed(0) => None,
             BodyLength::Fixed(length) => Some(Self::Fixed(length)),
             BodyLength::Chunked => Some(Self::Chunked(Box::new(ChunkedDecoder::new(limits)))),
-            BodyLength::UntilClose => Some(Self::UntilClose),
+            BodyLength::UntilClose => Some(Self::UntilClose { allows_missing_close_notify: false }),
         }
     }
 
@@ -46,7 +49,7 @@ impl BodyFraming {
             Self::Fixed(rest) => Some(*rest),
             Self::Done => Some(0),
             Self::Coded(coding) => coding.remaining(),
-            Self::Chunked(_) | Self::UntilClose => None,
+            Self::Chunked(_) | Self::UntilClose { .. } => None,
         }
     }
 
@@ -87,7 +90,7 @@ impl BodyFraming {
                         return Poll::Ready(Some(Ok(BodyFrame::Data(data))));
                     }
                 }
-                Self::UntilClose => {
+                Self::UntilClose { .. } => {
                     if !socket.read_buffer.is_empty() {
                         return Poll::Ready(Some(Ok(BodyFrame::Data(
                             socket.take_bytes(socket.read_buffer.len()),
@@ -122,11 +125,22 @@ impl BodyFraming {
             }
             match ready!(socket.poll_fill(context, ReadSize::Large)) {
                 Ok(count) if count > 0 => {}
-                Ok(_) if matches!(self, Self::UntilClose) => {
+                end if self.is_ended_by(&end) => {
                     *self = Self::Done;
                     return Poll::Ready(None);
                 }
                 _ => return Poll::Ready(Some(Err(BodyError::Cut))),
+            }
+        }
+    }
+
+    /// Returns `true` if this end of the connection completes the body.
+    fn is_ended_by(&self, end: &io::Result<usize>) -> bool {
+        let Self::UntilClose { allows_missing_close_notify } = self else { return false };
+        match end {
+            Ok(_) => true,
+            Err(error) => {
+                *allows_missing_close_notify && error.kind() == io::ErrorKind::UnexpectedEof
             }
         }
     }

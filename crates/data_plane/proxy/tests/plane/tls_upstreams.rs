@@ -37,6 +37,10 @@ fn serve(mut stream: TlsStream, excess: &str) {
 }
 
 fn rig(record_max: Option<usize>, serve: fn(TlsStream)) -> Rig {
+    setup(record_max, serve).start()
+}
+
+fn setup(record_max: Option<usize>, serve: fn(TlsStream)) -> Setup {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address");
     let mut config = tls::server_config(&["http/1.1"]);
@@ -51,7 +55,7 @@ fn rig(record_max: Option<usize>, serve: fn(TlsStream)) -> Rig {
     });
     let mut setup = Setup::with_url(&format!("https://{address}"));
     setup.transport.insecure_skip_verify = true;
-    setup.start()
+    setup
 }
 
 fn download(rig: &Rig, lengths: impl IntoIterator<Item = usize>) {
@@ -107,6 +111,24 @@ fn a_body_without_a_length_is_complete_only_with_close_notify() {
     });
     assert_eq!(rig.client_sending(get("/notify")).answer().text(), "data");
     let mut client = rig.client_sending(get("/silent"));
+    client.head();
+    assert_eq!(client.rest().0, b"4\r\ndata\r\n");
+}
+
+#[test]
+fn a_missing_close_notify_can_be_allowed_for_bodies_without_a_length() {
+    let mut setup = setup(None, |mut stream| {
+        let is_cut = next_path(&mut stream).expect("a request") == "/cut";
+        let rest =
+            if is_cut { "Transfer-Encoding: chunked\r\n\r\n4\r\ndata\r\n" } else { "\r\ndata" };
+        write!(stream, "HTTP/1.1 200 OK\r\n{rest}")
+            .and_then(|()| stream.flush())
+            .expect("a connection");
+    });
+    setup.transport.allow_missing_close_notify = true;
+    let rig = setup.start();
+    assert_eq!(rig.client_sending(get("/")).answer().text(), "data");
+    let mut client = rig.client_sending(get("/cut"));
     client.head();
     assert_eq!(client.rest().0, b"4\r\ndata\r\n");
 }

@@ -229,6 +229,7 @@ fn compile(
         tls,
         http1_tls,
         is_http2_disabled: settings.disable_http2,
+        allows_missing_close_notify: settings.allow_missing_close_notify,
         proxy_protocol: settings
             .proxy_protocol
             .as_ref()

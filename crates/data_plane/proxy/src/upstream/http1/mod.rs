@@ -29,11 +29,14 @@ pub(crate) const RESPONSE_LIMITS: ParseLimits = ParseLimits {
 };
 
 /// The parser state for the next response head.
-pub(crate) struct Http1(HeadReader);
+pub(crate) struct Http1 {
+    head_reader: HeadReader,
+    allows_missing_close_notify: bool,
+}
 
 impl Http1 {
     pub(crate) fn new() -> Self {
-        Self(HeadReader::new(RESPONSE_LIMITS))
+        Self { head_reader: HeadReader::new(RESPONSE_LIMITS), allows_missing_close_notify: false }
     }
 }
 
@@ -45,6 +48,8 @@ impl UpstreamProtocol for Http1 {
         request: &mut Request,
         length: BodyLength,
     ) -> Result<UploadFraming, ProxyError> {
+        self.allows_missing_close_notify =
+            forwarding.balancer.transport.allows_missing_close_notify;
         head::encode(out, forwarding, request, length);
         Ok(if length == BodyLength::Chunked {
             UploadFraming::Chunked
@@ -59,7 +64,7 @@ impl UpstreamProtocol for Http1 {
         method: &Method,
         spare: &mut HeaderList,
     ) -> Result<Option<ResponseHead>, ProxyError> {
-        self.0
+        self.head_reader
             .read_response(input, method, std::mem::take(spare))
             .map_err(|error| malformed_response_error(error, input))
     }
@@ -70,7 +75,12 @@ impl UpstreamProtocol for Http1 {
     }
 
     fn body_framing(&mut self, length: BodyLength, _read: &mut BytesMut) -> Option<BodyFraming> {
-        BodyFraming::new(length, &RESPONSE_LIMITS)
+        match length {
+            BodyLength::UntilClose => Some(BodyFraming::UntilClose {
+                allows_missing_close_notify: self.allows_missing_close_notify,
+            }),
+            _ => BodyFraming::new(length, &RESPONSE_LIMITS),
+        }
     }
 }
 
