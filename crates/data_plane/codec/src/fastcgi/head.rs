@@ -26,6 +26,7 @@ pub struct CgiHeadParser {
 
 /// Placeholder status line. It ends with the status code.
 const STATUS_LINE: &[u8] = b"HTTP/1.1 200\r\n";
+const LENGTH_PREFIX: &[u8] = b"content-length:";
 const STATUS_OFFSET: usize = 9;
 
 impl CgiHeadParser {
@@ -67,7 +68,7 @@ impl CgiHeadParser {
         Ok(())
     }
 
-    /// Finishes a line. The status line and `Transfer-Encoding` are removed; other lines stay.
+    /// Finishes a line. Removes the status line, `Transfer-Encoding` and an invalid length.
     fn end_line(&mut self) -> Result<(), HeadError> {
         let line = &self.buffer[self.line_start..];
         let is_first = self.field_count == 0 && self.status.is_none();
@@ -93,8 +94,13 @@ impl CgiHeadParser {
         let has_prefix =
             |name: &[u8]| line.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name));
         self.is_redirect |= has_prefix(b"location:");
-        // Records have their own framing. Scripts that relay a response often copy this header.
-        if has_prefix(b"transfer-encoding:") {
+        let is_invalid_length = has_prefix(LENGTH_PREFIX) && {
+            let value = line[LENGTH_PREFIX.len()..].trim_ascii();
+            value.is_empty() || !value.iter().all(u8::is_ascii_digit)
+        };
+        // Records have their own framing. Scripts copy `Transfer-Encoding` when they relay a
+        // response, and print an empty length after a failed `filesize()`.
+        if has_prefix(b"transfer-encoding:") || is_invalid_length {
             self.buffer.truncate(self.line_start);
             return Ok(());
         }
@@ -164,6 +170,9 @@ mod tests {
         check("Location: /x\r\nStatus: 201\r\n\r\n", Ok((201, "location=/x", "")));
         check("HTTP/1.1 403 No\r\nX: 1\r\n\r\n", Ok((403, "x=1", "")));
         check("transfer-Encoding: chunked\r\nX: 1\r\n\r\nbody", Ok((200, "x=1", "body")));
+        for length in ["", " ", " -1", " 1.0E+3"] {
+            check(&format!("Content-Length:{length}\r\n\r\nbody"), Ok((200, "", "body")));
+        }
         check("\r\nbody", Ok((200, "", "body")));
         check("X: 1\r\n", Ok((0, "", "")));
     }
