@@ -14,6 +14,8 @@ pub struct CgiScript {
     /// The script path below the root, with a leading slash. Empty if one application handles all
     /// paths.
     pub name: String,
+    /// The decoded prefix that middlewares stripped, if `SCRIPT_NAME` includes it.
+    pub mount_prefix: String,
     /// The decoded path after the script name. Empty, or starts with a slash. Need not be UTF-8.
     pub path_info: Vec<u8>,
     /// The target for `REQUEST_URI`, if it is not the request's.

@@ -35,6 +35,9 @@ impl CgiGateway {
     ) -> LocalFuture<'a, MiddlewareFlow> {
         let Exchange { request, connection, .. } = &mut *exchange;
         script.request_uri = self.request_uri(request, &script);
+        if self.request_uri == Some(RequestUriSource::Original) && !script.name.is_empty() {
+            script.mount_prefix = stripped_prefix(request).unwrap_or_default();
+        }
         script.variables = Arc::clone(&self.variables);
         script.client_ip = connection.proxy_ip.map(|_| connection.peer_ip.clone());
         request.extensions.get_or_insert_default().script = Some(Arc::new(script));
@@ -106,6 +109,17 @@ impl CgiGateway {
         }
         MiddlewareFlow::respond(spool_error_response(&fault))
     }
+}
+
+/// Returns the decoded prefix that middlewares removed from the path. Applications find their base
+/// URL by comparing `SCRIPT_NAME` with `REQUEST_URI`, so both must have it.
+fn stripped_prefix(request: &Request) -> Option<String> {
+    let extensions = request.extensions.as_ref()?;
+    let current = request.routing_target().map_or(request.remaining_path(), |it| it.path());
+    let rest = extensions.replaced_path.as_deref().unwrap_or(current);
+    let prefix = extensions.original_path.as_deref()?.strip_suffix(rest)?;
+    // A browser would read a link with two slashes as a host.
+    cgi::decode_script_name(prefix.trim_end_matches('/')).filter(|it| !it.starts_with("//"))
 }
 
 /// Validates the option `params` of a section.

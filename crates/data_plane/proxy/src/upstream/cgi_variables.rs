@@ -96,7 +96,7 @@ fn write_standard_params(
     let path_info = script.path_info.as_slice();
     if !name.is_empty() {
         put("SCRIPT_FILENAME", &[root, name]);
-        put("SCRIPT_NAME", &[name]);
+        put("SCRIPT_NAME", &[script.mount_prefix.as_bytes(), name]);
         put("DOCUMENT_ROOT", &[root]);
         // php-cgi requires proof that a web server sent the request.
         put("REDIRECT_STATUS", &[b"200"]);
@@ -105,7 +105,7 @@ fn write_standard_params(
     if !path_info.is_empty() {
         put("PATH_INFO", &[path_info]);
     }
-    put("DOCUMENT_URI", &[name, path_info]);
+    put("DOCUMENT_URI", &[script.mount_prefix.as_bytes(), name, path_info]);
     put("REQUEST_METHOD", &[request.method.as_str().as_bytes()]);
     let target = script.request_uri.as_deref().unwrap_or(request.target.as_str());
     put("REQUEST_URI", &[target.as_bytes()]);

@@ -47,6 +47,14 @@ fn request_uri_follows_rewrites_unless_they_name_a_script() {
     app.restart(ferrovia(), &configuration("original"));
     uri(&app, "/blog/x/../about", "/blog/about");
     uri(&app, "/blog/api/users/1", "/blog/api/users/1");
+    for (path, script) in [
+        ("/blog", "/blog/index.php"),
+        ("/blog/about", "/blog/index.php"),
+        ("/blog/api/1", "/blog/admin/tool.php"),
+        ("/about", "/index.php"),
+    ] {
+        check(&app, path, "X-Forwarded-Prefix: /spoofed\r\n", &[("SCRIPT_NAME", Some(script))]);
+    }
     app.restart(ferrovia(), &configuration("rewritten"));
     uri(&app, "/api/users/1", "/admin/tool.php");
 }
