@@ -235,3 +235,12 @@ fn the_health_of_an_application_is_known() {
     app.server = serve(&app.folder.0).expect("uWSGI starts again");
     eventually("the server is up again", || is("200"));
 }
+
+#[test]
+fn encoded_slashes_can_be_allowed_without_traversal() {
+    let Some(app) = Application::start(", uwsgi: {allowEncodedSlash: true}") else { return };
+    assert!(app.get("/fix%2Flogin?all").body.lines().any(|line| line == "PATH_INFO=/fix/login"));
+    for path in ["/a%2F..%2Fb?all", "/a%5Cb?all"] {
+        assert!(!app.get(path).body.contains("PATH_INFO"), "{path}");
+    }
+}

@@ -24,7 +24,10 @@ pub fn build_uwsgi(settings: &Settings) -> Result<Stage, String> {
         request_uri: parse_request_uri_source("uwsgi", &settings.request_uri)?,
         variables: parse_params("uwsgi", &settings.params)?,
     };
-    Ok(Stage::new_async(&STAGE_NAME.into(), Uwsgi { gateway }))
+    Ok(Stage::new_async(
+        &STAGE_NAME.into(),
+        Uwsgi { gateway, allows_encoded_slash: settings.allow_encoded_slash },
+    ))
 }
 
 /// Stage name in logs, for responses that it generates.
@@ -32,12 +35,19 @@ const STAGE_NAME: &str = "uwsgi@internal";
 
 struct Uwsgi {
     gateway: CgiGateway,
+    allows_encoded_slash: bool,
 }
 
-/// Passes the whole path as `PATH_INFO`, because the application does its own routing.
-fn application_script(request: &Request) -> Option<CgiScript> {
-    let path = request.routing_target().unwrap_or(&request.target).path();
-    Some(CgiScript { path_info: cgi::decode_full_path(path)?, ..CgiScript::default() })
+impl Uwsgi {
+    /// Passes the whole path as `PATH_INFO`, because the application does its own routing.
+    fn application_script(&self, request: &Request) -> Option<CgiScript> {
+        let path = request.routing_target().unwrap_or(&request.target).path();
+        let path_info = match self.allows_encoded_slash {
+            true => cgi::decode_full_path(&path.replace("%2F", "/").replace("%2f", "/")),
+            false => cgi::decode_full_path(path),
+        };
+        Some(CgiScript { path_info: path_info?, ..CgiScript::default() })
+    }
 }
 
 impl AsyncMiddleware for Uwsgi {
@@ -49,7 +59,7 @@ impl AsyncMiddleware for Uwsgi {
         if exchange.request.has_cgi_params() {
             return self.gateway.prepare_body(exchange);
         }
-        match application_script(&exchange.request) {
+        match self.application_script(&exchange.request) {
             Some(application) => self.gateway.on_request(exchange, application),
             None => {
                 ready(MiddlewareFlow::respond(Response::with_status_text(StatusCode::NOT_FOUND)))
@@ -73,7 +83,7 @@ impl AsyncMiddleware for Uwsgi {
         if scratch.request.has_cgi_params() {
             return Preview::pass("");
         }
-        match application_script(&scratch.request) {
+        match self.application_script(&scratch.request) {
             Some(application) => Preview::pass(format!(
                 "requests {}",
                 String::from_utf8_lossy(&application.path_info)

@@ -63,4 +63,8 @@ pub struct Uwsgi {
     /// the rewritten path. Not in Traefik. Example: `original`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub request_uri: String,
+    /// Passes paths with `%2F`. The application sees a slash there, but router rules do not, so
+    /// they cannot protect a part of it. Default: false. Not in Traefik.
+    #[serde(skip_serializing_if = "is_false")]
+    pub allow_encoded_slash: bool,
 }
