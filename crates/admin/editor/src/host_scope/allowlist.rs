@@ -329,7 +329,8 @@ const MIDDLEWARE_OPTIONS: Table = &[
     (
         "httpCache",
         "maxTtl maxStale excludedResponseCodes disableCacheStatusHeader standardStatusHeader defaultTtl \
-         defaultTtlByCode.* staleWhileRevalidate staleIfError ignoreRequestDirectives purgeFrom",
+         defaultTtlByCode.* staleWhileRevalidate staleIfError ignoreRequestDirectives \
+         ignoreQueryParameters purgeFrom",
     ),
     ("inFlightReq", "amount reportOnly"),
     ("inFlightReq.sourceCriterion rateLimit.sourceCriterion", "requestHeaderName requestHost"),

@@ -9,6 +9,7 @@ mod cached_response;
 mod coalescing;
 mod fetch;
 mod fill;
+mod ignored_parameters;
 mod purge;
 mod request_cacheability;
 mod settings;
@@ -29,6 +30,7 @@ use util::url::UrlParts;
 
 use self::coalescing::{FetchRole, InFlightFetches};
 use self::fetch::UpstreamFetch;
+use self::ignored_parameters::IgnoredParameters;
 use self::purge::PurgeHandler;
 use self::request_cacheability::RequestInfo;
 pub(crate) use self::settings::build;
@@ -44,6 +46,7 @@ pub(crate) struct SharedCache {
     excluded_statuses: StatusRanges,
     status_header: Option<StatusHeader>,
     ignores_request_directives: bool,
+    ignored_parameters: IgnoredParameters,
     purge_handler: Option<PurgeHandler>,
 }
 
@@ -122,6 +125,17 @@ impl HttpCache {
         let outcome = if stored.is_stale(now) { CacheOutcome::Stale } else { CacheOutcome::Hit };
         self.record_outcome(&mut response, outcome);
         response
+    }
+
+    #[inline]
+    fn remove_ignored_parameters(&self, request: &mut Request) {
+        let ignored = &self.shared.ignored_parameters;
+        if !ignored.is_empty()
+            && request.query().is_some()
+            && RequestInfo::new(request, self.owner_id).can_use_cache()
+        {
+            ignored.remove_from(request);
+        }
     }
 
     fn request_directives(&self, info: &RequestInfo<'_>) -> RequestDirectives {
@@ -242,15 +256,17 @@ impl HttpCache {
         exchange: &'a mut Exchange,
         state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
-        let request = &exchange.request;
-        if purge::is_purge(&request.method)
+        if purge::is_purge(&exchange.request.method)
             && let Some(purging) = &self.shared.purge_handler
         {
+            self.shared.ignored_parameters.remove_from(&mut exchange.request);
             let answer = purging.handle(&self.shared.store, exchange, self.owner_id);
             return Box::pin(async { MiddlewareFlow::respond(answer.await) });
         }
-        if !request.method.is_safe() {
-            *state = Some(Box::new(RequestState::Unsafe(Box::new(request.clone_head()))));
+        if !exchange.request.method.is_safe() {
+            let mut head = exchange.request.clone_head();
+            self.shared.ignored_parameters.remove_from(&mut head);
+            *state = Some(Box::new(RequestState::Unsafe(Box::new(head))));
         }
         ready(MiddlewareFlow::Continue)
     }
@@ -265,7 +281,8 @@ impl HttpCache {
         self.shared.store.invalidate(&key);
         for field in [LOCATION, CONTENT_LOCATION].iter().flat_map(|it| response.headers.get(it)) {
             if let Some(target) = same_host_target(field, request) {
-                let target = target.as_bytes();
+                let stripped = self.shared.ignored_parameters.strip(target);
+                let target = stripped.as_deref().unwrap_or(target).as_bytes();
                 self.shared.store.invalidate(&cache::CacheKey { target, ..key });
             }
         }
@@ -295,6 +312,7 @@ impl AsyncMiddleware for HttpCache {
         exchange: &'a mut Exchange,
         state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
+        self.remove_ignored_parameters(&mut exchange.request);
         let request = &exchange.request;
         let info = RequestInfo::new(request, self.owner_id);
         if !info.can_use_cache() {
@@ -334,6 +352,7 @@ impl AsyncMiddleware for HttpCache {
     }
 
     fn preview(&self, scratch: &mut Exchange) -> Preview {
+        self.remove_ignored_parameters(&mut scratch.request);
         let (request, now) = (&scratch.request, Instant::now());
         let info = RequestInfo::new(request, self.owner_id);
         let cached = self.shared.store.find(&info.cache_key(), &request.headers);

@@ -9,6 +9,7 @@ use config::dynamic::{HttpCache as Settings, Named};
 use exchange::{BuiltMiddleware, MiddlewareBuildContext, Stage, StatusRanges};
 use http::StatusCode;
 
+use super::ignored_parameters::IgnoredParameters;
 use super::purge::PurgeHandler;
 use super::{HttpCache, SharedCache, StatusHeader};
 use crate::build_per_chain;
@@ -44,6 +45,7 @@ impl SharedCache {
             stale_while_revalidate,
             stale_if_error,
             ignore_request_directives,
+            ignore_query_parameters,
             purge_from,
         } = settings;
         let seconds = |option: &str, number: i64| {
@@ -76,6 +78,7 @@ impl SharedCache {
                 (false, false) => Some(StatusHeader::Word),
             },
             ignores_request_directives: *ignore_request_directives,
+            ignored_parameters: IgnoredParameters::new(ignore_query_parameters)?,
             purge_handler: PurgeHandler::new(purge_from)?,
         })
     }

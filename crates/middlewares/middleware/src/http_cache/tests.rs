@@ -419,3 +419,21 @@ fn responses_are_purged_by_those_who_may() {
     assert_eq!(through("unknown"), 403);
     assert_eq!(purge(&Site::new(Settings::default()), &[]).0, 405);
 }
+
+#[test]
+fn urls_that_differ_in_ignored_parameters_share_a_response() {
+    let site = Site::new(Settings {
+        ignore_query_parameters: vec!["utm_*".into()],
+        ..Settings::default()
+    });
+    let send = |method: &str, query: &str| {
+        let exchange = fixture::exchange(method, &format!("http://a.org/a?{query}"));
+        run(site.send(0, exchange, good("page"))).1
+    };
+    assert_eq!(
+        ["utm_a=1&b", "b", "b&utm_b=2", "c&utm_a=1"].map(|it| send("GET", it)),
+        ["MISS", "HIT", "HIT", "MISS"]
+    );
+    send("POST", "b&utm_c=3");
+    assert_eq!(send("GET", "b"), "MISS");
+}

@@ -50,6 +50,11 @@ pub struct HttpCache {
     /// false. Not in Traefik.
     #[serde(skip_serializing_if = "is_false")]
     pub ignore_request_directives: bool,
+    /// Query parameters to remove from the cache key, and from GET and HEAD requests to the
+    /// upstream. A trailing `*` matches any suffix. Default: none. Not in Traefik. Example:
+    /// `["utm_*", gclid]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ignore_query_parameters: Vec<String>,
     /// IPs or CIDR ranges allowed to invalidate responses with `PURGE`. Behind a trusted proxy,
     /// every IP in `X-Forwarded-For` must match. Default: none, purging is disabled. Not in
     /// Traefik. Example: `[10.0.0.0/8]`.
@@ -71,6 +76,7 @@ impl Default for HttpCache {
             stale_while_revalidate: Duration::ZERO,
             stale_if_error: Duration::ZERO,
             ignore_request_directives: false,
+            ignore_query_parameters: Vec::new(),
             purge_from: Vec::new(),
         }
     }

@@ -1,0 +1,71 @@
+//! `ignoreQueryParameters`. They are removed from the request and not only from the key. Otherwise
+//! one client's values could end up in the response that all clients get.
+
+use exchange::{Request, RequestTarget};
+
+/// Names, or prefixes that end with `*`.
+pub(super) struct IgnoredParameters(Vec<String>);
+
+impl IgnoredParameters {
+    pub(super) fn new(patterns: &[String]) -> Result<Self, String> {
+        let is_invalid = |it: &&String| {
+            it.is_empty() || it.strip_suffix('*').unwrap_or(it).contains(['*', '&', '='])
+        };
+        match patterns.iter().find(is_invalid) {
+            Some(pattern) => Err(format!(
+                "httpCache: ignoreQueryParameters: invalid name {pattern:?}: expected a name, or a prefix and `*`"
+            )),
+            None => Ok(Self(patterns.to_vec())),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn remove_from(&self, request: &mut Request) {
+        let others = request.extensions.iter_mut().flat_map(|it| {
+            let it = &mut **it;
+            it.routing_target.iter_mut().chain(&mut it.original_target)
+        });
+        for target in others.chain([&mut request.target]) {
+            if let Some(Ok(rest)) = self.strip(target.as_str()).map(RequestTarget::try_from) {
+                *target = rest;
+            }
+        }
+    }
+
+    /// Returns a path and query without the parameters, or `None` if it has none of them.
+    pub(super) fn strip(&self, target: &str) -> Option<String> {
+        let (path, query) = target.split_once('?')?;
+        query.split('&').any(|pair| self.matches(pair)).then(|| {
+            let kept: Vec<&str> = query.split('&').filter(|pair| !self.matches(pair)).collect();
+            if kept.is_empty() { path.to_owned() } else { format!("{path}?{}", kept.join("&")) }
+        })
+    }
+
+    fn matches(&self, pair: &str) -> bool {
+        let name = util::percent::decode_form_lossy(pair.split('=').next().unwrap_or_default());
+        self.0.iter().any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => name == pattern.as_str(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_parameters_keep_their_order_and_spelling() {
+        let ignored = IgnoredParameters::new(&["utm_*".into(), "gclid".into()]).expect("names");
+        let check = |target, expected| assert_eq!(ignored.strip(target).as_deref(), expected);
+        check("/?utm_a=1&gclid", Some("/"));
+        check("/?z=%2f&utm%5Fa=1&a=+", Some("/?z=%2f&a=+"));
+        check("/utm_a?gclid2=1&q=utm_a&UTM_A=1", None);
+        for invalid in ["", "*_id", "a=1"] {
+            assert!(IgnoredParameters::new(&[invalid.into()]).is_err(), "{invalid}");
+        }
+    }
+}
