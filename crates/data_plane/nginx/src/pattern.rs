@@ -1,8 +1,10 @@
 //! PCRE regexes on bytes. Most run in linear time. Only lookaround, backreferences and possessive
-//! quantifiers use a backtracking engine, which has a step limit.
+//! quantifiers use a backtracking engine, which has a step limit. Beyond it, lookaround falls back
+//! to an engine that is slower for short subjects, but linear.
 
 use fancy_regex::BytesMode;
-use util::pcre::{Dialect, Token, TranslatedRegex, tokenize};
+pub(crate) use util::pcre::StepLimitError;
+use util::pcre::{Dialect, LookaroundRegex, Token, TranslatedRegex, tokenize};
 
 /// A compiled regex.
 pub(crate) struct Pattern {
@@ -13,12 +15,8 @@ pub(crate) struct Pattern {
 
 enum Engine {
     Linear(regex::bytes::Regex),
-    Backtracking(Box<fancy_regex::Regex>),
+    Backtracking(Box<fancy_regex::Regex>, Option<Box<LookaroundRegex>>),
 }
-
-/// The backtracking engine gave up.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct StepLimitError;
 
 /// The start and end of each group.
 pub(crate) type Groups = Vec<(usize, usize)>;
@@ -31,10 +29,14 @@ impl Pattern {
         let engine = match regex::bytes::RegexBuilder::new(&linear.text).unicode(false).build() {
             Ok(regex) if linear.possessive_offsets.is_empty() => Engine::Linear(regex),
             _ => {
-                let translated = TranslatedRegex::from_tokens(&tokens, Dialect::Backtracking);
+                let mut translated = TranslatedRegex::from_tokens(&tokens, Dialect::Backtracking);
+                if is_implicitly_anchored(&tokens) {
+                    translated.text.insert_str(0, "(?m:^)");
+                }
                 let mut builder = fancy_regex::RegexBuilder::new(&translated.text);
                 builder.bytes_mode(BytesMode::Ascii);
-                Engine::Backtracking(Box::new(builder.backtrack_limit(STEPS_MAX).build().ok()?))
+                let regex = builder.backtrack_limit(STEPS_MAX).build().ok()?;
+                Engine::Backtracking(Box::new(regex), LookaroundRegex::new(text).map(Box::new))
             }
         };
         Some(Self { engine, group_variables: Vec::new() })
@@ -44,15 +46,18 @@ impl Pattern {
     pub(crate) fn group_names(&self) -> Vec<Option<&str>> {
         match &self.engine {
             Engine::Linear(regex) => regex.capture_names().collect(),
-            Engine::Backtracking(regex) => regex.capture_names().collect(),
+            Engine::Backtracking(regex, _) => regex.capture_names().collect(),
         }
     }
 
     pub(crate) fn is_match(&self, subject: &[u8]) -> Result<bool, StepLimitError> {
         match &self.engine {
             Engine::Linear(regex) => Ok(regex.is_match(subject)),
-            Engine::Backtracking(regex) => {
-                regex.is_match(check_subject_length(subject)?).map_err(|_| StepLimitError)
+            Engine::Backtracking(regex, fallback) => {
+                regex.is_match(check_subject_length(subject)?).or_else(|_| {
+                    let mut steps = LINEAR_STEPS_MAX;
+                    fallback.as_ref().ok_or(StepLimitError)?.is_match(subject, &mut steps)
+                })
             }
         }
     }
@@ -65,13 +70,34 @@ impl Pattern {
                 let span = |group: regex::bytes::Match<'_>| (group.start(), group.end());
                 Some(regex.captures(subject)?.iter().map(|it| it.map_or((0, 0), span)).collect())
             }
-            Engine::Backtracking(regex) => {
+            Engine::Backtracking(regex, fallback) => {
                 let span = |it: fancy_regex::MatchBytes<'_>| (it.start(), it.end());
-                let found = regex.captures(check_subject_length(subject).ok()?).ok()??;
-                Some(found.iter().map(|it| it.map_or((0, 0), span)).collect())
+                if let Ok(found) = regex.captures(check_subject_length(subject).ok()?) {
+                    return Some(found?.iter().map(|it| it.map_or((0, 0), span)).collect());
+                }
+                // Groups in a lookahead need another pass.
+                let found = fallback
+                    .as_ref()?
+                    .groups(subject, &mut (4 * LINEAR_STEPS_MAX))
+                    .ok()
+                    .filter(|it| !it.is_empty())?;
+                Some(
+                    found
+                        .into_iter()
+                        .map(|it| it.map_or((0, 0), |it| (it.start, it.end)))
+                        .collect(),
+                )
             }
         }
     }
+}
+
+/// Returns `true` if the regex starts with `.*` or `.+`, so that the first match starts a line. Like
+/// PCRE, the engine need not try other positions.
+fn is_implicitly_anchored(tokens: &[Token<'_>]) -> bool {
+    let flag = [Token::GroupStart("(?i"), Token::GroupEnd];
+    let rest = if tokens.starts_with(&flag) { &tokens[flag.len()..] } else { tokens };
+    matches!(rest, [Token::Operator("."), Token::Quantifier("*" | "+"), ..])
 }
 
 fn check_subject_length(subject: &[u8]) -> Result<&[u8], StepLimitError> {
@@ -94,6 +120,7 @@ fn is_supported(token: &Token<'_>) -> bool {
 }
 
 const STEPS_MAX: usize = 100_000;
+const LINEAR_STEPS_MAX: u64 = 2_000_000;
 /// One step may scan the subject. This is nginx's limit for a request line or a header.
 const SUBJECT_BYTES_MAX: usize = 8192;
 
@@ -145,10 +172,37 @@ mod tests {
 
     #[test]
     fn backtracking_has_a_limit() {
-        check(r"^(a|aa(?=a))*(?!a)b", &"a".repeat(100), Err(StepLimitError));
+        check(r"^(a|aa(?=a))*(?!a)b\1", &"a".repeat(100), Err(StepLimitError));
+    }
+
+    #[test]
+    fn long_subjects_stay_within_the_limit() {
+        let long = format!("/public?{}", "tag=news&".repeat(800));
+        for start in [".*", "(.+)", "x|[^#]*"] {
+            let pattern = format!(r"{start}/(?!public).*\.php");
+            check(&pattern, &format!("{long}.php"), Ok(false));
+            check(&pattern, &format!("{long}\n./a.php"), Ok(true));
+        }
+        check(r"(?i).*/(\w+)/\1/", &long, Ok(false));
+        check(r"(?i).*/(\w+)/\1/", "a\nb/c/C/", Ok(true));
+        check(r".*x|(a)\1", "baa", Ok(true));
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..Default::default() })]
+
+        #[test]
+        fn the_fallback_agrees_with_backtracking(
+            text in r"([ab.][*+?]?|\(a\|b\)|\(\?[=!][ab.]\+?[ab$]\)|\(\?<[=!][ab]\)){1,5}",
+            subject in "[ab/]{0,6}",
+        ) {
+            if let (Some(pattern), Some(linear)) = (Pattern::new(&text), LookaroundRegex::new(&text)) {
+                let groups = linear.groups(subject.as_bytes(), &mut 10_000).expect("enough steps");
+                let groups: Groups = groups.into_iter().flatten().map(|it| (it.start, it.end)).collect();
+                prop_assert_eq!(pattern.groups(subject.as_bytes()).unwrap_or_default(), groups);
+            }
+        }
+
         #[test]
         fn both_engines_agree(
             text in r"([ab/é.*+?|$]|\\[.w/]|\[\^?[ab/.]{1,2}\]|\(a\|b?\)|\{2\}){1,5}",
