@@ -4,6 +4,7 @@ mod addresses;
 mod verify;
 
 use regex::bytes::Regex;
+use util::pcre::LookaroundRegex;
 
 pub(crate) use self::{
     addresses::AddressSet,
@@ -17,6 +18,8 @@ use crate::transform::hex_pair;
 #[derive(Debug)]
 pub(crate) enum Operator {
     Pattern(Regex),
+    /// `@rx` with lookahead or lookbehind.
+    LookaroundPattern(Box<LookaroundRegex>),
     /// `@rxGlobal`, which captures every match.
     GlobalPattern(Regex),
     /// `@pm`. The prefilter alone decides it. For `capture`, this has the phrases that are not in

@@ -8,7 +8,9 @@ use crate::{
     rules::{
         compile::Compiler,
         parsed_rule::{ParsedChainLink, ParsedRule},
-        regex_compile::{compile_regex, extract_prefilter, unsupported_syntax_error},
+        regex_compile::{
+            compile_lookaround, compile_regex, extract_prefilter, unsupported_syntax_error,
+        },
     },
     scan::{ByteSet, Prefilter},
     seclang::MacroTemplate,
@@ -26,7 +28,10 @@ impl Compiler<'_> {
         };
         let nothing = Prefilter::default;
         Ok(match link.operator.as_str() {
-            "rx" => (Operator::Pattern(compile_regex(argument)?), extract_prefilter(argument)),
+            "rx" => match compile_lookaround(argument) {
+                Some(regex) => (Operator::LookaroundPattern(Box::new(regex)), nothing()),
+                None => (Operator::Pattern(compile_regex(argument)?), extract_prefilter(argument)),
+            },
             "rxglobal" => {
                 (Operator::GlobalPattern(compile_regex(argument)?), extract_prefilter(argument))
             }
@@ -109,6 +114,7 @@ impl Compiler<'_> {
 /// Returns the error for an operator that is valid in ModSecurity, but not implemented.
 pub(super) fn unsupported_operator_error(link: &ParsedChainLink) -> Option<String> {
     match link.operator.as_str() {
+        "rx" if compile_lookaround(&link.argument).is_some() => None,
         "rx" | "rxglobal" | "verifycc" | "verifyssn" => {
             unsupported_syntax_error(&link.argument).map(String::from)
         }

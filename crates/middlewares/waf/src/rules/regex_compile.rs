@@ -1,8 +1,8 @@
-//! Compiles regexes. Matching takes linear time, so look-around and backreferences are rejected.
+//! Compiles regexes. Matching takes linear time, so backreferences are rejected.
 
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::{ast, hir::Hir};
-use util::pcre::TranslatedRegex;
+use util::pcre::{LookaroundRegex, TranslatedRegex};
 
 use crate::scan::Prefilter;
 
@@ -26,6 +26,12 @@ pub(crate) fn compile_regex(text: &str) -> Result<Regex, String> {
         })
 }
 
+/// Compiles a regex that has look-around, with the same flags as [`compile_regex`].
+pub(super) fn compile_lookaround(text: &str) -> Option<LookaroundRegex> {
+    let is_candidate = ["(?=", "(?!", "(?<"].iter().any(|start| text.contains(start));
+    (is_candidate && !has_macro(text)).then(|| LookaroundRegex::new(&format!("(?s){text}")))?
+}
+
 /// Returns the error for a regex that needs PCRE or macros.
 pub(super) fn unsupported_syntax_error(text: &str) -> Option<&'static str> {
     if has_macro(text) {
@@ -34,7 +40,7 @@ pub(super) fn unsupported_syntax_error(text: &str) -> Option<&'static str> {
     let error = ast::parse::Parser::new().parse(&TranslatedRegex::new(text).text).err()?;
     match error.kind() {
         ast::ErrorKind::UnsupportedLookAround => {
-            Some("look-around in a regex is not implemented; use a chained rule")
+            Some("this use of look-around is not implemented; use a chained rule")
         }
         ast::ErrorKind::UnsupportedBackreference => Some("backreferences are not implemented"),
         ast::ErrorKind::FlagUnrecognized => Some("a group or flag of the regex is not implemented"),

@@ -96,6 +96,10 @@ fn matched_range(rules: &CompiledRules, link: &ChainLink, value: &[u8]) -> Range
         _ if value.len() > SEARCHED_BYTES_MAX => Some(0..0),
         _ if link.is_negated => None,
         Operator::Pattern(pattern) => pattern.find(value).map(|it| it.range()),
+        Operator::LookaroundPattern(pattern) => {
+            let groups = pattern.groups(value, &mut (SEARCHED_BYTES_MAX as u64));
+            groups.unwrap_or_default().into_iter().next().unwrap_or(Some(0..0))
+        }
         // Card and social security numbers must not be kept.
         Operator::Verify(_) => Some(0..0),
         Operator::Phrases(_) => {

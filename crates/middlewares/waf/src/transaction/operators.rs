@@ -38,6 +38,10 @@ impl Transaction {
             Operator::Pattern(pattern) | Operator::GlobalPattern(pattern) => {
                 pattern.is_match(value)
             }
+            // Without work left, the rule does not match, and the transaction fails closed.
+            Operator::LookaroundPattern(pattern) => {
+                pattern.is_match(value, &mut self.work_bytes_left).unwrap_or(link.is_negated)
+            }
             Operator::Phrases(_) | Operator::OtherBytes | Operator::Always => true,
             Operator::Never => false,
             Operator::Compare(comparison, argument) => {
@@ -70,6 +74,10 @@ impl Transaction {
             Operator::Pattern(pattern) => return self.capture_groups(pattern, 1, text),
             Operator::GlobalPattern(pattern) => {
                 return self.capture_groups(pattern, CAPTURE_SLOT_COUNT, text);
+            }
+            Operator::LookaroundPattern(pattern) => {
+                let groups = pattern.groups(value, &mut self.work_bytes_left);
+                return self.store_groups(groups.unwrap_or_default(), text);
             }
             Operator::Phrases(spellings) => {
                 let found =
@@ -107,7 +115,15 @@ impl Transaction {
                 }
             }
         }
-        for (number, range) in groups.into_iter().enumerate() {
+        self.store_groups(groups, text);
+    }
+
+    fn store_groups(
+        &mut self,
+        groups: impl IntoIterator<Item = Option<Range<usize>>>,
+        text: ValueId,
+    ) {
+        for (number, range) in groups.into_iter().take(CAPTURE_SLOT_COUNT).enumerate() {
             if let Some(range) = range {
                 self.tx_values[number] = TxValue::Text(self.arena.add_slice(text, range));
             }

@@ -30,7 +30,7 @@ fn input_that_decides_no_access_loads_with_a_warning() {
         "SecRule ENV:a a id:1,phase:2,skip:1\nSecAction id:2,phase:2,log",
         "SecRule ENV:a a id:1,deny\nSecRuleUpdateActionById 1 pass",
         "SecRule REMOTE_ADDR @geoLookup id:1,pass",
-        "SecRule ARGS a(?!b) id:1,pass,capture",
+        "SecRule ARGS a(?>b) id:1,pass,capture",
         "SecRule ARGS \"@gt %{DURATION}\" id:1,pass",
         "SecRuleRemoveById 9-1",
         "SecRuleUpdateActionById 9 phase:1",
@@ -49,7 +49,7 @@ fn a_condition_that_access_depends_on_fails_to_load() {
         "ARGS|ENV:a a",
         "FILES_TMPNAMES a",
         "ARGS @rbl",
-        "ARGS a(?!b)",
+        "ARGS a(?>b)",
         "ARGS \"@gt %{DURATION}\"",
         "&XML:/a/.. 1",
     ] {
@@ -121,4 +121,17 @@ fn check_rejected(text: &str) {
         matches!(&errors[..], [only] if only.starts_with("a.conf:1: rule 1: ")),
         "{text}: {errors:?}"
     );
+}
+
+#[test]
+fn lookaround_decides_access() {
+    for (rule, allowed, denied) in [
+        ("^[0-9]+(?=,|$) id:1,deny", "12x", "12,x"),
+        ("^(?!.*public). id:1,deny", "a%0Apublic", "private"),
+        ("!(?<=a)b id:1,deny", "ab", "cb"),
+        ("(?!x)(.)(?=!) id:1,deny,capture,chain\nSecRule TX:1 ^b$", "x!a!", "x!b!"),
+    ] {
+        let [allowed, denied] = [allowed, denied].map(|value| format!("/?q={value}"));
+        check(&[&format!("SecRule ARGS:q {rule}")], &[(get(&allowed), 200), (get(&denied), 403)]);
+    }
 }
