@@ -117,9 +117,11 @@ impl<'a> MultipartPart<'a> {
         if is_field {
             self.collect_field(collector)?;
         } else {
-            collector.add_part_headers(b"", &self.header_lines)?;
+            let may_be_field = self.content_type.is_none() && contains(&disposition, b"name");
+            // Rules for part headers are written for forms, and would deny every SOAP attachment.
+            collector.add_part_headers(b"", if may_be_field { &self.header_lines } else { &[] })?;
             collector.record_file_data(self.data);
-            if self.content_type.is_none() && contains(&disposition, b"name") {
+            if may_be_field {
                 self.flag_ambiguous_encoding(collector);
                 collector.add_argument(b"", self.data)?;
             }

@@ -187,6 +187,7 @@ fn parts_that_are_no_form_are_read_as_what_they_are() {
     let (contents, result) = read("multipart/related; boundary=x", body);
     assert_eq!((result, &*contents.xml_texts), (Ok(()), &[b"1".to_vec()][..]));
     assert_eq!(contents.arguments, [(b"json.b".to_vec(), b"2".to_vec())]);
+    assert!(contents.part_headers.is_empty());
 }
 
 #[test]
