@@ -10,7 +10,8 @@ use std::time::Duration;
 use rustls::server::{Accepted, Acceptor};
 
 use crate::coarse_clock::DeadlineTimer;
-use crate::net::{BufferedSocket, ReadSize};
+use crate::net::{BufferedSocket, ReadSize, Socket};
+use crate::observe::invalid_sni_log::log_invalid_sni;
 use crate::worker::Worker;
 
 /// TLS handshake timeout if `readTimeout` is not set.
@@ -110,7 +111,10 @@ pub(crate) async fn read_client_hello(socket: &mut BufferedSocket) -> Option<Cli
             match acceptor.accept() {
                 Ok(Some(accepted)) => return Some(ClientHello { accepted, consumed_bytes }),
                 Ok(None) => {}
-                Err((_, mut alert)) => {
+                Err((error, mut alert)) => {
+                    if let Socket::Plain(stream) = &socket.stream {
+                        log_invalid_sni(stream.peer_addr().ok(), &error, &socket.read_buffer);
+                    }
                     let mut bytes = Vec::new();
                     alert.write_all(&mut bytes).ok()?;
                     socket.write_buffer.extend_from_slice(&bytes);
@@ -141,7 +145,6 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::net::Socket;
 
     /// Two ends of a connection.
     async fn pair() -> (TcpStream, BufferedSocket) {

@@ -37,10 +37,10 @@ fn log_rejection(peer: Option<SocketAddr>, text: &str) {
 
 /// The causes that this worker logged recently, and when.
 #[derive(Default)]
-struct RecentCauses(Vec<(String, Instant)>);
+pub(super) struct RecentCauses(Vec<(String, Instant)>);
 
 impl RecentCauses {
-    fn try_record(&mut self, cause: &str, now: Instant) -> bool {
+    pub(super) fn try_record(&mut self, cause: &str, now: Instant) -> bool {
         self.0.retain(|(_, logged_at)| now.duration_since(*logged_at) < WARNING_INTERVAL);
         let is_due = self.0.len() < CAUSES_MAX && self.0.iter().all(|(recent, _)| recent != cause);
         if is_due {

@@ -6,6 +6,7 @@
 
 mod access_record;
 pub(crate) mod certificate_rejection_log;
+pub(crate) mod invalid_sni_log;
 mod local_response_reason;
 mod observers;
 mod secondary_service_calls;
