@@ -94,7 +94,7 @@ impl Negotiation {
         for item in headers.list_elements(ACCEPT_ENCODING) {
             let (name, parameter) = item.split_once(';').unwrap_or((item, ""));
             let Some((rank, coding)) = self.rank(name.trim_end()) else { continue };
-            let weight = match parameter.trim_start().strip_prefix("q=") {
+            let weight = match q_value(parameter.trim_start()) {
                 None => 1.0,
                 // An unparsable q-value counts as zero: not acceptable.
                 Some(weight) => weight.trim().parse().unwrap_or(0.0),
@@ -116,14 +116,23 @@ impl Negotiation {
     fn rank(&self, name: &str) -> Option<(usize, Coding)> {
         match name {
             "*" => Some((0, Coding::Any)),
-            "identity" => Some((self.encodings.len() + 1, Coding::Identity)),
+            _ if name.eq_ignore_ascii_case("identity") => {
+                Some((self.encodings.len() + 1, Coding::Identity))
+            }
             name => {
                 // The last duplicate wins, as in a map.
-                let at = self.encodings.iter().rposition(|known| known.name() == name)?;
+                let at = self
+                    .encodings
+                    .iter()
+                    .rposition(|known| known.name().eq_ignore_ascii_case(name))?;
                 Some((at + 1, Coding::Known(self.encodings[at])))
             }
         }
     }
+}
+
+fn q_value(parameter: &str) -> Option<&str> {
+    parameter.strip_prefix(['q', 'Q'])?.strip_prefix('=')
 }
 
 fn accepts_gzip_by_name(field: &HeaderValue) -> bool {
@@ -134,7 +143,7 @@ fn accepts_gzip_by_name(field: &HeaderValue) -> bool {
     });
     let Some(item) = item else { return false };
     // The last parameter decides. If it is not a q-value, the weight is 1.
-    match item.split(';').skip(1).last().map(str::trim).and_then(|last| last.strip_prefix("q=")) {
+    match item.split(';').skip(1).last().map(str::trim).and_then(q_value) {
         None => true,
         Some(weight) => weight.parse::<f64>().unwrap_or(0.0) > 0.0,
     }
@@ -179,7 +188,13 @@ mod tests {
         check(&["identity, br;q=0.9"], "none");
         check(&["identity;q=0.5, br"], "br");
         check(&["gzip;q=junk"], "none");
-        check(&["GZIP"], "none");
+    }
+
+    #[test]
+    fn names_are_case_insensitive() {
+        check(&["GZIP"], "gzip");
+        check(&["gzip;Q=0, Br"], "br");
+        check(&["Identity, br;Q=0.5"], "none");
     }
 
     #[test]

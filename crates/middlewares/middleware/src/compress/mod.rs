@@ -6,17 +6,20 @@
 mod accept_encoding;
 mod encoded_body;
 mod encoder;
+mod etag;
 mod media_type;
 mod one_pass;
 
 use config::dynamic::Compress as Settings;
-use exchange::{Body, Exchange, Middleware, MiddlewareFlow, Preview, Response, StageState};
-use header_list::HeaderList;
-use http::Method;
-use http::header::{
-    ACCEPT_ENCODING, ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE,
-    HeaderName, HeaderValue, VARY,
+use exchange::{
+    Body, Exchange, Middleware, MiddlewareFlow, Preview, Request, Response, StageState,
 };
+use header_list::HeaderList;
+use http::header::{
+    ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE,
+    CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH, TRAILER, VARY,
+};
+use http::{Method, StatusCode};
 
 use self::accept_encoding::Negotiation;
 use self::encoded_body::{EncodedBody, FlushPolicy};
@@ -45,6 +48,14 @@ struct EncodingChoice {
     encoding: Option<Encoding>,
 }
 
+struct RequestState {
+    choice: Option<EncodingChoice>,
+    /// The tags of compressed responses in `If-None-Match`.
+    cached_tags: Vec<String>,
+}
+
+/// Checksums of the uncompressed body.
+const DIGEST_HEADERS: [&str; 4] = ["content-digest", "repr-digest", "digest", "content-md5"];
 const VARY_ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 /// gRPC compresses its own messages.
 const GRPC_CONTENT_TYPE: &str = "application/grpc";
@@ -80,11 +91,29 @@ impl Compress {
         })
     }
 
+    /// Returns `None` to leave the response uncompressed.
+    fn negotiate(&self, request: &Request) -> Option<EncodingChoice> {
+        let media_type = request.headers.media_type();
+        let is_type = |name: &str| media_type.eq_ignore_ascii_case(name.as_bytes());
+        let is_excluded = match &self.content_types {
+            ContentTypeFilter::AllBut(types) => types.iter().any(|it| is_type(it)),
+            ContentTypeFilter::Only(_) => is_type(GRPC_CONTENT_TYPE),
+        };
+        if request.method == Method::HEAD || is_excluded || has_no_transform(&request.headers) {
+            return None;
+        }
+        self.negotiation.choose(&request.headers)
+    }
+
     /// Returns `true` if the response headers permit compression, regardless of size.
     fn is_compressible(&self, headers: &HeaderList, encoding: Encoding) -> bool {
         let is_present = |name| headers.get(name).is_some_and(|value| !value.is_empty());
         // Traefik: brotli and zstd compress partial content, which no client can reassemble.
         if is_present(CONTENT_ENCODING) || is_present(CONTENT_RANGE) {
+            return false;
+        }
+        let is_digest = |name: &str| DIGEST_HEADERS.iter().any(|it| it.eq_ignore_ascii_case(name));
+        if has_no_transform(headers) || headers.list_elements(TRAILER).any(is_digest) {
             return false;
         }
         if encoding == Encoding::Gzip && headers.contains_key(NO_GZIP) {
@@ -133,36 +162,39 @@ impl Compress {
 
 impl Middleware for Compress {
     fn on_request(&self, exchange: &mut Exchange, state: &mut StageState) -> MiddlewareFlow {
-        let request = &exchange.request;
-        if request.method == Method::HEAD {
-            return MiddlewareFlow::Continue;
-        }
-        let media_type = request.headers.media_type();
-        let is_type = |name: &str| media_type.eq_ignore_ascii_case(name.as_bytes());
-        let is_excluded = match &self.content_types {
-            ContentTypeFilter::AllBut(types) => types.iter().any(|it| is_type(it)),
-            ContentTypeFilter::Only(_) => is_type(GRPC_CONTENT_TYPE),
-        };
-        if is_excluded {
-            return MiddlewareFlow::Continue;
-        }
-        let choice = self.negotiation.choose(&request.headers);
-        if let Some(chosen) = choice {
-            // Allocates one byte, and only if the response may change.
-            *state = Some(Box::new(chosen));
+        let request = &mut exchange.request;
+        etag::restore(&mut request.headers, &IF_MATCH);
+        let cached_tags = etag::restore(&mut request.headers, &IF_NONE_MATCH);
+        let choice = self.negotiate(request);
+        if choice.is_some() || !cached_tags.is_empty() {
+            *state = Some(Box::new(RequestState { choice, cached_tags }));
         }
         MiddlewareFlow::Continue
     }
 
     fn on_response(&self, exchange: &mut Exchange, state: &mut StageState) -> MiddlewareFlow {
-        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<EncodingChoice>());
+        let state = state.as_ref().and_then(|state| state.downcast_ref::<RequestState>());
         let response = &mut exchange.response;
         if response.upgrade.is_some() {
             return MiddlewareFlow::Continue;
         }
-        let Some(chosen) = chosen else {
-            // Traefik: sets `Vary` only for clients that negotiate an encoding.
-            implicit_vary::record(response, ACCEPT_ENCODING);
+        let is_not_modified = response.status == StatusCode::NOT_MODIFIED;
+        if is_not_modified
+            && let Some(tag) = etag::for_compressed(&response.headers)
+            && state.is_some_and(|it| it.cached_tags.iter().any(|cached| tag == *cached))
+        {
+            response.headers.insert(ETAG, tag);
+        }
+        let Some(chosen) = state.and_then(|it| it.choice) else {
+            // Traefik: sets no `Vary` here, even if other clients get the response compressed.
+            if is_not_modified
+                || self.is_large_enough(response, Encoding::Gzip)
+                    && self.is_compressible(&response.headers, Encoding::Gzip)
+            {
+                self.add_vary(&mut response.headers);
+            } else {
+                implicit_vary::record(response, ACCEPT_ENCODING);
+            }
             return MiddlewareFlow::Continue;
         };
         self.add_vary(&mut response.headers);
@@ -174,19 +206,13 @@ impl Middleware for Compress {
             && self.is_compressible(&response.headers, encoding)
         {
             encode(response, encoding);
-            if encoding == Encoding::Gzip {
-                response.headers.remove(ACCEPT_RANGES);
-            }
         }
         response.headers.remove(NO_GZIP);
         MiddlewareFlow::Continue
     }
 
     fn preview(&self, scratch: &mut Exchange) -> Preview {
-        let mut state = None;
-        self.on_request(scratch, &mut state);
-        let chosen = state.as_ref().and_then(|state| state.downcast_ref::<EncodingChoice>());
-        match chosen.and_then(|chosen| chosen.encoding) {
+        match self.negotiate(&scratch.request).and_then(|chosen| chosen.encoding) {
             None => Preview::pass("does not compress, because the client does not request it"),
             Some(encoding) => {
                 let (name, bytes) = (encoding.name(), self.body_bytes_min);
@@ -214,8 +240,17 @@ fn encode(response: &mut Response, encoding: Encoding) {
         }
         body => EncodedBody::wrap(body, encoding, FlushPolicy::Delayed),
     };
-    response.headers.remove(CONTENT_LENGTH);
+    response.headers.retain(|name, _| {
+        name != CONTENT_LENGTH && name != ACCEPT_RANGES && !DIGEST_HEADERS.contains(&name.as_str())
+    });
+    if let Some(tag) = etag::for_compressed(&response.headers) {
+        response.headers.insert(ETAG, tag);
+    }
     response.headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoding.name()));
+}
+
+fn has_no_transform(headers: &HeaderList) -> bool {
+    headers.list_elements(CACHE_CONTROL).any(|it| it.eq_ignore_ascii_case("no-transform"))
 }
 
 fn is_event_stream(headers: &HeaderList) -> bool {

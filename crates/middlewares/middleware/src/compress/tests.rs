@@ -188,9 +188,9 @@ fn what_else_a_response_says_is_kept() {
         let sent = accept(fixture::response(200, &fields, BIG), encoding);
         fixture::header_lines(&sent.headers).join("\n")
     };
-    let kept = "etag: \"abc\"\nvary: Accept-Encoding\nvary: X-Foo";
+    let kept = "etag: W/\"abc-compressed\"\nvary: Accept-Encoding\nvary: X-Foo";
     assert_eq!(lines("gzip"), format!("content-encoding: gzip\n{kept}"));
-    assert_eq!(lines("br"), format!("accept-ranges: bytes\ncontent-encoding: br\n{kept}"));
+    assert_eq!(lines("br"), format!("content-encoding: br\n{kept}"));
 }
 
 fn check_type(settings: &Settings, encoding: &str, content_type: &str, expected: bool) {
@@ -369,4 +369,42 @@ fn a_stalled_body_of_known_length_is_flushed() {
     let mut text = [0; 6];
     flate2::read::GzDecoder::new(&first[..]).read_exact(&mut text).expect("the first piece");
     assert_eq!(&text, b"<head>");
+}
+
+#[test]
+fn digests_never_describe_another_body() {
+    let response = |name, value| fixture::response(200, &[(name, value)], BIG);
+    check_plain("br", response("Content-Digest", "x"), &["content-encoding: br", VARY_LINE]);
+    check_plain("br", response("Trailer", "Repr-Digest"), &["trailer: Repr-Digest", VARY_LINE]);
+}
+
+#[test]
+fn either_side_can_forbid_compression() {
+    let forbids = ("Cache-Control", "max-age=1, No-Transform");
+    for sent in [
+        accept(fixture::response(200, &[forbids], BIG), "gzip"),
+        run(
+            &settings(),
+            "GET",
+            &[forbids, ("Accept-Encoding", "gzip")],
+            fixture::response(200, &[], BIG),
+        ),
+    ] {
+        assert!(!sent.headers.contains_key(CONTENT_ENCODING));
+    }
+}
+
+#[test]
+fn a_compressible_response_varies_for_all_clients() {
+    check_plain("identity", fixture::response(200, &[], BIG), &[VARY_LINE]);
+}
+
+#[test]
+fn a_304_has_the_tag_that_the_client_stored() {
+    for tag in ["\"a\"", "W/\"a-compressed\""] {
+        let request = [("Accept-Encoding", "gzip"), ("If-None-Match", tag)];
+        let sent =
+            run(&settings(), "GET", &request, fixture::response(304, &[("ETag", "\"a\"")], ""));
+        assert_eq!(sent.headers["etag"], tag);
+    }
 }
