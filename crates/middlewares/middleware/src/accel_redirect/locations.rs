@@ -8,7 +8,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 
 use super::X_ACCEL_REDIRECT;
 
-/// Services by path prefix. A prefix has no trailing slash, and the longest comes first.
+/// Services by path prefix. The longest comes first.
 pub(super) struct InternalLocations<S>(Vec<(String, S)>);
 
 /// Why a redirect is not followed. The messages omit the path, which may be a secret.
@@ -35,10 +35,10 @@ impl<S> InternalLocations<S> {
                 ));
             };
             let prefix = path.trim_end_matches('/');
-            if locations.iter().any(|(other, _)| other == prefix) {
+            if locations.iter().any(|(other, _)| other.trim_end_matches('/') == prefix) {
                 return Err(format!("accelRedirect: duplicate prefix {text:?}"));
             }
-            locations.push((prefix.to_owned(), service));
+            locations.push((path, service));
         }
         locations.sort_by_key(|(prefix, _)| Reverse(prefix.len()));
         Ok(Self(locations))
@@ -57,8 +57,12 @@ impl<S> InternalLocations<S> {
         let path =
             normalize_path(parts.next().unwrap_or_default()).ok_or(RedirectError::UnsafePath)?;
         let found = self.0.iter().find_map(|(prefix, service)| {
-            let rest = path.strip_prefix(prefix.as_str()).filter(|rest| rest.starts_with('/'))?;
-            Some((service, rest))
+            let rest = if path == *prefix {
+                "/"
+            } else {
+                path.strip_prefix(prefix.trim_end_matches('/'))?
+            };
+            rest.starts_with('/').then_some((service, rest))
         });
         let (service, rest) = found.ok_or(RedirectError::UnknownPrefix)?;
         let target = match parts.next() {
@@ -70,7 +74,8 @@ impl<S> InternalLocations<S> {
 
     /// Lists the prefixes for a message.
     pub(super) fn format_prefixes(&self) -> String {
-        let prefixes: Vec<String> = self.0.iter().map(|(prefix, _)| format!("{prefix}/")).collect();
+        let prefixes: Vec<String> =
+            self.0.iter().map(|(prefix, _)| format!("{}/", prefix.trim_end_matches('/'))).collect();
         prefixes.join(", ")
     }
 }
@@ -78,8 +83,13 @@ impl<S> InternalLocations<S> {
 /// Decodes a path once, as nginx does, merges its slashes, and escapes it again. Returns `None` if
 /// it could leave its location.
 fn normalize_path(path: &[u8]) -> Option<String> {
-    let mut decoded: Vec<u8> = percent_decode(path).collect();
-    decoded.dedup_by(|byte, before| *byte == b'/' && *before == b'/');
+    let mut decoded = Vec::new();
+    for byte in percent_decode(path) {
+        // An embedded URL keeps its `://`.
+        if byte != b'/' || !decoded.ends_with(b"/") || decoded.ends_with(b":/") {
+            decoded.push(byte);
+        }
+    }
     // Some servers also split at a backslash, or ignore what follows a semicolon.
     let mut names = decoded.split(|byte| matches!(byte, b'/' | b'\\'));
     let is_unsafe = names.any(|name| name == b".." || name.starts_with(b"..;"))
@@ -130,6 +140,9 @@ mod tests {
     #[test]
     fn paths_are_decoded_once_and_queries_kept() {
         check("/files/x.pdf", Ok((1, "/x.pdf")));
+        check("/files?id=7", Ok((1, "/?id=7")));
+        check("/files/a b", Ok((1, "/a%20b")));
+        check("/files/https://a.org//x", Ok((1, "/https://a.org/x")));
         check("/files//srv/./x", Ok((1, "/srv/x")));
         check("/files/a%20b/é #1?sig=a%2Fb;c d", Ok((2, "/%C3%A9%20%231?sig=a%2Fb;c%20d")));
         check("/%66iles%2Fx%3F", Ok((1, "/x%3F")));
@@ -144,7 +157,7 @@ mod tests {
         {
             check(value, Err(RedirectError::UnsafePath));
         }
-        for value in ["", "/files", "/filesx/y", "files/x", "@named", "http://a.org/files/x"] {
+        for value in ["", "/filesx/y", "files/x", "@named", "http://a.org/files/x"] {
             check(value, Err(RedirectError::UnknownPrefix));
         }
         assert_eq!(find(&["/files/a", "/files/b"]), Err(RedirectError::Repeated));

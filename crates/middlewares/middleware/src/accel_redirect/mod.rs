@@ -14,8 +14,8 @@ use exchange::{
 };
 use header_list::HeaderList;
 use http::header::{
-    ALT_SVC, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE,
-    CONTENT_TYPE, EXPIRES, SET_COOKIE, VARY,
+    ACCEPT_RANGES, ALT_SVC, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LENGTH,
+    CONTENT_RANGE, CONTENT_TYPE, EXPIRES, RANGE, SET_COOKIE, VARY,
 };
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use telemetry::ReasonCode;
@@ -52,6 +52,9 @@ impl AccelRedirect {
             Err(error) => return respond_with_error(exchange, &upstream, redirect_failure(error)),
         };
         request.target = target;
+        if forbids_ranges(&upstream) {
+            request.headers.remove(RANGE);
+        }
         let (client, connection) =
             (Rc::clone(&exchange.subrequest_client), Rc::clone(&exchange.connection));
         match client.call(service, &connection, request).await {
@@ -140,6 +143,25 @@ fn copy_upstream_headers(upstream: &HeaderList, response: &mut Response) {
     if let Some(kind) = kind.filter(|_| status.is_success() && !has_parts) {
         headers.insert(CONTENT_TYPE, kind.clone());
     }
+    if let Some(kind) =
+        type_with_charset(upstream, headers).filter(|_| status.is_success() && !has_parts)
+    {
+        headers.insert(CONTENT_TYPE, kind);
+    }
+    if forbids_ranges(upstream) {
+        headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
+    }
+}
+
+fn forbids_ranges(upstream: &HeaderList) -> bool {
+    upstream.list_elements(ACCEPT_RANGES).any(|unit| unit.eq_ignore_ascii_case("none"))
+}
+
+/// Returns the download's media type with the upstream's `X-Accel-Charset`.
+fn type_with_charset(upstream: &HeaderList, download: &HeaderList) -> Option<HeaderValue> {
+    let charset = upstream.get("x-accel-charset").filter(|it| !it.is_empty())?;
+    let kind = Some(download.media_type()).filter(|it| !it.is_empty())?;
+    HeaderValue::from_bytes(&[kind, b"; charset=", charset.as_bytes()].concat()).ok()
 }
 
 fn redirect_failure(error: RedirectError) -> ProxyError {
@@ -164,3 +186,19 @@ const STAGE_NAME: &str = "accel-redirect@internal";
 const X_ACCEL_REDIRECT: HeaderName = HeaderName::from_static("x-accel-redirect");
 const CACHING_HEADERS: [&str; 5] =
     ["cache-control", "expires", "cdn-cache-control", "surrogate-control", "x-accel-expires"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture;
+
+    #[test]
+    fn the_upstream_can_set_the_charset_and_forbid_ranges() {
+        let upstream =
+            fixture::headers(&[("X-Accel-Charset", "koi8-r"), ("Accept-Ranges", "none")]);
+        let mut file = fixture::response(200, &[("Content-Type", "text/plain; charset=utf-8")], "");
+        copy_upstream_headers(&upstream, &mut file);
+        assert_eq!(file.headers["content-type"], "text/plain; charset=koi8-r");
+        assert_eq!(file.headers["accept-ranges"], "none");
+    }
+}
