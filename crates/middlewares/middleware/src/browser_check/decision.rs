@@ -198,7 +198,7 @@ impl<'a> Decision<'a> {
                 QuotaAccount::Known(client, network)
             }
         };
-        if !is_busy {
+        if !is_busy && matches!(account, QuotaAccount::Known(..)) {
             Verdict::Passes(BrowserCheckOutcome::Part)
         } else if check.quota.has_capacity(account, check.started_at.elapsed()) {
             Verdict::Metered(account)

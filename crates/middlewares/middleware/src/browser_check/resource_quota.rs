@@ -1,4 +1,5 @@
-//! Limits on resource requests of clients without a pass, while their network is busy.
+//! Limits on resource requests of clients without a pass, while their network is busy. With
+//! `when: always`, unknown clients are limited at any load.
 //!
 //! Such a request cannot be challenged, and its headers may be forged. The response shows what it
 //! really was, so an HTML page uses 50 times as much quota as an image. Denied requests use none.

@@ -118,3 +118,11 @@ fn clients_stay_known_when_the_options_change() {
     get(&before, ANN, OPENS, "text/html");
     assert_eq!(get(&after, ANN, ANYTHING, "application/json"), UPSTREAM);
 }
+
+#[test]
+fn always_limits_unknown_clients_without_load() {
+    for fields in [IMAGE, &[BROWSER, ("Accept", "*/*"), ("Authorization", "x")]] {
+        let check = middleware(json!({"when": "always"}));
+        assert_eq!(served(&check, ANN, fields, "text/html"), 10);
+    }
+}
