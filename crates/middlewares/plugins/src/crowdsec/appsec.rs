@@ -26,7 +26,8 @@ pub(super) struct AppSecClient {
 
 /// Reason for denying a request.
 pub(super) enum AppSecDenial {
-    Dangerous,
+    /// A ban, with the status that AppSec chose for it.
+    Dangerous(Option<StatusCode>),
     /// The client may solve a CAPTCHA.
     Captcha,
     /// AppSec supplied its own response, such as a bot challenge.
@@ -162,9 +163,17 @@ impl AppSecResponse {
             "captcha" => AppSecDenial::Captcha,
             "challenge" => self
                 .into_challenge_response()
-                .map_or(AppSecDenial::Dangerous, |it| AppSecDenial::Own(Box::new(it))),
-            _ => AppSecDenial::Dangerous,
+                .map_or(AppSecDenial::Dangerous(None), |it| AppSecDenial::Own(Box::new(it))),
+            _ => AppSecDenial::Dangerous(self.ban_status()),
         }
+    }
+
+    /// Returns `http_status` if a page can have it. AppSec's default of 403 leaves the choice to
+    /// `remediationStatusCode`.
+    fn ban_status(&self) -> Option<StatusCode> {
+        let is_usable = (200..600).contains(&self.http_status)
+            && ![204, 205, 304, 403].contains(&self.http_status);
+        StatusCode::from_u16(self.http_status).ok().filter(|_| is_usable)
     }
 
     /// Builds the challenge response. Returns `None` if it is empty or invalid.
@@ -245,7 +254,7 @@ mod tests {
     /// Lets a firewall look that answers with this status. `blocks`: what the options say that begin so.
     async fn look(status: u16, body: Body, blocks: bool) -> Result<(), &'static str> {
         told(status, "", body, blocks).await.map_err(|refusal| match refusal {
-            AppSecDenial::Dangerous => DANGEROUS,
+            AppSecDenial::Dangerous(_) => DANGEROUS,
             AppSecDenial::TechnicalIssue => TECHNICAL_ISSUE,
             AppSecDenial::Captcha => "captcha",
             AppSecDenial::Own(_) => "own",
@@ -315,7 +324,7 @@ mod tests {
         for other in [r#"{"action": "ban", "http_status": 403}"#, r#"{"action": "challenge"}"#, "x"]
         {
             let refusal = told(403, other, Body::Empty, true).await;
-            assert!(matches!(refusal, Err(AppSecDenial::Dangerous)), "{other}");
+            assert!(matches!(refusal, Err(AppSecDenial::Dangerous(None))), "{other}");
         }
     }
 
@@ -324,5 +333,13 @@ mod tests {
         assert_eq!(look(502, Body::Empty, false).await, Ok(()));
         assert_eq!(look(502, Body::Empty, true).await, Err(TECHNICAL_ISSUE));
         assert_eq!(look(403, Bytes::from("a=1").into(), false).await, Err(DANGEROUS));
+    }
+
+    #[test]
+    fn a_ban_has_the_status_that_appsec_chose() {
+        let status =
+            |http_status| AppSecResponse { http_status, ..AppSecResponse::default() }.ban_status();
+        assert_eq!(status(418), Some(StatusCode::IM_A_TEAPOT));
+        assert_eq!([0, 101, 204, 403, 600].map(status), [None; 5]);
     }
 }

@@ -123,7 +123,18 @@ impl Crowdsec {
                     Err(Some(response)) => return MiddlewareFlow::respond(response),
                     Err(None) => Some(DenialReason::Firewall),
                 },
-                Err(AppSecDenial::Dangerous) => Some(DenialReason::Firewall),
+                Err(AppSecDenial::Dangerous(Some(status))) => {
+                    self.api.count_request(true);
+                    let mut response =
+                        self.ban_response.build(exchange, client, DenialReason::Firewall);
+                    response.status = status;
+                    // Unlike 403, statuses such as 404 are cacheable by default.
+                    response
+                        .headers
+                        .insert(http::header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+                    return MiddlewareFlow::respond(response);
+                }
+                Err(AppSecDenial::Dangerous(None)) => Some(DenialReason::Firewall),
                 Err(AppSecDenial::TechnicalIssue) => Some(DenialReason::TechnicalIssue),
             },
             (denial, _) => denial,
