@@ -1,7 +1,7 @@
 //! The Redis backend, also for compatible servers. Keyspace notifications signal changes.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::remote_source::invalid_settings_diagnostic;
 
@@ -11,6 +11,7 @@ use config::static_config::{Redis as Settings, RedisSentinel};
 use futures_util::StreamExt;
 use redis::aio::{MultiplexedConnection, PubSub};
 use redis::{AsyncConnectionConfig, RedisConnectionInfo, RedisError, Value, cmd};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 
 use super::{DEBOUNCE, IDLE_TIMEOUT, KvStore, Pairs};
@@ -62,7 +63,9 @@ impl<'a> RedisKvStore<'a> {
         let mut last = RedisStoreError("providers.redis.endpoints is empty".to_owned());
         let endpoints = match &self.settings.sentinel {
             None => self.settings.endpoints.clone(),
-            Some(sentinel) => self.discover_nodes(sentinel).await?,
+            Some(sentinel) => {
+                self.order_nodes(sentinel, self.discover_nodes(sentinel).await?).await
+            }
         };
         let wants_master = self.settings.sentinel.as_ref().is_some_and(|it| !allows_replicas(it));
         for endpoint in &endpoints {
@@ -76,6 +79,31 @@ impl<'a> RedisKvStore<'a> {
             }
         }
         Err(last)
+    }
+
+    /// Orders the nodes at random, or by round-trip time. The choice lasts as long as the connection.
+    async fn order_nodes(&self, sentinel: &RedisSentinel, mut nodes: Vec<String>) -> Vec<String> {
+        fastrand::shuffle(&mut nodes);
+        if !sentinel.latency_strategy {
+            return nodes;
+        }
+        let probes = nodes.into_iter().map(|node| async move {
+            let time = tokio::time::timeout(PROBE_TIMEOUT, self.round_trip_time(&node)).await;
+            (time.ok().flatten().unwrap_or(Duration::MAX), node)
+        });
+        let mut timed = futures_util::future::join_all(probes).await;
+        timed.sort();
+        timed.into_iter().map(|(_, node)| node).collect()
+    }
+
+    /// Times a `PING`. The error for an unauthenticated client counts as a response.
+    async fn round_trip_time(&self, endpoint: &str) -> Option<Duration> {
+        let dialer = self.build_dialer(endpoint).ok()?;
+        let mut stream = dialer.connect_raw().await.ok()?;
+        let sent_at = Instant::now();
+        stream.write_all(b"*1\r\n$4\r\nPING\r\n").await.ok()?;
+        stream.flush().await.ok()?;
+        stream.read_u8().await.ok().map(|_| sent_at.elapsed())
     }
 
     /// Queries Sentinel for the addresses of the data nodes.
@@ -205,8 +233,10 @@ impl KvStore for RedisKvStore<'_> {
             tokio::time::sleep(POLL_INTERVAL).await;
             return Ok(());
         };
+        // A frozen master keeps its connections open after a failover.
+        let idle = if self.settings.sentinel.is_some() { POLL_INTERVAL } else { IDLE_TIMEOUT };
         loop {
-            let notice = tokio::time::timeout(IDLE_TIMEOUT, notices.on_message().next()).await;
+            let notice = tokio::time::timeout(idle, notices.on_message().next()).await;
             let is_there = match notice {
                 Ok(notice) => notice.is_some(),
                 Err(_) => {
@@ -316,7 +346,42 @@ fn escape_glob(text: &str) -> String {
     text.chars().flat_map(escaped).collect()
 }
 
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The polling interval without keyspace notifications.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const BATCH_SIZE: usize = 500;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn strategies_order_the_nodes() {
+        let settings = Settings::default();
+        let store = RedisKvStore { settings: &settings, root: String::new(), connections: None };
+        let mut nodes = Vec::new();
+        for reply in ["", "+PONG\r\n"] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            nodes.push(listener.local_addr().expect("an address").to_string());
+            tokio::spawn(async move {
+                while let Ok((mut stream, _)) = listener.accept().await {
+                    stream.read_exact(&mut [0; 14]).await.expect("a PING");
+                    stream.write_all(reply.as_bytes()).await.expect("a connection");
+                }
+            });
+        }
+        for (latency_strategy, expected) in [(true, [false, true]), (false, [true, true])] {
+            let sentinel = RedisSentinel {
+                latency_strategy,
+                random_strategy: true,
+                ..RedisSentinel::default()
+            };
+            let mut chosen = Vec::new();
+            for _ in 0..40 {
+                chosen.push(store.order_nodes(&sentinel, nodes.clone()).await.remove(0));
+            }
+            assert_eq!([0, 1].map(|it| chosen.contains(&nodes[it])), expected);
+        }
+    }
+}
