@@ -77,9 +77,16 @@ impl<'a> ProviderEnv<'a> {
         base: &str,
         certificate: Option<(String, String)>,
     ) -> Result<ApiClient, String> {
-        let tls = certificate.map(|(cert, key)| {
-            clients::load_tls_config(&ClientTls { cert, key, ..ClientTls::default() })
-        });
+        let tls = certificate.map(|(cert, key)| ClientTls { cert, key, ..ClientTls::default() });
+        self.api_client_with_tls(base, tls.as_ref())
+    }
+
+    pub(super) fn api_client_with_tls(
+        &self,
+        base: &str,
+        tls: Option<&ClientTls>,
+    ) -> Result<ApiClient, String> {
+        let tls = tls.map(clients::load_tls_config);
         let tls = tls.transpose().map_err(|error| error.to_string())?;
         ApiClient::with_options(base, &[], HttpClientOptions { tls, ..self.client_options() })
     }
@@ -272,6 +279,11 @@ pub(super) fn scalar_to_string(value: &Value) -> Option<String> {
     }
 }
 
+pub(super) fn required_id(value: &Value) -> Result<String, AcmeError> {
+    scalar_to_string(value)
+        .ok_or_else(|| AcmeError::unavailable("missing ID in the DNS provider's response"))
+}
+
 pub(super) const FORM_CONTENT_TYPE: &str = "application/x-www-form-urlencoded";
 /// Minimum interval between requests. Providers allow about five per second.
 const REQUEST_INTERVAL_MIN: Duration = Duration::from_millis(250);
@@ -280,13 +292,15 @@ const THROTTLE_DELAY_MAX: Duration = Duration::from_secs(60);
 const ATTEMPTS_MAX: usize = 6;
 /// Response timeout, in seconds.
 const TIMEOUT_SECS: u32 = 30;
-/// Throttling error codes of Route 53 (which responds with 400), Alibaba, Google and Tencent.
+/// Throttling error codes of Route 53 (which responds with 400), Alibaba, Google, Tencent and DNS
+/// Made Easy.
 const THROTTLE_ERROR_CODES: &[&str] = &[
     "<Code>Throttling",
     "PriorRequestNotComplete",
     "\"Throttling",
     "rateLimitExceeded",
     "RequestLimitExceeded",
+    "[\"Rate limit exceeded",
 ];
 /// Longer responses contain records, not an error.
 const ERROR_BYTES_MAX: usize = 4096;

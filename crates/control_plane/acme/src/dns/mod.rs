@@ -16,9 +16,12 @@ mod cleanup_journal;
 mod cloudflare;
 #[cfg(test)]
 mod conversations;
+mod cpanel;
 mod declarative;
 mod declarative_providers;
 mod desec;
+mod directadmin;
+mod dnsmadeeasy;
 mod duckdns;
 mod exec;
 mod gandi;
@@ -30,12 +33,15 @@ mod httpreq;
 mod hurricane;
 mod inwx;
 mod ipv64;
+mod ispconfig;
 mod joker;
 mod linode;
 mod lookup;
 mod manual;
 mod namecheap;
 mod netcup;
+mod netlify;
+mod ns1;
 mod ovh;
 mod pdns;
 pub(crate) mod provider_forms;
@@ -111,6 +117,15 @@ impl ZoneRecord {
     fn unquote_if_matching(&self, text: &str) -> String {
         let is_own = text.trim_matches('"') == self.value;
         if is_own { self.value.clone() } else { text.to_owned() }
+    }
+
+    /// Returns `true` if a listed TXT record is this one. Its name is written as in a zone file.
+    fn matches(&self, name: &str, value: &str) -> bool {
+        let has_name = match name.strip_suffix('.') {
+            Some(absolute) => absolute.eq_ignore_ascii_case(&self.name),
+            None => name.trim_start_matches('@').eq_ignore_ascii_case(self.relative_name()),
+        };
+        has_name && value.trim_matches('"') == self.value
     }
 
     /// Returns the challenge token.

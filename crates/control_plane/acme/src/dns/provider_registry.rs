@@ -3,9 +3,10 @@
 use super::api_client::ProviderEnv;
 use super::declarative::{self, ProviderTemplate};
 use super::{
-    DnsProvider, acme_dns, alidns, azure, cloudflare, declarative_providers, desec, duckdns, exec,
-    gandi, gcloud, godaddy, hostinger, httpreq, hurricane, inwx, ipv64, joker, linode, manual,
-    namecheap, netcup, ovh, pdns, regru, rfc2136, route53, tencentcloud, transip, yandexcloud,
+    DnsProvider, acme_dns, alidns, azure, cloudflare, cpanel, declarative_providers, desec,
+    directadmin, dnsmadeeasy, duckdns, exec, gandi, gcloud, godaddy, hostinger, httpreq, hurricane,
+    inwx, ipv64, ispconfig, joker, linode, manual, namecheap, netcup, netlify, ns1, ovh, pdns,
+    regru, rfc2136, route53, tencentcloud, transip, yandexcloud,
 };
 
 /// A DNS provider with lego's defaults for it.
@@ -68,9 +69,12 @@ const PROVIDERS: &[DnsProviderSpec] = &[
     provider_spec("bunny", "BUNNY_", 60, 120, Rows(&declarative_providers::BUNNY)),
     provider_spec("cloudflare", "CLOUDFLARE_ CF_", 120, 120, Code(cloudflare::new)),
     provider_spec("cloudns", "CLOUDNS_", 60, 180, Rows(&declarative_providers::CLOUDNS)),
+    provider_spec("cpanel", "CPANEL_", 300, 120, Code(cpanel::new)),
     provider_spec("desec", "DESEC_", 3600, 120, Code(desec::new)),
     provider_spec("digitalocean", "DO_", 30, 120, Rows(&declarative_providers::DIGITALOCEAN)),
+    provider_spec("directadmin", "DIRECTADMIN_", 30, 120, Code(directadmin::new)),
     provider_spec("dnsimple", "DNSIMPLE_", 120, 120, Rows(&declarative_providers::DNSIMPLE)),
+    provider_spec("dnsmadeeasy", "DNSMADEEASY_", 120, 120, Code(dnsmadeeasy::new)),
     provider_spec("dnspod", "DNSPOD_", 600, 120, Rows(&declarative_providers::DNSPOD)),
     provider_spec(
         "domeneshop domainnameshop",
@@ -94,6 +98,7 @@ const PROVIDERS: &[DnsProviderSpec] = &[
     provider_spec("inwx", "INWX_", 300, 360, Code(inwx::new)),
     provider_spec("ionos", "IONOS_", 300, 900, Rows(&declarative_providers::IONOS)),
     provider_spec("ipv64", "IPV64_", 60, 120, Code(ipv64::new)),
+    provider_spec("ispconfig", "ISPCONFIG_", 120, 180, Code(ispconfig::new)),
     provider_spec("joker", "JOKER_", 120, 120, Code(joker::new)),
     provider_spec("linode linodev4", "LINODE_", 300, 120, Code(linode::new)),
     // The operator has to read the log first.
@@ -103,6 +108,8 @@ const PROVIDERS: &[DnsProviderSpec] = &[
     // lego waits one minute, and its users configure half an hour (lego#967).
     provider_spec("namesilo", "NAMESILO_", 3600, 1800, Rows(&declarative_providers::NAMESILO)),
     provider_spec("netcup", "NETCUP_", 300, 1200, Code(netcup::new)),
+    provider_spec("netlify", "NETLIFY_", 300, 120, Code(netlify::new)),
+    provider_spec("ns1", "NS1_", 120, 120, Code(ns1::new)),
     provider_spec("ovh", "OVH_", 120, 120, Code(ovh::new)),
     provider_spec("pdns", "PDNS_", 120, 120, Code(pdns::new)),
     provider_spec("porkbun", "PORKBUN_", 600, 600, Rows(&declarative_providers::PORKBUN)),
