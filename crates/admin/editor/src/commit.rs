@@ -15,7 +15,7 @@ use serde_json::Value;
 use storage::store::{Store, WriteCondition};
 
 use crate::config_dir::{ConfigDir, FileReplacement, StagedFile, sha256_hex};
-use crate::drafts::{FileDrafts, changed_paths, precondition_error};
+use crate::drafts::{FileDrafts, changed_paths, precondition_error, redact_content};
 use crate::edit_response::{build_response, findings_to_json};
 use crate::error::{Durability, EditorError};
 use crate::history::{ChangedFile, HistoryEntry};
@@ -24,7 +24,7 @@ use crate::object_graph::ObjectGraph;
 use crate::validate::{CallerRoute, ValidationReport};
 use crate::{
     Author, Editor, PENDING_COMMIT_KEY, cost_limits, editor_settings, external_changes,
-    format_rfc3339, host_scope, unix_now,
+    format_rfc3339, host_scope, related_objects, unix_now,
 };
 
 /// A change that is written on this node.
@@ -34,6 +34,14 @@ pub(crate) struct Committed {
     durability: Durability,
 }
 
+/// How much of the configuration is validated.
+#[derive(Clone, Copy)]
+pub(crate) enum ValidationExtent<'a> {
+    All,
+    /// What the change can interact with. Holds the changed files without their folded objects.
+    Related(&'a [FileReplacement]),
+}
+
 impl Editor {
     /// Validates the new file contents and computes their effect. Returns `None` if nothing
     /// changes. Also returns the fingerprints for [`HistoryEntry::authored`].
@@ -41,6 +49,7 @@ impl Editor {
         &self,
         replacements: &[FileReplacement],
         author: &Author<'_>,
+        extent: ValidationExtent<'_>,
     ) -> Result<Option<(ValidationReport, BTreeSet<String>)>, EditorError> {
         if replacements.is_empty() {
             return Ok(None);
@@ -55,9 +64,12 @@ impl Editor {
             .iter()
             .map(|it| (it.target.path.clone(), it.new_content.as_str().into()))
             .collect();
-        let touched =
-            author.hosts.map(|_| host_scope::check_changed_keys(replacements)).transpose()?;
-        cost_limits::check_regexes(replacements)?;
+        let excerpts = match extent {
+            ValidationExtent::All => replacements,
+            ValidationExtent::Related(excerpts) => excerpts,
+        };
+        let touched = author.hosts.map(|_| host_scope::check_changed_keys(excerpts)).transpose()?;
+        cost_limits::check_regexes(excerpts)?;
         let updates = [
             self.validator.decode_with_files(&BTreeMap::new()),
             self.validator.decode_with_files(&texts),
@@ -84,10 +96,22 @@ impl Editor {
             authored =
                 self.host_scope(author, &state, &old)?.authorize_change(&new, touched, origin)?;
         } else {
-            cost_limits::reject_special_files(replacements)?;
+            cost_limits::reject_special_files(excerpts)?;
         }
+        let configuration = Arc::clone(&self.state.borrow().static_configuration);
+        let related = match extent {
+            ValidationExtent::All => None,
+            ValidationExtent::Related(_) => {
+                related_objects::select(&updates, [&old, &new], &configuration)
+            }
+        };
+        let [old, new] =
+            related.as_ref().map_or([old, new], |it| it.each_ref().map(ObjectGraph::new));
         cost_limits::check_middleware_expansion(&old, &new)?;
-        let report = self.validator.validate(&updates[0], &updates[1], author.route);
+        let report = related
+            .map(|[old, new]| self.validator.validate(&old, &new, author.route))
+            .filter(|report| !report.findings.iter().any(related_objects::needs_all_objects))
+            .unwrap_or_else(|| self.validator.validate(&updates[0], &updates[1], author.route));
         if author.hosts.is_some() && !report.api_exposing_routers.is_empty() {
             return Err(host_scope::scope_error("publish the API"));
         }
@@ -125,7 +149,9 @@ impl Editor {
     ) -> Result<Committed, EditorError> {
         self.check_store(author)?;
         let (mut durability, mut is_in_store) = (Durability::default(), None);
-        let Some((report, authored)) = self.validate(&replacements, author)? else {
+        let Some((report, authored)) =
+            self.validate(&replacements, author, ValidationExtent::All)?
+        else {
             return Ok(Committed {
                 response: build_response(std::iter::empty(), None),
                 durability,
@@ -172,7 +198,10 @@ impl Editor {
             summary = entry.summary,
             "configuration changed through the API"
         );
-        let files = replacements.iter().map(|it| (it, sha256_hex(it.new_content.as_bytes())));
+        let files = replacements.iter().map(|it| {
+            let text = self.redactions.redact(&it.target.name, &it.new_content, redact_content);
+            (it, sha256_hex(it.new_content.as_bytes()), text)
+        });
         let mut response = build_response(files, Some(&report));
         response["number"] = entry.number.into();
         if let Some(is_in_store) = is_in_store {

@@ -1,11 +1,12 @@
 //! Applies a list of changes to in-memory drafts of the files.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::located_tree::ConfigTreeNode;
 use config::parse::{FileFormat, parse};
-use config_edit::{DYNAMIC_SCHEMA, EditBudget, KeyPathSegment, check_editable};
+use config_edit::{DYNAMIC_SCHEMA, EditBudget, FoldedText, KeyPathSegment, check_editable};
 use control::ControlPlaneState;
 use serde_json::{Value, json};
 
@@ -17,8 +18,22 @@ use crate::error::EditorError;
 struct Draft {
     target: EditableFile,
     old_content: Vec<u8>,
+    /// While `folded` is set, a version of that text.
     new_content: String,
+    folded: Option<FoldedText>,
+    /// The whole new content of a finished draft that is folded.
+    unfolded: String,
 }
+
+/// A changed file.
+pub(crate) struct DraftedFile {
+    pub(crate) replacement: FileReplacement,
+    /// Its old and new content without the objects that were not edited.
+    pub(crate) folded: Option<(FoldedText, String)>,
+}
+
+/// Folds a file, given its name and content.
+pub(crate) type Folder<'a> = &'a dyn Fn(&str, &str) -> Option<FoldedText>;
 
 /// The edited files, by name.
 #[derive(Default)]
@@ -33,6 +48,7 @@ impl FileDrafts {
         state: &ControlPlaneState,
         new_file: &str,
         budget: &mut EditBudget,
+        fold: Folder<'_>,
     ) -> Result<(), EditorError> {
         changes.iter().try_for_each(RequestedChange::validate)?;
         for change in changes {
@@ -46,13 +62,22 @@ impl FileDrafts {
                 }
                 (None, None) => new_file.to_owned(),
             };
-            let draft = self.open(&file, config_dir)?;
+            let draft = self.open(&file, config_dir, fold)?;
             draft.apply_change(change, budget)?;
         }
         self.0.values_mut().try_for_each(Draft::finish)
     }
 
-    fn open(&mut self, file: &str, config_dir: &ConfigDir) -> Result<&mut Draft, EditorError> {
+    pub(crate) fn has_folds(&self) -> bool {
+        self.0.values().any(|draft| draft.folded.is_some())
+    }
+
+    fn open(
+        &mut self,
+        file: &str,
+        config_dir: &ConfigDir,
+        fold: Folder<'_>,
+    ) -> Result<&mut Draft, EditorError> {
         let target = config_dir.resolve_file(file)?;
         // Two names may resolve to the same file.
         if let Some(existing) = self.0.iter().find(|(_, draft)| draft.target.path == target.path) {
@@ -66,7 +91,10 @@ impl FileDrafts {
         let new_content = String::from_utf8(old_content.clone())
             .map_err(|_| EditorError::not_editable("syntax", file, "the file is not UTF-8 text"))?;
         target.check_editable(&new_content)?;
-        Ok(self.0.entry(file.to_owned()).or_insert(Draft { target, old_content, new_content }))
+        let folded = fold(&target.name, &new_content);
+        let new_content = folded.as_ref().map_or(new_content, |it| it.text().to_owned());
+        let draft = Draft { target, old_content, new_content, folded, unfolded: String::new() };
+        Ok(self.0.entry(file.to_owned()).or_insert(draft))
     }
 
     /// Finds the file that defines the object at a path.
@@ -119,22 +147,30 @@ impl FileDrafts {
         config_dir: &ConfigDir,
         edit: impl FnOnce(&str) -> Result<String, EditorError>,
     ) -> Result<(), EditorError> {
-        let draft = self.open(file, config_dir)?;
+        let draft = self.open(file, config_dir, &|_, _| None)?;
         draft.new_content = edit(&draft.new_content)?;
         draft.finish()
     }
 
     /// Returns the files whose contents changed.
     pub(crate) fn into_replacements(self) -> Vec<FileReplacement> {
-        let drafts =
-            self.0.into_values().filter(|draft| draft.new_content.as_bytes() != draft.old_content);
-        drafts
-            .map(|Draft { target, old_content, new_content }| FileReplacement {
-                target,
-                old_content,
-                new_content,
-            })
-            .collect()
+        self.into_files().into_iter().map(|file| file.replacement).collect()
+    }
+
+    /// Like [`Self::into_replacements`], with their folded versions.
+    pub(crate) fn into_files(self) -> Vec<DraftedFile> {
+        let drafts = self.0.into_values().filter(|draft| draft.new_content != draft.old_text());
+        let file = |Draft { target, old_content, new_content, folded, unfolded }| {
+            let (new_content, folded) = match folded {
+                Some(old) => (unfolded, Some((old, new_content))),
+                None => (new_content, None),
+            };
+            DraftedFile {
+                replacement: FileReplacement { target, old_content, new_content },
+                folded,
+            }
+        };
+        drafts.map(file).collect()
     }
 
     /// Checks that the original hash of every file is in `hashes`.
@@ -149,6 +185,14 @@ impl FileDrafts {
 }
 
 impl Draft {
+    /// Returns the text that `new_content` started as.
+    fn old_text(&self) -> Cow<'_, str> {
+        match &self.folded {
+            Some(folded) => folded.text().into(),
+            None => String::from_utf8_lossy(&self.old_content),
+        }
+    }
+
     fn apply_change(
         &mut self,
         change: &RequestedChange,
@@ -157,7 +201,7 @@ impl Draft {
         let name = &self.target.name;
         let format = FileFormat::from_file_name(name).unwrap_or(FileFormat::Yaml);
         let reject = |error| EditorError::from_edit_error(error, name);
-        let old = String::from_utf8_lossy(&self.old_content);
+        let old = self.old_text();
         self.new_content = match (&change.text, &change.path) {
             (Some(text), _) => {
                 check_editable(text, name).map_err(reject)?;
@@ -217,7 +261,7 @@ impl Draft {
 
     /// Validates the names of new objects, which appear in references, rules and API URLs.
     fn check_new_names(&self) -> Result<(), EditorError> {
-        let old = String::from_utf8_lossy(&self.old_content);
+        let old = self.old_text();
         let format = FileFormat::from_file_name(&self.target.name).unwrap_or(FileFormat::Yaml);
         let read = |text: &str| parse(text, "", format).ok();
         let Some(new) = read(&self.new_content) else { return Ok(()) };
@@ -246,10 +290,8 @@ impl Draft {
             self.new_content = if is_toml { "# empty\n" } else { "{}\n" }.to_owned();
         }
         let name = &self.target.name;
-        let (old, format) = (
-            String::from_utf8_lossy(&self.old_content),
-            FileFormat::from_file_name(name).unwrap_or(FileFormat::Yaml),
-        );
+        let (old, format) =
+            (self.old_text(), FileFormat::from_file_name(name).unwrap_or(FileFormat::Yaml));
         check_editable(&self.new_content, name)
             .and_then(|()| {
                 config_edit::check_still_redacted(
@@ -261,6 +303,13 @@ impl Draft {
                 )
             })
             .map_err(|declined| EditorError::from_edit_error(declined, name))?;
+        if let Some(folded) = &self.folded {
+            let unfolded = folded.unfold(&self.new_content);
+            self.unfolded =
+                unfolded.ok_or_else(|| EditorError::internal("failed to unfold a file"))?;
+            check_editable(&self.unfolded, name)
+                .map_err(|it| EditorError::from_edit_error(it, name))?;
+        }
         self.check_new_names()
     }
 }

@@ -5,18 +5,14 @@ use config_edit::excerpt::SourceExcerpts;
 use serde_json::{Value, json};
 
 use crate::config_dir::FileReplacement;
-use crate::drafts::redact_content;
 use crate::validate::ValidationReport;
 
-/// Builds the response of `preview` and `apply`.
+/// Builds the response of `preview` and `apply`. Each file comes with a hash and its redacted text.
 pub(crate) fn build_response<'r>(
-    files: impl Iterator<Item = (&'r FileReplacement, String)>,
+    files: impl Iterator<Item = (&'r FileReplacement, String, String)>,
     report: Option<&ValidationReport>,
 ) -> Value {
-    let file = |(replacement, hash): (&FileReplacement, String)| {
-        let name = &replacement.target.name;
-        json!({"file": name, "hash": hash, "text": redact_content(name, &replacement.new_content)})
-    };
+    let file = |(replacement, hash, text): (&FileReplacement, String, String)| json!({"file": replacement.target.name, "hash": hash, "text": text});
     let nothing = || json!({"changes": [], "withoutEffect": []});
     json!({
         "number": null,

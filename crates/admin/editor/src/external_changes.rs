@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use config::decode_dynamic::DecodedConfig;
 use config::static_config::StaticConfiguration;
@@ -12,12 +13,13 @@ use crate::cluster::ClusterState;
 use crate::config_dir::{
     ConfigDir, EditableFile, FileReplacement, StagedFile, remove_stale_temp_files, sha256_hex,
 };
+use crate::redaction_cache::RedactionCache;
 use crate::{Editor, PENDING_COMMIT_KEY, editor_settings};
 
 /// A file that the file provider has read.
 pub(crate) struct LoadedFile<'a> {
     pub(crate) path: &'a Path,
-    content: &'a DecodedConfig,
+    pub(crate) content: &'a DecodedConfig,
 }
 
 /// Returns the file provider's active files.
@@ -91,6 +93,7 @@ impl Editor {
         let mut state = self.state.clone();
         let mut last_updates = Arc::clone(&state.borrow_and_update().updates);
         let mut is_first = true;
+        let mut warmed_at: Option<Instant> = None;
         loop {
             let updates = Arc::clone(&state.borrow_and_update().updates);
             if is_first || !Arc::ptr_eq(&updates, &last_updates) {
@@ -98,11 +101,30 @@ impl Editor {
                 let editor = Arc::clone(&self);
                 let _ = tokio::task::spawn_blocking(move || editor.record_external_changes()).await;
                 self.cluster.iter().for_each(ClusterState::on_local_change);
+                if warmed_at.is_none_or(|it| it.elapsed() >= WARM_UP_INTERVAL) {
+                    let editor = Arc::clone(&self);
+                    let count =
+                        tokio::task::spawn_blocking(move || editor.warm_up_redactions()).await;
+                    warmed_at = count.is_ok_and(|count| count > 0).then(Instant::now);
+                }
             }
             if state.changed().await.is_err() {
                 return;
             }
         }
+    }
+
+    /// Prepares the first preview of each large file, and returns their number.
+    fn warm_up_redactions(&self) -> usize {
+        let state = Arc::clone(&self.state.borrow());
+        let Some((_, settings)) = editor_settings(&state.static_configuration) else { return 0 };
+        let Ok(config_dir) = ConfigDir::new(&settings.folder) else { return 0 };
+        let found = loaded_files(&state).filter_map(|LoadedFile { path, content }| {
+            let text = content.text().filter(|it| RedactionCache::covers(content.file(), it))?;
+            config_edit::check_editable(text, "").ok()?;
+            self.redactions.find(&config_dir.relative_name(path)?, text)
+        });
+        found.take(RedactionCache::ENTRIES_MAX).count()
     }
 
     fn record_external_changes(&self) {
@@ -146,3 +168,6 @@ impl Editor {
         self.history.add(&entry, settings.history)
     }
 }
+
+/// Limits the work for generated files that change often.
+const WARM_UP_INTERVAL: Duration = Duration::from_mins(10);

@@ -1,4 +1,4 @@
-//! Handlers of the calls that read, preview and change files.
+//! Handlers of the calls that read and change files.
 
 use std::sync::Arc;
 
@@ -9,12 +9,11 @@ use serde_json::{Value, json};
 use crate::api_request::EditorRequest;
 use crate::authorization::{Principal, Role};
 use crate::config_dir::{ConfigDir, sha256_hex};
-use crate::drafts::{FileDrafts, IfMatchHashes, redact_content, redact_for_repair};
+use crate::drafts::{FileDrafts, Folder, IfMatchHashes, redact_content, redact_for_repair};
 use crate::edit_request::EditRequest;
-use crate::edit_response::build_response;
 use crate::error::EditorError;
 use crate::object_graph::ObjectGraph;
-use crate::{Author, Editor, drafts, external_changes, history};
+use crate::{Author, Editor, drafts, external_changes};
 
 impl Editor {
     /// Lists the files, or returns one.
@@ -33,8 +32,8 @@ impl Editor {
             let mut view = json!({"file": name, "hash": sha256_hex(&bytes), "reason": reason});
             if has_text {
                 let text = match principal.role >= Role::Editor && principal.hosts.is_none() {
-                    true => redact_for_repair(name, &text),
-                    false => redact_content(name, &text),
+                    true => self.redactions.redact(name, &text, redact_for_repair),
+                    false => self.redactions.redact(name, &text, redact_content),
                 };
                 view["value"] = drafts::content_to_json(name, &text);
                 view["text"] = text.into();
@@ -53,37 +52,6 @@ impl Editor {
             )
         });
         Ok(views.collect())
-    }
-
-    pub(super) fn preview(
-        &self,
-        request: &EditorRequest,
-        principal: &Principal,
-        settings: &Settings,
-    ) -> Result<Value, EditorError> {
-        let edit = EditRequest::parse(request, principal)?;
-        let (drafts, draft_result) = self.build_drafts(&edit, request, principal, settings)?;
-        draft_result?;
-        let replacements = drafts.into_replacements();
-        let judgement =
-            self.validate(&replacements, &Author::new(principal, request, None))?.map(|it| it.0);
-        let files = replacements.iter().map(|it| (it, sha256_hex(&it.old_content)));
-        let mut outcome = build_response(files, judgement.as_ref());
-        outcome["lines"] =
-            replacements.iter().map(history::replacement_diff).collect::<String>().into();
-        if !edit.certificates.is_empty() {
-            outcome["certificates"] = edit.certificates.into();
-        }
-        if let Some(report) = judgement.as_ref().filter(|it| !it.api_exposing_routers.is_empty()) {
-            outcome["opensApi"] = json!(report.api_exposing_routers);
-        }
-        if judgement.is_some_and(|judgement| judgement.locks_out_caller) {
-            outcome["closesWay"] = true.into();
-        }
-        if self.cluster.as_ref().is_some_and(|cluster| cluster.may_have_peers()) {
-            outcome["hasOtherNodes"] = true.into();
-        }
-        Ok(outcome)
     }
 
     pub(super) fn apply(
@@ -108,7 +76,7 @@ impl Editor {
 
     /// Computes the new file contents for an edit. Returns the drafts even if a change is rejected.
     #[allow(clippy::type_complexity)]
-    fn build_drafts(
+    pub(crate) fn build_drafts(
         &self,
         edit: &EditRequest,
         request: &EditorRequest,
@@ -126,10 +94,23 @@ impl Editor {
             budget = EditBudget::new(SCOPED_PARSE_BYTES_MAX);
         }
         let config_dir = ConfigDir::new(&settings.folder)?;
-        let mut drafts = FileDrafts::default();
-        let draft_result =
-            drafts.apply_changes(&edit.changes, &config_dir, &state, &settings.file, &mut budget);
-        Ok((drafts, draft_result))
+        let mut build = |fold: Folder<'_>| {
+            let mut drafts = FileDrafts::default();
+            let result = drafts.apply_changes(
+                &edit.changes,
+                &config_dir,
+                &state,
+                &settings.file,
+                &mut budget,
+                fold,
+            );
+            (drafts, result)
+        };
+        Ok(match build(&|file, text| self.fold(file, text, &edit.changes)) {
+            // An error needs the line numbers of the whole file.
+            (drafts, Err(_)) if drafts.has_folds() => build(&|_, _| None),
+            built => built,
+        })
     }
 }
 

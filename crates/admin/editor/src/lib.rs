@@ -1,7 +1,8 @@
 //! The configuration editor behind `/api/edit` (docs/editor.md). The files remain the source of
 //! truth. Start at the calls in this file, which run on threads that may block.
 //!
-//! - Reading, previewing and applying: `file_handlers.rs`
+//! - Reading and applying: `file_handlers.rs`
+//! - Previewing: `preview.rs`, `related_objects.rs`, `redaction_cache.rs`
 //! - The pipeline: `commit.rs`. New contents (`drafts.rs`) must pass the `hosts` restriction
 //!   (`host_scope.rs`, `host_scope/allowlist.rs`) and `cost_limits.rs` before `validate.rs` builds
 //!   them to find errors and affected requests
@@ -31,7 +32,10 @@ mod first_run;
 mod history;
 mod host_scope;
 mod object_graph;
+mod preview;
 mod records;
+mod redaction_cache;
+mod related_objects;
 mod settings_handlers;
 mod validate;
 
@@ -62,6 +66,7 @@ pub use self::cluster::{ControlNodes, PeerError};
 use self::error::EditorError;
 pub use self::explain_token::read_explain_token;
 use self::history::{EditHistory, HistoryEntry};
+use self::redaction_cache::RedactionCache;
 pub use self::settings_handlers::{BackupWriter, SettingsServices};
 pub use self::validate::{CallerRoute, ConfigValidator, ValidationReport};
 
@@ -76,6 +81,7 @@ pub struct Editor {
     runtime: Handle,
     accounts: AccountStore,
     history: EditHistory,
+    redactions: RedactionCache,
     /// `None` unless this is a control node of a cluster.
     cluster: Option<ClusterState>,
     /// Serializes changes, including the recording of external edits.
@@ -124,6 +130,7 @@ impl Editor {
             accounts: AccountStore::new(store.clone(), shared.clone(), runtime.clone()),
             history: EditHistory::new(store.clone(), shared.zip(repository), runtime.clone()),
             cluster,
+            redactions: RedactionCache::default(),
             change_lock: Mutex::default(),
             read_pool: ResponseOffloader::new(runtime.clone()),
             write_pool: ResponseOffloader::new(runtime.clone()),

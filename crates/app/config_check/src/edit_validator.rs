@@ -39,7 +39,9 @@ impl ConfigValidator for ActiveConfigValidator {
     fn decode_with_files(&self, texts: &BTreeMap<PathBuf, Arc<str>>) -> Vec<MergedProviderConfig> {
         let state = Arc::clone(&self.state.borrow());
         let others = state.updates.iter().filter(|update| *update.provider != *"file");
-        let files = self.file_provider().map(|provider| provider.load_with_overrides(texts));
+        let active = state.updates.iter().find(|update| *update.provider == *"file");
+        let decoded = active.map(|it| it.locations.sources.as_slice()).unwrap_or_default();
+        let files = self.file_provider().map(|it| it.load_with_overrides(texts, decoded));
         others.map(|update| MergedProviderConfig::clone(update)).chain(files).collect()
     }
 

@@ -12,10 +12,12 @@
 //! - Where to change it: `yaml/`, `toml/`
 //! - Size and shape of an edit: `limits.rs`
 //! - Secrets: `redact_secrets.rs` redacts a text, and `restore_secrets.rs` reverses that
+//! - Editing a few objects of a large file: `folding.rs`
 //! - Source excerpts: `excerpt.rs`
 
 pub mod excerpt;
 mod expected_tree;
+mod folding;
 mod limits;
 mod line_offsets;
 mod path;
@@ -38,10 +40,11 @@ use config::located_tree::ConfigTreeValue;
 use config::parse::{FileFormat, ParseError, ParsedDocument, parse_document, strip_bom};
 use serde_json::Value as Json;
 
+pub use self::folding::FoldedText;
 pub use self::limits::{EditBudget, check_text_limits};
 pub use self::path::{KeyPathSegment, format_dotted};
 pub(crate) use self::redact_secrets::redact_preserving_lines;
-pub use self::redact_secrets::{redact_for_repair, redact_text, redact_to_lines};
+pub use self::redact_secrets::{Redactions, redact_for_repair, redact_text, redact_to_lines};
 pub use self::redact_unparsed::redact_to_skeleton;
 pub use self::restore_secrets::{check_still_redacted, restore_all_secrets, restore_secret_values};
 

@@ -64,6 +64,38 @@ pub(crate) fn redact_preserving_lines(
     }))
 }
 
+/// The replacements that redact one text. They can be applied to any part without parsing again.
+pub struct Redactions(Vec<Splice>);
+
+impl Redactions {
+    /// Returns `None` if the text can only be shown as a skeleton.
+    pub fn find(text: &str, format: FileFormat, options: &OptionTree) -> Option<Self> {
+        let secrets = Secrets::find(text, format, options)?;
+        secrets.redact(text, format, options)?;
+        let mut splices = secrets.splices(text, |_, mask| quote_string(mask));
+        splices.sort_by_key(|splice| splice.range.start);
+        Some(Self(splices))
+    }
+
+    /// Returns a part of the text that these were found in, redacted.
+    pub fn apply(&self, text: &str, part: Range<usize>) -> String {
+        let relative = |at: usize| at.clamp(part.start, part.end) - part.start;
+        let splices = self.within(&part).map(|Splice { range, replacement }| {
+            Splice::new(relative(range.start)..relative(range.end), replacement.as_str())
+        });
+        apply_splices(&text[part.clone()], splices.collect())
+    }
+
+    pub(super) fn hides_comment_in(&self, part: &Range<usize>) -> bool {
+        self.within(part).any(|splice| splice.replacement == MASKED_COMMENT)
+    }
+
+    fn within(&self, part: &Range<usize>) -> impl Iterator<Item = &Splice> {
+        let first = self.0.partition_point(|splice| splice.range.end <= part.start);
+        self.0[first..].iter().take_while(|splice| splice.range.start < part.end)
+    }
+}
+
 /// The secrets of a text that parses.
 pub(super) struct Secrets {
     pub(super) root: ConfigTreeNode,
@@ -119,6 +151,10 @@ impl Secrets {
 
     /// `write` gets the source text of a scalar and its mask.
     fn replace(&self, text: &str, write: impl Fn(&str, &str) -> String) -> String {
+        apply_splices(text, self.splices(text, write))
+    }
+
+    fn splices(&self, text: &str, write: impl Fn(&str, &str) -> String) -> Vec<Splice> {
         let scalars = self.scalars.values().map(|Secret { range, mask }| {
             Splice::new(range.clone(), write(&text[range.clone()], mask))
         });
@@ -127,7 +163,7 @@ impl Secrets {
             self.document_end..text.len(),
             redact_to_skeleton(&text[self.document_end..]),
         );
-        apply_splices(text, scalars.chain(comments).chain([rest]).collect())
+        scalars.chain(comments).chain([rest]).collect()
     }
 }
 

@@ -57,6 +57,15 @@ impl DecodedConfig {
         self.source_index.find(kind, name).is_some()
     }
 
+    /// Lists the sections and objects of [`Self::text`] in order, with the offset of each one's first
+    /// line. Only objects whose lines parse on their own have a kind and a name.
+    pub fn outline(&self) -> impl Iterator<Item = (usize, Option<(ConfigObjectKind, &str)>)> {
+        self.source_index.entries.iter().map(|entry| {
+            let object = entry.object().filter(|_| entry.is_self_contained);
+            (entry.offset as usize, object.map(|(kind, name)| (kind, &**name)))
+        })
+    }
+
     /// Adds diagnostics and sorts all of them by location.
     pub(crate) fn add_diagnostics(&mut self, diagnostics: Vec<Diagnostic>) {
         self.diagnostics.extend(diagnostics);

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use config::Diagnostic;
+use config::decode_dynamic::DecodedConfig;
 use config::static_config::FileProvider as Settings;
 use provider_api::{
     ConfigFragment, MergedProviderConfig, Provider, ProviderContext, ProviderFuture,
@@ -81,8 +82,13 @@ impl FileProvider {
 
     /// Returns the configuration that the provider would load at startup if files had the given
     /// contents, keyed by canonical path. Files that do not exist yet are included if the provider
-    /// would read them.
-    pub fn load_with_overrides(&self, texts: &BTreeMap<PathBuf, Arc<str>>) -> MergedProviderConfig {
+    /// would read them. Unchanged files and objects are taken from `decoded`.
+    pub fn load_with_overrides(
+        &self,
+        texts: &BTreeMap<PathBuf, Arc<str>>,
+        decoded: &[Arc<DecodedConfig>],
+    ) -> MergedProviderConfig {
+        let decoded: BTreeMap<&str, _> = decoded.iter().map(|it| (&**it.file(), it)).collect();
         let mut listing = match &self.root {
             Root::Files(paths) => DirectoryListing::from_files(paths),
             Root::Directory(path) => list(path).map(|(listing, _)| listing).unwrap_or_default(),
@@ -94,11 +100,19 @@ impl FileProvider {
             listing.files.extend(below.map(|path| root.join(path)));
         }
         let source = |path: &PathBuf| {
-            let mut file = ConfigFile::new(path);
-            match texts.get(&canonical_path(path)) {
-                Some(text) => file.override_text(Arc::clone(text)),
-                None => drop(file.refresh(RefreshMode::Everything, false)),
-            }
+            let text = if texts.is_empty() { None } else { texts.get(&canonical_path(path)) };
+            let load = |mut file: ConfigFile| {
+                match text {
+                    Some(text) => file.override_text(Arc::clone(text)),
+                    None => drop(file.refresh(RefreshMode::Everything, false)),
+                }
+                file
+            };
+            let known = decoded.get(&*path.to_string_lossy());
+            let file = known.map(|it| load(ConfigFile::with_last_good(path, Arc::clone(it))));
+            // At startup, an emptied file is not an error.
+            let file = file.filter(|it| it.content().is_ok());
+            let file = file.unwrap_or_else(|| load(ConfigFile::new(path)));
             ConfigFragment { name: file.name(), content: file.content() }
         };
         let sources = listing.files.iter().map(source).collect();

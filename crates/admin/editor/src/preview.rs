@@ -1,0 +1,101 @@
+//! `POST /api/edit/preview`. A form sends one after each input, so it parses only the edited
+//! objects of a large file, and builds only the related sites. `apply` validates everything.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use config::static_config::Editor as Settings;
+use config_edit::{FoldedText, KeyPathSegment};
+use revisions::diff;
+use serde_json::{Value, json};
+
+use crate::api_request::EditorRequest;
+use crate::authorization::Principal;
+use crate::commit::ValidationExtent;
+use crate::config_dir::{FileReplacement, sha256_hex};
+use crate::drafts::{DraftedFile, redact_content, redact_lines};
+use crate::edit_request::{EditRequest, RequestedChange};
+use crate::edit_response::build_response;
+use crate::error::EditorError;
+use crate::{Author, Editor, external_changes, history};
+
+impl Editor {
+    pub(super) fn preview(
+        &self,
+        request: &EditorRequest,
+        principal: &Principal,
+        settings: &Settings,
+    ) -> Result<Value, EditorError> {
+        let edit = EditRequest::parse(request, principal)?;
+        let (drafts, draft_result) = self.build_drafts(&edit, request, principal, settings)?;
+        draft_result?;
+        let files = drafts.into_files();
+        let replacements: Vec<_> = files.iter().map(|it| it.replacement.clone()).collect();
+        let excerpts: Vec<_> = files.iter().map(excerpt).collect();
+        let (author, extent) =
+            (Author::new(principal, request, None), ValidationExtent::Related(&excerpts));
+        let report = self.validate(&replacements, &author, extent)?.map(|it| it.0);
+        let views = files.iter().map(|it| {
+            (&it.replacement, sha256_hex(&it.replacement.old_content), redacted_text(it))
+        });
+        let mut outcome = build_response(views, report.as_ref());
+        outcome["lines"] = files.iter().map(redacted_diff).collect::<String>().into();
+        if !edit.certificates.is_empty() {
+            outcome["certificates"] = edit.certificates.into();
+        }
+        if let Some(report) = report.as_ref().filter(|it| !it.api_exposing_routers.is_empty()) {
+            outcome["opensApi"] = json!(report.api_exposing_routers);
+        }
+        if report.is_some_and(|report| report.locks_out_caller) {
+            outcome["closesWay"] = true.into();
+        }
+        if self.cluster.as_ref().is_some_and(|cluster| cluster.may_have_peers()) {
+            outcome["hasOtherNodes"] = true.into();
+        }
+        Ok(outcome)
+    }
+
+    /// Folds a large file whose content is active, if each change is within one object.
+    pub(crate) fn fold(
+        &self,
+        file: &str,
+        text: &str,
+        changes: &[RequestedChange],
+    ) -> Option<FoldedText> {
+        let names =
+            changes.iter().map(|change| match (&change.text, change.path.as_ref()?.get(2)?) {
+                (None, KeyPathSegment::Name(name)) => Some(name.to_ascii_lowercase()),
+                _ => None,
+            });
+        let names: BTreeSet<String> = names.collect::<Option<_>>()?;
+        let (redactions, state) =
+            (self.redactions.find(file, text)?, Arc::clone(&self.state.borrow()));
+        let source = external_changes::loaded_files(&state)
+            .find(|it| it.content.text().is_some_and(|active| **active == *text))?;
+        FoldedText::new(source.content, redactions, &|it| names.contains(&it.to_ascii_lowercase()))
+    }
+}
+
+/// Returns both versions of a file without its folded objects.
+fn excerpt(DraftedFile { replacement, folded }: &DraftedFile) -> FileReplacement {
+    let Some((old, new)) = folded else { return replacement.clone() };
+    let target = replacement.target.clone();
+    FileReplacement { target, old_content: old.text().into(), new_content: new.clone() }
+}
+
+fn redacted_text(DraftedFile { replacement, folded }: &DraftedFile) -> String {
+    let name = &replacement.target.name;
+    let text =
+        folded.as_ref().and_then(|(old, new)| old.unfold_redacted(&redact_content(name, new)));
+    text.unwrap_or_else(|| redact_content(name, &replacement.new_content))
+}
+
+fn redacted_diff(DraftedFile { replacement, folded }: &DraftedFile) -> String {
+    let name = &replacement.target.name;
+    let lines = folded.as_ref().and_then(|(old, new)| {
+        old.pad_lines(redact_lines(name, old.text())).zip(old.pad_lines(redact_lines(name, new)))
+    });
+    let Some((before, after)) = lines else { return history::replacement_diff(replacement) };
+    let old = String::from_utf8_lossy(&replacement.old_content);
+    diff::format_unified(name, (&old, &replacement.new_content), (&before, &after))
+}
