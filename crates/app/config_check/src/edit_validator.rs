@@ -230,10 +230,12 @@ fn summarize_diff(comparison: &ConfigDiff) -> String {
             ChangeKind::OtherTls => "certificate or TLS options changed",
             ChangeKind::EntryPoint | ChangeKind::OtherSettings => "settings changed",
         };
-        format!("{} → {what}", subject(change))
+        // Sites come before ports, of which one TCP router can change many.
+        (!change.request.url.starts_with("http"), format!("{} → {what}", subject(change)))
     };
-    let told: BTreeSet<String> = comparison.changes.iter().map(sentence).collect();
-    let mut text = told.iter().take(SUMMARY_ITEMS_MAX).cloned().collect::<Vec<_>>().join(", ");
+    let told: BTreeSet<(bool, String)> = comparison.changes.iter().map(sentence).collect();
+    let mut text =
+        told.iter().take(SUMMARY_ITEMS_MAX).map(|it| it.1.as_str()).collect::<Vec<_>>().join(", ");
     match told.len().saturating_sub(SUMMARY_ITEMS_MAX) {
         _ if comparison.is_partial => {
             let separator = if text.is_empty() { "" } else { "; " };

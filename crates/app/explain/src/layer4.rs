@@ -94,6 +94,22 @@ pub(crate) fn explain_tcp_routed_request(
     Ok(Some(walk.explanation))
 }
 
+/// Returns the TCP router that takes an HTTP client's connection. `server_name` is set for HTTPS.
+pub(crate) fn intercepting_router<'r>(
+    routes: &'r EntryPointRoutes,
+    client_ip: IpAddr,
+    server_name: Option<&str>,
+) -> Option<&'r str> {
+    let client = match server_name {
+        Some(name) => Client::with_tls(client_ip, name, vec![b"h2", b"http/1.1"]),
+        None => Client::without_tls(client_ip),
+    };
+    match client.match_route(routes) {
+        ConnectionRouteMatch::Tcp(route) => Some(&*route.name),
+        ConnectionRouteMatch::Http | ConnectionRouteMatch::NoMatch => None,
+    }
+}
+
 fn trace_transport(
     config: &ExplainableConfig,
     explain_request: &ExplainRequest,

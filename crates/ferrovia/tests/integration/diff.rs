@@ -255,6 +255,27 @@ fn connections_and_datagrams_count() {
 }
 
 #[test]
+fn sites_that_a_tcp_router_takes_over_are_listed() {
+    let sites = "
+http:
+  routers:
+    shop: {entryPoints: [web], rule: 'Host(`shop.example.com`)', service: noop@internal}
+    all: {entryPoints: [websecure], rule: 'HostRegexp(`.+`)', service: noop@internal, tls: {}}
+";
+    let with = |router: &str| {
+        let service = "{db: {loadBalancer: {servers: [{address: '10.0.0.1:5432'}]}}}";
+        format!("{sites}tcp: {{routers: {{db: {{service: db, {router}}}}}, services: {service}}}")
+    };
+    let (all, shop) = (with("rule: 'HostSNI(`*`)'"), "http://shop.example.com/");
+    check("takeover", (sites, &all), 1, &["No longer served", "takes the connection", shop]);
+    check("takeover-ends", (&all, sites), 1, &["no longer takes the connection", shop]);
+    let some = with("rule: 'ClientIP(`10.0.0.0/8`)'");
+    check("takeover-range", (sites, &some), 1, &["--from 10.0.0.0", shop]);
+    let named = with("rule: 'HostSNI(`db.example.com`)', tls: {passthrough: true}");
+    check("takeover-sni", (sites, &named), 1, &["https://db.example.com/"]);
+}
+
+#[test]
 fn a_narrower_range_of_clients_counts() {
     let old = "
 http:

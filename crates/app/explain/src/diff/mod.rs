@@ -15,6 +15,7 @@ mod overlapping_routers;
 mod request_search;
 mod route_format;
 mod settings_diff;
+mod tcp_takeover;
 mod tcp_udp;
 mod tls_handshakes;
 
@@ -76,7 +77,9 @@ pub fn compare_with_deadline(
     comparison.changes.extend(entry_points::compare(old.explainable, new.explainable));
     let mut affected = BTreeSet::new();
     for entry_points in entry_points::pair_entry_points(old.explainable, new.explainable) {
-        comparison.changes.extend(tcp_udp::compare((old, new), entry_points, &interner));
+        let layer4_changes = tcp_udp::compare((old, new), entry_points, &interner);
+        let has_layer4_changes = !layer4_changes.is_empty();
+        comparison.changes.extend(layer4_changes);
         let find =
             |site: &'_ ExplainableConfig, name| site.snapshot.entry_points.get(name).cloned();
         let routes = (
@@ -84,6 +87,9 @@ pub fn compare_with_deadline(
             find(new.explainable, &entry_points.1.name),
         );
         let (Some(before), Some(now)) = routes else { continue };
+        if has_layer4_changes {
+            comparison.changes.extend(tcp_takeover::compare([&before, &now], entry_points.1));
+        }
         let handshakes = HandshakeComparison::new((old, new), (&before, &now));
         comparison.changes.extend(handshakes.compare(entry_points));
         let plain = ((&before.http, &now.http), None);
