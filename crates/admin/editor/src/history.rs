@@ -1,5 +1,6 @@
 //! The edit history: an audit log of changes, with the data to undo them.
 
+mod description;
 mod legacy_diffs;
 mod legacy_lines;
 mod shared;
@@ -59,6 +60,9 @@ pub(crate) struct HistoryEntry {
     pub(crate) who: Option<String>,
     pub(crate) from: Option<String>,
     pub(crate) summary: String,
+    /// The changed objects. Entries of earlier releases lack it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) description: String,
     pub(crate) files: Vec<ChangedFile>,
     /// A unified diff without secrets.
     pub(crate) lines: String,
@@ -169,6 +173,7 @@ impl EditHistory {
             number: self.list()?.first().map_or(0, |entry| entry.number).saturating_add(1),
             time: unix_now(),
             summary,
+            description: description::from_replacements(replacements),
             files: replacements.iter().map(build_changed_file).collect(),
             lines: replacements
                 .iter()
@@ -349,6 +354,10 @@ impl HistoryEntry {
             "lines": if self.is_redacted { self.lines.clone() } else { legacy_lines::redact(self) },
             "undoes": self.undoes,
         });
+        view["description"] = match self.description.as_str() {
+            "" => description::from_paths(&self.files).into(),
+            stored => stored.into(),
+        };
         if self.is_lost {
             view["lost"] = true.into();
         }
