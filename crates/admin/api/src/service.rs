@@ -366,7 +366,8 @@ impl StateHandlers {
                 self.get_traffic(&route, &state, &list_query, replies)
             }
             ApiRoute::TrafficHistory => {
-                views::traffic_history::respond(self.traffic.archive(), query, replies)
+                let index = || self.status_sources.site_index(&state);
+                views::traffic_history::respond(self.traffic.archive(), index, query, replies)
             }
             ApiRoute::Requests => ApiResponse::not_found(),
             ApiRoute::DebugVariables => debug::expvar_response(),

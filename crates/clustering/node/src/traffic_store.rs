@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use config::static_config::StaticConfiguration;
 use proxy::DataPlane;
 use storage::store::{DirectoryStore, Store, WriteCondition};
-use telemetry::traffic::{TrafficArchive, TrafficStats};
+use telemetry::traffic::{BlockPeriod, TrafficArchive, TrafficStats};
 use tokio::sync::{Mutex, Notify};
 
 use crate::exclusive_data_dir;
@@ -98,7 +98,8 @@ impl BlockDirectory {
         self.remove_expired().await;
         let mut blocks = archive.take_unsaved();
         while let Some(block) = blocks.last() {
-            let key = format!("{}-{:08x}", block.start, block.writer);
+            let prefix = if block.period() == Some(BlockPeriod::Day) { DAY_PREFIX } else { "" };
+            let key = format!("{prefix}{}-{:08x}", block.start, block.writer);
             let value = serde_json::to_value(block).unwrap_or_default();
             if let Err(error) = self.store.put(&key, value, WriteCondition::Any).await {
                 if !std::mem::replace(&mut self.is_failing, true) {
@@ -114,8 +115,12 @@ impl BlockDirectory {
 
     async fn remove_expired(&mut self) {
         let is_expired = |key: &String| {
+            let (period, key) = match key.strip_prefix(DAY_PREFIX) {
+                Some(rest) => (BlockPeriod::Day, rest),
+                None => (BlockPeriod::FiveMinutes, key.as_str()),
+            };
             let start = key.split_once('-').and_then(|(start, _)| start.parse().ok());
-            start.is_some_and(|start| TrafficArchive::is_expired(start, SystemTime::now()))
+            start.is_some_and(|start| period.is_expired(start, SystemTime::now()))
         };
         let expired: Vec<_> = self.keys.extract_if(.., is_expired).collect();
         for key in expired {
@@ -124,6 +129,7 @@ impl BlockDirectory {
     }
 }
 
+const DAY_PREFIX: &str = "day-";
 /// A crash loses at most this much.
 const WRITE_DELAY: Duration = Duration::from_secs(30);
 /// A stalled worker must not hold up a binary upgrade.

@@ -93,7 +93,10 @@ impl NodeReporter {
                 traffic::report(&self.traffic, *scope, &query, bytes_max)
             }
             ApiRoute::TrafficHistory => {
-                traffic_history::read(self.traffic.archive(), &read.query).ok()?.report(bytes_max)
+                let index = || self.status_sources.site_index(&state);
+                traffic_history::read(self.traffic.archive(), index, &read.query)
+                    .ok()?
+                    .report(bytes_max)
             }
             ApiRoute::Status(_) | ApiRoute::Objects(_) => {
                 let (sources, orders) = (&self.status_sources, self.orders.borrow().clone());

@@ -179,7 +179,11 @@ impl<'a> UpstreamView<'a> {
         let (service, targets) =
             (service_name(site.main_router()), upstream_targets(status, site.main_router()));
         let settings = status.state.runtime.services.get(&*service).map(|info| &info.service);
+        let redirect = flattened_middlewares(status, site.main_router())
+            .find_map(|(_, it)| it.redirect_regex.as_ref().filter(|_| service == "noop@internal"));
+        let targets = redirect.map_or(targets, |it| vec![it.replacement.as_str()]);
         let kind = match settings.map(|settings| (&settings.files, &settings.answer)) {
+            _ if redirect.is_some() => "redirect",
             _ if provider_of(&service) == "internal" => "internal",
             None => "none",
             Some((Some(files), _)) if files.scripts.is_empty() => "files",

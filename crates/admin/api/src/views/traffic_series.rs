@@ -84,6 +84,11 @@ impl SeriesSet {
         Self { step, end, steps_max: data_points.len(), series, servers: Vec::new() }
     }
 
+    /// Adds a series with the same steps.
+    pub(super) fn insert_archived(&mut self, name: String, archived: ArchivedSeries) {
+        self.series.insert(name, Self::archived(archived).series.remove(MAIN).unwrap_or_default());
+    }
+
     pub(crate) fn report(mut self, bytes_max: usize) -> Option<String> {
         // An idle entry point adds nothing.
         self.series

@@ -1,4 +1,4 @@
-//! The traffic of the last 24 hours, by wall-clock time.
+//! The traffic of the last 24 hours and the daily totals of 30 days, by wall-clock time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use util::unix_seconds;
 
-use crate::traffic::archive_block::{ArchiveBlock, BLOCK_SECONDS, Counts};
+use crate::traffic::archive_block::{ArchiveBlock, BLOCK_SECONDS, BlockPeriod, Counts};
 use crate::traffic::history::TrafficScope;
 use crate::traffic::observer::Batch;
 use crate::traffic::time_series::TrafficDataPoint;
@@ -14,7 +14,8 @@ use crate::traffic::time_series::TrafficDataPoint;
 /// The traffic history of this process and its predecessors.
 #[derive(Default)]
 pub struct TrafficArchive {
-    state: Mutex<State>,
+    /// By [`BlockPeriod`].
+    states: [Mutex<State>; 2],
     change_listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -40,13 +41,7 @@ type BlockId = (u64, u32);
 
 impl TrafficArchive {
     /// The longest range of a series.
-    pub const RETENTION: Duration = Duration::from_hours(24);
-
-    /// Returns `true` if a block with this start is outside every series, also after a small step
-    /// of the clock.
-    pub fn is_expired(start: u64, now: SystemTime) -> bool {
-        start.abs_diff(unix_seconds(now)) > Self::RETENTION.as_secs()
-    }
+    pub const RETENTION: Duration = BlockPeriod::FiveMinutes.retention();
 
     /// Sets the function to call whenever there is something new to store.
     pub fn set_change_listener(&self, listener: impl Fn() + Send + Sync + 'static) {
@@ -62,13 +57,43 @@ impl TrafficArchive {
     ) -> ArchivedSeries {
         let has_minutes = object.is_none_or(|(scope, _)| scope == TrafficScope::EntryPoint);
         let step = if has_minutes && range <= MINUTE_STEP_RANGE_MAX { 60 } else { BLOCK_SECONDS };
-        let length = range.min(Self::RETENTION).as_secs().div_ceil(step);
+        self.sum_blocks(BlockPeriod::FiveMinutes, step, range, now, |block, add| {
+            block.for_each_period(object, add);
+        })
+    }
+
+    /// Returns the sum of some routers, with one step per period.
+    pub fn router_series(
+        &self,
+        routers: &[&str],
+        period: BlockPeriod,
+        range: Duration,
+        now: SystemTime,
+    ) -> ArchivedSeries {
+        let mut series = self.sum_blocks(period, period.seconds(), range, now, |block, add| {
+            add(block.start, block.sum_routers(routers).as_ref());
+        });
+        if period == BlockPeriod::Day {
+            series.data_points.iter_mut().flatten().for_each(|it| it.percentiles = None);
+        }
+        series
+    }
+
+    fn sum_blocks(
+        &self,
+        period: BlockPeriod,
+        step: u64,
+        range: Duration,
+        now: SystemTime,
+        read: impl Fn(&ArchiveBlock, &mut dyn FnMut(u64, Option<&Counts>)),
+    ) -> ArchivedSeries {
+        let length = range.min(period.retention()).as_secs().div_ceil(step);
         let end = (unix_seconds(now) / step + 1) * step;
         let start = end.saturating_sub(length * step);
         let mut sums = vec![Some(Counts::default()); length as usize];
-        let state = self.lock();
+        let state = self.lock(period);
         for block in state.closed_blocks.values().map(Arc::as_ref).chain(&state.open_block) {
-            block.for_each_period(object, |time, counts| {
+            read(block, &mut |time, counts| {
                 let sum = time.checked_sub(start).and_then(|it| sums.get_mut((it / step) as usize));
                 match (sum, counts) {
                     (Some(Some(sum)), Some(counts)) => sum.merge(counts),
@@ -86,53 +111,60 @@ impl TrafficArchive {
 
     /// Returns all blocks.
     pub fn export(&self) -> Vec<Arc<ArchiveBlock>> {
-        self.lock().blocks().collect()
+        BlockPeriod::ALL.map(|period| Vec::from_iter(self.lock(period).blocks())).concat()
     }
 
     /// Returns this process's blocks that have changed since the last call.
     pub fn take_unsaved(&self) -> Vec<Arc<ArchiveBlock>> {
-        let mut state = self.lock();
-        let unsaved = std::mem::take(&mut state.unsaved_blocks);
-        state.blocks().filter(|block| unsaved.contains(&block_id(block))).collect()
+        let take = |period| {
+            let mut state = self.lock(period);
+            let unsaved = std::mem::take(&mut state.unsaved_blocks);
+            Vec::from_iter(state.blocks().filter(|block| unsaved.contains(&block_id(block))))
+        };
+        BlockPeriod::ALL.map(take).concat()
     }
 
     /// Notes that a block could not be stored.
     pub fn mark_unsaved(&self, block: &ArchiveBlock) {
-        self.lock().unsaved_blocks.insert(block_id(block));
+        if let Some(period) = block.period() {
+            self.lock(period).unsaved_blocks.insert(block_id(block));
+        }
     }
 
     /// Adds the blocks of other processes. Of two revisions of a block, the later one stays.
     pub fn import(&self, blocks: Vec<ArchiveBlock>, now: SystemTime) {
-        let mut state = self.lock();
-        for block in blocks.into_iter().filter(ArchiveBlock::has_supported_format) {
-            if state
-                .closed_blocks
-                .get(&block_id(&block))
-                .is_none_or(|it| it.revision < block.revision)
-            {
-                state.closed_blocks.insert(block_id(&block), Arc::new(block.trimmed_copy()));
+        for period in BlockPeriod::ALL {
+            let mut state = self.lock(period);
+            for block in blocks.iter().filter(|block| block.period() == Some(period)) {
+                let id = block_id(block);
+                if state.closed_blocks.get(&id).is_none_or(|it| it.revision < block.revision) {
+                    state.closed_blocks.insert(id, Arc::new(block.trimmed_copy()));
+                }
             }
+            state.evict(period, now);
         }
-        state.evict(now);
     }
 
     pub(super) fn add_batch(&self, batch: &Batch, now: SystemTime) {
-        let (mut state, start) = (self.lock(), unix_seconds(now) / BLOCK_SECONDS * BLOCK_SECONDS);
-        if let Some(ended) = state.open_block.take_if(|open| open.start != start) {
-            state.closed_blocks.insert(block_id(&ended), Arc::new(ended.trimmed_copy()));
-            state.evict(now);
+        for period in BlockPeriod::ALL {
+            let mut state = self.lock(period);
+            let start = unix_seconds(now) / period.seconds() * period.seconds();
+            if let Some(ended) = state.open_block.take_if(|open| open.start != start) {
+                state.closed_blocks.insert(block_id(&ended), Arc::new(ended.trimmed_copy()));
+                state.evict(period, now);
+            }
+            let State { open_block: open, unsaved_blocks, .. } = &mut *state;
+            let open = open.get_or_insert_with(|| ArchiveBlock::new(period, start));
+            open.add_batch(batch, unix_seconds(now));
+            unsaved_blocks.insert(block_id(open));
         }
-        let State { open_block: open, unsaved_blocks, .. } = &mut *state;
-        let open = open.get_or_insert_with(|| ArchiveBlock::new(start));
-        open.add_batch(batch, unix_seconds(now));
-        unsaved_blocks.insert(block_id(open));
         if let Some(listener) = self.change_listener.get() {
             listener();
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self, period: BlockPeriod) -> MutexGuard<'_, State> {
+        self.states[period as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -144,9 +176,9 @@ impl State {
             .chain(self.open_block.iter().map(|it| Arc::new(it.trimmed_copy())))
     }
 
-    fn evict(&mut self, now: SystemTime) {
-        self.closed_blocks.retain(|(start, _), _| !TrafficArchive::is_expired(*start, now));
-        self.unsaved_blocks.retain(|(start, _)| !TrafficArchive::is_expired(*start, now));
+    fn evict(&mut self, period: BlockPeriod, now: SystemTime) {
+        self.closed_blocks.retain(|(start, _), _| !period.is_expired(*start, now));
+        self.unsaved_blocks.retain(|(start, _)| !period.is_expired(*start, now));
         let mut bytes: usize =
             self.closed_blocks.values().map(|block| block.estimated_size()).sum();
         while bytes > BYTES_MAX
@@ -204,7 +236,19 @@ mod tests {
         add(&archive, 1439, "a", Outcome::Good);
         assert_eq!(requests(&archive, Some("a"), 1439), Some(2));
         add(&archive, 1445, "a", Outcome::Good);
-        assert_eq!((requests(&archive, None, 1445), archive.export().len()), (Some(2), 2));
+        assert_eq!((requests(&archive, None, 1445), archive.export().len()), (Some(2), 4));
+    }
+
+    #[test]
+    fn daily_totals_add_up_routers_and_stay_for_a_month() {
+        let archive = TrafficArchive::default();
+        for (day, router) in [(0, "a"), (1, "a"), (1, "b"), (1, "other"), (30, "b")] {
+            add(&archive, day * 1440, router, Outcome::Good);
+        }
+        let days =
+            archive.router_series(&["a", "b"], BlockPeriod::Day, Duration::MAX, at(30 * 1440));
+        let totals = Vec::from_iter(days.data_points.iter().flatten().map(|it| it.requests));
+        assert_eq!(totals, [&[2][..], &[0; 28], &[1]].concat());
     }
 
     #[test]
@@ -218,7 +262,7 @@ mod tests {
         new.import(export(), at(1));
         new.import(stored, at(1));
         assert_eq!(requests(&new, None, 1), Some(3));
-        assert_eq!((new.take_unsaved().len(), new.take_unsaved().len()), (1, 0));
+        assert_eq!((new.take_unsaved().len(), new.take_unsaved().len()), (2, 0));
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! Five minutes of one process's traffic. The serialized form is a stored format.
+//! Five minutes, or one day, of one process's traffic. The serialized form is a stored format.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
@@ -31,47 +32,105 @@ pub struct ArchiveBlock {
     services: HashMap<Arc<str>, Counts>,
 }
 
+/// The length of a block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BlockPeriod {
+    FiveMinutes,
+    /// A day in UTC. It has only routers, and no latencies.
+    Day,
+}
+
+impl BlockPeriod {
+    pub(super) const ALL: [Self; 2] = [Self::FiveMinutes, Self::Day];
+
+    /// Returns the longest range of a series.
+    pub const fn retention(self) -> Duration {
+        match self {
+            Self::FiveMinutes => Duration::from_hours(24),
+            Self::Day => Duration::from_hours(30 * 24),
+        }
+    }
+
+    /// Returns `true` if a block with this start is outside every series, also after a small step
+    /// of the clock.
+    pub fn is_expired(self, start: u64, now: SystemTime) -> bool {
+        start.abs_diff(util::unix_seconds(now)) > self.retention().as_secs()
+    }
+
+    pub(super) fn seconds(self) -> u64 {
+        match self {
+            Self::FiveMinutes => BLOCK_SECONDS,
+            Self::Day => 24 * 3600,
+        }
+    }
+
+    /// Changing the latency buckets also needs a new format.
+    fn format(self) -> u32 {
+        match self {
+            Self::FiveMinutes => 1,
+            Self::Day => 2,
+        }
+    }
+
+    /// The limit for a block's routers, and that for its services: about 200 each, or 2,500 a day.
+    fn object_bytes_max(self) -> usize {
+        match self {
+            Self::FiveMinutes => 48 << 10,
+            Self::Day => 320 << 10,
+        }
+    }
+}
+
 /// 4xx responses, 5xx responses, and the latency buckets that have requests.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Counts(u32, u32, Vec<(u8, u32)>);
 
 impl ArchiveBlock {
-    pub(super) fn new(start: u64) -> Self {
-        Self { format: FORMAT_VERSION, start, writer: fastrand::u32(..), ..Self::default() }
+    pub(super) fn new(period: BlockPeriod, start: u64) -> Self {
+        Self { format: period.format(), start, writer: fastrand::u32(..), ..Self::default() }
     }
 
-    pub(super) fn has_supported_format(&self) -> bool {
-        self.format == FORMAT_VERSION && self.start.is_multiple_of(BLOCK_SECONDS)
+    /// Returns `None` for an unsupported format.
+    pub fn period(&self) -> Option<BlockPeriod> {
+        let is_own = |it: &BlockPeriod| {
+            it.format() == self.format && self.start.is_multiple_of(it.seconds())
+        };
+        BlockPeriod::ALL.into_iter().find(is_own)
     }
 
     pub(super) fn add_batch(&mut self, batch: &Batch, now: u64) {
         self.revision += 1;
         let minute = (now % BLOCK_SECONDS / 60) as usize;
         let mut counts = Counts::default();
+        let is_day = self.period() == Some(BlockPeriod::Day);
         for route in &batch.routes {
             counts.copy_from(&route.exchange_counters);
-            if let Some(name) = &route.entry_point {
+            if is_day {
+                // One bucket holds all requests.
+                counts.2.iter_mut().for_each(|bucket| bucket.0 = 0);
+            } else if let Some(name) = &route.entry_point {
                 self.entry_points.entry(Arc::clone(name)).or_default()[minute].merge(&counts);
             }
             if let Some(name) = &route.router {
                 self.routers.entry(Arc::clone(name)).or_default().merge(&counts);
             }
-            if let Some((name, _)) = &route.service_and_server {
+            if !is_day && let Some((name, _)) = &route.service_and_server {
                 counts.copy_from(&route.upstream_call_counters);
                 self.services.entry(Arc::clone(name)).or_default().merge(&counts);
             }
         }
     }
 
-    /// Returns a copy with the routers and services that fit [`OBJECT_BYTES_MAX`]. Those with
+    /// Returns a copy with the routers and services that fit its size limit. Those with
     /// server errors come first, then the busiest.
     pub(super) fn trimmed_copy(&self) -> Self {
+        let bytes_max = self.period().map_or(0, BlockPeriod::object_bytes_max);
         let trim = |all: &HashMap<Arc<str>, Counts>| -> HashMap<_, _> {
             let (mut ranked, mut bytes) = (Vec::from_iter(all), 0);
             ranked.sort_by_cached_key(|(_, it)| Reverse((it.1 > 0, it.request_count())));
             let fitting = ranked.into_iter().take_while(|(name, counts)| {
                 bytes += counts.estimated_size(name);
-                bytes <= OBJECT_BYTES_MAX
+                bytes <= bytes_max
             });
             fitting.map(|(name, counts)| (Arc::clone(name), counts.clone())).collect()
         };
@@ -112,6 +171,15 @@ impl ArchiveBlock {
             visit(self.start, counts);
         }
     }
+
+    /// Returns the sum of some routers, or `None` if all of them may have been dropped.
+    pub(super) fn sum_routers(&self, names: &[&str]) -> Option<Counts> {
+        let mut sum = (!self.is_partial).then(Counts::default);
+        for counts in names.iter().filter_map(|name| self.routers.get(*name)) {
+            sum.get_or_insert_default().merge(counts);
+        }
+        sum
+    }
 }
 
 impl Counts {
@@ -151,9 +219,5 @@ impl Counts {
     }
 }
 
-/// Changing the latency buckets also needs a new format.
-const FORMAT_VERSION: u32 = 1;
 const BLOCK_MINUTES: usize = 5;
 pub(super) const BLOCK_SECONDS: u64 = BLOCK_MINUTES as u64 * 60;
-/// The limit for a block's routers, and that for its services: about 200 each.
-const OBJECT_BYTES_MAX: usize = 48 << 10;

@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 pub use self::archive::{ArchivedSeries, TrafficArchive};
-pub use self::archive_block::ArchiveBlock;
+pub use self::archive_block::{ArchiveBlock, BlockPeriod};
 use self::history::TrafficHistory;
 pub use self::history::TrafficScope;
 use self::observer::Batch;
