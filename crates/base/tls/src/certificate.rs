@@ -1,7 +1,7 @@
 //! A certificate with its private key, and its metadata.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -16,12 +16,12 @@ use x509_parser::public_key::PublicKey;
 use x509_parser::signature_algorithm::SignatureAlgorithm;
 use x509_parser::x509::{AttributeTypeAndValue, SubjectPublicKeyInfo, X509Name};
 
-use crate::Error;
 use crate::algorithms::PROVIDER;
 use crate::host_map::canonical_name;
 use crate::pem_source::{PemSource, contains};
 use crate::rsa_size::{RsaSizeError, modulus_bits};
 use crate::subject::attribute_text;
+use crate::{ChainValidation, Error};
 
 /// A certificate chain with a matching private key.
 #[derive(Debug)]
@@ -30,6 +30,7 @@ pub struct Certificate {
     /// The same key and chain with a stapled OCSP response.
     stapled_key: ArcSwapOption<CertifiedKey>,
     info: CertificateInfo,
+    pub(crate) validation: OnceLock<Box<ChainValidation>>,
     /// A digest of the chain and key PEM, to detect unchanged certificates.
     digest: Digest,
 }
@@ -206,7 +207,13 @@ impl Certificate {
             return Err(KeyPairError::Mismatch);
         }
         let key = Arc::new(CertifiedKey::new(chain, key));
-        Ok(Self { certified_key: key, stapled_key: ArcSwapOption::empty(), info, digest })
+        Ok(Self {
+            certified_key: key,
+            stapled_key: ArcSwapOption::empty(),
+            info,
+            validation: OnceLock::new(),
+            digest,
+        })
     }
 
     /// Returns the certificate's metadata.

@@ -17,6 +17,7 @@
 //! - Certificates and their selection: `certificates/`, `on_demand.rs`
 //! - Client certificate revocation: `revocation/`, called by `trust_store.rs`;
 //!   `crates/data_plane/proxy/src/observe/certificate_rejection_log.rs` logs the causes
+//! - What clients would make of a site: `chain_validation.rs`, `server/self_check.rs`
 //! - Clusters: `cluster_auth.rs`, `session_tickets.rs`
 //! - Algorithms: `crypto_provider.rs` selects AWS-LC, and *ring* for the TLS 1.3 suites on CPUs
 //!   with VAES but without AVX-512. Remove *ring* once AWS-LC has vector AES code for those CPUs
@@ -25,6 +26,7 @@ mod aead;
 mod algorithms;
 mod certificate;
 mod certificates;
+mod chain_validation;
 mod client;
 mod cluster_auth;
 mod crypto_provider;
@@ -54,6 +56,7 @@ mod trust_store;
 pub use aead::StoreCipher;
 pub use certificate::{Certificate, CertificateInfo, DistinguishedNameParts, KeyKind};
 pub use certificates::CertificateStore;
+pub use chain_validation::{ChainTrust, ChainValidation};
 pub use client::{
     ClientSettings, PemFileSnapshot, build_client_config, clone_with_alpn, pinned_client_config,
 };

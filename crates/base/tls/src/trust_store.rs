@@ -108,7 +108,7 @@ impl TrustStore {
     }
 
     /// Returns the intermediates that lead from `leaf` to a trusted certificate.
-    fn find_path(
+    pub(crate) fn find_path(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -241,7 +241,7 @@ impl TrustAnchors {
     }
 }
 
-fn is_signed_by(leaf: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+pub(crate) fn is_signed_by(leaf: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     leaf.issuer().as_raw() == issuer.subject().as_raw()
         && is_valid_signature(issuer, leaf.tbs_certificate.as_ref(), &leaf.signature_value.data)
 }

@@ -3,6 +3,7 @@
 mod client_auth;
 mod options;
 mod resolver;
+mod self_check;
 mod sni_selection;
 #[cfg(test)]
 mod tests;

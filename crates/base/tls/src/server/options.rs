@@ -136,6 +136,13 @@ pub fn build_server_config(
 }
 
 impl CompiledOptions {
+    /// Returns `true` if only clients with a certificate from a listed CA can connect.
+    pub(super) fn verifies_all_clients(&self) -> bool {
+        let settings = &self.inputs.settings.client_auth;
+        matches!(settings.client_auth_type.as_str(), "" | "RequireAndVerifyClientCert")
+            && !settings.ca_files.is_empty()
+    }
+
     /// Also returns the error that forced the previous CAs to be kept, if any.
     fn build(
         name: &str,

@@ -188,6 +188,13 @@ impl ServerSettings {
         Some(&options.name)
     }
 
+    /// Returns the name of a server name's options, if they require a verified client certificate.
+    pub fn mutual_tls_options(&self, server_name: &str) -> Option<&Arc<str>> {
+        let own = self.options_by_host.find(Some(&canonical_name(server_name)));
+        let options = own.unwrap_or(&self.default_options).as_ref()?;
+        options.verifies_all_clients().then_some(&options.name)
+    }
+
     /// Returns `true` if there is a TLS-ALPN-01 challenge certificate for `server_name`.
     pub fn has_challenge_certificate(&self, server_name: &str) -> bool {
         let name = canonical_name(server_name);
