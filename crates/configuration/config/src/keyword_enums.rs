@@ -61,6 +61,13 @@ words! {
         Tls = "tls",
         None = "none",
     }
+    /// The sites that are checked periodically.
+    MonitoredSites {
+        /// Those that a router's description marks.
+        Marked = "marked",
+        All = "all",
+        None = "none",
+    }
     /// A load balancing strategy.
     BalancerStrategy {
         /// Weighted round robin.

@@ -118,6 +118,16 @@ pub trait CapacityLimitedService: Send + Sync {
 
 /// An asynchronous middleware, for subrequests or body reads.
 pub trait AsyncMiddleware: Send + Sync {
+    /// Checks that the authentication service works, for a site check that bypasses this
+    /// middleware. Uses no user's credentials.
+    fn check_auth_service<'a>(
+        &'a self,
+        exchange: &'a Exchange,
+    ) -> LocalFuture<'a, Result<(), String>> {
+        let _ = exchange;
+        ready(Ok(()))
+    }
+
     /// Predicts the result of the request phase, for `ferrovia explain`: changes `scratch` as the
     /// phase would, and nothing else.
     fn preview(&self, scratch: &mut Exchange) -> Preview;

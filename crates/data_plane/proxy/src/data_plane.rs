@@ -1,5 +1,7 @@
 //! The public interface of the data plane: start, publish, open, close and drain.
 
+mod site_checks;
+
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;

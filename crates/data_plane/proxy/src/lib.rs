@@ -31,6 +31,7 @@
 //!   `upstream/attempt_deadlines.rs`; compiled in `crates/data_plane/routing/src/timeouts.rs`
 //! - Mirroring and failover: `http/failover_and_mirroring.rs`
 //! - Background requests: `http/background_requests.rs`
+//! - Site checks: `http/site_check.rs`
 //! - Access log records, metrics and spans: `observe/`
 //!
 //! # Upstreams

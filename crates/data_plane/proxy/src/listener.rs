@@ -1,12 +1,15 @@
 //! The state of an entry point that its listeners and connections share.
 
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use exchange::TlsInfo;
+use routing::site_check::{SiteCheck, SiteCheckReport};
 use telemetry::metrics::LiveGauge;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::entry_point_settings::EntryPointSettings;
 use crate::listener_id::ListenerProtocol;
@@ -51,4 +54,13 @@ pub(crate) struct ListenerJob {
     /// Closed when the entry point closes, and changed on shutdown. Dropped when the listener stops
     /// accepting.
     pub(crate) stop_signal: watch::Receiver<()>,
+}
+
+/// A site check that enters at an entry point, after its TLS handshake.
+pub(crate) struct SiteCheckJob {
+    pub(crate) check: SiteCheck,
+    pub(crate) settings: Arc<EntryPointSettings>,
+    pub(crate) local: SocketAddr,
+    pub(crate) tls: Option<TlsInfo>,
+    pub(crate) reply: oneshot::Sender<SiteCheckReport>,
 }

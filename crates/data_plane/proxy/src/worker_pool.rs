@@ -13,7 +13,7 @@ use telemetry::metrics::{GaugeGuard, LiveGauge};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-use crate::listener::{EntryPoint, ListenerJob};
+use crate::listener::{EntryPoint, ListenerJob, SiteCheckJob};
 use crate::multiplexed::flood::AbuseCounters;
 use crate::observe::FailureLog;
 use crate::quic::socket_group::SocketJob;
@@ -160,6 +160,8 @@ pub(crate) enum WorkerCommand {
     Flush(oneshot::Sender<()>),
     /// Replace the observers and acknowledge.
     Observe(Vec<Box<dyn RequestObserver + Send>>, oneshot::Sender<()>),
+    /// Run a site check.
+    Check(Box<SiteCheckJob>),
     /// Drop everything and end the thread.
     End,
 }

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::http::Subrequests;
+use crate::http::{Subrequests, site_check};
 use crate::worker::Worker;
 use crate::worker_pool::{WorkerCommand, WorkerPool};
 use crate::{accept_loop, quic, tick_loop};
@@ -91,6 +91,9 @@ async fn run(
             WorkerCommand::Observe(observers, replaced) => {
                 worker.observers.replace(observers);
                 let _ = replaced.send(());
+            }
+            WorkerCommand::Check(job) => {
+                tokio::task::spawn_local(site_check::run(Rc::clone(&worker), *job));
             }
             WorkerCommand::End => {
                 worker.observers.close();

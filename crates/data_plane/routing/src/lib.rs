@@ -13,6 +13,7 @@
 //! - Services and servers: `service.rs`, `endpoint.rs`
 //! - The server pool of HTTP, TCP and UDP load balancers: `pool/mod.rs`, `compile/server_pool.rs`
 //! - A server's last failures: `last_failure.rs`, `recent_outcomes.rs`
+//! - The request and the results of a site check: `site_check.rs`
 //! - Connection limits and queueing: `pool/queue.rs`,
 //!   `crates/data_plane/proxy/src/upstream/concurrency_queue.rs`
 //!
@@ -36,6 +37,7 @@ mod redis;
 pub mod rule;
 mod service;
 mod shared_counts;
+pub mod site_check;
 mod snapshot;
 #[cfg(test)]
 mod testing;

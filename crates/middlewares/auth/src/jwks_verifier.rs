@@ -44,6 +44,17 @@ impl TokenVerifier {
         Self { sources, verified_tokens: TokenCache::default() }
     }
 
+    /// Checks that each issuer's keys are available. Cached keys suffice, as they do for tokens.
+    ///
+    /// # Errors
+    /// Fails if an issuer's keys cannot be fetched.
+    pub async fn check_keys(&self) -> Result<(), AuthServerError> {
+        for source in &self.sources {
+            source.keys.get().await?;
+        }
+        Ok(())
+    }
+
     /// Verifies a token with cached keys only. `static_keys` holds additional static keys.
     ///
     /// # Errors

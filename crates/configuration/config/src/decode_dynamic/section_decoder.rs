@@ -300,6 +300,7 @@ const STATIC_SECTIONS: &[&str] = &[
     "api",
     "metrics",
     "ping",
+    "siteChecks",
     "log",
     "accessLog",
     "tracing",

@@ -95,6 +95,8 @@ section! {
         pub alerts: Alerts,
         /// Health check endpoint `/ping`. Default: off.
         pub ping: Option<Ping>,
+        /// Periodic requests that check whether sites work. Not in Traefik.
+        pub site_checks: SiteChecks,
         /// Ferrovia's application log.
         pub log: Option<Log>,
         /// Access log. Default: off.
@@ -159,6 +161,20 @@ section! {
         pub editor: Option<Editor>,
         /// Recent requests, for the dashboard's Requests page. Not in Traefik.
         pub requests: RecentRequests,
+    }
+}
+
+section! {
+    /// Periodic site checks.
+    pub struct SiteChecks {
+        /// The sites to check: `all`, `none`, or `marked` for those with a router whose description
+        /// starts with `Monitored site`, as the site form writes it. Default: `marked`. Not in
+        /// Traefik.
+        pub sites: String = "marked",
+        /// Time between two checks of a site, at least one second. Default: `30s`. Not in Traefik.
+        pub interval: Duration = Duration::from_secs(30),
+        /// Timeout of a check, at least one second. Default: `5s`. Not in Traefik.
+        pub timeout: Duration = Duration::from_secs(5),
     }
 }
 

@@ -171,6 +171,9 @@ fn every_key_is_a_flag_of_traefik() {
         "resolvers.<name>.retries",
         "resolvers.<name>.timeout",
         "serverstransport.allowmissingclosenotify",
+        "sitechecks.interval",
+        "sitechecks.sites",
+        "sitechecks.timeout",
     ];
     let is_leaf =
         |option: &OptionInfo| !matches!(option.kind, OptionKind::Section | OptionKind::Map);

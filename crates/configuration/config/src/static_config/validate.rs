@@ -8,7 +8,9 @@ use super::{
 };
 use crate::diagnostic::Diagnostic;
 use crate::editable_name::validate_editable_name;
-use crate::keyword_enums::{ClientIpSelection, HeadersStrategy, LogFormat, LogLevel};
+use crate::keyword_enums::{
+    ClientIpSelection, HeadersStrategy, LogFormat, LogLevel, MonitoredSites,
+};
 use crate::located_tree::ConfigTreeNode;
 
 /// Validates a configuration after [`StaticConfiguration::apply_implicit_settings`]. `node` is its
@@ -17,6 +19,7 @@ pub fn validate(configuration: &StaticConfiguration, node: &ConfigTreeNode) -> V
     let mut findings = Findings { node, diagnostics: Vec::new() };
     check_entry_points(configuration, &mut findings);
     check_api_and_ping(configuration, &mut findings);
+    check_site_checks(configuration, &mut findings);
     check_certificate_resolvers(configuration, &mut findings);
     check_providers(configuration, &mut findings);
     check_observability(configuration, &mut findings);
@@ -329,6 +332,19 @@ fn check_certificate_resolvers(configuration: &StaticConfiguration, findings: &m
                 "ocsp.responderOverrides",
                 format!("the value of {responder:?} is empty"),
             );
+        }
+    }
+}
+
+fn check_site_checks(configuration: &StaticConfiguration, findings: &mut Findings<'_>) {
+    let checks = &configuration.site_checks;
+    if MonitoredSites::from_any_case(&checks.sites).is_none() {
+        let message = format!("must be one of {}; using marked", MonitoredSites::list());
+        findings.report_warning("siteChecks.sites", message);
+    }
+    for (key, value) in [("interval", checks.interval), ("timeout", checks.timeout)] {
+        if value.as_std().as_secs() == 0 {
+            findings.report_warning(&format!("siteChecks.{key}"), "is too short; using 1s");
         }
     }
 }

@@ -84,7 +84,7 @@ pub(crate) async fn run(
 
 /// Records the path before middlewares change it.
 #[cold]
-fn record_original_path(request: &mut Request) {
+pub(super) fn record_original_path(request: &mut Request) {
     // Allocates: only if a service has `requestUri: original` or `absoluteRedirects`.
     let path = request.path().into();
     request.extensions.get_or_insert_default().original_path = Some(path);

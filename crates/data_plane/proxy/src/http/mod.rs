@@ -22,6 +22,7 @@ pub(crate) mod request_origin;
 mod response_phases;
 pub(crate) mod router_deadlines;
 pub(crate) mod serve;
+pub(crate) mod site_check;
 mod subrequest;
 mod upstream_attempts;
 

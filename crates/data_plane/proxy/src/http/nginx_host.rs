@@ -24,6 +24,7 @@ use crate::http::local_responses::{
     failure_response, prepend_sticky_cookies, record_middleware_response,
 };
 use crate::http::request_origin::Downstream;
+use crate::http::site_check::CheckWalk;
 use crate::observe::ServiceCall;
 use crate::worker::Worker;
 
@@ -70,8 +71,13 @@ impl<'s> ExchangeDriver<'s> {
     ) -> LocalFuture<'a, ()> {
         Box::pin(async move {
             let (worker, downstream) = (self.worker, self.downstream);
-            let mut host =
-                NginxHost { worker, downstream, service, entered_stages: SmallVec::new() };
+            let mut host = NginxHost {
+                worker,
+                downstream,
+                service,
+                entered_stages: SmallVec::new(),
+                check: None,
+            };
             let (server, clock) = (&service.server, SystemTime::now);
             match pending {
                 Some(pending) => server.resume(pending, exchange, &mut host, clock).await,
@@ -82,12 +88,28 @@ impl<'s> ExchangeDriver<'s> {
     }
 }
 
+/// Runs a block for a site check.
+pub(super) async fn check_block(
+    walk: CheckWalk<'_>,
+    service: &NginxService,
+    exchange: &mut Exchange,
+) {
+    let CheckWalk { worker, downstream, .. } = walk;
+    let inner = CheckWalk { downstream: Downstream { settings: None, ..downstream }, ..walk };
+    let check = Some(&inner);
+    let mut host =
+        NginxHost { worker, downstream, service, entered_stages: SmallVec::new(), check };
+    service.server.serve(exchange, &mut host, SystemTime::now).await;
+}
+
 struct NginxHost<'s> {
     worker: &'s Rc<Worker>,
     downstream: Downstream<'s>,
     service: &'s NginxService,
     /// The stages that have passed the request.
     entered_stages: SmallVec<[(&'s Stage, StageState); 2]>,
+    /// Set for a site check, which takes over at middlewares and upstreams.
+    check: Option<&'s CheckWalk<'s>>,
 }
 
 impl<'s> NginxHost<'s> {
@@ -115,6 +137,9 @@ impl<'s> NginxHost<'s> {
     /// Not inlined into the caller's future, which also serves files.
     #[inline(never)]
     fn forward<'a>(&'a self, hop: RouteHop<'a>, exchange: &'a mut Exchange) -> LocalFuture<'a, ()> {
+        if let Some(check) = self.check {
+            return Box::pin(check.pass_from_block(hop, exchange));
+        }
         Box::pin(async move {
             // The client does not get the response of an earlier upstream.
             if let Some(call) = ServiceCall::take_from_exchange(&self.worker.observers, exchange) {
@@ -193,6 +218,10 @@ impl Host for NginxHost<'_> {
         middleware: usize,
         exchange: &mut Exchange,
     ) -> Option<Response> {
+        if let Some(check) = self.check {
+            let stages = &self.service.middlewares[middleware];
+            return Box::pin(check.run_stages(stages, exchange)).await.err().map(Response::new);
+        }
         for stage in &self.service.middlewares[middleware] {
             let mut state = None;
             let flow = match stage {

@@ -41,6 +41,13 @@ pub(crate) struct AttemptHistory<'s> {
     pub(crate) reroute: Cell<Option<Reroute>>,
 }
 
+impl AttemptHistory<'_> {
+    /// Returns a history that has used up its reroutes, so that the request stays with its server.
+    pub(crate) fn without_reroutes() -> Self {
+        Self { failed: vec![u64::MAX; REROUTES_MAX], ..Self::default() }
+    }
+}
+
 /// An enclosing service that chooses among its children by their health.
 #[derive(Clone, Copy)]
 pub(crate) struct ParentService<'s> {

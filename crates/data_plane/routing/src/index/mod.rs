@@ -184,6 +184,19 @@ impl RouterIndex {
         first
     }
 
+    /// Looks up a router by its name.
+    pub fn router(&self, name: &str) -> Option<&IndexedRouter> {
+        self.by_name.get(name).map(|router| &**router)
+    }
+
+    /// Returns routers that may match this lowercase hostname, possibly more than once. Inspects at
+    /// most `limit` each of those that name it, that have a wildcard, and that name no host.
+    pub fn routers_for_host(&self, host: &str, limit: usize) -> Vec<&IndexedRouter> {
+        let candidates =
+            self.buckets_for_host(host).flat_map(|it| it.candidates().iter().take(limit));
+        candidates.map(|it| &*it.router).filter(|it| it.rule.may_match_host(host)).collect()
+    }
+
     /// Returns `true` if a router's rule lists no host, or `*`.
     pub(crate) fn has_catch_all(&self) -> bool {
         self.catch_all_count > 0

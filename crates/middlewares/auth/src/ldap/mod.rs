@@ -91,6 +91,29 @@ impl LdapClient {
         Ok(Self(Arc::new(Inner { settings, servers, active_index: AtomicUsize::new(0), spawner })))
     }
 
+    /// Checks that a server accepts the search account and responds to a request.
+    ///
+    /// # Errors
+    /// The last server's error, if none works.
+    pub async fn check(&self) -> Result<(), AuthServerError> {
+        let inner = Arc::clone(&self.0);
+        let work = async move {
+            let mut checks = tokio::task::JoinSet::new();
+            for index in 0..inner.servers.len() {
+                let inner = Arc::clone(&inner);
+                checks.spawn(async move { inner.servers[index].check(&inner.settings).await });
+            }
+            let mut result = Err(server_error("missing url"));
+            while result.is_err()
+                && let Some(next) = checks.join_next().await
+            {
+                result = next.map_err(server_error).flatten();
+            }
+            result
+        };
+        self.0.spawner.run(work).await.unwrap_or(Ok(()))
+    }
+
     /// Returns the user if the password is correct and the user is allowed.
     ///
     /// # Errors
@@ -187,6 +210,19 @@ impl Server {
         let answer = connection.execute(operation).await.map_err(server_error)?;
         self.return_to_pool(settings, pool, connection);
         Ok(answer)
+    }
+
+    async fn check(&self, settings: &LdapSettings) -> Result<(), AuthServerError> {
+        let check = async {
+            let mut connection = self.connect(settings, PoolKind::Search).await?;
+            if settings.bind_dn.is_empty() {
+                // Any result of an anonymous bind shows that the server responds.
+                connection.bind("", b"").await.map_err(server_error)?;
+            }
+            Ok(())
+        };
+        let result = tokio::time::timeout(settings.timeout, check).await;
+        result.unwrap_or_else(|_| Err(server_error("request timed out")))
     }
 
     fn take_idle(&self, settings: &LdapSettings, pool: PoolKind) -> Option<Connection> {

@@ -246,6 +246,18 @@ impl HeaderTemplate {
 }
 
 impl AsyncMiddleware for Introspection {
+    fn check_auth_service<'a>(
+        &'a self,
+        exchange: &'a Exchange,
+    ) -> LocalFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            // RFC 7662, 2.2: an unknown token is inactive, not an error. The time defeats the cache.
+            let token = format!("ferrovia-site-check-{}", unix_now());
+            let headers = self.headers.iter().map(|(name, it)| (name.clone(), it.render(exchange)));
+            self.introspect(&token, headers.collect()).await.map(drop)
+        })
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,

@@ -258,6 +258,10 @@ fn parse_keys(settings: &config::dynamic::Jwt, jwks: Option<&[u8]>) -> Result<Ke
 }
 
 impl AsyncMiddleware for Jwt {
+    fn check_auth_service<'a>(&'a self, _: &'a Exchange) -> LocalFuture<'a, Result<(), String>> {
+        Box::pin(async move { self.verifier.check_keys().await.map_err(|error| error.to_string()) })
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,

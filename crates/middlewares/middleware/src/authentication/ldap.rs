@@ -156,6 +156,10 @@ const ENTRY_HEADERS: [HeaderName; 2] =
     [HeaderName::from_static("ldap-extra-attr-dn"), HeaderName::from_static("ldap-extra-attr-cn")];
 
 impl AsyncMiddleware for Ldap {
+    fn check_auth_service<'a>(&'a self, _: &'a Exchange) -> LocalFuture<'a, Result<(), String>> {
+        Box::pin(async move { self.client.check().await.map_err(|error| error.to_string()) })
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,

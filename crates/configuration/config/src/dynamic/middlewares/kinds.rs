@@ -21,6 +21,8 @@ pub struct MiddlewareKind {
     pub is_cache: bool,
     /// Whether it inspects the raw request as the client sent it.
     pub inspects_raw_request: bool,
+    /// Whether it counts or remembers requests, so that site checks must bypass it.
+    pub is_stateful: bool,
 }
 
 /// The clients that a middleware allows.
@@ -31,6 +33,22 @@ pub enum AccessRestriction {
     Most,
     /// Only clients identified by a password, token or IP.
     Known,
+}
+
+/// How a site check passes a middleware.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SiteCheckMode {
+    /// As any request.
+    Run,
+    /// Not at all, because it counts requests or denies anonymous clients. Only the service that it
+    /// depends on is checked.
+    Bypass,
+    /// Without side effects, as in `ferrovia explain`.
+    Preview,
+    /// It calls its external service, and the check continues after a denial.
+    Authorize,
+    /// The check ends, because the upstream may be stopped on purpose.
+    Stop,
 }
 
 /// Defines the table. A row lists only the flags that are true.
@@ -66,15 +84,15 @@ kinds! {
     headers "headers" AllClients,
     encoded_characters "encodedCharacters" Most,
     errors "errors" AllClients,
-    rate_limit "rateLimit" AllClients,
+    rate_limit "rateLimit" AllClients is_stateful,
     redirect_regex "redirectRegex" AllClients,
     redirect_scheme "redirectScheme" AllClients,
     basic_auth "basicAuth" Known,
     digest_auth "digestAuth" Known,
     forward_auth "forwardAuth" Known,
-    in_flight_req "inFlightReq" AllClients,
+    in_flight_req "inFlightReq" AllClients is_stateful,
     buffering "buffering" AllClients,
-    circuit_breaker "circuitBreaker" AllClients,
+    circuit_breaker "circuitBreaker" AllClients is_stateful,
     compress "compress" AllClients may_be_empty,
     pass_tls_client_cert "passTLSClientCert" AllClients,
     retry "retry" AllClients,
@@ -96,7 +114,7 @@ kinds! {
     ldap "ldap" Known,
     api_key "apiKey" Known,
     hmac "hmac" Known,
-    http_cache "httpCache" AllClients may_be_empty is_cache,
+    http_cache "httpCache" AllClients is_stateful may_be_empty is_cache,
     // Filters by request content, like `filterRequest`.
     waf "waf" Most may_be_empty inspects_raw_request,
     browser_check "browserCheck" Most may_be_empty,
@@ -105,7 +123,7 @@ kinds! {
     geoblock "geoblock" Most,
     geoblock_file "geoblockFile" Most,
     fail2ban "fail2ban" Most,
-    sablier "sablier" AllClients,
+    sablier "sablier" AllClients is_stateful,
     rewrite_body "rewriteBody" AllClients,
     themepark "themepark" AllClients,
     cloudflarewarp "cloudflarewarp" AllClients may_be_empty,
@@ -127,6 +145,47 @@ impl Middleware {
     /// is set.
     pub fn kind(&self) -> &'static str {
         self.kinds().next().map_or("", |kind| kind.name)
+    }
+
+    /// Returns how a site check passes this middleware.
+    pub fn site_check_mode(&self) -> SiteCheckMode {
+        match self.ingress_nginx.as_deref().map(|it| &it.step) {
+            Some(NginxAnnotationAction::Auth(_)) => return SiteCheckMode::Authorize,
+            Some(NginxAnnotationAction::Access(_)) => return SiteCheckMode::Bypass,
+            Some(_) => return SiteCheckMode::Run,
+            None => {}
+        }
+        let is_bypassed = |kind: &MiddlewareKind| {
+            kind.is_stateful || kind.access_restriction != AccessRestriction::AllClients
+        };
+        match self.kind() {
+            "forwardAuth" | "badger" | "modsecurity" => SiteCheckMode::Authorize,
+            "waf" | "circuitBreaker" | "blockpath" => SiteCheckMode::Preview,
+            "sablier" => SiteCheckMode::Stop,
+            _ if self.kinds().any(is_bypassed) => SiteCheckMode::Bypass,
+            _ => SiteCheckMode::Run,
+        }
+    }
+
+    /// Returns `true` if every anonymous client is denied, at least outside public paths.
+    pub fn denies_anonymous_clients(&self) -> bool {
+        let current = self.ip_allow_list.iter().flat_map(|it| &it.source_range);
+        let deprecated = self.ip_white_list.iter().flat_map(|it| &it.source_range);
+        let is_internet = |range: &String| ["/0", "/1"].iter().any(|it| range.trim().ends_with(it));
+        self.access_restriction() == AccessRestriction::Known
+            && !current.chain(deprecated).any(is_internet)
+            && !self.jwt.as_ref().is_some_and(|it| it.optional)
+    }
+
+    /// Returns `true` if some paths are exempt from its authentication.
+    pub fn has_public_paths(&self) -> bool {
+        self.oidc.as_ref().is_some_and(|it| !it.public_paths.is_empty())
+    }
+
+    /// Returns `true` if it allows requests only while an external service works.
+    pub fn needs_auth_service(&self) -> bool {
+        self.site_check_mode() == SiteCheckMode::Authorize
+            || matches!(self.kind(), "oidc" | "ldap" | "oAuthIntrospection")
     }
 
     /// Returns the clients that these settings allow. For a chain, check its members instead.
@@ -190,6 +249,7 @@ const DEFAULT_KIND: MiddlewareKind = MiddlewareKind {
     is_internal: false,
     is_cache: false,
     inspects_raw_request: false,
+    is_stateful: false,
 };
 
 #[cfg(test)]

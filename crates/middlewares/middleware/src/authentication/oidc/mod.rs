@@ -410,6 +410,12 @@ fn is_page_navigation(exchange: &Exchange) -> bool {
 }
 
 impl AsyncMiddleware for Oidc {
+    fn check_auth_service<'a>(&'a self, _: &'a Exchange) -> LocalFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            self.provider.revalidated_metadata().await.map(drop).map_err(|error| error.to_string())
+        })
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,
