@@ -93,6 +93,7 @@ impl ProxyServer {
         let data_plane = DataPlane::start_with_observers(workers, |_| observers.for_worker())
             .context("failed to start the data plane")?;
         let data_plane = Arc::new(data_plane);
+        process.start_site_monitor(&data_plane);
         process.cluster.start_rate_limit_sync(Arc::new(node::ActiveRateLimitCounters(
             Arc::downgrade(&data_plane),
         )));

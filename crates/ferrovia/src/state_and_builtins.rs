@@ -139,6 +139,21 @@ impl ProcessState {
         self.control_state.borrow().readiness.clone()
     }
 
+    /// Starts the periodic site checks. The reference is weak, because the snapshot holds the API.
+    pub(crate) fn start_site_monitor(&self, data_plane: &Arc<DataPlane>) {
+        let monitor = api::SiteMonitor {
+            probes: Arc::clone(&self.probes),
+            state: self.control_state.subscribe(),
+            orders: self.certificate_statuses.subscribe(),
+            traffic: Arc::clone(&self.traffic),
+        };
+        let data_plane = Arc::downgrade(data_plane);
+        monitor.start(Arc::new(move |check| {
+            let data_plane = data_plane.upgrade();
+            Box::pin(async move { data_plane?.check_site(check).await })
+        }));
+    }
+
     /// Starts or stops the editor according to the configuration.
     pub(crate) async fn reconcile_editor(&mut self, configuration: &StaticConfiguration) {
         if configuration.api.as_ref().is_none_or(|api| api.editor.is_none()) {

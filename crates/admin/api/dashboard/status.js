@@ -34,6 +34,46 @@ export function statusMark({ state, code, cause }, isQuiet = false) {
   return node;
 }
 
+/** @type {Record<string, string>} By code, or else by its prefix. */
+const SUMMARIES = {
+  auth: "Login service down",
+  certificate: "Certificate not valid",
+  "certificate-expired": "Certificate expired",
+  "certificate-expiring": "Certificate expires soon",
+  "certificate-missing": "No certificate",
+  "certificate-order-failed": "Certificate order failed",
+  "certificate-pending": "Ordering a certificate",
+  "certificate-renewal-failed": "Renewal failed",
+  "certificate-untrusted": "Certificate not trusted",
+  configuration: "Configuration error",
+  dns: "DNS lookup failed",
+  "dns-missing": "No DNS record",
+  requests: "Requests fail",
+  "requests-denied": "Requests are denied",
+  route: "Not routed",
+  "route-loop": "Redirect loop",
+  "route-shadowed": "Another router wins",
+  "route-taken": "A TCP router wins",
+  tls: "TLS handshake fails",
+  upstream: "Upstream down",
+  "upstream-directory": "Directory not accessible",
+  "upstream-empty": "No server in rotation",
+  "upstream-failing": "Upstream fails",
+  "upstream-index": "No home page",
+  "upstream-unreachable": "Upstream unreachable",
+};
+
+/**
+ * A problem in a few words, for a table cell. The tooltip has its cause.
+ * @param {Verdict} verdict
+ */
+export const statusSummary = ({ code, cause }) =>
+  h(
+    "span",
+    { title: cause.replaceAll("`", "") },
+    SUMMARIES[code] ?? SUMMARIES[code.split("-")[0]] ?? code,
+  );
+
 /** @param {Verdict} [verdict] */
 export const isProblem = (verdict) => verdict?.state === "warning" || verdict?.state === "error";
 

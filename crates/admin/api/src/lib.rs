@@ -14,8 +14,8 @@
 //! - JSON of each object kind: `views/`; search and pagination: `list_query.rs`
 //! - Runtime actions and their authorization: `service/writes.rs`, `service/action_scope.rs`
 //! - The login for reading: `service/read_access.rs`
-//! - Site status and alerts: `status/site_index.rs` groups routers, `status/evaluator.rs` combines
-//!   the verdicts, `status/probes.rs` runs checks
+//! - Site status: `status/site_routes.rs` finds the routers that win, `status/site_check.rs` sends
+//!   requests through them, `status/monitor.rs` repeats that, `status/evaluator.rs` has the result
 //! - Recent requests: `requests/`; `requests/reader.rs` decides which a user sees
 //! - Other nodes: `service/cluster_reads.rs` queries them, `service/node_reporter.rs` replies,
 //!   `cluster_view/` has the reports, and each view merges its own
@@ -62,5 +62,5 @@ pub use self::prometheus::PrometheusService;
 pub use self::rest_provider::{RestConfigSender, RestService, decode_rest_config};
 pub use self::server_overrides::{OverrideChange, OverrideWriter};
 pub use self::service::{ActionHandlers, ApiService, ExplainHandler, NodeLister, NodeReporter};
-pub use self::status::StatusProbes;
+pub use self::status::{SiteHealth, SiteHealthMap, SiteMonitor, StatusProbes};
 pub use self::version::VersionInfo;

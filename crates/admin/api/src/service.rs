@@ -33,13 +33,13 @@ pub use self::node_reporter::NodeReporter;
 use self::responses::{
     explain_response, layer4_servers_response, not_found_response, object_response, page_response,
 };
-use self::status_reads::StatusSources;
 pub use self::writes::ActionHandlers;
 use crate::certificate_orders::{CertificateOrders, OrderView};
 use crate::cluster_view::NodeReplies;
 use crate::dashboard::DashboardService;
 use crate::list_query::ListQuery;
 use crate::routes::{ApiRoute, ConfigSection};
+use crate::status::StatusProbes;
 use crate::used_by_index::UsedByIndex;
 use crate::version::{VersionInfo, VersionView};
 use crate::views::entry_points::EntryPointView;
@@ -97,7 +97,7 @@ impl ApiService {
             journal: journal.clone(),
             traffic,
             used_by_cache,
-            status_sources: StatusSources::default(),
+            probes: Arc::default(),
         };
         Self {
             state_handlers: Arc::new(pages),
@@ -187,7 +187,7 @@ impl ApiService {
         let request = &mut exchange.request;
         let pages = Arc::clone(&self.state_handlers);
         if route.includes_verdicts() && request.method == Method::GET {
-            pages.status_sources.probes.spawn_recheck(&pages.state().runtime, &self.runtime);
+            pages.probes.spawn_recheck(&pages.state().runtime, &self.runtime);
         }
         match route {
             _ if route.is_action(&request.method) => {
@@ -264,7 +264,7 @@ struct StateHandlers {
     traffic: Arc<TrafficStats>,
     /// Cached index of the most recently served runtime.
     used_by_cache: Mutex<(Weak<RuntimeStatus>, Arc<UsedByIndex>)>,
-    status_sources: StatusSources,
+    probes: Arc<StatusProbes>,
 }
 
 impl StateHandlers {

@@ -59,7 +59,7 @@ pub use self::control_loop::{ControlPlane, ControlPlaneSettings};
 pub use self::dns_resolver::is_unknown_hostname;
 pub use self::evaluate::{ApiRoute, EvaluatedConfig, evaluate};
 pub use self::grouped_findings::group_diagnostics;
-pub use self::health::{ConnectProbe, check_server};
+pub use self::health::ConnectProbe;
 pub use self::issuance_advice::{IssuanceAdvice, IssuanceFailure, IssuanceFailureKind};
 pub use self::issuance_status::{
     IssuanceStatus, ManagedCertificateStatus, OnDemandCertificateManager, OnDemandCounts,

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use config::Diagnostic;
+use config::dynamic::Middleware;
 use config::static_config::StaticConfiguration;
 use exchange::HandoverState;
 use provider_api::{EntryPointsByName, MergedProviderConfig, ProviderStatusReport};
+use routing::RoutingSnapshot;
 use routing::compile::RuntimeStatus;
 use tokio::sync::Notify;
 
@@ -48,6 +50,19 @@ pub struct ControlPlaneState {
 }
 
 impl ControlPlaneState {
+    /// Returns the snapshot that serves this state.
+    pub fn snapshot(&self) -> Option<&Arc<RoutingSnapshot>> {
+        Some(&self.evaluated.0.as_ref()?.compiled.snapshot)
+    }
+
+    /// Returns the settings that a middleware runs with: its last known good version, and for a
+    /// plugin the built-in equivalent.
+    pub fn active_middleware(&self, name: &str) -> Option<&Arc<Middleware>> {
+        let compiled = &self.evaluated.0.as_ref()?.compiled;
+        let configured = || Some(&compiled.runtime_status.middlewares.get(name)?.middleware);
+        compiled.plugin_settings(name).or_else(configured)
+    }
+
     /// Returns the middleware state that a binary upgrade hands over, by instance name.
     pub fn handover_states(&self) -> Vec<(String, &dyn HandoverState)> {
         let evaluated = self.evaluated.0.as_ref();

@@ -1,5 +1,7 @@
 //! Sites, their status and alerts, through the API and the dashboard.
 
+mod checks;
+
 use std::net::{SocketAddr, TcpListener};
 
 use serde_json::{Value, json};
@@ -129,11 +131,12 @@ http:
 }
 
 #[test]
-fn only_a_health_check_or_a_site_check_verifies_a_site() {
+fn a_health_check_a_site_check_or_traffic_verifies_a_site() {
     let fixture = Fixture::start();
     eventually("the check passes", || fixture.code("checked.localhost") == "upstream-verified");
-    assert_eq!(fixture.proxy.get("shop.localhost", "/").0, "200");
     assert_eq!(fixture.code("shop.localhost"), "upstream-unchecked");
+    assert_eq!(fixture.proxy.get("shop.localhost", "/").0, "200");
+    eventually("traffic counts", || fixture.code("shop.localhost") == "upstream-serving");
     let (_, shop) = fixture.check("shop.localhost");
     assert_eq!([&shop["status"]["state"], &shop["dns"]["state"]], ["ok", "ok"], "{shop}");
     assert_eq!(fixture.check("stopped.localhost").1["status"]["code"], "upstream-unreachable");

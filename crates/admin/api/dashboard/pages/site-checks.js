@@ -1,5 +1,5 @@
 // @ts-check
-// The live state of one hostname's DNS record, upstream and certificate.
+// The live state of one hostname's DNS record, certificate and upstream, and its last check.
 
 import { act } from "../actions.js";
 import { get, keep } from "../api.js";
@@ -9,7 +9,13 @@ import { isProblem, statusDetails, statusMark } from "../status.js";
 
 /** @typedef {import("./sites.js").Site} Site */
 
-const ASPECTS = { dns: "DNS", upstream: "Upstream", certificate: "Certificate", other: "Routers" };
+const ASPECTS = {
+  dns: "DNS",
+  certificate: "Certificate",
+  upstream: "Upstream",
+  request: "Request",
+  other: "Routers",
+};
 const REFRESH_SECONDS = 2;
 
 /**
@@ -86,8 +92,8 @@ export function siteChecks(hostname, signal, { startsCheck, loaded }) {
  * @param {Site} site
  * @returns {Record<string, Site["status"] | undefined>}
  */
-function verdictsOf({ dns, upstream, certificate, status }) {
-  const shown = { dns, upstream: upstream.status, certificate: certificate?.status };
+function verdictsOf({ dns, upstream, certificate, request, status }) {
+  const shown = { dns, upstream: upstream.status, certificate: certificate?.status, request };
   const isShown = Object.values(shown).some((one) => one?.cause === status.cause);
   return { ...shown, other: isProblem(status) && !isShown ? status : undefined };
 }

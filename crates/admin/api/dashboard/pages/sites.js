@@ -6,8 +6,8 @@ import { get, selectedNode } from "../api.js";
 import { browse } from "../browse.js";
 import { h, put, renew } from "../dom.js";
 import { count, rate, share, untilEnd } from "../format.js";
-import { heading, link, mark, page, prose, section, STATES } from "../parts.js";
-import { isProblem, statusMark } from "../status.js";
+import { heading, link, mark, page, section, STATES } from "../parts.js";
+import { isProblem, statusMark, statusSummary } from "../status.js";
 import { siteChecks } from "./site-checks.js";
 
 /**
@@ -25,10 +25,12 @@ import { siteChecks } from "./site-checks.js";
  * @property {string} provider
  * @property {Verdict} status
  * @property {Verdict} dns
+ * @property {Verdict} request
+ * @property {boolean} isMonitored
  * @property {SiteRouter[]} routers
  * @property {{ kind: string, service: string, targets: string[], targetCount: number, status: Verdict }} upstream
  * @property {{ resolver?: string, notAfter?: string, status: Verdict } | null} certificate
- * @property {{ restrictedBy: string[], isPartial: boolean }} access
+ * @property {{ restrictedBy: string[], isPartial: boolean, router?: string }} access
  * @property {{ name: string, type: string }[]} middlewares
  * @property {{ requestsPerSecond: number, errorsPerSecond: number, isShared: boolean }} traffic
  * @typedef {{ main: HTMLElement, segments: string[], query: URLSearchParams, signal: AbortSignal }} PageContext
@@ -42,6 +44,12 @@ const ACCESS = {
   forwardAuth: "Forward auth",
   ipAllowList: "IP allowlist",
   ipWhiteList: "IP allowlist",
+  clientCertificate: "Client certificate",
+  ldap: "LDAP",
+  jwt: "JWT",
+  apiKey: "API key",
+  hmac: "HMAC",
+  oAuthIntrospection: "OAuth token",
   nginxCondition: "nginx condition",
   respond: "Closed",
 };
@@ -208,10 +216,13 @@ function certificateCell({ certificate }) {
 }
 
 /** @param {Site} site */
-function accessCell({ access: { restrictedBy, isPartial } }) {
-  if (!restrictedBy.length) return h("span", { class: "muted" }, "Public");
+function accessCell({ access: { restrictedBy, isPartial, router } }) {
   const names = new Set(restrictedBy.map((type) => ACCESS[type] ?? type));
-  return [[...names].join(", "), below(isPartial && mark("warning", "Partly public"))];
+  return [
+    [...names].join(", ") || h("span", { class: "muted" }, "Public"),
+    below(isPartial && mark("warning", "Partly public")),
+    below(router && ["via ", link("routers", router)]),
+  ];
 }
 
 /**
@@ -226,7 +237,7 @@ const siteMark = ({ status, access }) =>
 /** @param {Site} site */
 const statusCell = (site) => [
   siteMark(site),
-  below(isProblem(site.status) && prose(site.status.cause)),
+  below(isProblem(site.status) && statusSummary(site.status)),
   below(isProblem(site.status) && site.status.node && `On ${site.status.node}`),
 ];
 

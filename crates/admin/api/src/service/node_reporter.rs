@@ -14,7 +14,6 @@ use telemetry::traffic::TrafficStats;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::status_reads::StatusSources;
 use crate::cluster_view::Report;
 use crate::list_query::ListQuery;
 use crate::requests::{self, Reader};
@@ -41,7 +40,7 @@ pub struct NodeReporter {
     orders: watch::Receiver<Vec<ManagedCertificateStatus>>,
     traffic: Arc<TrafficStats>,
     request_log: Weak<RequestLog>,
-    status_sources: StatusSources,
+    probes: Arc<StatusProbes>,
     offloader: ResponseOffloader,
 }
 
@@ -59,7 +58,7 @@ impl NodeReporter {
             orders,
             traffic,
             request_log: request_log.map(Arc::downgrade).unwrap_or_default(),
-            status_sources: StatusSources::new(probes),
+            probes,
             offloader: ResponseOffloader::new(Handle::current()),
         }
     }
@@ -99,12 +98,11 @@ impl NodeReporter {
                     .report(bytes_max)
             }
             ApiRoute::Status(_) | ApiRoute::Objects(_) => {
-                let (sources, orders) = (&self.status_sources, self.orders.borrow().clone());
-                sources.probes.spawn_recheck(&state.runtime, &Handle::current());
-                let index = sources.site_index(&state);
-                let status =
-                    StatusEvaluator::new(&state, &index, &orders, &sources.probes, &self.traffic)
-                        .for_report();
+                let (probes, orders) = (&self.probes, self.orders.borrow().clone());
+                probes.spawn_recheck(&state.runtime, &Handle::current());
+                let index = probes.site_index(&state);
+                let status = StatusEvaluator::new(&state, &index, &orders, probes, &self.traffic)
+                    .for_report();
                 match route {
                     ApiRoute::Status(StatusRoute::Alerts) => {
                         alerts::report(&status, &query, bytes_max)

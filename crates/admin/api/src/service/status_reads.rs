@@ -1,49 +1,24 @@
 //! Serves sites, alerts and object statuses.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 
 use api_http::response::ApiResponse;
-use control::ControlPlaneState;
 
 use super::responses::{not_found_response, page_response};
 use super::{ApiService, StateHandlers};
 use crate::cluster_view::NodeReplies;
 use crate::list_query::ListQuery;
 use crate::routes::{ConfigSection, StatusRoute};
-use crate::status::{RemoteObservations, SiteIndex, StatusEvaluator, StatusProbes};
+use crate::status::{RemoteObservations, StatusEvaluator, StatusProbes};
 use crate::views::sites::SiteView;
 use crate::views::{alerts, object_status, sites};
-
-/// What the status needs in addition to the control plane's state.
-#[derive(Default)]
-pub(super) struct StatusSources {
-    pub(super) probes: Arc<StatusProbes>,
-    /// The index of the most recently served state.
-    site_index_cache: Mutex<(Weak<ControlPlaneState>, Arc<SiteIndex>)>,
-}
-
-impl StatusSources {
-    pub(super) fn new(probes: Arc<StatusProbes>) -> Self {
-        Self { probes, ..Self::default() }
-    }
-
-    /// Returns the index of a state, building it on first use.
-    pub(super) fn site_index(&self, state: &Arc<ControlPlaneState>) -> Arc<SiteIndex> {
-        let mut known = self.site_index_cache.lock().unwrap_or_else(PoisonError::into_inner);
-        if !known.0.ptr_eq(&Arc::downgrade(state)) {
-            *known = (Arc::downgrade(state), Arc::new(SiteIndex::new(state)));
-            self.probes.evict_removed_sites(&known.1);
-        }
-        Arc::clone(&known.1)
-    }
-}
 
 impl ApiService {
     /// Shares the results of site checks with the services of later reloads.
     #[must_use]
     pub fn with_probes(mut self, probes: Arc<StatusProbes>) -> Self {
         if let Some(pages) = Arc::get_mut(&mut self.state_handlers) {
-            pages.status_sources.probes = probes;
+            pages.probes = probes;
         }
         self
     }
@@ -83,7 +58,7 @@ impl StateHandlers {
     ) -> Option<Vec<String>> {
         match route {
             StatusRoute::Site(hostname) => {
-                let index = self.status_sources.site_index(&self.state());
+                let index = self.probes.site_index(&self.state());
                 Some(Vec::from_iter(index.site(hostname).map(|it| it.hostname.clone())))
             }
             StatusRoute::Alerts => None,
@@ -129,8 +104,8 @@ impl StateHandlers {
         read: impl FnOnce(&StatusEvaluator<'_>) -> T,
     ) -> T {
         let (state, orders) = (self.state(), self.orders.statuses.borrow().clone());
-        let index = self.status_sources.site_index(&state);
-        let probes = &self.status_sources.probes;
+        let index = self.probes.site_index(&state);
+        let probes = &self.probes;
         let status = StatusEvaluator::new(&state, &index, &orders, probes, &self.traffic);
         read(&status.with_remote(remote))
     }

@@ -65,7 +65,7 @@ fn api(base_path: &str) -> StateHandlers {
         journal: EventJournal::default(),
         traffic: TrafficStats::start(UNIX_EPOCH),
         used_by_cache: Mutex::default(),
-        status_sources: StatusSources::default(),
+        probes: Arc::default(),
     }
 }
 

@@ -130,7 +130,7 @@ impl Action {
         let index = self.site_index().await?;
         let site = index.site(hostname).ok_or_else(|| not_found_response("site", hostname))?;
         ActionScope::Hostnames(std::slice::from_ref(&site.hostname)).authorize(&self.caller)?;
-        if self.state_handlers.status_sources.probes.check_site(site).await.is_err() {
+        if self.state_handlers.probes.check_site(&self.state, &index, site).await.is_err() {
             let message = "too many site checks are running; try again in a few seconds";
             return Err(ApiResponse::error(StatusCode::TOO_MANY_REQUESTS, message));
         }
@@ -153,7 +153,7 @@ impl Action {
 
     async fn site_index(&self) -> Result<Arc<SiteIndex>, ApiResponse> {
         let (pages, state) = (Arc::clone(&self.state_handlers), Arc::clone(&self.state));
-        tokio::task::spawn_blocking(move || pages.status_sources.site_index(&state))
+        tokio::task::spawn_blocking(move || pages.probes.site_index(&state))
             .await
             .map_err(|_| unavailable_response())
     }

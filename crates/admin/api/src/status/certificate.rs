@@ -1,13 +1,13 @@
 //! The status of the certificate that clients get for a hostname.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use control::{ControlPlaneState, IssuanceAdvice, IssuanceStatus, ManagedCertificateStatus};
 use serde::Serialize;
-use tls::{Certificate, CertificateInfo};
+use tls::{Certificate, CertificateInfo, ChainTrust};
 use util::unix_seconds;
 
 use super::verdict::{OrderRef, State, Verdict, to_sentence};
@@ -31,13 +31,15 @@ pub(super) struct CertificateVerdicts<'a> {
     /// By domain, which may be a wildcard.
     orders_by_domain: HashMap<&'a str, &'a ManagedCertificateStatus>,
     now: i64,
+    /// The time spent on validating chains.
+    validation_time: Cell<Duration>,
     /// Set if the reader is a control node, which knows why this node lacks a certificate.
     pub(super) defers_missing: bool,
     /// By the certificate and the order, which many hostnames may share.
     cache: RefCell<HashMap<Sources, CertificateStatus<'a>>>,
 }
 
-type Sources = (Option<*const CertificateInfo>, Option<*const ManagedCertificateStatus>);
+type Sources = (Option<*const CertificateInfo>, Option<*const ManagedCertificateStatus>, bool);
 
 impl<'a> CertificateVerdicts<'a> {
     pub(super) fn new(
@@ -53,6 +55,7 @@ impl<'a> CertificateVerdicts<'a> {
             orders_by_domain: orders,
             now: unix_seconds(SystemTime::now()).cast_signed(),
             defers_missing: false,
+            validation_time: Cell::default(),
             cache: RefCell::default(),
         }
     }
@@ -79,16 +82,40 @@ impl<'a> CertificateVerdicts<'a> {
             not_after: served.map(|info| util::rfc3339::format(info.not_after)),
             status: Arc::new(verdict),
         };
-        let key = (served.map(std::ptr::from_ref), order.map(std::ptr::from_ref));
+        let covers =
+            |name: &String| [hostname, &wildcard].iter().any(|it| it.eq_ignore_ascii_case(name));
+        let lacks_san =
+            served.is_some_and(|it| covers(&it.common_name) && !it.sans.iter().any(covers));
+        let key = (served.map(std::ptr::from_ref), order.map(std::ptr::from_ref), lacks_san);
         if let Some(known) = self.cache.borrow().get(&key) {
             return known.clone();
         }
         let Some(verdict) = self.evaluate(served, order) else {
             return status(self.missing_certificate_verdict(resolver));
         };
-        let distrust = certificate.filter(|_| !verdict.is_problem()).and_then(|it| check_trust(it));
-        let verdict = distrust.unwrap_or(verdict);
+        let distrust = certificate.and_then(|it| self.check_trust(it, lacks_san));
+        let verdict = match distrust.filter(|it| it.state > verdict.state) {
+            Some(mut distrust) => {
+                distrust.order = verdict.order;
+                distrust
+            }
+            None => verdict,
+        };
         self.cache.borrow_mut().entry(key).or_insert(status(verdict)).clone()
+    }
+
+    /// Returns why clients may reject a certificate whose own dates are right.
+    fn check_trust(&self, certificate: &Certificate, lacks_san: bool) -> Option<Verdict> {
+        if !certificate.is_chain_validated() {
+            if self.validation_time.get() > VALIDATION_TIME_MAX {
+                let cause = "The certificate chain has not been validated yet.";
+                return Some(Verdict::new(State::Unchecked, "certificate-unchecked", cause));
+            }
+            let start = Instant::now();
+            certificate.validate_chain();
+            self.validation_time.update(|time| time + start.elapsed());
+        }
+        chain_verdict(certificate, lacks_san, self.now)
     }
 
     fn evaluate(
@@ -174,38 +201,78 @@ fn failed_order_verdict(reason: &str, advice: Option<IssuanceAdvice>) -> Verdict
     verdict
 }
 
-/// Returns why clients reject a certificate whose names and dates are right.
-fn check_trust(certificate: &Certificate) -> Option<Verdict> {
-    if issuer(certificate.info()).starts_with("(STAGING)") {
-        let cause = "The certificate is from a staging CA, which browsers do not trust.";
-        let verdict = Verdict::new(State::Warning, "certificate-untrusted", cause);
-        return Some(verdict.with_fix("Remove the staging `caServer` from the resolver."));
-    }
-    // Parsing every chain on each read would be slow. Diagnostics reports gaps in longer chains.
-    if certificate.chain().len() > 1 {
-        return None;
-    }
-    let missing = certificate.missing_issuer()?;
-    let cause = format!("The certificate chain lacks the intermediate {missing}.");
-    let verdict = Verdict::new(State::Warning, "certificate-untrusted", cause);
-    Some(verdict.with_fix("Use the full chain. Many clients reject an incomplete one."))
+fn chain_verdict(certificate: &Certificate, lacks_san: bool, now: i64) -> Option<Verdict> {
+    let (chain, info) = (certificate.validate_chain(), certificate.info());
+    let dated = |state, code, what: &str, time| {
+        let cause = format!("A CA certificate in the chain {what} {}.", date(time));
+        Verdict::new(state, code, cause).with_fix("Use your CA's current chain.")
+    };
+    let untrusted = |state, cause: &str, fix: &'static str| {
+        Verdict::new(state, "certificate-untrusted", cause.to_owned()).with_fix(fix)
+    };
+    let lifetime = chain.not_after.saturating_sub(chain.not_before);
+    let expires_first = chain.not_after < info.not_after.min(now + warning_period(lifetime));
+    Some(match &chain.trust {
+        _ if chain.not_after < now => {
+            dated(State::Error, "certificate-expired", "expired on", chain.not_after)
+        }
+        _ if chain.not_before > now => dated(
+            State::Error,
+            "certificate-not-yet-valid",
+            "is not valid before",
+            chain.not_before,
+        ),
+        ChainTrust::Invalid(reason) => {
+            untrusted(State::Error, &to_sentence(reason), "Replace the certificate.")
+        }
+        _ if issuer(info).starts_with("(STAGING)") => untrusted(
+            State::Warning,
+            "The certificate is from a staging CA, which browsers do not trust.",
+            "Remove the staging `caServer` from the resolver.",
+        ),
+        ChainTrust::Incomplete(missing) => untrusted(
+            State::Warning,
+            &format!("The certificate chain lacks the intermediate {missing}."),
+            "Use the full chain. Many clients reject an incomplete one.",
+        ),
+        ChainTrust::SelfSigned => return None,
+        _ if lacks_san => untrusted(
+            State::Warning,
+            "The hostname is only in the certificate's common name, which browsers ignore.",
+            "Use a certificate that has it as a subject alternative name.",
+        ),
+        _ if expires_first => {
+            dated(State::Warning, "certificate-expiring", "expires on", chain.not_after)
+        }
+        ChainTrust::UnknownIssuer(name) => {
+            let cause = format!("The issuer {name} is a private root or a missing intermediate.");
+            Verdict::new(State::Unchecked, "certificate-unknown-issuer", cause)
+                .with_fix("Append the issuer's certificate to the certificate file.")
+        }
+        ChainTrust::System | ChainTrust::PrivateCa => return None,
+    })
+}
+
+fn date(time: i64) -> String {
+    util::rfc3339::format(time).split('T').next().unwrap_or_default().to_owned()
+}
+
+fn warning_period(lifetime: i64) -> i64 {
+    (lifetime / 4).min(EXPIRY_WARNING_SECONDS_MAX)
 }
 
 /// Evaluates a certificate that nothing renews.
 fn check_validity(info: &CertificateInfo, now: i64) -> Verdict {
     let verdict = |state, code, what: &str, time| {
-        let time = util::rfc3339::format(time);
-        let date = time.split('T').next().unwrap_or_default();
-        Verdict::new(state, code, format!("The certificate {what} {date}."))
+        Verdict::new(state, code, format!("The certificate {what} {}.", date(time)))
     };
     let replace = "Replace the certificate, or select a certificate resolver.";
-    let warning_period = ((info.not_after - info.not_before) / 4).min(EXPIRY_WARNING_SECONDS_MAX);
     if info.not_after < now {
         verdict(State::Error, "certificate-expired", "expired on", info.not_after).with_fix(replace)
     } else if info.not_before > now {
         verdict(State::Error, "certificate-not-yet-valid", "is not valid before", info.not_before)
             .with_fix("Check this server's clock.")
-    } else if info.not_after - now < warning_period {
+    } else if info.not_after - now < warning_period(info.not_after - info.not_before) {
         verdict(State::Warning, "certificate-expiring", "expires on", info.not_after)
             .with_fix(replace)
     } else if info.issuer_name == info.subject_name {
@@ -223,3 +290,5 @@ pub(crate) fn issuer(info: &CertificateInfo) -> &str {
 }
 
 const EXPIRY_WARNING_SECONDS_MAX: i64 = 30 * 86_400;
+/// Per evaluation. Thousands of new chains take several.
+const VALIDATION_TIME_MAX: Duration = Duration::from_millis(500);

@@ -1,20 +1,24 @@
-//! Combines configuration, DNS, upstream and certificate into the status of routers and sites.
+//! Weighs site checks, traffic, health checks and certificates into the status of routers and sites.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::SystemTime;
 
 use control::{ControlPlaneState, ManagedCertificateStatus};
 use routing::compile::ObjectStatus;
 use routing::provider_of;
 use telemetry::traffic::{STEP, TrafficRates, TrafficScope, TrafficStats};
 
+use super::access::SiteAccess;
 use super::certificate::{CertificateStatus, CertificateVerdicts};
+use super::check_verdict::{MAINTENANCE, UNREACHABLE};
 use super::observations::{Observation, RemoteObservations};
 use super::probes::StatusProbes;
 use super::site_index::{IndexedRouter, Site, SiteIndex};
-use super::upstream::{ServiceVerdicts, reachable_balancers};
+use super::site_routes::{SHADOWED, SiteRoutes};
+use super::traffic_evidence::TrafficEvidence;
+use super::upstream::{CHECK_RESULT_TTL, ServiceVerdicts, reachable_balancers};
 use super::verdict::{ObjectKind, State, Verdict};
 use crate::cluster_view::Rates;
 
@@ -32,6 +36,8 @@ pub(crate) struct StatusEvaluator<'a> {
     /// Of the sites, or the kind of object, that the response lists.
     remote: Arc<RemoteObservations>,
     is_data_node_report: bool,
+    /// Unless set, only sites that have been checked or shown are routed.
+    pub(super) routes_all_sites: bool,
 }
 
 impl<'a> StatusEvaluator<'a> {
@@ -46,13 +52,14 @@ impl<'a> StatusEvaluator<'a> {
             state,
             index,
             probes,
-            services: ServiceVerdicts::new(&state.runtime),
+            services: ServiceVerdicts::new(&state.runtime, TrafficEvidence(traffic)),
             certificates: CertificateVerdicts::new(state, orders),
             traffic,
             rates: traffic.rates(TrafficScope::Router).into_iter().collect(),
             parent_verdicts: RefCell::default(),
             remote: Arc::default(),
             is_data_node_report: false,
+            routes_all_sites: true,
         }
     }
 
@@ -104,9 +111,37 @@ impl<'a> StatusEvaluator<'a> {
 
     /// Returns the worst status of a site's routers, for this hostname only.
     pub(crate) fn site_verdict(&self, site: &Site) -> Arc<Verdict> {
-        let routers = site.routers.iter().map(|router| self.site_router_verdict(router, site));
-        let local = Verdict::worst(routers).unwrap_or_else(inactive_verdict);
+        let local = Verdict::worst(self.site_verdicts(site)).unwrap_or_else(inactive_verdict);
         self.remote.verdict(&site.hostname, |it| &it.status, local)
+    }
+
+    /// Returns all verdicts on a site, without those of routers that others replace on purpose.
+    pub(super) fn site_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
+        let hostname = std::slice::from_ref(&site.hostname);
+        let all = site.routers.iter().flat_map(|router| self.router_verdicts(router, hostname));
+        let mut all = Vec::from_iter(all.filter(|it| it.code != SHADOWED || it.is_problem()));
+        all.sort_by_key(|it| it.code != MAINTENANCE);
+        all
+    }
+
+    pub(crate) fn access(&self, site: &'a Site) -> &'a SiteAccess {
+        &self.index.routes(site, self.state).access
+    }
+
+    /// Returns the worst result of this node's last check of a site.
+    pub(crate) fn request_verdict(&self, site: &Site) -> Arc<Verdict> {
+        Verdict::worst(self.check_verdicts(site)).unwrap_or_else(|| {
+            let cause = if site.is_monitored {
+                "Waiting for the next check."
+            } else {
+                "The site is not monitored."
+            };
+            Arc::new(Verdict::new(State::Unchecked, "requests-unchecked", cause))
+        })
+    }
+
+    pub(super) fn check_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
+        site.routers.iter().filter_map(|router| Some(self.last_check(router, site)?.0)).collect()
     }
 
     pub(crate) fn site_router_verdict(&self, router: &IndexedRouter, site: &Site) -> Arc<Verdict> {
@@ -150,13 +185,10 @@ impl<'a> StatusEvaluator<'a> {
         let mut all = Vec::from_iter(router.config_problem.clone());
         let lookups = hostnames.iter().filter_map(|hostname| self.probes.dns_verdict(hostname));
         all.extend(lookups.filter(|verdict| verdict.is_problem()));
-        if router.is_in_maintenance(&self.state.runtime) {
-            let cause = "Visitors get a fixed error response, as configured.";
-            all.push(Arc::new(Verdict::new(State::Unchecked, "requests-maintenance", cause)));
+        let sites = hostnames.iter().map(|hostname| self.index.site(hostname));
+        for site in sites.chain(hostnames.is_empty().then_some(None)) {
+            all.extend(self.path_verdicts(router, site));
         }
-        let upstream = self.upstream_verdict(router);
-        let is_explained = upstream.is_problem() || !all.is_empty();
-        all.push(upstream);
         if let Some(resolver) = &router.cert_resolver {
             all.extend(
                 hostnames.iter().map(|name| self.certificates.for_hostname(name, resolver).status),
@@ -166,10 +198,108 @@ impl<'a> StatusEvaluator<'a> {
                 all.push(Arc::new(Verdict::new(State::Unchecked, "certificate-unchecked", cause)));
             }
         }
+        all.sort_by_key(|it| it.code == "tls-failed");
+        all
+    }
+
+    /// Returns the verdicts on the way from the listener to the upstream.
+    fn path_verdicts(&self, router: &IndexedRouter, site: Option<&Site>) -> Vec<Arc<Verdict>> {
+        let loss = site.and_then(|site| self.routes(site)?.losses.get(&router.name).cloned());
+        let (check, checked_at) = site.and_then(|site| self.last_check(router, site)).unzip();
+        if let Some(loss) = loss {
+            return [loss].into_iter().chain(check).collect();
+        }
+        let has_passed = check.as_ref().is_some_and(|it| it.state == State::Ok);
+        let is_closed = check.as_ref().is_some_and(|it| it.code == MAINTENANCE);
+        let mut all = Vec::new();
+        if is_closed || router.is_in_maintenance(&self.state.runtime) {
+            all.push(Arc::new(Verdict::maintenance()));
+        }
+        let settings =
+            || router.middlewares.iter().filter_map(|it| self.state.active_middleware(it));
+        let upstream = self.upstream_verdict(router);
+        // The servers' own status is newer, but only the check knows whether the others work.
+        let adds_to_servers =
+            |it: &Verdict| upstream.code == UNREACHABLE && it.state > upstream.state;
+        let check = check.filter(|it| it.code != UNREACHABLE || adds_to_servers(it));
+        if upstream.state != State::Unchecked || !has_passed {
+            all.push(upstream);
+        }
+        // Traffic can show what a check could not.
+        let is_conclusive =
+            |it: &Arc<Verdict>| it.state != State::Unchecked || !self.is_serving(router);
+        all.extend(check.filter(is_conclusive));
+        let is_explained =
+            router.config_problem.as_ref().is_some_and(|it| it.state == State::Error)
+                || all.iter().any(|it| it.is_problem() || it.code == MAINTENANCE)
+                || settings().any(|it| it.kind() == "respond");
+        let needs_auth = router.descendants.is_empty()
+            && !router.is_https_redirect
+            && settings().any(|it| it.needs_auth_service());
         if !is_explained {
-            all.extend(self.proxy_error_verdict(router).map(Arc::new));
+            let (changed_at, passed_at) =
+                (self.state.published_at, checked_at.filter(|_| has_passed));
+            // Without such a service, the errors may be those of a drain that has ended.
+            let outage = if needs_auth { State::Error } else { State::Warning };
+            let errors = TrafficEvidence(self.traffic).proxy_errors(
+                router,
+                self.rates(router),
+                outage,
+                changed_at,
+                passed_at,
+            );
+            all.extend(errors.map(
+                |errors| match settings().any(|it| it.kind() == "maintenance") {
+                    true => Arc::new(Verdict::maintenance()),
+                    false => Arc::new(errors),
+                },
+            ));
+        }
+        if needs_auth && !has_passed && !self.is_serving(router) {
+            let cause = "No recent check or request shows that the authentication service works.";
+            all.push(Arc::new(Verdict::new(State::Unchecked, "auth-unchecked", cause)));
         }
         all
+    }
+
+    /// Returns a router's result in the last check, and when that began. An error stays until the
+    /// next check. Other results end with a change to the router, or expire if no check follows.
+    fn last_check(
+        &self,
+        router: &IndexedRouter,
+        site: &Site,
+    ) -> Option<(Arc<Verdict>, SystemTime)> {
+        let check = self.probes.last_check(&site.hostname)?;
+        let result = check.routers.iter().find(|it| it.router == router.name)?;
+        let mut verdict = Arc::clone(&result.verdict);
+        if verdict.state != State::Error {
+            let is_current =
+                self.index.routes(site, self.state).visits.iter().any(|it| result.is_for(it));
+            let is_fresh = site.is_monitored || check.finished_at.elapsed() < CHECK_RESULT_TTL;
+            return (is_current && is_fresh).then_some((verdict, check.started));
+        }
+        let (traffic, since) = (TrafficEvidence(self.traffic), check.failing_since + STEP);
+        if verdict.code == "upstream-failing"
+            && traffic.has_success(TrafficScope::Router, &router.name, since)
+            && router.service.as_ref().is_some_and(|it| traffic.has_served(it, since))
+        {
+            let verdict = Arc::make_mut(&mut verdict);
+            verdict.state = State::Warning;
+            verdict.cause = format!("{} Other requests succeed.", verdict.cause).into();
+        }
+        Some((verdict, check.started))
+    }
+
+    fn routes<'s>(&self, site: &'s Site) -> Option<&'s SiteRoutes> {
+        (self.routes_all_sites || site.routes.get().is_some())
+            .then(|| self.index.routes(site, self.state))
+    }
+
+    /// Returns `true` if a recent request has succeeded with the active configuration.
+    fn is_serving(&self, router: &IndexedRouter) -> bool {
+        let since = self.state.published_at.unwrap_or(SystemTime::UNIX_EPOCH);
+        self.rates(router).requests_per_second > 0.0
+            && TrafficEvidence(self.traffic).has_success(TrafficScope::Router, &router.name, since)
     }
 
     /// Returns the worst of a service's configuration and its upstreams.
@@ -192,7 +322,8 @@ impl<'a> StatusEvaluator<'a> {
     }
 
     pub(crate) fn site_upstream_verdict(&self, site: &Site) -> Arc<Verdict> {
-        let local = Verdict::worst(site.routers.iter().map(|it| self.upstream_verdict(it)))
+        let all = site.routers.iter().flat_map(|it| self.path_verdicts(it, Some(site)));
+        let local = Verdict::worst(all.filter(|it| it.code.starts_with("upstream-")))
             .unwrap_or_else(inactive_verdict);
         self.remote.verdict(&site.hostname, |it| &it.upstream, local)
     }
@@ -222,7 +353,12 @@ impl<'a> StatusEvaluator<'a> {
 
     fn upstream_verdict(&self, router: &IndexedRouter) -> Arc<Verdict> {
         if let Some(service) = &router.service {
-            return self.services.for_service(service);
+            let verdict = self.services.for_service(service);
+            // Local services have no traffic figures of their own.
+            let is_proven = verdict.state == State::Unchecked
+                && self.is_serving(router)
+                && reachable_balancers(service).is_empty();
+            return if is_proven { Arc::new(Verdict::serving()) } else { verdict };
         }
         if provider_of(&router.settings.service) == "internal" && router.config_problem.is_none() {
             return Arc::new(Verdict::local_response());
@@ -240,52 +376,6 @@ impl<'a> StatusEvaluator<'a> {
                 .or_insert_with(of_descendants),
         )
     }
-
-    /// Reports 5xx responses that no upstream caused, such as those of a failing `forwardAuth`.
-    fn proxy_error_verdict(&self, router: &IndexedRouter) -> Option<Verdict> {
-        let TrafficRates { requests_per_second, errors_per_second, total_errors, .. } =
-            self.rates(router);
-        if total_errors == 0 {
-            return None;
-        }
-        let series = self.traffic.series(TrafficScope::Router, &router.name, usize::MAX);
-        let (age, last) =
-            (0_u32..).zip(series.data_points.iter().rev()).find(|(_, it)| it.requests > 0)?;
-        // The end of the traffic is not the end of the failure.
-        let share = match requests_per_second > 0.0 {
-            true => errors_per_second / requests_per_second,
-            false => f64::from(last.errors_5xx) / f64::from(last.requests),
-        };
-        if share <= ERROR_RATIO_MAX {
-            return None;
-        }
-        let last_request = series.ended_at - STEP * age;
-        let services = reachable_balancers(router.service.as_ref()?).into_iter();
-        let servers = services.filter_map(|it| it.load_balancer()).flat_map(|it| &it.servers);
-        let mut failures = servers.filter_map(|server| server.endpoint.last_failures.failure());
-        // The rate still includes the failures of a server that has recovered.
-        if failures.any(|failure| failure.time + RATE_WINDOW > last_request) {
-            return None;
-        }
-        // A configuration change may have removed the cause of earlier failures.
-        let (error_age, _) =
-            (0_u32..).zip(series.data_points.iter().rev()).find(|(_, it)| it.errors_5xx > 0)?;
-        if self.state.published_at > Some(series.ended_at - STEP * error_age) {
-            let cause =
-                "Requests failed before the last configuration change, and none came since.";
-            return (error_age == age)
-                .then(|| Verdict::new(State::Unchecked, "requests-unchecked", cause));
-        }
-        let percent = share * 100.0;
-        let cause =
-            format!("Ferrovia itself returned 5xx for {percent:.0}% of the latest requests.");
-        let verdict = Verdict::new(State::Warning, "requests-failing", cause);
-        Some(
-            verdict
-                .with_fix("See Requests for the reason.")
-                .with_object(ObjectKind::Routers, &router.name),
-        )
-    }
 }
 
 /// Data nodes get the routers for the dashboard, ping and metrics, but need not serve them.
@@ -297,7 +387,3 @@ pub(crate) fn is_disabled_admin_router(state: &ControlPlaneState, name: &str) ->
 fn inactive_verdict() -> Arc<Verdict> {
     Arc::new(Verdict::new(State::Unchecked, "upstream-inactive", "The service is not in use."))
 }
-
-const ERROR_RATIO_MAX: f64 = 0.05;
-/// The minute that traffic rates cover, plus their delay.
-const RATE_WINDOW: Duration = Duration::from_secs(70);

@@ -1,27 +1,35 @@
-//! Site checks, and the rechecks that clear an alert without traffic.
-//!
-//! Probes go only to configured hostnames and servers. Rechecks run only while a client reads the
-//! status, so an idle proxy sends none.
+//! The results of site checks, and the rechecks that clear an alert without traffic.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::{Duration, Instant, SystemTime};
 
 use balance::AdminState;
-use control::ConnectProbe;
+use control::{ConnectProbe, ControlPlaneState};
 use futures_util::future::join_all;
 use routing::compile::RuntimeStatus;
+use routing::site_check::SiteCheckRunner;
 use routing::{Endpoint, RequestTrend};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
+use super::dns;
+use super::site_check::{CheckResult, CheckTrigger, SiteChecker};
+use super::site_health::SiteHealthMap;
 use super::site_index::{Site, SiteIndex};
-use super::verdict::Verdict;
-use super::{dns, upstream};
+use super::verdict::{State, Verdict};
 
-/// Runs the status probes, and keeps their DNS results across reloads.
+/// Runs the status probes, and keeps their results across reloads.
 pub struct StatusProbes {
+    pub(super) runner: OnceLock<SiteCheckRunner>,
+    /// The index of the most recently used state.
+    index: Mutex<(Weak<ControlPlaneState>, Arc<SiteIndex>)>,
+    checks: Mutex<HashMap<String, Arc<CheckResult>>>,
+    /// Wakes the scheduler after an operator's check.
+    pub(super) checked: Notify,
+    pub(super) health: watch::Sender<Option<Arc<SiteHealthMap>>>,
+    pub(super) awaiting_recovery: watch::Sender<Vec<String>>,
     /// At most one entry per site, with the time of its lookup.
     dns_results: Mutex<DnsResults>,
     check_permits: Semaphore,
@@ -34,25 +42,82 @@ type DnsResults = HashMap<String, (Instant, Arc<Verdict>)>;
 pub(crate) struct TooManyChecks;
 
 impl StatusProbes {
-    /// Resolves a site's hostname and probes its servers, within five seconds.
-    pub(crate) async fn check_site(&self, site: &Site) -> Result<(), TooManyChecks> {
+    /// Follows the health of all sites. It is `None` at first, and evaluated only for subscribers.
+    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<SiteHealthMap>>> {
+        self.health.subscribe()
+    }
+
+    /// Sets the sites with an open alert. Unmonitored ones are up once their servers accept a
+    /// connection.
+    pub fn watch_for_recovery(&self, hostnames: Vec<String>) {
+        self.awaiting_recovery.send_replace(hostnames);
+    }
+
+    /// Returns the index of a state, building it on first use.
+    pub(crate) fn site_index(&self, state: &Arc<ControlPlaneState>) -> Arc<SiteIndex> {
+        let mut known = lock(&self.index);
+        if !known.0.ptr_eq(&Arc::downgrade(state)) {
+            *known = (Arc::downgrade(state), Arc::new(SiteIndex::new(state)));
+            lock(&self.dns_results).retain(|hostname, _| known.1.site(hostname).is_some());
+            lock(&self.checks).retain(|hostname, _| known.1.site(hostname).is_some());
+        }
+        Arc::clone(&known.1)
+    }
+
+    /// Checks a site and resolves its hostname, for an operator.
+    pub(crate) async fn check_site(
+        &self,
+        state: &Arc<ControlPlaneState>,
+        index: &SiteIndex,
+        site: &Site,
+    ) -> Result<(), TooManyChecks> {
         let _permit = self.check_permits.try_acquire().map_err(|_| TooManyChecks)?;
-        let (mut servers, mut seen) = (Vec::new(), HashSet::new());
-        let services = site.routers.iter().filter_map(|router| router.service.as_ref());
-        for balancer in
-            services.flat_map(upstream::reachable_balancers).filter_map(|it| it.load_balancer())
-        {
-            let own = balancer.servers.iter().filter(|server| is_in_rotation(&server.endpoint));
-            servers.extend(own.filter(|it| seen.insert(it.endpoint.id)).map(|it| (balancer, it)));
-        }
-        // If not all fit, repeated checks reach the others.
-        servers.sort_by_cached_key(|(_, server)| server.endpoint.outcomes.probe_passed_at());
-        let mut probes = Vec::new();
-        for (balancer, server) in servers.into_iter().take(SERVERS_MAX) {
-            probes.push(control::check_server(balancer, server, &site.hostname));
-        }
-        tokio::join!(self.refresh_dns_verdict(site.hostname.clone()), join_all(probes));
+        let check = self.run_check(state, index, site, CheckTrigger::Operator);
+        tokio::join!(self.refresh_dns_verdict(site.hostname.clone()), check);
+        self.checked.notify_one();
         Ok(())
+    }
+
+    pub(super) async fn run_check(
+        &self,
+        state: &Arc<ControlPlaneState>,
+        index: &SiteIndex,
+        site: &Site,
+        trigger: CheckTrigger,
+    ) {
+        let Some(runner) = self.runner.get() else { return };
+        let (started, checker) = (
+            SystemTime::now(),
+            SiteChecker::new(runner, state, index.routes(site, state), trigger),
+        );
+        let Some(routers) = checker.run().await else { return };
+        let (mut checks, now) = (lock(&self.checks), SystemTime::now());
+        let previous = checks.get(&site.hostname);
+        // A slow check must not replace one that began later.
+        if previous.is_some_and(|it| (started..now).contains(&it.started)) {
+            return;
+        }
+        let (failure_count, failing_since) = match previous.filter(|it| it.failure_count > 0) {
+            _ if routers.iter().all(|it| it.verdict.state != State::Error) => (0, now),
+            Some(previous) => (previous.failure_count.saturating_add(1), previous.failing_since),
+            None => (1, now),
+        };
+        let result = CheckResult {
+            routers,
+            finished_at: Instant::now(),
+            started,
+            failure_count,
+            failing_since,
+        };
+        checks.insert(site.hostname.clone(), Arc::new(result));
+    }
+
+    pub(super) fn last_check(&self, hostname: &str) -> Option<Arc<CheckResult>> {
+        lock(&self.checks).get(hostname).cloned()
+    }
+
+    pub(super) fn has_failed_check(&self) -> bool {
+        lock(&self.checks).values().any(|it| it.failure_count > 0)
     }
 
     /// Starts to recheck unreachable servers and failed lookups, unless that happened recently.
@@ -74,32 +139,23 @@ impl StatusProbes {
         });
     }
 
-    /// Forgets the results of removed sites.
-    pub(crate) fn evict_removed_sites(&self, index: &SiteIndex) {
-        self.lock_dns_results().retain(|hostname, _| index.site(hostname).is_some());
-    }
-
     /// Returns the last DNS result. A failure stays until a lookup succeeds, but a success expires.
     pub(super) fn dns_verdict(&self, hostname: &str) -> Option<Arc<Verdict>> {
-        let (time, verdict) = self.lock_dns_results().get(hostname)?.clone();
+        let (time, verdict) = lock(&self.dns_results).get(hostname)?.clone();
         (verdict.is_problem() || time.elapsed() < DNS_RESULT_TTL).then_some(verdict)
     }
 
     async fn refresh_dns_verdict(&self, hostname: String) {
         let verdict = Arc::new(dns::check(&hostname).await);
-        self.lock_dns_results().insert(hostname, (Instant::now(), verdict));
+        lock(&self.dns_results).insert(hostname, (Instant::now(), verdict));
     }
 
     fn failed_lookups(&self) -> Vec<String> {
-        let results = self.lock_dns_results();
+        let results = lock(&self.dns_results);
         let failed = results.iter().filter(|(_, (_, verdict))| verdict.is_problem());
         let mut failed: Vec<_> = failed.map(|(hostname, (time, _))| (time, hostname)).collect();
         failed.sort_unstable();
         failed.into_iter().take(LOOKUPS_MAX).map(|(_, hostname)| hostname.clone()).collect()
-    }
-
-    fn lock_dns_results(&self) -> MutexGuard<'_, DnsResults> {
-        self.dns_results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -107,8 +163,22 @@ impl Default for StatusProbes {
     fn default() -> Self {
         let (check_permits, recheck_permit) =
             (Semaphore::new(CONCURRENT_CHECKS_MAX), Arc::new(Semaphore::new(1)));
-        Self { dns_results: Mutex::default(), check_permits, recheck_permit }
+        Self {
+            runner: OnceLock::new(),
+            index: Mutex::default(),
+            checks: Mutex::default(),
+            checked: Notify::new(),
+            health: watch::Sender::default(),
+            awaiting_recovery: watch::Sender::default(),
+            dns_results: Mutex::default(),
+            check_permits,
+            recheck_permit,
+        }
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn run_connect_probes(servers: Vec<ConnectProbe>) {
@@ -141,9 +211,9 @@ fn is_in_rotation(endpoint: &Endpoint) -> bool {
     endpoint.overrides.admin_state() == AdminState::Ready
 }
 
-/// Concurrent site checks.
+/// Concurrent site checks by operators.
 const CONCURRENT_CHECKS_MAX: usize = 8;
-/// Servers per site check, and concurrent connections of a recheck.
+/// Concurrent connections of a recheck.
 const SERVERS_MAX: usize = 32;
 /// Lookups per recheck, oldest first. Each occupies a blocking thread.
 const LOOKUPS_MAX: usize = 8;

@@ -1,15 +1,17 @@
 //! Routers by hostname, with everything that they depend on. Built once per configuration.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use config::dynamic::{AccessRestriction, Middleware, Router};
+use config::keyword_enums::MonitoredSites;
 use control::ControlPlaneState;
 use routing::compile::{RouterInfo, RuntimeStatus};
 use routing::rule::{Rule, RuleSyntax};
 use routing::{Service, qualify};
 
 use super::configuration::ConfigurationProblems;
+use super::site_routes::{ExampleCache, SiteRoutes};
 use super::verdict::{ObjectKind, Verdict};
 
 /// The part of the status that changes only with the configuration.
@@ -20,6 +22,7 @@ pub(crate) struct SiteIndex {
     /// Sorted by hostname.
     pub(crate) sites: Vec<Site>,
     pub(super) config_problems: ConfigurationProblems,
+    examples: ExampleCache,
 }
 
 /// A hostname and its HTTP routers.
@@ -27,6 +30,9 @@ pub(crate) struct Site {
     pub(crate) hostname: String,
     /// Never empty. The main router comes first.
     pub(crate) routers: Vec<Arc<IndexedRouter>>,
+    /// Whether it is checked periodically.
+    pub(crate) is_monitored: bool,
+    pub(super) routes: OnceLock<Box<SiteRoutes>>,
 }
 
 /// A router with its references resolved.
@@ -83,9 +89,15 @@ impl SiteIndex {
         }
         let sites = by_hostname.into_iter().map(|(hostname, mut routers)| {
             routers.sort_by_key(|router| router.main_router_rank());
-            Site { hostname, routers }
+            let is_monitored = routers.iter().any(|router| is_monitored(state, &router.settings));
+            Site { hostname, routers, is_monitored, routes: OnceLock::new() }
         });
-        Self { routers, sites: sites.collect(), config_problems }
+        Self { routers, sites: sites.collect(), config_problems, examples: ExampleCache::default() }
+    }
+
+    /// Returns where a site's requests go. `state` is the one that the index was built from.
+    pub(super) fn routes<'a>(&self, site: &'a Site, state: &ControlPlaneState) -> &'a SiteRoutes {
+        site.routes.get_or_init(|| Box::new(SiteRoutes::new(state, site, &self.examples)))
     }
 
     pub(crate) fn site(&self, hostname: &str) -> Option<&Site> {
@@ -193,6 +205,16 @@ impl IndexedRouter {
             self.cert_resolver.is_none(),
             rule.len(),
         )
+    }
+}
+
+/// Returns `true` if a router's sites are checked periodically. The mark is not an option of its
+/// own, because earlier releases close a router with an unknown key.
+pub(super) fn is_monitored(state: &ControlPlaneState, router: &Router) -> bool {
+    match MonitoredSites::from_any_case(&state.static_configuration.site_checks.sites) {
+        Some(MonitoredSites::All) => true,
+        Some(MonitoredSites::None) => false,
+        Some(MonitoredSites::Marked) | None => router.description.starts_with("Monitored site"),
     }
 }
 

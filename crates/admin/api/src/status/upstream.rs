@@ -2,14 +2,20 @@
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use balance::{AdminState, CoarseInstant};
+use config::dynamic::FileServer;
 use config::redacted_url;
+use control::ConnectProbe;
 use routing::compile::{Layer4ObjectInfo, RuntimeStatus};
 use routing::{Endpoint, LoadBalancer, Reachability, RequestTrend, Server, Service, ServiceKind};
 
+use super::site_index::IndexedRouter;
+use super::traffic_evidence::TrafficEvidence;
 use super::verdict::{ObjectKind, State, Verdict};
 
 /// A server of any protocol.
@@ -58,7 +64,10 @@ impl<'a> ServerSubject<'a> {
                 Verdict::new(State::Warning, "upstream-failing", cause)
             }
             (None, true) => unchecked("upstream-unchecked", "Waiting for the next health check."),
-            (_, false) => unchecked("upstream-unchecked", "The upstream has no health check."),
+            (_, false) => unchecked(
+                "upstream-unchecked",
+                "No recent check or request shows that the upstream works.",
+            ),
         }
     }
 
@@ -119,13 +128,14 @@ impl<'a> ServerSubject<'a> {
 /// Evaluates each service once, however many routers share it.
 pub(super) struct ServiceVerdicts<'a> {
     runtime: &'a RuntimeStatus,
+    traffic: TrafficEvidence<'a>,
     now: Instant,
     cache: RefCell<HashMap<*const Service, Arc<Verdict>>>,
 }
 
 impl<'a> ServiceVerdicts<'a> {
-    pub(super) fn new(runtime: &'a RuntimeStatus) -> Self {
-        Self { runtime, now: Instant::now(), cache: RefCell::default() }
+    pub(super) fn new(runtime: &'a RuntimeStatus, traffic: TrafficEvidence<'a>) -> Self {
+        Self { runtime, traffic, now: Instant::now(), cache: RefCell::default() }
     }
 
     pub(super) fn for_service(&self, service: &Service) -> Arc<Verdict> {
@@ -133,7 +143,12 @@ impl<'a> ServiceVerdicts<'a> {
         if let Some(cached) = self.cache.borrow().get(&key) {
             return Arc::clone(cached);
         }
-        let verdict = self.evaluate(service);
+        let mut verdict = self.evaluate(service);
+        if verdict.state == State::Unchecked
+            && self.traffic.has_served(service, SystemTime::UNIX_EPOCH)
+        {
+            verdict = Arc::new(Verdict::serving());
+        }
         self.cache.borrow_mut().insert(key, Arc::clone(&verdict));
         verdict
     }
@@ -198,7 +213,7 @@ impl<'a> ServiceVerdicts<'a> {
         };
         // The trailing dot requires a directory and the permission to enter it.
         match std::fs::metadata(format!("{}/.", files.root)) {
-            Ok(_) => Verdict::new(State::Ok, "upstream-local", "The directory is accessible."),
+            Ok(_) => index_file_verdict(files),
             Err(error) => {
                 let cause = format!("The directory `{}` is not accessible: {error}.", files.root);
                 Verdict::new(State::Error, "upstream-directory", cause)
@@ -208,7 +223,35 @@ impl<'a> ServiceVerdicts<'a> {
     }
 }
 
+/// Evaluates an accessible directory. Only a check shows whether `hide` or a symlink denies a file.
+fn index_file_verdict(files: &FileServer) -> Verdict {
+    let mut paths = files.index.iter().map(|name| Path::new(&files.root).join(name));
+    match paths
+        .find(|path| files.scripts.is_empty() && path.is_file())
+        .map(|path| (File::open(&path), path))
+    {
+        Some((Err(error), path)) => {
+            let cause = format!("The index file `{}` is not readable: {error}.", path.display());
+            Verdict::new(State::Error, "upstream-index", cause)
+                .with_fix("Make it readable for Ferrovia's user.")
+        }
+        Some((Ok(_), path)) if !path.is_symlink() && files.hide.is_empty() => {
+            Verdict::new(State::Ok, "upstream-local", "The index file is readable.")
+        }
+        None if files.listing => Verdict::local_response(),
+        _ => Verdict::new(
+            State::Unchecked,
+            "upstream-unchecked",
+            "No recent check or request has found a file.",
+        ),
+    }
+}
+
 impl Verdict {
+    pub(super) fn serving() -> Self {
+        Self::new(State::Ok, "upstream-serving", "Requests succeeded within the last minute.")
+    }
+
     pub(super) fn local_response() -> Self {
         Self::new(State::Ok, "upstream-local", "Ferrovia responds directly.")
     }
@@ -229,19 +272,9 @@ fn combine_member_verdicts(members: Vec<Arc<Verdict>>) -> Option<Arc<Verdict>> {
 
 /// Returns the load balancers whose responses reach the clients of a service.
 pub(crate) fn reachable_balancers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
-    leaf_services(service, |it| it.load_balancer().is_some())
-}
-
-/// Returns the services that first handle a service's requests: not those behind an nginx block.
-pub(crate) fn first_handlers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
-    leaf_services(service, |it| matches!(it.kind, ServiceKind::Nginx(_)) || children(it).is_empty())
-}
-
-/// Descends from a service until `is_leaf` holds.
-fn leaf_services(service: &Arc<Service>, is_leaf: fn(&Service) -> bool) -> Vec<&Arc<Service>> {
     let (mut found, mut pending, mut seen) = (Vec::new(), vec![service], HashSet::new());
     while let Some(service) = pending.pop() {
-        if is_leaf(service) {
+        if service.load_balancer().is_some() {
             found.push(service);
         } else {
             let children = children(service).into_iter().rev();
@@ -251,8 +284,22 @@ fn leaf_services(service: &Arc<Service>, is_leaf: fn(&Service) -> bool) -> Vec<&
     found
 }
 
+/// Returns probes for some of a router's servers in rotation.
+pub(super) fn connect_probes(router: &IndexedRouter) -> Vec<ConnectProbe> {
+    let balancers =
+        router.service.iter().flat_map(reachable_balancers).filter_map(|it| it.load_balancer());
+    let probes = balancers.flat_map(|balancer| {
+        let ready = balancer
+            .servers
+            .iter()
+            .filter(|it| it.endpoint.overrides.admin_state() == AdminState::Ready);
+        ready.filter_map(move |server| ConnectProbe::for_http(balancer, server))
+    });
+    probes.take(CONNECT_PROBES_MAX).collect()
+}
+
 /// Omits mirrors, because clients never see their responses.
-fn children(service: &Service) -> Vec<&Arc<Service>> {
+pub(super) fn children(service: &Service) -> Vec<&Arc<Service>> {
     match &service.kind {
         ServiceKind::Weighted(weighted) => weighted.services.iter().collect(),
         ServiceKind::HighestRandomWeight(hashed) => hashed.services.iter().collect(),
@@ -264,15 +311,14 @@ fn children(service: &Service) -> Vec<&Arc<Service>> {
     }
 }
 
-/// How long an on-demand check verifies a server that has no health check.
-const CHECK_RESULT_TTL: Duration = Duration::from_secs(60);
+/// How long a single check verifies a site, or a server that has no health check.
+pub(super) const CHECK_RESULT_TTL: Duration = Duration::from_secs(60);
+const CONNECT_PROBES_MAX: usize = 32;
 /// Fewer failed responses in a row may be the fault of the requests.
 const FAILURE_STREAK_MIN: u32 = 3;
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
     use balance::HealthState;
     use routing::FailureStage;
 

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use config::dynamic::{AccessRestriction, Middleware};
+use config::dynamic::Middleware;
 use config::redacted_url;
-use routing::{ServiceKind, provider_of, qualify};
+use routing::{provider_of, qualify};
 use serde::Serialize;
 
 use super::traffic::round_significant;
 use crate::list_query::{ListPage, ListQuery};
 use crate::status::{
-    CertificateStatus, IndexedRouter, Site, State, StatusEvaluator, Verdict, first_handlers,
+    CertificateStatus, IndexedRouter, Site, SiteAccess, State, StatusEvaluator, Verdict,
     reachable_balancers,
 };
 
@@ -30,7 +30,9 @@ pub(crate) struct SiteView<'a> {
     upstream: UpstreamView<'a>,
     certificate: Option<CertificateStatus<'a>>,
     dns: Arc<Verdict>,
-    access: AccessView<'a>,
+    request: Arc<Verdict>,
+    is_monitored: bool,
+    access: &'a SiteAccess,
     middlewares: Vec<MiddlewareView<'a>>,
     traffic: TrafficView,
 }
@@ -57,15 +59,6 @@ struct UpstreamView<'a> {
     targets: Vec<Cow<'a, str>>,
     target_count: usize,
     status: Arc<Verdict>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct AccessView<'a> {
-    /// The types of the middlewares that allow only known clients, also in nginx blocks.
-    restricted_by: Vec<&'a str>,
-    /// Whether only some routers or locations have such a middleware.
-    is_partial: bool,
 }
 
 #[derive(Serialize)]
@@ -165,7 +158,9 @@ impl<'a> SiteView<'a> {
             upstream: UpstreamView::new(status, site),
             certificate: status.certificate_status(site),
             dns: status.dns_verdict(site),
-            access: AccessView::new(status, site),
+            request: status.request_verdict(site),
+            is_monitored: site.is_monitored,
+            access: status.access(site),
             middlewares: flattened_middlewares(status, site.main_router())
                 .map(middleware)
                 .collect(),
@@ -198,31 +193,6 @@ impl<'a> UpstreamView<'a> {
             targets: targets.into_iter().take(TARGETS_MAX).map(redacted_url).collect(),
             status: status.site_upstream_verdict(site),
         }
-    }
-}
-
-impl<'a> AccessView<'a> {
-    fn new(status: &StatusEvaluator<'a>, site: &'a Site) -> Self {
-        let (mut restricted_by, mut has_public) = (Vec::new(), false);
-        for router in site.routers.iter().filter(|router| !router.settings.service.is_empty()) {
-            let before = restricted_by.len();
-            let all = flattened_middlewares(status, router).map(|(_, settings)| settings);
-            restricted_by.extend(all.filter(|it| restricts_access(it)).map(middleware_type));
-            let is_open = restricted_by.len() == before && !router.is_https_redirect;
-            has_public |= is_open && router.service.is_none();
-            for service in router.service.iter().flat_map(first_handlers) {
-                let ServiceKind::Nginx(nginx) = &service.kind else {
-                    has_public |= is_open;
-                    continue;
-                };
-                let summary = nginx.server.access_summary();
-                has_public |= is_open && summary.has_public_location;
-                restricted_by.extend(summary.restrictions);
-            }
-        }
-        restricted_by.sort_unstable();
-        restricted_by.dedup();
-        Self { is_partial: has_public && !restricted_by.is_empty(), restricted_by }
     }
 }
 
@@ -271,14 +241,6 @@ fn flattened_middlewares<'a>(
     let all = &status.state.runtime.middlewares;
     let found = router.middlewares.iter().filter_map(|it| Some((&**it, &*all.get(it)?.middleware)));
     found.filter(|(_, settings)| settings.chain_members().is_none())
-}
-
-/// An allowlist with a whole address family, such as `0.0.0.0/0`, leaves a site public.
-fn restricts_access(middleware: &Middleware) -> bool {
-    let current = middleware.ip_allow_list.iter().flat_map(|it| &it.source_range);
-    let deprecated = middleware.ip_white_list.iter().flat_map(|it| &it.source_range);
-    middleware.access_restriction() == AccessRestriction::Known
-        && !current.chain(deprecated).any(|range| range.trim().ends_with("/0"))
 }
 
 fn middleware_type(middleware: &Middleware) -> &str {

@@ -32,7 +32,7 @@ use tokio::task::AbortHandle;
 
 use self::checker::Checker;
 use self::limiter::ProbeLimiter;
-pub use self::on_demand::{ConnectProbe, check_server};
+pub use self::on_demand::ConnectProbe;
 use self::schedule::ProbeSchedule;
 use self::target::ProbeTarget;
 

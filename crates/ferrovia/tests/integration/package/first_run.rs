@@ -69,7 +69,7 @@ fn first_run() {
         browser.evaluate(&format!("{element}.focus(), {element}.click()"));
         text.inspect(|text| browser.type_text(text));
     }
-    browser.wait_for("document.querySelectorAll('.checks [data-check] .mark.good').length === 3");
+    browser.wait_for("document.querySelectorAll('.checks [data-check] .mark.good').length === 4");
 
     let site = "https://notes.example.org/";
     assert_eq!(curl(&directory.0, &[site]), "401 Unauthorized\n");

@@ -1,0 +1,121 @@
+//! Who may use a site, according to the compiled routers that get its requests.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use control::ControlPlaneState;
+use exchange::Stage;
+use routing::{Route, RouteTarget, Service, ServiceKind};
+use serde::Serialize;
+
+use super::upstream::children;
+
+/// The `access` field of a site.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct SiteAccess {
+    /// The types of the middlewares that allow only known clients, and their equivalents.
+    restricted_by: BTreeSet<String>,
+    /// Whether only some requests meet a restriction.
+    pub(super) is_partial: bool,
+    /// The router that takes requests from the site's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) router: Option<Arc<str>>,
+    #[serde(skip)]
+    has_public: bool,
+    /// The host that child routers must match. Empty for any.
+    #[serde(skip)]
+    pub(super) host: String,
+}
+
+impl SiteAccess {
+    /// Adds a router that gets requests. `guards` apply before its middlewares.
+    pub(super) fn add(&mut self, state: &ControlPlaneState, route: &Route, guards: Vec<&str>) {
+        if route.tls_options.is_none() && redirects_to_https(state, route) {
+            return;
+        }
+        self.add_route(state, route, !guards.is_empty());
+        self.restricted_by.extend(guards.into_iter().map(str::to_owned));
+        self.is_partial = self.has_public && !self.restricted_by.is_empty();
+    }
+
+    /// Returns `true` if applications may expect the identity of a user.
+    pub(super) fn has_login(&self) -> bool {
+        self.restricted_by
+            .iter()
+            .any(|it| !matches!(&**it, "ipAllowList" | "ipWhiteList" | "respond"))
+    }
+
+    /// Returns `true` if `winner` serves anonymous clients, and `loser` would not.
+    pub(super) fn is_weaker(state: &ControlPlaneState, winner: &Route, loser: &Route) -> bool {
+        let [winner, loser] = [winner, loser].map(|route| {
+            let mut access = Self::default();
+            access.add_route(state, route, false);
+            access
+        });
+        winner.has_public && !loser.has_public && !loser.restricted_by.is_empty()
+    }
+
+    fn add_route(&mut self, state: &ControlPlaneState, route: &Route, is_guarded: bool) {
+        let is_guarded = self.add_stages(state, &route.stages) || is_guarded;
+        match &route.target {
+            RouteTarget::Service(service) => self.add_service(state, service, is_guarded),
+            RouteTarget::Children(index) => {
+                let children: Vec<_> = match self.host.as_str() {
+                    "" => index.entries().collect(),
+                    host => index.routers_for_host(host, usize::MAX),
+                };
+                children.iter().for_each(|child| self.add_route(state, &child.route, is_guarded));
+            }
+        }
+    }
+
+    fn add_service(&mut self, state: &ControlPlaneState, service: &Arc<Service>, is_guarded: bool) {
+        let (mut pending, mut seen) = (vec![(service, is_guarded)], HashSet::new());
+        while let Some((service, is_guarded)) = pending.pop() {
+            let is_guarded = self.add_stages(state, &service.stages) || is_guarded;
+            match &service.kind {
+                ServiceKind::Nginx(nginx) => {
+                    let summary = nginx.server.access_summary();
+                    self.has_public |= !is_guarded && summary.has_public_location;
+                    self.restricted_by.extend(summary.restrictions.into_iter().map(str::to_owned));
+                }
+                ServiceKind::Internal(internal) if internal.kind() == "closed" => {
+                    self.restricted_by.insert("respond".to_owned());
+                }
+                // It has no content.
+                ServiceKind::Internal(_) if &*service.name == "noop@internal" => {}
+                ServiceKind::Internal(_)
+                | ServiceKind::LoadBalancer(_)
+                | ServiceKind::Scripted(_) => {
+                    self.has_public |= !is_guarded;
+                }
+                _ => {
+                    let new = children(service)
+                        .into_iter()
+                        .filter(|it| seen.insert((Arc::as_ptr(it), is_guarded)));
+                    pending.extend(new.map(|child| (child, is_guarded)));
+                }
+            }
+        }
+    }
+
+    /// Returns `true` if the stages deny all anonymous requests.
+    fn add_stages(&mut self, state: &ControlPlaneState, stages: &[Stage]) -> bool {
+        let mut is_guarded = false;
+        for name in stages.iter().map(Stage::name) {
+            let guard = state.active_middleware(name).filter(|it| it.denies_anonymous_clients());
+            let Some(guard) = guard else { continue };
+            let plugin =
+                state.runtime.middlewares.get(name).and_then(|it| it.middleware.plugin_name());
+            self.restricted_by.insert(plugin.unwrap_or(guard.kind()).to_owned());
+            is_guarded |= !guard.has_public_paths();
+        }
+        is_guarded
+    }
+}
+
+pub(super) fn redirects_to_https(state: &ControlPlaneState, route: &Route) -> bool {
+    let mut settings = route.stages.iter().filter_map(|it| state.active_middleware(it.name()));
+    settings.any(|it| it.redirects_to_https())
+}

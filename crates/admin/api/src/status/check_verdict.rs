@@ -1,0 +1,182 @@
+//! Judges the report of one request of a site check.
+
+use std::sync::Arc;
+
+use config::redacted_url;
+use control::ControlPlaneState;
+use exchange::ProxyError;
+use routing::site_check::{CheckHandler, CheckOutcome, SiteCheckReport};
+use telemetry::ReasonCode;
+
+use super::site_routes::VisitTarget;
+use super::verdict::{ObjectKind, State, Verdict};
+
+/// The verdict for servers that accept no connection. Their own status then reports it.
+pub(super) const UNREACHABLE: &str = "upstream-unreachable";
+/// The check was denied before it reached a server.
+pub(super) const DENIED: &str = "requests-denied";
+pub(super) const MAINTENANCE: &str = "requests-maintenance";
+
+pub(super) fn judge(
+    state: &ControlPlaneState,
+    target: &VisitTarget,
+    report: &SiteCheckReport,
+) -> Verdict {
+    let mut judged =
+        Vec::from_iter(report.outcomes.iter().map(|it| (it, judge_outcome(state, target, it))));
+    // A fixed error page as a fallback neither closes the site nor keeps it up.
+    if judged.iter().any(|(_, it)| it.code != MAINTENANCE) {
+        judged.retain(|(_, it)| it.code != MAINTENANCE);
+    }
+    if let Some((name, error)) = report.auth_failures.first() {
+        let cause = format!("The authentication service of `{name}` is unavailable: {error}.");
+        return Verdict::new(State::Error, "auth-unavailable", cause)
+            .with_fix(
+                "Start the service, or correct its address and credentials in the middleware.",
+            )
+            .with_object(ObjectKind::Middlewares, name);
+    }
+    let Some((_, worst)) =
+        judged.iter().rev().max_by_key(|(_, it)| (it.state, it.code != UNREACHABLE))
+    else {
+        return Verdict::new(
+            State::Unchecked,
+            "requests-unchecked",
+            "The check reached no server.",
+        );
+    };
+    let (mut worst, total) = (worst.clone(), judged.len());
+    let failed = judged.iter().filter(|(_, it)| it.state == State::Error).count();
+    if failed > 0 && total > 1 {
+        // A standby gets nothing while a primary accepts connections, even if that one fails.
+        let uses_standby =
+            judged.iter().all(|(outcome, it)| outcome.is_standby || it.code == UNREACHABLE);
+        let mut working = judged.iter().filter(|(_, it)| it.state != State::Error);
+        if working.any(|(outcome, _)| uses_standby || !outcome.is_standby) {
+            worst.state = State::Warning;
+        }
+        worst.cause = format!("{} Affected upstreams: {failed} of {total}.", worst.cause).into();
+    }
+    worst
+}
+
+pub(super) fn judge_outcome(
+    state: &ControlPlaneState,
+    target: &VisitTarget,
+    outcome: &CheckOutcome,
+) -> Verdict {
+    let status = outcome.result.as_ref().map_or_else(ProxyError::status, |it| it.status).as_u16();
+    let error = outcome.result.as_ref().err();
+    let what = match error {
+        Some(error) => error.detail.as_deref().unwrap_or(error.reason.as_str()).to_owned(),
+        None => format!("status {status}"),
+    };
+    let failed = |code, cause: String, fix: &'static str| {
+        Verdict::new(State::Error, code, cause).with_fix(fix)
+    };
+    let path = &target.request.path;
+    match &outcome.handler {
+        CheckHandler::Listener => failed(
+            "route-closed",
+            format!("The entry point `{what}` is not open."),
+            "See the log for why.",
+        ),
+        CheckHandler::Tls => {
+            let fix = "Check the TLS options: versions, cipher suites and ALPN must suit the certificate and browsers.";
+            failed("tls-failed", format!("The TLS handshake fails: {what}."), fix)
+        }
+        CheckHandler::Routing(reason) => {
+            let reason = reason.map_or("rejected", ReasonCode::as_str);
+            let cause = format!("`{}` gets {what} ({reason}).", target.url());
+            failed("route-missing", cause, "Trace this URL on the Explain page.")
+        }
+        CheckHandler::Server { service, server, has_health_check } => {
+            let url = redacted_url(&server.url);
+            // These reject the request itself: plain HTTP on a TLS port, or an unknown hostname.
+            // Other paths may need parameters, and a wildcard's example is not a real name.
+            let is_home = path == "/" && !target.request.host.starts_with("site-check.");
+            let is_rejected = matches!(status, 400 | 421) && is_home && !has_health_check;
+            let verdict = match error {
+                Some(error) if is_unreachable(error) => {
+                    let cause = format!("`{url}` is unreachable: {}.", error.message());
+                    failed(
+                        UNREACHABLE,
+                        cause,
+                        "Start the application, or correct the upstream address.",
+                    )
+                }
+                None if status == 404 && is_home && server.scheme.is_cgi_gateway() => {
+                    no_home_page(&what)
+                }
+                None if status < 500 && !is_rejected => return passed(target, status),
+                _ => {
+                    let cause = format!("`{url}` fails on `GET {path}`: {what}.");
+                    failed("upstream-failing", cause, "Check the application's log.")
+                }
+            };
+            verdict.with_object(ObjectKind::Services, service)
+        }
+        _ if status < 400 => passed(target, status),
+        CheckHandler::Middleware(name) => {
+            let kind = state.active_middleware(name).map_or("", |it| it.kind());
+            judge_local(kind, name, target, status, &what)
+                .with_object(ObjectKind::Middlewares, name)
+        }
+        CheckHandler::LocalService(name) => {
+            let kind = match state.runtime.services.get(name).map(|info| &info.service) {
+                Some(service) if service.files.is_some() => "files",
+                Some(service) if service.answer.is_some() => "respond",
+                Some(service) if service.nginx.is_some() => "nginx",
+                _ => "",
+            };
+            judge_local(kind, name, target, status, &what).with_object(ObjectKind::Services, name)
+        }
+    }
+}
+
+/// Judges an error response that Ferrovia has generated.
+fn judge_local(
+    kind: &str,
+    name: &Arc<str>,
+    target: &VisitTarget,
+    status: u16,
+    what: &str,
+) -> Verdict {
+    let path = &target.request.path;
+    let cause = format!("`{name}` ends `GET {path}` with {what}.");
+    match (kind, status) {
+        ("respond" | "maintenance", _) | ("nginx", 503) if path == "/" => Verdict::maintenance(),
+        ("respond" | "maintenance", _) => passed(target, status),
+        ("nginx" | "ingressNGINX", 401 | 403) => Verdict::new(State::Unchecked, DENIED, cause),
+        ("files" | "statiq" | "nginx", ..500) if path == "/" => no_home_page(what),
+        ("files" | "statiq" | "nginx", ..500) => passed(target, status),
+        // A rule may deny only the check's address or user agent.
+        (_, ..500) => Verdict::new(State::Warning, DENIED, cause).with_fix("Check its settings."),
+        _ => Verdict::new(State::Error, "requests-failing", cause)
+            .with_fix("Check its settings and the log."),
+    }
+}
+
+pub(super) fn is_unreachable(error: &ProxyError) -> bool {
+    error.is_unreachable() || error.reason == ReasonCode::TlsVerifyFailed
+}
+
+fn passed(target: &VisitTarget, status: u16) -> Verdict {
+    let cause = format!("`{}` responds with status {status}.", target.url());
+    Verdict::new(State::Ok, "upstream-verified", cause)
+}
+
+fn no_home_page(what: &str) -> Verdict {
+    Verdict::new(State::Warning, "upstream-index", format!("The home page returns {what}."))
+        .with_fix("Check that the directory has an index file, and that the server can read it.")
+}
+
+impl Verdict {
+    pub(super) fn maintenance() -> Self {
+        Self::new(
+            State::Unchecked,
+            MAINTENANCE,
+            "Visitors get a fixed error response, as configured.",
+        )
+    }
+}

@@ -1,0 +1,199 @@
+//! Checks sites periodically at a bounded rate, and publishes which of them are down.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use control::{ConnectProbe, ControlPlaneState, ManagedCertificateStatus};
+use futures_util::future::join_all;
+use routing::site_check::SiteCheckRunner;
+use telemetry::traffic::TrafficStats;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{sleep, sleep_until};
+
+use super::evaluator::StatusEvaluator;
+use super::probes::StatusProbes;
+use super::site_check::{CheckTrigger, bounded};
+use super::site_health::{SiteHealth, SiteHealthMap};
+use super::site_index::{Site, SiteIndex, is_monitored};
+use super::site_routes::VISITS_MAX;
+use super::upstream::connect_probes;
+
+/// The background work behind the status of sites. It needs neither the API nor a reader.
+#[derive(Clone)]
+pub struct SiteMonitor {
+    pub probes: Arc<StatusProbes>,
+    pub state: watch::Receiver<Arc<ControlPlaneState>>,
+    pub orders: watch::Receiver<Vec<ManagedCertificateStatus>>,
+    pub traffic: Arc<TrafficStats>,
+}
+
+/// The positions of sites in an index, by the time of their next check.
+type Schedule = (Arc<SiteIndex>, Vec<(Instant, usize)>);
+
+impl SiteMonitor {
+    /// Starts the tasks. They run as long as the runtime.
+    pub fn start(self, runner: SiteCheckRunner) {
+        if self.probes.runner.set(runner).is_ok() {
+            tokio::spawn(self.clone().run_checks());
+            tokio::spawn(self.publish_health());
+        }
+    }
+
+    async fn run_checks(mut self) {
+        let permits = Arc::new(Semaphore::new(CONCURRENT_ROUTERS_MAX));
+        let (mut running, start) = (HashMap::<String, JoinHandle<()>>::new(), Instant::now());
+        loop {
+            running.retain(|_, check| !check.is_finished());
+            let state = Arc::clone(&self.state.borrow_and_update());
+            let (probes, planned) = (Arc::clone(&self.probes), Arc::clone(&state));
+            let (index, due) = spawn_blocking(move || schedule(&probes, &planned, start))
+                .await
+                .unwrap_or_default();
+            // Planning takes longer with more routers, so it happens less often.
+            let round_end = Instant::now() + scaled_pause(&state) / 4;
+            for (time, position) in due.iter().copied() {
+                let site = &index.sites[position];
+                if time.max(Instant::now()) >= round_end {
+                    break;
+                } else if running.contains_key(&site.hostname) {
+                    continue;
+                }
+                sleep_until(time.into()).await;
+                let cost = site.routers.len().min(VISITS_MAX) as u32;
+                let Ok(permit) = Arc::clone(&permits).acquire_many_owned(cost).await else {
+                    return;
+                };
+                let (probes, state, index) =
+                    (Arc::clone(&self.probes), Arc::clone(&state), Arc::clone(&index));
+                let check = tokio::spawn(async move {
+                    probes
+                        .run_check(&state, &index, &index.sites[position], CheckTrigger::Schedule)
+                        .await;
+                    drop(permit);
+                });
+                running.insert(site.hostname.clone(), check);
+                sleep(CHECK_SPACING).await;
+            }
+            drop((state, index));
+            sleep_until(round_end.into()).await;
+            let next = due.first().map(|(time, _)| *time);
+            tokio::select! {
+                changed = self.state.changed() => if changed.is_err() { return },
+                () = self.probes.checked.notified() => {}
+                () = sleep_until(next.unwrap_or(round_end).into()), if next.is_some() => {}
+            }
+        }
+    }
+
+    async fn publish_health(self) {
+        let readiness = self.state.borrow().readiness.clone();
+        readiness.wait().await;
+        loop {
+            let pause = scaled_pause(&self.state.borrow());
+            sleep(pause).await;
+            if self.probes.health.receiver_count() == 0 {
+                continue;
+            }
+            let (monitor, connectable) = (self.clone(), self.recheck_alerted_sites().await);
+            let _ = spawn_blocking(move || monitor.evaluate_health(&connectable)).await;
+        }
+    }
+
+    /// Returns unmonitored sites with an open alert and no other evidence that accept connections.
+    async fn recheck_alerted_sites(&self) -> HashSet<String> {
+        let mut hostnames = self.probes.awaiting_recovery.borrow().clone();
+        let Some(health) = self.probes.health.borrow().clone() else { return HashSet::new() };
+        hostnames.retain(|it| matches!(health.get(it), Some(SiteHealth::Unknown | SiteHealth::Up)));
+        if hostnames.is_empty() {
+            return HashSet::new();
+        }
+        // Those that are up stay so, which leaves room for the others.
+        let (mut up, unknown): (HashSet<_>, HashSet<_>) =
+            hostnames.into_iter().partition(|it| health[it] == SiteHealth::Up);
+        let (probes, state) = (Arc::clone(&self.probes), Arc::clone(&self.state.borrow()));
+        let index = spawn_blocking(move || probes.site_index(&state)).await.unwrap_or_default();
+        let sites = Vec::from_iter(
+            unknown.iter().filter_map(|it| index.site(it)).take(RECHECKS_MAX).map(if_connectable),
+        );
+        up.extend(join_all(sites).await.into_iter().flatten());
+        up
+    }
+
+    fn evaluate_health(&self, connectable: &HashSet<String>) {
+        let (state, orders) = (Arc::clone(&self.state.borrow()), self.orders.borrow().clone());
+        let index = self.probes.site_index(&state);
+        let mut status =
+            StatusEvaluator::new(&state, &index, &orders, &self.probes, &self.traffic).for_report();
+        status.routes_all_sites = index.sites.len() <= ROUTED_SITES_MAX;
+        let evaluate =
+            |site: &Site| SiteHealth::evaluate(&status, site, connectable.contains(&site.hostname));
+        let all: SiteHealthMap =
+            index.sites.iter().map(|it| (it.hostname.clone(), evaluate(it))).collect();
+        if all.values().any(|it| matches!(it, SiteHealth::Down { .. })) {
+            self.probes.spawn_recheck(&state.runtime, &Handle::current());
+        }
+        if self.probes.health.borrow().as_deref() != Some(&all) {
+            self.probes.health.send_replace(Some(Arc::new(all)));
+        }
+    }
+}
+
+/// Lists the monitored sites, and others until an operator's failed check passes.
+fn schedule(probes: &StatusProbes, state: &Arc<ControlPlaneState>, start: Instant) -> Schedule {
+    let mut routers = state.runtime.routers.values();
+    if !routers.any(|info| is_monitored(state, &info.router)) && !probes.has_failed_check() {
+        return Schedule::default();
+    }
+    let (index, interval) =
+        (probes.site_index(state), bounded(state.static_configuration.site_checks.interval));
+    let next_check = |site: &Site| {
+        let Some(last) = probes.last_check(&site.hostname) else {
+            return site.is_monitored.then_some(start);
+        };
+        let delay = match last.failure_count {
+            0 if !site.is_monitored => return None,
+            _ if !last.is_current(index.routes(site, state)) => RETRY_DELAY,
+            0 => interval,
+            count => RETRY_DELAY * count.min(RETRY_STEPS_MAX),
+        };
+        Some(last.finished_at + delay.min(interval))
+    };
+    let due = index
+        .sites
+        .iter()
+        .enumerate()
+        .filter_map(|(position, it)| Some((next_check(it)?, position)));
+    let mut due = Vec::from_iter(due);
+    due.sort_unstable();
+    (index, due)
+}
+
+/// Returns a site's hostname if each of its routers has a server that accepts connections.
+async fn if_connectable(site: &Site) -> Option<String> {
+    for router in site.routers.iter().take(VISITS_MAX) {
+        let results = join_all(connect_probes(router).into_iter().map(ConnectProbe::recheck)).await;
+        if !results.is_empty() && !results.contains(&true) {
+            return None;
+        }
+    }
+    Some(site.hostname.clone())
+}
+
+/// Returns the time between two evaluations of all sites, which keeps their share of CPU time low.
+fn scaled_pause(state: &ControlPlaneState) -> Duration {
+    Duration::from_millis(2000 + state.runtime.routers.len().min(58_000) as u64)
+}
+
+/// At most 100 checks start per second.
+const CHECK_SPACING: Duration = Duration::from_millis(10);
+const CONCURRENT_ROUTERS_MAX: usize = 128;
+/// After a change. After a failure, it grows by this much with each check.
+const RETRY_DELAY: Duration = Duration::from_secs(3);
+const RETRY_STEPS_MAX: u32 = 5;
+/// Sites per evaluation that get a connection probe.
+const RECHECKS_MAX: usize = 32;
+/// With more sites, routing all of them after each change would cost too much.
+const ROUTED_SITES_MAX: usize = 1000;

@@ -1,0 +1,239 @@
+//! Checks one site: sends a request for each of its routers, and follows redirects within the site.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::{Duration, Instant, SystemTime};
+
+use config::dynamic::SiteCheckMode;
+use control::{ConnectProbe, ControlPlaneState};
+use futures_util::future::join_all;
+use routing::site_check::{CheckHandler, SiteCheck, SiteCheckReport, SiteCheckRunner};
+use routing::{FailureStage, RequestTrend, Route};
+use tokio::sync::OnceCell;
+use util::url::{UrlParts, split_host_port};
+
+use super::check_verdict::{DENIED, is_unreachable, judge, judge_outcome};
+use super::site_routes::{SiteRoutes, Visit, VisitTarget, entry_point_port};
+use super::upstream::connect_probes;
+use super::verdict::{State, Verdict};
+
+/// The last check of a site.
+pub(super) struct CheckResult {
+    pub(super) routers: Vec<RouterResult>,
+    pub(super) finished_at: Instant,
+    pub(super) started: SystemTime,
+    /// Checks in a row that have found an error, and when the first of them ended.
+    pub(super) failure_count: u32,
+    pub(super) failing_since: SystemTime,
+}
+
+pub(super) struct RouterResult {
+    pub(super) router: String,
+    pub(super) verdict: Arc<Verdict>,
+    /// A change to the router, its middlewares or its service replaces the route.
+    route: Weak<Route>,
+}
+
+impl CheckResult {
+    /// Returns `true` if the configuration that was checked is still active.
+    pub(super) fn is_current(&self, routes: &SiteRoutes) -> bool {
+        self.routers.len() == routes.visits.len()
+            && self.routers.iter().zip(&routes.visits).all(|(result, visit)| result.is_for(visit))
+    }
+}
+
+impl RouterResult {
+    pub(super) fn is_for(&self, visit: &Visit) -> bool {
+        std::ptr::eq(self.route.as_ptr(), Arc::as_ptr(&visit.winner))
+    }
+}
+
+/// Who wants a check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CheckTrigger {
+    Operator,
+    Schedule,
+}
+
+/// One check in progress.
+pub(super) struct SiteChecker<'a> {
+    runner: &'a SiteCheckRunner,
+    state: &'a Arc<ControlPlaneState>,
+    routes: &'a SiteRoutes,
+    trigger: CheckTrigger,
+    /// Routers often redirect to each other. Each request is sent once.
+    reports: Mutex<HashMap<VisitTarget, Arc<SharedReport>>>,
+}
+
+type SharedReport = OnceCell<Option<Arc<SiteCheckReport>>>;
+
+impl<'a> SiteChecker<'a> {
+    pub(super) fn new(
+        runner: &'a SiteCheckRunner,
+        state: &'a Arc<ControlPlaneState>,
+        routes: &'a SiteRoutes,
+        trigger: CheckTrigger,
+    ) -> Self {
+        Self { runner, state, routes, trigger, reports: Mutex::default() }
+    }
+
+    /// Returns `None` while the process starts or stops.
+    pub(super) async fn run(&self) -> Option<Vec<RouterResult>> {
+        let checks = Vec::from_iter(self.routes.visits.iter().map(|it| self.check_router(it)));
+        join_all(checks).await.into_iter().collect()
+    }
+
+    async fn check_router(&self, visit: &Visit) -> Option<RouterResult> {
+        let mut verdict = self.follow(visit).await?;
+        if verdict.code == DENIED {
+            join_all(connect_probes(&visit.router).into_iter().map(ConnectProbe::check)).await;
+        }
+        if verdict.state == State::Ok && self.routes.access.has_login() {
+            verdict.cause = format!("{} The check bypasses the login.", verdict.cause).into();
+        }
+        verdict = verdict.with_time(SystemTime::now());
+        let (router, route) = (visit.router.name.clone(), Arc::downgrade(&visit.winner));
+        Some(RouterResult { router, verdict: Arc::new(verdict), route })
+    }
+
+    async fn follow(&self, visit: &Visit) -> Option<Verdict> {
+        let (mut target, mut seen) = (visit.target.clone(), Vec::new());
+        loop {
+            let report = self.send(&target).await?;
+            let verdict = judge(self.state, &target, &report);
+            let Some(outcome) = report.outcomes.first().filter(|_| verdict.state == State::Ok)
+            else {
+                return Some(verdict);
+            };
+            let is_upstream = matches!(outcome.handler, CheckHandler::Server { .. });
+            let location = outcome.result.as_ref().ok().and_then(|it| it.location.as_deref());
+            // Behind a login, the application may only miss the identity that a visitor has.
+            let location = location.filter(|_| !(is_upstream && self.routes.access.has_login()));
+            let Some(url) = location.and_then(|it| same_site_url(it, &target.request.host)) else {
+                return Some(verdict);
+            };
+            let Some(next) = self.redirect_target(&target, &url) else {
+                let cause = format!(
+                    "`{}` redirects to a scheme or port on which Ferrovia does not serve it.",
+                    target.url()
+                );
+                let verdict = Verdict::new(State::Unchecked, "route-external", cause);
+                return Some(
+                    verdict.with_fix(
+                        "Turn on HTTPS for the site, unless a proxy in front provides it.",
+                    ),
+                );
+            };
+            seen.push(target);
+            // The check's `Host` has no port, which the application may only want to add.
+            let adds_port = is_upstream && split_host_port(url.host_port()).1.is_some();
+            if seen.contains(&next) && !adds_port {
+                let cause = format!("`{}` redirects in a loop.", next.url());
+                let fix = "Check the site's redirects, and that the application honors `X-Forwarded-Proto`.";
+                return Some(Verdict::new(State::Error, "route-loop", cause).with_fix(fix));
+            }
+            if seen.len() > REDIRECTS_MAX {
+                return Some(verdict);
+            }
+            target = next;
+        }
+    }
+
+    fn redirect_target(&self, from: &VisitTarget, url: &UrlParts<'_>) -> Option<VisitTarget> {
+        let mut next = from.clone();
+        let (path, query) = url.path_and_query().split_once('?').unwrap_or((url.path(), ""));
+        next.request.path = if path.is_empty() { "/" } else { path }.to_owned();
+        next.request.query = query.to_owned();
+        let Some(scheme) = url.scheme else { return Some(next) };
+        next.is_tls = scheme == "https";
+        let port = split_host_port(url.host_port()).1.and_then(|it| it.parse().ok());
+        let has_port = |port: u16| {
+            let mut names = self.state.snapshot()?.entry_points.keys();
+            names.find(|name| entry_point_port(self.state, name) == Some(port))
+        };
+        // A container or NAT may publish an entry point on another port.
+        let mut own = self.routes.visits.iter().map(|it| &it.target);
+        let own = own.find(|it| it.is_tls == next.is_tls).map(|it| &it.entry_point);
+        next.entry_point = Arc::clone(
+            own.or_else(|| has_port(port.unwrap_or(if next.is_tls { 443 } else { 80 })))?,
+        );
+        Some(next)
+    }
+
+    async fn send(&self, target: &VisitTarget) -> Option<Arc<SiteCheckReport>> {
+        let shared = {
+            let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(reports.entry(target.clone()).or_default())
+        };
+        shared.get_or_init(|| self.send_uncached(target)).await.clone()
+    }
+
+    async fn send_uncached(&self, target: &VisitTarget) -> Option<Arc<SiteCheckReport>> {
+        let (state, VisitTarget { entry_point, is_tls, request }) =
+            (Arc::clone(self.state), target.clone());
+        let check = SiteCheck {
+            snapshot: Arc::clone(state.snapshot()?),
+            entry_point,
+            is_tls,
+            request,
+            timeout: bounded(state.static_configuration.site_checks.timeout),
+            // The others are a service's own stages, such as FastCGI's.
+            mode_of: Box::new(move |name| {
+                state.active_middleware(name).map_or(SiteCheckMode::Run, |it| it.site_check_mode())
+            }),
+        };
+        let report = (self.runner)(check).await?;
+        self.update_servers(target, &report);
+        Some(Arc::new(report))
+    }
+
+    /// Updates the displayed status of servers. A bad response may concern only this site.
+    fn update_servers(&self, target: &VisitTarget, report: &SiteCheckReport) {
+        for outcome in &report.outcomes {
+            let CheckHandler::Server { server, has_health_check, .. } = &outcome.handler else {
+                continue;
+            };
+            let outcomes = &server.endpoint.outcomes;
+            let has_passed = judge_outcome(self.state, target, outcome).state != State::Error;
+            if !has_health_check {
+                outcomes.set_probe_passed_at(has_passed.then(Instant::now));
+            }
+            match &outcome.result {
+                Err(error) if is_unreachable(error) => {
+                    server.endpoint.record_failure(
+                        FailureStage::Connect,
+                        SystemTime::now(),
+                        || error.message(),
+                    );
+                }
+                Ok(_) if outcomes.trend() == RequestTrend::Unreachable => outcomes.clear_failures(),
+                _ if has_passed && self.trigger == CheckTrigger::Operator => {
+                    outcomes.clear_failures()
+                }
+                _ if has_passed => outcomes.record_success(),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Parses a `Location` that is an absolute path, or a URL with this host.
+fn same_site_url<'a>(location: &'a str, host: &str) -> Option<UrlParts<'a>> {
+    let url = UrlParts::split(location);
+    let is_same_site = match url.scheme {
+        Some("http" | "https") => split_host_port(url.host_port()).0.eq_ignore_ascii_case(host),
+        Some(_) => false,
+        None => location.starts_with('/') && !location.starts_with("//"),
+    };
+    let is_plain =
+        location.len() <= LOCATION_BYTES_MAX && location.bytes().all(|it| it.is_ascii_graphic());
+    (is_same_site && is_plain).then_some(url)
+}
+
+/// Limits an interval or timeout to between a second and a day.
+pub(super) fn bounded(duration: config::Duration) -> Duration {
+    duration.as_std().clamp(Duration::from_secs(1), Duration::from_secs(86_400))
+}
+
+const REDIRECTS_MAX: usize = 4;
+const LOCATION_BYTES_MAX: usize = 512;

@@ -1,0 +1,303 @@
+//! Finds the routers that really get a site's requests, by routing examples through the snapshot.
+
+use std::collections::{HashMap, HashSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use control::ControlPlaneState;
+use routing::layer4::ConnectionRouteMatch;
+use routing::rule::{ExampleRequest, ExampleRequestValues, Rule, TcpConnectionView};
+use routing::{EntryPointRoutes, Route, RouterIndex, provider_of};
+
+use super::access::{SiteAccess, redirects_to_https};
+use super::site_index::{IndexedRouter, Site};
+use super::verdict::{ObjectKind, State, Verdict};
+
+/// The routing of one hostname.
+#[derive(Default)]
+pub(super) struct SiteRoutes {
+    /// The requests of a check, main router first.
+    pub(super) visits: Vec<Visit>,
+    /// Why routers lose their requests, by their names.
+    pub(super) losses: HashMap<String, Arc<Verdict>>,
+    pub(super) access: SiteAccess,
+}
+
+/// A request that is meant for one of a site's routers.
+pub(super) struct Visit {
+    pub(super) router: Arc<IndexedRouter>,
+    pub(super) target: VisitTarget,
+    pub(super) winner: Arc<Route>,
+}
+
+/// A request and where it enters.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct VisitTarget {
+    pub(super) entry_point: Arc<str>,
+    pub(super) is_tls: bool,
+    pub(super) request: ExampleRequest,
+}
+
+/// The values of rules that compete with many sites, by router. Regexes make them expensive.
+#[derive(Default)]
+pub(super) struct ExampleCache(Mutex<HashMap<Arc<str>, Arc<ExampleRequestValues>>>);
+
+/// An entry point, with or without TLS, as the clients of one hostname see it.
+#[derive(Clone, Copy)]
+struct Listener<'a> {
+    name: &'a Arc<str>,
+    routes: &'a EntryPointRoutes,
+    is_tls: bool,
+    host: &'a str,
+}
+
+impl SiteRoutes {
+    pub(super) fn new(state: &ControlPlaneState, site: &Site, cache: &ExampleCache) -> Self {
+        let mut routes = Self::default();
+        let Some(snapshot) = state.snapshot() else { return routes };
+        let host =
+            &site.hostname.trim_matches(['[', ']']).replace("**", "*").replace('*', "site-check");
+        routes.access.host.clone_from(host);
+        let listeners = snapshot.entry_points.iter().flat_map(|(name, routes)| {
+            [true, false].map(|is_tls| Listener { name, routes, is_tls, host })
+        });
+        let mut listeners = Vec::from_iter(listeners.filter(|it| it.index().may_match_host(host)));
+        listeners.sort_by_key(|it| (!it.is_usual(state), it.name));
+        let own: HashSet<&str> = site.routers.iter().map(|it| &*it.root_router).collect();
+        for router in &site.routers {
+            routes.add_router(state, router, &listeners, &own);
+        }
+        for listener in listeners.iter().filter(|it| it.tcp_takeover().is_none()) {
+            routes.add_competitors(state, site, *listener, &own, cache);
+        }
+        routes
+    }
+
+    fn add_router(
+        &mut self,
+        state: &ControlPlaneState,
+        router: &Arc<IndexedRouter>,
+        listeners: &[Listener<'_>],
+        own: &HashSet<&str>,
+    ) {
+        let (mut losses, mut visit, mut has_won) = (Vec::new(), None, false);
+        let child =
+            state.runtime.routers.get(&router.name).filter(|_| router.name != router.root_router);
+        let child = child.and_then(|info| info.rule.as_deref());
+        for listener in listeners {
+            let Some(entry) = listener.index().router(&router.root_router) else { continue };
+            if let Some(tcp) = listener.tcp_takeover() {
+                // A router without `entryPoints` also lands on the ports of databases.
+                losses
+                    .push((takeover_verdict(router, listener.name, tcp), listener.is_usual(state)));
+                continue;
+            }
+            let rules = Vec::from_iter([&*entry.rule].into_iter().chain(child));
+            let values = ExampleRequestValues::from_rules(rules.iter().copied());
+            let mut routed = listener.route_examples(&values, values.paths(), &rules).peekable();
+            let first = routed.peek().cloned();
+            let Some((request, winner)) =
+                routed.find(|(_, it)| it.name == entry.route.name).or(first)
+            else {
+                // Without an example, assume that it gets its requests.
+                listener.add_access(&mut self.access, state, &entry.route, CLIENT_IP);
+                has_won = true;
+                continue;
+            };
+            listener.add_access(&mut self.access, state, winner, request.client_ip);
+            let is_winner = winner.name == entry.route.name;
+            if !is_winner {
+                let is_redirect = !listener.is_tls && redirects_to_https(state, winner);
+                let is_intended = match is_redirect {
+                    true => listeners.iter().any(|it| it.is_tls),
+                    false => {
+                        own.contains(&*winner.name)
+                            && !SiteAccess::is_weaker(state, winner, &entry.route)
+                    }
+                };
+                if !is_intended && !is_redirect {
+                    self.access.router = Some(Arc::clone(&winner.name));
+                }
+                losses.push((
+                    shadow_verdict(router, winner, is_intended),
+                    !is_intended && !is_redirect,
+                ));
+            }
+            if request.method == "GET" && (visit.is_none() || is_winner && !has_won) {
+                let target = VisitTarget {
+                    entry_point: Arc::clone(listener.name),
+                    is_tls: listener.is_tls,
+                    request,
+                };
+                visit =
+                    Some(Visit { router: Arc::clone(router), target, winner: Arc::clone(winner) });
+            }
+            has_won |= is_winner;
+        }
+        let has_visit = visit.is_some();
+        losses.retain(|(it, is_decisive)| {
+            *is_decisive || !has_won && (it.code == SHADOWED || !has_visit)
+        });
+        if let Some(loss) = Verdict::worst(losses.into_iter().map(|(it, _)| Arc::new(it))) {
+            self.losses.insert(router.name.clone(), loss);
+        }
+        if self.visits.len() < VISITS_MAX && router.descendants.is_empty() {
+            self.visits.extend(visit);
+        }
+    }
+
+    /// Adds other routers that take a part of the site, or that lead to its services.
+    fn add_competitors(
+        &mut self,
+        state: &ControlPlaneState,
+        site: &Site,
+        listener: Listener<'_>,
+        own: &HashSet<&str>,
+        cache: &ExampleCache,
+    ) {
+        for other in listener.index().routers_for_host(listener.host, COMPETITORS_MAX) {
+            let name = &other.route.name;
+            if own.contains(&**name) || provider_of(name) == "internal" {
+                continue;
+            }
+            let values = cache.values(name, &other.rule);
+            let mut paths = values.paths();
+            paths.truncate(PATHS_MAX - VISITS_MAX);
+            paths.extend(self.visits.iter().map(|it| it.target.request.path.clone().into_bytes()));
+            let affects = |request: &ExampleRequest, router: &IndexedRouter| {
+                router.service.as_ref().is_some_and(|it| it.name == other.route.service_name)
+                    || listener
+                        .index()
+                        .router(&router.name)
+                        .is_some_and(|it| it.rule.matches_example(request))
+            };
+            let rules = [&*other.rule];
+            let taken =
+                listener.route_examples(&values, paths, &rules).find(|(request, winner)| {
+                    winner.name == *name && site.routers.iter().any(|it| affects(request, it))
+                });
+            if let Some((request, winner)) = taken {
+                let was_partial = self.access.is_partial;
+                listener.add_access(&mut self.access, state, winner, request.client_ip);
+                if self.access.is_partial && !was_partial {
+                    self.access.router = Some(Arc::clone(name));
+                }
+            }
+        }
+    }
+}
+
+impl VisitTarget {
+    pub(super) fn url(&self) -> String {
+        let scheme = if self.is_tls { "https" } else { "http" };
+        format!("{scheme}://{}{}", self.request.authority(), self.request.path)
+    }
+}
+
+impl ExampleCache {
+    fn values(&self, router: &Arc<str>, rule: &Rule) -> Arc<ExampleRequestValues> {
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entry = cache.entry(Arc::clone(router));
+        Arc::clone(entry.or_insert_with(|| Arc::new(ExampleRequestValues::from_rules([rule]))))
+    }
+}
+
+impl<'a> Listener<'a> {
+    fn index(self) -> &'a RouterIndex {
+        if self.is_tls { &self.routes.https } else { &self.routes.http }
+    }
+
+    /// Returns `true` if visitors probably come here.
+    fn is_usual(self, state: &ControlPlaneState) -> bool {
+        let (port, names) =
+            if self.is_tls { (443, ["websecure", "https"]) } else { (80, ["web", "http"]) };
+        names.contains(&&**self.name) || entry_point_port(state, self.name) == Some(port)
+    }
+
+    /// Returns the TCP router that takes the connections, if any. One that fails closed has no name.
+    fn tcp_takeover(self) -> Option<Option<&'a str>> {
+        let view = |server_name, alpn_protocols| TcpConnectionView {
+            client: CLIENT_IP,
+            server_name,
+            alpn_protocols,
+        };
+        let matched = match self.is_tls {
+            false => self.routes.tcp.match_plain(&view("", Vec::new())),
+            true if !self.routes.tcp.has_tls_routers() => return None,
+            true => self.routes.match_tls(&view(self.host, vec![&b"h2"[..], b"http/1.1"])),
+        };
+        match matched {
+            ConnectionRouteMatch::Http => None,
+            ConnectionRouteMatch::Tcp(route) => Some(Some(&*route.name)),
+            ConnectionRouteMatch::NoMatch => Some(None),
+        }
+    }
+
+    /// Routes requests that match all the rules, simplest first.
+    fn route_examples(
+        self,
+        values: &ExampleRequestValues,
+        paths: Vec<Vec<u8>>,
+        rules: &[&Rule],
+    ) -> impl Iterator<Item = (ExampleRequest, &'a Arc<Route>)> {
+        let examples = paths.into_iter().take(PATHS_MAX).flat_map(move |path| {
+            values.examples_for_path(self.host, &path).take(EXAMPLES_PER_PATH_MAX)
+        });
+        examples.filter_map(move |listed| {
+            let anonymous = ExampleRequest { client_ip: CLIENT_IP, ..listed.clone() };
+            let example = [anonymous, listed]
+                .into_iter()
+                .find(|it| rules.iter().all(|rule| rule.matches_example(it)))?;
+            let winner = self
+                .index()
+                .find(&example.to_request()?, &example.build_connection_info(self.name))?;
+            Some((example, winner))
+        })
+    }
+
+    fn add_access(
+        self,
+        access: &mut SiteAccess,
+        state: &ControlPlaneState,
+        route: &Route,
+        client: IpAddr,
+    ) {
+        // With other options on the router, a client could connect under another server name.
+        let options = self.routes.tls.mutual_tls_options(self.host).filter(|_| self.is_tls);
+        let is_mutual = options.is_some() && options == route.tls_options.as_ref();
+        let guards = [(is_mutual, "clientCertificate"), (client != CLIENT_IP, "ipAllowList")];
+        let guards = guards.into_iter().filter_map(|(applies, name)| applies.then_some(name));
+        access.add(state, route, guards.collect());
+    }
+}
+
+pub(super) fn entry_point_port(state: &ControlPlaneState, name: &str) -> Option<u16> {
+    Some(state.static_configuration.entry_points.get(name)?.listen_address().ok()?.port)
+}
+
+fn shadow_verdict(router: &IndexedRouter, winner: &Route, is_intended: bool) -> Verdict {
+    let cause = format!("The router `{}` takes the requests of `{}`.", winner.name, router.name);
+    if is_intended {
+        return Verdict::new(State::Unchecked, SHADOWED, cause);
+    }
+    Verdict::new(State::Warning, SHADOWED, cause)
+        .with_fix("Raise this router's `priority`, or narrow the other one's rule. Until then, only the other router's middlewares apply.")
+        .with_object(ObjectKind::Routers, &router.name)
+}
+
+fn takeover_verdict(router: &IndexedRouter, entry_point: &str, tcp: Option<&str>) -> Verdict {
+    let subject =
+        tcp.map_or("A disabled TCP router".to_owned(), |it| format!("The TCP router `{it}`"));
+    let cause = format!("{subject} takes the connections on the entry point `{entry_point}`.");
+    let state = if router.is_https_redirect { State::Warning } else { State::Error };
+    Verdict::new(state, "route-taken", cause).with_fix("Give the TCP router its own entry point.")
+}
+
+pub(super) const SHADOWED: &str = "route-shadowed";
+/// A documentation address (RFC 5737), which no application trusts and no visitor has.
+const CLIENT_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+/// Routers per site that a check sends a request to.
+pub(super) const VISITS_MAX: usize = 16;
+const COMPETITORS_MAX: usize = 64;
+const PATHS_MAX: usize = 32;
+const EXAMPLES_PER_PATH_MAX: usize = 16;

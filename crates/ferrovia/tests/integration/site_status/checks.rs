@@ -1,0 +1,137 @@
+//! Site checks on the real request path, and access according to the router that wins.
+
+use super::*;
+
+const MISLEADING: &str = r#"
+http:
+  routers:
+    forward: {rule: 'Host(`forward.localhost`)', service: live, middlewares: [page, office, forward]}
+    oidc: {rule: 'Host(`oidc.localhost`)', service: live, middlewares: [oidc]}
+    ldap: {rule: 'Host(`ldap.localhost`)', service: live, middlewares: [password, ldap]}
+    jwt: {rule: 'Host(`jwt.localhost`)', service: live, middlewares: [jwt]}
+    hidden: {rule: 'Host(`hidden.localhost`)', service: stopped, middlewares: [password]}
+    path: {rule: 'Host(`www.localhost`) && PathPrefix(`/a/long/path/of/the/api`)', service: stopped}
+    loop: {rule: 'Host(`loop.localhost`)', service: live, middlewares: [loop]}
+    empty: {rule: 'Host(`empty.localhost`)', service: empty}
+    block: {rule: 'Host(`block.localhost`)', service: block}
+    canary: {rule: 'Host(`canary.localhost`)', service: canary}
+    alpn: {rule: 'Host(`alpn.localhost`)', service: live, tls: {options: alpn}}
+    mutual: {rule: 'Host(`mutual.localhost`)', service: live, tls: {options: mutual}}
+    staff: {rule: 'Host(`staff.apps.localhost`)', service: live, middlewares: [password]}
+    apps: {rule: 'HostRegexp(`^[a-z]+[.]apps[.]localhost$`)', service: live}
+    part: {rule: 'Host(`part.localhost`)', service: live, middlewares: [password]}
+    posts: {rule: 'HostRegexp(`^part`) && Method(`POST`)', service: checked}
+  middlewares:
+    page: {errors: {status: ['500'], service: live, statusRewrites: {'500': 200}}}
+    password: {basicAuth: {users: ['ann:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=']}}
+    forward: {forwardAuth: {address: 'http://STOPPED'}}
+    oidc: {oidc: {issuer: 'http://STOPPED', clientId: a, clientSecret: b}}
+    ldap: {ldap: {url: 'ldap://STOPPED', baseDN: 'dc=test'}}
+    jwt: {jwt: {jwksUrl: 'http://STOPPED/keys'}}
+    loop: {redirectRegex: {regex: '.*', replacement: 'http://loop.localhost/'}}
+  services:
+    empty: {files: {root: 'EMPTY'}}
+    block: {nginx: {config: 'server { return 500; }'}}
+    canary: {weighted: {services: [{name: live, weight: 99}, {name: stopped, weight: 1}]}}
+tls:
+  options:
+    alpn: {alpnProtocols: [acme-tls/1]}
+    mutual: {clientAuth: {caFiles: ['CA_FILE'], clientAuthType: RequireAndVerifyClientCert}}
+"#;
+
+fn start_misleading(directory: &TempDir) -> Fixture {
+    let mut fixture = Fixture::start();
+    let ca = TestPki::new(directory.path()).ca_path("ca").expect("a CA");
+    let routes = MISLEADING
+        .replace("STOPPED", &fixture.stopped.address().to_string())
+        .replace("EMPTY", &directory.path().to_string_lossy())
+        .replace("CA_FILE", &ca.to_string_lossy());
+    fixture.proxy.replace_file("more.yml", &routes);
+    fixture.proxy.wait_for_config(&["posts@file"], &[]);
+    fixture
+}
+
+#[test]
+fn a_check_finds_the_failure_at_each_step_of_the_path() {
+    let directory = TempDir::new("checks");
+    let fixture = start_misleading(&directory);
+    let check = |name: &str, state: &str, code: &str| {
+        let (_, site) = fixture.check(&format!("{name}.localhost"));
+        assert_eq!([&site["request"]["state"], &site["request"]["code"]], [state, code], "{site}");
+        assert!(state == "ok" || site["status"]["state"] == state, "{site}");
+    };
+    for name in ["forward", "oidc", "ldap", "jwt"] {
+        check(name, "error", "auth-unavailable");
+    }
+    check("hidden", "error", "upstream-unreachable");
+    check("www", "error", "upstream-unreachable");
+    check("canary", "warning", "upstream-unreachable");
+    check("loop", "error", "route-loop");
+    check("empty", "warning", "upstream-index");
+    check("block", "error", "requests-failing");
+    check("alpn", "error", "tls-failed");
+    check("mutual", "ok", "upstream-verified");
+}
+
+#[test]
+fn access_and_status_follow_the_router_that_wins() {
+    let directory = TempDir::new("checks");
+    let fixture = start_misleading(&directory);
+    let access = |name: &str| fixture.read(&format!("sites/{name}.localhost"))["access"].take();
+    assert_eq!(
+        access("staff.apps"),
+        json!({"restrictedBy": [], "isPartial": false, "router": "apps@file"})
+    );
+    assert_eq!(fixture.code("staff.apps.localhost"), "route-shadowed");
+    assert_eq!(
+        access("part"),
+        json!({"restrictedBy": ["basicAuth"], "isPartial": true, "router": "posts@file"})
+    );
+    assert_eq!(
+        access("mutual"),
+        json!({"restrictedBy": ["clientCertificate"], "isPartial": false})
+    );
+
+    let tcp = json!({"tcp": {
+        "routers": {"db": {"rule": "HostSNI(`*`)", "entryPoints": ["web"], "service": "db"}},
+        "services": {"db": {"loadBalancer": {"servers": [{"address": fixture.stopped.address()}]}}},
+    }});
+    fixture.proxy.replace_file("tcp.yml", &tcp.to_string());
+    eventually("the takeover shows", || fixture.code("checked.localhost") == "route-taken");
+}
+
+#[test]
+fn marked_sites_are_checked_without_counting_as_traffic() {
+    let mut fixture = Fixture::start();
+    let [marked, other] = [(); 2].map(|()| {
+        MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default())
+            .expect("an upstream")
+    });
+    let service = |it: &MockUpstream| json!({"loadBalancer": {"servers": [{"url": format!("http://{}", it.address())}]}});
+    let routes = json!({"http": {
+        "routers": {
+            "marked": {"rule": "Host(`marked.localhost`)", "service": "marked",
+                "middlewares": ["once"], "description": "Monitored site"},
+            "other": {"rule": "Host(`other.localhost`)", "service": "other"},
+        },
+        "middlewares": {"once": {"rateLimit": {"average": 1, "period": "1h", "burst": 1,
+            "sourceCriterion": {"requestHost": true}}}},
+        "services": {"marked": service(&marked), "other": service(&other)},
+    }});
+    fixture.proxy.reload_with(json!({"siteChecks": {"interval": "1s", "timeout": "1s"}}));
+    fixture.proxy.replace_file("more.yml", &routes.to_string());
+    fixture.proxy.wait_for_config(&["marked@file"], &[]);
+    eventually("checks repeat", || marked.request_count() >= 2);
+    let state = || fixture.read("sites/marked.localhost")["status"]["state"].take();
+    marked.set_paused(true);
+    eventually("silence is a failure", || state() == "error");
+    marked.set_paused(false);
+    eventually("the site recovers", || state() == "ok");
+
+    assert_eq!(other.connection_count(), 0);
+    assert_eq!(fixture.read("requests?site=marked.localhost")["matched"], 0);
+    assert_eq!(fixture.read("sites/marked.localhost")["traffic"]["requestsPerSecond"], 0.0);
+    assert_eq!([(); 2].map(|()| fixture.proxy.get("marked.localhost", "/").0), ["200", "429"]);
+    fixture.proxy.reload_with(json!({"siteChecks": {"sites": "all"}}));
+    eventually("the option adds the others", || other.request_count() > 0);
+}
