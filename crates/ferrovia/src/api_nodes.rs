@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alerting::AlertManager;
 use api::{ClusterNodes, MissingReason, NodeReporter};
 use cluster::{Cluster, NodeQuery, NodeQueryError};
 use replication::BoxFuture;
@@ -10,10 +11,14 @@ use replication::BoxFuture;
 pub(crate) struct ApiNodes(pub(crate) Cluster);
 
 impl ApiNodes {
-    /// Passes the queries of control nodes to the reporter.
-    pub(crate) fn serve(&self, reporter: NodeReporter) {
+    /// Passes the queries of control nodes to the reporter, or to the alerts.
+    pub(crate) fn serve(&self, reporter: NodeReporter, alerts: Arc<AlertManager>) {
         let reporter = Arc::new(reporter);
         self.0.set_query_handler(Arc::new(move |query| {
+            if query.text.starts_with(alerting::QUERY_PREFIX) {
+                let reply = alerts.reply(&query.text, query.reply_bytes_max);
+                return Box::pin(std::future::ready(reply));
+            }
             Box::pin(Arc::clone(&reporter).reply(query.text, query.reply_bytes_max))
         }));
     }

@@ -27,5 +27,5 @@ pub(crate) fn services(process: &ProcessState) -> SettingsServices {
 
 fn sections(process: &ProcessState) -> Vec<Arc<dyn Section>> {
     let (store, state) = (process.settings.clone(), process.control_state.subscribe());
-    vec![Arc::new(DnsProviderSection { store, state })]
+    vec![Arc::new(DnsProviderSection { store, state }), process.alerts.clone()]
 }

@@ -12,6 +12,7 @@
 //! - Process-wide state and internal services: `state_and_builtins.rs`
 
 mod admin_socket_commands;
+mod alerts;
 mod api_nodes;
 mod backup_commands;
 mod check;

@@ -148,6 +148,7 @@ impl ProxyServer {
         }
         held.iter().for_each(|held| held.warn_if_unused(&tcp_ports(&entry_points)));
         observers.attach(&data_plane);
+        process.alerts.start(goes_on);
         crate::status_handler::serve(&process);
         let hooks = HookState::new(process.readiness(), process.shutdown.drain_flag(), was_ready);
         Ok(Self {
@@ -235,6 +236,11 @@ impl ProxyServer {
         .await;
     }
 
+    /// Raises or resolves the alert about a rejected reload.
+    pub(crate) fn record_reload(&self, outcome: &Result<(), String>) {
+        self.process.alerts.record_reload(outcome);
+    }
+
     /// Reloads the providers.
     pub(crate) fn reload_providers(&self) {
         self.control_plane.reload();
@@ -250,6 +256,7 @@ impl ProxyServer {
     /// connections still open at the deadline.
     pub(crate) async fn shut_down(mut self) -> usize {
         self.process.shutdown.begin();
+        let deliveries = self.process.alerts.stop();
         let hooks = self.configuration.hooks.clone();
         self.hooks.shut_down(hooks.as_ref()).await;
         self.process.cluster.announce_shutdown();
@@ -269,6 +276,7 @@ impl ProxyServer {
         self.control_plane.shutdown().await;
         self.observers.shutdown().await;
         lifecycle_hooks::run(hooks.as_ref(), "postDrain", |hooks| &hooks.post_drain).await;
+        deliveries.await;
         self.process.cluster.close().await;
         left
     }
@@ -325,6 +333,7 @@ impl UpgradableServer for ProxyServer {
 
     async fn retire(mut self, phase: watch::Receiver<RetirementPhase>) {
         self.hooks.stop();
+        let deliveries = self.process.alerts.stop();
         self.process.cluster.hand_over_membership();
         self.process.stop_editor_tasks();
         self.process.journal.close();
@@ -340,6 +349,7 @@ impl UpgradableServer for ProxyServer {
             let left = self.data_plane.drain(RETIRE_TIMEOUT).await;
             // Long downloads and WebSockets do not need providers.
             self.control_plane.shutdown().await;
+            deliveries.await;
             self.process.cluster.close().await;
             if left > 0 {
                 self.data_plane.drain(RETIRE_TIMEOUT_MAX).await;

@@ -275,6 +275,7 @@ async fn serve(
                 systemd::notify_reloading();
                 supervisor_channel.release_sockets();
                 let outcome = reload(&origin, &mut server, logging).await;
+                server.record_reload(&outcome);
                 supervisor_channel.publish_sockets(server.sockets());
                 systemd::notify_ready();
                 if let Some(wish) = wish {

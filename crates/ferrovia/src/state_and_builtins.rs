@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use acme::{CertReplicationHandles, DataNodeOnDemandCaches, OnDemandCaches, RenewalRequests};
+use alerting::AlertManager;
 use api::{
     ActionHandlers, ApiService, CertificateRenewer, DashboardService, EventJournal, ExplainHandler,
     NodeAdminState, NodeDrainer, NodeReporter, OverrideChange, OverrideWriter, PingService,
@@ -43,6 +44,7 @@ pub(crate) struct ProcessState {
     pub(crate) started_at: SystemTime,
     pub(crate) shutdown: ShutdownState,
     pub(crate) journal: EventJournal,
+    pub(crate) alerts: Arc<AlertManager>,
     pub(crate) traffic: Arc<TrafficStats>,
     pub(crate) traffic_store: TrafficStore,
     /// Set while requests are recorded.
@@ -104,21 +106,26 @@ impl ProcessState {
                 .await?;
         let is_control = configuration.cluster.is_some() && !cluster.is_data_node();
         let traffic = TrafficStats::start(started_at);
+        let (journal, probes) = (EventJournal::default(), Arc::<StatusProbes>::default());
+        let (control_state, state) = watch::channel(Arc::default());
+        let (certificate_statuses, orders) = watch::channel(Vec::new());
+        let source = api::NodeAlertSource::new(state, orders, Arc::clone(&probes), journal.clone());
         Ok(Self {
             started_at,
             shutdown,
-            journal: EventJournal::default(),
+            journal,
+            alerts: crate::alerts::create_manager(configuration, &cluster, source),
             traffic_store: TrafficStore::start(Arc::clone(&traffic), configuration).await,
             traffic,
             request_log: None,
-            control_state: watch::Sender::default(),
+            control_state,
             last_good_store: Arc::default(),
             challenges: Arc::default(),
             on_demand_certs: Arc::default(),
             data_node_on_demand_certs: None,
-            certificate_statuses: watch::Sender::default(),
+            certificate_statuses,
             renewals: RenewalRequests::default(),
-            probes: Arc::default(),
+            probes,
             rest_config: RestConfigSender::default(),
             settings: SettingsStore::new(cluster.replicated_store().clone()),
             config_file,
@@ -183,6 +190,7 @@ impl ProcessState {
             started_at: self.started_at,
             state: self.control_state.subscribe(),
             cluster: self.cluster.clone(),
+            alerts: Arc::clone(&self.alerts),
             on_demand_certs: Arc::clone(&self.on_demand_certs),
             certificate_statuses: self.certificate_statuses.subscribe(),
             traffic: Arc::clone(&self.traffic),
@@ -228,7 +236,8 @@ impl ProcessState {
         }
         let (orders, probes) = (self.certificate_statuses.subscribe(), Arc::clone(&self.probes));
         let reporter = NodeReporter::new(state, orders, traffic, self.request_log.as_ref(), probes);
-        ApiNodes(self.cluster.clone()).serve(reporter);
+        ApiNodes(self.cluster.clone()).serve(reporter, Arc::clone(&self.alerts));
+        self.alerts.configure(configuration);
     }
 }
 
@@ -257,6 +266,7 @@ pub(crate) fn build_internal_services(
         )
         .with_cluster(Arc::new(ApiNodes(process.cluster.clone())))
         .with_probes(Arc::clone(&process.probes))
+        .with_alerts(Arc::clone(&process.alerts))
         .with_actions(action_handlers(process))
         .with_explainer(explain_handler(data_plane, process));
         let cluster = process.cluster.clone();

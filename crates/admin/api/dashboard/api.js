@@ -131,7 +131,7 @@ async function ask(url, options, signal) {
   return { json, headers: response.headers };
 }
 
-/** Changes as Ferrovia tells them: `configuration`, `health`, `diagnostics`, and `any`. */
+/** Changes as Ferrovia tells them: `configuration`, `health`, `diagnostics`, `alert`, and `any`. */
 export const changes = new (class extends EventTarget {
   #source = null;
   #again = null;
@@ -157,7 +157,7 @@ export const changes = new (class extends EventTarget {
       this.dispatchEvent(new Event(kind));
       this.dispatchEvent(new Event("any"));
     };
-    for (const kind of ["configuration", "health", "diagnostics"]) {
+    for (const kind of ["configuration", "health", "diagnostics", "alert"]) {
       this.#source.addEventListener(kind, () => tell(kind));
     }
     // After a silence of any kind something may have been missed.

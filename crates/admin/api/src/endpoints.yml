@@ -71,6 +71,13 @@ endpoints:
     summary: List current runtime problems
     page: views::AlertView
     parameters: [search, status, node]
+  GET /api/notifications:
+    summary: Get the stored alerts and their deliveries
+    json: NotificationsView
+  POST /api/notifications/{name}/test:
+    summary: Send a test message to a destination
+    body: Empty
+    json: Empty
   GET /api/status/routers:
     summary: List the status of HTTP routers
     page: ObjectStatusView

@@ -16,6 +16,8 @@
 //! - The login for reading: `service/read_access.rs`
 //! - Site status: `status/site_routes.rs` finds the routers that win, `status/site_check.rs` sends
 //!   requests through them, `status/monitor.rs` repeats that, `status/evaluator.rs` has the result
+//! - Stored alerts: `alert_source.rs` feeds the crate `alerting`, and `service/notifications.rs`
+//!   shows its state
 //! - Recent requests: `requests/`; `requests/reader.rs` decides which a user sees
 //! - Other nodes: `service/cluster_reads.rs` queries them, `service/node_reporter.rs` replies,
 //!   `cluster_view/` has the reports, and each view merges its own
@@ -27,6 +29,7 @@
 //!   `crates/admin/api/dashboard/pages/edit/site/features.js` lists the switches,
 //!   `crates/admin/api/dashboard/pages/edit/site/plan.js` computes the changes
 
+mod alert_source;
 mod background_tasks;
 mod cache_purge;
 mod certificate_orders;
@@ -50,6 +53,7 @@ mod used_by_index;
 mod version;
 mod views;
 
+pub use self::alert_source::NodeAlertSource;
 pub use self::background_tasks::{run_event_recorder, run_traffic_sampler};
 pub use self::certificate_orders::CertificateRenewer;
 pub use self::cluster_view::{ClusterNodes, MissingReason};

@@ -48,6 +48,10 @@ pub(crate) enum ApiRoute<'a> {
     Status(StatusRoute<'a>),
     /// Probes a site, by hostname.
     SiteCheck(Cow<'a, str>),
+    /// Stored alerts and their deliveries.
+    Notifications,
+    /// Sends a test message to a destination.
+    NotificationTest(Cow<'a, str>),
     /// On-demand TLS statistics.
     CertificateDemands,
     /// Recent requests.
@@ -120,6 +124,8 @@ impl<'a> ApiRoute<'a> {
             ["status", kind] => {
                 Self::Status(StatusRoute::Objects(ConfigSection::parse("http", kind)?.http_kind()?))
             }
+            ["notifications"] => Self::Notifications,
+            ["notifications", name, "test"] => Self::NotificationTest(decode_name(name)?),
             ["events"] => Self::Events,
             ["journal"] => Self::Journal,
             ["search"] => Self::Search,
@@ -170,6 +176,7 @@ impl<'a> ApiRoute<'a> {
             | Self::Purge(_)
             | Self::CertificateRenewal
             | Self::SiteCheck(_)
+            | Self::NotificationTest(_)
             | Self::Node(_) => method == Method::POST,
             _ => false,
         }

@@ -5,6 +5,7 @@ mod caller;
 mod client_privacy;
 mod cluster_reads;
 mod node_reporter;
+mod notifications;
 mod object_reads;
 mod read_access;
 mod responses;
@@ -30,6 +31,7 @@ use tokio::sync::watch;
 
 use self::cluster_reads::{ClusterAccess, covers_cluster};
 pub use self::node_reporter::NodeReporter;
+pub(crate) use self::node_reporter::own_findings;
 use self::responses::{
     explain_response, layer4_servers_response, not_found_response, object_response, page_response,
 };
@@ -97,6 +99,7 @@ impl ApiService {
             journal: journal.clone(),
             traffic,
             used_by_cache,
+            alerts: None,
             probes: Arc::default(),
         };
         Self {
@@ -262,6 +265,7 @@ struct StateHandlers {
     orders: CertificateOrders,
     journal: EventJournal,
     traffic: Arc<TrafficStats>,
+    alerts: Option<Arc<alerting::AlertManager>>,
     /// Cached index of the most recently served runtime.
     used_by_cache: Mutex<(Weak<RuntimeStatus>, Arc<UsedByIndex>)>,
     probes: Arc<StatusProbes>,
@@ -314,6 +318,7 @@ impl StateHandlers {
                 |explanation| ApiResponse::json(&explanation),
             ),
             ApiRoute::Journal => page_response(self.journal.list(&list_query), |view| view),
+            ApiRoute::Notifications => self.get_notifications(),
             ApiRoute::Search => {
                 ApiResponse::json(&search::find(&list_query, runtime, configuration, diagnostics))
             }
@@ -375,6 +380,7 @@ impl StateHandlers {
             ApiRoute::Purge(_)
             | ApiRoute::CertificateRenewal
             | ApiRoute::SiteCheck(_)
+            | ApiRoute::NotificationTest(_)
             | ApiRoute::Node(_) => ApiResponse::empty(StatusCode::METHOD_NOT_ALLOWED),
             ApiRoute::Explain | ApiRoute::Events | ApiRoute::Nodes => ApiResponse::not_found(),
         }

@@ -108,7 +108,7 @@ pub async fn start(
 }
 
 /// Returns the data directory, unless it is the default, which other instances may share.
-pub(crate) fn exclusive_data_dir(configuration: &StaticConfiguration) -> Option<PathBuf> {
+pub fn exclusive_data_dir(configuration: &StaticConfiguration) -> Option<PathBuf> {
     let state_directory = std::env::var("STATE_DIRECTORY").ok();
     let is_configured = !configuration.data_dir.is_empty() || state_directory.is_some();
     is_configured.then(|| configuration.effective_data_dir(state_directory.as_deref()))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use acme::OnDemandCaches;
+use alerting::AlertManager;
 use cluster::Cluster;
 use control::{ControlPlaneState, ManagedCertificateStatus};
 use request_log::RequestLog;
@@ -16,6 +17,7 @@ pub struct MonitoredProcess {
     pub started_at: SystemTime,
     pub state: watch::Receiver<Arc<ControlPlaneState>>,
     pub cluster: Cluster,
+    pub alerts: Arc<AlertManager>,
     pub on_demand_certs: Arc<OnDemandCaches>,
     pub certificate_statuses: watch::Receiver<Vec<ManagedCertificateStatus>>,
     pub traffic: Arc<TrafficStats>,

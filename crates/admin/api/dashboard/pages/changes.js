@@ -14,7 +14,7 @@ export function show({ main, query, signal }) {
   put(
     main,
     heading("Events", {
-      note: "Configuration reloads, server health changes, and new or resolved findings.",
+      note: "Alerts, configuration reloads, server health changes, and new or resolved findings.",
     }),
     place,
   );
@@ -63,6 +63,10 @@ export function change({ time, event, data }) {
 }
 
 const TELLERS = {
+  alert: ({ status, title, text }) => [
+    status === "firing" ? mark("error", "Alert", true) : mark("good", "Resolved", true),
+    h("details", {}, h("summary", {}, title), h("p", {}, prose(text))),
+  ],
   health: ({ protocol, service, server, status, before }) => [
     serverMark({ status }, true),
     h("code", {}, server),

@@ -115,6 +115,11 @@ impl Default for EventJournal {
 impl EventJournal {
     /// Appends an event and wakes all subscribers.
     pub(super) fn append(&self, kind: &'static str, data: &impl Serialize) {
+        self.append_at(SystemTime::now(), kind, data);
+    }
+
+    /// Like [`Self::append`], for an event that may be older than this process.
+    pub(crate) fn append_at(&self, time: SystemTime, kind: &'static str, data: &impl Serialize) {
         let Ok(data) = json::encode(data) else { return };
         let Ok(data) = RawValue::from_string(String::from_utf8_lossy(&data).into_owned()) else {
             return;
@@ -125,7 +130,7 @@ impl EventJournal {
         // The encoder emits no line breaks.
         let sse_frame: Arc<str> = format!("id: {id}\nevent: {kind}\ndata: {data}\n\n").into();
         inner.total_bytes += sse_frame.len();
-        let (sequence, time, data) = (inner.last_sequence, SystemTime::now(), data.into());
+        let (sequence, data) = (inner.last_sequence, data.into());
         inner.events.push_back(Event { sequence, time, kind, data, sse_frame });
         while inner.events.len() > EVENTS_MAX
             || (inner.total_bytes > BYTES_MAX && inner.events.len() > 1)

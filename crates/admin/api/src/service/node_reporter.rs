@@ -76,14 +76,15 @@ impl NodeReporter {
             let steps = query.step_count().ok()?.saturating_add(1);
             SeriesSet::live(&self.traffic, &state, object, steps).report(bytes_max)
         };
+        let findings = || Vec::from_iter(own_findings(&state).cloned());
         let route = ApiRoute::from_path(&read.path)?;
         match &route {
             ApiRoute::Requests => {
                 requests::report(self.request_log.upgrade(), &read.query, &read.reader, bytes_max)
             }
-            ApiRoute::Diagnostics => diagnostics::report(&own_findings(&state), &query, bytes_max),
+            ApiRoute::Diagnostics => diagnostics::report(&findings(), &query, bytes_max),
             ApiRoute::Nodes => {
-                let summary = NodeSummary::new(&own_findings(&state), &self.traffic);
+                let summary = NodeSummary::new(&findings(), &self.traffic);
                 Report::encode(summary, None::<()>, bytes_max)
             }
             ApiRoute::Traffic => series(None),
@@ -120,17 +121,17 @@ impl NodeReporter {
 }
 
 /// Omits what a data node has learned from its control node about nodes, or need not serve.
-fn own_findings(state: &ControlPlaneState) -> Vec<Diagnostic> {
+pub(crate) fn own_findings(state: &ControlPlaneState) -> impl Iterator<Item = &Diagnostic> {
     let is_data_node =
         state.static_configuration.cluster.as_ref().is_some_and(|it| it.is_data_node());
-    let is_own = |it: &Diagnostic| match it.object.as_ref().and_then(|it| it.identity()) {
+    let is_own = move |it: &Diagnostic| match it.object.as_ref().and_then(|it| it.identity()) {
         Some((DiagnosticObjectKind::Node, _)) => false,
         Some((DiagnosticObjectKind::Dynamic(ConfigObjectKind::Router), name)) => {
             !is_disabled_admin_router(state, name)
         }
         _ => true,
     };
-    state.diagnostics.iter().filter(|it| !is_data_node || is_own(it)).cloned().collect()
+    state.diagnostics.iter().filter(move |it| !is_data_node || is_own(it))
 }
 
 /// Returns the observations of sites or objects: problems first, then the busiest.

@@ -43,7 +43,10 @@ impl StateHandlers {
                 Some(site) => ApiResponse::json(&SiteView::new(status, site)),
                 None => not_found_response("site", hostname),
             },
-            StatusRoute::Alerts => page_response(alerts::list(status, query, replies), |view| view),
+            StatusRoute::Alerts => page_response(
+                alerts::list(status, self.delivery_problems(), query, replies),
+                |view| view,
+            ),
             StatusRoute::Objects(kind) => {
                 page_response(object_status::list(status, *kind, query), |it| it)
             }

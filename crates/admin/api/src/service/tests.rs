@@ -56,6 +56,7 @@ fn api(base_path: &str) -> StateHandlers {
         },
     };
     StateHandlers {
+        alerts: None,
         version,
         state: watch::Sender::new(Arc::new(state)).subscribe(),
         orders: CertificateOrders {

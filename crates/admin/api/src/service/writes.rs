@@ -110,6 +110,9 @@ impl Action {
                 )
                 .await
             }
+            Some(ApiRoute::NotificationTest(name)) => {
+                self.state_handlers.test_destination(caller, &name).await
+            }
             Some(ApiRoute::SiteCheck(hostname)) => self.check_site(&hostname).await?,
             _ => ApiResponse::not_found(),
         })

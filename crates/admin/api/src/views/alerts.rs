@@ -28,10 +28,15 @@ pub(crate) struct AlertView {
 /// Returns the alerts that match the query, most severe first.
 pub(crate) fn list(
     status: &StatusEvaluator<'_>,
+    delivery_problems: Vec<Verdict>,
     query: &ListQuery,
     replies: &NodeReplies,
 ) -> Result<ListPage<AlertView>, String> {
-    let local = if replies.excludes_local { Vec::new() } else { local_alerts(status, query) };
+    let local = if replies.excludes_local {
+        Vec::new()
+    } else {
+        local_alerts(status, delivery_problems, query)
+    };
     query.paginate(in_display_order(merge(local, replies)))
 }
 
@@ -40,7 +45,7 @@ pub(crate) fn report(
     query: &ListQuery,
     bytes_max: usize,
 ) -> Option<String> {
-    Report::encode((), in_display_order(local_alerts(status, query)), bytes_max)
+    Report::encode((), in_display_order(local_alerts(status, Vec::new(), query)), bytes_max)
 }
 
 /// Lists an alert that several nodes have once, with the sites of the first.
@@ -80,9 +85,14 @@ fn in_display_order(mut alerts: Vec<AlertView>) -> Vec<AlertView> {
     first
 }
 
-fn local_alerts(status: &StatusEvaluator<'_>, query: &ListQuery) -> Vec<AlertView> {
+fn local_alerts(
+    status: &StatusEvaluator<'_>,
+    others: Vec<Verdict>,
+    query: &ListQuery,
+) -> Vec<AlertView> {
     let mut problems = collect_problems(status);
     problems.extend(waf_block_alerts(status));
+    problems.extend(others.into_iter().map(|verdict| (Arc::new(verdict), None)));
     let (mut groups, mut positions) = (Vec::new(), HashMap::new());
     for (verdict, hostname) in &problems {
         let order = verdict.order.as_ref().map(Arc::as_ptr);

@@ -45,4 +45,5 @@ pub(crate) async fn send(
     })
 }
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// Shorter than the dashboard waits for the result of a test.
+const TIMEOUT: Duration = Duration::from_secs(15);

@@ -36,6 +36,7 @@ pub(super) fn append_families(
         .push(MetricFamilySnapshot::new(name, help, MetricKind::Gauge).with_sample(&[], reloaded));
     families.push(providers_up(state));
     families.push(finding_counts(state));
+    families.extend(alert_families(hub));
     families.push(certificate_expiry(state));
     families.extend(on_demand_certificates(hub));
     families.extend(cache_families(state));
@@ -160,6 +161,23 @@ fn finding_counts(state: &ControlPlaneState) -> MetricFamilySnapshot {
     MetricFamilySnapshot::new("ferrovia_findings", help, MetricKind::Gauge)
         .with_sample(&[("severity", "error")], errors as f64)
         .with_sample(&[("severity", "warning")], (state.diagnostics.len() - errors) as f64)
+}
+
+fn alert_families(hub: &MetricsHub) -> impl Iterator<Item = MetricFamilySnapshot> {
+    let help = "Current problems that need an operator, by kind.";
+    let mut alerts = MetricFamilySnapshot::new("ferrovia_alerts", help, MetricKind::Gauge);
+    for (kind, count) in hub.alerts.counts() {
+        alerts.push_sample(&[("kind", kind)], count as f64);
+    }
+    let name = "ferrovia_notification_destination_up";
+    let help = "Whether alerts reach a destination: 0 while deliveries fail.";
+    let mut destinations = MetricFamilySnapshot::new(name, help, MetricKind::Gauge);
+    for it in hub.alerts.destination_views() {
+        let labels = [("destination", &*it.name), ("source", &*it.source)];
+        destinations.push_sample(&labels, f64::from(u8::from(it.error.is_none())));
+    }
+    destinations.sort();
+    [alerts, destinations].into_iter().filter(|family| !family.samples.is_empty())
 }
 
 fn nodes_up(nodes: &[NodeInfo]) -> MetricFamilySnapshot {

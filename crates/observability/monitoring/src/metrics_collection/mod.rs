@@ -48,6 +48,7 @@ pub struct MetricsHub {
     /// On-demand TLS certificates.
     on_demand_certs: Arc<OnDemandCaches>,
     /// The status of managed certificates.
+    alerts: Arc<alerting::AlertManager>,
     certificate_statuses: watch::Receiver<Vec<ManagedCertificateStatus>>,
 }
 
@@ -80,6 +81,7 @@ impl MetricsHub {
                 started_at: process.started_at,
                 cluster: process.cluster.clone(),
                 on_demand_certs: Arc::clone(&process.on_demand_certs),
+                alerts: Arc::clone(&process.alerts),
                 certificate_statuses: process.certificate_statuses.clone(),
             })
         })

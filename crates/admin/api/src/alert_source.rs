@@ -1,0 +1,125 @@
+//! The problems of this node that raise alerts: failing sites, and error findings.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use alerting::{AlertKey, AlertKind, AlertSource, Condition, LocalReport, MessageView, Problem};
+use config::{Cause, Diagnostic};
+use control::{ControlPlaneState, IssuanceStatus, ManagedCertificateStatus};
+use provider_api::ProviderHealth;
+use tokio::sync::watch;
+
+use crate::EventJournal;
+use crate::service::own_findings;
+use crate::status::{SiteHealth, SiteHealthMap, StatusProbes};
+
+/// Works without the `api` section.
+pub struct NodeAlertSource {
+    state: watch::Receiver<Arc<ControlPlaneState>>,
+    orders: watch::Receiver<Vec<ManagedCertificateStatus>>,
+    probes: Arc<StatusProbes>,
+    journal: EventJournal,
+    /// Sites are evaluated only while it is set.
+    sites: Mutex<Option<watch::Receiver<Option<Arc<SiteHealthMap>>>>>,
+    watched_sites: Mutex<Vec<String>>,
+}
+
+impl NodeAlertSource {
+    pub fn new(
+        state: watch::Receiver<Arc<ControlPlaneState>>,
+        orders: watch::Receiver<Vec<ManagedCertificateStatus>>,
+        probes: Arc<StatusProbes>,
+        journal: EventJournal,
+    ) -> Self {
+        let (sites, watched_sites) = Default::default();
+        Self { state, orders, probes, journal, sites, watched_sites }
+    }
+
+    fn site_health(&self) -> Option<Arc<SiteHealthMap>> {
+        self.sites.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.borrow().clone()
+    }
+}
+
+impl AlertSource for NodeAlertSource {
+    fn observe(&self, open: &[AlertKey]) -> LocalReport {
+        let (state, sites) = (Arc::clone(&self.state.borrow()), self.site_health());
+        let mut problems = BTreeMap::new();
+        for (key, problem) in own_findings(&state).filter_map(finding_problem) {
+            problems.entry(key).or_insert(problem);
+        }
+        for (hostname, health) in sites.iter().flat_map(|it| it.iter()) {
+            if let SiteHealth::Down { cause, fix, .. } = health {
+                let problem = Problem::new(cause, fix.as_deref().unwrap_or_default());
+                problems.insert(AlertKey::new(AlertKind::Site, hostname), problem);
+            }
+        }
+        // A provider that has not delivered since the start may still bring a problem back.
+        let is_starting = state.providers.iter().any(|it| it.health == ProviderHealth::Starting);
+        let has_all_sites =
+            sites.is_some() && state.providers.iter().all(|it| it.updated_at.is_some());
+        let orders = self.orders.borrow();
+        let ordering = orders.iter().filter(|it| it.progress == IssuanceStatus::Ordering);
+        let ordering: HashSet<_> = ordering.filter_map(|it| it.names.first()).collect();
+        let condition = |key: &AlertKey| match key.kind {
+            _ if problems.contains_key(key) => Condition::Failing,
+            AlertKind::Site => match sites.as_ref().and_then(|it| it.get(&key.subject)) {
+                Some(SiteHealth::Up) => Condition::Recovered,
+                Some(SiteHealth::Maintenance) => Condition::Maintenance,
+                None if has_all_sites => Condition::Removed,
+                _ => Condition::Unknown,
+            },
+            AlertKind::Certificate if ordering.contains(&key.subject) => Condition::Unknown,
+            _ if is_starting || state.generation == 0 => Condition::Unknown,
+            _ => Condition::Recovered,
+        };
+        let conditions = open.iter().map(condition).collect();
+        LocalReport { conditions, problems: problems.into_iter().collect() }
+    }
+
+    fn watch_sites(&self, hostnames: Vec<String>) {
+        let mut watched = self.watched_sites.lock().unwrap_or_else(PoisonError::into_inner);
+        if *watched != hostnames {
+            watched.clone_from(&hostnames);
+            self.probes.watch_for_recovery(hostnames);
+        }
+    }
+
+    fn set_enabled(&self, is_enabled: bool) {
+        let mut sites = self.sites.lock().unwrap_or_else(PoisonError::into_inner);
+        if sites.is_some() != is_enabled {
+            *sites = is_enabled.then(|| self.probes.subscribe());
+        }
+    }
+
+    fn record(&self, message: &MessageView) {
+        self.journal.append_at(message.time(), "alert", message);
+    }
+}
+
+fn finding_problem(finding: &Diagnostic) -> Option<(AlertKey, Problem)> {
+    let Diagnostic { code, object, place, message, hint, .. } = finding;
+    let kind = match *code {
+        "certificate-expires-soon" if object.is_some() => AlertKind::Certificate,
+        _ if !finding.is_error() => return None,
+        // Nodes have their own alerts. A middleware's service counts if it takes a site down.
+        "silent-node" | "service-trouble" => return None,
+        "certificate-not-ordered" | "certificate-expired" | "certificate-status" => {
+            AlertKind::Certificate
+        }
+        "unreachable-provider"
+        | "state-not-stored"
+        | "store-full"
+        | "acme-storage"
+        | "ask-unreachable"
+        | "removed-node" => AlertKind::System,
+        _ => AlertKind::Configuration,
+    };
+    let domain = match finding.cause() {
+        Some(Cause::Certificate { domains }) => domains.first().map(String::as_str),
+        _ => None,
+    };
+    let subject = domain.or(object.as_deref()).or(place.as_ref().map(|it| &*it.file));
+    let cause = place.as_ref().map_or_else(|| message.clone(), |it| format!("{message} ({it})"));
+    let problem = Problem::new(&cause, hint.as_deref().unwrap_or_default());
+    Some((AlertKey::new(kind, subject.unwrap_or(code)), problem))
+}
