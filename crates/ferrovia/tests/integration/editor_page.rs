@@ -1,6 +1,7 @@
 //! The dashboard's editor pages in a real browser.
 
 mod accounts_and_files;
+mod notifications;
 mod sites;
 mod waf_allow;
 

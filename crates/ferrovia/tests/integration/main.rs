@@ -12,6 +12,7 @@ mod pebble;
 
 // Tests.
 mod acme;
+mod alerts;
 mod application_log;
 mod binary_upgrade;
 mod browser_check;

@@ -86,7 +86,7 @@ impl Fixture {
     }
 }
 
-fn post(api: SocketAddr, path: &str, body: &Value) -> (String, Value) {
+pub(crate) fn post(api: SocketAddr, path: &str, body: &Value) -> (String, Value) {
     let mut connection = RawClientConnection::connect(api).expect("a connection");
     let request = format!(
         "POST /api/{path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer s3cret\r\n\
