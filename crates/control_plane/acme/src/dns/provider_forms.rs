@@ -130,8 +130,20 @@ pub(crate) static FORMS: &[EntryKind] = forms! {
     "cloudflare" "Cloudflare":
         token("CF_DNS_API_TOKEN").hint("It needs the permissions Zone: Read and DNS: Edit.");
     "cloudns" "ClouDNS": account("CLOUDNS_AUTH_ID", "Auth ID"), password("CLOUDNS_AUTH_PASSWORD");
+    "cpanel" "cPanel and WHM":
+        url("CPANEL_BASE_URL", "https://host.example.org:2083"),
+        Field::text("CPANEL_MODE", "API").choices(&[("cpanel", "cPanel"), ("whm", "WHM")]),
+        username("CPANEL_USERNAME"),
+        token("CPANEL_TOKEN");
     "desec" "deSEC": token("DESEC_TOKEN");
     "digitalocean" "DigitalOcean": token("DO_AUTH_TOKEN");
+    "directadmin" "DirectAdmin":
+        url("DIRECTADMIN_API_URL", "https://host.example.org:2222"),
+        username("DIRECTADMIN_USERNAME"),
+        password("DIRECTADMIN_PASSWORD");
+    "dnsmadeeasy" "DNS Made Easy":
+        api_key("DNSMADEEASY_API_KEY"),
+        api_secret("DNSMADEEASY_API_SECRET");
     "dnsimple" "DNSimple": token("DNSIMPLE_OAUTH_TOKEN");
     "dnspod" "DNSPod": token("DNSPOD_API_KEY").example("ID,token");
     "domeneshop" "Domeneshop": token("DOMENESHOP_API_TOKEN"), api_secret("DOMENESHOP_API_SECRET");
@@ -158,6 +170,10 @@ pub(crate) static FORMS: &[EntryKind] = forms! {
         Field::secret("INWX_SHARED_SECRET", "Two-factor secret").optional();
     "ionos" "IONOS": api_key("IONOS_API_KEY").example("prefix.secret");
     "ipv64" "IPv64": api_key("IPV64_API_KEY");
+    "ispconfig" "ISPConfig":
+        url("ISPCONFIG_SERVER_URL", "https://host.example.org:8080/remote/json.php"),
+        username("ISPCONFIG_USERNAME"),
+        password("ISPCONFIG_PASSWORD");
     "joker" "Joker":
         Field::text("JOKER_API_MODE", "API").destination()
             .choices(&[("SVC", "Dynamic DNS"), ("DMAPI", "DMAPI")]),
@@ -171,6 +187,8 @@ pub(crate) static FORMS: &[EntryKind] = forms! {
         account("NETCUP_CUSTOMER_NUMBER", "Customer number"),
         api_key("NETCUP_API_KEY"),
         Field::secret("NETCUP_API_PASSWORD", "API password");
+    "netlify" "Netlify": token("NETLIFY_TOKEN");
+    "ns1" "NS1": api_key("NS1_API_KEY");
     "ovh" "OVHcloud":
         Field::text("OVH_ENDPOINT", "Region").destination()
             .choices(&[("ovh-eu", "Europe"), ("ovh-ca", "Canada"), ("ovh-us", "United States")]),
