@@ -69,24 +69,10 @@ fn run(
     args: &[String],
     action: impl FnOnce(&NodeLayout, &str) -> Result<()>,
 ) -> ExitCode {
-    let is_flag = |word: &str| word.starts_with('-') && word != "-";
-    let is_value = |at: usize| at > 0 && is_flag(&args[at - 1]) && !args[at - 1].contains('=');
-    let (files, flags): (Vec<_>, Vec<_>) =
-        (0..args.len()).partition(|at| !is_flag(&args[*at]) && !is_value(*at));
-    let mut flags = Vec::from_iter(flags.into_iter().map(|at| args[at].clone()));
-    if let Err(unknown) = check_config_flags(help::BACKUP, &flags) {
-        return report_usage_error(command, &unknown.to_string());
-    }
-    let [position] = files[..] else { return report_usage_error(command, "expected one file") };
-    let file = args[position].clone();
-    // A mistyped path must not fall back to the defaults, and select another node.
-    let (named, _) = extract_options(&flags, &["configFile"]);
-    if let Some(path) = named.into_iter().filter_map(|it| it.1).find(|it| !Path::new(it).exists()) {
-        return report_usage_error(command, &format!("{path} does not exist"));
-    }
-    if load_config::load(&flags).source == StaticConfigSource::Defaults {
-        flags = container_proxy_args().unwrap_or_else(|| load_config::with_image_defaults(flags));
-    }
+    let (file, flags) = match split_operand(args, "file", help::BACKUP) {
+        Ok(split) => split,
+        Err(message) => return report_usage_error(command, &message),
+    };
     let config_file = match load_config::load(&flags).source {
         StaticConfigSource::File(path) => Some(path),
         _ => None,
@@ -100,6 +86,30 @@ fn run(
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => crate::print_error(&format!("ferrovia {command} {file}: {error:#}")),
     }
+}
+
+/// Returns the one operand of a command that changes a node's state, and the flags of that node.
+pub(crate) fn split_operand(
+    args: &[String],
+    noun: &str,
+    help: &str,
+) -> Result<(String, Vec<String>), String> {
+    let is_flag = |word: &str| word.starts_with('-') && word != "-";
+    let is_value = |at: usize| at > 0 && is_flag(&args[at - 1]) && !args[at - 1].contains('=');
+    let (operands, flags): (Vec<_>, Vec<_>) =
+        (0..args.len()).partition(|at| !is_flag(&args[*at]) && !is_value(*at));
+    let mut flags = Vec::from_iter(flags.into_iter().map(|at| args[at].clone()));
+    check_config_flags(help, &flags).map_err(|it| it.to_string())?;
+    let [position] = operands[..] else { return Err(format!("expected one {noun}")) };
+    // A mistyped path must not fall back to the defaults, and select another node.
+    let (named, _) = extract_options(&flags, &["configFile"]);
+    if let Some(path) = named.into_iter().filter_map(|it| it.1).find(|it| !Path::new(it).exists()) {
+        return Err(format!("{path} does not exist"));
+    }
+    if load_config::load(&flags).source == StaticConfigSource::Defaults {
+        flags = container_proxy_args().unwrap_or_else(|| load_config::with_image_defaults(flags));
+    }
+    Ok((args[position].clone(), flags))
 }
 
 /// Returns the paths of the resolvers' `storage` options.

@@ -9,8 +9,8 @@ use crate::startup::{self, StartupPlan};
 use crate::unknown_flag::{check_config_flags, nearest_word};
 use crate::{
     admin_socket_commands, backup_commands, check, diff, explain_command, hash_password,
-    healthcheck, help, import_command, logs_command, proxy_command, quickstart, schema_command,
-    status_command, upgrade_command, version,
+    healthcheck, help, import_command, logs_command, proxy_command, quickstart, reset_password,
+    schema_command, status_command, upgrade_command, version,
 };
 
 /// A command of the binary.
@@ -41,6 +41,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("node", help::NODES, admin_socket_commands::run_drain_command).with_config(),
     Command::new("backup", help::BACKUP, backup_commands::back_up).with_config(),
     Command::new("restore", help::BACKUP, backup_commands::restore).with_config(),
+    Command::new("reset-password", help::RESET_PASSWORD, reset_password::run).with_config(),
     Command::new("hash-password", help::HASH_PASSWORD, hash_password::run),
     Command::new("logs", help::LOGS, logs_command::run).with_config(),
     Command::new("schema", help::SCHEMA, schema_command::run),

@@ -48,7 +48,7 @@ pub(crate) fn hash(password: &str) -> anyhow::Result<String> {
 }
 
 /// Reads a line, with echo disabled on a terminal.
-fn read_password(name: &str) -> std::io::Result<String> {
+pub(crate) fn read_password(name: &str) -> std::io::Result<String> {
     let input = std::io::stdin();
     let shown = input.is_terminal().then(|| tcgetattr(&input)).transpose()?;
     if let Some(shown) = &shown {

@@ -78,6 +78,7 @@ Commands:
   cluster         List, drain and undrain cluster nodes
   backup          Save certificates, users, history and edited files in one file
   restore         Restore a stopped instance from a backup
+  reset-password  Set a new password for a user of the dashboard
   hash-password   Hash a password for the basicAuth middleware
   logs            Show, filter and follow the access log
   schema          Print a JSON Schema for configuration files, or the OpenAPI document
@@ -389,6 +390,17 @@ Flags:
 Exit status:
   0   The response status is 200
   1   Any other response, or an error";
+
+pub(crate) const RESET_PASSWORD: &str = "\
+Sets a new password for a user of the dashboard, and ends that user's sessions. It prompts for the
+password, or reads it from standard input. The node may be running or stopped. Run it as root or as
+Ferrovia's user; in a cluster, on one control node.
+
+Usage:
+  ferrovia reset-password <name> [--configFile=<file>] [--json]
+
+Flags:
+  --disable-2fa  Also disable the user's two-factor authentication";
 
 pub(crate) const HASH_PASSWORD: &str = "\
 Prompts for a password and prints a name:hash entry for the basicAuth middleware, using bcrypt. The

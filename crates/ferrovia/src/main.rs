@@ -32,6 +32,7 @@ mod logs_command;
 mod output;
 mod proxy_command;
 mod quickstart;
+mod reset_password;
 mod schema_command;
 mod server;
 mod startup;

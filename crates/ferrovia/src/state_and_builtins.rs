@@ -389,5 +389,6 @@ fn create_editor(configuration: &StaticConfiguration, process: &ProcessState) ->
         Handle::current(),
     ));
     nodes.inspect(|nodes| nodes.serve(&editor));
+    crate::reset_password::serve(&process.cluster, Arc::clone(&editor));
     editor
 }

@@ -46,7 +46,8 @@ impl DataDirLock {
         Ok(Self { _directory: directory })
     }
 
-    pub(crate) fn exclusive(data_dir: &Path) -> Result<Self> {
+    /// Locks out nodes and backups. Fails if one is running.
+    pub fn exclusive(data_dir: &Path) -> Result<Self> {
         let directory = File::open(data_dir).at(data_dir)?;
         // Earlier releases take no lock, and some file systems have none.
         let is_running = matches!(directory.try_lock(), Err(TryLockError::WouldBlock))

@@ -22,7 +22,15 @@ use crate::{COMMAND_SOCKET_NAME, Cluster, NodeSettings, Persistence};
 /// Builds the report of `ferrovia status`.
 pub type StatusHandler = Box<dyn Fn(Cluster) -> BoxFuture<'static, Option<Vec<u8>>> + Send + Sync>;
 
+/// Handles the request of `ferrovia reset-password`, and returns the message to print. May block.
+pub type PasswordHandler = Box<dyn Fn(&[u8]) -> Result<String, String> + Send + Sync>;
+
 impl Cluster {
+    /// Sets the handler, once the editor is enabled.
+    pub fn set_password_handler(&self, handler: PasswordHandler) {
+        let _ = self.password_handler.set(handler);
+    }
+
     /// Sets the handler, once the node has started.
     pub fn set_status_handler(&self, handler: StatusHandler) {
         let _ = self.status_handler.set(handler);
@@ -87,7 +95,7 @@ async fn handle_command(
     cluster: &Cluster,
     method: &Method,
     path: &str,
-    _: Bytes,
+    body: Bytes,
 ) -> (StatusCode, Bytes) {
     let parts = path.trim_matches('/').split('/');
     // Dashes and dots in hostnames arrive percent-encoded.
@@ -114,6 +122,7 @@ async fn handle_command(
                 "only a control node whose providers have all delivered can publish".into(),
             ),
         },
+        (&Method::POST, ["reset-password"]) => reset_password(cluster.clone(), body).await,
         (&Method::POST, ["reload"]) => match cluster.request_reload().await {
             Ok(()) => (StatusCode::OK, Bytes::new()),
             Err(refused) => (StatusCode::CONFLICT, refused.into()),
@@ -125,6 +134,15 @@ async fn handle_command(
             Err(error) => (StatusCode::CONFLICT, error.to_string().into()),
         },
         _ => (StatusCode::NOT_FOUND, Bytes::new()),
+    }
+}
+
+async fn reset_password(cluster: Cluster, body: Bytes) -> (StatusCode, Bytes) {
+    let reset = move || cluster.password_handler.get().map(|handler| handler(&body));
+    match tokio::task::spawn_blocking(reset).await.ok().flatten() {
+        Some(Ok(summary)) => (StatusCode::OK, summary.into()),
+        Some(Err(error)) => (StatusCode::CONFLICT, error.into()),
+        None => (StatusCode::CONFLICT, "this node is starting, or has no api.editor".into()),
     }
 }
 

@@ -74,7 +74,7 @@ use storage::store::Store;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-pub use self::command_socket::StatusHandler;
+pub use self::command_socket::{PasswordHandler, StatusHandler};
 pub use self::config_status::{ConfigStatus, RevisionStatus};
 use self::data_node_client::DataNodeClient;
 use self::data_node_enrollment::EnrollmentClient;
@@ -161,6 +161,7 @@ pub struct Cluster {
     /// This node's state as a data node.
     data_node_client: Arc<DataNodeClient>,
     reload_sender: Arc<Mutex<Option<mpsc::Sender<ReloadRequest>>>>,
+    password_handler: Arc<OnceLock<PasswordHandler>>,
     status_handler: Arc<OnceLock<StatusHandler>>,
 }
 

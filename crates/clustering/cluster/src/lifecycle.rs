@@ -133,6 +133,7 @@ impl Cluster {
             head: Arc::new(head),
             data_node_client: Arc::new(DataNodeClient::new(follower, snapshots, overrides)),
             reload_sender: Arc::default(),
+            password_handler: Arc::default(),
             status_handler: Arc::default(),
         };
         cluster.spawn(Arc::clone(&cluster.membership.file.file).run_retry_loop());

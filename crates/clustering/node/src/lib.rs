@@ -84,10 +84,7 @@ pub async fn start(
     if is_alone && let Err(error) = session_secret::init_standalone(&data_dir).await {
         tracing::debug!(%error, "failed to load the session secret; users must log in again after a restart");
     }
-    let name = match own.node_name.as_str() {
-        "" => rustix::system::uname().nodename().to_string_lossy().into_owned(),
-        name => name.to_owned(),
-    };
+    let name = configured_name(&own);
     let is_configured = exclusive_data_dir(configuration).is_some();
     let persistence = match is_alone {
         true => Persistence::for_standalone(&data_dir, is_configured),
@@ -105,6 +102,14 @@ pub async fn start(
         is_binary_upgrade,
     };
     Ok(Cluster::start(settings, drained).await?)
+}
+
+/// Returns `cluster.nodeName`, or else the hostname.
+pub fn configured_name(cluster: &static_config::Cluster) -> String {
+    match cluster.node_name.as_str() {
+        "" => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+        name => name.to_owned(),
+    }
 }
 
 /// Returns the data directory, unless it is the default, which other instances may share.
