@@ -12,6 +12,7 @@ mod host_restrictions;
 mod open_api;
 mod required_login;
 mod secrets;
+mod settings;
 
 use std::fs;
 use std::io::Read;

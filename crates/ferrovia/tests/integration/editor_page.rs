@@ -2,6 +2,7 @@
 
 mod accounts_and_files;
 mod notifications;
+mod settings;
 mod sites;
 mod waf_allow;
 

@@ -1,4 +1,4 @@
-//! From the installed package to a site with HTTPS and a login, in the browser only.
+//! From the installed package to a site with HTTPS, a login and the WAF, in the browser only.
 
 use std::path::Path;
 use std::process::Command;
@@ -48,7 +48,10 @@ const ACTIONS: [(&str, Option<&str>); 10] = [
 #[test]
 fn the_setup_link_leads_to_a_site_with_https_and_a_login() {
     let programs = ["dpkg-deb", "pebble", "chromium", "curl", "python3"];
-    if programs.into_iter().all(|name| testkit::require_program(name).is_some()) {
+    let rules = std::env::var("CORE_RULE_SET").ok();
+    if programs.into_iter().all(|name| testkit::require_program(name).is_some())
+        && testkit::require_some("OWASP CRS (CORE_RULE_SET)", rules).is_some()
+    {
         crate::namespaces::run_test(module_path!(), "first_run");
     }
 }
@@ -64,9 +67,7 @@ fn first_run() {
     let mut browser = Browser::start().expect("a browser");
     browser.navigate(link.trim());
     for (selector, text) in ACTIONS {
-        let element = format!("document.querySelector({})", json!(format!("main {selector}")));
-        browser.wait_for(&format!("{element}?.checkVisibility() && !{element}.disabled"));
-        browser.evaluate(&format!("{element}.focus(), {element}.click()"));
+        click(&mut browser, selector);
         text.inspect(|text| browser.type_text(text));
     }
     browser.wait_for("document.querySelectorAll('.checks [data-check] .mark.good').length === 4");
@@ -77,6 +78,33 @@ fn first_run() {
     assert!(curl(&directory.0, &["-i", "http://notes.example.org/"]).contains(site));
     assert!(read(&directory, "root/var/lib/ferrovia/acme.json").contains("mailto:ann@example.org"));
     assert_eq!(read(&directory, "root/var/lib/ferrovia/setup-link"), "");
+    check_waf_switch(&mut browser, &directory);
+}
+
+fn check_waf_switch(browser: &mut Browser, directory: &TempDir) {
+    browser.navigate("http://127.0.0.1:8080/dashboard/#/sites");
+    click(browser, "a[href*='editor/sites/']");
+    click(browser, "[name=waf]");
+    browser.evaluate("document.querySelector('[name=waf-mode]').focus()");
+    browser.press_key("ArrowDown");
+    click(browser, ".panel button.main");
+    browser.wait_for_text("saved.");
+    let get = |query: &str| {
+        let url = format!("https://notes.example.org/?q={query}");
+        curl(&directory.0, &["-u", "tom:battery staple", "-o", "body", "-w", "%{http_code}", &url])
+    };
+    assert_eq!([get("notes"), get("%3Cscript%3Ealert(1)%3C/script%3E")], ["200", "403"]);
+
+    std::fs::remove_dir_all(directory.join("root/usr/share/ferrovia/crs")).expect("the rules");
+    browser.navigate("http://127.0.0.1:8080/dashboard/?reload#/editor");
+    click(browser, "[name=waf]");
+    browser.wait_for_text("The OWASP rules are not installed.");
+}
+
+fn click(browser: &mut Browser, selector: &str) {
+    let element = format!("document.querySelector({})", json!(format!("main {selector}")));
+    browser.wait_for(&format!("{element}?.checkVisibility() && !{element}.disabled"));
+    browser.evaluate(&format!("{element}.focus(), {element}.click()"));
 }
 
 fn install(directory: &TempDir) {
