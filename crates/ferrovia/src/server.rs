@@ -55,10 +55,16 @@ pub(crate) struct ProxyServer {
     requested_entry_points: Arc<EntryPointsByName>,
     process: ProcessState,
     cluster_section: node::ActiveClusterSection,
+    /// `core.workers` at startup.
+    started_workers: Option<NonZeroUsize>,
     observers: RequestObservers,
     hooks: Arc<HookState>,
     /// Ports bound by systemd socket activation.
     systemd_ports: Vec<SystemdPort>,
+}
+
+fn configured_workers(configuration: &StaticConfiguration) -> Option<NonZeroUsize> {
+    NonZeroUsize::new(configuration.core.as_ref()?.workers.try_into().ok()?)
 }
 
 impl ProxyServer {
@@ -85,8 +91,10 @@ impl ProxyServer {
                 Err(problem) => Err(anyhow!("entry point {name:?}: {problem}")),
             })
             .collect::<Result<_, _>>()?;
-        // Respects the CPU affinity of the process.
-        let workers = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
+        let started_workers = configured_workers(&configuration);
+        // Respects the CPU affinity and quota of the process.
+        let workers = started_workers.or(std::thread::available_parallelism().ok());
+        let workers = workers.unwrap_or(NonZeroUsize::MIN);
         process.reconcile_recording(&configuration);
         process.reconcile_editor(&configuration).await;
         let mut observers = RequestObservers::new(&configuration, &process.monitoring_handles());
@@ -160,6 +168,7 @@ impl ProxyServer {
             requested_entry_points: Arc::default(),
             process,
             cluster_section,
+            started_workers,
             observers,
             hooks: Arc::new(hooks),
             systemd_ports: held,
@@ -211,7 +220,15 @@ impl ProxyServer {
             .await;
         self.process.reconcile_editor(&configuration).await;
         self.activate(configuration).await;
-        refused.into_iter().chain(cluster_refusal).collect()
+        refused.into_iter().chain(cluster_refusal).chain(self.refuse_worker_change()).collect()
+    }
+
+    fn refuse_worker_change(&self) -> Option<String> {
+        (configured_workers(&self.configuration) != self.started_workers).then(|| {
+            let refusal = "core.workers: a change needs a restart or a binary upgrade";
+            tracing::warn!("{refusal}");
+            refusal.to_owned()
+        })
     }
 
     /// Waits until the set of entry points requested by providers changes.

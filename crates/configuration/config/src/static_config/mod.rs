@@ -109,7 +109,7 @@ section! {
         pub certificates_resolvers: Named<CertificateResolver>,
         /// Plugins and experimental features.
         pub experimental: Option<Experimental>,
-        /// Core routing settings.
+        /// Routing and worker settings.
         pub core: Option<Core>,
         /// SPIFFE Workload API.
         pub spiffe: Option<SpiffeWorkloadApi>,
@@ -327,6 +327,10 @@ section! {
         /// Default: false.
         #[serde(rename = "strictTLSOptions")]
         pub strict_tls_options: bool,
+        /// Number of threads that serve requests, at most 1024. 0 (default): one for each CPU that
+        /// the process may use. A change needs a restart or a binary upgrade. Example: `8`. Not in
+        /// Traefik.
+        pub workers: i32,
     }
 }
 

@@ -276,6 +276,12 @@ fn check_api_and_ping(configuration: &StaticConfiguration, findings: &mut Findin
         let message = format!("{:?} is neither v2 nor v3", core.default_rule_syntax);
         findings.report_error("core.defaultRuleSyntax", message);
     }
+    if let Some(core) = &configuration.core
+        && !(0..=1024).contains(&core.workers)
+    {
+        findings
+            .report_error("core.workers", format!("{} is not between 0 and 1024", core.workers));
+    }
 }
 
 fn check_editor(editor: &Editor, findings: &mut Findings<'_>) {
