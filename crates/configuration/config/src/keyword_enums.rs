@@ -68,6 +68,13 @@ words! {
         All = "all",
         None = "none",
     }
+    /// The congestion control of QUIC connections.
+    CongestionControl {
+        /// Cubic, which tolerates light packet loss while the path has no queue.
+        LossTolerant = "lossTolerant",
+        Cubic = "cubic",
+        Bbr = "bbr",
+    }
     /// A load balancing strategy.
     BalancerStrategy {
         /// Weighted round robin.

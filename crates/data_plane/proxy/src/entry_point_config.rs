@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddr
 use std::time::Duration;
 
 use config::dynamic::TraceVerbosity;
-use config::keyword_enums::{ClientIpSelection, HeadersStrategy};
+use config::keyword_enums::{ClientIpSelection, CongestionControl, HeadersStrategy};
 use config::static_config::{
     CertificateResolver, Cluster, EntryPoint, EntryPointHttp, EntryPointObservability, Global,
     Http2, ProxyProtocol, ReasonHeader, RequestId, StaticConfiguration,
@@ -46,6 +46,8 @@ pub fn build_settings(
         http3: entry_point.http3.as_ref().map(|http3| Http3Settings {
             // Zero means the entry point's own port.
             advertised_port: u16::try_from(http3.advertised_port).ok().filter(|port| *port > 0),
+            congestion_control: CongestionControl::from_any_case(&http3.congestion_control)
+                .unwrap_or(CongestionControl::LossTolerant),
         }),
         on_demand_tls: None,
         http: build_http_settings(entry_point, global)?,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codec::ParseLimits;
-use config::keyword_enums::ClientIpSelection;
+use config::keyword_enums::{ClientIpSelection, CongestionControl};
 use exchange::AcmeHttpChallenges;
 use http::{HeaderName, HeaderValue};
 use telemetry::EnabledObservers;
@@ -49,6 +49,7 @@ pub enum EntryPointProtocol {
 pub struct Http3Settings {
     /// The port advertised to clients. `None` means the entry point's port.
     pub advertised_port: Option<u16>,
+    pub congestion_control: CongestionControl,
 }
 
 /// The HTTP settings of an entry point.

@@ -232,9 +232,9 @@ impl<'a> EntryPointView<'a> {
             forwarded_headers: forwarded_headers.into(),
             http: http.into(),
             http2: http2.into(),
-            http3: http3
-                .as_ref()
-                .map(|Http3 { advertised_port }| Http3View { advertised_port: *advertised_port }),
+            http3: http3.as_ref().map(|Http3 { advertised_port, congestion_control: _ }| {
+                Http3View { advertised_port: *advertised_port }
+            }),
             udp: UdpView { timeout: udp.timeout },
             observability: observability.as_ref().map(ObservabilityView::from),
             name,

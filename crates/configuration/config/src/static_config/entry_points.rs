@@ -251,6 +251,9 @@ section! {
     pub struct Http3 {
         /// Port advertised in Alt-Svc. 0 (default): the entry point's. Example: `443`.
         pub advertised_port: i32,
+        /// Congestion control: `lossTolerant` (default), `cubic`, or the experimental `bbr`. See
+        /// docs/http3.md. Example: `cubic`. Not in Traefik.
+        pub congestion_control: String = "lossTolerant",
     }
 }
 

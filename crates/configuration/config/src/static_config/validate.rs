@@ -9,7 +9,7 @@ use super::{
 use crate::diagnostic::Diagnostic;
 use crate::editable_name::validate_editable_name;
 use crate::keyword_enums::{
-    ClientIpSelection, HeadersStrategy, LogFormat, LogLevel, MonitoredSites,
+    ClientIpSelection, CongestionControl, HeadersStrategy, LogFormat, LogLevel, MonitoredSites,
 };
 use crate::located_tree::ConfigTreeNode;
 
@@ -168,6 +168,11 @@ fn check_http3(path: &str, entry_point: &EntryPoint, http3: &Http3, findings: &m
         );
     }
     let path = format!("{path}.http3");
+    if CongestionControl::from_any_case(&http3.congestion_control).is_none() {
+        let (value, known) = (&http3.congestion_control, CongestionControl::list());
+        let message = format!("{value:?} is not one of {known}; the default applies");
+        findings.report_warning(&format!("{path}.congestionControl"), message);
+    }
     if entry_point.is_udp() {
         findings.report_error(&path, "requires a TCP address, on which HTTP/3 is advertised");
     }

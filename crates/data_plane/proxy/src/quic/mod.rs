@@ -6,6 +6,7 @@
 //! migrates. It also stays in its process during a binary upgrade (`upgrade_forwarding.rs`).
 //! Streams are interpreted in [`crate::http3`].
 
+mod congestion;
 mod connection_id;
 mod endpoint;
 mod liveness_probe;

@@ -62,6 +62,10 @@ pub(super) fn server_config(
         .mtu_discovery_config(Some(mtu_discovery))
         // Datagrams are not offered (RFC 9221).
         .datagram_receive_buffer_size(None);
+    if let Some(http3) = settings.http3 {
+        transport
+            .congestion_controller_factory(super::congestion::factory(http3.congestion_control));
+    }
     let mut server = ServerConfig::new(tls, Arc::clone(&keys.address_validation_key));
     server.transport_config(Arc::new(transport));
     server
