@@ -19,7 +19,7 @@
 //! - HTTP/2 framing and HPACK: `http2/connection/`, `http2/hpack/`
 //! - HTTP/3 framing and QPACK: `http3/`, `http3/qpack/`. QPACK has no dynamic table, so no stream
 //!   blocks on another
-//! - Code common to HTTP/2 and HTTP/3: `field_section/`
+//! - Code common to HTTP/2 and HTTP/3: `field_section/`, `priority.rs`
 
 mod authority;
 mod canonical_case;
@@ -39,6 +39,7 @@ pub mod http2;
 pub mod http3;
 mod lenient_response_head;
 mod limits;
+mod priority;
 pub mod proxy_protocol;
 mod request_head_parser;
 mod response_head_parser;
@@ -60,4 +61,5 @@ pub use crate::http1_encoder::{
     encode_request, encode_response, pre_encode, reason_phrase,
 };
 pub use crate::limits::ParseLimits;
+pub use crate::priority::ResponsePriority;
 pub use crate::stream_error::StreamError;

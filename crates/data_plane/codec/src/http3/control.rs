@@ -7,8 +7,8 @@ use super::frame::{
     CANCEL_PUSH, DATA, FrameHead, FrameHeadReader, GOAWAY, HEADERS, MAX_PUSH_ID, PRIORITY_UPDATE,
     PUSH_PRIORITY_UPDATE, PUSH_PROMISE, SETTINGS, is_reserved_http2_type,
 };
-use super::priority::Http3ResponsePriority;
 use super::varint;
+use crate::priority::ResponsePriority;
 
 /// Maximum control frame payload. A SETTINGS frame with a few dozen settings, half of them GREASE,
 /// takes a tenth of this.
@@ -56,7 +56,7 @@ pub enum Http3ControlEvent {
     /// The client sent GOAWAY.
     Leaving,
     /// A priority update for the request with this stream ID.
-    Priority(u64, Http3ResponsePriority),
+    Priority(u64, ResponsePriority),
     /// Unknown stream type. The stream must not be read (RFC 9114, 6.2).
     Unknown,
 }
@@ -195,10 +195,7 @@ impl Http3ControlReader {
                 if !request.is_multiple_of(4) {
                     return Err(Http3ErrorCode::IdError);
                 }
-                return Ok(Http3ControlEvent::Priority(
-                    request,
-                    Http3ResponsePriority::parse(payload),
-                ));
+                return Ok(Http3ControlEvent::Priority(request, ResponsePriority::parse(payload)));
             }
             _ => {}
         }

@@ -11,7 +11,6 @@ mod control;
 mod encode;
 mod error_code;
 mod frame;
-mod priority;
 mod qpack;
 mod request;
 mod varint;
@@ -24,5 +23,4 @@ pub use self::encode::{
     Http3AdvertisedSettings, put_control_stream, put_data_head, put_goaway, put_head, put_trailers,
 };
 pub use self::error_code::{Http3ErrorCode, Http3ProtocolError};
-pub use self::priority::Http3ResponsePriority;
 pub use self::request::{Http3RequestPart, Http3RequestReader};

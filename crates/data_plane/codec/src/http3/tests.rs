@@ -11,9 +11,9 @@ use super::frame::{
 };
 use super::{
     Http3ControlEvent, Http3ControlReader, Http3ErrorCode, Http3ProtocolError, Http3RequestPart,
-    Http3RequestReader, Http3ResponsePriority, Http3UniStream, put_head, put_trailers, qpack,
-    varint,
+    Http3RequestReader, Http3UniStream, put_head, put_trailers, qpack, varint,
 };
+use crate::ResponsePriority;
 use crate::field_section::{FieldEntry, FieldLimits, FieldName};
 
 const LIMITS: FieldLimits = FieldLimits { max_bytes: 1000, max_count: 10 };
@@ -214,7 +214,7 @@ fn a_control_stream_begins_with_settings_and_has_its_own_frames() {
     ] {
         check_control(&[settings, (kind, payload)], Err(code));
     }
-    let urgent = Http3ResponsePriority { urgency: 1, is_incremental: false };
+    let urgent = ResponsePriority { urgency: 1, is_incremental: false };
     let update = (PRIORITY_UPDATE, &b"\x04u=1"[..]);
     check_control(&[settings, update], Ok(&[idle, Http3ControlEvent::Priority(4, urgent)]));
     check_control(

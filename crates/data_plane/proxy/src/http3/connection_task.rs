@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use ::exchange::{ClientConnectionInfo, TlsInfo};
 use bytes::Bytes;
-use codec::http3::{Http3ErrorCode, Http3ProtocolError, Http3RequestPart, Http3ResponsePriority};
+use codec::ResponsePriority;
+use codec::http3::{Http3ErrorCode, Http3ProtocolError, Http3RequestPart};
 use codec::{FieldLimits, FieldSection, ParseLimits, StreamError};
 use foldhash::{HashMap, HashMapExt};
-use http::HeaderName;
 use quinn_proto::{Dir, StreamEvent, StreamId};
 use tls::quic::QuicHandshakeData;
 
@@ -362,7 +362,10 @@ impl Session {
         self.next_request_id.set(self.next_request_id.get().max(request_id + 4));
         let early = self.control_streams.borrow_mut().take_priority(request_id);
         let from_header = || {
-            fields.headers.get(PRIORITY).map(|value| Http3ResponsePriority::parse(value.as_bytes()))
+            fields
+                .headers
+                .get(ResponsePriority::HEADER)
+                .map(|value| ResponsePriority::parse(value.as_bytes()))
         };
         if let Some(priority) = early.or_else(from_header) {
             self.set_priority(id, priority);
@@ -375,7 +378,7 @@ impl Session {
     }
 
     /// Sets the send priority of a response.
-    pub(super) fn set_priority(&self, id: StreamId, priority: Http3ResponsePriority) {
+    pub(super) fn set_priority(&self, id: StreamId, priority: ResponsePriority) {
         self.with_stream(id, |stream, quic| {
             stream.priority = Some(priority);
             let _ = quic.send_stream(id).set_priority(send_priority(priority, id.index()));
@@ -471,11 +474,10 @@ impl Session {
 }
 
 /// Maps a priority to a QUIC send priority; the highest is sent first. Requests without a priority
-/// get 0: default urgency with shared bandwidth. With RFC 9218's sequential default, a client that
-/// does not use priorities would wait behind a long download.
-fn send_priority(priority: Http3ResponsePriority, index: u64) -> i32 {
+/// get 0, which is [`ResponsePriority::SHARED`].
+fn send_priority(priority: ResponsePriority, index: u64) -> i32 {
     let urgency =
-        (i32::from(Http3ResponsePriority::default().urgency) - i32::from(priority.urgency)) << 28;
+        (i32::from(ResponsePriority::default().urgency) - i32::from(priority.urgency)) << 28;
     // Non-incremental responses are sent sequentially (RFC 9218, 10).
     let rank = match priority.is_incremental {
         true => 0,
@@ -487,7 +489,6 @@ fn send_priority(priority: Http3ResponsePriority, index: u64) -> i32 {
     urgency + rank
 }
 
-pub(super) const PRIORITY: HeaderName = HeaderName::from_static("priority");
 /// Number of sequential ranks above the incremental ones.
 const SEQUENTIAL_RANK_MAX: i32 = 1 << 27;
 /// Incomplete heads may use as much memory as this many maximum-size heads, plus
@@ -502,13 +503,13 @@ mod tests {
     #[test]
     fn responses_go_by_urgency_and_then_in_order() {
         let places = ["u=0", "u=0, i", "u=2", "u=3", "u=3, i", "u=4", "u=7, i"]
-            .map(|value| send_priority(Http3ResponsePriority::parse(value.as_bytes()), 5));
+            .map(|value| send_priority(ResponsePriority::parse(value.as_bytes()), 5));
         assert!(places.is_sorted_by(|before, after| before > after), "{places:?}");
         assert_eq!(places[4], 0, "as requests that ask for nothing");
         assert!(
-            send_priority(Http3ResponsePriority::default(), 4)
-                > send_priority(Http3ResponsePriority::default(), 5)
+            send_priority(ResponsePriority::default(), 4)
+                > send_priority(ResponsePriority::default(), 5)
         );
-        assert_eq!(send_priority(Http3ResponsePriority::default(), u64::MAX), 0);
+        assert_eq!(send_priority(ResponsePriority::default(), u64::MAX), 0);
     }
 }

@@ -1,9 +1,10 @@
 //! The HTTP/3 control streams of the client and server (RFC 9114, 6.2).
 
 use bytes::{Buf, BytesMut};
+use codec::ResponsePriority;
 use codec::http3::{
     self, Http3AdvertisedSettings, Http3ControlEvent, Http3ControlReader, Http3ErrorCode,
-    Http3ResponsePriority, Http3UniStream,
+    Http3UniStream,
 };
 use foldhash::{HashMap, HashMapExt};
 use quinn_proto::{Dir, ReadError, StreamId, VarInt, WriteError};
@@ -22,7 +23,7 @@ pub(super) struct ControlStreams {
     local_stream: Option<StreamId>,
     /// Output blocked by flow control.
     unsent_output: BytesMut,
-    early_priorities: Vec<(u64, Http3ResponsePriority)>,
+    early_priorities: Vec<(u64, ResponsePriority)>,
 }
 
 impl ControlStreams {
@@ -46,7 +47,7 @@ impl ControlStreams {
     }
 
     /// Buffers the priority of a request that has not arrived, replacing any earlier one.
-    fn buffer_priority(&mut self, request: u64, priority: Http3ResponsePriority) {
+    fn buffer_priority(&mut self, request: u64, priority: ResponsePriority) {
         let early = &mut self.early_priorities;
         match early.iter().position(|(stream_id, _)| *stream_id == request) {
             Some(index) => early[index].1 = priority,
@@ -56,7 +57,7 @@ impl ControlStreams {
     }
 
     /// Takes the buffered priority of a request.
-    pub(super) fn take_priority(&mut self, request: u64) -> Option<Http3ResponsePriority> {
+    pub(super) fn take_priority(&mut self, request: u64) -> Option<ResponsePriority> {
         let index =
             self.early_priorities.iter().position(|(stream_id, _)| *stream_id == request)?;
         Some(self.early_priorities.swap_remove(index).1)
@@ -172,11 +173,11 @@ mod tests {
     #[test]
     fn the_last_word_on_a_priority_counts() {
         let mut control = ControlStreams::new();
-        control.buffer_priority(4, Http3ResponsePriority::parse(b"u=1"));
-        control.buffer_priority(8, Http3ResponsePriority::parse(b"u=2"));
-        control.buffer_priority(4, Http3ResponsePriority::parse(b"u=5"));
-        assert_eq!(control.take_priority(4), Some(Http3ResponsePriority::parse(b"u=5")));
+        control.buffer_priority(4, ResponsePriority::parse(b"u=1"));
+        control.buffer_priority(8, ResponsePriority::parse(b"u=2"));
+        control.buffer_priority(4, ResponsePriority::parse(b"u=5"));
+        assert_eq!(control.take_priority(4), Some(ResponsePriority::parse(b"u=5")));
         assert_eq!(control.take_priority(4), None);
-        assert_eq!(control.take_priority(8), Some(Http3ResponsePriority::parse(b"u=2")));
+        assert_eq!(control.take_priority(8), Some(ResponsePriority::parse(b"u=2")));
     }
 }

@@ -5,9 +5,8 @@
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
-use codec::http3::{
-    Http3ErrorCode, Http3ProtocolError, Http3RequestPart, Http3RequestReader, Http3ResponsePriority,
-};
+use codec::ResponsePriority;
+use codec::http3::{Http3ErrorCode, Http3ProtocolError, Http3RequestPart, Http3RequestReader};
 use codec::{FieldLimits, StreamError};
 use header_list::HeaderList;
 use quinn_proto::{Connection, ReadError, StreamId, VarInt, WriteError};
@@ -47,7 +46,7 @@ pub(super) struct Stream {
     /// The handler is done.
     pub(super) is_handler_done: bool,
     /// The requested priority.
-    pub(super) priority: Option<Http3ResponsePriority>,
+    pub(super) priority: Option<ResponsePriority>,
 }
 
 /// The result of reading from a request stream.

@@ -7,13 +7,14 @@ use std::task::{Context, Poll};
 
 use ::exchange::ClientConnectionInfo;
 use bytes::{Bytes, BytesMut};
-use codec::http3::{self, Http3ErrorCode, Http3ProtocolError, Http3ResponsePriority};
+use codec::ResponsePriority;
+use codec::http3::{self, Http3ErrorCode, Http3ProtocolError};
 use codec::{FieldLimits, ParseLimits, StreamError};
 use header_list::HeaderList;
 use http::{StatusCode, Version};
 use quinn_proto::StreamId;
 
-use super::connection_task::{PRIORITY, Session};
+use super::connection_task::Session;
 use super::stream::Stream as State;
 use crate::future_pool::RunnerPool;
 use crate::http::client_connection_state::ClientContext;
@@ -72,12 +73,9 @@ impl StreamProtocol for Session {
         headers: &HeaderList,
         end_stream: bool,
     ) -> Result<(), StreamError> {
-        if let Some(value) = headers.get(PRIORITY) {
+        if let Some(value) = headers.get(ResponsePriority::HEADER) {
             let requested = self.with_stream(stream, |stream, _| stream.priority).flatten();
-            let requested = requested.unwrap_or(Http3ResponsePriority {
-                is_incremental: true,
-                ..Http3ResponsePriority::default()
-            });
+            let requested = requested.unwrap_or(ResponsePriority::SHARED);
             self.set_priority(stream, requested.with_overrides(value.as_bytes()));
         }
         let mut head = BytesMut::with_capacity(TYPICAL_HEAD_BYTES);

@@ -2,7 +2,7 @@
 
 /// The priority of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Http3ResponsePriority {
+pub struct ResponsePriority {
     /// From 0, the most urgent, to 7.
     pub urgency: u8,
     /// The response can be processed incrementally, so it shares bandwidth with others of the same
@@ -10,13 +10,18 @@ pub struct Http3ResponsePriority {
     pub is_incremental: bool,
 }
 
-impl Default for Http3ResponsePriority {
+impl Default for ResponsePriority {
     fn default() -> Self {
         Self { urgency: 3, is_incremental: false }
     }
 }
 
-impl Http3ResponsePriority {
+impl ResponsePriority {
+    pub const HEADER: http::HeaderName = http::HeaderName::from_static("priority");
+    /// For a request without a priority. With the RFC's sequential default, a client that does not
+    /// use priorities would wait behind a long download.
+    pub const SHARED: Self = Self { urgency: 3, is_incremental: true };
+
     /// Parses a `Priority` field value. Invalid parameters are ignored (RFC 9218, 4).
     #[must_use]
     pub fn parse(value: &[u8]) -> Self {
@@ -47,8 +52,8 @@ mod tests {
     #[track_caller]
     fn check(value: &str, urgency: u8, is_incremental: bool) {
         assert_eq!(
-            Http3ResponsePriority::parse(value.as_bytes()),
-            Http3ResponsePriority { urgency, is_incremental }
+            ResponsePriority::parse(value.as_bytes()),
+            ResponsePriority { urgency, is_incremental }
         );
     }
 
@@ -60,10 +65,10 @@ mod tests {
         check("u=8, x=1;y, i;z", 3, true);
         check("u=-1", 3, false);
         check("u=1.0", 3, false);
-        let asked = Http3ResponsePriority::parse(b"u=5, i");
+        let asked = ResponsePriority::parse(b"u=5, i");
         assert_eq!(
             asked.with_overrides(b"u=1"),
-            Http3ResponsePriority { urgency: 1, is_incremental: true }
+            ResponsePriority { urgency: 1, is_incremental: true }
         );
     }
 }
