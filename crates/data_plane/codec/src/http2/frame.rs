@@ -18,6 +18,7 @@ pub(super) const PING: u8 = 0x6;
 pub(super) const GOAWAY: u8 = 0x7;
 pub(super) const WINDOW_UPDATE: u8 = 0x8;
 pub(super) const CONTINUATION: u8 = 0x9;
+pub(super) const PRIORITY_UPDATE: u8 = 0x10;
 
 /// Flag of DATA and HEADERS.
 pub(super) const END_STREAM: u8 = 0x1;

@@ -5,6 +5,7 @@ use std::task::{Context, Waker};
 use bytes::{Buf, Bytes, BytesMut};
 use header_list::HeaderList;
 
+use crate::ResponsePriority;
 use crate::stream_error::StreamError;
 
 /// Data is taken without copying if it fills at least `1 / TAKEN_SHARE` of its read buffer, which
@@ -37,6 +38,13 @@ pub(super) struct Stream {
     /// The send window. It can be negative after the client lowers the initial window size.
     pub(super) send_window: i64,
     pub(super) write_waker: Option<Waker>,
+    /// The response waits for the socket or for a window.
+    pub(super) is_blocked: bool,
+    pub(super) priority: ResponsePriority,
+    /// Saturates.
+    pub(super) sent_bytes: u32,
+    /// The connection's byte count when this stream last sent data.
+    pub(super) last_sent_at: u64,
 }
 
 /// Received data that has not been consumed.
@@ -63,6 +71,7 @@ impl Stream {
         is_request_complete: bool,
         (window, window_max): (u32, u32),
         send_window: i64,
+        priority: ResponsePriority,
     ) -> Self {
         Self {
             id,
@@ -77,6 +86,10 @@ impl Stream {
             is_response_complete: false,
             send_window,
             write_waker: None,
+            is_blocked: false,
+            priority,
+            sent_bytes: 0,
+            last_sent_at: 0,
         }
     }
 
@@ -101,6 +114,7 @@ impl Stream {
     }
 
     pub(super) fn wake_writer(&mut self) {
+        self.is_blocked = false;
         if let Some(waker) = self.write_waker.take() {
             waker.wake();
         }

@@ -336,6 +336,69 @@ fn room_for_all_goes_round() {
     check(1, [1, 3, 5]);
 }
 
+/// Opens streams 1, 3 and 5 with these `priority` headers.
+fn open_with_priorities(server: &mut Server, priorities: [&str; 3]) {
+    server.take(&frame(SETTINGS, 0, 0, &[0, 4, 1, 0, 0, 0])).expect("settings");
+    server.take(&frame(WINDOW_UPDATE, 0, 0, &[1, 0, 0, 0])).expect("a window");
+    for (stream, value) in [1, 3, 5].into_iter().zip(priorities) {
+        let block = [GET, b"\0\x08priority", &[value.len() as u8], value.as_bytes()].concat();
+        server.take(&frame(HEADERS, END_STREAM | END_HEADERS, stream, &block)).expect("a request");
+    }
+}
+
+/// Returns the streams that send when the socket takes one frame per turn.
+fn senders(server: &mut Server, turns: usize) -> Vec<u32> {
+    let turn = |_| {
+        let log = Arc::default();
+        for stream in [1, 3, 5] {
+            let waker = Waker::from(Arc::new(Woken(stream, Arc::clone(&log))));
+            server.http2.block_stream(stream, &Context::from_waker(&waker));
+        }
+        server.http2.wake_blocked_streams();
+        let first = log.lock().expect("the log")[0];
+        server.send(first, 16_384).expect("capacity");
+        first
+    };
+    (0..turns).map(turn).collect()
+}
+
+#[test]
+fn blocked_responses_continue_by_priority() {
+    for (priorities, expected) in [
+        (["u=3, i", "u=3, i", "u=0"], [5, 5, 5, 5]),
+        (["u=2", "u=2", "u=2"], [1, 1, 1, 1]),
+        (["i", "u=4", "i"], [1, 5, 1, 5]),
+    ] {
+        let mut server = Server::new();
+        open_with_priorities(&mut server, priorities);
+        assert_eq!(senders(&mut server, 4), expected, "{priorities:?}");
+    }
+}
+
+#[test]
+fn updates_and_response_headers_change_a_priority() {
+    let mut server = Server::new();
+    server.take(&frame(0x10, 0, 0, b"\0\0\0\x05u=2")).expect("an early update");
+    open_with_priorities(&mut server, ["u=3", "u=3", "u=7"]);
+    assert_eq!(senders(&mut server, 1), [5]);
+    server.take(&frame(0x10, 0, 0, b"\0\0\0\x03u=1")).expect("an update");
+    assert_eq!(senders(&mut server, 1), [3]);
+    let headers = fields(&[("priority", "u=0")]);
+    server.http2.send_head(1, StatusCode::OK, &headers, false, &mut server.out).expect("a stream");
+    assert_eq!(senders(&mut server, 1), [1]);
+    check(&frame(0x10, 0, 1, b"\0\0\0\x01"), Err(Http2ErrorCode::ProtocolError));
+    check(&frame(0x10, 0, 0, b"\0\0\0\0"), Err(Http2ErrorCode::ProtocolError));
+    check(&frame(0x10, 0, 0, b"\0"), Err(Http2ErrorCode::FrameSizeError));
+}
+
+#[test]
+fn an_urgent_download_starves_no_response() {
+    let mut server = Server::new();
+    open_with_priorities(&mut server, ["u=0, i", "u=2", "u=7"]);
+    assert!(senders(&mut server, 144).contains(&5));
+    assert_eq!(senders(&mut server, 2), [3, 3]);
+}
+
 #[test]
 fn answers_to_data_are_no_flood() {
     let mut server = Server::new();

@@ -40,8 +40,6 @@ struct State {
     task_waker: Option<Waker>,
     /// When the client stopped reading.
     blocked_since: Option<Instant>,
-    /// Streams that wait for the client to read.
-    write_waiters: Vec<Waker>,
     /// When the incomplete frame or header block began.
     partial_frame_since: Option<Instant>,
 }
@@ -59,7 +57,7 @@ impl Transport {
             clock: Rc::clone(clock),
             task_waker: None,
             blocked_since: None,
-            write_waiters: Vec::new(),
+
             partial_frame_since: None,
         }))
     }
@@ -124,7 +122,7 @@ impl Transport {
 
     /// Ready while the client keeps reading. Prevents unbounded queuing of interim responses and
     /// data.
-    pub(crate) fn poll_writable(&self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_writable(&self, stream: u32, context: &mut Context<'_>) -> Poll<()> {
         let state = &mut *self.0.borrow_mut();
         if state.blocked_since.is_none() && state.socket.write_buffer.len() >= FLUSH_THRESHOLD_BYTES
         {
@@ -133,9 +131,7 @@ impl Transport {
         if state.blocked_since.is_none() {
             return Poll::Ready(());
         }
-        if !state.write_waiters.iter().any(|waker| waker.will_wake(context.waker())) {
-            state.write_waiters.push(context.waker().clone());
-        }
+        state.codec.block_stream(stream, context);
         Poll::Pending
     }
 
@@ -280,68 +276,14 @@ impl State {
             self.wake_blocked_writers();
             return Poll::Ready(Ok(()));
         }
-        self.blocked_since.get_or_insert(self.clock.now());
+        self.blocked_since.get_or_insert_with(Instant::now);
         Poll::Pending
     }
 
     fn wake_blocked_writers(&mut self) {
-        if self.blocked_since.take().is_some() && !self.write_waiters.is_empty() {
-            // The most recently served stream is first in the list and would take all capacity
-            // again.
-            self.write_waiters.rotate_left(1);
-            self.write_waiters.drain(..).for_each(Waker::wake);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::Ipv4Addr;
-    use std::sync::{Arc, Mutex};
-    use std::task::Wake;
-
-    use tokio::net::{TcpListener, TcpStream};
-
-    use super::*;
-    use crate::net::Socket;
-
-    /// Records which streams were woken.
-    struct Woken(u32, Arc<Mutex<Vec<u32>>>);
-
-    impl Wake for Woken {
-        fn wake(self: Arc<Self>) {
-            self.1.lock().expect("the log").push(self.0);
-        }
-    }
-
-    #[tokio::test]
-    async fn streams_take_turns_when_a_client_reads_slowly() {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let stream = TcpStream::connect(address).await.expect("a connection");
-        let settings = Http2AdvertisedSettings {
-            streams_max: 3,
-            stream_window: 65_535,
-            connection_window: 65_535,
-            head_bytes_max: 1000,
-            head_fields_max: 10,
-            table_bytes_max: 4096,
-        };
-        let socket = BufferedSocket::new(Socket::Plain(stream), BytesMut::new());
-        let transport = Transport::new(socket, settings, &Rc::new(CoarseClock::new()));
-        let log = Arc::default();
-        let mut order = vec![1, 3, 5];
-        // A stream that is woken writes until the client takes no more, and waits again.
-        for expected in [[3, 5, 1], [5, 1, 3], [1, 3, 5]] {
-            transport.0.borrow_mut().blocked_since = Some(Instant::now());
-            for stream in order {
-                let waker = Waker::from(Arc::new(Woken(stream, Arc::clone(&log))));
-                let writable = transport.poll_writable(&mut Context::from_waker(&waker));
-                assert!(writable.is_pending());
-            }
-            transport.0.borrow_mut().wake_blocked_writers();
-            order = std::mem::take(&mut *log.lock().expect("the log"));
-            assert_eq!(order, expected);
+        if let Some(since) = self.blocked_since.take() {
+            self.socket.adapt_unsent_limit(since.elapsed(), self.codec.stream_count() > 1);
+            self.codec.wake_blocked_streams();
         }
     }
 }

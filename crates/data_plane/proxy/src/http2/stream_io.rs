@@ -59,8 +59,8 @@ impl StreamProtocol for Session {
         self.transport.with_codec(|http2, _| http2.poll_reset(stream, context))
     }
 
-    fn poll_writable(&self, _: u32, context: &mut Context<'_>) -> Poll<()> {
-        self.transport.poll_writable(context)
+    fn poll_writable(&self, stream: u32, context: &mut Context<'_>) -> Poll<()> {
+        self.transport.poll_writable(stream, context)
     }
 
     fn send_head(

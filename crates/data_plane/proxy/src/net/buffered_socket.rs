@@ -4,13 +4,13 @@
 
 use std::io::{self, IoSlice};
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use smallvec::SmallVec;
 
 use crate::net::chunk_sizer::ChunkSizer;
-use crate::net::{CHUNK_BULK, CHUNK_DEFAULT, Socket};
+use crate::net::{CHUNK_BULK, CHUNK_DEFAULT, Socket, UNSENT_MAX};
 
 /// Read buffer size for a request head. The headers keep the buffer alive while the request is in
 /// flight, which can be long for slow clients; 8 KiB was a third of the cost of each. Most heads
@@ -25,6 +25,11 @@ const COPY_BYTES_MAX: usize = 8 * 1024;
 const SHRINK_CHUNK_MAX: usize = CHUNK_DEFAULT / 4 * 3;
 /// A partial head up to this length is copied to a smaller allocation whenever the client stalls.
 const SHRINK_HEAD_MAX: usize = HEAD_READ_BYTES / 2;
+/// 13 ms of data at 10 Mbit/s.
+const SLOW_LINK_UNSENT_MAX: u32 = 16 * 1024;
+/// Waits for a full socket that indicate less than about 40 Mbit/s, and more than 100.
+const SLOW_LINK_WAIT: Duration = Duration::from_millis(15);
+const FAST_LINK_WAIT: Duration = Duration::from_millis(1);
 
 /// A connection's socket and buffers.
 pub(crate) struct BufferedSocket {
@@ -45,6 +50,8 @@ pub(crate) struct BufferedSocket {
     is_shrunk: bool,
     /// The kernel is filled beyond its usual limit and will accept nothing for a while.
     is_kernel_overfilled: bool,
+    /// The kernel holds at most [`SLOW_LINK_UNSENT_MAX`] unsent bytes.
+    is_slow_link: bool,
     chunk_sizer: ChunkSizer,
     /// The size that the receiver of a body allows for the next read.
     read_size_hint: usize,
@@ -71,6 +78,7 @@ impl BufferedSocket {
             needs_flush: false,
             is_shrunk: true,
             is_kernel_overfilled: false,
+            is_slow_link: false,
             chunk_sizer: ChunkSizer::default(),
             read_size_hint: 0,
         }
@@ -207,7 +215,7 @@ impl BufferedSocket {
             IoSlice::new(&self.large_chunk),
             IoSlice::new(self.chunk_suffix),
         ];
-        let count = self.stream.force_write(&parts)?;
+        let count = self.stream.force_write(&parts, self.unsent_limit())?;
         self.consume_written(count);
         self.needs_flush = false;
         if !self.is_drained() {
@@ -215,6 +223,20 @@ impl BufferedSocket {
         }
         self.release_buffers();
         Ok(())
+    }
+
+    /// Keeps little unsent data in the kernel while responses share a slow link, because an urgent
+    /// one cannot overtake it. `waited` is how long the socket was full.
+    pub(crate) fn adapt_unsent_limit(&mut self, waited: Duration, is_shared: bool) {
+        let threshold = if self.is_slow_link { FAST_LINK_WAIT } else { SLOW_LINK_WAIT };
+        let is_slow = is_shared && waited > threshold;
+        if std::mem::replace(&mut self.is_slow_link, is_slow) != is_slow {
+            self.stream.set_unsent_limit(Some(self.unsent_limit()));
+        }
+    }
+
+    fn unsent_limit(&self) -> u32 {
+        if self.is_slow_link { SLOW_LINK_UNSENT_MAX } else { UNSENT_MAX }
     }
 
     /// Resolves when the socket is believed to be writable.

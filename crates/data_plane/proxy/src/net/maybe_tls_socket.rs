@@ -120,7 +120,11 @@ impl Socket {
     /// from an upstream, or already encrypted, would stay in memory as long as the client likes.
     /// Does not wait, and returns how many of `bytes` were written. Over TLS that is zero; only the
     /// buffered records are flushed.
-    pub(crate) fn force_write(&mut self, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
+    pub(crate) fn force_write(
+        &mut self,
+        bytes: &[IoSlice<'_>],
+        usual_limit: u32,
+    ) -> io::Result<usize> {
         if !system::HAS_UNSENT_LIMIT {
             return Err(io::ErrorKind::WouldBlock.into());
         }
@@ -141,7 +145,7 @@ impl Socket {
             None => socket.send_vectored(bytes),
             Some(session) => write_records(session, &socket).map(|()| 0),
         };
-        system::set_unsent_limit(&socket, UNSENT_MAX)?;
+        system::set_unsent_limit(&socket, usual_limit)?;
         written
     }
 
@@ -156,11 +160,11 @@ impl Socket {
         }
     }
 
-    /// Raises the kernel's unsent limit while a large file is sent. `None` restores the default.
+    /// Sets the kernel's limit on unsent bytes. `None` restores the default.
     pub(crate) fn set_unsent_limit(&self, unsent_max: Option<u32>) {
         let limit = unsent_max.unwrap_or(UNSENT_MAX);
         if let Err(error) = system::set_unsent_limit(&socket2::SockRef::from(self.tcp()), limit) {
-            tracing::debug!(%error, "failed to raise the unsent limit for a large file");
+            tracing::debug!(%error, "failed to set the unsent limit");
         }
     }
 
@@ -187,7 +191,7 @@ impl Socket {
     pub(crate) fn poll_shutdown(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut shut = self.poll_shutdown_once(context);
         // A slow reader must still learn that its response is complete rather than truncated.
-        if shut.is_pending() && self.force_write(&[]).is_ok() {
+        if shut.is_pending() && self.force_write(&[], UNSENT_MAX).is_ok() {
             shut = self.poll_shutdown_once(context);
         }
         shut

@@ -38,6 +38,7 @@ impl Http2ServerConnection {
         match head.kind {
             HEADERS => self.handle_headers(head, payload, out, recycled),
             PRIORITY => self.handle_priority(head, payload),
+            frame::PRIORITY_UPDATE => self.handle_priority_update(head, payload),
             RST_STREAM => self.handle_rst_stream(head, payload),
             SETTINGS => self.handle_settings(head, payload, out),
             PUSH_PROMISE => Err(Http2ErrorCode::ProtocolError),
@@ -152,7 +153,8 @@ impl Http2ServerConnection {
             return Ok(Http2FrameEvent::Refused);
         }
         let windows = (self.settings.stream_window, self.settings.connection_window / 2);
-        self.streams.push(Stream::new(id, end_stream, windows, self.initial_send_window));
+        let priority = self.request_priority(id, &fields.headers);
+        self.streams.push(Stream::new(id, end_stream, windows, self.initial_send_window, priority));
         Ok(Http2FrameEvent::Request(Http2RequestHead { stream: id, fields, end_stream }))
     }
 
@@ -451,10 +453,7 @@ impl Http2ServerConnection {
             if self.send_window > WINDOW_MAX {
                 return Err(Http2ErrorCode::FlowControlError);
             }
-            // Wake the most recent sender last, because the first may use the whole window.
-            let next = self.streams.partition_point(|stream| stream.id <= self.last_sender_id);
-            let (served, others) = self.streams.split_at_mut(next);
-            others.iter_mut().chain(served).for_each(Stream::wake_writer);
+            self.wake_blocked_streams();
         } else {
             self.check_not_idle(head.stream)?;
             let has_capacity = self.send_window > 0;

@@ -1,6 +1,7 @@
 //! hot path: HTTP/2 connection state and frame decoding.
 
 mod incoming;
+mod priorities;
 mod stream_api;
 
 use std::collections::VecDeque;
@@ -9,10 +10,12 @@ use bytes::{Buf, BytesMut};
 use header_list::HeaderList;
 
 use super::frame::{
-    self, CONTINUATION, DATA, FrameHead, HEAD_LENGTH, Http2ErrorCode, PAYLOAD_MAX, SETTINGS,
+    self, CONTINUATION, DATA, FrameHead, HEAD_LENGTH, Http2ErrorCode, PAYLOAD_MAX, PRIORITY_UPDATE,
+    SETTINGS,
 };
 use super::hpack::{Decoder, Encoder};
 use super::stream::{RecvWindow, Stream};
+use crate::ResponsePriority;
 use crate::field_section::{FieldLimits, FieldSection};
 use crate::stream_error::StreamError;
 
@@ -73,8 +76,9 @@ pub struct Http2ServerConnection {
     bytes_sent: u64,
     /// Number of client frames that may be reactions to response data.
     feedback_frame_count: u64,
-    /// The stream that most recently sent data.
-    last_sender_id: u32,
+    /// Counts how often blocked streams were woken.
+    turn: u8,
+    early_priorities: Vec<(u32, ResponsePriority)>,
     goaway_state: GoAwayState,
     has_received_goaway: bool,
 }
@@ -153,6 +157,7 @@ impl Http2ServerConnection {
                 (INITIAL_WINDOW_SIZE, settings.stream_window),
                 (MAX_HEADER_LIST_SIZE, head_bytes_max),
                 (ENABLE_CONNECT_PROTOCOL, 1),
+                (NO_RFC7540_PRIORITIES, 1),
             ],
         );
         debug_assert!(
@@ -175,7 +180,8 @@ impl Http2ServerConnection {
             initial_send_window: DEFAULT_WINDOW.into(),
             bytes_sent: 0,
             feedback_frame_count: 0,
-            last_sender_id: 0,
+            turn: 0,
+            early_priorities: Vec::new(),
             goaway_state: GoAwayState::None,
             has_received_goaway: false,
             settings,
@@ -228,7 +234,7 @@ impl Http2ServerConnection {
                     match head.kind {
                         DATA => return self.begin_data(head, input, out),
                         // RFC 9113, 5.5: unknown frame types are ignored.
-                        CONTINUATION.. if head.kind != CONTINUATION => {
+                        CONTINUATION.. if !matches!(head.kind, CONTINUATION | PRIORITY_UPDATE) => {
                             input.advance(HEAD_LENGTH);
                             self.read_state = ReadState::Rest(head.length);
                             return Ok(Some(Http2FrameEvent::Idle));
@@ -387,3 +393,5 @@ const INITIAL_WINDOW_SIZE: u16 = 0x4;
 const MAX_FRAME_SIZE: u16 = 0x5;
 const MAX_HEADER_LIST_SIZE: u16 = 0x6;
 const ENABLE_CONNECT_PROTOCOL: u16 = 0x8;
+/// RFC 9218, 2.1.
+const NO_RFC7540_PRIORITIES: u16 = 0x9;

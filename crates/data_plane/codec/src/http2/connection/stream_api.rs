@@ -7,6 +7,7 @@ use header_list::HeaderList;
 use http::StatusCode;
 
 use super::Http2ServerConnection;
+use crate::ResponsePriority;
 use crate::http2::frame::{
     self, CONTINUATION, DATA, END_HEADERS, END_STREAM, FrameHead, HEAD_LENGTH, HEADERS,
     Http2ErrorCode, PAYLOAD_MAX,
@@ -97,7 +98,11 @@ impl Http2ServerConnection {
         end_stream: bool,
         out: &mut BytesMut,
     ) -> Result<(), StreamError> {
-        self.active_stream(stream)?.is_response_complete |= end_stream;
+        let state = self.active_stream(stream)?;
+        state.is_response_complete |= end_stream;
+        if let Some(value) = fields.get(ResponsePriority::HEADER) {
+            state.priority = state.priority.with_overrides(value.as_bytes());
+        }
         self.put_fields(stream, Some(status), fields, end_stream, out);
         Ok(())
     }
@@ -134,6 +139,7 @@ impl Http2ServerConnection {
         match usize::try_from(connection_window.min(stream.send_window)) {
             Ok(capacity @ 1..) => Poll::Ready(Ok(capacity)),
             _ => {
+                stream.is_blocked = true;
                 register_waker(&mut stream.write_waker, context);
                 Poll::Pending
             }
@@ -152,13 +158,15 @@ impl Http2ServerConnection {
         end_stream: bool,
     ) -> Result<[u8; HEAD_LENGTH], StreamError> {
         debug_assert!(length <= PAYLOAD_MAX, "frame size exceeded");
+        let bytes_sent = self.bytes_sent + (HEAD_LENGTH + length) as u64;
         let stream = self.active_stream(id)?;
+        stream.sent_bytes = stream.sent_bytes.saturating_add(length as u32);
+        stream.last_sent_at = bytes_sent;
         stream.is_response_complete |= end_stream;
         stream.send_window -= length as i64;
         debug_assert!(length == 0 || stream.send_window >= 0, "send window exceeded");
         self.send_window -= length as i64;
-        self.last_sender_id = id;
-        self.bytes_sent += (HEAD_LENGTH + length) as u64;
+        self.bytes_sent = bytes_sent;
         let flags = if end_stream { END_STREAM } else { 0 };
         Ok(FrameHead { length, kind: DATA, flags, stream: id }.to_bytes())
     }

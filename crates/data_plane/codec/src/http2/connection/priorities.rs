@@ -1,0 +1,92 @@
+//! hot path: the order in which blocked responses continue (RFC 9218).
+//!
+//! Streams write as soon as they can, so priorities matter only when the socket or the connection
+//! window is full. Blocked streams are then woken in order. The first one with data takes the
+//! capacity, so a slow upstream delays no other response.
+
+use std::task::Context;
+
+use header_list::HeaderList;
+
+use super::{Http2FrameEvent, Http2ServerConnection};
+use crate::ResponsePriority;
+use crate::http2::frame::{FrameHead, Http2ErrorCode};
+use crate::http2::stream::{Stream, register_waker};
+
+/// A longer response loses its precedence. Browsers give a download the urgency of a page.
+const PRECEDENCE_BYTES_MAX: u32 = 2 << 20;
+/// One turn in this many ignores priorities, so that no response starves.
+const ROUND_ROBIN_INTERVAL: u8 = 16;
+/// Updates kept for requests that have not arrived.
+const EARLY_UPDATES_MAX: usize = 32;
+
+impl Http2ServerConnection {
+    /// Registers a stream's task for the next [`Self::wake_blocked_streams`].
+    pub fn block_stream(&mut self, stream: u32, context: &Context<'_>) {
+        if let Some(stream) = self.stream_mut(stream) {
+            stream.is_blocked = true;
+            register_waker(&mut stream.write_waker, context);
+        }
+    }
+
+    /// Wakes the streams that wait for the socket or for a window, most urgent first.
+    pub fn wake_blocked_streams(&mut self) {
+        let mut blocked: Vec<_> = self.streams.iter_mut().filter(|it| it.is_blocked).collect();
+        if blocked.is_empty() {
+            return;
+        }
+        self.turn = (self.turn + 1) % ROUND_ROBIN_INTERVAL;
+        match self.turn {
+            0 => blocked.sort_by_key(|stream| stream.last_sent_at),
+            _ => blocked.sort_by_key(|stream| rank(stream)),
+        }
+        blocked.into_iter().for_each(Stream::wake_writer);
+    }
+
+    /// Returns the number of streams that have a handler.
+    #[must_use]
+    pub fn stream_count(&self) -> usize {
+        self.streams.len()
+    }
+
+    pub(super) fn request_priority(
+        &mut self,
+        stream: u32,
+        headers: &HeaderList,
+    ) -> ResponsePriority {
+        let early = self.early_priorities.iter().rfind(|(id, _)| *id == stream).map(|it| it.1);
+        self.early_priorities.retain(|(id, _)| *id > stream);
+        let header =
+            || Some(ResponsePriority::parse(headers.get(ResponsePriority::HEADER)?.as_bytes()));
+        early.or_else(header).unwrap_or(ResponsePriority::SHARED)
+    }
+
+    /// RFC 9218, 7.1.
+    pub(super) fn handle_priority_update(
+        &mut self,
+        head: FrameHead,
+        payload: &[u8],
+    ) -> Result<Http2FrameEvent, Http2ErrorCode> {
+        let (id, value) = payload.split_first_chunk().ok_or(Http2ErrorCode::FrameSizeError)?;
+        let id = u32::from_be_bytes(*id) & 0x7fff_ffff;
+        if head.stream != 0 || id.is_multiple_of(2) {
+            return Err(Http2ErrorCode::ProtocolError);
+        }
+        let priority = ResponsePriority::parse(value);
+        if let Some(stream) = self.stream_mut(id) {
+            stream.priority = priority;
+        } else if id > self.last_stream_id && self.early_priorities.len() < EARLY_UPDATES_MAX {
+            self.early_priorities.push((id, priority));
+        }
+        Ok(Http2FrameEvent::Idle)
+    }
+}
+
+/// The lowest rank sends first. Equal ranks keep the order of their requests.
+fn rank(stream: &Stream) -> (u8, Option<u64>) {
+    let ResponsePriority { urgency, is_incremental } = stream.priority;
+    match stream.sent_bytes > PRECEDENCE_BYTES_MAX {
+        true => (urgency.max(ResponsePriority::SHARED.urgency), Some(stream.last_sent_at)),
+        false => (urgency, is_incremental.then_some(stream.last_sent_at)),
+    }
+}
