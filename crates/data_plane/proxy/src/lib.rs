@@ -30,6 +30,7 @@
 //! - Router and transport timeouts: `deadline.rs`, used by `http/router_deadlines.rs` and
 //!   `upstream/attempt_deadlines.rs`; compiled in `crates/data_plane/routing/src/timeouts.rs`
 //! - Mirroring and failover: `http/failover_and_mirroring.rs`
+//! - Flow control windows and their memory budget: `flow_control.rs`
 //! - Background requests: `http/background_requests.rs`
 //! - Site checks: `http/site_check.rs`
 //! - Access log records, metrics and spans: `observe/`
@@ -52,7 +53,7 @@
 //! - Downstream HTTP/2 is our own code. A proxy has thousands of mostly idle clients, and `h2`
 //!   allocates a fixed 28 KiB of buffers for each. Our code also decodes directly into the header
 //!   list. Upstream connections are few and busy, so `h2` suffices there.
-//! - Upstream HTTP/2 connections have a 1 GiB window, and streams 1 MiB. A stalled client then
+//! - Upstream HTTP/2 connections have a 1 GiB window, and streams start with 1 MiB. A stalled client
 //!   blocks only its own stream. With a smaller connection window, sixteen such clients could block
 //!   all others.
 //! - A new HTTP/2 connection waits for the upstream's SETTINGS. That costs a round trip. In return,
@@ -77,6 +78,7 @@ mod descriptor_shortage;
 pub mod dry_run;
 pub mod entry_point_config;
 mod entry_point_settings;
+mod flow_control;
 mod future_pool;
 mod header_pool;
 mod http;

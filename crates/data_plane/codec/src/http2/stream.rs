@@ -1,5 +1,6 @@
 //! hot path: per-stream state and flow control.
 
+use std::collections::VecDeque;
 use std::task::{Context, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -52,24 +53,23 @@ pub(super) struct Stream {
 pub(super) struct RecvBuffer {
     first_chunk: Bytes,
     /// Later data, coalesced regardless of frame size.
-    tail: BytesMut,
+    tail: VecDeque<Vec<u8>>,
 }
 
 /// A receive window (RFC 9113, 5.2).
 #[derive(Debug)]
 pub(super) struct RecvWindow {
     available: u32,
-    /// Capacity released but not yet advertised.
-    pending_increment: u32,
+    /// Capacity released but not yet advertised. Negative while the window shrinks.
+    pending_increment: i64,
     size: u32,
-    size_max: u32,
 }
 
 impl Stream {
     pub(super) fn new(
         id: u32,
         is_request_complete: bool,
-        (window, window_max): (u32, u32),
+        window: u32,
         send_window: i64,
         priority: ResponsePriority,
     ) -> Self {
@@ -80,7 +80,7 @@ impl Stream {
             trailers: None,
             is_request_complete,
             remaining_length: None,
-            recv_window: RecvWindow::with_max_size(window, window_max),
+            recv_window: RecvWindow::new(window),
             unreleased_bytes: 0,
             read_waker: None,
             is_response_complete: false,
@@ -133,7 +133,7 @@ impl RecvBuffer {
     /// Takes the first `length` bytes out of `input`.
     pub(super) fn fill_from(&mut self, input: &mut BytesMut, length: usize) {
         if length < input.capacity() / ZERO_COPY_DIVISOR || !self.is_empty() {
-            self.tail.extend_from_slice(&input[..length]);
+            self.append(&input[..length]);
             input.advance(length);
         } else if length < input.len() {
             self.first_chunk = input.split_to(length).freeze();
@@ -144,15 +144,25 @@ impl RecvBuffer {
         }
     }
 
+    fn append(&mut self, data: &[u8]) {
+        match self.tail.back_mut() {
+            Some(last) if last.len() + data.len() <= CHUNK_MAX => {
+                if last.capacity() - last.len() < data.len() {
+                    let needed = last.len() + data.len();
+                    last.reserve_exact((2 * needed).min(CHUNK_MAX) - last.len());
+                }
+                last.extend_from_slice(data);
+            }
+            _ => self.tail.push_back(data.to_vec()),
+        }
+    }
+
     /// Returns the next chunk, of bounded size.
     pub(super) fn next_chunk(&mut self) -> Option<Bytes> {
-        let chunk = match self.first_chunk.is_empty() {
-            true if self.tail.len() > CHUNK_MAX => self.tail.split_to(CHUNK_MAX).freeze(),
-            true => std::mem::take(&mut self.tail).freeze(),
-            false if self.first_chunk.len() > CHUNK_MAX => self.first_chunk.split_to(CHUNK_MAX),
-            false => std::mem::take(&mut self.first_chunk),
-        };
-        (!chunk.is_empty()).then_some(chunk)
+        match self.first_chunk.is_empty() {
+            true => self.tail.pop_front().map(Bytes::from),
+            false => Some(std::mem::take(&mut self.first_chunk)),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -162,13 +172,11 @@ impl RecvBuffer {
 
 impl RecvWindow {
     pub(super) fn new(size: u32) -> Self {
-        Self::with_max_size(size, size)
+        Self { available: size, pending_increment: 0, size }
     }
 
-    /// Creates a window that grows when the client exhausts it, because higher latency means more
-    /// data in flight.
-    pub(super) fn with_max_size(size: u32, size_max: u32) -> Self {
-        Self { available: size, pending_increment: 0, size, size_max: size_max.max(size) }
+    pub(super) fn size(&self) -> u32 {
+        self.size
     }
 
     /// Accounts for received data. Returns `false` if it exceeds the window.
@@ -178,51 +186,22 @@ impl RecvWindow {
         remaining.is_some()
     }
 
-    /// Ensures a window of `length` even if other streams hold most of it, using released capacity
-    /// and then extra credit. Returns both amounts.
-    pub(super) fn ensure_capacity(&mut self, length: u32, allows_credit: bool) -> (u32, u32) {
-        if self.available >= length {
-            return (0, 0);
-        }
-        let released = std::mem::take(&mut self.pending_increment);
-        let credit = if allows_credit && self.available + released < length { length } else { 0 };
-        self.available += released + credit;
-        (released, credit)
+    /// Changes the size, with the next updates.
+    pub(super) fn resize(&mut self, size: u32) {
+        self.pending_increment += i64::from(size) - i64::from(self.size);
+        self.size = size;
     }
 
     /// Releases capacity and returns the increment to advertise, if any. Updates are batched, but
-    /// sent sooner if other streams hold most of the window.
+    /// sent sooner if unconsumed data holds most of the window.
     pub(super) fn release(&mut self, length: u32) -> Option<u32> {
-        self.pending_increment += length;
-        if self.pending_increment == 0 || self.pending_increment < self.available.min(self.size / 2)
-        {
+        self.pending_increment += i64::from(length);
+        let increment = u32::try_from(self.pending_increment).ok()?;
+        if increment == 0 || increment < self.available.min(self.size / 4) {
             return None;
         }
-        let growth = match self.available < self.size / 2 {
-            true => self.size.min(self.size_max - self.size),
-            false => 0,
-        };
-        self.size += growth;
-        let increment = std::mem::take(&mut self.pending_increment) + growth;
+        self.pending_increment = 0;
         self.available += increment;
         Some(increment)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn room_grows_for_a_client_that_uses_it_up() {
-        let mut inflow = RecvWindow::with_max_size(100, 300);
-        let mut use_up = |length| {
-            assert!(inflow.try_consume(length));
-            inflow.release(length)
-        };
-        assert_eq!(use_up(40), None);
-        assert_eq!(use_up(20), Some(160));
-        assert_eq!(use_up(200), Some(300));
-        assert_eq!(use_up(300), Some(300));
     }
 }

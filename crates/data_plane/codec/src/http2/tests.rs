@@ -266,41 +266,27 @@ fn room_comes_back_from_streams_that_nobody_reads() {
 }
 
 #[test]
-fn bodies_that_nobody_reads_do_not_stop_others() {
+fn a_resized_window_grows_at_once_and_shrinks_as_data_is_consumed() {
     let mut server = Server::new();
-    for stream in [1, 3, 5] {
-        server.take(&frame(HEADERS, END_HEADERS, stream, GET)).expect("a request");
-    }
-    let mut room = 200_000;
-    let mut send = |server: &mut Server, stream| {
-        assert!(room >= 10_000, "the client can send no more");
-        server.take(&frame(DATA, 0, stream, &[b'x'; 10_000])).expect("there is room");
-        room -= 10_000;
-        if stream == 5 {
-            let Poll::Ready(Some(Ok(data))) = server.data(5) else { panic!("no data") };
-            server.http2.release_capacity(5, data.len(), &mut server.out);
+    server.take(&frame(HEADERS, END_HEADERS, 1, GET)).expect("a request");
+    let mut credit = [200_000, 100_000];
+    let mut transfer = |size, frame_count| {
+        server.http2.resize_window(1, size);
+        for _ in 0..frame_count {
+            server.take(&frame(DATA, 0, 1, &[b'x'; 10_000])).expect("credit");
+            credit = credit.map(|it| it - 10_000);
+            assert!(matches!(server.data(1), Poll::Ready(Some(Ok(_)))));
+            server.http2.release_capacity(1, 10_000, &mut server.out);
+            for (head, payload) in server.frames() {
+                credit[head.stream as usize] +=
+                    u32::from_be_bytes(payload.try_into().expect("four bytes"));
+            }
         }
-        let for_all = server.frames().into_iter().filter(|(head, _)| head.stream == 0);
-        room += for_all
-            .map(|(_, payload)| u32::from_be_bytes(payload.try_into().expect("four bytes")))
-            .sum::<u32>();
-        room
+        credit
     };
-    // Two servers take nothing, and each client's window is full.
-    for number in 0..20 {
-        send(&mut server, if number < 10 { 1 } else { 3 });
-    }
-    for _ in 0..100 {
-        send(&mut server, 5);
-    }
-    // What was lent comes back.
-    for stream in [1, 3] {
-        while let Poll::Ready(Some(Ok(data))) = server.data(stream) {
-            server.http2.release_capacity(stream, data.len(), &mut server.out);
-        }
-    }
-    let room = (0..100).map(|_| send(&mut server, 5)).max();
-    assert!(room <= Some(200_000), "{room:?}");
+    assert_eq!(transfer(1_000_000, 1), [1_100_000, 1_000_000]);
+    assert_eq!(transfer(100_000, 90), [200_000, 100_000]);
+    assert_eq!(transfer(100_000, 15), [200_000, 100_000]);
 }
 
 /// Writes down which stream was woken.

@@ -20,6 +20,7 @@ use header_list::HeaderList;
 use smallvec::SmallVec;
 
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
+use crate::http2::upload_windows::UploadWindows;
 use crate::net::{BufferedSocket, CHUNK_BULK, ReadSize};
 
 /// Queue size at which a stream writes without waiting for the connection task.
@@ -35,6 +36,7 @@ pub(crate) struct Transport(RefCell<State>);
 struct State {
     socket: BufferedSocket,
     codec: Http2ServerConnection,
+    upload_windows: UploadWindows,
     clock: Rc<CoarseClock>,
     /// The waker of the connection task.
     task_waker: Option<Waker>,
@@ -55,6 +57,7 @@ impl Transport {
             socket,
             codec,
             clock: Rc::clone(clock),
+            upload_windows: UploadWindows::new(),
             task_waker: None,
             blocked_since: None,
 
@@ -148,6 +151,26 @@ impl Transport {
             state.wake();
         }
         outcome
+    }
+
+    pub(crate) fn record_settings_ack(&self) {
+        self.0.borrow_mut().upload_windows.record_settings_ack();
+    }
+
+    /// Returns the credit for consumed data to the client, and adapts the stream's window.
+    pub(crate) fn release_capacity(&self, stream: u32, length: usize) {
+        {
+            let State { codec, upload_windows, .. } = &mut *self.0.borrow_mut();
+            if !codec.is_request_consumed(stream) {
+                codec.resize_window(stream, upload_windows.record_consumed(stream, length));
+            }
+        }
+        self.with_codec(|codec, out| codec.release_capacity(stream, length, out));
+    }
+
+    pub(crate) fn close_stream(&self, stream: u32) {
+        self.with_codec(|codec, out| codec.close_stream(stream, out));
+        self.0.borrow_mut().upload_windows.remove(stream);
     }
 
     /// Polls for the number of bytes that a stream may send at once.

@@ -14,6 +14,7 @@ use codec::http2::{Http2AdvertisedSettings, Http2ErrorCode, Http2FrameEvent, Htt
 
 use crate::coarse_clock::DeadlineTimer;
 use crate::entry_point_settings::EntryPointSettings;
+use crate::flow_control::INITIAL_WINDOW;
 use crate::future_pool::RunnerPool;
 use crate::http::client_connection_state::{ERROR_WRITE_TIMEOUT, LINGER_TIMEOUT, NewConnection};
 use crate::http2::connection_io::Transport;
@@ -22,11 +23,8 @@ use crate::multiplexed::flood::{LeakyBucket, increment};
 use crate::multiplexed::{OpenStreams, StreamJob};
 use crate::worker::Worker;
 
-/// Initial stream window: half of Go's, and twice the bandwidth-delay product of 100 Mbit/s at 20
-/// ms.
-const STREAM_WINDOW: u32 = 512 * 1024;
-/// Connection window, as long as upstreams consume the request bodies.
-const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
+/// Fewer than 128 stalled request bodies do not block the others.
+const CONNECTION_WINDOW: u32 = 128 * INITIAL_WINDOW;
 /// Bytes that a connection reads before it yields to its streams and other connections. A header
 /// block may expand a hundredfold and is decoded once it is complete.
 const READ_BUDGET_BYTES: usize = 64 * 1024;
@@ -75,7 +73,7 @@ pub(crate) async fn serve(connection: NewConnection) {
 fn advertised_settings(settings: &EntryPointSettings) -> Http2AdvertisedSettings {
     Http2AdvertisedSettings {
         streams_max: settings.http.http2.concurrent_streams_max,
-        stream_window: STREAM_WINDOW,
+        stream_window: INITIAL_WINDOW,
         connection_window: CONNECTION_WINDOW,
         head_bytes_max: settings.http.head_bytes_max,
         head_fields_max: ParseLimits::default().field_count,
@@ -167,6 +165,10 @@ impl ConnectionTask {
         let counters = session.worker.http2_counters();
         match event {
             Http2FrameEvent::Progress => {}
+            Http2FrameEvent::SettingsAck => {
+                session.transport.record_settings_ack();
+                self.handle_event(Http2FrameEvent::Idle);
+            }
             Http2FrameEvent::Idle => {
                 self.is_flooded = !self.overhead_frame_bucket.try_add(session.worker.clock.now())
             }

@@ -7,5 +7,6 @@
 mod connection_io;
 mod connection_task;
 mod stream_io;
+mod upload_windows;
 
 pub(crate) use self::connection_task::serve;

@@ -116,7 +116,7 @@ impl StreamProtocol for Session {
     }
 
     fn release_capacity(&self, stream: u32, length: usize) {
-        self.transport.with_codec(|http2, out| http2.release_capacity(stream, length, out));
+        self.transport.release_capacity(stream, length);
     }
 
     fn reset(&self, stream: u32, reason: AbortReason) {
@@ -130,6 +130,6 @@ impl StreamProtocol for Session {
     }
 
     fn close(&self, stream: u32) {
-        self.transport.with_codec(|http2, out| http2.close_stream(stream, out));
+        self.transport.close_stream(stream);
     }
 }

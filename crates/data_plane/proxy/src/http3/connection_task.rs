@@ -20,6 +20,7 @@ use tls::quic::QuicHandshakeData;
 
 use super::control::ControlStreams;
 use super::stream::{ReadOutcome, Stream, code_to_varint};
+use super::windows::Windows;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::future_pool::RunnerPool;
 use crate::listener::EntryPoint;
@@ -27,7 +28,6 @@ use crate::multiplexed;
 use crate::multiplexed::flood::{AbuseCounters, LeakyBucket, increment};
 use crate::multiplexed::{OpenStreams, StreamJob};
 use crate::quic::ready_list::QuicConnection;
-use crate::quic::transport_parameters::receive_window;
 use crate::worker::Worker;
 
 /// Timeout for the client's SETTINGS.
@@ -54,8 +54,7 @@ pub(crate) struct Session {
     buffered_head_bytes: Cell<usize>,
     /// Requests with an incomplete head, and when they arrived.
     incomplete_heads: RefCell<VecDeque<(StreamId, Instant)>>,
-    /// In-flight requests whose body is still streaming.
-    streaming_body_count: Cell<u32>,
+    pub(super) windows: RefCell<Windows>,
     /// The stream ID after the last started request.
     pub(super) next_request_id: Cell<u64>,
     goaway_state: Cell<GoAwayState>,
@@ -116,7 +115,7 @@ impl Session {
             overhead_frame_bucket: RefCell::new(LeakyBucket::for_overhead_frames(now)),
             buffered_head_bytes: Cell::new(0),
             incomplete_heads: RefCell::default(),
-            streaming_body_count: Cell::new(0),
+            windows: RefCell::default(),
             next_request_id: Cell::new(0),
             goaway_state: Cell::new(GoAwayState::None),
             close_error: Cell::new(None),
@@ -239,24 +238,14 @@ impl Session {
         });
     }
 
-    /// Updates the number of streaming request bodies. The window always has room for one more, so
-    /// that bodies which upstreams do not consume cannot block the heads of other requests.
-    fn set_streaming_body_count(&self, body_count: u32) {
-        let window = receive_window(body_count);
-        if window != receive_window(self.streaming_body_count.replace(body_count)) {
-            self.transport.with_quic(|quic| quic.set_receive_window(window.into()));
-        }
+    pub(crate) fn update_windows(&self, now: Instant) {
+        let (mut windows, mut streams) = (self.windows.borrow_mut(), self.streams.borrow_mut());
+        self.transport.with_quic(|quic| windows.update(quic, streams.values_mut(), now));
     }
 
     /// Records that a request's handler is done.
     pub(super) fn end_request(&self, id: StreamId) {
-        let had_body = self.with_stream(id, |stream, quic| {
-            stream.close(id, quic);
-            std::mem::take(&mut stream.has_streaming_body)
-        });
-        if had_body == Some(true) {
-            self.set_streaming_body_count(self.streaming_body_count.get() - 1);
-        }
+        self.with_stream(id, |stream, quic| stream.close(id, quic));
         self.remove_if_finished(id);
         self.transport.wake();
     }
@@ -287,6 +276,7 @@ impl Session {
                 stream.abort(StreamError::Gone);
             }
             stream.wake_reader();
+            self.windows.borrow_mut().watch_for_stalls(self.worker.clock.now());
             stream.is_head_read
         });
         if is_head_read == Some(false) {
@@ -371,8 +361,7 @@ impl Session {
             self.set_priority(id, priority);
         }
         if !end_stream {
-            self.with_stream(id, |stream, _| stream.has_streaming_body = true);
-            self.set_streaming_body_count(self.streaming_body_count.get() + 1);
+            self.windows.borrow_mut().watch_for_stalls(self.worker.clock.now());
         }
         multiplexed::start_stream(self, id, fields, end_stream);
     }
@@ -469,7 +458,10 @@ impl Session {
             GoAwayState::Said => None,
         };
         let head = self.next_head_deadline().map(|(_, end)| end);
-        [settings_deadline, goaway_deadline, head].into_iter().flatten().min()
+        [settings_deadline, goaway_deadline, head, self.windows.borrow().stall_check_at]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 

@@ -7,5 +7,6 @@ mod connection_task;
 mod control;
 mod stream;
 mod stream_io;
+mod windows;
 
 pub(crate) use self::connection_task::Session;

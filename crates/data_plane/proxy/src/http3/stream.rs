@@ -21,8 +21,9 @@ const COALESCE_MAX: usize = 24 * 1024;
 pub(super) struct Stream {
     /// Its head was read.
     pub(super) is_head_read: bool,
-    /// The request counts as having a streaming body.
-    pub(super) has_streaming_body: bool,
+    /// The handler has asked for data since the last check for stalls.
+    pub(super) was_polled: bool,
+    pub(super) content_length: Option<u64>,
     pub(super) error: Option<StreamError>,
 
     // The request.
@@ -121,7 +122,19 @@ impl Stream {
     }
 
     pub(super) fn set_content_length(&mut self, length: u64) {
+        self.content_length = Some(length);
         self.reader.set_content_length(length);
+    }
+
+    pub(super) fn is_receiving_body(&self) -> bool {
+        self.is_head_read
+            && !self.is_request_complete
+            && !self.is_handler_done
+            && self.error.is_none()
+    }
+
+    pub(super) fn is_awaiting_data(&self) -> bool {
+        self.read_waker.is_some()
     }
 
     /// Returns the bytes buffered for an incomplete head.
@@ -135,6 +148,7 @@ impl Stream {
         context: &Context<'_>,
         mut read: impl FnMut(&mut Self) -> ReadOutcome,
     ) -> Poll<Option<Result<Bytes, Http3ProtocolError>>> {
+        self.was_polled = true;
         let mut first = Bytes::new();
         let mut coalesced = BytesMut::new();
         while !self.is_request_complete && coalesced.len() < COALESCE_MAX {

@@ -155,7 +155,10 @@ impl StreamProtocol for Session {
                     Poll::Ready(Some(Err(StreamError::Gone)))
                 }
                 Poll::Ready(None) => Poll::Ready(stream.error.map(Err)),
-                Poll::Ready(Some(Ok(data))) => Poll::Ready(Some(Ok(data))),
+                Poll::Ready(Some(Ok(data))) => {
+                    self.windows.borrow_mut().record_consumed(quic, data.len());
+                    Poll::Ready(Some(Ok(data)))
+                }
                 Poll::Pending => Poll::Pending,
             }
         });

@@ -360,7 +360,10 @@ impl Endpoint {
         }
         let should_close = match &entry.state {
             State::Handshake(end) => *end <= now,
-            State::Open { session, .. } => session.drive_shutdown(now),
+            State::Open { session, .. } => {
+                session.update_windows(now);
+                session.drive_shutdown(now)
+            }
             State::Closed => false,
         };
         let is_open = matches!(entry.state, State::Open { .. });

@@ -152,9 +152,9 @@ impl Http2ServerConnection {
             self.reset_stream(id, Http2ErrorCode::RefusedStream, out);
             return Ok(Http2FrameEvent::Refused);
         }
-        let windows = (self.settings.stream_window, self.settings.connection_window / 2);
+        let window = self.settings.stream_window;
         let priority = self.request_priority(id, &fields.headers);
-        self.streams.push(Stream::new(id, end_stream, windows, self.initial_send_window, priority));
+        self.streams.push(Stream::new(id, end_stream, window, self.initial_send_window, priority));
         Ok(Http2FrameEvent::Request(Http2RequestHead { stream: id, fields, end_stream }))
     }
 
@@ -234,7 +234,6 @@ impl Http2ServerConnection {
             self.read_state = ReadState::Rest(data.remaining + data.padding);
             return Ok(Some(Http2FrameEvent::Idle));
         }
-        self.grant_extra_credit(out);
         if head.length > data.remaining {
             self.release_capacity(head.stream, head.length - data.remaining, out);
         }
@@ -356,7 +355,7 @@ impl Http2ServerConnection {
             return Err(Http2ErrorCode::FrameSizeError);
         }
         if head.has_flag(ACK) {
-            return Ok(Http2FrameEvent::Idle);
+            return Ok(Http2FrameEvent::SettingsAck);
         }
         self.has_settings = true;
         let mut window = None;

@@ -35,8 +35,7 @@ pub struct Http2AdvertisedSettings {
     pub streams_max: u32,
     /// Initial receive window of a stream.
     pub stream_window: u32,
-    /// Receive window of the connection, at least 65,535. While some upstreams do not consume their
-    /// request bodies, a connection may buffer eight times as much.
+    /// Receive window of the connection, at least 65,535. It grows with the windows of its streams.
     pub connection_window: u32,
     /// Maximum header list size (RFC 9113, 6.5.2).
     pub head_bytes_max: usize,
@@ -67,8 +66,6 @@ pub struct Http2ServerConnection {
     /// Locally closed streams that the client may still consider open.
     locally_closed_ids: VecDeque<u32>,
     recv_window: RecvWindow,
-    /// Window credit granted before the data was consumed.
-    extra_credit: u32,
     /// The connection's send window; `initial_send_window` is the initial send window of a stream.
     send_window: i64,
     initial_send_window: i64,
@@ -129,6 +126,8 @@ pub enum Http2FrameEvent {
     Progress,
     /// The frame made no progress and may require a reply. Many of these indicate a flood.
     Idle,
+    /// The client acknowledged SETTINGS, one round trip after they were sent. Otherwise as `Idle`.
+    SettingsAck,
     /// A malformed request (RFC 9113, 8.1.1). Its stream was reset.
     Malformed,
     /// The client exceeded the concurrent stream limit. The stream was reset.
@@ -175,7 +174,7 @@ impl Http2ServerConnection {
             last_stream_id: 0,
             locally_closed_ids: VecDeque::new(),
             recv_window: RecvWindow::new(settings.connection_window),
-            extra_credit: 0,
+
             send_window: DEFAULT_WINDOW.into(),
             initial_send_window: DEFAULT_WINDOW.into(),
             bytes_sent: 0,
@@ -352,24 +351,8 @@ impl Http2ServerConnection {
 
     /// Returns capacity to the connection window.
     fn release_connection_capacity(&mut self, length: u32, out: &mut BytesMut) {
-        let repaid = length.min(self.extra_credit);
-        self.extra_credit -= repaid;
-        if let Some(increment) = self.recv_window.release(length - repaid) {
+        if let Some(increment) = self.recv_window.release(length) {
             frame::put_window_update(out, 0, increment);
-        }
-        self.grant_extra_credit(out);
-    }
-
-    /// Ensures that one more stream can always send, even while the data of others waits for slow
-    /// upstreams.
-    fn grant_extra_credit(&mut self, out: &mut BytesMut) {
-        let Http2AdvertisedSettings { stream_window, connection_window, .. } = self.settings;
-        let allows_credit =
-            self.extra_credit < connection_window.saturating_mul(EXTRA_CREDIT_FACTOR_MAX);
-        let (released, credit) = self.recv_window.ensure_capacity(stream_window, allows_credit);
-        if released + credit > 0 {
-            self.extra_credit += credit;
-            frame::put_window_update(out, 0, released + credit);
         }
     }
 
@@ -378,9 +361,6 @@ impl Http2ServerConnection {
         FieldLimits { max_bytes: head_bytes_max, max_count: head_fields_max }
     }
 }
-
-/// Maximum extra credit, as a multiple of the connection window.
-const EXTRA_CREDIT_FACTOR_MAX: u32 = 7;
 
 /// Payload of the PING whose ACK proves that the client has seen the GOAWAY.
 const GOAWAY_PING: &[u8; 8] = b"farewell";

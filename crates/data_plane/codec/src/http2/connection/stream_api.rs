@@ -74,6 +74,15 @@ impl Http2ServerConnection {
         })
     }
 
+    /// Resizes a stream's receive window, and the connection's by as much, so that a stalled stream
+    /// takes nothing from the others. It takes effect as capacity is released.
+    pub fn resize_window(&mut self, stream: u32, size: u32) {
+        let Some(stream) = self.stream_mut(stream) else { return };
+        let previous = stream.recv_window.size();
+        stream.recv_window.resize(size);
+        self.recv_window.resize(self.recv_window.size() + size - previous);
+    }
+
     /// Releases flow control capacity for consumed data.
     pub fn release_capacity(&mut self, id: u32, length: usize, out: &mut BytesMut) {
         let Some(stream) = self.stream_mut(id) else { return };
@@ -192,6 +201,9 @@ impl Http2ServerConnection {
         if stream.error != Some(StreamError::Gone) && !stream.is_request_complete {
             self.record_locally_closed(id);
         }
+        self.recv_window.resize(
+            self.recv_window.size() + self.settings.stream_window - stream.recv_window.size(),
+        );
         self.release_connection_capacity(stream.unreleased_bytes, out);
         if self.streams.is_empty() {
             // Free the allocation, because the connection may idle for a long time.

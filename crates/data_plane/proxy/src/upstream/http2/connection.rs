@@ -20,13 +20,13 @@ use telemetry::metrics::GaugeGuard;
 use tokio::time::Sleep;
 
 use crate::coarse_clock::CoarseClock;
+use crate::flow_control::WindowEstimator;
 use crate::net::Socket;
 use crate::upstream::http2::socket_io::{MonitoredSocket, ReadStats};
+use crate::upstream::http2::stream_windows::{INITIAL_STREAM_WINDOW, StreamWindows};
 use crate::upstream::idle_expiry::IdleExpiry;
 use crate::upstream::loop_detection::SelfConnection;
 
-/// Receive window of a stream.
-const STREAM_WINDOW: u32 = 1 << 20;
 /// Receive window of the connection. As in Go's transport, it is so large that a stalled client
 /// never blocks others; each stream has its own limit.
 const CONNECTION_WINDOW: u32 = 1 << 30;
@@ -58,6 +58,7 @@ pub(super) struct Connection {
     /// When it expires, while it has no in-flight requests.
     expiry: Cell<IdleExpiry>,
     read_stats: Rc<ReadStats>,
+    windows: Rc<StreamWindows>,
     /// Why the connection closed; `None` while it is open.
     close_reason: Rc<RefCell<Option<Box<str>>>>,
     /// Set if the connection loops back to this process.
@@ -75,6 +76,9 @@ impl Connection {
         transport: &HttpServersTransport,
         clock: &Rc<CoarseClock>,
     ) -> Result<Rc<Self>, ProxyError> {
+        let started_at = Instant::now();
+        let tcp_round_trip =
+            system::tcp_delivery(socket.tcp()).map_or(Duration::ZERO, |it| it.round_trip_time);
         let socket = Rc::new(RefCell::new(socket));
         let weak_socket = Rc::downgrade(&socket);
         let (monitored, read_stats) = MonitoredSocket::new(socket, Rc::clone(clock));
@@ -99,6 +103,9 @@ impl Connection {
                     .with_detail("timed out waiting for the server's HTTP/2 SETTINGS"));
             }
         };
+        // The kernel sees only the next hop, and SETTINGS may arrive with the TLS handshake.
+        let windows = Rc::new(StreamWindows::new(tcp_round_trip.max(started_at.elapsed())));
+        let driver_windows = Rc::clone(&windows);
         let close_reason = Rc::new(RefCell::new(None));
         let close_reason_slot = Rc::clone(&close_reason);
         let mut ping_monitor =
@@ -117,10 +124,12 @@ impl Connection {
                 {
                     return Poll::Ready("the server did not respond to a ping".into());
                 }
-                Pin::new(&mut connection).poll(context).map(|outcome| match outcome {
-                    Ok(()) => "the connection was closed".into(),
-                    Err(error) => error.to_string().into_boxed_str(),
-                })
+                poll_driver(&mut connection, &driver_windows, context).map(
+                    |outcome| match outcome {
+                        Ok(()) => "the connection was closed".into(),
+                        Err(error) => error.to_string().into_boxed_str(),
+                    },
+                )
             })
             .await;
             // Store the reason first, because streams see the failure when the connection is
@@ -134,6 +143,7 @@ impl Connection {
             in_flight_count: Cell::new(0),
             was_used: Cell::new(false),
             expiry: Cell::new(IdleExpiry::from_timeout(transport.idle_timeout, clock.now())),
+            windows,
             read_stats,
             close_reason,
             self_connection,
@@ -150,9 +160,10 @@ impl Connection {
         !matches!(self.sender.borrow_mut().poll_ready(&mut context), Poll::Ready(Err(_)))
     }
 
-    /// Returns `true` if the server's stream limit allows another request.
+    /// Returns `true` if the connection can take another request.
     pub(super) fn has_capacity(&self) -> bool {
         self.in_flight_count.get() < self.sender.borrow().current_max_send_streams()
+            && !self.windows.is_grown()
     }
 
     /// Increments the in-flight count. Returns `true` if the connection was used before.
@@ -165,8 +176,19 @@ impl Connection {
     pub(super) fn release_stream(&self, expiry: IdleExpiry) {
         self.in_flight_count.set(self.in_flight_count.get().saturating_sub(1));
         self.expiry.set(expiry);
+        if self.in_flight_count.get() == 0 {
+            self.windows.reset();
+        }
         if self.read_stats.is_silent_for(RETIRE_AFTER_SILENCE) {
             self.retire();
+        }
+    }
+
+    /// Grows the windows if a response is consumed faster than they allow.
+    pub(super) fn record_consumed(&self, estimator: &mut WindowEstimator, bytes: usize) {
+        if let Some(round_trip) = self.windows.round_trip {
+            let wanted = estimator.record(bytes, Instant::now(), round_trip);
+            self.windows.grow(wanted, self.in_flight_count.get().max(1) as u32);
         }
     }
 
@@ -217,11 +239,28 @@ impl Connection {
     }
 }
 
+fn poll_driver(
+    connection: &mut h2::client::Connection<MonitoredSocket>,
+    windows: &StreamWindows,
+    context: &mut Context<'_>,
+) -> Poll<Result<(), h2::Error>> {
+    // Before new requests are written, and again once an acknowledgment may have been read.
+    windows.advertise(context, |size| connection.set_initial_window_size(size).is_ok());
+    loop {
+        let polled = Pin::new(&mut *connection).poll(context);
+        if polled.is_ready()
+            || !windows.advertise(context, |size| connection.set_initial_window_size(size).is_ok())
+        {
+            return polled;
+        }
+    }
+}
+
 fn new_client_builder() -> Builder {
     let mut builder = Builder::new();
     builder
         .enable_push(false)
-        .initial_window_size(STREAM_WINDOW)
+        .initial_window_size(INITIAL_STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .data_frame_budget(DATA_FRAME_BUDGET)
         .max_header_list_size(HEAD_BYTES_MAX);

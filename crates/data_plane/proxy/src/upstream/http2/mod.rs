@@ -10,5 +10,6 @@ mod request_body;
 mod response_body;
 mod send;
 mod socket_io;
+mod stream_windows;
 
 pub(crate) use self::send::forward;

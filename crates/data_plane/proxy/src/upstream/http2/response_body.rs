@@ -9,6 +9,7 @@ use exchange::{BodyError, BodyFrame, BodyStream};
 use h2::RecvStream;
 use header_list::HeaderList;
 
+use crate::flow_control::WindowEstimator;
 use crate::http::hop_by_hop;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
 use crate::upstream::http2::pool::StreamSlot;
@@ -23,6 +24,7 @@ pub(super) struct Http2ResponseBody {
     /// A chunk that arrived with the head.
     first_chunk: Bytes,
     has_more_data: bool,
+    estimator: WindowEstimator,
     upload: Option<Http2Upload>,
     deadlines: Option<Box<AttemptDeadlines>>,
     /// A failure that occurred while the body was not being read.
@@ -45,6 +47,7 @@ impl Http2ResponseBody {
             remaining_length,
             first_chunk,
             has_more_data: true,
+            estimator: WindowEstimator::default(),
             upload,
             deadlines,
             error: None,
@@ -89,6 +92,9 @@ impl Http2ResponseBody {
                 let data = data?;
                 // The caller consumes the data, so release its window capacity.
                 self.stream.flow_control().release_capacity(data.len())?;
+                if let Some(slot) = &self.slot {
+                    slot.connection.record_consumed(&mut self.estimator, data.len());
+                }
                 return Poll::Ready(Some(Ok(BodyFrame::Data(self.deduct_remaining(data)))));
             }
             self.has_more_data = false;

@@ -8,7 +8,7 @@ use crate::support::raw_http2_client::{
 use crate::support::{Answering, Rig, Server, ok};
 
 /// What a client may send before any is taken.
-const STREAM_WINDOW: usize = 512 * 1024;
+const STREAM_WINDOW: usize = 128 * 1024;
 
 #[test]
 fn a_body_of_unknown_length_becomes_chunks_with_its_trailers() {

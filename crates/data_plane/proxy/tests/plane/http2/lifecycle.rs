@@ -48,7 +48,7 @@ fn settings_are_announced() {
     };
     assert_eq!(value(0x1), Some(1000), "HEADER_TABLE_SIZE");
     assert_eq!(value(0x3), Some(7), "MAX_CONCURRENT_STREAMS");
-    assert_eq!(value(0x4), Some(512 * 1024), "INITIAL_WINDOW_SIZE");
+    assert_eq!(value(0x4), Some(128 * 1024), "INITIAL_WINDOW_SIZE");
     assert_eq!(value(0x6), Some((1 << 20) + 4096), "MAX_HEADER_LIST_SIZE");
     assert_eq!(value(0x8), Some(1), "ENABLE_CONNECT_PROTOCOL");
 }

@@ -1,0 +1,138 @@
+//! hot path
+//!
+//! Sizes the flow control windows of HTTP/2 and HTTP/3.
+//!
+//! A window must cover the bandwidth-delay product, but a peer can fill it with data that is never
+//! consumed. So windows start small, follow the rate of consumption, and take their growth from
+//! one budget for the process. Credit cannot be revoked: a reservation lasts as long as the peer
+//! can use it.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+/// The window of a request body before any of it is consumed.
+pub(crate) const INITIAL_WINDOW: u32 = 128 << 10;
+/// Enough for 1 Gbit/s at 100 ms.
+pub(crate) const WINDOW_MAX: u32 = 16 << 20;
+/// The limit on the growth of all windows.
+const BUDGET_BYTES: u32 = 128 << 20;
+/// A reservation is at most this fraction of what the others leave. Many transfers then converge
+/// on equal parts, and some budget remains for the next one.
+const SHARE_DIVISOR: u32 = 4;
+/// A window holds this many round trips of data. A sender in slow start doubles its rate each round
+/// trip, and a measurement may see only half of a burst.
+const ROUND_TRIPS_PER_WINDOW: u32 = 4;
+/// The lower bound covers scheduling delays. The upper one limits what a peer gains by delaying
+/// its acknowledgments.
+const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
+
+static FREE_BYTES: AtomicU32 = AtomicU32::new(BUDGET_BYTES);
+
+/// A part of the budget, which returns on drop.
+pub(crate) struct Reservation {
+    free_bytes: &'static AtomicU32,
+    bytes: u32,
+}
+
+impl Default for Reservation {
+    fn default() -> Self {
+        Self { free_bytes: &FREE_BYTES, bytes: 0 }
+    }
+}
+
+impl Reservation {
+    pub(crate) fn bytes(&self) -> u32 {
+        self.bytes
+    }
+
+    /// Moves as close to `wanted` as a fair share allows, but not below `committed`, which must
+    /// already be reserved. Returns the new size.
+    pub(crate) fn resize(&mut self, wanted: u32, committed: u32) -> u32 {
+        let held = self.bytes;
+        let _ = self.free_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
+            self.bytes = wanted.min((free + held) / SHARE_DIVISOR).max(committed.min(held));
+            (self.bytes != held).then_some(free + held - self.bytes)
+        });
+        self.bytes
+    }
+
+    pub(crate) fn can_grow_to(&self, wanted: u32) -> bool {
+        wanted <= (self.free_bytes.load(Ordering::Relaxed) + self.bytes) / SHARE_DIVISOR
+    }
+
+    /// Like [`Self::resize`], but never shrinks.
+    pub(crate) fn grow(&mut self, wanted: u32) -> u32 {
+        if wanted > self.bytes { self.resize(wanted, self.bytes) } else { self.bytes }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            self.free_bytes.fetch_add(self.bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Measures the bytes consumed per round trip.
+#[derive(Default)]
+pub(crate) struct WindowEstimator {
+    round_started_at: Option<Instant>,
+    current_bytes: u32,
+    /// The maximum of earlier rounds, which decays by a quarter per round.
+    earlier_bytes: u32,
+}
+
+impl WindowEstimator {
+    /// Records consumed data, and returns the window that this rate needs.
+    pub(crate) fn record(&mut self, bytes: usize, now: Instant, round_trip: Duration) -> u32 {
+        let started_at = *self.round_started_at.get_or_insert(now);
+        if now - started_at >= round_trip.clamp(ROUND_TRIP_MIN, ROUND_TRIP_MAX) {
+            self.round_started_at = Some(now);
+            self.earlier_bytes =
+                std::mem::take(&mut self.current_bytes).max(self.earlier_bytes / 4 * 3);
+        }
+        self.current_bytes = self.current_bytes.saturating_add(bytes as u32);
+        self.current_bytes
+            .max(self.earlier_bytes)
+            .saturating_mul(ROUND_TRIPS_PER_WINDOW)
+            .min(WINDOW_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_follows_the_rate_of_consumption() {
+        let (mut estimator, mut now) = (WindowEstimator::default(), Instant::now());
+        for (bytes_per_ms, expected) in
+            [(100, 40_000), (10_000, 4_000_000), (1_000_000, WINDOW_MAX), (100, 40_000)]
+        {
+            let mut window = 0;
+            for _ in 0..5000 {
+                now += Duration::from_millis(1);
+                window = estimator.record(bytes_per_ms, now, Duration::from_millis(100));
+            }
+            assert_eq!(window, expected);
+        }
+    }
+
+    #[test]
+    fn reservations_stay_within_the_budget_and_converge_on_equal_parts() {
+        static FREE: AtomicU32 = AtomicU32::new(BUDGET_BYTES);
+        let mut all: Vec<_> =
+            (0..100).map(|_| Reservation { free_bytes: &FREE, bytes: 0 }).collect();
+        assert_eq!(all[0].grow(WINDOW_MAX), WINDOW_MAX);
+        for _ in 0..2000 {
+            let sizes =
+                all.iter_mut().map(|it| it.resize(WINDOW_MAX, it.bytes().saturating_sub(16_384)));
+            assert!(sizes.sum::<u32>() <= BUDGET_BYTES);
+        }
+        assert!(all.iter().all(|it| it.bytes() > BUDGET_BYTES / 120));
+        drop(all);
+        assert_eq!(FREE.load(Ordering::Relaxed), BUDGET_BYTES);
+    }
+}
