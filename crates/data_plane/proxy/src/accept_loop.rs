@@ -124,7 +124,6 @@ pub(crate) fn spawn_connection(
     entry_point: Arc<EntryPoint>,
     guard: LoadGuard,
 ) {
-    worker.idle_state.wake(worker);
     let worker = Rc::clone(worker);
     tokio::task::spawn_local(accept::serve(worker, stream, peer, entry_point, guard));
 }

@@ -4,6 +4,9 @@
 //!
 //! Runtime timers are too expensive per request, so a connection only stores its deadline in a
 //! cell. One tick per worker scans all deadlines and wakes the tasks whose deadline has expired.
+//!
+//! The clock pauses after each tick, and its next reader resumes it. So an idle worker sleeps until
+//! its earliest deadline.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -14,12 +17,15 @@ use std::time::{Duration, Instant, SystemTime};
 
 use balance::CoarseInstant;
 use http::HeaderValue;
+use tokio::sync::Notify;
 
 /// The tick interval, which is also how late a deadline may fire.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
 
 /// A worker's clock.
 pub(crate) struct CoarseClock {
+    is_paused: Cell<bool>,
+    resumed: Notify,
     now: Cell<Instant>,
     coarse_now: Cell<CoarseInstant>,
     wall_time: Cell<SystemTime>,
@@ -70,6 +76,8 @@ impl CoarseClock {
     pub(crate) fn new() -> Self {
         let now = Instant::now();
         let clock = Self {
+            is_paused: Cell::new(false),
+            resumed: Notify::new(),
             now: Cell::new(now),
             coarse_now: Cell::new(CoarseInstant::from_instant(now)),
             wall_time: Cell::new(SystemTime::now()),
@@ -86,17 +94,19 @@ impl CoarseClock {
 
     /// The time of the last tick.
     pub(crate) fn now(&self) -> Instant {
+        self.resume();
         self.now.get()
     }
 
     /// Returns the time of the last tick as a health timestamp.
     pub(crate) fn coarse_now(&self) -> CoarseInstant {
+        self.resume();
         self.coarse_now.get()
     }
 
     /// Converts a recent instant to wall-clock time.
     pub(crate) fn to_wall_time(&self, instant: Instant) -> SystemTime {
-        let (now, wall) = (self.now.get(), self.wall_time.get());
+        let (now, wall) = (self.now(), self.wall_time.get());
         match instant.checked_duration_since(now) {
             Some(later) => wall + later,
             None => wall.checked_sub(now.saturating_duration_since(instant)).unwrap_or(wall),
@@ -105,11 +115,13 @@ impl CoarseClock {
 
     /// The value of a `Date` header.
     pub(crate) fn date_header(&self) -> HeaderValue {
+        self.resume();
         self.date_header.borrow().clone()
     }
 
     /// Creates an alarm for a task. Dropping it unregisters it.
     pub(crate) fn new_timer(&self) -> Rc<DeadlineTimer> {
+        self.resume();
         if let Some(spare) = self.free_timers.borrow_mut().pop() {
             return spare;
         }
@@ -119,6 +131,7 @@ impl CoarseClock {
     }
 
     /// Returns `true` if any task holds an alarm.
+    #[cfg(test)]
     pub(crate) fn has_timers(&self) -> bool {
         self.timers.borrow().len() > self.free_timers.borrow().len()
     }
@@ -134,7 +147,9 @@ impl CoarseClock {
     }
 
     /// Advances the clock. [`Self::wake_expired`] then wakes the expired tasks.
+    #[cold]
     pub(crate) fn tick(&self) {
+        self.is_paused.set(false);
         self.now.set(Instant::now());
         self.coarse_now.set(CoarseInstant::from_instant(self.now.get()));
         let wall = SystemTime::now();
@@ -145,8 +160,41 @@ impl CoarseClock {
         {
             *self.date_header.borrow_mut() = value;
         }
-        // Alarms whose task has ended are held by this list alone.
-        self.timers.borrow_mut().retain(|timer| Rc::strong_count(timer) > 1);
+    }
+
+    /// Stops the ticks until the clock is next used. Returns the earliest deadline.
+    pub(crate) fn pause(&self) -> Option<Instant> {
+        self.is_paused.set(true);
+        let mut earliest = None;
+        self.timers.borrow_mut().retain(|timer| {
+            // The timers of tasks that have ended are held by this list alone.
+            let is_live = Rc::strong_count(timer) > 1;
+            if is_live
+                && let Some(deadline) = timer.deadline.get()
+                && earliest.is_none_or(|it| deadline < it)
+            {
+                earliest = Some(deadline);
+            }
+            is_live
+        });
+        earliest
+    }
+
+    /// Updates a paused clock, and schedules a tick. Work that needs a tick without reading the clock
+    /// must call this.
+    #[inline]
+    pub(crate) fn resume(&self) {
+        if self.is_paused.get() {
+            self.tick();
+            self.resumed.notify_one();
+        }
+    }
+
+    /// Resolves when the clock is no longer paused.
+    pub(crate) async fn wait_until_resumed(&self) {
+        while self.is_paused.get() {
+            self.resumed.notified().await;
+        }
     }
 
     /// Wakes up to [`WAKE_BATCH_MAX`] tasks whose deadline has expired. Returns `true` if more
@@ -187,7 +235,7 @@ impl CoarseClock {
 
     /// Tells the connections that have been idle the longest to close.
     pub(crate) fn evict_idle(&self) {
-        let now = self.now.get();
+        let now = self.now();
         let timers = self.timers.borrow();
         let evictable = timers.iter().filter_map(|timer| match timer.activity.get() {
             Activity::IdleSince(since) if since + EVICTION_IDLE_MIN <= now => Some((since, timer)),
@@ -295,6 +343,22 @@ mod tests {
         check([false, true, false, false]);
         check([true, true, false, false]);
         check([true, true, false, false]);
+    }
+
+    #[test]
+    fn a_paused_clock_reports_its_deadline_and_is_current_for_its_next_reader() {
+        let clock = CoarseClock::new();
+        let (live, ended) = (clock.new_timer(), clock.new_timer());
+        let deadline = clock.now() + Duration::from_secs(60);
+        live.set(Some(deadline));
+        ended.set(Some(clock.now()));
+        drop(ended);
+        assert_eq!(clock.pause(), Some(deadline));
+        let mut resumed = pin!(clock.wait_until_resumed());
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(resumed.as_mut().poll(&mut context).is_pending());
+        assert!(Instant::now() <= clock.now());
+        assert!(resumed.poll(&mut context).is_ready());
     }
 
     #[test]

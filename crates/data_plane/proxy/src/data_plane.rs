@@ -218,7 +218,9 @@ impl DataPlane {
     /// Activates a snapshot and returns the previous one. In-flight requests finish on the snapshot
     /// that they started with.
     pub fn publish_snapshot(&self, snapshot: Arc<RoutingSnapshot>) -> Arc<RoutingSnapshot> {
-        self.workers.snapshot.swap(snapshot)
+        let previous = self.workers.snapshot.swap(snapshot);
+        self.workers.broadcast(|_| WorkerCommand::Tick);
+        previous
     }
 
     /// Opens an entry point and returns its bound address, with the kernel-assigned port for

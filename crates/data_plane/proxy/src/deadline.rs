@@ -52,6 +52,7 @@ impl Deadline {
         // The coarse clock lags by up to a tick, so a deadline based on it could fire early.
         let expires = Some(Instant::now() + timeout);
         self.expires_at.set(expires);
+        self.clock.resume();
         self.timer.get_or_init(|| self.clock.new_timer()).set(expires);
     }
 

@@ -1,76 +1,40 @@
-//! A worker's tick loop: 20 ticks a second while it has clients or deadlines, and one otherwise.
+//! A worker's tick loop: 20 ticks a second while it works, and otherwise only when something is due.
 
-use std::cell::Cell;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
-use tokio::sync::Notify;
-use tokio::time::{MissedTickBehavior, interval, sleep_until};
+use tokio::time::{sleep_until, timeout_at};
 
 use crate::coarse_clock::TICK;
 use crate::net;
 use crate::worker::Worker;
 
-/// Whether a worker is idle, which slows its clock.
-#[derive(Default)]
-pub(crate) struct IdleState {
-    is_idle: Cell<bool>,
-    wakeup: Notify,
-}
-
-impl IdleState {
-    /// Resumes ticking, before the clock is read for a new client.
-    pub(crate) fn wake(&self, worker: &Worker) {
-        if self.is_idle.replace(false) {
-            worker.clock.tick();
-            self.wakeup.notify_one();
-        }
-    }
-}
-
 /// Advances a worker's clock and runs periodic maintenance. Never returns.
 pub(crate) async fn run(worker: &Worker) {
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut swept_at = worker.clock.now();
     let mut cpu_time = thread_cpu_time();
-    let mut idle_ticks = 0;
+    let mut is_busy = false;
     loop {
-        idle_ticks = if worker.is_idle() { idle_ticks + 1 } else { 0 };
-        if idle_ticks > IDLE_TICKS_THRESHOLD {
-            worker.idle_state.is_idle.set(true);
-            let regular = worker.clock.now() + SWEEP_INTERVAL;
-            let deadline =
-                worker.connection_pool.next_sweep_at().map_or(regular, |next| next.min(regular));
-            tokio::select! {
-                () = sleep_until(deadline.into()) => {}
-                () = worker.idle_state.wakeup.notified() => {
-                    idle_ticks = 0;
-                    ticks.reset();
-                }
-            }
-        } else {
-            ticks.tick().await;
-        }
+        wait_for_tick(worker, swept_at, is_busy).await;
         worker.clock.tick();
         while worker.clock.wake_expired() {
             tokio::task::yield_now().await;
         }
         worker.server_watches.notify_down(worker.clock.coarse_now());
         worker.observers.flush();
+        // Releases an old configuration and its servers.
+        drop(worker.snapshot());
         let now = worker.clock.now();
         if now - swept_at >= SWEEP_INTERVAL {
             let previous = std::mem::replace(&mut cpu_time, thread_cpu_time());
             let usage =
                 cpu_time.saturating_sub(previous).as_secs_f32() / (now - swept_at).as_secs_f32();
             worker.workers.set_utilization(worker.index, usage);
+            is_busy = usage > IDLE_UTILIZATION_MAX;
             swept_at = now;
             if worker.index == 0 {
                 worker.failure_log().log_due_summaries(now);
             }
-            // Refresh the cached snapshot, so that an idle worker also releases the old
-            // configuration and its servers.
-            drop(worker.snapshot());
             worker.connection_pool.sweep(now);
             worker.pipes.close_idle();
             if net::is_short_of_descriptors() {
@@ -82,6 +46,26 @@ pub(crate) async fn run(worker: &Worker) {
     }
 }
 
+/// Sleeps until a deadline or maintenance is due, or for one tick after any other work.
+async fn wait_for_tick(worker: &Worker, swept_at: Instant, is_busy: bool) {
+    let earliest = worker.clock.now() + TICK;
+    let needs_sweep = is_busy
+        || worker.index == 0
+        || !worker.connection_pool.is_empty()
+        || worker.pipes.has_idle()
+        || !worker.server_watches.is_empty();
+    let sweep_at = swept_at + if needs_sweep { SWEEP_INTERVAL } else { IDLE_SWEEP_INTERVAL };
+    let deadlines = [
+        worker.connection_pool.next_sweep_at(),
+        worker.server_watches.closes_connections().then_some(earliest),
+        worker.clock.pause(),
+    ];
+    let due_at = deadlines.into_iter().flatten().fold(sweep_at, Instant::min).max(earliest);
+    if timeout_at(due_at.into(), worker.clock.wait_until_resumed()).await.is_ok() {
+        sleep_until(due_at.min(worker.clock.now() + TICK).into()).await;
+    }
+}
+
 /// Returns this thread's CPU time.
 fn thread_cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
@@ -90,5 +74,7 @@ fn thread_cpu_time() -> Duration {
 
 /// How often idle upstream connections are swept, besides whenever one expires.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// Idle ticks before a worker slows its clock. Its counters are flushed by then.
-const IDLE_TICKS_THRESHOLD: u32 = 20;
+/// The same, for a worker that holds nothing to sweep.
+const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// A higher utilization must not remain published while the worker sleeps.
+const IDLE_UTILIZATION_MAX: f32 = 0.01;

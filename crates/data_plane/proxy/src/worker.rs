@@ -18,7 +18,6 @@ use crate::listener::EntryPoint;
 use crate::multiplexed::flood::AbuseCounters;
 use crate::net::PipePool;
 use crate::observe::{FailureLog, Observers};
-use crate::tick_loop::IdleState;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::server_watch::ServerWatches;
 use crate::worker_pool::{LoadGuard, WorkerPool};
@@ -28,7 +27,6 @@ pub(crate) struct Worker {
     /// Zero-based index.
     pub(crate) index: usize,
     pub(crate) clock: Rc<CoarseClock>,
-    pub(crate) idle_state: IdleState,
     pub(crate) connection_pool: Rc<ConnectionPool>,
     pub(crate) server_watches: ServerWatches,
     pub(crate) header_pool: Rc<HeaderListPool>,
@@ -60,7 +58,7 @@ impl Worker {
             Self {
                 index,
                 clock,
-                idle_state: IdleState::default(),
+
                 connection_pool: Rc::default(),
                 server_watches: ServerWatches::default(),
                 header_pool,
@@ -119,13 +117,7 @@ impl Worker {
 
     /// Counts a session of an entry point as one of this worker's connections.
     pub(crate) fn track_connection(&self, entry_point: &EntryPoint) -> LoadGuard {
-        self.idle_state.wake(self);
         self.workers.track_connection(self.index, entry_point)
-    }
-
-    /// Returns `true` if there are no clients and no tasks with a deadline.
-    pub(crate) fn is_idle(&self) -> bool {
-        !self.clock.has_timers() && self.workers.worker_connection_count(self.index) == 0
     }
 }
 

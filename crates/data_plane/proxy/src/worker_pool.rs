@@ -150,6 +150,8 @@ pub(crate) enum WorkerCommand {
     Listen(ListenerJob),
     /// Serve the QUIC connections on this socket.
     Quic(SocketJob),
+    /// Run a tick, which releases the previous snapshot.
+    Tick,
     /// Wake all connections, so that they notice the drain.
     Drain,
     /// Close some idle client connections, to free file descriptors.

@@ -81,6 +81,7 @@ async fn run(
                     }
                 });
             }
+            WorkerCommand::Tick => worker.clock.resume(),
             WorkerCommand::Drain => worker.clock.wake_all(),
             WorkerCommand::EvictIdle => worker.clock.evict_idle(),
             WorkerCommand::Cut => worker.clock.abort_all(),

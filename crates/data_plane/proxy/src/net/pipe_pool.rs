@@ -65,6 +65,10 @@ impl PipePool {
         Some(Pipe { ends: Some(ends), buffered_bytes: 0, pool: Rc::clone(self) })
     }
 
+    pub(crate) fn has_idle(&self) -> bool {
+        !self.idle.borrow().is_empty()
+    }
+
     /// Closes idle pipes. Called about every second.
     pub(crate) fn close_idle(&self) {
         if !self.is_recently_used.replace(false) {

@@ -89,6 +89,8 @@ impl Observers {
 
     /// Returns the tracer, if tracing is enabled.
     pub(super) fn tracer(&self) -> Option<Rc<Tracer>> {
+        // The next tick flushes its spans.
+        self.clock.resume();
         self.tracer.borrow().clone()
     }
 
@@ -278,6 +280,8 @@ impl Observers {
 
     /// Delivers the finished records.
     fn deliver_records(&self) {
+        // The next tick flushes the observers.
+        self.clock.resume();
         let mut finished = self.finished_records.take();
         for (connection, mut record) in finished.drain(..) {
             let client = client_record(&connection);
@@ -336,6 +340,7 @@ impl Observers {
         client: &ClientRecord<'_>,
         record: &ConnectionRecord<'_>,
     ) {
+        self.clock.resume();
         for observer in self.observers.borrow_mut().iter_mut() {
             observer.observe_connection(client, record);
         }

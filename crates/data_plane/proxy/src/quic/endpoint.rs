@@ -256,9 +256,7 @@ impl Endpoint {
                 }
                 continue;
             };
-            if !std::mem::replace(&mut has_received, true) {
-                self.worker.idle_state.wake(&self.worker);
-            }
+            has_received = true;
             match &self.predecessor_sender {
                 Some(channel) if self.is_other_generation(&datagram) => {
                     channel.forward(&meta, &datagram)

@@ -66,7 +66,7 @@ impl UdpListener {
     /// Waits for datagrams and dispatches them to their sessions.
     async fn receive_batch(self: &Rc<Self>, is_accepting: bool) -> io::Result<()> {
         self.client_socket.readable().await?;
-        self.worker.idle_state.wake(&self.worker);
+        self.worker.clock.resume();
         for _ in 0..DATAGRAMS_PER_TURN {
             let mut buffer = self.buffer.borrow_mut();
             let Ok(ReceivedDatagram { length, source, destination }) =

@@ -223,6 +223,13 @@ impl ConnectionPool {
         }
     }
 
+    /// Returns `true` if a sweep has no connection to check.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.connections_by_server.borrow().values().all(|it| it.idle.is_empty() && !it.has_http2())
+            && self.port_pools.borrow().values().all(|pool| pool.is_empty())
+            && self.client_pools.borrow().is_empty()
+    }
+
     /// Returns the earliest time at which an idle connection may expire.
     pub(crate) fn next_sweep_at(&self) -> Option<Instant> {
         self.next_sweep.get()
@@ -269,6 +276,10 @@ impl ConnectionPool {
 }
 
 impl Connections {
+    fn has_http2(&self) -> bool {
+        self.http2_pool.as_ref().is_some_and(|pool| pool.has_connections())
+    }
+
     /// Gives an idle connection to the longest waiting request.
     fn offer_to_waiters(&mut self, idle: IdleConnection) {
         while let Some(slot) = self.waiters.pop_front() {

@@ -48,6 +48,15 @@ impl ServerWatches {
         ServerWatch { server: Rc::clone(server), slot }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
+    /// Returns `true` if a change of health must close connections at once.
+    pub(crate) fn closes_connections(&self) -> bool {
+        self.0.borrow().values().any(|server| server.endpoint.needs_watch())
+    }
+
     /// Wakes the tasks whose server is down, and forgets the servers that no task watches.
     pub(crate) fn notify_down(&self, now: CoarseInstant) {
         self.0.borrow_mut().retain(|_, server| {

@@ -241,6 +241,10 @@ impl Http2Pool {
         });
     }
 
+    pub(crate) fn has_connections(&self) -> bool {
+        !self.connections.borrow().is_empty()
+    }
+
     /// Returns `true` if any snapshot contains the server.
     pub(crate) fn is_server_configured(&self) -> bool {
         self.server.strong_count() > 0
