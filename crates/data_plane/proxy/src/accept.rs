@@ -78,7 +78,7 @@ pub(crate) async fn serve(
                     server_name,
                 };
                 // Spawn a smaller task; this future is sized for HTTP.
-                tokio::task::spawn_local(tcp::serve(connection, route));
+                connection.worker.scheduler.new_share().spawn(tcp::serve(connection, route));
                 return;
             }
         }
@@ -137,7 +137,7 @@ pub(crate) async fn serve(
     };
     if is_http2 {
         // Spawn a smaller task; this future is sized for HTTP/1.1.
-        tokio::task::spawn_local(http2::serve(connection));
+        http2::spawn(connection);
         return;
     }
     Session::new(connection).run().await;

@@ -125,7 +125,7 @@ pub(crate) fn spawn_connection(
     guard: LoadGuard,
 ) {
     let worker = Rc::clone(worker);
-    tokio::task::spawn_local(accept::serve(worker, stream, peer, entry_point, guard));
+    worker.scheduler.new_share().spawn(accept::serve(worker, stream, peer, entry_point, guard));
 }
 
 /// Accept backoff after an error, such as a lack of memory.

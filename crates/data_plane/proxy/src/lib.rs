@@ -13,6 +13,7 @@
 //!   `worker_pool.rs`, `worker_thread.rs`
 //! - Connections: `accept.rs`, then `http1/request_loop.rs` or `http2/connection_task.rs`; for QUIC
 //!   `quic/endpoint.rs`, then `http3/connection_task.rs`
+//! - Fairness between a worker's connections: `scheduler.rs`
 //! - QUIC packet steering to workers and processes: `quic/socket_group.rs`,
 //!   `quic/upgrade_forwarding.rs`
 //! - TCP: `tcp/match_route.rs` picks the router, `tcp/connect.rs` the server; `relay.rs` copies
@@ -96,6 +97,7 @@ mod proxy_protocol;
 mod quic;
 mod redis;
 mod relay;
+mod scheduler;
 mod tcp;
 mod tick_loop;
 mod tls_handshake;

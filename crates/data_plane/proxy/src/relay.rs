@@ -12,6 +12,7 @@ use bytes::Buf;
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
 use crate::net::{BufferedSocket, Pipe, PipePool, ReadSize};
 use crate::observe::transfer_stats::TransferStats;
+use crate::scheduler;
 
 /// One direction's progress.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -142,6 +143,7 @@ impl<'a> Direction<'a> {
 
     /// Relays the available data. Returns when it would block or has ended.
     fn poll(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let relayed_before = self.relayed_bytes.get();
         loop {
             let mut sink = self.sink.borrow_mut();
             match sink.poll_drain(context) {
@@ -166,6 +168,12 @@ impl<'a> Direction<'a> {
                 },
                 Flow::Failing(kind) => return Err(kind.into()),
                 Flow::Open => {}
+            }
+            if self.is_bulk_transfer
+                && self.relayed_bytes.get() > relayed_before
+                && scheduler::poll_yield(context).is_pending()
+            {
+                return Ok(());
             }
             let mut source = self.source.borrow_mut();
             if let Some(pipe) = self.acquire_pipe(&source, &sink) {

@@ -18,6 +18,7 @@ use crate::listener::EntryPoint;
 use crate::multiplexed::flood::AbuseCounters;
 use crate::net::PipePool;
 use crate::observe::{FailureLog, Observers};
+use crate::scheduler::Scheduler;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::server_watch::ServerWatches;
 use crate::worker_pool::{LoadGuard, WorkerPool};
@@ -27,6 +28,7 @@ pub(crate) struct Worker {
     /// Zero-based index.
     pub(crate) index: usize,
     pub(crate) clock: Rc<CoarseClock>,
+    pub(crate) scheduler: Rc<Scheduler>,
     pub(crate) connection_pool: Rc<ConnectionPool>,
     pub(crate) server_watches: ServerWatches,
     pub(crate) header_pool: Rc<HeaderListPool>,
@@ -57,6 +59,7 @@ impl Worker {
             let client = |is_unobserved| new_client(Weak::clone(this), is_unobserved);
             Self {
                 index,
+                scheduler: Scheduler::new(Rc::clone(&clock)),
                 clock,
 
                 connection_pool: Rc::default(),

@@ -56,6 +56,8 @@ async fn run(
     });
     let ticking = Rc::clone(&worker);
     tokio::task::spawn_local(async move { tick_loop::run(&ticking).await });
+    let scheduler = Rc::clone(&worker.scheduler);
+    tokio::task::spawn_local(async move { scheduler.run().await });
     let observers = Rc::clone(&worker.observers);
     tokio::task::spawn_local(async move { observers.run().await });
     while let Some(command) = commands.recv().await {
@@ -75,7 +77,7 @@ async fn run(
             }
             WorkerCommand::Quic(job) => {
                 let worker = Rc::clone(&worker);
-                tokio::task::spawn_local(async move {
+                worker.scheduler.new_infrastructure_share().spawn(async move {
                     if let Err(error) = quic::serve(job, worker).await {
                         tracing::error!(%error, "failed to serve http/3");
                     }

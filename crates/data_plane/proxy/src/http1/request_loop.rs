@@ -204,7 +204,7 @@ fn switch_to_http2(session: Rc<Session>) {
     let (socket, timer) = client.into_parts();
     let connection =
         NewConnection { worker, socket, timer, connection, settings, trusts_peer, load_guard };
-    tokio::task::spawn_local(http2::serve(connection));
+    http2::spawn(connection);
 }
 
 impl Session {

@@ -15,6 +15,7 @@ use http::{Method, StatusCode, Version};
 use crate::entry_point_settings::EntryPointSettings;
 use crate::http1::connection_state::ClientConnection;
 use crate::http1::splice::{BodyChunk, ZeroCopyState};
+use crate::scheduler;
 use crate::worker::Worker;
 
 /// Maximum bytes coalesced from small chunks before a write.
@@ -218,18 +219,14 @@ async fn stream_body(
                 match (written, body_error) {
                     (Poll::Ready(Ok(())), Some(error)) => return Poll::Ready(Err(error)),
                     (Poll::Ready(Ok(())), None) if is_finished => return Poll::Ready(Ok(())),
-                    (Poll::Ready(Ok(())), None) => {}
+                    (Poll::Ready(Ok(())), None) => ready!(scheduler::poll_yield(context)),
                     (other, _) => return other,
                 }
             }
             ready!(poll_writable(client, context))?;
             match zero_copy.poll_next(context, (client, &worker.pipes), body, remaining_length) {
                 Poll::Ready(Some(Ok(chunk))) => {
-                    let length = match &chunk {
-                        BodyChunk::Frame(BodyFrame::Data(data)) => data.len(),
-                        BodyChunk::Moved(length) => *length,
-                        BodyChunk::Frame(BodyFrame::Trailers(_)) => 0,
-                    };
+                    let length = chunk.data_length();
                     if let Some(rest) = &mut remaining_length {
                         let Some(remaining) = rest.checked_sub(length as u64) else {
                             client.transfer_stats.record_body_error(BodyError::Transform);
@@ -241,7 +238,10 @@ async fn stream_body(
                         BodyChunk::Frame(frame) => {
                             is_finished |= queue_frame(client, frame, is_chunked);
                         }
-                        BodyChunk::Moved(length) => client.transfer_stats.add_sent(length),
+                        BodyChunk::Moved(length) => {
+                            client.transfer_stats.add_sent(length);
+                            ready!(scheduler::poll_yield(context));
+                        }
                     }
                 }
                 Poll::Ready(None) if remaining_length.is_some_and(|rest| rest > 0) => {

@@ -22,6 +22,16 @@ pub(super) enum BodyChunk {
     Moved(usize),
 }
 
+impl BodyChunk {
+    pub(super) fn data_length(&self) -> usize {
+        match self {
+            Self::Frame(BodyFrame::Data(data)) => data.len(),
+            Self::Moved(length) => *length,
+            Self::Frame(BodyFrame::Trailers(_)) => 0,
+        }
+    }
+}
+
 /// The zero-copy state of a response body.
 #[derive(Default)]
 pub(super) struct ZeroCopyState {

@@ -21,6 +21,7 @@ use crate::http2::connection_io::Transport;
 use crate::multiplexed;
 use crate::multiplexed::flood::{LeakyBucket, increment};
 use crate::multiplexed::{OpenStreams, StreamJob};
+use crate::scheduler::TimeShare;
 use crate::worker::Worker;
 
 /// Fewer than 128 stalled request bodies do not block the others.
@@ -32,6 +33,7 @@ const READ_BUDGET_BYTES: usize = 64 * 1024;
 /// The state that all streams of a connection share.
 pub(crate) struct Session {
     pub(super) runners: Rc<RunnerPool<StreamJob<Self>>>,
+    pub(super) time_share: Rc<TimeShare>,
     pub(crate) worker: Rc<Worker>,
     pub(crate) connection: Rc<ClientConnectionInfo>,
     pub(crate) settings: Arc<EntryPointSettings>,
@@ -40,8 +42,13 @@ pub(crate) struct Session {
     pub(super) open_streams: OpenStreams,
 }
 
-/// Serves a connection until it closes.
-pub(crate) async fn serve(connection: NewConnection) {
+/// Serves a connection in a new task.
+pub(crate) fn spawn(connection: NewConnection) {
+    let time_share = connection.worker.scheduler.new_share();
+    Rc::clone(&time_share).spawn(serve(connection, time_share));
+}
+
+async fn serve(connection: NewConnection, time_share: Rc<TimeShare>) {
     let NewConnection {
         worker,
         socket,
@@ -54,6 +61,7 @@ pub(crate) async fn serve(connection: NewConnection) {
     let now = worker.clock.now();
     let session = Rc::new(Session {
         runners: worker.runners.for_job(),
+        time_share,
         connection,
         trusts_peer,
         transport: Transport::new(socket, advertised_settings(&settings), &worker.clock),

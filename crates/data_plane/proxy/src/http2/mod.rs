@@ -9,4 +9,4 @@ mod connection_task;
 mod stream_io;
 mod upload_windows;
 
-pub(crate) use self::connection_task::serve;
+pub(crate) use self::connection_task::spawn;

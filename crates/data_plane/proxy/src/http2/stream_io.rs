@@ -17,6 +17,7 @@ use crate::http::client_connection_state::ClientContext;
 use crate::http2::connection_task::Session;
 use crate::multiplexed::flood::AbuseCounters;
 use crate::multiplexed::{AbortReason, OpenStreams, StreamJob, StreamProtocol};
+use crate::scheduler::TimeShare;
 use crate::upstream::loop_detection;
 use crate::worker::Worker;
 
@@ -37,6 +38,10 @@ impl StreamProtocol for Session {
 
     fn abuse_counters(worker: &Worker) -> &AbuseCounters {
         worker.http2_counters()
+    }
+
+    fn time_share(&self) -> Rc<TimeShare> {
+        Rc::clone(&self.time_share)
     }
 
     fn runners(&self) -> &Rc<RunnerPool<StreamJob<Self>>> {

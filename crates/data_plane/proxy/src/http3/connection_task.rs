@@ -28,6 +28,7 @@ use crate::multiplexed;
 use crate::multiplexed::flood::{AbuseCounters, LeakyBucket, increment};
 use crate::multiplexed::{OpenStreams, StreamJob};
 use crate::quic::ready_list::QuicConnection;
+use crate::scheduler::TimeShare;
 use crate::worker::Worker;
 
 /// Timeout for the client's SETTINGS.
@@ -40,6 +41,7 @@ const REQUEST_STREAM_ID_MAX: u64 = (1 << 62) - 4;
 /// The state that all streams of a connection share.
 pub(crate) struct Session {
     pub(super) runners: Rc<RunnerPool<StreamJob<Self>>>,
+    pub(super) time_share: Rc<TimeShare>,
     pub(super) worker: Rc<Worker>,
     pub(super) connection: Rc<ClientConnectionInfo>,
     pub(super) settings: Arc<EntryPointSettings>,
@@ -98,6 +100,7 @@ impl Session {
         let now = worker.clock.now();
         let session = Rc::new(Self {
             runners: worker.runners.for_job(),
+            time_share: worker.scheduler.new_share(),
             connection: Rc::new(ClientConnectionInfo::new(
                 peer,
                 local,

@@ -21,6 +21,7 @@ use crate::http::client_connection_state::ClientContext;
 use crate::multiplexed::flood::{AbuseCounters, increment};
 use crate::multiplexed::{AbortReason, OpenStreams, StreamJob, StreamProtocol};
 use crate::net::CHUNK_DEFAULT;
+use crate::scheduler::TimeShare;
 use crate::worker::Worker;
 
 impl StreamProtocol for Session {
@@ -41,6 +42,10 @@ impl StreamProtocol for Session {
 
     fn abuse_counters(worker: &Worker) -> &AbuseCounters {
         worker.http3_counters()
+    }
+
+    fn time_share(&self) -> Rc<TimeShare> {
+        Rc::clone(&self.time_share)
     }
 
     fn runners(&self) -> &Rc<RunnerPool<StreamJob<Self>>> {

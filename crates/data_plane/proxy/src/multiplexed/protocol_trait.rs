@@ -13,6 +13,7 @@ use crate::future_pool::RunnerPool;
 use crate::http::client_connection_state::ClientContext;
 use crate::multiplexed::flood::AbuseCounters;
 use crate::multiplexed::{OpenStreams, StreamJob};
+use crate::scheduler::TimeShare;
 use crate::worker::Worker;
 
 /// A multiplexed client connection, shared by all its streams.
@@ -31,6 +32,8 @@ pub(crate) trait StreamProtocol: Sized + 'static {
 
     /// Returns the abuse protection counters.
     fn abuse_counters(worker: &Worker) -> &AbuseCounters;
+
+    fn time_share(&self) -> Rc<TimeShare>;
 
     fn runners(&self) -> &Rc<RunnerPool<StreamJob<Self>>>;
 

@@ -16,6 +16,7 @@ use crate::http::exchange_client::ClientStream;
 use crate::http::hop_by_hop;
 use crate::multiplexed::{Stream, StreamProtocol};
 use crate::net::CHUNK_DEFAULT;
+use crate::scheduler;
 
 /// Chunks shorter than this are coalesced into one DATA frame.
 const COALESCE_THRESHOLD: usize = 4 * 1024;
@@ -155,6 +156,9 @@ impl<C: StreamProtocol> BodySender<'_, C> {
                 if matches!(self.body_end, Some(End::Nothing)) {
                     return Poll::Ready(Ok(()));
                 }
+                if self.remaining_length != Some(0) {
+                    ready!(scheduler::poll_yield(context));
+                }
             }
             match self.body_end.take() {
                 None => {}
@@ -250,6 +254,9 @@ impl<C: StreamProtocol> BodySender<'_, C> {
                     let end_stream =
                         self.pending_data.is_empty() && matches!(self.body_end, Some(End::Nothing));
                     self.send_frame(data, end_stream)?;
+                    if !self.pending_data.is_empty() {
+                        ready!(scheduler::poll_yield(context));
+                    }
                 }
                 Poll::Ready(Err(_)) => return Poll::Ready(Err(self.mark_disconnected())),
                 Poll::Pending if self.stream.timer.poll_expired(context) => {

@@ -87,7 +87,7 @@ pub(crate) fn start_stream<C: StreamProtocol>(
             if status == StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE {
                 record_aborted_stream(&**session);
             }
-            tokio::task::spawn_local(async move {
+            session.time_share().spawn(async move {
                 serve_stream::reject_head(&guard.session, guard.stream_id, status).await;
             });
             return;
@@ -104,7 +104,7 @@ pub(crate) fn start_stream<C: StreamProtocol>(
     }
     let runners = Rc::clone(session.runners());
     let runner = runners.assign(StreamJob { guard, head });
-    tokio::task::spawn_local(async move { runners.run(runner).await });
+    session.time_share().spawn(async move { runners.run(runner).await });
 }
 
 /// Counts a stream that ended without its response.

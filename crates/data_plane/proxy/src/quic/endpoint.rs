@@ -35,6 +35,7 @@ use super::upgrade_forwarding::{ForwardReceiver, ForwardSender};
 use crate::http3::Session;
 use crate::listener::EntryPoint;
 use crate::observe::certificate_rejection_log::log_quic_failure;
+use crate::scheduler;
 use crate::worker::Worker;
 use crate::worker_pool::LoadGuard;
 
@@ -72,8 +73,6 @@ struct Endpoint {
     /// Buffer for responses to datagrams that belong to no connection.
     response_buffer: Vec<u8>,
     receive_queue: VecDeque<ReceivedDatagram>,
-    /// Spare allocation for the ready list.
-    spare_ready_list: Vec<ConnectionHandle>,
     /// The connection that received the last datagrams. Its events are not handled yet.
     pending_connection: Option<ConnectionHandle>,
     /// Requests started in this turn.
@@ -195,7 +194,7 @@ impl Endpoint {
             send_buffer: Vec::new(),
             response_buffer: Vec::new(),
             receive_queue: VecDeque::new(),
-            spare_ready_list: Vec::new(),
+
             pending_connection: None,
             started_request_count: 0,
         })
@@ -389,17 +388,16 @@ impl Endpoint {
                 return;
             }
         }
-        let mut list = self.ready_list.swap(std::mem::take(&mut self.spare_ready_list));
-        let mut pending = list.drain(..);
-        for connection in pending.by_ref() {
+        for _ in 0..self.ready_list.len() {
+            let Some(connection) = self.ready_list.pop() else { break };
             self.transmit_connection(connection, now);
-            if self.blocked_transmit.is_some() {
-                context.waker().wake_by_ref();
+            if self.blocked_transmit.is_some() || scheduler::poll_yield(context).is_pending() {
                 break;
             }
         }
-        pending.for_each(|connection| self.ready_list.add(connection));
-        self.spare_ready_list = list;
+        if self.ready_list.len() > 0 {
+            context.waker().wake_by_ref();
+        }
     }
 
     fn transmit_connection(&mut self, connection: ConnectionHandle, now: Instant) {

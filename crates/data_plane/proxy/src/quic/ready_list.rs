@@ -1,9 +1,10 @@
 //! hot path
 //!
 //! QUIC connections shared between their streams and the endpoint task. A connection with pending
-//! output joins the ready list, and all ready connections transmit in one turn.
+//! output joins the ready list, and ready connections transmit in turn.
 
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::Waker;
 
@@ -12,7 +13,7 @@ use quinn_proto::{Connection, ConnectionHandle};
 /// The connections of a socket that need a turn.
 #[derive(Default)]
 pub(super) struct ReadyList {
-    connections: RefCell<Vec<ConnectionHandle>>,
+    connections: RefCell<VecDeque<ConnectionHandle>>,
     /// The waker of the endpoint task.
     task_waker: RefCell<Option<Waker>>,
 }
@@ -28,16 +29,18 @@ impl ReadyList {
 
     pub(super) fn add(&self, connection: ConnectionHandle) {
         let mut connections = self.connections.borrow_mut();
-        connections.push(connection);
+        connections.push_back(connection);
         if let Some(task) = self.task_waker.borrow().as_ref().filter(|_| connections.len() == 1) {
             task.wake_by_ref();
         }
     }
 
-    /// Takes the list and replaces it with an empty one.
-    pub(super) fn swap(&self, empty: Vec<ConnectionHandle>) -> Vec<ConnectionHandle> {
-        debug_assert!(empty.is_empty(), "the replacement list must be empty");
-        self.connections.replace(empty)
+    pub(super) fn len(&self) -> usize {
+        self.connections.borrow().len()
+    }
+
+    pub(super) fn pop(&self) -> Option<ConnectionHandle> {
+        self.connections.borrow_mut().pop_front()
     }
 }
 

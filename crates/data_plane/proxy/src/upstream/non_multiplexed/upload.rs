@@ -17,6 +17,7 @@ use tokio::time::Sleep;
 
 use crate::http1::connection_state::ClientBody;
 use crate::net::{BULK_CHUNK_MIN, BufferedSocket, Pipe, PipePool, SPLICE_LENGTH_MIN};
+use crate::scheduler;
 use crate::upstream::protocol_trait::UploadFraming;
 
 /// Sends a body.
@@ -89,6 +90,7 @@ impl BodyUpload {
         socket: &RefCell<BufferedSocket>,
         context: &mut Context<'_>,
     ) -> Poll<Result<(), UploadError>> {
+        let read_before = self.read_bytes;
         loop {
             if !socket.borrow().is_drained() {
                 ready!(socket.borrow_mut().poll_drain(context))
@@ -105,6 +107,13 @@ impl BodyUpload {
             if let Some(timeout) = &mut self.continue_timer {
                 ready!(timeout.as_mut().poll(context));
                 self.continue_timer = None;
+            }
+            // The end never waits: a response that overtakes it would cost the connection.
+            if self.is_bulk_transfer
+                && self.read_bytes > read_before
+                && self.remaining_length != Some(0)
+            {
+                ready!(scheduler::poll_yield(context));
             }
             if let Some(moved) = self.poll_splice(socket, context) {
                 ready!(moved)?;
