@@ -40,7 +40,7 @@
 //!
 //! - Forwarding: `upstream/forward.rs`, then `upstream/non_multiplexed/send.rs` or
 //!   `upstream/http2/send.rs`
-//! - Idle connections: `upstream/pool.rs`, `upstream/idle_expiry.rs`
+//! - Idle connections: `upstream/pool.rs`, `upstream/idle_expiry.rs`, `upstream/idle_list.rs`
 //! - Pinned connections (NTLM): `upstream/ntlm_pinning.rs`
 //! - Closing connections to a server that is down: `upstream/server_watch.rs`;
 //!   `crates/control_plane/control/src/health/mod.rs` keeps its check running

@@ -62,7 +62,7 @@ impl Worker {
                 scheduler: Scheduler::new(Rc::clone(&clock)),
                 clock,
 
-                connection_pool: Rc::default(),
+                connection_pool: Rc::new(ConnectionPool::new(workers.idle_directory.clone())),
                 server_watches: ServerWatches::default(),
                 header_pool,
                 pipes: Rc::default(),

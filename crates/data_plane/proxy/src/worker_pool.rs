@@ -17,6 +17,7 @@ use crate::listener::{EntryPoint, ListenerJob, SiteCheckJob};
 use crate::multiplexed::flood::AbuseCounters;
 use crate::observe::FailureLog;
 use crate::quic::socket_group::SocketJob;
+use crate::upstream::idle_list::IdleDirectory;
 
 /// All workers, and the state that they share.
 pub(crate) struct WorkerPool {
@@ -24,6 +25,8 @@ pub(crate) struct WorkerPool {
     pub(crate) http2_counters: AbuseCounters,
     pub(crate) http3_counters: AbuseCounters,
     pub(crate) failure_log: FailureLog,
+    /// `None` with a single worker.
+    pub(crate) idle_directory: Option<Arc<IdleDirectory>>,
     /// The listeners that have stopped accepting for lack of file descriptors.
     pub(crate) stalled_listeners: LiveGauge,
     is_draining: AtomicBool,
@@ -58,6 +61,7 @@ impl WorkerPool {
             http2_counters: AbuseCounters::default(),
             http3_counters: AbuseCounters::default(),
             failure_log: FailureLog::default(),
+            idle_directory: (count.get() > 1).then(Arc::default),
             stalled_listeners: LiveGauge::default(),
             is_draining: AtomicBool::new(false),
             handles,

@@ -5,6 +5,7 @@
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
+use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -303,6 +304,18 @@ impl Socket {
             Poll::Ready(Ok(ready)) => ready,
             Poll::Ready(Err(_)) | Poll::Pending => Ready::EMPTY,
         }
+    }
+
+    /// Registers the socket with this thread's runtime, and removes it from its previous one. That
+    /// needs a new descriptor, because a TLS stream does not give up its socket.
+    pub(crate) fn move_to_this_worker(&mut self) -> io::Result<()> {
+        let stream = match self {
+            Self::Plain(stream) => stream,
+            Self::Accepted(stream) => &mut stream.get_mut().0.stream,
+            Self::Connected(stream) => &mut stream.get_mut().0.stream,
+        };
+        *stream = TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     pub(crate) fn tcp(&self) -> &TcpStream {

@@ -2,10 +2,10 @@
 //!
 //! A worker's upstream connection pool: idle HTTP/1.1 connections and all HTTP/2 connections.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak as LocalWeak};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,7 @@ use crate::coarse_clock::CoarseClock;
 use crate::upstream::connect::ClientAddresses;
 use crate::upstream::http2::pool::Http2Pool;
 use crate::upstream::idle_expiry::{IdleExpiry, NextSweep};
+use crate::upstream::idle_list::{IdleConnection, IdleDirectory, IdleList, SharingKey};
 use crate::upstream::non_multiplexed::connection::Connection;
 use crate::upstream::ntlm_pinning::{PinOwner, PinRegistry};
 
@@ -36,6 +37,8 @@ const SOFT_IDLE_LIMIT_MIN: usize = 200;
 pub(crate) struct ConnectionPool {
     connections_by_server: RefCell<HashMap<Key, Connections>>,
     pin_registry: PinRegistry,
+    /// Present if other workers may take idle connections.
+    directory: Option<Arc<IdleDirectory>>,
     next_sweep: Rc<NextSweep>,
     /// Set for a pool whose connections depend on the client.
     pub(crate) client: Option<ClientAddresses>,
@@ -47,20 +50,12 @@ pub(crate) struct ConnectionPool {
 }
 
 /// The connections to one server over one transport.
-#[derive(Default)]
 struct Connections {
-    idle: Vec<IdleConnection>,
+    idle: IdleList,
     /// Present for servers that may speak HTTP/2.
     http2_pool: Option<Rc<Http2Pool>>,
     /// Requests that wait for an idle connection, in FIFO order.
     waiters: VecDeque<LocalWeak<WaiterSlot>>,
-}
-
-struct IdleConnection {
-    connection: Box<Connection>,
-    expiry: IdleExpiry,
-    /// Dead once no snapshot contains the server.
-    server: Weak<Server>,
 }
 
 /// A connection checked out for one request.
@@ -80,6 +75,28 @@ pub(crate) struct ConnectionLease {
 }
 
 impl ConnectionPool {
+    pub(crate) fn new(directory: Option<Arc<IdleDirectory>>) -> Self {
+        Self { directory, ..Self::default() }
+    }
+
+    fn sharing_key(&self, (endpoint_id, transport_id): Key) -> SharingKey {
+        SharingKey { endpoint_id, transport_id, port: self.client.map(|it| it.destination.port()) }
+    }
+
+    fn connections(&self, key: Key) -> RefMut<'_, Connections> {
+        RefMut::map(self.connections_by_server.borrow_mut(), |servers| {
+            servers.entry(key).or_insert_with(|| Connections {
+                idle: IdleList::new(self.directory.as_ref(), self.sharing_key(key)),
+                http2_pool: None,
+                waiters: VecDeque::new(),
+            })
+        })
+    }
+
+    fn steal(&self, key: Key) -> Option<IdleConnection> {
+        self.directory.as_ref()?.steal(self.sharing_key(key))
+    }
+
     /// Returns the pool to use instead of this one if the connections depend on the client.
     #[inline]
     pub(crate) fn for_client(
@@ -97,6 +114,7 @@ impl ConnectionPool {
         let create = || Self {
             client: Some(ClientAddresses { source: client.peer, destination: client.local }),
             next_sweep: Rc::clone(&self.next_sweep),
+            directory: self.directory.clone().filter(|_| !is_private),
             ..Self::default()
         };
         if !is_private {
@@ -121,15 +139,14 @@ impl ConnectionPool {
 
     /// Closes the idle connections to a server, which are likely to share the fate of a silent one.
     pub(crate) fn close_idle_to(&self, server: &Server, transport: &HttpServersTransport) {
-        let mut servers = self.connections_by_server.borrow_mut();
-        if let Some(connections) = servers.get_mut(&(server.endpoint.id, transport.id)) {
-            connections.idle.clear();
-        }
+        let key = (server.endpoint.id, transport.id);
+        self.connections(key).idle.clear();
+        while self.steal(key).is_some() {}
     }
 
     /// Takes the most recently used idle connection that is open and has not expired. With
     /// `should_probe`, a system call checks that it is open; otherwise the last event loop turn
-    /// does.
+    /// does. Without one, it takes another worker's.
     pub(crate) fn checkout(
         self: &Rc<Self>,
         server: &Arc<Server>,
@@ -137,31 +154,27 @@ impl ConnectionPool {
         should_probe: bool,
         now: Instant,
     ) -> Option<ConnectionLease> {
+        let key = (server.endpoint.id, transport.id);
         let mut servers = self.connections_by_server.borrow_mut();
-        let connections = servers.get_mut(&(server.endpoint.id, transport.id))?;
-        while let Some(idle) = connections.idle.pop() {
-            if idle.expiry.has_passed(now) {
+        let mut own = servers.get_mut(&key);
+        loop {
+            let (mut idle, is_stolen) = match own.as_mut().and_then(|own| own.idle.pop()) {
+                Some(idle) => (idle, false),
+                None if own.as_ref().is_some_and(|own| own.has_http2()) => return None,
+                None => (self.steal(key)?, true),
+            };
+            let socket = &mut idle.connection.socket.get_mut().stream;
+            if idle.expiry.has_passed(now) || (is_stolen && socket.move_to_this_worker().is_err()) {
                 continue;
             }
-            let is_usable = {
-                let socket = idle.connection.socket.borrow();
-                socket.stream.is_reusable() && (!should_probe || socket.stream.probe_reusable())
-            };
-            if is_usable {
+            if socket.is_reusable() && (!(should_probe || is_stolen) || socket.probe_reusable()) {
                 return Some(ConnectionLease {
-                    connection: idle.connection,
                     is_reused: true,
-                    server: Arc::clone(server),
-                    transport: Arc::clone(transport),
-                    pool: Rc::clone(self),
-                    keeps_alive: Cell::new(false),
-                    pin_owner: RefCell::new(None),
-                    in_flight: Cell::new(None),
+                    ..self.lease_new(idle.connection, server, transport)
                 });
             }
             server.endpoint.mark_address_stale();
         }
-        None
     }
 
     /// Wraps a new connection in a lease.
@@ -191,8 +204,7 @@ impl ConnectionPool {
     ) -> PoolWaiter {
         let key = (server.endpoint.id, transport.id);
         let slot = Rc::<WaiterSlot>::default();
-        let mut servers = self.connections_by_server.borrow_mut();
-        let connections = servers.entry(key).or_default();
+        let mut connections = self.connections(key);
         match connections.idle.pop() {
             Some(idle) => slot.deliver(idle),
             None => connections.waiters.push_back(Rc::downgrade(&slot)),
@@ -207,8 +219,7 @@ impl ConnectionPool {
         transport: &Arc<HttpServersTransport>,
         clock: &Rc<CoarseClock>,
     ) -> Rc<Http2Pool> {
-        let mut servers = self.connections_by_server.borrow_mut();
-        let connections = servers.entry((server.endpoint.id, transport.id)).or_default();
+        let mut connections = self.connections((server.endpoint.id, transport.id));
         let http2_pool = &mut connections.http2_pool;
         Rc::clone(http2_pool.get_or_insert_with(|| {
             Http2Pool::new(server, transport, self.client, clock, &self.next_sweep)
@@ -319,13 +330,7 @@ impl PoolWaiter {
     pub(crate) fn poll(&mut self, context: &Context<'_>) -> Poll<()> {
         match self.slot.connection.take() {
             Some(idle) => {
-                self.pool
-                    .connections_by_server
-                    .borrow_mut()
-                    .entry(self.key)
-                    .or_default()
-                    .idle
-                    .push(idle);
+                self.pool.connections(self.key).idle.push(idle);
                 Poll::Ready(())
             }
             None => {
@@ -340,12 +345,7 @@ impl Drop for PoolWaiter {
     /// Passes an unused connection to the next waiter.
     fn drop(&mut self) {
         if let Some(idle) = self.slot.connection.take() {
-            self.pool
-                .connections_by_server
-                .borrow_mut()
-                .entry(self.key)
-                .or_default()
-                .offer_to_waiters(idle);
+            self.pool.connections(self.key).offer_to_waiters(idle);
         }
     }
 }
@@ -381,8 +381,7 @@ impl ConnectionLease {
         if connection.is_single_use || has_stale_address(&connection, &server) {
             return;
         }
-        let mut servers = pool.connections_by_server.borrow_mut();
-        let connections = servers.entry((server.endpoint.id, transport.id)).or_default();
+        let mut connections = pool.connections((server.endpoint.id, transport.id));
         let is_surplus = connections.idle.len() >= transport.max_idle_connections;
         let timeout = match transport.idle_timeout {
             timeout if is_surplus => {

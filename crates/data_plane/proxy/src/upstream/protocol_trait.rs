@@ -15,7 +15,7 @@ use crate::http::request_origin::Downstream;
 use crate::http1::framing::BodyFraming;
 
 /// The protocol of a connection that carries one request at a time.
-pub(crate) trait UpstreamProtocol {
+pub(crate) trait UpstreamProtocol: Send {
     /// Writes the head of a request with the given body length, and returns the body's framing.
     fn write_head(
         &mut self,

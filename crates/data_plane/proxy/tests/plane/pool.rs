@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use config::dynamic::ForwardingTimeouts;
 
-use crate::support::{End, Peer, Rig, Server, Setup, get, ok, post};
+use crate::support::{Answering, End, Peer, Rig, Server, Setup, get, ok, post};
 
 /// A data plane with one idle connection to the server, and a client.
 fn with_idle_connection() -> (Server, Rig, Peer, Peer) {
@@ -28,6 +28,38 @@ fn other_clients_use_an_idle_connection() {
     peer.send(ok("second"));
     assert_eq!(other.answer().text(), "second");
     assert!(!server.was_connected_again());
+}
+
+#[test]
+fn workers_share_idle_connections_unless_they_are_pinned() {
+    for (header, expected) in
+        [("", [0, 0, 0, 0, 0, 0]), ("Authorization: NTLM abcd\r\n", [0, 1, 2, 0, 1, 2])]
+    {
+        let server = Answering::with_paths();
+        let rig = Setup { workers: 4, ..Setup::new(server.address) }.start();
+        // Each client goes to the worker with the fewest.
+        let mut clients = [rig.client(), rig.client(), rig.client()];
+        for turn in 0..6 {
+            clients[turn % 3].send(format!("GET /{turn} HTTP/1.1\r\nHost: a\r\n{header}\r\n"));
+            assert_eq!(clients[turn % 3].answer().text(), format!("/{turn}"));
+        }
+        let connections: Vec<_> = server.log().iter().map(|(number, _)| *number).collect();
+        assert_eq!(connections, expected);
+    }
+}
+
+#[test]
+fn a_closed_connection_of_another_worker_costs_no_request() {
+    let server = Server::start();
+    let rig = Setup { workers: 2, ..Setup::new(server.address) }.start();
+    let mut clients = [rig.client(), rig.client()];
+    for turn in 0..20 {
+        clients[turn % 2].send(post("/", "body"));
+        let mut peer = server.accept();
+        peer.request();
+        peer.send(ok("done"));
+        assert_eq!(clients[turn % 2].answer().text(), "done");
+    }
 }
 
 #[test]

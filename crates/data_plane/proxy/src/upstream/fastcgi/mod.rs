@@ -7,8 +7,8 @@
 
 mod response;
 
-use std::cell::Cell;
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::BytesMut;
 use codec::fastcgi::{CgiHeadParser, FastCgiParamsWriter, put_stdin_header};
@@ -32,12 +32,12 @@ pub(crate) struct FastCgi {
     head_parser: CgiHeadParser,
     has_response_started: bool,
     /// The server has sent `END_REQUEST`.
-    has_ended: Rc<Cell<bool>>,
+    has_ended: Arc<AtomicBool>,
 }
 
 impl FastCgi {
     pub(crate) fn new(server: &Server) -> Self {
-        let has_ended = Rc::default();
+        let has_ended = Arc::default();
         Self {
             decoder: Some(ResponseDecoder::new(&server.url, &has_ended)),
             head_parser: CgiHeadParser::new(RESPONSE_LIMITS),
@@ -127,6 +127,6 @@ impl UpstreamProtocol for FastCgi {
     }
 
     fn is_server_still_working(&self) -> bool {
-        !self.has_ended.get()
+        !self.has_ended.load(Ordering::Relaxed)
     }
 }

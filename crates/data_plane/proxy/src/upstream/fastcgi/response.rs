@@ -2,9 +2,8 @@
 //!
 //! Decodes a FastCGI server's output: the response and the application's stderr.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use codec::ChunkedEvent;
@@ -23,7 +22,7 @@ pub(super) struct ResponseDecoder {
     pub(super) script: Option<Arc<CgiScript>>,
     /// Remaining stderr bytes that may be logged.
     stderr_budget: usize,
-    has_ended: Rc<Cell<bool>>,
+    has_ended: Arc<AtomicBool>,
 }
 
 /// The next part of the response.
@@ -39,14 +38,14 @@ pub(super) enum ResponsePart {
 const STDERR_BYTES_MAX: usize = 8 << 10;
 
 impl ResponseDecoder {
-    pub(super) fn new(server: &Arc<str>, has_ended: &Rc<Cell<bool>>) -> Self {
+    pub(super) fn new(server: &Arc<str>, has_ended: &Arc<AtomicBool>) -> Self {
         Self {
             record_reader: FastCgiRecordReader::default(),
             initial_data: Bytes::new(),
             server_url: Arc::clone(server),
             script: None,
             stderr_budget: STDERR_BYTES_MAX,
-            has_ended: Rc::clone(has_ended),
+            has_ended: Arc::clone(has_ended),
         }
     }
 
@@ -54,7 +53,7 @@ impl ResponseDecoder {
         &mut self,
         input: &mut BytesMut,
     ) -> Result<ResponsePart, FastCgiRecordError> {
-        if self.has_ended.get() {
+        if self.has_ended.load(Ordering::Relaxed) {
             return Ok(ResponsePart::End);
         }
         loop {
@@ -63,7 +62,7 @@ impl ResponseDecoder {
                 Some(FastCgiRecordEvent::Data(data)) => return Ok(ResponsePart::Data(data)),
                 Some(FastCgiRecordEvent::Error(text)) => self.log_stderr(&text),
                 Some(FastCgiRecordEvent::End) => {
-                    self.has_ended.set(true);
+                    self.has_ended.store(true, Ordering::Relaxed);
                     return Ok(ResponsePart::End);
                 }
             }

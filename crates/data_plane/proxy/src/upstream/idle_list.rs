@@ -1,0 +1,120 @@
+//! Idle upstream connections, which other workers may take before they dial.
+//!
+//! Each list is a work-stealing deque. Its worker takes the newest connection without a lock, and
+//! the others take the oldest. Only a pool miss locks the directory of lists.
+
+use std::sync::{Arc, PoisonError, RwLock, Weak};
+
+use crossbeam_deque::{Stealer, Worker};
+use foldhash::HashMap;
+use routing::Server;
+
+use crate::upstream::idle_expiry::IdleExpiry;
+use crate::upstream::non_multiplexed::connection::Connection;
+
+pub(super) struct IdleConnection {
+    pub(super) connection: Box<Connection>,
+    pub(super) expiry: IdleExpiry,
+    /// Dead once no snapshot contains the server.
+    pub(super) server: Weak<Server>,
+}
+
+/// Connections with equal keys are interchangeable.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct SharingKey {
+    pub(super) endpoint_id: u64,
+    pub(super) transport_id: u64,
+    /// For `useClientPort`.
+    pub(super) port: Option<u16>,
+}
+
+type ListHandle = Arc<Stealer<IdleConnection>>;
+
+/// The shared lists of all workers.
+#[derive(Default)]
+pub(crate) struct IdleDirectory(RwLock<HashMap<SharingKey, Vec<ListHandle>>>);
+
+impl IdleDirectory {
+    /// Takes a connection from any worker. It is still registered with that worker's runtime.
+    pub(super) fn steal(&self, key: SharingKey) -> Option<IdleConnection> {
+        let lists = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        lists
+            .get(&key)?
+            .iter()
+            .filter(|list| !list.is_empty())
+            .find_map(|list| list.steal().success())
+    }
+}
+
+/// One worker's idle connections to one server.
+pub(super) enum IdleList {
+    /// A deque takes 2 KiB, which is too much for a pool per client.
+    Private(Vec<IdleConnection>),
+    Shared(Box<SharedList>),
+}
+
+pub(super) struct SharedList {
+    deque: Worker<IdleConnection>,
+    directory: Arc<IdleDirectory>,
+    key: SharingKey,
+    handle: ListHandle,
+}
+
+impl IdleList {
+    /// Without a directory, the list is private.
+    pub(super) fn new(directory: Option<&Arc<IdleDirectory>>, key: SharingKey) -> Self {
+        let Some(directory) = directory else { return Self::Private(Vec::new()) };
+        let deque = Worker::new_lifo();
+        let handle = Arc::new(deque.stealer());
+        let mut lists = directory.0.write().unwrap_or_else(PoisonError::into_inner);
+        lists.entry(key).or_default().push(Arc::clone(&handle));
+        Self::Shared(Box::new(SharedList { deque, directory: Arc::clone(directory), key, handle }))
+    }
+
+    pub(super) fn push(&mut self, idle: IdleConnection) {
+        match self {
+            Self::Private(list) => list.push(idle),
+            Self::Shared(list) => list.deque.push(idle),
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<IdleConnection> {
+        match self {
+            Self::Private(list) => list.pop(),
+            Self::Shared(list) => list.deque.pop(),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Private(list) => list.len(),
+            Self::Shared(list) => list.deque.len(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Closes the connections that fail a test, and keeps the order of the others.
+    pub(super) fn retain(&mut self, keeps: impl FnMut(&IdleConnection) -> bool) {
+        let kept: Vec<_> = std::iter::from_fn(|| self.pop()).filter(keeps).collect();
+        kept.into_iter().rev().for_each(|idle| self.push(idle));
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.retain(|_| false);
+    }
+}
+
+impl Drop for SharedList {
+    fn drop(&mut self) {
+        let Self { directory, key, handle, .. } = &*self;
+        let mut lists = directory.0.write().unwrap_or_else(PoisonError::into_inner);
+        let Some(handles) = lists.get_mut(key) else { return };
+        handles.retain(|other| !Arc::ptr_eq(other, handle));
+        if handles.is_empty() {
+            lists.remove(key);
+        }
+    }
+}
