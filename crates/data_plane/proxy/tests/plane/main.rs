@@ -9,6 +9,7 @@ mod desync;
 mod drain;
 mod fd_exhaustion_fairness;
 mod files;
+mod flow_control;
 mod http2;
 mod http2_upstreams;
 mod interim;

@@ -1,0 +1,76 @@
+//! Receive windows grow while data is consumed, and only then.
+
+use std::thread;
+use std::time::Duration;
+
+use crate::support::raw_http2_client::{
+    DATA, Frames, SETTINGS, WINDOW_UPDATE, encode_frame, encode_post_headers,
+};
+use crate::support::{Rig, Server, Setup, get, raw_http2_server};
+
+const FRAME: usize = 16 * 1024;
+const ROUND_TRIP: Duration = Duration::from_millis(500);
+
+#[test]
+fn a_consumed_upload_gets_a_larger_window() {
+    const LENGTH: usize = 8 << 20;
+    let server = Server::start();
+    let rig = Rig::new(server.address);
+    let mut client = Frames::connect(rig.address);
+    client.send(encode_post_headers(1, "/", &[(b"content-length", b"100000000")]));
+    let settings = client.until(SETTINGS).expect("settings");
+    client.until(SETTINGS).expect("an acknowledgment");
+    assert!(client.peer.is_silent_for(ROUND_TRIP), "credit before any data");
+    client.answer(&settings);
+    let mut upstream = server.accept();
+    let reader = thread::spawn(move || {
+        upstream.head();
+        upstream.bytes(LENGTH);
+        upstream
+    });
+    let (mut credit, mut credit_max) = (128 * 1024, 0);
+    for _ in 0..LENGTH / FRAME {
+        while credit < FRAME {
+            let update = client.until(WINDOW_UPDATE).expect("credit");
+            if update.stream_id == 1 {
+                credit +=
+                    u32::from_be_bytes(update.payload.try_into().expect("four bytes")) as usize;
+            }
+        }
+        credit_max = credit_max.max(credit);
+        credit -= FRAME;
+        client.send(encode_frame(DATA, 0, 1, &[b'x'; FRAME]));
+    }
+    reader.join().expect("the upstream reads everything");
+    assert!((256 << 10..=16 << 20).contains(&credit_max), "{credit_max}");
+}
+
+#[test]
+fn a_distant_upstream_gets_a_larger_window_for_one_response() {
+    let server = Server::start();
+    let rig = Setup::h2c(server.address).start();
+    let mut client = rig.client_sending(get("/"));
+    assert!(client.is_silent_for(ROUND_TRIP), "a response before the upstream's SETTINGS");
+    let mut upstream = raw_http2_server::Frames::accept(&server, &[]);
+    let stream = upstream.request();
+    let reader = thread::spawn(move || client.answer().text().len());
+    upstream.head(stream, 200, &[], false);
+    (0..64).for_each(|_| upstream.data(stream, &[b'x'; FRAME], false));
+    let next_window = |upstream: &mut raw_http2_server::Frames| loop {
+        if let [0, 4, a, b, c, d] = upstream.next(&[SETTINGS]).payload[..] {
+            return u32::from_be_bytes([a, b, c, d]);
+        }
+    };
+    assert!(next_window(&mut upstream) >= 2 << 20);
+
+    // Another request does not inherit that window.
+    let mut other = rig.client_sending(get("/"));
+    let mut second = raw_http2_server::Frames::accept(&server, &[]);
+    let other_stream = second.request();
+    second.answer(other_stream, "other");
+    assert_eq!(other.answer().text(), "other");
+
+    upstream.data(stream, b"", true);
+    assert_eq!(reader.join().expect("a response"), 1 << 20);
+    while next_window(&mut upstream) != 1 << 20 {}
+}
