@@ -251,7 +251,7 @@ endpoints:
   GET /api/traffic/history:
     summary: Get up to 24 hours of traffic
     json: TrafficHistory
-    parameters: [hours, entryPoint, router, service, node]
+    parameters: [hours, days, sites, entryPoint, router, service, node]
   GET /api/traffic/entrypoints:
     summary: List the last minute of each entry point
     page: RatesView
@@ -336,6 +336,21 @@ endpoints:
     summary: Set the contact address for CAs (owners only)
     body: ContactRequest
     json: AcmeContact
+  GET /api/edit/settings/{section}:
+    summary: List the entries of a section of the Settings page, without secrets (owners only)
+    json: SettingsSection
+  POST /api/edit/settings/{section}:
+    summary: Add, change or remove an entry (owners only)
+    body: settings::EntryChange
+    json: SettingsSection
+  POST /api/edit/settings/{section}/{name}/test:
+    summary: Test an entry (owners only)
+    body: Empty
+    json: Empty
+  POST /api/edit/backup:
+    summary: Download a backup (owners only)
+    body: BackupRequest
+    media: application/gzip
   GET /api/edit/schema:
     summary: List the dynamic options, for forms
     json: FormOptions
@@ -395,6 +410,8 @@ parameters:
   details: {description: Adds findings and traffic., schema: {type: boolean}}
   steps: {description: The number of most recent steps., schema: {type: integer, minimum: 1}}
   hours: {description: The length of the period., schema: {type: integer, minimum: 1, maximum: 24}}
+  days: {description: Returns daily totals. Needs `site`., schema: {type: integer, minimum: 1, maximum: 30}}
+  sites: {name: site, description: "Up to 100 hostnames, separated by commas."}
   entryPoint: Selects an entry point.
   router: Selects a router.
   service: Selects a service.
@@ -444,18 +461,24 @@ types:
     findings?: {errors: u64, warnings: u64}
     traffic?: MinuteView
     missing?: String
-  TrafficHistory: {..: SeriesView, step: u64, end: String, now: String}
+  TrafficHistory: {..: SeriesView, step: u64, end: String, now: String, "sites?": Map<SeriesView>}
   SetupState: {needsEmail: bool}
   Caller: {name: String, role: editor::Role, hosts: Option<Vec<String>>, by: editor::AuthMethod}
   CallerDetails:
     ..: Caller
     resolvers: [String]
+    dnsResolvers: [String]
+    caResolvers: [String]
+    hasWafRules: bool
     file: String
     node?: String
   TwoFactorState: {factor: bool}
   TwoFactorSecret: {secret: String, uri: String}
   EditorUser: {name: String, role: editor::Role, hosts: Option<Vec<String>>, factor: bool}
   AcmeContact: {email: Option<String>}
+  SettingsSection:
+    kinds: [settings::EntryKind]
+    entries: [{..: settings::Entry, secrets: [String], status: Value, hasConflict: bool}]
   HashedUser: {user: String}
   UndoRequest: {"confirmOpenApi?": bool}
   EditorFile: {file: String, hash: Option<String>, reason: Option<String>, "text?": String, "value?": Value}
@@ -477,6 +500,7 @@ types:
     findings: [RenderedDiagnostic]
     routes: {changes: [RoutingChange], withoutEffect: [String]}
     id?: String
+    lines?: String
     inStore?: bool
     keepBefore?: String
     missingOn?: [{node: String, reason: String, message: String}]
@@ -491,6 +515,7 @@ types:
     from: Option<String>
     summary: String
     files: [{file: String, before: String, after: String}]
+    description: String
     lines: String
     undoes: Option<u64>
     id?: String

@@ -146,7 +146,8 @@ impl Editor {
         }
     }
 
-    /// Handles a request. `path` is relative to `/api/edit/`.
+    /// Handles a request. `path` is relative to `/api/edit/`. The API passes on only the calls in
+    /// `crates/admin/api/src/endpoints.yml`.
     pub async fn respond(self: &Arc<Self>, exchange: &mut Exchange, path: &str) -> Response {
         let mut request = EditorRequest::new(exchange, path);
         let is_change = request.method == Method::POST;
@@ -304,17 +305,6 @@ impl Editor {
             }
             ("POST", ["sync"]) => {
                 self.resolve_differences(request, &principal_with_role(Role::Owner)?, settings)?
-            }
-            (
-                _,
-                ["me" | "schema" | "files" | "history" | "users" | "first" | "login" | "logout"],
-            )
-            | (
-                _,
-                ["password" | "factor" | "hash" | "preview" | "apply" | "sync" | "acme-contact"]
-                | ["history", _, "undo" | "keep"],
-            ) => {
-                return Ok(ApiResponse::empty(StatusCode::METHOD_NOT_ALLOWED));
             }
             _ => return Ok(ApiResponse::not_found()),
         };

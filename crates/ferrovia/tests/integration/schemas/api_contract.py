@@ -137,6 +137,7 @@ call("POST /api/certificates/renew", {"resolver": "ca", "domains": ["secure.loca
 call("POST /api/certificates/orders", {"resolver": "customers", "domains": ["customer.localhost"]})
 call("DELETE /api/certificates/orders?domain=customer.localhost")
 call("PUT /api/providers/rest", {"http": {"middlewares": {"zip": {"compress": {}}}}})
+call("GET /api/traffic/history?site=shop.localhost&days=2")
 call("GET /api/edit/files?file=r.yml")
 call("GET /api/sites/{hostname}", hostname="unknown", fails_with=404)
 for path in ["alerts", "diagnostics", "journal", "traffic/routers", "search?search=r"]:

@@ -11,8 +11,10 @@ http:
     login: {basicAuth: {users: ["kim:{SHA}nkJodvVJaGQeFTymJqcWXaiNKHk="]}}
     bots: {browserCheck: {}}
     waf:
-      coraza:
-        directives: ["SecRuleEngine On", 'SecRule ARGS:q "@streq bad" "id:1,phase:1,deny,msg:bad"']
+      waf:
+        rules: ""
+        mode: block
+        directives: ['SecRule ARGS:q "@streq bad" "id:1,phase:1,deny,msg:bad"']
 tcp:
   routers:
     r: {rule: HostSNI(`db.localhost`), service: r, middlewares: [r], tls: {passthrough: true}}
