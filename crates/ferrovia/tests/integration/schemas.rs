@@ -16,6 +16,16 @@ fn the_examples_match_the_schemas_and_mistakes_do_not() {
 
 #[test]
 fn every_operation_responds_as_the_openapi_document_says() {
+    if testkit::require_program("ip").is_some() {
+        // Site checks and certificate orders query DNS.
+        crate::namespaces::run_test(module_path!(), "call_every_operation");
+    }
+}
+
+#[test]
+#[ignore = "runs in the namespaces of the test above"]
+fn call_every_operation() {
+    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().expect("ip").success());
     let Some(python) = testkit::require_python("openapi_spec_validator") else { return };
     let (_port, closed) = reserve_port();
     let ca = format!("https://{closed}/dir");
