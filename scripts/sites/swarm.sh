@@ -10,6 +10,8 @@ install_swarm() {
     debian_package nft nftables
     debian_package openssl
     scripts/docker "$TOOLS/docker"
+    # Downloads the crates whose licenses scripts/image reads.
+    cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)" >/dev/null
 }
 
 # each FUNCTION MACHINE...: runs in parallel.
