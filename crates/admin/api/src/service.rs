@@ -371,7 +371,7 @@ impl StateHandlers {
                 self.get_traffic(&route, &state, &list_query, replies)
             }
             ApiRoute::TrafficHistory => {
-                let index = || self.status_sources.site_index(&state);
+                let index = || self.probes.site_index(&state);
                 views::traffic_history::respond(self.traffic.archive(), index, query, replies)
             }
             ApiRoute::Requests => ApiResponse::not_found(),

@@ -93,7 +93,7 @@ impl NodeReporter {
                 traffic::report(&self.traffic, *scope, &query, bytes_max)
             }
             ApiRoute::TrafficHistory => {
-                let index = || self.status_sources.site_index(&state);
+                let index = || self.probes.site_index(&state);
                 traffic_history::read(self.traffic.archive(), index, &read.query)
                     .ok()?
                     .report(bytes_max)

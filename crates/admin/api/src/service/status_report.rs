@@ -15,7 +15,7 @@ impl ApiService {
     /// Returns `None` at shutdown.
     pub async fn status_report(&self) -> Option<Vec<u8>> {
         let state = self.state_handlers.state();
-        self.state_handlers.status_sources.probes.spawn_recheck(&state.runtime, &self.runtime);
+        self.state_handlers.probes.spawn_recheck(&state.runtime, &self.runtime);
         let (sites, alerts, errors) = tokio::join!(
             self.read_list("/api/sites", "sortBy=status&per_page=10000"),
             self.read_list("/api/alerts", "per_page=1000"),

@@ -95,6 +95,7 @@ impl SiteMonitor {
             let pause = scaled_pause(&self.state.borrow());
             sleep(pause).await;
             if self.probes.health.receiver_count() == 0 {
+                self.probes.subscribed.notified().await;
                 continue;
             }
             let (monitor, connectable) = (self.clone(), self.recheck_alerted_sites().await);

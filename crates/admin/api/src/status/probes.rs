@@ -28,6 +28,7 @@ pub struct StatusProbes {
     checks: Mutex<HashMap<String, Arc<CheckResult>>>,
     /// Wakes the scheduler after an operator's check.
     pub(super) checked: Notify,
+    pub(super) subscribed: Notify,
     pub(super) health: watch::Sender<Option<Arc<SiteHealthMap>>>,
     pub(super) awaiting_recovery: watch::Sender<Vec<String>>,
     /// At most one entry per site, with the time of its lookup.
@@ -44,6 +45,7 @@ pub(crate) struct TooManyChecks;
 impl StatusProbes {
     /// Follows the health of all sites. It is `None` at first, and evaluated only for subscribers.
     pub fn subscribe(&self) -> watch::Receiver<Option<Arc<SiteHealthMap>>> {
+        self.subscribed.notify_one();
         self.health.subscribe()
     }
 
@@ -168,6 +170,7 @@ impl Default for StatusProbes {
             index: Mutex::default(),
             checks: Mutex::default(),
             checked: Notify::new(),
+            subscribed: Notify::new(),
             health: watch::Sender::default(),
             awaiting_recovery: watch::Sender::default(),
             dns_results: Mutex::default(),

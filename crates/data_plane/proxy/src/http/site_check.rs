@@ -37,7 +37,6 @@ use crate::worker::Worker;
 /// Runs a check and replies with its report.
 pub(crate) async fn run(worker: Rc<Worker>, job: SiteCheckJob) {
     let SiteCheckJob { check, settings, local, tls, reply } = job;
-    worker.idle_state.wake(&worker);
     let (peer, name) = ((check.request.client_ip, CLIENT_PORT).into(), Arc::clone(&settings.name));
     let mut connection = Rc::new(ClientConnectionInfo::new(peer, local, name, tls));
     let admitted =
