@@ -1,5 +1,6 @@
 // Asks the API, and knows whether it answers.
 
+import { whileLoading } from "./loading.js";
 import { requireLogin, tokenHeaders } from "./session.js";
 
 /** The API lies beside the dashboard, whatever prefix stands before both. */
@@ -51,7 +52,7 @@ async function read(segments, parameters, options, signal) {
   const node = selectedNode();
   const isScoped = MERGED.includes(segments[0]) && (parameters?.node ?? node) === node;
   const url = address(segments, isScoped ? { ...parameters, node } : parameters);
-  const response = await ask(url, options, signal);
+  const response = await whileLoading(url, ask(url, options, signal));
   const detail = { path: url.pathname, headers: response.headers };
   if (isScoped) coverage.dispatchEvent(new CustomEvent("response", { detail }));
   return response;

@@ -282,14 +282,15 @@ function fill(values, x, y) {
 }
 
 /** Requests, errors and response times of something, as three plots. */
-export function traffic(pick) {
+export function traffic(pick, showsCounts = false) {
+  const note = showsCounts ? "per 5 minutes" : "per second";
   const group = [];
   // The last step of a history ends in the future.
   const seconds = ({ step, end, now }, isLast) =>
     now && isLast ? Math.max(2, step - (new Date(end) - new Date(now)) / 1000) : step;
   const perSecond = (key) => (data) =>
     data[key].map((value, index, all) =>
-      value === null ? null : value / seconds(data, index === all.length - 1),
+      value === null || showsCounts ? value : value / seconds(data, index === all.length - 1),
     );
   const rates = (value) => (value === null ? "–" : rate(value));
   const plots = [
@@ -298,7 +299,7 @@ export function traffic(pick) {
       unit: rates,
       title: "Requests",
       pick,
-      note: "per second",
+      note,
       series: [{ name: "total", tone: "main", isArea: true, values: perSecond("requests") }],
     }),
     plot({
@@ -306,7 +307,7 @@ export function traffic(pick) {
       unit: rates,
       title: "Errors",
       pick: (period) => pick({ ...period, status: "errors" }),
-      note: "per second",
+      note,
       series: [
         { name: "4xx", tone: "warning", values: perSecond("errors4xx") },
         { name: "5xx", tone: "error", isArea: true, values: perSecond("errors5xx") },

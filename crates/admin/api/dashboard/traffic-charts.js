@@ -6,14 +6,14 @@ import { h, write } from "./dom.js";
 import { page } from "./parts.js";
 import { traffic } from "./plot.js";
 
-/** @typedef {{ entryPoint?: string, router?: string, service?: string }} Scope */
+/** @typedef {{ entryPoint?: string, router?: string, service?: string, site?: string }} Scope */
 
 /** The ranges, by hours. */
 const RANGES = { 0: "Live", 1: "1 hour", 6: "6 hours", 24: "24 hours" };
 const HISTORY_REFRESH_MS = 10_000;
 
-/** The chosen range also applies to the next page. */
-let hours = 0;
+/** The chosen range also applies to the next page. Sites have no live series. */
+const ranges = { site: { hours: 24, hasLive: false }, other: { hours: 0, hasLive: true } };
 
 /**
  * Creates the charts. The page calls `update` with the live series every few seconds.
@@ -25,14 +25,16 @@ export function trafficCharts(signal, scope) {
   /** @type {object | undefined} */
   let live;
   let loading = { key: "", time: 0 };
+  const range = scope().site ? ranges.site : ranges.other;
   const plots = traffic((/** @type {object} */ filter) => {
     location.hash = page(["requests"], { ...scope(), ...filter, node: selectedNode() });
-  });
+  }, !range.hasLive);
   const note = h("span", { class: "muted" });
   const requests = h("a", { href: page(["requests"]) }, "View requests");
 
   async function draw() {
     requests.href = page(["requests"], { ...scope(), node: selectedNode() });
+    const { hours } = range;
     const parameters = { ...scope(), hours };
     const key = JSON.stringify(parameters);
     if (hours && key === loading.key && Date.now() - loading.time < HISTORY_REFRESH_MS) return;
@@ -49,7 +51,12 @@ export function trafficCharts(signal, scope) {
   }
 
   return {
-    node: h("div", {}, h("div", { class: "chart-tools" }, picker(draw), note, requests), plots.node),
+    node: h(
+      "div",
+      {},
+      h("div", { class: "chart-tools" }, picker(range, draw), note, requests),
+      plots.node,
+    ),
     update(series) {
       live = series;
       draw();
@@ -57,17 +64,22 @@ export function trafficCharts(signal, scope) {
   };
 }
 
-/** @param {() => void} changed */
-function picker(changed) {
-  const options = Object.entries(RANGES).map(([value, title]) => {
-    const change = () => {
-      hours = Number(value);
-      changed();
-    };
-    const checked = Number(value) === hours;
-    const input = h("input", { type: "radio", name: "range", value, checked, change });
-    return h("label", {}, input, h("span", {}, title));
-  });
+/**
+ * @param {{ hours: number, hasLive: boolean }} range
+ * @param {() => void} changed
+ */
+function picker(range, changed) {
+  const options = Object.entries(RANGES)
+    .slice(range.hasLive ? 0 : 1)
+    .map(([value, title]) => {
+      const change = () => {
+        range.hours = Number(value);
+        changed();
+      };
+      const checked = Number(value) === range.hours;
+      const input = h("input", { type: "radio", name: "range", value, checked, change });
+      return h("label", {}, input, h("span", {}, title));
+    });
   const legend = h("legend", { class: "unseen" }, "Time range");
   return h("fieldset", { class: "choice" }, legend, options);
 }

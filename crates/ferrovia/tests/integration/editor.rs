@@ -9,6 +9,7 @@ mod cluster_files;
 mod cluster_fixture;
 mod cluster_users;
 mod host_restrictions;
+mod large_preview;
 mod open_api;
 mod required_login;
 mod secrets;

@@ -3,6 +3,7 @@
 mod accounts_and_files;
 mod notifications;
 mod settings;
+mod site_routing;
 mod sites;
 mod waf_allow;
 
@@ -148,7 +149,7 @@ fn four_answers_make_a_site_with_https_and_a_login_by_keyboard_alone() {
     desk.type_in(&["photos.home.localhost", "127.0.0.1:1"]);
     // The certificate that fits is chosen.
     desk.browser.wait_for("document.activeElement.form.elements.https.value === 'own'");
-    for key in ["Tab", "Tab", "Tab", "Tab", " ", "Tab"] {
+    for key in ["Tab"; 7].into_iter().chain([" ", "Tab"]) {
         desk.browser.press_key(key);
     }
     desk.type_in(&["kim", "correct horse"]);
@@ -207,6 +208,7 @@ fn a_form_changes_one_line_and_the_history_takes_it_back() {
 
     desk.open("editor/history");
     desk.browser.wait_for("document.querySelectorAll('.history > li').length === 2");
+    desk.browser.wait_for_text("Changed router r (priority).");
     desk.press("Undo");
     desk.browser.wait_for_text("Reverted change 2");
     desk.press("Undo");
@@ -237,8 +239,9 @@ fn an_owner_lets_somebody_in_who_makes_sites_for_some_hosts_only() {
     desk.browser.wait_for_text("Access control");
     desk.fill("Domain names", "payroll.test");
     desk.fill("Upstream", "127.0.0.1:1");
-    desk.browser.press_key("Tab");
-    desk.browser.press_key("ArrowUp");
+    for key in ["Tab", "Tab", "Tab", "ArrowUp"] {
+        desk.browser.press_key(key);
+    }
     desk.browser.wait_for_text("Cannot save these changes.");
     desk.fill("Domain names", "photos.lab.localhost");
     desk.browser.wait_for_text("photos.lab.localhost → new");
@@ -415,7 +418,7 @@ fn every_page_is_for_phones_and_for_everybody_and_takes_names_for_text() {
         let seen = desk.browser.evaluate(
             "({ images: document.querySelectorAll('main img').length,
                 isRun: !document.title.endsWith(' · Ferrovia'),
-                isWider: document.documentElement.scrollWidth > innerWidth,
+                isWider: document.documentElement.scrollWidth > 375,
                 hash: document.body.innerText.includes('$2y$') })",
         );
         let expected = json!({"images": 0, "isRun": false, "isWider": false, "hash": false});

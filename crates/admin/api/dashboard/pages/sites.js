@@ -9,6 +9,7 @@ import { count, rate, share, untilEnd } from "../format.js";
 import { heading, link, mark, page, section, STATES } from "../parts.js";
 import { isProblem, statusMark, statusSummary } from "../status.js";
 import { siteChecks } from "./site-checks.js";
+import { siteTraffic, withTotals } from "./site-traffic.js";
 
 /**
  * @typedef {import("../status.js").Verdict} Verdict
@@ -33,6 +34,7 @@ import { siteChecks } from "./site-checks.js";
  * @property {{ restrictedBy: string[], isPartial: boolean, router?: string }} access
  * @property {{ name: string, type: string }[]} middlewares
  * @property {{ requestsPerSecond: number, errorsPerSecond: number, isShared: boolean }} traffic
+ * @property {import("./site-traffic.js").Totals} [today]
  * @typedef {{ main: HTMLElement, segments: string[], query: URLSearchParams, signal: AbortSignal }} PageContext
  */
 
@@ -56,7 +58,12 @@ const ACCESS = {
 /** @type {Record<string, string>} */
 const FEATURES = { waf: "WAF", httpCache: "Cache", browserCheck: "Bot challenge" };
 /** @type {Record<string, string>} */
-const UPSTREAMS = { files: "Static files", php: "PHP", answer: "Fixed response" };
+const UPSTREAMS = {
+  files: "Static files",
+  php: "PHP",
+  answer: "Fixed response",
+  redirect: "Redirect",
+};
 
 const FILTERS = /** @type {const} */ (["error", "warning", "unchecked", "ok"]);
 
@@ -102,8 +109,7 @@ function showAll({ main, query, signal }, hasEditor) {
     statuses: /** @type {any} */ (FILTERS.map((state) => [state, STATES[state][1]])),
     columns,
     entry: null,
-    // Annotated lists refresh often enough for traffic.
-    annotate: async (/** @type {Site[]} */ sites) => sites,
+    annotate: withTotals,
     keyOf: (/** @type {Site} */ site) => site.hostname,
     none: [
       "No sites yet.",
@@ -136,8 +142,12 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
       ),
       h("td", { class: "number" }, editLink(router, hasEditor)),
     );
-  /** @param {Site} site */
-  const loaded = (site) => {
+  /** @type {Partial<Site>} */
+  const known = {};
+  /** @param {Partial<Site>} part */
+  const loaded = (part) => {
+    const site = /** @type {Site} */ (Object.assign(known, part));
+    if (!site.hostname) return;
     const cells = {
       Upstream: upstreamCell,
       Certificate: certificateCell,
@@ -156,7 +166,6 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
     );
     renew(routers, site.routers, () => site.routers.map(row));
     renew(actions, site.middlewares, () => [
-      h("a", { class: "button", href: requestsPage(site) }, "View requests"),
       site.middlewares
         .filter(({ type }) => type === "httpCache")
         .map(({ name }) => purgeButton(name)),
@@ -167,6 +176,7 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
     heading(hostname, { above: h("a", { href: page(["sites"]) }, "Sites"), marks }),
     facts,
     siteChecks(hostname, signal, { loaded }),
+    siteTraffic(hostname, signal, (today) => loaded({ today })),
     section("Routers", {}, h("table", {}, routers)),
     actions,
   );
@@ -196,7 +206,7 @@ function featureTags({ middlewares }) {
 
 /** @param {Site} site */
 const upstreamCell = ({ upstream: { kind, service, targets, targetCount } }) => [
-  h("code", {}, targets[0]?.replace(/^http:\/\//, "") ?? (service || "None")),
+  h("code", {}, targets[0]?.replace(/^http:\/\/|\/\$\{1\}$/g, "") ?? (service || "None")),
   below(UPSTREAMS[kind] ?? (targetCount > 1 && `and ${count(targetCount - 1)} more`)),
 ];
 
@@ -245,8 +255,15 @@ const statusCell = (site) => [
 function trafficCell(site) {
   const { requestsPerSecond: requests, errorsPerSecond: errors, isShared } = site.traffic;
   const title = isShared ? "Includes the other domain names of its routers" : null;
+  const today = site.today?.requests.at(-1) ?? null;
+  const current = requests >= 1 ? `${rate(requests)} req/s` : `${count(requests * 60)} req/min`;
   return [
-    h("a", { href: requestsPage(site), title }, `${rate(requests)} req/s`),
+    h(
+      "a",
+      { href: requestsPage(site), title },
+      today === null ? "Requests" : `${count(today)} today`,
+    ),
+    below(requests > 0 && current),
     below(errors > 0 && h("span", { class: "bad" }, `${share(errors, requests)} errors`)),
   ];
 }

@@ -1,6 +1,7 @@
 http:
   routers:
     photos:
+      description: Monitored site
       rule: Host(`photos.home.localhost`)
       entryPoints:
         - websecure

@@ -10,26 +10,26 @@ use super::{Desk, SHOP};
 const TUNED: &str = include_str!("tuned.yml");
 
 impl Desk {
-    fn click_on(&mut self, selector: &str) {
+    pub(super) fn click_on(&mut self, selector: &str) {
         let element = format!("document.querySelector({})", json!(selector));
         self.browser.wait_for(&format!("Boolean({element})"));
         self.browser.evaluate(&format!("{element}.click()"));
     }
 
-    fn reopen_site(&mut self, name: &str) {
+    pub(super) fn reopen_site(&mut self, name: &str) {
         self.open("sites");
         self.click_on(&format!("[aria-label='Edit {name}@file']"));
         self.browser.wait_for_text("No unsaved changes.");
     }
 
-    fn save_site(&mut self) {
+    pub(super) fn save_site(&mut self) {
         self.press("Save");
         self.browser.wait_for_text("Add another");
     }
 }
 
 /// Starts with one file, which has a router for the hostname `shop.test`.
-fn start(file: &str) -> Option<Desk> {
+pub(super) fn start(file: &str) -> Option<Desk> {
     let mut desk = Desk::start(json!({}), &local(file))?;
     desk.begin();
     Some(desk)
@@ -70,6 +70,8 @@ fn a_reopened_site_keeps_what_was_written_by_hand() {
     let by_hand = file.replace("[limit, ", "[limit, limit, ");
     desk.site.replace_file("r.yml", &by_hand);
     desk.click_on("[name=maintenance]");
+    desk.browser.wait_for_text("They will keep serving during maintenance.");
+    desk.click_on("[name=confirm-access]");
     desk.press("Save");
     desk.browser.wait_for_text("This site was changed elsewhere");
     assert_eq!(desk.file("r.yml"), by_hand);

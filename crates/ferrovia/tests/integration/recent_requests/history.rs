@@ -12,7 +12,7 @@ use crate::binary::ferrovia;
 
 fn start(state: Option<&TempDir>) -> RunningProxy {
     let file = "http:
-  routers: {r: {rule: Path(`/`), service: s}}
+  routers: {r: {rule: Host(`a`), service: s}}
   services: {s: {loadBalancer: {servers: [{url: 'http://127.0.0.1:1'}]}}}";
     ferrovia().settings(json!({"dataDir": state.map(|it| it.join("data"))})).routes(file).start()
 }
@@ -42,7 +42,14 @@ fn each_request_counts_once_after_an_upgrade_and_a_restart() {
     site.signal("TERM");
     site.wait_for_exit();
     let site = start(Some(&data));
-    for query in ["", "hours=1&entryPoint=web", "router=r@file", "service=s@file"] {
+    for query in [
+        "",
+        "hours=1&entryPoint=web",
+        "router=r@file",
+        "service=s@file",
+        "site=a",
+        "site=a,b&days=30",
+    ] {
         wait_for_requests(&site, query, 2);
     }
     assert_eq!(get(site.api(), "api", "/api/traffic/history?hours=25").0, "400");
@@ -77,7 +84,7 @@ fn format_1_is_read_beside_corrupt_newer_and_expired_files() {
     };
     write(earlier, 1, 1, usize::MAX);
     write(earlier, 2, 1, 50);
-    let newer = write(earlier, 3, 2, usize::MAX);
+    let newer = write(earlier, 3, 3, usize::MAX);
     let expired = write(earlier - 5 * 3600, 4, 1, usize::MAX);
     wait_for_requests(&start(Some(&data)), "router=r@file", 7);
     assert!(newer.exists() && !expired.exists());

@@ -7,6 +7,7 @@ import { schema } from "./calls.js";
 import { field, input } from "./fields.js";
 import { form } from "./form.js";
 import { https, references, WORDS } from "./object.js";
+import { optionLabel } from "./option-labels.js";
 import { panel } from "./panel.js";
 
 /** Fields that a new object begins with; the others can be added. */
@@ -41,7 +42,9 @@ function sheet({ protocol, kind, signal, person, options, names, word, lists, kn
     "select",
     { name: "kind", change: () => choose() },
     h("option", { value: "" }, "Select a type"),
-    sections.map(([key, text]) => h("option", { value: key }, text ? `${key}: ${text}` : key)),
+    sections.map(([key, text]) =>
+      h("option", { value: key }, [optionLabel([key]), text].filter(Boolean).join(": ")),
+    ),
   );
   const body = h("div", {});
   const outcome = panel({
@@ -86,6 +89,14 @@ function sheet({ protocol, kind, signal, person, options, names, word, lists, kn
       ?.changes()
       .map((one) => ({ ...one, path: [protocol, kind, key, ...one.path] }));
     if (!changes) return outcome.update("Select a type.");
+    if (
+      kind === "routers" &&
+      protocol === "tcp" &&
+      !changes.some(({ path }) => path[3] === "entryPoints")
+    )
+      return outcome.update(
+        "Enter an entry point. A TCP router on all of them can take your sites' ports.",
+      );
     // Some do their work without any option.
     if (!changes.length && what.value)
       changes.push({ path: [protocol, kind, key, what.value], value: {} });
@@ -139,13 +150,20 @@ function kindsOf(prefix, options) {
     if (rest === undefined && type === "section") found.set(name, text.split(/[.;]/)[0]);
     else if (rest !== undefined && !found.has(name)) found.set(name, "");
   }
-  return [...found].sort(([one], [other]) => one.localeCompare(other));
+  return [...found].sort(([one], [other]) =>
+    optionLabel([one]).localeCompare(optionLabel([other])),
+  );
 }
 
 /** The first options of a section; a load balancer begins with its first server. */
 function first(prefix, section, options) {
   if (section === "loadBalancer")
     return [["loadBalancer", "servers", 0, prefix.startsWith("http") ? "url" : "address"]];
+  const item = (list, index, ...keys) => keys.map((key) => [section, list, index, key]);
+  if (section === "weighted" || section === "highestRandomWeight")
+    return [0, 1].flatMap((index) => item("services", index, "name", "weight"));
+  if (section === "mirroring")
+    return [[section, "service"], ...item("mirrors", 0, "name", "percent")];
   const start = `${prefix}.${section}.`.toLowerCase();
   return [...options]
     .filter(

@@ -2,16 +2,7 @@
 
 import { h, put } from "../../dom.js";
 import { field, input, select } from "./fields.js";
-
-/** Words for the options that nearly every object has. */
-const WORDS = {
-  rule: "Rule",
-  service: "Service",
-  middlewares: "Middlewares",
-  entryPoints: "Entry points",
-  priority: "Priority",
-  description: "Description",
-};
+import { optionLabel } from "./option-labels.js";
 
 /**
  * Makes the form. `value` is what is written; `prefix` the object's place among the `options`, such
@@ -23,10 +14,18 @@ export function form({ value, prefix, options, always, lists, changed, own }) {
   const find = (path) => options.get(`${prefix}${generic(path)}`.toLowerCase());
   const written = leaves(value, [], find).filter(({ path }) => !own?.has(path));
   const has = (path) => written.some((one) => isBelow(one.path, path));
+  // The first key of a service or middleware is its type.
+  const labelOf = (path) =>
+    optionLabel(
+      path.length > 1 && !prefix.includes(".routers.") && typeof path[1] === "string"
+        ? path.slice(1)
+        : path,
+    );
   const rows = [];
   const body = h("div", { class: "options-form" });
   const add = (path, old) => {
-    const row = fieldOf({ path, old, option: find(path), lists, changed });
+    const row = fieldOf({ path, label: labelOf(path), old, option: find(path), lists, changed });
+    row.node.title = exact(path);
     rows.push(row);
     body.append(row.node);
     return row;
@@ -45,7 +44,8 @@ export function form({ value, prefix, options, always, lists, changed, own }) {
 
   const name = input("option", { list: "options", placeholder: "Search options" });
   const choose = () => {
-    const path = parse(name.value.trim());
+    const text = name.value.trim();
+    const path = parse(offered.find(([key]) => labelOf(parse(key)) === text)?.[0] ?? text);
     const known = find(path);
     if (!known) return void name.setCustomValidity(name.value ? "Unknown option." : "");
     name.setCustomValidity("");
@@ -65,7 +65,7 @@ export function form({ value, prefix, options, always, lists, changed, own }) {
     value,
     prefix,
     options,
-    (path) => has(path) || isAlways(path) || own?.has(path),
+    (path) => has(path) || always.some((one) => same(one, path)) || own?.has(path),
   );
   const node = h(
     "div",
@@ -77,7 +77,9 @@ export function form({ value, prefix, options, always, lists, changed, own }) {
           h(
             "datalist",
             { id: "options" },
-            offered.map(([path, text]) => h("option", { value: path, label: text })),
+            offered.map(([path, text]) =>
+              h("option", { value: labelOf(parse(path)), label: text }),
+            ),
           ),
         ]
       : null,
@@ -158,19 +160,11 @@ export function member(node, key) {
   return found === undefined ? undefined : node[found];
 }
 
-function labelOf(path) {
-  const [last, index] = [path.at(-1), path.at(-2)];
-  if (path.length === 1 && WORDS[last]) return WORDS[last];
-  if (typeof index === "number" && path.at(-3) === "servers" && /^(url|address)$/i.test(last))
-    return `Server ${index + 1}`;
-  return exact(path);
-}
-
 /** A field by the type of its option. `now` gives its value, `undefined` if it is empty. */
-function fieldOf({ path, old, option, lists, changed }) {
+function fieldOf({ path, label, old, option, lists, changed }) {
   const type = option?.type ?? "";
-  const label = labelOf(path);
-  const list = lists[String(path.at(-1)).toLowerCase()];
+  const isService = /^(fallback|(services|mirrors)\[\d+\]\.name)$/i.test(exact(path.slice(1)));
+  const list = lists[isService ? "service" : String(path.at(-1)).toLowerCase()];
   // Of several servers the first says what they are.
   const isFollower = path.some((key) => key > 0);
   const fallback = option?.defaultText ?? option?.default;

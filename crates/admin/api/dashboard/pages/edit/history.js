@@ -40,7 +40,7 @@ export function show({ main, signal, person }) {
 }
 
 function row(entry, person, changed) {
-  const { number, time, who, from, summary, files, lines: text, undoes } = entry;
+  const { number, time, who, from, summary, description, files, lines: text, undoes } = entry;
   const trouble = h("div", { class: "bad", role: "alert" });
   let confirmOpenApi = false;
   const act = (path) => async (event) => {
@@ -73,12 +73,14 @@ function row(entry, person, changed) {
       h(
         "p",
         {},
+        h("span", { class: "muted" }, `#${number} `),
         h("b", {}, who ?? (undoes ? "Ferrovia" : "External edit")),
         h("span", { class: "muted" }, entry.node ? ` on ${entry.node}` : ""),
         h("span", { class: "muted" }, from ? ` from ${from}` : "", ", "),
         h("time", { datetime: time, class: "muted" }, moment(new Date(time))),
       ),
-      h("p", {}, undoes ? `Reverted change ${undoes}: ` : "", sentence(summary)),
+      h("p", {}, undoes ? `Reverted change ${undoes}: ` : "", sentence(description || summary)),
+      description ? h("p", { class: "muted" }, sentence(summary)) : null,
       loss,
       trouble,
       text ? h("details", {}, h("summary", {}, names), lines(text)) : null,

@@ -20,7 +20,6 @@ export function link(main, segments) {
       ?.append(h("a", { class: "button", href: page(["editor", ...path]) }, text));
   if (isObject(segments)) {
     if (id) id.endsWith("@internal") || add(segments, "Edit");
-    else if (first === "http" && kind === "routers") add([], "New site");
     else add(segments, `New ${kind.slice(0, -1)}`);
   } else if (first === "certificates") add(["tls", "certificates"], "Upload or remove");
   else if (first === "diagnostics") add(["files"], "Edit files");

@@ -10,6 +10,7 @@ import { elsewhere } from "./elsewhere.js";
 import { field, input, proposals } from "./fields.js";
 import { form, member } from "./form.js";
 import { panel, sentence } from "./panel.js";
+import { inheritedChanges } from "./site/path-routers.js";
 
 const KNOWN_MAX = 500;
 
@@ -50,7 +51,7 @@ export async function read([protocol, kind, id], signal) {
   const name = id.replace(/@file$/, "");
   const all = member(member(value, protocol), kind);
   const isThere = all && name in all;
-  return isThere ? { ...seen, value: all[name], file: found.file, line } : seen;
+  return isThere ? { ...seen, value: all[name], siblings: all, file: found.file, line } : seen;
 }
 
 /** Finds the editor's file and the line of a source location. */
@@ -95,10 +96,16 @@ function usual({ protocol, kind, value }) {
     return protocol === "udp"
       ? [["service"], ["entryPoints"]]
       : [["rule"], ["service"], ["middlewares"], ["entryPoints"], ["priority"]];
-  const servers = member(member(value, "loadBalancer"), "servers");
-  if (kind !== "services" || !servers) return [];
-  const next = ["loadBalancer", "servers", servers.length, protocol === "http" ? "url" : "address"];
-  return servers.length ? [["loadBalancer", "servers"], next] : [next];
+  if (kind !== "services") return [];
+  const [list, keys] = member(value, "weighted")
+    ? [
+        ["weighted", "services"],
+        ["name", "weight"],
+      ]
+    : [["loadBalancer", "servers"], protocol === "http" ? ["url", "weight"] : ["address"]];
+  const items = list.reduce(member, value);
+  if (!Array.isArray(items)) return [];
+  return [...items, null].flatMap((_, index) => keys.map((key) => [...list, index, key]));
 }
 
 function changeable(known) {
@@ -121,8 +128,10 @@ function changeable(known) {
     own: kind === "routers" && protocol !== "udp" ? https(value, person, () => update()) : null,
     changed: () => update(),
   });
-  const changes = () =>
-    fields.changes().map((one) => ({ ...one, file, path: [...base, ...one.path] }));
+  const changes = () => {
+    const own = fields.changes().map((one) => ({ ...one, file, path: [...base, ...one.path] }));
+    return [...own, ...inheritedChanges(known.siblings, name, own)];
+  };
   const update = () => outcome.update(changes());
   const submit = (event) => {
     event.preventDefault();

@@ -7,6 +7,7 @@ import { call } from "./calls.js";
 import { countDown } from "./keep.js";
 import { lines } from "./lines.js";
 import { openApiWarning } from "./open-api.js";
+import { beginSave } from "./pending-save.js";
 
 const PAUSE_MS = 250;
 
@@ -38,9 +39,10 @@ export function panel({
   const node = h(
     "div",
     { class: "panel" },
+    // First, so that a preview does not move Save from under the pointer.
+    h("div", { class: "buttons" }, save, mayChange ? more : null),
     summary,
     troubles,
-    h("div", { class: "buttons" }, save, mayChange ? more : null),
     what,
   );
   let wanted = null;
@@ -48,6 +50,7 @@ export function panel({
   let pause = null;
   let turn = 0;
   let confirmOpenApi = false;
+  let isSaving = false;
 
   const way = (file, line, column) => (toLine ? toLine(line, column) : linkTo(file, line, column));
 
@@ -58,11 +61,11 @@ export function panel({
     const mine = ++turn;
     const changes = wanted;
     try {
-      const answer = await call(["preview"], { changes }, signal);
+      const answer = await call(["preview"], { changes }, isSaving ? undefined : signal);
       if (mine === turn) tell(answer);
       return mine === turn ? answer : null;
     } catch (problem) {
-      if (signal.aborted || mine !== turn) return null;
+      if ((signal.aborted && !isSaving) || mine !== turn) return null;
       refuse(problem);
       return null;
     }
@@ -96,9 +99,10 @@ export function panel({
     save.disabled = isSame || !mayChange || Boolean(answer.opensApi);
   }
 
-  function refuse({ message, answer = {} }) {
+  function refuse({ message, status, answer = {} }) {
     seen = null;
-    save.disabled = true;
+    // The same changes may succeed once the API responds again.
+    save.disabled = !(status === 0 || status >= 500);
     put(summary, "Cannot save these changes.");
     const { file, line, column } = answer;
     publish(answer.findings ?? [{ severity: "error", message, place: { file, line } }]);
@@ -116,13 +120,45 @@ export function panel({
     );
   }
 
+  /** Discards the preview. Save can be pressed before the next one arrives. */
+  function expect() {
+    clearTimeout(pause);
+    turn += 1;
+    seen = null;
+    if (!mayChange) return;
+    save.disabled = isSaving;
+    put(summary, h("span", { class: "busy" }, isSaving ? "Saving…" : "Checking your changes…"));
+  }
+
+  function showSaving() {
+    save.disabled = true;
+    put(summary, h("span", { class: "busy" }, "Saving…"));
+  }
+
+  /** Returns the API's response, or nothing if the panel shows why it has not saved. */
+  async function commit() {
+    const changes = wanted;
+    const shown = changes && (seen ?? (await look()));
+    if (!shown?.files.length || (shown.opensApi && !confirmOpenApi)) return;
+    showSaving();
+    try {
+      await verify();
+      const hashes = shown.files.map(({ hash }) => hash);
+      return await call(["apply"], { changes, confirmOpenApi }, undefined, hashes);
+    } catch (problem) {
+      if (problem.answer?.reason !== "changed") return refuse(problem);
+      await look();
+      const names = problem.answer.files.map(({ file }) => file).join(", ");
+      put(summary, `${names} changed since the preview. Review the diff and save again.`);
+    }
+  }
+
   return {
     node,
     save,
+    expect,
     update(next) {
-      clearTimeout(pause);
-      turn += 1;
-      seen = null;
+      expect();
       const isMissing = typeof next === "string";
       wanted = isMissing || !next.length || !mayChange ? null : next;
       if (!wanted) {
@@ -130,41 +166,36 @@ export function panel({
         put(troubles);
         put(what);
         save.disabled = true;
-        return;
-      }
-      // Whoever is quick need not wait for the answer before the button can be pressed.
-      save.disabled = !mayChange;
-      pause = setTimeout(look, PAUSE_MS);
+      } else if (!isSaving) pause = setTimeout(look, PAUSE_MS);
     },
-    /** Lets the button be pressed while the changes are worked out. */
-    expect() {
-      save.disabled = !mayChange;
-    },
-    /** Makes the changes, if they can be made. */
-    async apply() {
-      if (!wanted || save.disabled) return;
+    /** Saves the changes, once `planning` has passed them to `update`. */
+    async apply(planning = Promise.resolve()) {
+      if (isSaving || save.disabled) return;
+      const focused = document.activeElement;
+      // Input during the save would be discarded with the form.
+      const fields = [...node.parentElement.children].filter((one) => one !== node);
+      const lock = (isLocked) => fields.forEach((one) => (one.inert = isLocked));
+      // Leaving a field may fire its `change` event.
+      focused.blur();
+      lock((isSaving = true));
       clearTimeout(pause);
-      const shown = seen ?? (await look());
-      if (!shown?.files.length || (shown.opensApi && !confirmOpenApi)) return;
-      save.disabled = true;
-      const changes = wanted;
-      put(summary, "Saving…");
-      try {
-        await verify();
-        const hashes = shown.files.map(({ hash }) => hash);
-        const answer = await call(["apply"], { changes, confirmOpenApi }, undefined, hashes);
-        if (answer.keepBefore) countDown(answer);
-        wanted = null;
-        await done(answer);
-        // What had the focus may be gone.
-        if (document.activeElement === document.body)
-          document.querySelector("#main").focus({ preventScroll: true });
-      } catch (problem) {
-        if (problem.answer?.reason !== "changed") return refuse(problem);
-        await look();
-        const names = problem.answer.files.map(({ file }) => file).join(", ");
-        put(summary, `${names} changed since the preview. Review the diff and save again.`);
-      }
+      showSaving();
+      const end = beginSave(signal);
+      await planning;
+      const answer = await commit();
+      lock((isSaving = false));
+      const reason =
+        troubles.querySelector(".refusal p, .message") ?? troubles.firstChild ?? summary;
+      end(answer ? undefined : reason.textContent);
+      if (answer?.keepBefore) countDown(answer);
+      if (signal.aborted) return;
+      focused.focus({ preventScroll: true });
+      if (!answer) return;
+      wanted = null;
+      await done(answer);
+      // What had the focus may be gone.
+      if (document.activeElement === document.body)
+        document.querySelector("#main").focus({ preventScroll: true });
     },
   };
 }

@@ -8,6 +8,7 @@ import { heading, nothing, page } from "../../parts.js";
 import { follow } from "../../series.js";
 import { trafficCharts } from "../../traffic-charts.js";
 import { openDetails } from "./details.js";
+import { downloadCsv } from "./export.js";
 import { filterForm } from "./filters.js";
 import { requestTable } from "./table.js";
 import { topLists } from "./top-lists.js";
@@ -32,7 +33,13 @@ export function show({ main, query, signal }) {
   });
   const toggle = h("button", { type: "button", class: "button", click: () => pause(!isPaused) });
   const state = h("span", { class: "tail-state" });
-  const head = heading("Requests", { marks: [state, toggle] });
+  const click = () =>
+    get(["requests"], { ...form.value(), limit: ROWS_MAX }, signal).then(
+      ({ requests }) => downloadCsv(requests),
+      results.fail,
+    );
+  const download = h("button", { type: "button", class: "button", click }, "Export CSV");
+  const head = heading("Requests", { marks: [state, toggle, download] });
   put(main, head, chartsOf(form.value(), signal), form.node, results.node);
   pause(false);
   search();

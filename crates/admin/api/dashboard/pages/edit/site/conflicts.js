@@ -3,7 +3,7 @@
 
 import { fullName, listed, lookUp } from "./catalog.js";
 import { ACCESS_CONTROLS } from "./features.js";
-import { InputError, parseRule } from "./hostnames.js";
+import { InputError, parsePathRule, parseRule } from "./hostnames.js";
 import { loadSite } from "./stored.js";
 
 /**
@@ -21,9 +21,11 @@ import { loadSite } from "./stored.js";
  * @param {Draft} draft
  * @returns {Promise<OtherRouter[]>}
  */
-export async function otherRouters({ address, oldAddress: old, site, signal }) {
+export async function otherRouters({ address, oldAddress: old, addedPaths, site, signal }) {
   if (!address) return [];
-  const own = [site?.router, site?.redirect].map((one) => one && fullName(one.name));
+  const own = [site?.router, site?.redirect, ...(site?.paths ?? []).map((one) => one.router)].map(
+    (one) => one && fullName(one.name),
+  );
   const found = new Map();
   const wildcards = address.hosts.map((host) => host.replace(/^[^.]+/, "*"));
   const hosts = [...new Set([...address.hosts, ...(old?.hosts ?? []), ...wildcards])];
@@ -33,10 +35,14 @@ export async function otherRouters({ address, oldAddress: old, site, signal }) {
       (old?.path !== address.path || !old.hosts.includes(hostname));
     for (const { configuredName: name, rule, isRedirect } of routers) {
       if (isRedirect || own.includes(name) || found.get(name)?.taken) continue;
-      const path = parseRule(rule)?.path;
+      const path = (parseRule(rule) ?? parsePathRule(rule))?.path;
+      const isTaken =
+        path === address.path
+          ? isAdded
+          : address.hosts.includes(hostname) && addedPaths.includes(path ?? "");
       found.set(name, {
         name,
-        taken: isAdded && path === address.path ? hostname + path : undefined,
+        taken: isTaken ? hostname + path : undefined,
         isBroader: path !== undefined && path !== address.path && address.path.startsWith(path),
         isRestricted: access.restrictedBy.length > 0 || found.get(name)?.isRestricted,
       });
@@ -51,7 +57,7 @@ export async function otherRouters({ address, oldAddress: old, site, signal }) {
  * @param {Draft} draft
  * @param {OtherRouter[]} others
  */
-export function accessGaps({ address, oldAddress: old, values, initial }, others) {
+export function accessGaps({ address, oldAddress: old, addedPaths, values, initial }, others) {
   const isMoved = old?.path !== address?.path;
   const addsHost = address?.hosts.some((host) => !old?.hosts.includes(host));
   const addsCheck = ACCESS_CONTROLS.some((id) => values[id] && !initial[id]);
@@ -60,6 +66,11 @@ export function accessGaps({ address, oldAddress: old, values, initial }, others
   return [
     (isMoved || addsHost) && mayBypass && "Their access control will not protect the new address.",
     addsCheck && hasNarrower && "This site's access control will not protect their requests.",
+    addedPaths.length && hasNarrower && "Their access control will not protect the new paths.",
+    values.maintenance &&
+      !initial.maintenance &&
+      hasNarrower &&
+      "They will keep serving during maintenance.",
   ].filter(Boolean);
 }
 

@@ -17,9 +17,9 @@ export function containerLabels({ created }) {
     const url = new URL(value.loadBalancer.servers[0].url);
     const scheme = url.protocol.slice(0, -1);
     const port = url.port || (scheme === "https" ? 443 : 80);
-    return labels([...path, "loadbalancer", "server"], {
-      port,
-      scheme: scheme === "http" ? null : scheme,
+    return labels([...path, "loadbalancer"], {
+      server: { port, scheme: scheme === "http" ? null : scheme },
+      healthcheck: value.loadBalancer.healthCheck,
     });
   });
   return compose([["traefik.enable", "true"], ...pairs]);

@@ -1,6 +1,7 @@
 // @ts-check
 // Collects the changes of one save.
 
+import { member } from "../form.js";
 import { lookUp, runtimeNames } from "./catalog.js";
 
 /**
@@ -9,7 +10,8 @@ import { lookUp, runtimeNames } from "./catalog.js";
  * @typedef {import("./stored.js").Stored} Stored
  * @typedef {Record<string, string>} Values The form's controls by name. A switch is "on" or empty.
  * @typedef {{ file?: string, path: (string | number)[], value?: unknown, remove?: true }} Change
- * @typedef {{ role: string, hosts: string[] | null, resolvers?: string[] }} Person
+ * @typedef {{ role: string, hosts: string[] | null, resolvers?: string[],
+ *   dnsResolvers?: string[], hasWafRules?: boolean }} Person
  * @typedef {object} FormContext
  * @property {import("./catalog.js").Catalog} catalog
  * @property {import("./stored.js").StoredSite | null} site `null` for a new site.
@@ -18,6 +20,27 @@ import { lookUp, runtimeNames } from "./catalog.js";
  */
 
 const KINDS = ["routers", "middlewares", "services"];
+
+/**
+ * Returns the numbers of the controls `name-0`, `name-1` and so on that exist.
+ * @param {Values} values
+ * @param {string} name
+ */
+export const rowIds = (values, name) =>
+  Object.keys(values)
+    .flatMap((key) => new RegExp(`^${name}-(\\d+)$`).exec(key)?.[1] ?? [])
+    .map(Number);
+
+/**
+ * Compares options. The API has the numbers and booleans of a file as strings, and sorts its keys.
+ * @param {any} one
+ * @param {any} other
+ * @returns {boolean}
+ */
+export const isSame = (one, other) =>
+  one instanceof Object && other instanceof Object
+    ? Object.keys({ ...one, ...other }).every((key) => isSame(member(one, key), member(other, key)))
+    : String(one ?? "") === String(other ?? "");
 
 export class Draft {
   /** @type {Change[]} */
@@ -32,6 +55,8 @@ export class Draft {
   oldAddress = null;
   /** @type {string[]} Added hostnames that already have other routers. */
   sharedHosts = [];
+  /** @type {string[]} The paths that get their own upstream with this save. */
+  addedPaths = [];
 
   /**
    * @param {FormContext} context
@@ -73,6 +98,16 @@ export class Draft {
     this.#changes.push(value === undefined ? { ...place, remove: true } : { ...place, value });
   }
 
+  /**
+   * Like `set`, unless the object already has this value.
+   * @param {Stored} object
+   * @param {(string | number)[]} path
+   * @param {unknown} value
+   */
+  assign(object, path, value) {
+    if (!isSame(path.reduce(member, object.value), value)) this.set(object, path, value);
+  }
+
   /** @param {(Stored | undefined)[]} objects */
   remove(...objects) {
     for (const object of objects) if (object) this.set(object, [], undefined);
@@ -105,7 +140,8 @@ export class Draft {
       const name = number > 1 ? `${wanted}-${number}` : wanted;
       const names = suffixes.flatMap((suffix) => runtimeNames(this.catalog, kind, name + suffix));
       const taken = await lookUp(kind, names, this.signal);
-      if (!taken.length) return name;
+      const isPlanned = this.created.some((one) => one.kind === kind && one.name === name);
+      if (!taken.length && !isPlanned) return name;
     }
   }
 }

@@ -1,6 +1,8 @@
 // @ts-check
 // The switches of the site form: the middleware behind each, and its place in a router's list.
 
+import { HTML_TYPE } from "./visitor-page.js";
+
 /**
  * @typedef {import("./catalog.js").ApiObject} ApiObject
  * @typedef {object} FeatureOption
@@ -19,6 +21,7 @@
  * @property {string} title
  * @property {string} text
  * @property {ApiObject} [fixed] Options of a new middleware that have no field.
+ * @property {{ title: string, message: string }} [page] What visitors see by default.
  * @property {FeatureOption[]} options
  */
 
@@ -27,6 +30,15 @@
  * @type {Feature[]}
  */
 export const FEATURES = [
+  {
+    id: "denied",
+    kind: "errors",
+    title: "Access denied page",
+    text: "Replace every 403 response, also the application's",
+    fixed: { status: ["403"] },
+    page: { title: "Access denied", message: "You do not have permission to open this page." },
+    options: [],
+  },
   {
     id: "from",
     kind: "ipAllowList",
@@ -47,9 +59,19 @@ export const FEATURES = [
     id: "maintenance",
     kind: "respond",
     title: "Maintenance mode",
-    text: "Respond to every request with 503",
-    fixed: { status: 503 },
-    options: [{ key: "body", label: "Message", initial: "This site is down for maintenance." }],
+    text: "Show a notice on all paths, with status 503",
+    fixed: { status: 503, contentType: HTML_TYPE },
+    page: { title: "Back soon", message: "This site is down for maintenance." },
+    options: [],
+  },
+  {
+    id: "outage",
+    kind: "errors",
+    title: "Outage page",
+    text: "Replace 502, 503 and 504 responses",
+    fixed: { status: ["502-504"] },
+    page: { title: "Temporarily unavailable", message: "Please try again in a few minutes." },
+    options: [],
   },
   {
     id: "login",
@@ -137,8 +159,7 @@ export const FEATURES = [
       {
         key: "rules",
         label: "Rule set directory",
-        placeholder: "/etc/ferrovia/crs",
-        hint: "Unpack a Core Rule Set 4 release there, from coreruleset.org",
+        placeholder: "Default: the installed rules",
       },
     ],
   },
@@ -168,6 +189,11 @@ const EARLY = new Set(
 export function featureOf(middleware) {
   const type = middleware?.type?.toLowerCase();
   if (type === "respond" && middleware?.respond?.status !== 503) return undefined;
+  if (type === "errors")
+    return FEATURES.find(
+      (one) =>
+        one.kind === type && String(one.fixed?.status) === String(middleware?.errors?.status),
+    );
   return FEATURES.find(
     (one) => one.kind.toLowerCase() === type || one.alternatives?.includes(type),
   );

@@ -90,6 +90,41 @@ export function parseRule(rule) {
 }
 
 /**
+ * Parses the path of a row under Paths.
+ * @param {string} text
+ */
+export function parsePath(text) {
+  const rest = text.replace(/^\/+|\/\*$/g, "");
+  const path = /[?#*\\,;]|\/\//.test(rest)
+    ? ""
+    : decodePath(new URL(`https://host/${rest}`).pathname);
+  if (!path) throw new InputError("Enter each path like /api, or remove its row.");
+  return path;
+}
+
+/**
+ * Unlike a plain prefix, this rule for `/api` does not match `/apiary`.
+ * @param {Address} address
+ */
+export const formatPathRule = ({ hosts, path }) =>
+  formatRule({ hosts, path }).replace(
+    /PathPrefix\(`.*/,
+    () => `(Path(\`${path}\`) || PathPrefix(\`${path}/\`))`,
+  );
+
+/**
+ * Reverses `formatPathRule`.
+ * @param {string} rule
+ */
+export function parsePathRule(rule) {
+  const plain = rule.replace(
+    /\(Path\(`([^`]+)`\) \|\| PathPrefix\(`\1\/`\)\)$/,
+    "PathPrefix(`$1`)",
+  );
+  return plain === rule ? null : parseRule(plain);
+}
+
+/**
  * Suggests an object name: `photos` for photos.example.org, `wiki-docs` for wiki.example.org/docs.
  * @param {Address} address
  */

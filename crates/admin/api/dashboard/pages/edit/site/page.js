@@ -50,6 +50,8 @@ class SiteForm {
   draft = null;
   planning = Promise.resolve();
   revision = 0;
+  /** Never aborts: a save continues after the user has left the page. */
+  planSignal = new AbortController().signal;
   others = h("p", { class: "notice", hidden: true });
   confirmation = h("label", { class: "check" });
 
@@ -75,14 +77,16 @@ class SiteForm {
       more: this.more,
       toLine: null,
       verify: async () => void (this.draft && (await checkCurrent(this.draft))),
-      done: () => this.draft && this.replace(savedView(this.draft)),
+      done: () => this.draft && this.replace(savedView(this.draft, context.signal)),
     });
     this.fields = h(
       "fieldset",
       { class: "column", disabled: person.role === "viewer", input: () => this.update() },
       sections(context),
     );
-    this.panel.node.prepend(h("h2", {}, "Review and save"), this.others);
+    const buttons = this.panel.save.parentElement;
+    buttons.before(h("h2", {}, "Review and save"));
+    buttons.after(this.others);
     const submit = (/** @type {Event} */ event) => this.submit(event);
     this.node = h(
       "form",
@@ -97,13 +101,24 @@ class SiteForm {
 
   update() {
     refresh(this.fields, this.context);
-    const draft = new Draft(this.context, this.initial, readValues(this.fields));
-    this.more[0].hidden = !draft.site && draft.values.target !== "upstream";
+    const draft = new Draft(
+      { ...this.context, signal: this.planSignal },
+      this.initial,
+      readValues(this.fields),
+    );
+    const { target, denied, outage } = draft.values;
+    // Labels describe one container.
+    const isOneService =
+      target === "upstream" &&
+      !denied &&
+      !outage &&
+      this.fields.querySelectorAll(".rows > li").length === 1;
+    this.more[0].hidden = !draft.site && !isOneService;
     const revision = ++this.revision;
     this.draft = null;
     this.confirmation.remove();
     this.panel.expect();
-    const isCurrent = () => revision === this.revision && !draft.signal.aborted;
+    const isCurrent = () => revision === this.revision;
     const paused = new Promise((resolve) => setTimeout(resolve, DEBOUNCE_MS));
     this.planning = paused.then(() => (isCurrent() ? this.plan(draft, isCurrent) : undefined));
   }
@@ -160,8 +175,7 @@ class SiteForm {
     const focused = /** @type {HTMLElement} */ (document.activeElement);
     // The values must stay those of the plan that is being saved.
     this.fields.disabled = true;
-    await this.planning;
-    await this.panel.apply();
+    await this.panel.apply(this.planning);
     this.fields.disabled = false;
     focused.focus();
   }

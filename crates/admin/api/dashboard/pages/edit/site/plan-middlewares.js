@@ -6,7 +6,8 @@ import { member } from "../form.js";
 import { localName } from "./catalog.js";
 import { FEATURES, insertInOrder } from "./features.js";
 import { InputError, splitList } from "./hostnames.js";
-import { listAt } from "./stored.js";
+import { listAt, pageBody } from "./stored.js";
+import { HTML_TYPE, messageOf, visitorPage } from "./visitor-page.js";
 
 /**
  * @typedef {import("./catalog.js").ApiObject} ApiObject
@@ -18,9 +19,9 @@ import { listAt } from "./stored.js";
 export const CALLBACK_PATH = "/oidc/callback";
 
 /**
- * Returns a function that updates a router's list of middlewares.
+ * Returns a function that updates a router's list of middlewares, and adds the `inherited` ones.
  * @param {Draft} draft
- * @returns {Promise<(names: string[]) => string[]>}
+ * @returns {Promise<(names: string[], inherited?: string[]) => string[]>}
  */
 export async function planMiddlewares(draft) {
   const { site, values } = draft;
@@ -28,7 +29,7 @@ export async function planMiddlewares(draft) {
   /** @type {[string | undefined, string | undefined][]} */
   const replacements = [];
   for (const feature of FEATURES) {
-    const { used, own } = site?.features[feature.id] ?? {};
+    const { used, own, pageService } = site?.features[feature.id] ?? {};
     let name;
     if (values[feature.id])
       name = values[`${feature.id}-use`] || (await planOwn(draft, feature, own));
@@ -36,18 +37,30 @@ export async function planMiddlewares(draft) {
     replacements.push([used, name]);
     if (name && !known.has(name))
       known.set(name, { type: feature.kind, [feature.kind]: feature.fixed });
-    if (own && own.name === used && isDisposable(feature, own)) draft.remove(own);
+    if (own && own.name === used && isDisposable(feature, own, pageService))
+      draft.remove(own, pageService);
   }
   for (const [control, value] of Object.entries(values)) {
     const name = /^middleware:(.*)/.exec(control)?.[1];
     if (name && value !== draft.initial[control])
       replacements.push(value ? [undefined, name] : [name, undefined]);
   }
-  return (written) =>
-    replacements.reduce((names, [old, name]) => {
-      if (old) return names.flatMap((one) => (localName(one) === old ? (name ?? []) : one));
-      return name ? insertInOrder(names, name, (one) => known.get(localName(one))) : names;
-    }, written);
+  /** @type {(names: string[], name?: string) => string[]} */
+  const add = (names, name) =>
+    name && !names.map(localName).includes(localName(name))
+      ? insertInOrder(names, name, (one) => known.get(localName(one)))
+      : names;
+  return (written, inherited = []) => {
+    const names = replacements.reduce(
+      (names, [old, name]) =>
+        old
+          ? names.flatMap((one) => (localName(one) === old ? (name ?? []) : one))
+          : add(names, name),
+      written,
+    );
+    const hasOwn = names.some((one) => !inherited.includes(one));
+    return hasOwn ? inherited.reduce(add, names) : inherited;
+  };
 }
 
 /**
@@ -55,11 +68,15 @@ export async function planMiddlewares(draft) {
  * it is switched off, with its users, secrets and exclusions.
  * @param {Feature} feature
  * @param {Stored} own
+ * @param {Stored} [pageService]
  */
-function isDisposable({ id, kind, options, fixed }, own) {
+function isDisposable({ id, kind, options, fixed, page }, own, pageService) {
+  const body = pageBody({ own, pageService });
+  if (page && (messageOf(page.title, body) ?? body) !== page.message) return false;
   return (
     own.name.endsWith(`-${id}`) &&
     Object.entries(member(own.value, kind) ?? {}).every(([key, value]) => {
+      if (page && ["body", "service"].includes(key)) return true;
       const initial = fixed?.[key] ?? options.find((one) => one.key === key)?.initial;
       return initial !== undefined && [value].flat().join(", ") === [initial].flat().join(", ");
     })
@@ -72,7 +89,7 @@ function isDisposable({ id, kind, options, fixed }, own) {
  * @param {Feature} feature
  * @param {Stored | undefined} own
  */
-async function planOwn(draft, { id, kind, options, fixed }, own) {
+async function planOwn(draft, { id, kind, options, fixed, page }, own) {
   const written = member(own?.value, kind);
   /** @type {ApiObject} The options to write. An undefined one is removed. */
   const changed = {};
@@ -85,6 +102,10 @@ async function planOwn(draft, { id, kind, options, fixed }, own) {
       changed[key] =
         type === "list" ? splitList(text) : type === "boolean" ? text === "true" : text;
   }
+  if (id === "waf" && !own && !changed.rules && draft.person.hasWafRules === false)
+    throw new InputError("Install the OWASP rules, or enter their directory.");
+  if (page && (!own || draft.isChanged(`${id}-body`)))
+    Object.assign(changed, await pageOptions(draft, id, page.title));
   if (id === "login") Object.assign(changed, await loginOptions(draft, written));
   if (id === "sso") Object.assign(changed, callbackOption(draft, written));
   if (!own)
@@ -95,6 +116,23 @@ async function planOwn(draft, { id, kind, options, fixed }, own) {
   if (removals && isEmptied) draft.set(own, [kind], {});
   else for (const [key, value] of updates) draft.set(own, [kind, key], value);
   return own.name;
+}
+
+/**
+ * Writes the page of a switch. A body that is not such a page is edited as it is.
+ * @param {Draft} draft
+ * @param {string} id
+ * @param {string} title
+ */
+async function pageOptions(draft, id, title) {
+  const stored = draft.site?.features[id] ?? {};
+  const isCustom = stored.own && messageOf(title, pageBody(stored)) === undefined;
+  const message = draft.values[`${id}-body`];
+  const body = isCustom ? message : visitorPage(title, message);
+  if (id === "maintenance") return { body };
+  if (stored.pageService) return void draft.set(stored.pageService, ["answer", "body"], body);
+  const answer = { status: 200, headers: { "Content-Type": HTML_TYPE }, body };
+  return { service: await draft.create("services", `${draft.name}-${id}`, { answer }) };
 }
 
 /**

@@ -1,14 +1,21 @@
 // @ts-check
-// Plans a site's service: an upstream, a directory or PHP.
+// Plans a site's service: upstreams, a directory, PHP, or none for a redirect.
 
 import { member } from "../form.js";
 import { fullName, localName } from "./catalog.js";
 import { InputError } from "./hostnames.js";
-import { listAt, onlyServer } from "./stored.js";
+import {
+  SERVICE_NAME,
+  enteredUpstreams,
+  newBalancer,
+  serverUrl,
+  storedUpstreams,
+  updateBalancer,
+} from "./plan-upstreams.js";
+import { NO_SERVICE, listAt, onlyServer, serversOf } from "./stored.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
 
-const SERVICE_NAME = /^[^:/@]+@[a-z][a-z0-9-]*$/;
 const PHP_SOCKET = "/run/php/php-fpm.sock";
 const PHP_SOURCE = "*.php";
 const SERVER_URL = ["loadBalancer", "servers", 0, "url"];
@@ -20,9 +27,11 @@ const SERVER_URL = ["loadBalancer", "servers", 0, "url"];
 export function serviceValues(site) {
   const files = member(site?.service?.value, "files");
   const [scripts, name] = [member(files, "scripts"), member(site?.router.value, "service")];
+  const upstreams = storedUpstreams(site?.service);
+  const address = files || site?.destination || !name ? "" : fullName(name);
   return {
-    target: scripts ? "php" : files ? "directory" : "upstream",
-    server: files || !name ? "" : (onlyServer(site?.service) ?? fullName(name)),
+    target: site?.destination ? "redirect" : scripts ? "php" : files ? "directory" : "upstream",
+    upstreams: upstreams.length ? upstreams : [{ id: 0, address, weight: "1", isDrained: false }],
     root: member(files, "root") ?? "",
     php: scripts ? (onlyServer(site?.php) ?? fullName(scripts)) : PHP_SOCKET,
   };
@@ -35,30 +44,28 @@ export function serviceValues(site) {
  */
 export async function planService(draft) {
   const { site, values } = draft;
-  if (values.target !== "upstream") return planFiles(draft);
-  if (!draft.isChanged("target", "server")) return undefined;
-  if (!values.server) throw new InputError("Enter an upstream.");
-  if (SERVICE_NAME.test(values.server)) {
+  if (values.target === "redirect") {
+    if (!draft.isChanged("target")) return undefined;
     checkReplaceable(draft);
-    return localName(values.server);
+    draft.remove(site?.service, site?.php);
+    return NO_SERVICE;
   }
-  const url = serverUrl(values.server, "http");
-  // Without this option the path is ignored, and the site publishes the whole upstream.
-  // Requests already start with the site's own path.
-  const preservePath = pathOf(url) && pathOf(url) !== draft.address?.path ? true : undefined;
-  const oldUrl = onlyServer(site?.service);
-  if (site?.service && oldUrl) {
-    const [server] = member(member(site.service.value, "loadBalancer"), "servers");
-    if ((preservePath || member(server, "preservePath")) && pathOf(url) !== pathOf(oldUrl))
-      draft.set(site.service, [...SERVER_URL.slice(0, -1), "preservePath"], preservePath);
-    return void draft.set(site.service, SERVER_URL, url);
+  if (values.target !== "upstream") return planFiles(draft);
+  const controls = Object.keys({ ...values, ...draft.initial });
+  if (
+    !draft.isChanged(...controls.filter((one) => /^(target|server|weight|drain|health)/.test(one)))
+  )
+    return undefined;
+  const [{ address }, second] = enteredUpstreams(values);
+  if (!second && SERVICE_NAME.test(address)) {
+    checkReplaceable(draft);
+    return localName(address);
   }
+  if (site?.service && serversOf(site.service).length)
+    return void updateBalancer(draft, site.service);
   draft.remove(site?.php);
-  return replaceService(draft, "loadBalancer", { servers: [{ url, preservePath }] });
+  return replaceService(draft, newBalancer(draft));
 }
-
-/** @param {string} url */
-const pathOf = (url) => /^\w+:\/\/[^/]+(.*?)\/*$/.exec(url)?.[1];
 
 /** @param {Draft} draft */
 async function planFiles(draft) {
@@ -69,7 +76,7 @@ async function planFiles(draft) {
   const scripts = values.target === "php" ? await planPhp(draft) : undefined;
   const files = member(site?.service?.value, "files");
   if (!site?.service || !files)
-    return replaceService(draft, "files", { root: values.root, scripts });
+    return replaceService(draft, { files: { root: values.root, scripts } });
   if (draft.isChanged("root")) draft.set(site.service, ["files", "root"], values.root);
   if (scripts) draft.set(site.service, ["files", "scripts"], scripts);
   if (!draft.isChanged("target")) return undefined;
@@ -103,17 +110,16 @@ async function planPhp(draft) {
 /**
  * Changes the type of the site's own service, or creates one and returns its name.
  * @param {Draft} draft
- * @param {"loadBalancer" | "files"} type
- * @param {object} options
+ * @param {{ loadBalancer?: object, files?: object }} options
  */
-async function replaceService(draft, type, options) {
+async function replaceService(draft, options) {
   const service = draft.site?.service;
-  if (!service || !(onlyServer(service) || member(service.value, "files"))) {
+  if (!service || !(serversOf(service).length || member(service.value, "files"))) {
     checkReplaceable(draft);
-    return draft.create("services", draft.name, { [type]: options });
+    return draft.create("services", draft.name, options);
   }
-  draft.set(service, [type], options);
-  draft.set(service, [type === "files" ? "loadBalancer" : "files"], undefined);
+  draft.assign(service, ["loadBalancer"], options.loadBalancer);
+  draft.assign(service, ["files"], options.files);
   return undefined;
 }
 
@@ -126,23 +132,4 @@ function checkReplaceable({ site }) {
     throw new InputError(
       `Another service would lack the middlewares of this one (${site.serviceMiddlewares.join(", ")}). Edit the service or the router instead.`,
     );
-}
-
-/**
- * Completes a host and port, a URL or a socket path.
- * @param {string} text
- * @param {"http" | "fastcgi"} scheme
- */
-function serverUrl(text, scheme) {
-  const socket = /^(?:unix:)?(\/.*)/.exec(text)?.[1];
-  if (socket) return `${scheme === "http" ? "" : `${scheme}+`}unix:${socket}`;
-  if (/^\w+\+unix:\//.test(text)) return text;
-  const hasScheme = /^\w+:\/\//.test(text);
-  const url = URL.parse(hasScheme ? text : `${text.endsWith(":443") ? "https" : scheme}://${text}`);
-  // A port alone would be read as an IP address.
-  if (!url?.hostname || /[\s,]|^\d+$/.test(text))
-    throw new InputError(
-      `“${text}” is not a hostname or IP address with a port, such as 127.0.0.1:3000.`,
-    );
-  return url.href.replace(/\/?([?#].*)?$/, "");
 }

@@ -3,18 +3,20 @@
 
 import { member } from "../form.js";
 import { listed, localName, lookUp } from "./catalog.js";
-import { InputError, formatRule, parseAddress, parseRule, suggestName } from "./hostnames.js";
+import { isSame } from "./draft.js";
+import { formatRule, parseAddress, parseRule, suggestName } from "./hostnames.js";
+import { planDestination } from "./plan-destination.js";
 import { planMiddlewares } from "./plan-middlewares.js";
+import { planPaths } from "./plan-paths.js";
 import { planService } from "./plan-service.js";
-import { listAt } from "./stored.js";
+import { planTls } from "./plan-tls.js";
+import { MONITORED, NO_SERVICE, listAt } from "./stored.js";
 
 /**
  * @typedef {import("./catalog.js").ApiObject} ApiObject
  * @typedef {import("./draft.js").Draft} Draft
  * @typedef {import("./stored.js").Stored} Stored
  */
-
-const NO_SERVICE = "noop@internal";
 
 /**
  * Fills a draft. Throws an `InputError` if the form is incomplete.
@@ -35,36 +37,51 @@ export async function planSite(draft) {
     draft.sharedHosts = (await listed(["sites"], { name: added }, draft.signal)).map(
       (one) => one.hostname,
     );
+  const tls = planTls(draft);
   const service = await planService(draft);
   const reorder = await planMiddlewares(draft);
+  const destination = await planDestination(draft);
+  /** @param {Stored} [router] */
+  const protection = (router) =>
+    reorder(
+      listAt(router?.value, "middlewares").filter(
+        (one) => localName(one) !== site?.destination?.middleware.name,
+      ),
+    );
   /** @type {(router?: Stored) => ApiObject} */
   const handling = (router) => {
-    const middlewares = reorder(listAt(router?.value, "middlewares"));
+    const middlewares = [...protection(router), ...destination];
     return {
       ...(service && { service }),
       middlewares: middlewares.length ? middlewares : undefined,
     };
   };
+  /** @type {ApiObject} */
   const options = {
+    ...monitoring(draft),
     ...matching(draft, site?.router),
     ...entryPoints(draft),
     ...handling(site?.router),
+    tls,
   };
-  if (site) {
-    update(draft, site.router, options);
-    if (draft.isChanged("https")) updateTls(draft, site.router);
-  } else await draft.create("routers", draft.name, { ...options, tls: newTls(draft) });
+  if (site) update(draft, site.router, options);
+  else await draft.create("routers", draft.name, options);
+  /** @param {string} key */
+  const option = (key) => (key in options ? options[key] : member(site?.router.value, key));
+  await planPaths(draft, option, (own) => reorder(own, protection(site?.router)));
 
   const wantsRedirect = values.https !== "none" && values.redirect;
   const isDecided = draft.isChanged("redirect", "https");
   if (!site?.redirect) {
-    if (wantsRedirect && isDecided) await createRedirect(draft, options);
+    if (wantsRedirect && isDecided) await createRedirect(draft, option);
   } else if (!wantsRedirect && isDecided) draft.remove(site.redirect, site.redirectScheme);
   else {
-    const hasService = member(site.redirect.value, "service") !== NO_SERVICE;
+    const isCopy =
+      member(site.redirect.value, "service") !== NO_SERVICE ||
+      listAt(site.redirect.value, "middlewares").includes(site.destination?.middleware.name ?? "");
     update(draft, site.redirect, {
       ...matching(draft, site.redirect),
-      ...(hasService && handling(site.redirect)),
+      ...(isCopy && handling(site.redirect)),
     });
   }
 }
@@ -77,8 +94,23 @@ export async function planSite(draft) {
 function update(draft, router, options) {
   for (const [key, value] of Object.entries(options)) {
     const old = Array.isArray(value) ? listAt(router.value, key) : member(router.value, key);
-    if (String(value ?? "") !== String(old ?? "")) draft.set(router, [key], value);
+    if (!isSame(value, old)) draft.set(router, [key], value);
   }
+}
+
+/**
+ * Adds or removes the mark for periodic checks, and keeps the rest of the description.
+ * @param {Draft} draft
+ */
+function monitoring(draft) {
+  if (!draft.isChanged("monitor")) return {};
+  const text = (member(draft.site?.router.value, "description") ?? "").replace(
+    new RegExp(`^${MONITORED}:? ?`),
+    "",
+  );
+  return {
+    description: [draft.values.monitor && MONITORED, text].filter(Boolean).join(": ") || undefined,
+  };
 }
 
 /**
@@ -123,40 +155,12 @@ function entryPoints({ site, catalog: { plain, secure }, values, initial }) {
   return names.length ? { entryPoints: [...new Set(names)] } : {};
 }
 
-/** @param {Draft} draft */
-function newTls({ values, catalog }) {
-  if (values.https === "none") return undefined;
-  const certResolver = /^resolver:(.*)/.exec(values.https)?.[1];
-  // A router's section replaces the entry point's, which may require client certificates.
-  const options = catalog.secure?.http?.tls?.options;
-  return { ...(certResolver && { certResolver }), ...(options && { options }) };
-}
-
 /**
  * @param {Draft} draft
- * @param {Stored} router
+ * @param {(key: string) => any} option Returns an option of the site's router after the save.
  */
-function updateTls(draft, router) {
-  const [old, tls] = [member(router.value, "tls"), newTls(draft)];
-  const others = Object.keys(old ?? {}).filter((key) => !/^certResolver$/i.test(key));
-  if (!tls && others.length)
-    throw new InputError(
-      `This site has \`tls.${others[0]}\`. Remove it from the router before you turn off HTTPS.`,
-    );
-  if (!old || !tls) draft.set(router, ["tls"], tls);
-  else if (tls.certResolver || others.length)
-    draft.set(router, ["tls", "certResolver"], tls.certResolver);
-  else draft.set(router, ["tls"], {});
-}
-
-/**
- * @param {Draft} draft
- * @param {ApiObject} changed The new options of the site's router.
- */
-async function createRedirect(draft, changed) {
-  const { catalog, site, person, signal } = draft;
-  /** @param {string} key */
-  const option = (key) => (key in changed ? changed[key] : member(site?.router.value, key));
+async function createRedirect(draft, option) {
+  const { catalog, person, signal } = draft;
   const known = [
     ...(await lookUp("middlewares", ["to-https"], signal)),
     ...catalog.middlewares.values(),
@@ -174,6 +178,6 @@ async function createRedirect(draft, changed) {
     priority: Number(option("priority")) || undefined,
     entryPoints: [catalog.plain?.name],
     service: person.hosts ? option("service") : NO_SERVICE,
-    middlewares: [first, ...(person.hosts ? (changed.middlewares ?? []) : [])],
+    middlewares: [first, ...(person.hosts ? (option("middlewares") ?? []) : [])],
   });
 }

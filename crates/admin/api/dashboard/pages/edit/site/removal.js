@@ -15,10 +15,23 @@ import { parseRule } from "./hostnames.js";
  * @param {import("./stored.js").StoredSite} site
  * @returns {HTMLElement}
  */
-export function removalForm(context, { router, redirect, redirectScheme, service, php, features }) {
-  const middlewares = Object.values(features).map(({ own }) => own);
-  const objects = [router, redirect, service, php, ...middlewares, redirectScheme];
-  const draft = new Draft(context, {}, {});
+export function removalForm(
+  context,
+  { router, redirect, redirectScheme, service, php, features, paths, destination },
+) {
+  const middlewares = Object.values(features).flatMap(({ own, pageService }) => [own, pageService]);
+  const branches = paths.flatMap((one) => [one.router, one.service, one.strip]);
+  const objects = [
+    router,
+    redirect,
+    service,
+    php,
+    ...branches,
+    ...middlewares,
+    destination?.middleware,
+    redirectScheme,
+  ];
+  const draft = new Draft({ ...context, signal: new AbortController().signal }, {}, {});
   draft.remove(...objects);
   const outcome = panel({
     ...context,

@@ -12,9 +12,10 @@ const CHECKED_MAX = 6;
 
 /**
  * @param {import("./draft.js").Draft} draft
+ * @param {AbortSignal} signal
  * @returns {HTMLElement}
  */
-export function savedView({ name, address, values, signal }) {
+export function savedView({ name, address, values }, signal) {
   const scheme = values.https === "none" ? "http" : "https";
   const title = address ? `${scheme}://${address.hosts[0]}${address.path}` : name;
   const hosts = address?.hosts ?? [];

@@ -10,7 +10,9 @@ import { ACCESS_CONTROLS, FEATURES, featureOf } from "./features.js";
 import { formatAddress, parseAddress, parseRule } from "./hostnames.js";
 import { CALLBACK_PATH } from "./plan-middlewares.js";
 import { serviceValues } from "./plan-service.js";
-import { listAt } from "./stored.js";
+import { isWildcard } from "./plan-tls.js";
+import { pathSection, refreshUpstreams, upstreamFields } from "./rows.js";
+import { MONITORED, listAt } from "./stored.js";
 import { featureSwitch, toggle } from "./switches.js";
 
 /**
@@ -22,20 +24,30 @@ const TARGETS = [
   ["upstream", "Reverse proxy"],
   ["directory", "Static files"],
   ["php", "PHP"],
+  ["redirect", "Redirect"],
 ];
 
 /** @param {FormContext} context */
 export function sections(context) {
-  /** @type {(title: string, ids: string[]) => HTMLElement} */
-  const switches = (title, ids) =>
+  /** @type {(title: string, ids: string[], first?: HTMLElement) => HTMLElement} */
+  const switches = (title, ids, first) =>
     h(
       "div",
       { class: "sheet switches", role: "group", "aria-label": title },
       h("h2", {}, title),
+      first && h("div", { class: "feature" }, first),
       ids
         .flatMap((id) => FEATURES.filter((one) => one.id === id))
         .map((one) => featureSwitch(one, context)),
     );
+  const router = context.site?.router.value;
+  const isMonitored = !router || String(member(router, "description")).startsWith(MONITORED);
+  const monitor = toggle(
+    "monitor",
+    "Monitor this site",
+    "Request it periodically, and raise an alert if it fails",
+    isMonitored,
+  );
   return [
     h(
       "div",
@@ -45,8 +57,10 @@ export function sections(context) {
       targetFields(context),
       httpsFields(context),
     ),
+    !router || parseRule(member(router, "rule") ?? "") ? pathSection(context) : null,
     switches("Access control", ACCESS_CONTROLS),
-    switches("Features", ["waf", "challenge", "cache", "maintenance"]),
+    switches("Features", ["waf", "challenge", "cache"], monitor),
+    switches("Maintenance and errors", ["maintenance", "outage", "denied"]),
     advanced(context),
   ];
 }
@@ -75,15 +89,19 @@ export function refresh(form, { site, catalog, person }) {
   const address = validAddress(readValues(form).address);
   const uncovered = address?.hosts.filter((host) => !hasCertificate(catalog, host));
   const https = /** @type {HTMLSelectElement} */ (form.querySelector("[name=https]"));
+  const needsDns = Boolean(uncovered?.some(isWildcard));
+  const dnsResolvers = person.dnsResolvers ?? [];
+  form.querySelector(".needs-dns")?.toggleAttribute("hidden", !needsDns || dnsResolvers.length > 0);
   if (!site && !https.dataset.chosen && catalog.secure) {
-    const [resolver] = person.resolvers ?? [];
+    const [resolver] = [...(needsDns ? dnsResolvers : []), ...(person.resolvers ?? [])];
     https.value = uncovered?.length === 0 ? "own" : resolver ? `resolver:${resolver}` : "none";
   }
   const values = readValues(form);
-  /** @param {string} condition A control's name, or `name=value`. */
+  refreshUpstreams(form, values);
+  /** @param {string} condition A control's name, or `name=one|other`. */
   const holds = (condition) => {
     const [name, value] = condition.split("=");
-    return value ? values[name] === value : Boolean(values[name]);
+    return value ? value.split("|").includes(values[name]) : Boolean(values[name]);
   };
   for (const node of form.querySelectorAll("div")) {
     if (node.dataset.if) node.hidden = !holds(node.dataset.if);
@@ -121,13 +139,12 @@ function validAddress(text = "") {
  * @param {string[] | undefined} uncovered
  * @param {import("./draft.js").Person} person
  */
-function httpsNote({ https, login, address }, uncovered, { resolvers }) {
+function httpsNote({ https, login }, uncovered, { resolvers }) {
   if (https === "own")
     return uncovered?.length ? `No custom certificate covers ${uncovered.join(", ")}.` : "";
   if (https.startsWith("resolver:") && uncovered?.length === 0)
     return "A custom certificate covers these names. Remove it to get an automatic one.";
-  if (https !== "none")
-    return address?.includes("*") ? "A wildcard needs a resolver with a DNS challenge." : "";
+  if (https !== "none") return "";
   if (login) return "Without HTTPS, browsers send the password unencrypted.";
   return resolvers?.length
     ? ""
@@ -157,13 +174,13 @@ function targetChoice({ site, person }) {
   const { target } = serviceValues(site);
   return h(
     "fieldset",
-    // Editors limited by hosts may not serve files.
-    { class: "choice targets", hidden: Boolean(person.hosts) },
+    { class: "choice targets" },
     h("legend", { class: "unseen" }, "Site type"),
     TARGETS.map(([value, text]) =>
       h(
         "label",
-        {},
+        // Editors limited by hosts may not serve files.
+        { hidden: Boolean(person.hosts) && ["directory", "php"].includes(value) },
         h("input", { type: "radio", name: "target", value, checked: value === target }),
         h("span", {}, text),
       ),
@@ -172,24 +189,26 @@ function targetChoice({ site, person }) {
 }
 
 /** @param {FormContext} context */
-function targetFields({ site, catalog }) {
-  const { server, root, php } = serviceValues(site);
-  const upstream = input("server", {
-    value: server,
-    inputmode: "url",
-    placeholder: "127.0.0.1:3000",
-    list: "servers",
-  });
+function targetFields(context) {
+  const { site, catalog } = context;
+  const { root, php } = serviceValues(site);
+  const { url, keepsPath = true, isPermanent = false } = site?.destination ?? {};
   const directory = input("root", { value: root, placeholder: "/srv/www" });
   return [
+    h("div", { class: "column", "data-if": "target=upstream" }, upstreamFields(context)),
     h(
       "div",
-      { "data-if": "target=upstream" },
-      field("Upstream", upstream, "Host and port, a URL, or an existing service"),
+      { class: "column", "data-if": "target=redirect" },
+      field(
+        "Redirect to",
+        input("destination", { value: url, inputmode: "url", placeholder: "https://example.org" }),
+      ),
+      toggle("keep-path", "Keep the path and query", "Append them to the destination", keepsPath),
+      toggle("permanent", "Permanent", "301 instead of 302. Browsers remember it", isPermanent),
     ),
     h(
       "div",
-      { "data-unless": "target=upstream" },
+      { "data-if": "target=directory|php" },
       field("Directory", directory, "On the machine that runs Ferrovia"),
     ),
     h(
@@ -210,7 +229,10 @@ function httpsFields({ site, catalog: { plain, secure }, person }) {
   const resolver = member(tls, "certResolver");
   const current = tls === undefined ? "none" : resolver ? `resolver:${resolver}` : "own";
   const sources = [
-    ...(person.resolvers ?? []).map((one) => [`resolver:${one}`, `Automatic, from ${one}`]),
+    ...(person.resolvers ?? []).map((one) => [
+      `resolver:${one}`,
+      `Automatic, from ${one}${person.dnsResolvers?.includes(one) ? " (DNS challenge)" : ""}`,
+    ]),
     ["own", "Use an existing certificate"],
   ];
   const choices =
@@ -234,6 +256,14 @@ function httpsFields({ site, catalog: { plain, secure }, person }) {
       field("HTTPS", control, h("span", { "data-note": "https" })),
       person.hosts ? null : h("div", { "data-if": "https=own" }, h("small", {}, upload)),
     ),
+    h(
+      "p",
+      { class: "notice needs-dns" },
+      "A wildcard certificate needs a DNS challenge. ",
+      person.role === "owner"
+        ? h("a", { href: page(["settings", "certificates"]) }, "Add a DNS provider")
+        : "Ask an owner to add a DNS provider.",
+    ),
     site?.redirect || (plain && !plain.http?.redirections)
       ? h(
           "div",
@@ -249,9 +279,11 @@ function advanced({ site, catalog }) {
   const switched = Object.values(site?.features ?? {}).map(({ used }) => used);
   const used = listAt(site?.router.value, "middlewares")
     .map(localName)
-    .filter((name) => !switched.includes(name));
+    .filter((name) => !switched.includes(name) && name !== site?.destination?.middleware.name);
   const offered = [...catalog.middlewares].filter(
-    ([, one]) => !featureOf(one) && !one.redirectScheme,
+    // The last kind belongs to a redirect site or a path.
+    ([name, one]) =>
+      !featureOf(one) && !one.redirectScheme && !/-(redirect|path-.*-strip)(-\d+)?$/.test(name),
   );
   const boxes = [...new Set([...used, ...offered.map(([name]) => name)])].map((name) =>
     h(

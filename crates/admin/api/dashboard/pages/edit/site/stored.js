@@ -7,7 +7,9 @@ import { member } from "../form.js";
 import { locate, read } from "../object.js";
 import { fullName, localName, lookUp, runtimeNames } from "./catalog.js";
 import { FEATURES, featureOf } from "./features.js";
-import { splitList } from "./hostnames.js";
+import { parseRule, splitList } from "./hostnames.js";
+import { pathRouters } from "./path-routers.js";
+import { parseDestination } from "./plan-destination.js";
 
 /**
  * @typedef {import("./catalog.js").ApiObject} ApiObject
@@ -25,9 +27,35 @@ import { splitList } from "./hostnames.js";
  * @property {Stored} [service] Unless it is shared.
  * @property {string[]} serviceMiddlewares
  * @property {Stored} [php]
- * @property {Record<string, { used?: string, own?: Stored }>} features For each switch, the
- *   middleware in use, and the one that the form may change.
+ * @property {StoredPath[]} paths
+ * @property {{ middleware: Stored, url: string, keepsPath: boolean, isPermanent: boolean }} [destination]
+ * @property {Record<string, StoredFeature>} features
+ * @typedef {{ path: string, router: Stored, service?: Stored, strip?: Stored }} StoredPath
+ * @typedef {object} StoredFeature
+ * @property {string} [used] The middleware in use.
+ * @property {Stored} [own] The one that the form may change.
+ * @property {Stored} [pageService] The service with its error page.
  */
+
+export const NO_SERVICE = "noop@internal";
+/** A router whose description starts like this is checked periodically. */
+export const MONITORED = "Monitored site";
+
+/**
+ * @param {StoredFeature} feature
+ * @returns {string}
+ */
+export const pageBody = ({ own, pageService }) =>
+  member(member(pageService?.value, "answer") ?? member(own?.value, "respond"), "body") ?? "";
+
+/**
+ * @param {Stored | undefined} service
+ * @returns {ApiObject[]}
+ */
+export function serversOf(service) {
+  const servers = member(member(service?.value, "loadBalancer"), "servers");
+  return Array.isArray(servers) ? servers : [];
+}
 
 /**
  * Returns a list option, which files may also write with commas.
@@ -46,8 +74,8 @@ export function listAt(value, key) {
  * @returns {string | undefined}
  */
 export function onlyServer(service) {
-  const servers = member(member(service?.value, "loadBalancer"), "servers");
-  return servers?.length === 1 ? member(servers[0], "url") : undefined;
+  const servers = serversOf(service);
+  return servers.length === 1 ? member(servers[0], "url") : undefined;
 }
 
 /**
@@ -68,6 +96,12 @@ export async function loadSite(id, catalog, signal) {
   const objects = new SiteObjects(file, http, signal);
   const router = objects.inFile("routers", name);
   if (!router) return null;
+  const routers = member(http, "routers");
+  const parent = [...name.matchAll(/-path-/g)]
+    .map(({ index }) => name.slice(0, index))
+    .find((site) => pathRouters(routers, site).some((one) => one.name === name));
+  if (parent) return loadSite(fullName(parent), catalog, signal);
+  const branches = pathRouters(routers, name);
   const twin = objects.inFile("routers", `${name}-http`);
   const [used, [first]] = [router, twin].map((one) =>
     listAt(one?.value, "middlewares").map(localName),
@@ -80,10 +114,35 @@ export async function loadSite(id, catalog, signal) {
     member(twin?.value, "rule") === member(router.value, "rule") &&
     catalog.middlewares.get(first)?.redirectScheme?.scheme === "https";
   const redirect = isRedirect ? twin : undefined;
-  objects.routers = [router, redirect].flatMap((one) =>
+  objects.routers = [router, redirect, ...branches].flatMap((one) =>
     one ? runtimeNames(catalog, "routers", one.name) : [],
   );
-  const service = await objects.owned("services", member(router.value, "service"));
+  const services = [router, ...branches].map((one) =>
+    localName(member(routers[one.name], "service") ?? ""),
+  );
+  /** @param {string} name A service that two paths share belongs to neither. */
+  const ownService = (name) =>
+    services.indexOf(name) === services.lastIndexOf(name)
+      ? objects.owned("services", name)
+      : undefined;
+  const service = await ownService(services[0]);
+  const paths = await Promise.all(
+    branches.map(async ({ name, path }, index) => {
+      const last = listAt(routers[name], "middlewares").at(-1) ?? "";
+      const strip =
+        /-strip(-\d+)?$/.test(last) && !used.includes(last)
+          ? await objects.owned("middlewares", last)
+          : undefined;
+      const router = /** @type {Stored} */ (objects.inFile("routers", name));
+      return { path, router, service: await ownService(services[index + 1]), strip };
+    }),
+  );
+  const middleware =
+    services[0] === NO_SERVICE ? await objects.owned("middlewares", used.at(-1)) : undefined;
+  const fields = parseDestination(
+    middleware?.value,
+    parseRule(member(router.value, "rule") ?? "")?.path ?? "",
+  );
   const php = await objects.owned("services", member(member(service?.value, "files"), "scripts"));
   /** @type {StoredSite["features"]} */
   const features = {};
@@ -93,8 +152,15 @@ export async function loadSite(id, catalog, signal) {
     const known = catalog.middlewares.get(candidate);
     const own =
       featureOf(known) === feature ? await objects.owned("middlewares", candidate) : undefined;
-    const isEditable = member(own?.value, feature.kind) !== undefined;
-    features[feature.id] = { used: active, own: isEditable ? own : undefined };
+    const pageService = await objects.owned(
+      "services",
+      member(member(own?.value, "errors"), "service"),
+    );
+    const settings =
+      feature.kind === "errors"
+        ? member(pageService?.value, "answer")
+        : member(own?.value, feature.kind);
+    features[feature.id] = { used: active, ...(settings !== undefined && { own, pageService }) };
   }
   const hasOwnScheme = redirect && /^to-https(-\d+)?$/.test(first);
   const redirectScheme = hasOwnScheme ? await objects.owned("middlewares", first) : undefined;
@@ -109,6 +175,8 @@ export async function loadSite(id, catalog, signal) {
     service,
     serviceMiddlewares,
     php,
+    paths,
+    destination: middleware && fields ? { middleware, ...fields } : undefined,
     features,
   };
 }

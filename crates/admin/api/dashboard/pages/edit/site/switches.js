@@ -7,7 +7,10 @@ import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName } from "./catalog.js";
 import { featureOf } from "./features.js";
-import { listAt } from "./stored.js";
+import { listAt, pageBody } from "./stored.js";
+import { messageOf } from "./visitor-page.js";
+
+const RULE_RELEASES = "https://github.com/coreruleset/coreruleset/releases";
 
 /**
  * @param {string} name
@@ -28,7 +31,7 @@ export const toggle = (name, title, text, checked) =>
  * @param {import("./features.js").Feature} feature
  * @param {import("./draft.js").FormContext} context
  */
-export function featureSwitch(feature, { site, catalog }) {
+export function featureSwitch(feature, { site, catalog, person }) {
   const { id, kind, title, text, options } = feature;
   const { used, own } = site?.features[id] ?? {};
   const written = own && (member(own.value, kind) ?? {});
@@ -51,6 +54,8 @@ export function featureSwitch(feature, { site, catalog }) {
         "div",
         { class: "settings", "data-unless": `${id}-use` },
         id === "login" ? userFields(listAt(written, "users")) : null,
+        id === "waf" && !own && person.hasWafRules === false ? missingRules() : null,
+        messageField(feature, site?.features[id] ?? {}),
         options.map((option) => optionField(`${id}-${option.key}`, option, written)),
         id === "sso" ? h("small", { "data-note": "callback" }) : null,
       ),
@@ -59,6 +64,28 @@ export function featureSwitch(feature, { site, catalog }) {
         : null,
     ),
   );
+}
+
+const missingRules = () =>
+  h(
+    "p",
+    { class: "notice" },
+    "The OWASP rules are not installed. Unpack a ",
+    h("a", { href: RULE_RELEASES, target: "_blank", rel: "noreferrer" }, "Core Rule Set 4 release"),
+    " into ",
+    h("code", {}, "/etc/ferrovia/crs"),
+    " and reload this page, or enter its directory below.",
+  );
+
+/**
+ * @param {import("./features.js").Feature} feature
+ * @param {import("./stored.js").StoredFeature} stored
+ */
+function messageField({ id, page }, stored) {
+  if (!page) return null;
+  const body = stored.own ? pageBody(stored) : page.message;
+  const initial = messageOf(page.title, body) ?? body;
+  return optionField(`${id}-body`, { key: "body", label: "Message", initial }, undefined);
 }
 
 /**

@@ -1,0 +1,71 @@
+// @ts-check
+// The destination of a redirect site, as a `redirectRegex` middleware.
+
+import { member } from "../form.js";
+import { InputError } from "./hostnames.js";
+
+const ANY_URL = "^.*";
+/** The slash keeps a request's path from extending the destination's hostname. */
+const REST = "/${1}";
+
+/** @param {string} path The site's path. */
+const restRegex = (path) =>
+  `^https?://[^/]+${encodeURI(path).replace(/[.*+?^$()|[\]]/g, "\\$&")}/?(.*)`;
+
+/**
+ * Returns the values of the fields, or `null` if they cannot describe the middleware.
+ * @param {unknown} middleware
+ * @param {string} path
+ */
+export function parseDestination(middleware, path) {
+  const [regex, replacement = "", permanent] = ["regex", "replacement", "permanent"].map((key) =>
+    member(member(middleware, "redirectRegex"), key),
+  );
+  const keepsPath = regex === restRegex(path) && replacement.endsWith(REST);
+  const url = keepsPath ? replacement.slice(0, -REST.length) : replacement;
+  if ((!keepsPath && regex !== ANY_URL) || url.replaceAll("$$", "").includes("$")) return null;
+  return { url: url.split("$$").join("$"), keepsPath, isPermanent: String(permanent) === "true" };
+}
+
+/**
+ * Returns the name of the middleware, if the site is a redirect.
+ * @param {import("./draft.js").Draft} draft
+ * @returns {Promise<string[]>}
+ */
+export async function planDestination(draft) {
+  const stored = draft.site?.destination?.middleware;
+  if (draft.values.target !== "redirect") {
+    draft.remove(stored);
+    return [];
+  }
+  if (!stored)
+    return [
+      await draft.create("middlewares", `${draft.name}-redirect`, {
+        redirectRegex: options(draft),
+      }),
+    ];
+  if (draft.isChanged("address", "destination", "keep-path", "permanent"))
+    draft.assign(stored, ["redirectRegex"], options(draft));
+  return [stored.name];
+}
+
+/** @param {import("./draft.js").Draft} draft */
+function options({ address, values: { destination, permanent, "keep-path": keepsPath } }) {
+  const url = URL.parse(/^\w+:\/\//.test(destination) ? destination : `https://${destination}`);
+  if (!url || !/^https?:$/.test(url.protocol) || url.username || /^\/|\s/.test(destination))
+    throw new InputError("Enter the destination as a URL, such as https://example.org.");
+  if (
+    !url.port &&
+    address?.hosts.includes(url.hostname.replace(/\.$/, "")) &&
+    url.pathname.startsWith(encodeURI(address.path))
+  )
+    throw new InputError("The destination is part of this site, so the redirect would loop.");
+  if (keepsPath && /[?#]/.test(url.href))
+    throw new InputError("For a destination with ? or #, turn off “Keep the path and query”.");
+  const literal = url.href.split("$").join("$$");
+  return {
+    regex: keepsPath ? restRegex(address?.path ?? "") : ANY_URL,
+    replacement: keepsPath ? literal.replace(/\/+$/, "") + REST : literal,
+    permanent: permanent ? true : undefined,
+  };
+}

@@ -1,0 +1,62 @@
+// @ts-check
+// Plans the `tls` section of a site's routers.
+
+import { member } from "../form.js";
+import { hasCertificate } from "./catalog.js";
+import { isSame } from "./draft.js";
+import { InputError } from "./hostnames.js";
+
+/** @param {string} host */
+export const isWildcard = (host) => host.startsWith("*.");
+
+/**
+ * Returns the section after the save. Options that the form did not write stay.
+ * @param {import("./draft.js").Draft} draft
+ */
+export function planTls(draft) {
+  const { site, values, catalog, person, address, oldAddress } = draft;
+  const old = member(site?.router.value, "tls");
+  if (!draft.isChanged("https", "address")) return old;
+  const defaults = catalog.secure?.http?.tls;
+  const isInherited = values.https === "inherited";
+  const certResolver = isInherited
+    ? defaults?.certResolver
+    : /^resolver:(.*)/.exec(values.https)?.[1];
+  const wildcard = address?.hosts.find(
+    (host) => isWildcard(host) && !hasCertificate(catalog, host),
+  );
+  const usesDns = person.dnsResolvers?.includes(certResolver);
+  if (wildcard && certResolver && !usesDns)
+    throw new InputError(
+      `A certificate for \`${wildcard}\` needs a DNS provider, and \`${certResolver}\` has none.`,
+    );
+  if (isInherited) return old;
+  const hasOwnDomains = isSame(member(old, "domains"), domainsOf(oldAddress?.hosts));
+  const kept = Object.entries(old ?? {}).filter(
+    ([key]) => !/^certResolver$/i.test(key) && !(hasOwnDomains && /^domains$/i.test(key)),
+  );
+  if (values.https === "none") {
+    if (!kept.length) return undefined;
+    throw new InputError(
+      `This site has \`tls.${kept[0][0]}\`. Remove it from the router before you turn off HTTPS.`,
+    );
+  }
+  return {
+    certResolver,
+    ...(usesDns &&
+      (hasOwnDomains || !member(old, "domains")) && { domains: domainsOf(address?.hosts) }),
+    // A router's section replaces the entry point's, which may require client certificates.
+    ...(old ? Object.fromEntries(kept) : { options: defaults?.options || undefined }),
+  };
+}
+
+/**
+ * Returns the domains of a wildcard certificate. CAs reject a name that the wildcard covers.
+ * @param {string[]} hosts
+ */
+function domainsOf(hosts = []) {
+  const [main, ...sans] = hosts.filter(
+    (host) => isWildcard(host) || !hosts.includes(host.replace(/^[^.]+/, "*")),
+  );
+  return hosts.some(isWildcard) ? [{ main, sans: sans.length ? sans : undefined }] : undefined;
+}

@@ -1,0 +1,58 @@
+//! A preview of a large configuration examines only a part of it, and `apply` examines everything.
+
+use serde_json::{Value, json};
+
+use super::{HASH, Stage, TOKEN};
+
+fn large_file() -> String {
+    let sites = |line: fn(usize) -> String| (0..260).map(line).collect::<String>();
+    let routers = sites(|it| {
+        format!("    s{it}:\n      rule: Host(`s{it}.zone{}.test`)\n      service: s{it}\n", it / 2)
+    });
+    let services = sites(|it| {
+        format!(
+            "    s{it}:\n      loadBalancer:\n        servers:\n          - url: http://kim:hunter2@127.0.0.1:1\n"
+        )
+    });
+    format!(
+        "http:
+  routers:
+    r: {{rule: 'HostRegexp(`^any`)', service: s0, priority: 1}}
+    wild: {{rule: 'Host(`*.zone9.test`)', service: s1, middlewares: [chain], priority: 2}}
+{routers}  services:
+{services}  middlewares:
+    chain: {{chain: {{middlewares: [login]}}}}
+    login: {{basicAuth: {{users: ['kim:{HASH}']}}}}
+"
+    )
+}
+
+#[test]
+fn a_preview_reports_what_saving_reports() {
+    let stage = Stage::with_token(&[("r.yml", &large_file())]);
+    let router = |rule: &str| json!({"rule": rule, "service": "noop@internal", "priority": 99});
+    for (path, value) in [
+        ("routers.s18.rule", json!("Host(`any.test`)")),
+        ("routers.s1.service", json!("s100")),
+        ("routers.s50", router("Host(`*.ZONE70.test`) || Host(`S7.zone3.test`)")),
+        ("middlewares.login.basicAuth.users", json!(["kim:***", format!("tom:{HASH}")])),
+        ("services.s120.loadBalancer.passHostHeader", json!("perhaps")),
+        ("routers.s130.service", json!("s1300")),
+    ] {
+        let path = Vec::from_iter(["http"].into_iter().chain(path.split('.')));
+        let changes = json!([{"path": path, "value": value}]);
+        let (status, preview) = stage.call("POST preview", TOKEN, &json!({"changes": changes}));
+        let (applied_status, applied) = stage.apply(changes);
+        assert_eq!(status, applied_status, "{path:?}");
+        for key in ["/summary", "/findings", "/routes", "/files/0/text"] {
+            assert_eq!(preview.pointer(key), applied.pointer(key), "{path:?}");
+        }
+        assert!(!preview.to_string().contains("hunter2"), "{path:?}");
+        if status == 200 {
+            assert_eq!(
+                preview["lines"],
+                stage.call("GET history", TOKEN, &Value::Null).1[0]["lines"]
+            );
+        }
+    }
+}

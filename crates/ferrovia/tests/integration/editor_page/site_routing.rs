@@ -1,0 +1,166 @@
+//! Upstreams, paths and redirects in the site form, and saving while the API is slow.
+
+use std::time::Duration;
+
+use testkit::running_proxy::send_get;
+use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
+
+use super::sites::start;
+use super::{Desk, SHOP};
+
+const HOST: &str = "shop.localhost";
+
+/// Returns an upstream, its address and its requests.
+fn upstream() -> (MockUpstream, String, RequestLog) {
+    let log = RequestLog::default();
+    let server = MockUpstream::start_plaintext(UpstreamSpec::default(), &log).expect("a server");
+    let address = server.address().to_string();
+    (server, address, log)
+}
+
+fn take_count(log: &RequestLog, path: &str) -> usize {
+    log.wait_and_take(0, Duration::ZERO).iter().filter(|it| it.path() == path).count()
+}
+
+impl Desk {
+    fn toggle_and_save(&mut self, control: &str) {
+        self.reopen_site("r");
+        self.click_on(&format!("[name={control}]"));
+        self.save_site();
+    }
+
+    /// Delays the page's requests whose URL contains `part`, until it calls `release()`.
+    fn hold_requests(&mut self, part: &str) {
+        self.browser.evaluate(&format!(
+            "{{ const [send, gate] = [fetch, new Promise((open) => window.release = open)];
+               window.fetch = async (url, options) => {{
+                   if (String(url).includes('{part}')) await gate;
+                   return send(url, options);
+               }}; null }}"
+        ));
+    }
+}
+
+#[test]
+fn a_canary_gets_its_share_and_a_drained_upstream_gets_its_weight_back() {
+    let Some(mut desk) = start(SHOP) else { return };
+    let (stable, canary) = (upstream(), upstream());
+    let shares = |desk: &Desk| {
+        (0..20).for_each(|_| assert_eq!(desk.site.get(HOST, "/page").0, "200"));
+        [&stable.2, &canary.2].map(|log| take_count(log, "/page"))
+    };
+    desk.reopen_site("r");
+    desk.press("Add upstream");
+    desk.fill("Upstream", &stable.1);
+    desk.fill("Upstream 2", &canary.1);
+    desk.fill("Weight", "9");
+    desk.browser.wait_for_text("10 % of requests");
+    desk.save_site();
+    assert_eq!(shares(&desk), [18, 2]);
+    desk.toggle_and_save("drain-0");
+    assert_eq!(shares(&desk), [0, 20]);
+    desk.toggle_and_save("drain-0");
+    assert_eq!(shares(&desk), [18, 2]);
+
+    desk.reopen_site("r");
+    desk.click_on("[name=health]");
+    desk.fill("Path to check", "/health");
+    desk.save_site();
+    testkit::wait::eventually("a health check", || take_count(&canary.2, "/health") > 0);
+    desk.open("sites/shop.localhost");
+    desk.browser.wait_for_text("60 today");
+    desk.browser.wait_for(
+        "Boolean(document.querySelector('.plot path.line') && document.querySelector('.daily td'))",
+    );
+}
+
+#[test]
+fn a_path_has_its_own_upstream_and_the_protection_of_its_site() {
+    let Some(mut desk) = start(SHOP) else { return };
+    let (_api, address, log) = upstream();
+    let statuses = |desk: &Desk| ["/api/users", "/apiary"].map(|it| desk.site.get(HOST, it).0);
+    desk.reopen_site("r");
+    desk.press("Add path");
+    desk.type_in(&["/api", &address]);
+    desk.click_on("[name=path-strip-0]");
+    desk.click_on("[name=outage]");
+    desk.save_site();
+    assert_eq!(statuses(&desk), ["200", "502"]);
+    assert_eq!(take_count(&log, "/users"), 1);
+    assert!(desk.site.get(HOST, "/").1.contains("<h1>Temporarily unavailable</h1>"));
+
+    desk.reopen_site("r");
+    desk.click_on("[name=login]");
+    desk.fill("Username", "kim");
+    desk.fill("Password", "correct horse");
+    desk.save_site();
+    assert_eq!(statuses(&desk), ["401", "401"]);
+
+    desk.reopen_site("r");
+    desk.click_on("[name=maintenance]");
+    desk.fill("Message", "<b>{{ soon }}");
+    desk.save_site();
+    assert_eq!(statuses(&desk), ["503", "503"]);
+    assert!(desk.site.get(HOST, "/api").1.ends_with("<p>&#60;b&#62;&#123;&#123; soon }}"));
+
+    // The router's own form also changes the path. Maintenance is the first middleware.
+    desk.open("editor/http/routers/r%40file");
+    desk.fill("Middlewares", "");
+    desk.press("Save");
+    desk.browser.wait_for_text("No unsaved changes.");
+    assert_eq!(statuses(&desk), ["401", "401"]);
+
+    desk.reopen_site("r");
+    desk.click_on("[title='Remove path']");
+    desk.save_site();
+    assert!(!desk.file("r.yml").contains("api"), "{}", desk.file("r.yml"));
+}
+
+#[test]
+fn a_redirect_site_keeps_the_path_and_cannot_loop() {
+    let Some(mut desk) = start(SHOP) else { return };
+    let check = |desk: &Desk, path: &str, status: &str, location: &str| {
+        let head = send_get(&mut desk.site.connect(), "old.localhost", path).head.expect("a head");
+        assert_eq!(head.header("location"), Some(location));
+        assert_eq!(desk.site.get("old.localhost", path).0, status);
+    };
+    desk.click_on("[name=target][value=redirect]");
+    desk.fill("Domain names", "old.localhost/docs");
+    desk.fill("Redirect to", "OLD.localhost/docs/new");
+    desk.browser.wait_for_text("the redirect would loop");
+    desk.fill("Redirect to", "new.localhost");
+    desk.save_site();
+    check(&desk, "/docs/a?b=1", "302", "https://new.localhost/a?b=1");
+    check(&desk, "/docs.other.test", "302", "https://new.localhost/.other.test");
+
+    desk.reopen_site("old-docs");
+    desk.click_on("[name=permanent]");
+    desk.click_on("[name=keep-path]");
+    desk.save_site();
+    check(&desk, "/docs/a?b=1", "301", "https://new.localhost/");
+}
+
+#[test]
+fn a_save_outlasts_its_page_and_a_slow_page_shows_that_it_is_loading() {
+    let Some(mut desk) = start(SHOP) else { return };
+    for (range, outcome, status) in
+        [("nonsense", "was not saved", "502"), ("10.0.0.0/8", "was saved", "403")]
+    {
+        desk.reopen_site("r");
+        desk.hold_requests("edit/preview");
+        desk.click_on("[name=from]");
+        desk.fill("Allowed IP ranges", range);
+        desk.browser.wait_for_text("Checking your changes…");
+        desk.press("Save");
+        desk.open("sites");
+        desk.browser.wait_for_text("Edit shop.localhost: saving…");
+        desk.browser.evaluate("release()");
+        desk.browser.wait_for_text(outcome);
+        assert_eq!(desk.site.get(HOST, "/").0, status);
+    }
+    desk.hold_requests("edit/history");
+    desk.open("editor/history");
+    desk.browser.wait_for_text("Loading…");
+    desk.browser.evaluate("release()");
+    desk.browser.wait_for_text("Added middleware r-from; changed router r (middlewares).");
+}
