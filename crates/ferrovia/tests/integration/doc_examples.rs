@@ -90,7 +90,7 @@ fn repository() -> PathBuf {
 fn the_first_site_works_as_it_is_written() {
     if can_run(&["curl", "openssl", "python3"]) {
         let directory = TempDir::new("first-site");
-        assert!(run(&repository().join("docs/first-site.md"), &directory) > 15);
+        assert!(run(&repository().join("docs/first-site-files.md"), &directory) > 15);
     }
 }
 
