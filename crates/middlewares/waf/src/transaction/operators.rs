@@ -40,7 +40,8 @@ impl Transaction {
             }
             // Without work left, the rule does not match, and the transaction fails closed.
             Operator::LookaroundPattern(pattern) => {
-                pattern.is_match(value, &mut self.work_bytes_left).unwrap_or(link.is_negated)
+                charge_steps(&mut self.work_bytes_left, |steps| pattern.is_match(value, steps))
+                    .unwrap_or(link.is_negated)
             }
             Operator::Phrases(_) | Operator::OtherBytes | Operator::Always => true,
             Operator::Never => false,
@@ -76,7 +77,8 @@ impl Transaction {
                 return self.capture_groups(pattern, CAPTURE_SLOT_COUNT, text);
             }
             Operator::LookaroundPattern(pattern) => {
-                let groups = pattern.groups(value, &mut self.work_bytes_left);
+                let groups =
+                    charge_steps(&mut self.work_bytes_left, |steps| pattern.groups(value, steps));
                 return self.store_groups(groups.unwrap_or_default(), text);
             }
             Operator::Phrases(spellings) => {
@@ -131,6 +133,16 @@ impl Transaction {
     }
 }
 
+/// Runs a search that counts its steps, and deducts them from the work that is left.
+fn charge_steps<T>(work_left: &mut u64, search: impl FnOnce(&mut u64) -> T) -> T {
+    let mut steps_left = *work_left / STEP_COST_BYTES;
+    let result = search(&mut steps_left);
+    *work_left = steps_left * STEP_COST_BYTES;
+    result
+}
+
+/// A step of an NFA is slower than a byte of a DFA.
+const STEP_COST_BYTES: u64 = 4;
 /// The fixed cost of inspecting a value, in bytes.
 const VALUE_COST_BYTES: u64 = 16;
 /// SQL injection detection is slower than a regex.
