@@ -184,6 +184,7 @@ impl Middleware for Compress {
             && state.is_some_and(|it| it.cached_tags.iter().any(|cached| tag == *cached))
         {
             response.headers.insert(ETAG, tag);
+            response.headers.retain(|name, _| !DIGEST_HEADERS.contains(&name.as_str()));
         }
         let Some(chosen) = state.and_then(|it| it.choice) else {
             // Traefik: sets no `Vary` here, even if other clients get the response compressed.

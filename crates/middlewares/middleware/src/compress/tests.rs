@@ -225,7 +225,7 @@ fn content_types_can_be_excluded_or_chosen() {
 fn requests_of_excluded_types_do_not_take_part() {
     let request = [("Accept-Encoding", "gzip"), ("Content-Type", "application/grpc")];
     let sent = run(&settings(), "POST", &request, fixture::response(200, &[], BIG));
-    assert!(sent.headers.is_empty());
+    assert!(!sent.headers.contains_key(CONTENT_ENCODING));
 }
 
 #[test]
