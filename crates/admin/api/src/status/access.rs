@@ -46,6 +46,12 @@ impl SiteAccess {
             .any(|it| !matches!(&**it, "ipAllowList" | "ipWhiteList" | "respond"))
     }
 
+    pub(super) fn is_unrestricted(state: &ControlPlaneState, route: &Route) -> bool {
+        let mut access = Self::default();
+        access.add_route(state, route, false);
+        access.restricted_by.is_empty()
+    }
+
     /// Returns `true` if `winner` serves anonymous clients, and `loser` would not.
     pub(super) fn is_weaker(state: &ControlPlaneState, winner: &Route, loser: &Route) -> bool {
         let [winner, loser] = [winner, loser].map(|route| {

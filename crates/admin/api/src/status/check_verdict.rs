@@ -29,6 +29,11 @@ pub(super) fn judge(
         judged.retain(|(_, it)| it.code != MAINTENANCE);
     }
     if let Some((name, error)) = report.auth_failures.first() {
+        // That error quotes the response, which may echo the middleware's credentials.
+        let error = match state.active_middleware(name).map(|it| it.kind()) {
+            Some("oAuthIntrospection") => "token introspection failed",
+            _ => error,
+        };
         let cause = format!("The authentication service of `{name}` is unavailable: {error}.");
         return Verdict::new(State::Error, "auth-unavailable", cause)
             .with_fix(
@@ -115,6 +120,10 @@ pub(super) fn judge_outcome(
                 }
             };
             verdict.with_object(ObjectKind::Services, service)
+        }
+        CheckHandler::LocalService(name) if &**name == "closed@internal" => {
+            let cause = "The router is disabled, and denies all requests.".to_owned();
+            failed("configuration-error", cause, "See Diagnostics for its error.")
         }
         _ if status < 400 => passed(target, status),
         CheckHandler::Middleware(name) => {

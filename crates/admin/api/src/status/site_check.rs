@@ -1,19 +1,20 @@
 //! Checks one site: sends a request for each of its routers, and follows redirects within the site.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use config::dynamic::SiteCheckMode;
 use control::{ConnectProbe, ControlPlaneState};
 use futures_util::future::join_all;
 use routing::site_check::{CheckHandler, SiteCheck, SiteCheckReport, SiteCheckRunner};
-use routing::{FailureStage, RequestTrend, Route};
+use routing::{FailureStage, RequestTrend};
 use tokio::sync::OnceCell;
 use util::url::{UrlParts, split_host_port};
 
+use super::access::SiteAccess;
 use super::check_verdict::{DENIED, is_unreachable, judge, judge_outcome};
-use super::site_routes::{SiteRoutes, Visit, VisitTarget, entry_point_port};
+use super::site_routes::{SHADOWED, SiteRoutes, Visit, VisitTarget, entry_point_port};
 use super::upstream::connect_probes;
 use super::verdict::{State, Verdict};
 
@@ -30,8 +31,7 @@ pub(super) struct CheckResult {
 pub(super) struct RouterResult {
     pub(super) router: String,
     pub(super) verdict: Arc<Verdict>,
-    /// A change to the router, its middlewares or its service replaces the route.
-    route: Weak<Route>,
+    route: u64,
 }
 
 impl CheckResult {
@@ -44,7 +44,7 @@ impl CheckResult {
 
 impl RouterResult {
     pub(super) fn is_for(&self, visit: &Visit) -> bool {
-        std::ptr::eq(self.route.as_ptr(), Arc::as_ptr(&visit.winner))
+        self.route == visit.route
     }
 }
 
@@ -92,12 +92,16 @@ impl<'a> SiteChecker<'a> {
             verdict.cause = format!("{} The check bypasses the login.", verdict.cause).into();
         }
         verdict = verdict.with_time(SystemTime::now());
-        let (router, route) = (visit.router.name.clone(), Arc::downgrade(&visit.winner));
+        let (router, route) = (visit.router.name.clone(), visit.route);
         Some(RouterResult { router, verdict: Arc::new(verdict), route })
     }
 
     async fn follow(&self, visit: &Visit) -> Option<Verdict> {
         let (mut target, mut seen) = (visit.target.clone(), Vec::new());
+        if !self.may_send(visit, &target) {
+            let cause = "The request might reach another router with access control.";
+            return Some(Verdict::new(State::Unchecked, SHADOWED, cause));
+        }
         loop {
             let report = self.send(&target).await?;
             let verdict = judge(self.state, &target, &report);
@@ -132,11 +136,31 @@ impl<'a> SiteChecker<'a> {
                 let fix = "Check the site's redirects, and that the application honors `X-Forwarded-Proto`.";
                 return Some(Verdict::new(State::Error, "route-loop", cause).with_fix(fix));
             }
-            if seen.len() > REDIRECTS_MAX {
+            if seen.len() > REDIRECTS_MAX || !self.may_send(visit, &next) {
                 return Some(verdict);
             }
             target = next;
         }
+    }
+
+    /// A check bypasses access control, so neither a redirect nor another router's rule may choose
+    /// the request that a protected router gets.
+    fn may_send(&self, visit: &Visit, target: &VisitTarget) -> bool {
+        let VisitTarget { entry_point, is_tls, request: example } = target;
+        let routes = self.state.snapshot().and_then(|it| it.entry_points.get(entry_point));
+        let Some((routes, request)) = routes.zip(example.to_request()) else { return false };
+        // Admission would normalize such a path, and another router might then win.
+        let is_ambiguous = ["%", "//", "\\"].iter().any(|it| example.path.contains(it))
+            || example.path.split('/').any(|it| matches!(it, "." | ".."));
+        let index = if *is_tls { &routes.https } else { &routes.http };
+        let Some(winner) = index.find(&request, &example.build_connection_info(entry_point)) else {
+            return !is_ambiguous;
+        };
+        let mut owners = self.routes.visits.iter().filter(|it| it.target == *target).chain([visit]);
+        let is_mutual = *is_tls && routes.tls.mutual_tls_options(&example.host).is_some();
+        !is_ambiguous
+            && (owners.any(|it| *it.router.root_router == *winner.name)
+                || !is_mutual && SiteAccess::is_unrestricted(self.state, winner))
     }
 
     fn redirect_target(&self, from: &VisitTarget, url: &UrlParts<'_>) -> Option<VisitTarget> {

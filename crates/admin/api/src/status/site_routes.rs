@@ -1,13 +1,15 @@
 //! Finds the routers that really get a site's requests, by routing examples through the snapshot.
 
 use std::collections::{HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use control::ControlPlaneState;
+use exchange::Stage;
 use routing::layer4::ConnectionRouteMatch;
 use routing::rule::{ExampleRequest, ExampleRequestValues, Rule, TcpConnectionView};
-use routing::{EntryPointRoutes, Route, RouterIndex, provider_of};
+use routing::{EntryPointRoutes, Route, RouteTarget, RouterIndex, provider_of};
 
 use super::access::{SiteAccess, redirects_to_https};
 use super::site_index::{IndexedRouter, Site};
@@ -27,7 +29,8 @@ pub(super) struct SiteRoutes {
 pub(super) struct Visit {
     pub(super) router: Arc<IndexedRouter>,
     pub(super) target: VisitTarget,
-    pub(super) winner: Arc<Route>,
+    /// The fingerprint of the router that wins.
+    pub(super) route: u64,
 }
 
 /// A request and where it enters.
@@ -130,7 +133,7 @@ impl SiteRoutes {
                     request,
                 };
                 visit =
-                    Some(Visit { router: Arc::clone(router), target, winner: Arc::clone(winner) });
+                    Some(Visit { router: Arc::clone(router), target, route: fingerprint(winner) });
             }
             has_won |= is_winner;
         }
@@ -273,6 +276,26 @@ impl<'a> Listener<'a> {
 
 pub(super) fn entry_point_port(state: &ControlPlaneState, name: &str) -> Option<u16> {
     Some(state.static_configuration.entry_points.get(name)?.listen_address().ok()?.port)
+}
+
+/// Changes with a router, its middlewares or its service. A reload may rebuild an unchanged route,
+/// but keeps those parts.
+fn fingerprint(route: &Route) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (&route.name, &route.rule, &route.tls_options, &route.service_name).hash(&mut hasher);
+    for stage in &route.stages {
+        match stage {
+            Stage::Sync { middleware, .. } => Arc::as_ptr(middleware).addr().hash(&mut hasher),
+            Stage::Async { middleware, .. } => Arc::as_ptr(middleware).addr().hash(&mut hasher),
+        }
+    }
+    match &route.target {
+        RouteTarget::Service(service) if provider_of(&service.name) == "internal" => {}
+        RouteTarget::Service(service) => Arc::as_ptr(service).hash(&mut hasher),
+        // A parent may have thousands of children.
+        RouteTarget::Children(_) => std::ptr::hash(route, &mut hasher),
+    }
+    hasher.finish()
 }
 
 fn shadow_verdict(router: &IndexedRouter, winner: &Route, is_intended: bool) -> Verdict {

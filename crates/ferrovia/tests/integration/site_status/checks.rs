@@ -25,7 +25,7 @@ http:
     page: {errors: {status: ['500'], service: live, statusRewrites: {'500': 200}}}
     password: {basicAuth: {users: ['ann:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=']}}
     forward: {forwardAuth: {address: 'http://STOPPED'}}
-    oidc: {oidc: {issuer: 'http://STOPPED', clientId: a, clientSecret: b}}
+    oidc: {oidc: {issuer: 'http://STOPPED', clientId: a, clientSecret: b, redirectUrl: /back}}
     ldap: {ldap: {url: 'ldap://STOPPED', baseDN: 'dc=test'}}
     jwt: {jwt: {jwksUrl: 'http://STOPPED/keys'}}
     loop: {redirectRegex: {regex: '.*', replacement: 'http://loop.localhost/'}}
@@ -134,4 +134,24 @@ fn marked_sites_are_checked_without_counting_as_traffic() {
     assert_eq!([(); 2].map(|()| fixture.proxy.get("marked.localhost", "/").0), ["200", "429"]);
     fixture.proxy.reload_with(json!({"siteChecks": {"sites": "all"}}));
     eventually("the option adds the others", || other.request_count() > 0);
+}
+
+#[test]
+fn a_check_cannot_be_steered_past_the_login_of_another_router() {
+    let mut fixture = Fixture::start();
+    let routes = "
+http:
+  routers:
+    global: {rule: 'PathPrefix(`/admin`)', priority: 999, service: stopped, middlewares: [office]}
+    ruled: {rule: 'Host(`kim.localhost`) && Path(`/admin/reset`)', service: live}
+    direct: {rule: 'Host(`kim.localhost`)', service: live, middlewares: [direct]}
+    dotted: {rule: 'Host(`kim.localhost`) && PathPrefix(`/x`)', service: live, middlewares: [dotted]}
+  middlewares:
+    direct: {redirectRegex: {regex: '.+', replacement: 'http://kim.localhost/admin/reset'}}
+    dotted: {redirectRegex: {regex: '.+', replacement: 'http://kim.localhost/x/../admin/reset'}}
+";
+    fixture.proxy.replace_file("more.yml", routes);
+    fixture.proxy.wait_for_config(&["dotted@file"], &[]);
+    assert_eq!(fixture.check("kim.localhost").1["request"]["code"], "route-shadowed");
+    assert_eq!(fixture.code("stopped.localhost"), "upstream-unchecked");
 }
