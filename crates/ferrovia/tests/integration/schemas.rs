@@ -31,7 +31,7 @@ fn call_every_operation() {
     let ca = format!("https://{closed}/dir");
     let proxy = ferrovia()
         .with_data_dir()
-        .api(json!({"token": "s3cret", "debug": true, "editor": {"requireLogin": true, "anonymousLoopback": true}}))
+        .api(json!({"debug": true, "editor": {"requireLogin": true, "anonymousLoopback": true}}))
         .settings(json!({
             "entryPoints": {"dns": {"address": "127.0.0.1:0/udp"}},
             "providers": {"rest": {"insecure": true}},

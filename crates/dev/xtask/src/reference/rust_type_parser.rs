@@ -6,12 +6,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use config::secret_resource_refs::StringOptionKind;
-use syn::parse::{Parse, ParseStream};
-use syn::{
-    Attribute, Expr, Field, Fields, GenericArgument, Item, PathArguments, Token, Type, Visibility,
-};
+use syn::{Attribute, Expr, Field, Fields, GenericArgument, Item, PathArguments, Type};
 
-use super::serde_index::attribute_keys;
+use super::serde_index::{attribute_keys, expand_section};
 
 /// The structs and enums in a source directory, by name.
 #[derive(Debug, Default)]
@@ -90,8 +87,9 @@ impl ConfigTypes {
                     self.enum_values.insert(name, words.collect::<Result<_>>()?);
                 }
                 Item::Macro(item) if item.mac.path.is_ident("section") => {
-                    let section: Section = item.mac.parse_body()?;
-                    self.insert_with_case(&section.name, "camelCase", section.fields)?;
+                    let item = item.mac.parse_body_with(expand_section)?;
+                    let fields = item.fields.into_iter().collect();
+                    self.insert_struct(&item.ident.to_string(), &item.attrs, fields)?;
                 }
                 _ => {}
             }
@@ -101,10 +99,6 @@ impl ConfigTypes {
 
     fn insert_struct(&mut self, name: &str, attrs: &[Attribute], fields: Vec<Field>) -> Result<()> {
         let case = Serde::from_attributes(attrs).rename_all;
-        self.insert_with_case(name, &case, fields)
-    }
-
-    fn insert_with_case(&mut self, name: &str, case: &str, fields: Vec<Field>) -> Result<()> {
         let mut keys = Vec::new();
         for field in fields {
             let Some(ident) = &field.ident else { continue };
@@ -114,7 +108,7 @@ impl ConfigTypes {
             }
             let key = match serde.rename {
                 Some(name) => name,
-                None => convert_case(ident, case)?,
+                None => convert_case(ident, &case)?,
             };
             keys.push(ConfigField {
                 name: key,
@@ -163,32 +157,6 @@ pub(super) fn is_string_newtype(name: &str) -> bool {
 /// The scalar types. `Value` is any JSON value.
 const SCALAR_TYPES: &[&str] =
     &["bool", "f64", "i32", "i64", "u8", "u16", "u32", "u64", "String", "Duration", "Value"];
-
-/// The body of `section!`: a struct whose fields may have defaults.
-struct Section {
-    name: String,
-    fields: Vec<Field>,
-}
-
-impl Parse for Section {
-    fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        Attribute::parse_outer(input)?;
-        input.parse::<Visibility>()?;
-        input.parse::<Token![struct]>()?;
-        let name = input.parse::<syn::Ident>()?.to_string();
-        let body;
-        syn::braced!(body in input);
-        let mut fields = Vec::new();
-        while !body.is_empty() {
-            fields.push(Field::parse_named(&body)?);
-            if body.parse::<Option<Token![=]>>()?.is_some() {
-                body.parse::<Expr>()?;
-            }
-            body.parse::<Option<Token![,]>>()?;
-        }
-        Ok(Self { name, fields })
-    }
-}
 
 /// The attributes for serde.
 struct Serde {

@@ -6,7 +6,10 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use syn::{Attribute, DeriveInput, Item, UseTree};
+use syn::parse::ParseStream;
+use syn::{
+    Attribute, DeriveInput, Expr, Field, Fields, Item, ItemStruct, Token, UseTree, Visibility,
+};
 
 pub(super) struct SerdeIndex {
     files: Vec<SourceFile>,
@@ -89,7 +92,7 @@ impl SerdeIndex {
     }
 
     fn add_file(&mut self, modules: Vec<String>, text: String) {
-        if !text.contains("serde") {
+        if !text.contains("serde") && !text.contains("section!") {
             return;
         }
         for rest in text.split("struct ").skip(1).chain(text.split("enum ").skip(1)) {
@@ -110,6 +113,10 @@ impl SourceFile {
                 let item = match item {
                     Item::Struct(item) => DeriveInput::from(item),
                     Item::Enum(item) => DeriveInput::from(item),
+                    Item::Macro(item) if item.mac.path.is_ident("section") => {
+                        let Ok(item) = item.mac.parse_body_with(expand_section) else { continue };
+                        DeriveInput::from(item)
+                    }
                     Item::Use(item) => {
                         parsed.add_imports(&item.tree, &[]);
                         continue;
@@ -137,6 +144,26 @@ impl ParsedFile {
             UseTree::Rename(_) | UseTree::Glob(_) => {}
         }
     }
+}
+
+/// Parses the body of `section!`, a struct whose fields may have defaults.
+pub(super) fn expand_section(input: ParseStream<'_>) -> syn::Result<ItemStruct> {
+    let mut item: ItemStruct =
+        syn::parse_str(r#"#[derive(Deserialize)] #[serde(rename_all = "camelCase")] struct S {}"#)?;
+    Attribute::parse_outer(input)?;
+    input.parse::<Visibility>()?;
+    input.parse::<Token![struct]>()?;
+    item.ident = input.parse()?;
+    let body;
+    syn::braced!(body in input);
+    while let (Fields::Named(fields), false) = (&mut item.fields, body.is_empty()) {
+        fields.named.push(Field::parse_named(&body)?);
+        if body.parse::<Option<Token![=]>>()?.is_some() {
+            body.parse::<Expr>()?;
+        }
+        body.parse::<Option<Token![,]>>()?;
+    }
+    Ok(item)
 }
 
 /// Returns the keys and values of `#[name(key, key = "value")]`.
