@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt, join_all};
 use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -110,21 +110,26 @@ impl PeerSeeds {
     /// Has no timeout, because an abandoned lookup would keep its thread.
     async fn follow_entry(&self, entry: &str) {
         let service = ServiceLookup::new(entry);
-        loop {
-            let mut found: Vec<_> = lookup_host(entry).await.into_iter().flatten().collect();
-            let fallback = service.as_ref().filter(|_| found.is_empty());
-            if let Some(service) = fallback {
-                found = service.addresses().await;
-            }
+        let record = |found: Vec<SocketAddr>, is_from_api: bool| {
             self.seeds.send_if_modified(|seeds| {
                 let before = seeds.clone();
                 for seed in seeds.iter_mut().filter(|seed| seed.entry == entry) {
                     seed.record_lookup(found.clone());
                     // Even a single pod cannot be reached by a name that does not resolve.
-                    seed.is_group |= fallback.is_some() && !found.is_empty();
+                    seed.is_group |= is_from_api && !found.is_empty();
                 }
                 *seeds != before
             });
+        };
+        loop {
+            let lookup = async { Vec::from_iter(lookup_host(entry).await.into_iter().flatten()) };
+            let lookup = lookup.shared();
+            if let Some(service) = &service
+                && timeout(FALLBACK_DELAY, lookup.clone()).await.unwrap_or_default().is_empty()
+            {
+                record(service.addresses().await, true);
+            }
+            record(lookup.await, false);
             if entry.parse::<SocketAddr>().is_ok() {
                 return;
             }
@@ -135,4 +140,6 @@ impl PeerSeeds {
 
 /// Per hostname. Further control nodes are found through their records.
 const ADDRESSES_MAX: usize = 64;
+/// Short enough that a starting node finds its peers although DNS is silent.
+const FALLBACK_DELAY: Duration = Duration::from_millis(500);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
