@@ -149,4 +149,4 @@ fn retain(update: &MergedProviderConfig, kept: &BTreeSet<ObjectId>) -> MergedPro
 }
 
 /// Fewer objects are built in a few milliseconds.
-const OBJECTS_MIN: usize = 500;
+const OBJECTS_MIN: usize = 100;

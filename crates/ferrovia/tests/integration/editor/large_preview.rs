@@ -5,19 +5,20 @@ use serde_json::{Value, json};
 use super::{HASH, Stage, TOKEN};
 
 fn large_file() -> String {
-    let sites = |line: fn(usize) -> String| (0..260).map(line).collect::<String>();
+    let sites = |line: fn(usize) -> String| (0..55).map(line).collect::<String>();
     let routers = sites(|it| {
         format!("    s{it}:\n      rule: Host(`s{it}.zone{}.test`)\n      service: s{it}\n", it / 2)
     });
     let services = sites(|it| {
         format!(
-            "    s{it}:\n      loadBalancer:\n        servers:\n          - url: http://kim:hunter2@127.0.0.1:1\n"
+            "    s{it}:\n      loadBalancer:\n        servers:\n          - url: http://kim:hunter2@127.0.0.1:1{it}\n"
         )
     });
+    let padding = "x".repeat(30_000);
     format!(
         "http:
   routers:
-    r: {{rule: 'HostRegexp(`^any`)', service: s0, priority: 1}}
+    r: {{rule: 'HostRegexp(`^any`)', service: s0, priority: 1, description: {padding}}}
     wild: {{rule: 'Host(`*.zone9.test`)', service: s1, middlewares: [chain], priority: 2}}
 {routers}  services:
 {services}  middlewares:
@@ -33,11 +34,11 @@ fn a_preview_reports_what_saving_reports() {
     let router = |rule: &str| json!({"rule": rule, "service": "noop@internal", "priority": 99});
     for (path, value) in [
         ("routers.s18.rule", json!("Host(`any.test`)")),
-        ("routers.s1.service", json!("s100")),
-        ("routers.s50", router("Host(`*.ZONE70.test`) || Host(`S7.zone3.test`)")),
+        ("routers.s1.service", json!("s30")),
+        ("routers.s25", router("Host(`*.ZONE20.test`) || Host(`S7.zone3.test`)")),
         ("middlewares.login.basicAuth.users", json!(["kim:***", format!("tom:{HASH}")])),
-        ("services.s120.loadBalancer.passHostHeader", json!("perhaps")),
-        ("routers.s130.service", json!("s1300")),
+        ("services.s35.loadBalancer.passHostHeader", json!("perhaps")),
+        ("routers.s45.service", json!("s450")),
     ] {
         let path = Vec::from_iter(["http"].into_iter().chain(path.split('.')));
         let changes = json!([{"path": path, "value": value}]);
