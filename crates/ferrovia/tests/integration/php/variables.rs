@@ -48,7 +48,7 @@ fn request_uri_follows_rewrites_unless_they_name_a_script() {
     uri(&app, "/blog/x/../about", "/blog/about");
     uri(&app, "/blog/api/users/1", "/blog/api/users/1");
     for (path, script) in [
-        ("/blog", "/blog/index.php"),
+        ("/blog/", "/blog/index.php"),
         ("/blog/about", "/blog/index.php"),
         ("/blog/api/1", "/blog/admin/tool.php"),
         ("/about", "/index.php"),
