@@ -13,6 +13,7 @@ use crate::version;
 /// Serves the status on the command socket. Each call builds its own API service, so that a node
 /// without the `api` section keeps none.
 pub(crate) fn serve(process: &ProcessState) {
+    let alerts = Arc::clone(&process.alerts);
     let (state, orders) =
         (process.control_state.subscribe(), process.certificate_statuses.subscribe());
     let (traffic, probes) = (Arc::clone(&process.traffic), Arc::clone(&process.probes));
@@ -24,6 +25,7 @@ pub(crate) fn serve(process: &ProcessState) {
             ApiService::new(version, state.clone(), journal.clone(), Arc::clone(&traffic), runtime)
                 .with_certificate_orders(orders.clone(), on_demand.clone())
                 .with_probes(Arc::clone(&probes))
+                .with_alerts(Arc::clone(&alerts))
                 .with_cluster(Arc::new(ApiNodes(cluster.clone())))
                 .with_nodes(Arc::new(move || {
                     serde_json::to_vec(&cluster.nodes()).unwrap_or_default()

@@ -148,7 +148,7 @@ impl AlertChange {
     fn paragraph(&self) -> String {
         let mut lines = vec![format!("{}.", self.headline(&self.subject))];
         let Self { cause, fix, since, node, .. } = self;
-        let fields = [("Cause", cause), ("Fix", fix), ("Began", since), ("Seen by", node)];
+        let fields = [("Cause", cause), ("Fix", fix), ("Problem began", since), ("Seen by", node)];
         let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
         lines.extend(fields.map(|(label, value)| format!("{label}: {value}")));
         if self.state == AlertTransition::Flapping {

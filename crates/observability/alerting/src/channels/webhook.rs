@@ -18,9 +18,17 @@ pub(super) fn generic(message: &MessageView) -> Payload {
 /// Mattermost ignores `mrkdwn: false`, so untrusted text goes into a code block that it cannot
 /// close. A zero-width space disarms mentions.
 pub(super) fn slack(message: &MessageView) -> Payload {
-    let text = message.text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    let text = shorten(&text.replace('`', "'").replace('@', "@\u{200b}"), CHAT_BYTES_MAX);
-    let text = format!("{}\n```\n{text}\n```", message.title);
+    let mut text = String::new();
+    for character in message.text.chars() {
+        match character {
+            // Slack decodes no other entities.
+            '&' | '<' | '>' => text.extend(util::html::entity(character as u8)),
+            '`' => text.push('\''),
+            '@' => text.push_str("@\u{200b}"),
+            _ => text.push(character),
+        }
+    }
+    let text = format!("{}\n```\n{}\n```", message.title, shorten(&text, CHAT_BYTES_MAX));
     json_request(&json!({"text": text, "unfurl_links": false, "unfurl_media": false}))
 }
 

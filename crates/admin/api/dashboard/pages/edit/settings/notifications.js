@@ -30,13 +30,15 @@ export function show({ main, signal }) {
   const list = {
     id: "notifications",
     title: "Notifications",
-    note: "Each destination hears of sites and nodes that are down, certificates that do not renew, rejected configurations, and their recovery.",
+    note: "Outages, certificate problems and rejected configurations.",
     noun: "destination",
     canTest: true,
     status: (/** @type {import("./entry-form.js").Entry} */ entry) =>
       status({ ...entry.status, name: entry.name, source: "settings" }),
   };
-  const [configured, recent] = [h("div"), h("div")];
+  const [staticRows, recent] = [h("ul", { class: "entries" }), h("div")];
+  const configured = section("In the static configuration", {}, staticRows);
+  configured.hidden = true;
   const more = h("a", { href: page(["changes"]) }, "All events");
   const history = section("Recent alerts", { more }, recent);
   main.append(entryList(list, signal), configured, history);
@@ -46,10 +48,8 @@ export function show({ main, signal }) {
     destinations.forEach(status);
     const fixed = destinations.filter(({ source }) => source === "static");
     configured.hidden = !fixed.length;
-    renew(configured, fixed.map(({ name, type }) => [name, type]), () => {
-      const rows = fixed.map((one) => staticRow(one, status(one), signal));
-      return section("In the static configuration", {}, h("ul", { class: "entries" }, rows));
-    });
+    const labels = fixed.map(({ name, type }) => [name, type]);
+    renew(staticRows, labels, () => fixed.map((one) => staticRow(one, status(one), signal)));
     const latest = messages.slice(0, MESSAGES_MAX);
     renew(recent, latest, () => {
       const rows = latest.map((data) => change({ time: data.time, event: "alert", data }));
