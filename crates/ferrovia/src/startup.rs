@@ -264,13 +264,7 @@ async fn serve(
                     ),
                 }
             }
-            SignalEvent::ReopenLog => {
-                server.reopen_files();
-                match logging.reopen() {
-                    Ok(()) => tracing::info!("reopened the log files"),
-                    Err(error) => tracing::error!(%error, "failed to reopen the log file"),
-                }
-            }
+            SignalEvent::ReopenLog => reopen_logs(&server, logging),
             SignalEvent::Reload => {
                 systemd::notify_reloading();
                 supervisor_channel.release_sockets();
@@ -286,6 +280,14 @@ async fn serve(
     }
     shut_down(server, &mut events).await;
     Ok(None)
+}
+
+fn reopen_logs(server: &ProxyServer, logging: &LogHandle) {
+    server.reopen_files();
+    match logging.reopen() {
+        Ok(()) => tracing::info!("reopened the log files"),
+        Err(error) => tracing::error!(%error, "failed to reopen the log file"),
+    }
 }
 
 /// Drains in-flight requests, unless a second signal arrives.
