@@ -15,9 +15,9 @@ const PICK_POINTS = 2;
 /**
  * Makes a plot. `series`: what is drawn, `{ name, tone, isArea, isFaint, values: (data) => [] }`;
  * `unit` formats a value. Plots of one `group` show the same moment below the pointer. A click
- * calls `pick` with its period, `{ from, to }`.
+ * calls `pick` with its period, `{ from, to }`. With `showsCounts`, steps are not averaged.
  */
-export function plot({ title, note, unit, series, pick, group = [] }) {
+export function plot({ title, note, unit, series, pick, showsCounts, group = [] }) {
   const drawing = svg("svg", { "aria-hidden": "true", height: HEIGHT });
   const values = series.map(() => h("b"));
   const moment = h("span", { class: "moment" });
@@ -108,7 +108,7 @@ export function plot({ title, note, unit, series, pick, group = [] }) {
 
   function draw() {
     if (!latest || !width) return;
-    data = condense(latest, series, (width - MARGIN.left) / POINT_WIDTH);
+    data = condense(latest, series, showsCounts ? Infinity : (width - MARGIN.left) / POINT_WIDTH);
     const high = ceiling(Math.max(0, ...data.all.flat().filter((value) => value !== null)));
     const inner = HEIGHT - MARGIN.top - MARGIN.bottom;
     const x = (index) => MARGIN.left + index * scale();
@@ -297,6 +297,7 @@ export function traffic(pick, showsCounts = false) {
     plot({
       group,
       unit: rates,
+      showsCounts,
       title: "Requests",
       pick,
       note,
@@ -305,6 +306,7 @@ export function traffic(pick, showsCounts = false) {
     plot({
       group,
       unit: rates,
+      showsCounts,
       title: "Errors",
       pick: (period) => pick({ ...period, status: "errors" }),
       note,
@@ -316,6 +318,7 @@ export function traffic(pick, showsCounts = false) {
     plot({
       group,
       unit: milliseconds,
+      showsCounts,
       title: "Response time",
       pick,
       note: "percentiles",

@@ -232,7 +232,7 @@ fn an_owner_lets_somebody_in_who_makes_sites_for_some_hosts_only() {
     desk.press("Add user");
     desk.browser.wait_for_text("User kim saved.");
     desk.press("Log out");
-    desk.browser.wait_for_text("Recent events");
+    desk.browser.wait_for_page("Recent events");
     desk.open("editor");
     desk.log_in_as("kim", "correct battery");
 

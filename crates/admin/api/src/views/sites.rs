@@ -174,8 +174,10 @@ impl<'a> UpstreamView<'a> {
         let (service, targets) =
             (service_name(site.main_router()), upstream_targets(status, site.main_router()));
         let settings = status.state.runtime.services.get(&*service).map(|info| &info.service);
+        let has_no_upstream =
+            service == "noop@internal" || settings.is_some_and(|it| it.answer.is_some());
         let redirect = flattened_middlewares(status, site.main_router())
-            .find_map(|(_, it)| it.redirect_regex.as_ref().filter(|_| service == "noop@internal"));
+            .find_map(|(_, it)| it.redirect_regex.as_ref().filter(|_| has_no_upstream));
         let targets = redirect.map_or(targets, |it| vec![it.replacement.as_str()]);
         let kind = match settings.map(|settings| (&settings.files, &settings.answer)) {
             _ if redirect.is_some() => "redirect",

@@ -32,7 +32,10 @@ fn describe_file(file: &str, old: &str, new: &str) -> Vec<Clause> {
     let mut clauses = Vec::new();
     if let [Some(old), Some(new)] = &[old, new].map(|text| try_content_to_json(file, text)) {
         for (protocol, sections) in differences([old, new]) {
-            for (section, objects) in differences(sections) {
+            let mut sections = differences(sections);
+            // A router names its site, and a long description is cut off.
+            sections.sort_by_key(|it| it.0 != "routers");
+            for (section, objects) in sections {
                 if section.eq_ignore_ascii_case("certificates") {
                     clauses.push(("changed", "the custom certificates".to_owned()));
                 }

@@ -138,6 +138,8 @@ fn a_redirect_site_keeps_the_path_and_cannot_loop() {
     desk.click_on("[name=keep-path]");
     desk.save_site();
     check(&desk, "/docs/a?b=1", "301", "https://new.localhost/");
+    desk.open("sites");
+    desk.browser.wait_for_text("6 today");
 }
 
 #[test]

@@ -34,7 +34,7 @@ export function show({ main, query, signal }) {
   const toggle = h("button", { type: "button", class: "button", click: () => pause(!isPaused) });
   const state = h("span", { class: "tail-state" });
   const click = () =>
-    get(["requests"], { ...form.value(), limit: ROWS_MAX }, signal).then(
+    get(["requests"], { ...form.value(), limit: ROWS_MAX }).then(
       ({ requests }) => downloadCsv(requests),
       results.fail,
     );

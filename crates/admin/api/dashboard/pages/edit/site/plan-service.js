@@ -1,5 +1,5 @@
 // @ts-check
-// Plans a site's service: upstreams, a directory, PHP, or none for a redirect.
+// Plans a site's service: upstreams, a directory, PHP, or a placeholder for a redirect.
 
 import { member } from "../form.js";
 import { fullName, localName } from "./catalog.js";
@@ -12,7 +12,7 @@ import {
   storedUpstreams,
   updateBalancer,
 } from "./plan-upstreams.js";
-import { NO_SERVICE, listAt, onlyServer, serversOf } from "./stored.js";
+import { listAt, onlyServer, serversOf } from "./stored.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
 
@@ -46,9 +46,9 @@ export async function planService(draft) {
   const { site, values } = draft;
   if (values.target === "redirect") {
     if (!draft.isChanged("target")) return undefined;
-    checkReplaceable(draft);
-    draft.remove(site?.service, site?.php);
-    return NO_SERVICE;
+    draft.remove(site?.php);
+    // No request reaches it. With `noop@internal`, logs and traffic would omit the site.
+    return replaceService(draft, { answer: { status: 204 } });
   }
   if (values.target !== "upstream") return planFiles(draft);
   const controls = Object.keys({ ...values, ...draft.initial });
@@ -110,16 +110,19 @@ async function planPhp(draft) {
 /**
  * Changes the type of the site's own service, or creates one and returns its name.
  * @param {Draft} draft
- * @param {{ loadBalancer?: object, files?: object }} options
+ * @param {Record<string, unknown>} options
  */
 async function replaceService(draft, options) {
   const service = draft.site?.service;
-  if (!service || !(serversOf(service).length || member(service.value, "files"))) {
+  if (
+    !service ||
+    !(serversOf(service).length || member(service.value, "files") || draft.site?.destination)
+  ) {
     checkReplaceable(draft);
     return draft.create("services", draft.name, options);
   }
-  draft.assign(service, ["loadBalancer"], options.loadBalancer);
-  draft.assign(service, ["files"], options.files);
+  for (const type of ["loadBalancer", "files", "answer"])
+    draft.assign(service, [type], options[type]);
   return undefined;
 }
 

@@ -76,12 +76,10 @@ export async function planSite(draft) {
     if (wantsRedirect && isDecided) await createRedirect(draft, option);
   } else if (!wantsRedirect && isDecided) draft.remove(site.redirect, site.redirectScheme);
   else {
-    const isCopy =
-      member(site.redirect.value, "service") !== NO_SERVICE ||
-      listAt(site.redirect.value, "middlewares").includes(site.destination?.middleware.name ?? "");
+    const hasService = member(site.redirect.value, "service") !== NO_SERVICE;
     update(draft, site.redirect, {
       ...matching(draft, site.redirect),
-      ...(isCopy && handling(site.redirect)),
+      ...(hasService && handling(site.redirect)),
     });
   }
 }

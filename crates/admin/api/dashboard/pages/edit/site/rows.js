@@ -40,12 +40,7 @@ export function upstreamFields({ site }) {
     h(
       "div",
       { class: "feature health" },
-      toggle(
-        "health",
-        "Health check",
-        "Send no requests to an upstream that fails it",
-        Boolean(check),
-      ),
+      toggle("health", "Health check", "Skip upstreams that fail it", Boolean(check)),
       h(
         "div",
         { class: "settings", "data-if": "health" },

@@ -138,7 +138,9 @@ export async function loadSite(id, catalog, signal) {
     }),
   );
   const middleware =
-    services[0] === NO_SERVICE ? await objects.owned("middlewares", used.at(-1)) : undefined;
+    services[0] === NO_SERVICE || member(service?.value, "answer")
+      ? await objects.owned("middlewares", used.at(-1))
+      : undefined;
   const fields = parseDestination(
     middleware?.value,
     parseRule(member(router.value, "rule") ?? "")?.path ?? "",
