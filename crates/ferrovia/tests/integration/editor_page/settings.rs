@@ -22,8 +22,8 @@ fn a_dns_provider_gets_a_wildcard_certificate_and_is_in_the_backup() {
     if ["named", "pebble", "curl"].into_iter().any(|it| testkit::require_program(it).is_none()) {
         return;
     }
-    let ports = [(); 3].map(|()| reserve_port());
-    let [dns, ca, https] = ports.each_ref().map(|it| it.1);
+    let ports = [(); 4].map(|()| reserve_port());
+    let [dns, ca, https, upstream] = ports.each_ref().map(|it| it.1);
     let [bind, pebble, restored] = ["bind", "pebble", "restored"].map(TempDir::new);
     let (_bind, (_pebble, acme)) = (start_bind(&bind, dns), start_pebble(&pebble, ca, dns));
     let websecure = json!({"address": https.to_string()});
@@ -35,7 +35,7 @@ fn a_dns_provider_gets_a_wildcard_certificate_and_is_in_the_backup() {
 
     desk.open("editor");
     desk.fill("Domain names", "*.wild.localhost");
-    desk.fill("Upstream", &desk.site.api().to_string());
+    desk.fill("Upstream", &upstream.to_string());
     desk.press("Save");
     desk.browser.wait_for_text("saved.");
     eventually("the certificate", || has_wildcard_certificate(https));
