@@ -130,7 +130,16 @@ impl<'a> StatusEvaluator<'a> {
 
     /// Returns the worst result of this node's last check of a site.
     pub(crate) fn request_verdict(&self, site: &Site) -> Arc<Verdict> {
-        Verdict::worst(self.check_verdicts(site)).unwrap_or_else(|| {
+        let mut all = self.check_verdicts(site);
+        // The check continues past a chain that a client would reject.
+        if !all.is_empty()
+            && let Some(certificate) = self.certificate_status(site)
+        {
+            let is_rejected =
+                certificate.not_after.is_some() && certificate.status.state == State::Error;
+            all.extend(is_rejected.then_some(certificate.status));
+        }
+        Verdict::worst(all).unwrap_or_else(|| {
             let cause = if site.is_monitored {
                 "Waiting for the next check."
             } else {

@@ -4,8 +4,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use balance::CoarseInstant;
 use control::{ConnectProbe, ControlPlaneState, ManagedCertificateStatus};
 use futures_util::future::join_all;
+use routing::RequestTrend;
 use routing::site_check::SiteCheckRunner;
 use telemetry::traffic::TrafficStats;
 use tokio::runtime::Handle;
@@ -19,6 +21,7 @@ use super::site_check::{CheckTrigger, bounded};
 use super::site_health::{SiteHealth, SiteHealthMap};
 use super::site_index::{Site, SiteIndex, is_monitored};
 use super::site_routes::VISITS_MAX;
+use super::traffic_evidence::STEPS_PER_MINUTE;
 use super::upstream::connect_probes;
 
 /// The background work behind the status of sites. It needs neither the API nor a reader.
@@ -88,9 +91,10 @@ impl SiteMonitor {
         }
     }
 
-    async fn publish_health(self) {
+    async fn publish_health(mut self) {
         let readiness = self.state.borrow().readiness.clone();
         readiness.wait().await;
+        let mut quiet_rounds = 0_u64;
         loop {
             let pause = scaled_pause(&self.state.borrow());
             sleep(pause).await;
@@ -98,9 +102,39 @@ impl SiteMonitor {
                 self.probes.subscribed.notified().await;
                 continue;
             }
+            quiet_rounds = if self.has_news() { 0 } else { quiet_rounds + 1 };
+            if quiet_rounds > 2 && !quiet_rounds.is_multiple_of(QUIET_ROUNDS_MAX) {
+                continue;
+            }
             let (monitor, connectable) = (self.clone(), self.recheck_alerted_sites().await);
             let _ = spawn_blocking(move || monitor.evaluate_health(&connectable)).await;
         }
+    }
+
+    /// Returns `true` if a site may have gone down or up. Much cheaper than an evaluation.
+    fn has_news(&mut self) -> bool {
+        let has_changed = self.state.has_changed().unwrap_or(false);
+        let state = Arc::clone(&self.state.borrow_and_update());
+        let now = CoarseInstant::from_instant(Instant::now());
+        let services = state
+            .runtime
+            .services
+            .values()
+            .filter_map(|it| it.compiled.as_ref()?.0.load_balancer());
+        let mut endpoints = services.flat_map(|it| &it.servers).map(|it| &it.endpoint);
+        let health = self.probes.health.borrow().clone();
+        has_changed
+            || self.probes.has_failed_check()
+            || !self.probes.awaiting_recovery.borrow().is_empty()
+            || health.is_none_or(|all| all.values().any(|it| matches!(it, SiteHealth::Down { .. })))
+            || self
+                .traffic
+                .total_series(STEPS_PER_MINUTE)
+                .data_points
+                .iter()
+                .any(|it| it.errors_5xx > 0)
+            || endpoints
+                .any(|it| !it.is_available(now) || it.outcomes.trend() != RequestTrend::NotFailing)
     }
 
     /// Returns unmonitored sites with an open alert and no other evidence that accept connections.
@@ -152,12 +186,14 @@ fn schedule(probes: &StatusProbes, state: &Arc<ControlPlaneState>, start: Instan
         (probes.site_index(state), bounded(state.static_configuration.site_checks.interval));
     let next_check = |site: &Site| {
         let Some(last) = probes.last_check(&site.hostname) else {
-            return site.is_monitored.then_some(start);
+            return site.is_monitored.then_some(start + CHECK_SPACING);
         };
         let delay = match last.failure_count {
             0 if !site.is_monitored => return None,
             _ if !last.is_current(index.routes(site, state)) => RETRY_DELAY,
             0 => interval,
+            // Ahead of any backlog, so that a single failure does not last long enough for an alert.
+            1 if last.finished_at.elapsed() >= RETRY_DELAY => return Some(start),
             count => RETRY_DELAY * count.min(RETRY_STEPS_MAX),
         };
         Some(last.finished_at + delay.min(interval))
@@ -194,6 +230,8 @@ const CONCURRENT_ROUTERS_MAX: usize = 128;
 /// After a change. After a failure, it grows by this much with each check.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 const RETRY_STEPS_MAX: u32 = 5;
+/// Certificates expire and files vanish without any news.
+const QUIET_ROUNDS_MAX: u64 = 10;
 /// Sites per evaluation that get a connection probe.
 const RECHECKS_MAX: usize = 32;
 /// With more sites, routing all of them after each change would cost too much.

@@ -136,8 +136,13 @@ impl<'a> SiteChecker<'a> {
                 let fix = "Check the site's redirects, and that the application honors `X-Forwarded-Proto`.";
                 return Some(Verdict::new(State::Error, "route-loop", cause).with_fix(fix));
             }
-            if seen.len() > REDIRECTS_MAX || !self.may_send(visit, &next) {
+            if seen.contains(&next) || !self.may_send(visit, &next) {
                 return Some(verdict);
+            }
+            if seen.len() > REDIRECTS_MAX {
+                let cause =
+                    format!("`{}` redirects more than {REDIRECTS_MAX} times.", visit.target.url());
+                return Some(Verdict::new(State::Warning, "route-loop", cause));
             }
             target = next;
         }

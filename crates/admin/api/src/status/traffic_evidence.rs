@@ -70,7 +70,9 @@ impl TrafficEvidence<'_> {
         if failures.any(|failure| failure.time + RATE_WINDOW > last_error) {
             return None;
         }
-        if changed_at > Some(last_error) {
+        // Steps run late on a busy machine, which makes old errors look newer.
+        let slack = if error_age == age { Duration::ZERO } else { STEP };
+        if changed_at > Some(last_error - slack) {
             let cause =
                 "Requests failed before the last configuration change, and none came since.";
             return (error_age == age)
@@ -89,7 +91,7 @@ impl TrafficEvidence<'_> {
     }
 }
 
-const STEPS_PER_MINUTE: usize = (60 / STEP.as_secs()) as usize;
+pub(super) const STEPS_PER_MINUTE: usize = (60 / STEP.as_secs()) as usize;
 const ERROR_RATIO_MAX: f64 = 0.05;
 const FAILURE_STREAK_MIN: u64 = 3;
 /// The minute that traffic rates cover, plus their delay.

@@ -28,7 +28,7 @@ http:
     oidc: {oidc: {issuer: 'http://STOPPED', clientId: a, clientSecret: b, redirectUrl: /back}}
     ldap: {ldap: {url: 'ldap://STOPPED', baseDN: 'dc=test'}}
     jwt: {jwt: {jwksUrl: 'http://STOPPED/keys'}}
-    loop: {redirectRegex: {regex: '.*', replacement: 'http://loop.localhost/'}}
+    loop: {redirectRegex: {regex: '.+', replacement: /}}
   services:
     empty: {files: {root: 'EMPTY'}}
     block: {nginx: {config: 'server { return 500; }'}}
