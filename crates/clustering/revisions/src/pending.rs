@@ -22,7 +22,7 @@ impl PendingEdits {
         (name, state): (&String, &FileState),
         checked_out: Option<&FileState>,
     ) -> Self {
-        let mut pending = Self::default();
+        let (mut pending, mut merged) = (Self::default(), Vec::new());
         // A node that has left the origin behind can only have it again by hand.
         let same_lineage = checked_out.filter(|it| it.lineage == state.lineage);
         pending.ancestors.insert(same_lineage.map_or(&state.lineage.origin, |it| &it.hash).clone());
@@ -35,6 +35,8 @@ impl PendingEdits {
                 pending.files.extend(edit.changes.keys().cloned());
                 if change.lineage == state.lineage {
                     pending.ancestors.insert(change.after.clone());
+                } else {
+                    merged.push(change);
                 }
                 let list =
                     if edit.is_choice { &mut pending.discarded } else { &mut pending.ancestors };
@@ -43,6 +45,12 @@ impl PendingEdits {
             let parent = log.iter().find(|it| it.id == revision.parent);
             if checked_out.is_some() && parent.and_then(|it| it.files.get(name)) == checked_out {
                 break;
+            }
+        }
+        // A node whose `dataDir` was older than its files has taken them for changes by hand.
+        for change in merged.into_iter().rev() {
+            if pending.ancestors.contains(&change.before) {
+                pending.ancestors.insert(change.after.clone());
             }
         }
         pending

@@ -379,3 +379,19 @@ fn the_author_of_an_edit_that_loses_at_once_restores_all_its_files() {
         eventually("equal files", || files(&all[0]) == files(&all[1]));
     }
 }
+
+#[test]
+fn a_node_that_edits_alone_after_losing_its_data_directory_catches_up() {
+    let [mut one, mut two] = start(nodes());
+    one.apply(add_site("r.yml", "first", "first"));
+    two.kill();
+    one.apply(add_password());
+    one.kill();
+    std::fs::remove_dir_all(two.path("data")).expect("a directory");
+    two.start();
+    two.apply(add_site("r.yml", "second", "second"));
+    one.start();
+    eventually("both edits on both nodes", || {
+        [&one, &two].iter().all(|it| it.get("r").0 == "401" && it.get("second").1 == "second")
+    });
+}
