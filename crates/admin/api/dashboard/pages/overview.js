@@ -11,6 +11,7 @@ import { follow } from "../series.js";
 
 export function show({ main, query, signal }) {
   const attention = h("div", { class: "attention" });
+  const chosen = { entryPoint: "" };
   const plots = trafficCharts(signal, () => chosen);
   const choice = h(
     "fieldset",
@@ -20,7 +21,6 @@ export function show({ main, query, signal }) {
   const routers = busiest("routers", "No requests in the last minute.");
   const services = busiest("services", "No requests in the last minute.");
   const latest = h("ul", { class: "changes" });
-  const chosen = { entryPoint: "" };
   put(
     main,
     heading("Overview"),
