@@ -7,7 +7,7 @@ import { failure, heading, prose, section } from "../parts.js";
 
 /** Each task has a title, a description and possibly a page. */
 const CHANGES = [
-  ["Add a site", "A domain and an upstream, with HTTPS, a login or the WAF.", "editor"],
+  ["Add a site", "With HTTPS, a login or the WAF.", "editor"],
   ["Get a wildcard certificate", "Add your DNS provider first.", "settings/certificates"],
   ["Get notified of outages", "By email, Slack, ntfy or webhook.", "settings/notifications"],
   ["Add a user", "Owners, editors and viewers.", "settings/users"],

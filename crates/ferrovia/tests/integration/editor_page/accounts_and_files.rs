@@ -18,6 +18,7 @@ fn a_link_from_outside_opens_after_the_login() {
         .navigate(&format!("http://proxy.localhost:{port}/dashboard/#/http/routers/r%40file"));
     desk.log_in();
     desk.browser.wait_for_text("Host(`shop.test`)");
+    desk.browser.wait_for_text("Log out");
 }
 
 #[test]

@@ -44,7 +44,9 @@ export async function show({ main, segments: [area, ...path], query, signal }) {
     const again = () => {
       // Repeats the requests that were denied before the login.
       connection.dispatchEvent(new Event("change"));
-      if (!resumeAfterLogin()) show({ main, segments: [area, ...path], query, signal });
+      // The navigation shows the user once that is known.
+      if (resumeAfterLogin()) me().catch(() => {});
+      else show({ main, segments: [area, ...path], query, signal });
     };
     if (problem.answer?.reason === "login")
       return login.show({ main, query, ways: problem.answer.ways ?? [], signal, done: again });

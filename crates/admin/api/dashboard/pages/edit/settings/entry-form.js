@@ -63,7 +63,11 @@ export function entryForm({ kinds, entries, entry, options, save, close }) {
       values: Object.fromEntries(controls.map((it) => it.read())),
       create: !entry,
     };
-    await save(change).catch((problem) => put(error, sentence(problem.message)));
+    await save(change).catch(({ message }) => {
+      // DNS providers name their variables.
+      const label = (/** @type {string} */ key) => controls.find((it) => it.key === key)?.label ?? key;
+      put(error, sentence(message.replace(/\w+_\w+/g, label)));
+    });
     button.disabled = false;
   };
   kind.addEventListener("change", showFields);
@@ -94,6 +98,8 @@ function createControl(spec, stored) {
   const title = isRequired || isAdvanced ? label : `${label} (optional)`;
   const canClear = hasSecret && !isRequired;
   return {
+    key,
+    label,
     isAdvanced,
     node: h(
       "div",
