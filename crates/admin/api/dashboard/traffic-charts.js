@@ -19,13 +19,14 @@ const ranges = { site: { hours: 24, hasLive: false }, other: { hours: 0, hasLive
  * Creates the charts. The page calls `update` with the live series every few seconds.
  * @param {AbortSignal} signal
  * @param {() => Scope} scope The object whose traffic is shown. Empty for the total.
+ * @param {keyof typeof ranges} kind
  * @returns {{ node: HTMLElement, update: (series: object) => void }}
  */
-export function trafficCharts(signal, scope) {
+export function trafficCharts(signal, scope, kind = "other") {
   /** @type {object | undefined} */
   let live;
   let loading = { key: "", time: 0 };
-  const range = scope().site ? ranges.site : ranges.other;
+  const range = ranges[kind];
   const plots = traffic((/** @type {object} */ filter) => {
     location.hash = page(["requests"], { ...scope(), ...filter, node: selectedNode() });
   }, !range.hasLive);

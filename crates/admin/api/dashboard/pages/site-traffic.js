@@ -38,7 +38,7 @@ export async function withTotals(sites, signal) {
  * @param {(totals: Totals) => void} loaded
  */
 export function siteTraffic(site, signal, loaded) {
-  const charts = trafficCharts(signal, () => ({ site }));
+  const charts = trafficCharts(signal, () => ({ site }), "site");
   const days = h("div", { class: "daily", "aria-busy": "true" });
   let rows = ROWS;
   const load = async () => {

@@ -206,7 +206,12 @@ function featureTags({ middlewares }) {
 
 /** @param {Site} site */
 const upstreamCell = ({ upstream: { kind, service, targets, targetCount } }) => [
-  h("code", {}, targets[0]?.replace(/^http:\/\/|\/\$\{1\}$/g, "") ?? (service || "None")),
+  h(
+    "code",
+    {},
+    targets[0]?.replace(kind === "redirect" ? /^https:\/\/|\/\$\{1\}$/g : /^http:\/\//, "") ??
+      (service || "None"),
+  ),
   below(UPSTREAMS[kind] ?? (targetCount > 1 && `and ${count(targetCount - 1)} more`)),
 ];
 

@@ -185,7 +185,9 @@ export function panel({
       const answer = await commit();
       lock((isSaving = false));
       const reason =
-        troubles.querySelector(".refusal p, .message") ?? troubles.firstChild ?? summary;
+        troubles.querySelector(".refusal p, .message > :last-child") ??
+        troubles.firstChild ??
+        summary;
       end(answer ? undefined : reason.textContent);
       if (answer?.keepBefore) countDown(answer);
       if (signal.aborted) return;
