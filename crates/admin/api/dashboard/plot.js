@@ -15,7 +15,7 @@ const PICK_POINTS = 2;
 /**
  * Makes a plot. `series`: what is drawn, `{ name, tone, isArea, isFaint, values: (data) => [] }`;
  * `unit` formats a value. Plots of one `group` show the same moment below the pointer. A click
- * calls `pick` with its period, `{ from, to }`. With `showsCounts`, steps are not averaged.
+ * calls `pick` with its period, `{ from, to }`. With `showsCounts`, merged steps add up.
  */
 export function plot({ title, note, unit, series, pick, showsCounts, group = [] }) {
   const drawing = svg("svg", { "aria-hidden": "true", height: HEIGHT });
@@ -108,7 +108,11 @@ export function plot({ title, note, unit, series, pick, showsCounts, group = [] 
 
   function draw() {
     if (!latest || !width) return;
-    data = condense(latest, series, showsCounts ? Infinity : (width - MARGIN.left) / POINT_WIDTH);
+    data = condense(latest, series, (width - MARGIN.left) / POINT_WIDTH);
+    if (showsCounts) {
+      data.all = data.all.map((all) => all.map((mean) => mean && (mean * data.step) / latest.step));
+      write(node.querySelector("figcaption .muted"), `per ${duration(data.step * 1000)}`);
+    }
     const high = ceiling(Math.max(0, ...data.all.flat().filter((value) => value !== null)));
     const inner = HEIGHT - MARGIN.top - MARGIN.bottom;
     const x = (index) => MARGIN.left + index * scale();
@@ -283,7 +287,7 @@ function fill(values, x, y) {
 
 /** Requests, errors and response times of something, as three plots. */
 export function traffic(pick, showsCounts = false) {
-  const note = showsCounts ? "per 5 minutes" : "per second";
+  const note = showsCounts ? "per 5 min" : "per second";
   const group = [];
   // The last step of a history ends in the future.
   const seconds = ({ step, end, now }, isLast) =>
@@ -318,7 +322,6 @@ export function traffic(pick, showsCounts = false) {
     plot({
       group,
       unit: milliseconds,
-      showsCounts,
       title: "Response time",
       pick,
       note: "percentiles",

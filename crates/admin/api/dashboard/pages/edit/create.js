@@ -97,6 +97,12 @@ function sheet({ protocol, kind, signal, person, options, names, word, lists, kn
       return outcome.update(
         "Enter an entry point. A TCP router on all of them can take your sites' ports.",
       );
+    if (
+      !changes.length &&
+      what.value &&
+      !options.get(`${prefix}.${what.value}`.toLowerCase())?.mayBeEmpty
+    )
+      return outcome.update("Fill in the options.");
     // Some do their work without any option.
     if (!changes.length && what.value)
       changes.push({ path: [protocol, kind, key, what.value], value: {} });
