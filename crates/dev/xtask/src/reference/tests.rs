@@ -192,6 +192,7 @@ const SENSITIVE: &[&str] = &[
 const HARMLESS: &[&str] = &[
     "browserCheck.allow",
     "headers.publicKey",
+    "httpCache.ignoreQueryParameters",
     "oidc.session.store.keyPrefix",
     "oidc.csrf.headerName",
     "jwt.publicKey",
