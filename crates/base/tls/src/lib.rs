@@ -26,6 +26,7 @@ mod aead;
 mod algorithms;
 mod certificate;
 mod certificates;
+mod chain_trust;
 mod chain_validation;
 mod client;
 mod cluster_auth;
@@ -56,7 +57,7 @@ mod trust_store;
 pub use aead::StoreCipher;
 pub use certificate::{Certificate, CertificateInfo, DistinguishedNameParts, KeyKind};
 pub use certificates::CertificateStore;
-pub use chain_validation::{ChainTrust, ChainValidation};
+pub use chain_trust::{ChainTrust, ChainValidation};
 pub use client::{
     ClientSettings, PemFileSnapshot, build_client_config, clone_with_alpn, pinned_client_config,
 };
