@@ -1,7 +1,7 @@
 //! Benchmarks Ferrovia against other proxies on this machine (`cargo xtask bench`).
 //!
 //! Each proxy runs alone on one core, and the load generator and upstreams on another, so that CPU
-//! time per request can be compared as a ratio. docs/benchmarks.md describes the method. All
+//! time per request can be compared as a ratio. See docs/development/benchmarks.md. All
 //! traffic stays on loopback, every step has a timeout, and all child processes exit with this one.
 //! Every proxy, including Ferrovia, must be treated as a black box with configuration files.
 
