@@ -23,8 +23,8 @@ use crate::host_scope::{ChangeOrigin, HostScope};
 use crate::object_graph::ObjectGraph;
 use crate::validate::{CallerRoute, ValidationReport};
 use crate::{
-    Author, Editor, PENDING_COMMIT_KEY, cost_limits, editor_settings, external_changes,
-    format_rfc3339, host_scope, related_objects, unix_now,
+    Author, Editor, PENDING_COMMIT_KEY, active_files, cost_limits, editor_settings, format_rfc3339,
+    host_scope, related_objects, unix_now,
 };
 
 /// A change that is written on this node.
@@ -297,7 +297,7 @@ impl Editor {
         let is_applied = |state: &Arc<ControlPlaneState>| {
             replacements
                 .iter()
-                .all(|it| external_changes::is_applied(state, &it.target.path, &it.new_content))
+                .all(|it| active_files::is_applied(state, &it.target.path, &it.new_content))
         };
         let waited = self.runtime.block_on(async {
             tokio::time::timeout(ACTIVATION_TIMEOUT, state.wait_for(is_applied)).await.is_ok()

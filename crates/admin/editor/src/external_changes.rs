@@ -4,49 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use config::decode_dynamic::DecodedConfig;
 use config::static_config::StaticConfiguration;
-use control::ControlPlaneState;
 use storage::store::{Store, WriteCondition};
 
+use crate::active_files::{LoadedFile, loaded_files};
 use crate::cluster::ClusterState;
 use crate::config_dir::{
     ConfigDir, EditableFile, FileReplacement, StagedFile, remove_stale_temp_files, sha256_hex,
 };
 use crate::redaction_cache::RedactionCache;
 use crate::{Editor, PENDING_COMMIT_KEY, editor_settings};
-
-/// A file that the file provider has read.
-pub(crate) struct LoadedFile<'a> {
-    pub(crate) path: &'a Path,
-    pub(crate) content: &'a DecodedConfig,
-}
-
-/// Returns the file provider's active files.
-pub(crate) fn loaded_files(state: &ControlPlaneState) -> impl Iterator<Item = LoadedFile<'_>> {
-    let updates = state.updates.iter().filter(|update| *update.provider == *"file");
-    let contents = updates.flat_map(|update| &update.locations.sources);
-    contents.filter(|content| !content.file().is_empty()).map(|content| {
-        let name: &str = content.file();
-        let name = name.strip_suffix(config::SourceLocation::RENDERED_SUFFIX).unwrap_or(name);
-        LoadedFile { path: Path::new(name), content }
-    })
-}
-
-/// Returns `true` if `text` is the active version of a file. Empty `text` means that the file does
-/// not exist.
-pub(crate) fn is_applied(state: &ControlPlaneState, path: &Path, text: &str) -> bool {
-    let is_it = |source: &LoadedFile<'_>| {
-        source.path.file_name() == path.file_name()
-            && source.path.canonicalize().is_ok_and(|it| it == path)
-    };
-    let source = loaded_files(state).find(is_it);
-    let text = text.trim_start_matches('\u{feff}');
-    match source.and_then(|source| source.content.text().cloned()) {
-        Some(known) => *known == *text,
-        None => text.is_empty(),
-    }
-}
 
 impl Editor {
     /// Completes a change that was interrupted when the process exited, and applies the edits that

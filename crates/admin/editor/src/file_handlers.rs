@@ -13,7 +13,7 @@ use crate::drafts::{FileDrafts, Folder, IfMatchHashes, redact_content, redact_fo
 use crate::edit_request::EditRequest;
 use crate::error::EditorError;
 use crate::object_graph::ObjectGraph;
-use crate::{Author, Editor, drafts, external_changes};
+use crate::{Author, Editor, active_files, drafts};
 
 impl Editor {
     /// Lists the files, or returns one.
@@ -44,7 +44,7 @@ impl Editor {
             return view(&file, true);
         }
         let state = Arc::clone(&self.state.borrow());
-        let names = external_changes::loaded_files(&state)
+        let names = active_files::loaded_files(&state)
             .filter_map(|source| config_dir.relative_name(source.path));
         let views = names.map(|name| {
             view(&name, false).unwrap_or_else(

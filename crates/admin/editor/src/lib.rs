@@ -1,7 +1,7 @@
 //! The configuration editor behind `/api/edit` (docs/editor.md). The files remain the source of
 //! truth. Start at the calls in this file, which run on threads that may block.
 //!
-//! - Reading and applying: `file_handlers.rs`
+//! - Reading and applying: `file_handlers.rs`, `active_files.rs`
 //! - Previewing: `preview.rs`, `related_objects.rs`, `redaction_cache.rs`
 //! - The pipeline: `commit.rs`. New contents (`drafts.rs`) must pass the `hosts` restriction
 //!   (`host_scope.rs`, `host_scope/allowlist.rs`) and `cost_limits.rs` before `validate.rs` builds
@@ -12,6 +12,7 @@
 //! - The Settings page and the backup download: `settings_handlers.rs`
 
 mod accounts;
+mod active_files;
 mod api_access;
 mod api_request;
 mod authentication;

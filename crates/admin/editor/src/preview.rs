@@ -17,7 +17,7 @@ use crate::drafts::{DraftedFile, redact_content, redact_lines};
 use crate::edit_request::{EditRequest, RequestedChange};
 use crate::edit_response::build_response;
 use crate::error::EditorError;
-use crate::{Author, Editor, external_changes, history};
+use crate::{Author, Editor, active_files, history};
 
 impl Editor {
     pub(super) fn preview(
@@ -70,7 +70,7 @@ impl Editor {
         let names: BTreeSet<String> = names.collect::<Option<_>>()?;
         let (redactions, state) =
             (self.redactions.find(file, text)?, Arc::clone(&self.state.borrow()));
-        let source = external_changes::loaded_files(&state)
+        let source = active_files::loaded_files(&state)
             .find(|it| it.content.text().is_some_and(|active| **active == *text))?;
         FoldedText::new(source.content, redactions, &|it| names.contains(&it.to_ascii_lowercase()))
     }

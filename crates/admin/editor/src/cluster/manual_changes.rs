@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, lock};
 use crate::Editor;
+use crate::active_files::loaded_files;
 use crate::config_dir::{ConfigDir, sha256_hex};
-use crate::external_changes::loaded_files;
 
 /// The last change that a node has applied to a file, and the hash that the file has now.
 #[derive(Serialize, Deserialize)]

@@ -12,8 +12,8 @@ use super::manual_changes::APPLIED_FILES_PATH;
 use super::status::NO_EDITOR_MESSAGE;
 use super::{ClusterState, PeerError};
 use crate::Editor;
+use crate::active_files::is_applied;
 use crate::config_dir::ConfigDir;
-use crate::external_changes::is_applied;
 use crate::history::HistoryEntry;
 
 /// How far a change is on one node.

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 
 use super::ClusterState;
 use super::publish::DiscardedContents;
+use crate::active_files::loaded_files;
 use crate::api_request::EditorRequest;
 use crate::authorization::Principal;
 use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
 use crate::error::EditorError;
-use crate::external_changes::loaded_files;
 use crate::{Author, Editor, accounts};
 
 /// Chooses the version of files or users that all nodes get.
