@@ -177,8 +177,8 @@ impl<'a> UpstreamView<'a> {
         let has_no_upstream =
             service == "noop@internal" || settings.is_some_and(|it| it.answer.is_some());
         let redirect = flattened_middlewares(status, site.main_router())
-            .find_map(|(_, it)| it.redirect_regex.as_ref().filter(|_| has_no_upstream));
-        let targets = redirect.map_or(targets, |it| vec![it.replacement.as_str()]);
+            .find_map(|(_, it)| it.redirect_target().filter(|_| has_no_upstream));
+        let targets = redirect.map_or(targets, |it| vec![it]);
         let kind = match settings.map(|settings| (&settings.files, &settings.answer)) {
             _ if redirect.is_some() => "redirect",
             _ if provider_of(&service) == "internal" => "internal",

@@ -63,6 +63,11 @@ impl Middleware {
         }
     }
 
+    /// Returns the URL that this redirects to, which may refer to capture groups.
+    pub fn redirect_target(&self) -> Option<&str> {
+        self.redirect_regex.as_ref().map(|redirect| redirect.replacement.as_str())
+    }
+
     /// Returns `true` if this only redirects to HTTPS.
     pub fn redirects_to_https(&self) -> bool {
         self.redirect_scheme.as_ref().is_some_and(|redirect| redirect.scheme == "https")
