@@ -39,6 +39,8 @@ pub(crate) struct CachedTransport {
 pub(super) struct CachedClientTls {
     settings: ClientSettings,
     files: Arc<[PemFileSnapshot]>,
+    /// Reported by every build that uses this configuration.
+    warnings: Vec<String>,
     pub(super) config: Arc<rustls::ClientConfig>,
 }
 
@@ -167,15 +169,17 @@ pub(super) fn build_client_tls(
     let contents: Arc<[PemFileSnapshot]> = settings.snapshot_files().into();
     files.extend(contents.iter().map(|file| file.path.clone()));
     let previous = previous.filter(|previous| previous.settings == *settings);
-    if let Some(previous) = previous.filter(|previous| previous.files == contents) {
-        return Ok(previous.clone());
-    }
-    match (tls::build_client_config(settings), previous) {
-        (Ok((config, warnings)), _) => {
-            diagnostics
-                .extend(warnings.into_iter().map(|text| TlsDiagnostic::warning(subject(), text)));
-            Ok(CachedClientTls { settings: settings.clone(), files: contents, config })
-        }
+    let built = match previous.filter(|previous| previous.files == contents) {
+        Some(unchanged) => Ok(unchanged.clone()),
+        None => tls::build_client_config(settings).map(|(config, warnings)| CachedClientTls {
+            settings: settings.clone(),
+            files: contents,
+            warnings,
+            config,
+        }),
+    };
+    let active = match (built, previous) {
+        (Ok(built), _) => built,
         // Files are replaced one at a time, so they can be briefly inconsistent.
         (Err(error), Some(previous)) => {
             let text = format!(
@@ -183,10 +187,13 @@ pub(super) fn build_client_tls(
                  Ferrovia restarts"
             );
             diagnostics.push(TlsDiagnostic::error(subject(), text).with_cause(&error));
-            Ok(previous.clone())
+            previous.clone()
         }
-        (Err(error), None) => Err(error),
-    }
+        (Err(error), None) => return Err(error),
+    };
+    diagnostics
+        .extend(active.warnings.iter().map(|it| TlsDiagnostic::warning(subject(), it.clone())));
+    Ok(active)
 }
 
 /// Returns the error of a transport whose TLS settings are unusable.
@@ -248,5 +255,24 @@ fn compile(
             max => usize::try_from(max).unwrap_or(0),
         },
         id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reused_configuration_keeps_its_warnings() {
+        let settings = ClientSettings { insecure_skip_verify: true, ..Default::default() };
+        let subject = || DiagnosticSubject::ServersTransport("a".to_owned());
+        let (mut found, mut files) = (Vec::new(), Vec::new());
+        let mut first =
+            build_client_tls(&settings, None, subject, &mut found, &mut files).expect("valid");
+        first.warnings.push("no CA".to_owned());
+        let second = build_client_tls(&settings, Some(&first), subject, &mut found, &mut files)
+            .expect("valid");
+        assert!(Arc::ptr_eq(&first.config, &second.config));
+        assert_eq!(found.len(), 1);
     }
 }
