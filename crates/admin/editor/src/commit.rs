@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_http::response::ApiResponse;
-use config::Diagnostic;
 use config::static_config::Editor as Settings;
+use config::{Diagnostic, Severity};
 use control::ControlPlaneState;
 use revisions::diff;
 use serde_json::Value;
@@ -108,12 +108,17 @@ impl Editor {
         let [old, new] =
             related.as_ref().map_or([old, new], |it| it.each_ref().map(ObjectGraph::new));
         cost_limits::check_middleware_expansion(&old, &new)?;
-        let report = related
+        let mut report = related
             .map(|[old, new]| self.validator.validate(&old, &new, author.route))
             .filter(|report| !report.findings.iter().any(related_objects::needs_all_objects))
             .unwrap_or_else(|| self.validator.validate(&updates[0], &updates[1], author.route));
         if author.hosts.is_some() && !report.api_exposing_routers.is_empty() {
             return Err(host_scope::scope_error("publish the API"));
+        }
+        // A rollback and a choice between versions restore what was active, and must not fail.
+        if author.name.is_some() && author.discarded_contents.is_none() {
+            let gaps = report.findings.iter_mut().filter(|it| it.code == "unprotected-path");
+            gaps.for_each(|it| it.severity = Severity::Error);
         }
         match report.findings.iter().any(Diagnostic::is_error) {
             true => Err(EditorError::validation_failed(findings_to_json(&report.findings))),

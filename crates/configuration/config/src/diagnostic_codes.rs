@@ -61,6 +61,7 @@ pub const CODES: &[&str] = &[
     "conflicting-defaults",
     // Valid rules and routers that are probably wrong.
     "shadowed-router",
+    "unprotected-path",
     "rule-never-matches",
     "matcher-never-matches",
     "template-in-rule",

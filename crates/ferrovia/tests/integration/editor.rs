@@ -14,6 +14,7 @@ mod open_api;
 mod required_login;
 mod secrets;
 mod settings;
+mod site_paths;
 
 use std::fs;
 use std::io::Read;
