@@ -257,7 +257,7 @@ impl AccountStore {
         request: &EditorRequest,
         owner: &Principal,
     ) -> Result<Value, EditorError> {
-        let UserUpdateRequest { name, password, role, hosts, remove, create } =
+        let UserUpdateRequest { name, password, role, hosts, remove, create, current_password } =
             parse_body(request)?;
         validate_username(&name)?;
         if hosts.as_ref().is_some_and(|hosts| hosts.as_ref().is_some_and(Vec::is_empty)) {
@@ -265,6 +265,11 @@ impl AccountStore {
                 "hosts must not be empty: use null to allow all hosts",
             ));
         }
+        let is_confirmed = match current_password {
+            _ if owner.auth_method == AuthMethod::Token => true,
+            Some(own) => self.confirm_password(request, owner, &own).map(|()| true)?,
+            None => false,
+        };
         let password = password.as_deref().map(hash_password).transpose()?;
         self.update_as_owner(request, owner, std::slice::from_ref(&name), |users| {
             if create && users.contains_key(&name) {
@@ -275,19 +280,23 @@ impl AccountStore {
                     .remove(&name)
                     .ok_or_else(|| EditorError::bad_request(format!("unknown user {name:?}")))?;
             } else if let Some(account) = users.get_mut(&name) {
+                let is_promotion = role == Some(Role::Owner) && account.role != Role::Owner;
+                account.unconfirmed |= is_promotion && !is_confirmed;
                 account.role = role.unwrap_or(account.role);
                 if let Some(hosts) = hosts.clone() {
                     account.hosts = hosts;
                 }
                 if let Some(password) = password.clone() {
                     account.set_password(password);
+                    account.unconfirmed = !is_confirmed;
                 }
             } else {
                 let password = password
                     .clone()
                     .ok_or_else(|| EditorError::bad_request("a new user requires a password"))?;
-                let account =
+                let mut account =
                     Account::new(password, role.unwrap_or(Role::Viewer), hosts.clone().flatten());
+                account.unconfirmed = !is_confirmed;
                 users.insert(name.clone(), account);
             }
             Ok(())

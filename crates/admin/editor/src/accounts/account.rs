@@ -33,6 +33,10 @@ pub(super) struct Account {
     pub(super) since: u64,
     #[serde(default, skip_serializing_if = "Revisions::is_zero")]
     pub(super) revisions: Revisions,
+    /// Whether a session alone has set the password or granted the owner role. The session may
+    /// have been stolen, so the password does not unlock a backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) unconfirmed: bool,
 }
 
 /// Orders the credentials of an account in a cluster, without a clock.
@@ -49,7 +53,17 @@ impl Account {
     pub(super) fn new(hash: String, role: Role, hosts: Option<Vec<String>>) -> Self {
         let (lockout, revisions, since) =
             (Lockout::default(), Revisions::default(), unix_now() + 1);
-        Self { password: hash, role, hosts, factor: None, used: 0, lockout, since, revisions }
+        Self {
+            password: hash,
+            role,
+            hosts,
+            factor: None,
+            used: 0,
+            lockout,
+            since,
+            revisions,
+            unconfirmed: false,
+        }
     }
 
     /// Also invalidates all sessions of the account and clears its lockout.
@@ -112,6 +126,7 @@ impl Account {
             used: old.used.max(new.used),
             lockout: old.lockout.max(new.lockout),
             since: old.since.max(new.since),
+            unconfirmed: old.unconfirmed || new.unconfirmed,
             revisions: Revisions { factor: factor_revision, ..new.revisions },
         }
     }
@@ -150,6 +165,7 @@ mod tests {
         check(json!({"hosts": ["a", "b"]}), json!({"hosts": ["b", "c"]}), json!({"hosts": ["b"]}));
         check(json!({"hosts": ["a"]}), json!({"hosts": ["c"]}), json!({"hosts": []}));
         check(json!({"hosts": ["a"]}), json!({}), json!({"hosts": ["a"]}));
+        check(json!({"unconfirmed": true}), json!({}), json!({"unconfirmed": true}));
         check(json!({"factor": "A"}), json!({}), json!({"factor": "A"}));
     }
 

@@ -54,6 +54,7 @@ impl PasswordReset {
             let unknown = || format!("unknown user {name:?}; the users are: {known}");
             let account = users.get_mut(name).ok_or_else(|| EditorError::bad_request(unknown()))?;
             account.set_password(hash.clone());
+            account.unconfirmed = false;
             if self.disables_two_factor {
                 (account.factor, account.used) = (None, 0);
             }

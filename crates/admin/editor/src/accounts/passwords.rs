@@ -18,7 +18,13 @@ impl AccountStore {
         principal: &Principal,
         password: &str,
     ) -> Result<(), EditorError> {
-        self.reauthenticate(request, principal, password).map(drop)
+        match self.reauthenticate(request, principal, password)?.unconfirmed {
+            false => Ok(()),
+            true => Err(EditorError::forbidden(
+                "no owner has confirmed this account: ask another owner to set your password \
+                 while entering their own, or run `ferrovia reset-password`",
+            )),
+        }
     }
 
     /// Verifies the caller's password and returns their account.

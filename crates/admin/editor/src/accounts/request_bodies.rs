@@ -51,6 +51,9 @@ pub(super) struct UserUpdateRequest {
     pub(super) password: Option<String>,
     #[serde(default)]
     pub(super) role: Option<Role>,
+    /// The caller's password. It or the token is needed for a user who may download backups.
+    #[serde(default, rename = "currentPassword")]
+    pub(super) current_password: Option<String>,
     /// Fails if the user exists, instead of updating it.
     #[serde(default)]
     pub(super) create: bool,

@@ -90,6 +90,29 @@ fn settings_are_for_owners_and_a_backup_needs_the_password() {
 }
 
 #[test]
+fn a_session_alone_cannot_obtain_a_password_that_unlocks_the_backup() {
+    let node = standalone();
+    let (ann, kim) = (add_user(&node, "ann", "owner"), add_user(&node, "kim", "viewer"));
+    let update = |who: &str, body: Value| node.call_as(who, "POST users", body).0.0;
+    let owner = |name: &str, own: Option<&str>| json!({"name": name, "role": "owner", "password": PASSWORD, "currentPassword": own});
+    let back_up = |name: &str| {
+        let session = node.log_in(name, PASSWORD).1;
+        node.call_as(&session, "POST backup", json!({"password": PASSWORD})).0.0
+    };
+    assert_eq!((update(&ann, owner("tom", None)), back_up("tom")), (200, 403));
+    assert_eq!(update(&ann, json!({"name": "kim", "role": "owner"})), 200);
+    assert_eq!(update(&kim, owner("tom", Some(PASSWORD))), 403);
+    let change = json!({"password": PASSWORD, "new": PASSWORD});
+    assert_eq!((node.call_as(&kim, "POST password", change).0.0, back_up("kim")), (200, 403));
+
+    assert_eq!(update(&ann, owner("tom", Some("wrong"))), 401);
+    assert_eq!((update(&ann, owner("tom", Some(PASSWORD))), back_up("tom")), (200, 200));
+    assert_eq!((update(&ann, owner("ann", None)), back_up("ann")), (200, 403));
+    run(&node, "reset-password ann", PASSWORD).expect("a reset");
+    assert_eq!(back_up("ann"), 200);
+}
+
+#[test]
 fn a_reset_changes_one_user_of_a_running_or_stopped_node() {
     let mut node = standalone();
     let (ann, kim) = (add_user(&node, "ann", "owner"), add_user(&node, "kim", "editor"));

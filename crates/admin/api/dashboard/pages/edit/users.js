@@ -87,16 +87,25 @@ export function show({ main, signal, person }) {
             ],
       ),
     );
+  const confirmation = () =>
+    person.by === "password"
+      ? field(
+          "Your password",
+          secret("own", "new-password", { required: false, placeholder: "to allow backups" }),
+        )
+      : null;
   const add = form(
     [
       field("Username", input("name", { required: true })),
       field("Password", secret("password", "new-password", { minlength: 10 })),
       field("Role", roles("editor")),
       field("Allowed hosts", input("hosts", { placeholder: "all" })),
+      confirmation(),
     ],
     "Add user",
-    async ({ name, password: first, role, hosts }) => {
+    async ({ name, password: first, role, hosts, own }) => {
       const wish = { name: name.value.trim(), password: first.value, role: role.value };
+      wish.currentPassword = own?.value || undefined;
       wish.hosts = allowedHosts(hosts.value, role.value);
       await call(["users"], { ...wish, create: true }, signal);
       await load();
@@ -116,11 +125,13 @@ export function show({ main, signal, person }) {
         }),
       ),
       field("Allowed hosts", input("hosts", { placeholder: "all", value: hosts?.join(", ") })),
+      role === "owner" ? confirmation() : null,
     ];
     const send = async (elements) => {
       const limits = allowedHosts(elements.hosts.value, role);
       const password = elements.password.value || undefined;
-      await call(["users"], { name, password, hosts: limits }, signal);
+      const currentPassword = elements.own?.value || undefined;
+      await call(["users"], { name, password, currentPassword, hosts: limits }, signal);
       put(editing);
       await load();
     };
@@ -149,7 +160,11 @@ export function show({ main, signal, person }) {
       trouble,
       editing,
     ),
-    section("New user", {}, add),
+    section(
+      "New user",
+      { note: "A new owner can download backups only if you enter your own password." },
+      add,
+    ),
   );
   load().catch((problem) => signal.aborted || put(trouble, sentence(problem.message)));
 }
