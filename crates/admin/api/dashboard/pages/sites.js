@@ -209,7 +209,7 @@ const upstreamCell = ({ upstream: { kind, service, targets, targetCount } }) => 
   h(
     "code",
     {},
-    targets[0]?.replace(kind === "redirect" ? /^https:\/\/|\/\$\{1\}$/g : /^http:\/\//, "") ??
+    targets[0]?.replace(kind === "redirect" ? /^https:\/\/|\/?(\$\{\d\})+$/g : /^http:\/\//, "") ??
       (service || "None"),
   ),
   below(UPSTREAMS[kind] ?? (targetCount > 1 && `and ${count(targetCount - 1)} more`)),

@@ -134,12 +134,20 @@ fn a_redirect_site_keeps_the_path_and_cannot_loop() {
     check(&desk, "/docs.other.test", "302", "https://new.localhost/.other.test");
 
     desk.reopen_site("old-docs");
+    desk.fill("Redirect to", "new.localhost/page");
+    desk.save_site();
+    for (rest, expected) in [("", ""), ("/", ""), ("/?b=1", "?b=1"), ("/a/", "/a/")] {
+        let location = format!("https://new.localhost/page{expected}");
+        check(&desk, &format!("/docs{rest}"), "302", &location);
+    }
+
+    desk.reopen_site("old-docs");
     desk.click_on("[name=permanent]");
     desk.click_on("[name=keep-path]");
     desk.save_site();
-    check(&desk, "/docs/a?b=1", "301", "https://new.localhost/");
+    check(&desk, "/docs/a?b=1", "301", "https://new.localhost/page");
     desk.open("sites");
-    desk.browser.wait_for_text("6 today");
+    desk.browser.wait_for_text("14 today");
 }
 
 #[test]

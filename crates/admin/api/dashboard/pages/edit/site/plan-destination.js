@@ -6,11 +6,13 @@ import { InputError } from "./hostnames.js";
 
 const ANY_URL = "^.*";
 /** The slash keeps a request's path from extending the destination's hostname. */
-const REST = "/${1}";
+const DIRECTORY = { regex: "/?(.*)", rest: "/${1}" };
+/** For a destination such as `/page.html`: the site's home page adds no slash to it. */
+const PAGE = { regex: "(?:/?([?].*)?$|(.*))", rest: "${1}${2}" };
 
 /** @param {string} path The site's path. */
-const restRegex = (path) =>
-  `^https?://[^/]+${encodeURI(path).replace(/[.*+?^$()|[\]]/g, "\\$&")}/?(.*)`;
+const siteRegex = (path) =>
+  `^https?://[^/]+${encodeURI(path).replace(/[.*+?^$()|[\]]/g, "\\$&")}`;
 
 /**
  * Returns the values of the fields, or `null` if they cannot describe the middleware.
@@ -21,8 +23,10 @@ export function parseDestination(middleware, path) {
   const [regex, replacement = "", permanent] = ["regex", "replacement", "permanent"].map((key) =>
     member(member(middleware, "redirectRegex"), key),
   );
-  const keepsPath = regex === restRegex(path) && replacement.endsWith(REST);
-  const url = keepsPath ? replacement.slice(0, -REST.length) : replacement;
+  const keepsPath = [DIRECTORY, PAGE].some(
+    (one) => regex === siteRegex(path) + one.regex && replacement.endsWith(one.rest),
+  );
+  const url = keepsPath ? replacement.slice(0, replacement.lastIndexOf("${1}")) : replacement;
   if ((!keepsPath && regex !== ANY_URL) || url.replaceAll("$$", "").includes("$")) return null;
   return { url: url.split("$$").join("$"), keepsPath, isPermanent: String(permanent) === "true" };
 }
@@ -63,9 +67,10 @@ function options({ address, values: { destination, permanent, "keep-path": keeps
   if (keepsPath && /[?#]/.test(url.href))
     throw new InputError("For a destination with ? or #, turn off “Keep the path and query”.");
   const literal = url.href.split("$").join("$$");
+  const { regex, rest } = url.pathname.endsWith("/") ? DIRECTORY : PAGE;
   return {
-    regex: keepsPath ? restRegex(address?.path ?? "") : ANY_URL,
-    replacement: keepsPath ? literal.replace(/\/+$/, "") + REST : literal,
+    regex: keepsPath ? siteRegex(address?.path ?? "") + regex : ANY_URL,
+    replacement: keepsPath ? literal.replace(/\/+$/, "") + rest : literal,
     permanent: permanent ? true : undefined,
   };
 }
