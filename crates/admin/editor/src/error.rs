@@ -1,4 +1,4 @@
-//! Errors of the editor API, with the reason codes that docs/editor.md lists.
+//! Errors of the editor API, with the reason codes that docs/reference/editor-api.md lists.
 
 use api_http::response::ApiResponse;
 use config::SourceLocation;

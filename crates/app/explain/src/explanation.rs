@@ -173,7 +173,7 @@ pub struct ForwardedRequest {
 pub struct GeneratedResponse {
     /// `None` if the connection is closed without a response.
     pub status: Option<u16>,
-    /// The reason code from `docs/reasons.md`, or `None` if the response is not an error.
+    /// The reason code from `docs/reference/reasons.md`, or `None` if the response is not an error.
     pub reason: Option<String>,
     pub text: String,
     /// Whether the text includes the absolute URL of a redirect.

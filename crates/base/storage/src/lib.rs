@@ -3,7 +3,7 @@
 //!
 //! Apart from [`acme_contact`] and [`data_dir`], this crate does not know what the files mean.
 //!
-//! - Persistent objects: `store/mod.rs`; docs/stored-formats.md lists them
+//! - Persistent objects: `store/mod.rs`; docs/development/stored-formats.md lists them
 //! - The names in `dataDir`, which are never served: `data_dir.rs`
 //! - The lock between changes and backups: `snapshot_lock.rs`
 //! - File change detection: `file_watch/`

@@ -4,7 +4,8 @@
 //! and no quorum, because typical deployments are pairs, which Raft cannot serve. A lone survivor
 //! keeps working. A standalone node has the same store and accepts the same commands.
 //!
-//! Start at `lifecycle.rs`, which joins and leaves. docs/stored-formats.md lists the messages.
+//! Start at `lifecycle.rs`, which joins and leaves. docs/development/stored-formats.md lists the
+//! messages.
 //!
 //! - Membership: `membership.rs`, `member_records.rs`, `member_reconciler.rs`, `heartbeats.rs`
 //! - Finding peers: `peer_table.rs`, `peer_seeds.rs`, `kubernetes_seeds.rs`, `discovery.rs`

@@ -1,6 +1,7 @@
 //! Diagnostic codes and their documentation.
 
-/// All codes of a [`crate::Diagnostic`], in the order of their sections in `docs/findings.md`.
+/// All codes of a [`crate::Diagnostic`], in the order of their sections in
+/// `docs/reference/findings.md`.
 pub const CODES: &[&str] = &[
     // Files, flags and environment variables.
     "configuration-file",
@@ -142,10 +143,10 @@ pub fn docs_reference(code: &str) -> String {
 /// Returns the documentation URL of a code, if the project has a website.
 pub fn docs_url(code: &str) -> Option<String> {
     let site = env!("CARGO_PKG_HOMEPAGE").trim_end_matches('/');
-    (!site.is_empty()).then(|| format!("{site}/docs/findings.html#{code}"))
+    (!site.is_empty()).then(|| format!("{site}/docs/reference/findings.html#{code}"))
 }
 
-const FINDINGS_MARKDOWN: &str = include_str!("../../../../docs/findings.md");
+const FINDINGS_MARKDOWN: &str = include_str!("../../../../docs/reference/findings.md");
 
 #[cfg(test)]
 mod tests {

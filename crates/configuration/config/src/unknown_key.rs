@@ -51,7 +51,8 @@ impl UnknownKey {
     }
 }
 
-/// Notes, and options that are often misplaced or misspelled. `docs/kubernetes.md` has this list.
+/// Notes, and options that are often misplaced or misspelled. `docs/reference/kubernetes.md` has
+/// this list.
 const HARMLESS_KEYS: &[&str] = &[
     "certResolver",
     "comment",

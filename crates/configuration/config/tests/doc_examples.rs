@@ -13,7 +13,8 @@ use config::static_config::StaticConfiguration;
 fn examples_are_read_without_a_finding() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs");
     let mut count = 0;
-    for entry in fs::read_dir(docs).expect("the folder of pages") {
+    let folders = [docs.join("reference"), docs];
+    for entry in folders.iter().flat_map(|it| fs::read_dir(it).expect("a folder of pages")) {
         let path = entry.expect("a page").path();
         // The reference has its own tests: its examples are values.
         if path.extension().is_none_or(|it| it != "md") || path.ends_with("reference.md") {

@@ -1,5 +1,5 @@
-//! Checks the Markdown pages. Each page must be in the README's tables, which define the menu of
-//! the documentation site, and every link must resolve.
+//! Checks the Markdown pages. Each page must be in the index, which defines the menu of the
+//! documentation site. Every link must resolve, and the manual must stay short.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,28 +7,19 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// Reports pages missing from the tables in README.md, broken links, and references to nonexistent
-/// tests.
+/// Reports unlisted and long pages, broken links, and references to nonexistent tests.
 pub(crate) fn check(root: &Path, problems: &mut Vec<String>) -> Result<()> {
     let mut pages = BTreeMap::new();
     let folders = ["", "docs", "docs/development", "examples", "scenarios"];
-    for dir in folders.into_iter().chain([REFERENCE_DIR, "docs/reference/middlewares"]) {
+    for dir in folders.into_iter().chain(["docs/reference", "docs/reference/middlewares"]) {
         read_pages(root, Path::new(dir), &mut pages)?;
     }
     for entry in fs::read_dir(root.join("examples"))? {
         let name = entry?.file_name();
         read_pages(root, &Path::new("examples").join(name), &mut pages)?;
     }
-    let readme = pages.get(Path::new("README.md")).context("missing README.md")?;
-    let (_, tables) = readme
-        .split_once("\n## Documentation\n")
-        .context("README.md has no Documentation section")?;
-    let listed: BTreeSet<PathBuf> =
-        links(tables).map(|link| PathBuf::from(link.split('#').next().unwrap_or(link))).collect();
-    let is_alone = |page: &&PathBuf| page.starts_with("docs") && !page.starts_with(REFERENCE_DIR);
-    for page in pages.keys().filter(is_alone).filter(|page| !listed.contains(*page)) {
-        problems.push(format!("{}: page is not listed in README.md", page.display()));
-    }
+    check_index(&pages, problems)?;
+    check_lengths(&pages, problems);
     for (page, text) in &pages {
         for link in links(text).filter(|link| !link.contains(':')) {
             if let Some(problem) = link_error(root, page, link, &pages) {
@@ -43,8 +34,38 @@ pub(crate) fn check(root: &Path, problems: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
-/// These pages are linked from one index page instead.
-const REFERENCE_DIR: &str = "docs/reference";
+const INDEX_PAGE: &str = "docs/README.md";
+const PAGE_WORDS_MAX: usize = 2_500;
+const MANUAL_WORDS_MAX: usize = 50_000;
+
+/// Reports hand-written pages that the index omits. Generated pages have their own index.
+fn check_index(pages: &BTreeMap<PathBuf, String>, problems: &mut Vec<String>) -> Result<()> {
+    let index = pages.get(Path::new(INDEX_PAGE)).context("missing docs/README.md")?;
+    let mut listed: BTreeSet<PathBuf> = links(index).map(|it| Path::new("docs").join(it)).collect();
+    listed.insert(INDEX_PAGE.into());
+    for (page, text) in pages {
+        let is_generated = text.starts_with("<!-- Generated");
+        if page.starts_with("docs") && !is_generated && !listed.contains(page) {
+            problems.push(format!("{}: page is not listed in {INDEX_PAGE}", page.display()));
+        }
+    }
+    Ok(())
+}
+
+/// Limits the words of the pages directly in `docs`, counted like `wc -w`.
+fn check_lengths(pages: &BTreeMap<PathBuf, String>, problems: &mut Vec<String>) {
+    let mut total = 0;
+    for (page, text) in pages.iter().filter(|(page, _)| page.parent() == Some(Path::new("docs"))) {
+        let words = text.split_whitespace().count();
+        total += words;
+        if words > PAGE_WORDS_MAX {
+            problems.push(format!("{}: {words} words, limit {PAGE_WORDS_MAX}", page.display()));
+        }
+    }
+    if total > MANUAL_WORDS_MAX {
+        problems.push(format!("docs: {total} words, limit {MANUAL_WORDS_MAX}"));
+    }
+}
 
 /// Reads the pages in a directory.
 fn read_pages(root: &Path, dir: &Path, pages: &mut BTreeMap<PathBuf, String>) -> Result<()> {
@@ -156,6 +177,34 @@ mod tests {
     fn examples_have_no_links() {
         let text = "[a](b.md) and [c](d.md#e)\n    [f](g)\n```yaml\n[h](i)\n```\n[j](k)\n";
         assert_eq!(links(text).collect::<Vec<_>>(), ["b.md", "d.md#e", "k"]);
+    }
+
+    #[test]
+    fn word_limits_exempt_the_reference() {
+        let page = |name: &str, words: usize| (PathBuf::from(name), "word ".repeat(words));
+        let mut pages = BTreeMap::from([page("docs/reference/a.md", 9_000)]);
+        pages.extend((0..20).map(|number| page(&format!("docs/{number}.md"), 2_500)));
+        let mut problems = Vec::new();
+        check_lengths(&pages, &mut problems);
+        assert_eq!(problems, Vec::<String>::new());
+        pages.extend([page("docs/0.md", 2_501)]);
+        check_lengths(&pages, &mut problems);
+        let expected = ["docs/0.md: 2501 words, limit 2500", "docs: 50001 words, limit 50000"];
+        assert_eq!(problems, expected);
+    }
+
+    #[test]
+    fn the_index_must_list_hand_written_pages() {
+        let pages = [
+            (INDEX_PAGE, "[a](a.md)"),
+            ("docs/a.md", ""),
+            ("docs/reference/b.md", ""),
+            ("docs/reference/c.md", "<!-- Generated -->"),
+        ];
+        let pages = pages.map(|(name, text)| (PathBuf::from(name), text.to_owned()));
+        let mut problems = Vec::new();
+        check_index(&BTreeMap::from(pages), &mut problems).expect("an index");
+        assert_eq!(problems, ["docs/reference/b.md: page is not listed in docs/README.md"]);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Input that an earlier baseline accepted keeps loading, unless the upgrade page has an entry.
 //!
 //! A case in `stored/corpus` is a line `== <name>` and its text. Cases are only added, never edited.
-//! An entry of `docs/upgrading.md` names the cases that it breaks: `<!-- corpus: <name> <name> -->`.
+//! An entry of `docs/reference/upgrade-notes.md` names the cases that it breaks:
+//! `<!-- corpus: <name> <name> -->`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -62,12 +63,12 @@ fn check(corpus: Corpus) {
         }
     };
     let problems: Vec<String> = cases.iter().filter_map(problem).collect();
-    assert!(problems.is_empty(), "see docs/upgrading.md:\n{}", problems.join("\n"));
+    assert!(problems.is_empty(), "see docs/reference/upgrade-notes.md:\n{}", problems.join("\n"));
 }
 
 /// Returns the cases that the rows of the upgrade page name.
 fn documented() -> BTreeSet<String> {
-    let page = read("../../docs/upgrading.md");
+    let page = read("../../docs/reference/upgrade-notes.md");
     let rows = page.lines().filter(|line| line.starts_with('|'));
     let lists = rows.filter_map(|row| Some(row.split_once("<!-- corpus:")?.1.split_once("-->")?.0));
     lists.flat_map(str::split_whitespace).map(str::to_owned).collect()

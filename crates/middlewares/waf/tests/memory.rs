@@ -56,7 +56,7 @@ fn measure(
     (report, measured.bytes_max as usize)
 }
 
-/// Asserts the budget of docs/limits.md. A buffer that grows exists twice for a moment.
+/// Asserts the budget of docs/reference/limits.md. A buffer that grows exists twice for a moment.
 #[track_caller]
 fn check(
     rules: &Arc<CompiledRules>,

@@ -1,7 +1,7 @@
 //! Reason codes for locally generated and aborted responses.
 
 /// Why an exchange was not proxied normally. The codes are stable, because dashboards and alerts
-/// depend on them. `docs/reasons.md` explains each one.
+/// depend on them. `docs/reference/reasons.md` explains each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReasonCode {
     /// No router of the entry point matches the request (404).
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn every_word_is_explained_and_no_other() {
-        let page = include_str!("../../../../docs/reasons.md");
+        let page = include_str!("../../../../docs/reference/reasons.md");
         let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
         let explained: Vec<&str> = rows.map(|(word, _)| word.trim_end_matches(":<name>")).collect();
         assert_eq!(explained, ReasonCode::ALL.map(ReasonCode::as_str));

@@ -8,7 +8,7 @@
 {{- $data := (lookup "v1" "Secret" .Release.Namespace $settings.clusterSecret).data }}
 {{- if not $data }}
   {{- /*
-  Helm cannot derive a token from a secret, so the secret embeds the Ed25519 seeds of both roles (docs/stored-formats.md).
+  Helm cannot derive a token from a secret, so the secret embeds the Ed25519 seeds of both roles (docs/development/stored-formats.md).
   A certificate is Helm's only way to a public key, which follows its RFC 8410 prefix there.
   */}}
   {{- $key := genPrivateKey "ed25519" }}

@@ -244,7 +244,7 @@ impl RequestView {
 impl ReasonView {
     /// Reads a code's row in the manual.
     fn find(code: &str) -> Option<Self> {
-        include_str!("../../../../../docs/reasons.md").lines().find_map(|line| {
+        include_str!("../../../../../docs/reference/reasons.md").lines().find_map(|line| {
             let row = line.strip_prefix("| `")?.strip_prefix(code)?.strip_prefix(['`', ':'])?;
             let mut cells = row.split('|').skip(2).map(str::trim);
             Some(Self { cause: cells.next()?, fix: cells.next()? })

@@ -136,7 +136,7 @@ fn find<'a>(diagnostics: &'a [Diagnostic], query: &ListQuery) -> Vec<&'a Diagnos
     found.collect()
 }
 
-/// Documentation of a finding code, from the embedded copy of `docs/findings.md`.
+/// Documentation of a finding code, from the embedded copy of `docs/reference/findings.md`.
 #[derive(Serialize)]
 pub(crate) struct FindingHelpView<'a> {
     code: &'a str,

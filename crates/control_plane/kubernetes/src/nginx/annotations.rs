@@ -173,7 +173,8 @@ const GLOBAL_LIMIT_HINT: &str =
     "use limit-rps, or a rateLimit middleware with \"redis\" on a kubernetesIngress Ingress";
 const MIRROR_HINT: &str = "use a mirroring TraefikService of the kubernetesCRD provider";
 
-/// Every annotation, sorted by name. A test checks that docs/ingress-nginx.md matches this table.
+/// Every annotation, sorted by name. A test checks that docs/reference/ingress-nginx.md matches
+/// this table.
 pub(super) const ANNOTATIONS: &[AnnotationInfo] = known! {
     "affinity" TEXT,
     "affinity-canary-behavior" Support::Fixed("sticky", "canaries are always sticky; remove it"),
@@ -394,7 +395,7 @@ mod tests {
     /// What the page says of an annotation is what the table says.
     #[test]
     fn the_page_has_every_annotation() {
-        let page = include_str!("../../../../../docs/ingress-nginx.md");
+        let page = include_str!("../../../../../docs/reference/ingress-nginx.md");
         let row = |name: &str| {
             let mut rows = page.lines().filter(|line| line.starts_with('|'));
             rows.find(|row| row.contains(&format!("`{name}`")))

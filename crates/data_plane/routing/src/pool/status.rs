@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Member, PickContext, ServerPool};
 
-/// A server's role and state in its pool. docs/api.md describes the fields.
+/// A server's role and state in its pool. docs/reference/endpoints.md describes the fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MemberStatus {

@@ -1,4 +1,5 @@
-//! The deliberate differences from ModSecurity 3. docs/waf.md has a row for each, by name.
+//! The deliberate differences from ModSecurity 3. docs/reference/seclang.md has a row for each, by
+//! name.
 
 mod predicates;
 

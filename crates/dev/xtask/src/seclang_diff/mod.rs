@@ -28,7 +28,7 @@ usage: cargo xtask seclang [options]
 
 Generates small rule sets with requests, and compares Ferrovia's WAF with nginx and ModSecurity 3
 (Debian package: libnginx-mod-http-modsecurity). Prints a minimized case for each difference that
-docs/waf.md does not list.
+docs/reference/seclang.md does not list.
 
   --sets <n>        rule sets; default 1000
   --seed <n>        the seed of the first rule set, which the others follow; default 1

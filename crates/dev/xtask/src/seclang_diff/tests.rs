@@ -13,7 +13,8 @@ fn seeds_repeat_their_cases() {
 
 #[test]
 fn the_manual_lists_exactly_the_known_differences() {
-    let manual = fs::read_to_string(external_programs::workspace_root().join("docs/waf.md"));
+    let manual =
+        fs::read_to_string(external_programs::workspace_root().join("docs/reference/seclang.md"));
     let manual = manual.expect("the manual");
     let (_, section) = manual.split_once("### Differences from ModSecurity 3").expect("a section");
     let rows = section.lines().skip_while(|it| !it.starts_with("|-")).skip(1);

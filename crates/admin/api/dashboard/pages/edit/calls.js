@@ -1,4 +1,4 @@
-// The editor's part of the API: docs/editor.md has its calls.
+// The editor's part of the API: docs/reference/editor-api.md has its calls.
 
 import { get, post } from "../../api.js";
 import { session, setToken } from "../../session.js";
