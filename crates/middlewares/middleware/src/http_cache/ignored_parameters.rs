@@ -1,7 +1,8 @@
 //! `ignoreQueryParameters`. They are removed from the request and not only from the key. Otherwise
 //! one client's values could end up in the response that all clients get.
 
-use exchange::{Request, RequestTarget};
+use exchange::{Exchange, MiddlewareFlow, Request, RequestTarget, Response};
+use http::header::{HeaderValue, LOCATION};
 
 /// Names, or prefixes that end with `*`.
 pub(super) struct IgnoredParameters(Vec<String>);
@@ -42,6 +43,38 @@ impl IgnoredParameters {
             let kept: Vec<&str> = query.split('&').filter(|pair| !self.matches(pair)).collect();
             if kept.is_empty() { path.to_owned() } else { format!("{path}?{}", kept.join("&")) }
         })
+    }
+
+    /// Puts the parameters of the client's `target` back into a redirect on the same host, so that
+    /// the final page's scripts see them. A location with another query may be signed, and stays.
+    pub(super) fn restore_in_redirect(
+        &self,
+        target: &str,
+        exchange: &mut Exchange,
+        flow: &mut MiddlewareFlow,
+    ) {
+        let response: &mut Response = match flow {
+            MiddlewareFlow::Respond(response) => response,
+            MiddlewareFlow::RespondAhead(ahead) => &mut ahead.response,
+            _ => &mut exchange.response,
+        };
+        if response.status.is_redirection()
+            && let Some(location) = response.headers.get(LOCATION)
+            && super::same_host_target(location, &exchange.request).is_some()
+            && let Some(restored) = self.restore(target, location)
+        {
+            response.headers.insert(LOCATION, restored);
+        }
+    }
+
+    fn restore(&self, target: &str, location: &HeaderValue) -> Option<HeaderValue> {
+        let location = location.to_str().ok()?;
+        let (url, fragment) = location.split_at(location.find('#').unwrap_or(location.len()));
+        let (path, query) = url.split_once('?').unwrap_or((url, ""));
+        if self.strip(target)?.split_once('?').map_or("", |it| it.1) != query {
+            return None;
+        }
+        HeaderValue::try_from(format!("{path}?{}{fragment}", target.split_once('?')?.1)).ok()
     }
 
     fn matches(&self, pair: &str) -> bool {

@@ -72,6 +72,11 @@ enum RequestState {
     Question(Box<UpstreamFetch>),
     /// The original head of an unsafe request, which may invalidate stored responses.
     Unsafe(Box<Request>),
+    /// The original target of a request that had ignored parameters.
+    Stripped {
+        target: String,
+        inner: StageState,
+    },
 }
 
 /// After this wait, one more request goes upstream, in case the first one reached a hanging server.
@@ -127,15 +132,19 @@ impl HttpCache {
         response
     }
 
+    /// Returns the original target, if it had any.
     #[inline]
-    fn remove_ignored_parameters(&self, request: &mut Request) {
+    fn remove_ignored_parameters(&self, request: &mut Request) -> Option<String> {
         let ignored = &self.shared.ignored_parameters;
         if !ignored.is_empty()
             && request.query().is_some()
             && RequestInfo::new(request, self.owner_id).can_use_cache()
         {
+            let original = request.target.as_str().to_owned();
             ignored.remove_from(request);
+            return (original != request.target.as_str()).then_some(original);
         }
+        None
     }
 
     fn request_directives(&self, info: &RequestInfo<'_>) -> RequestDirectives {
@@ -143,6 +152,53 @@ impl HttpCache {
             RequestDirectives::default()
         } else {
             info.request_directives()
+        }
+    }
+
+    /// The request phase, without the ignored parameters.
+    #[inline]
+    fn look_up<'a>(
+        &'a self,
+        exchange: &'a mut Exchange,
+        state: &'a mut StageState,
+    ) -> LocalFuture<'a, MiddlewareFlow> {
+        let request = &exchange.request;
+        let info = RequestInfo::new(request, self.owner_id);
+        if !info.can_use_cache() {
+            return self.bypass(exchange, state);
+        }
+        // Fast path for fresh hits.
+        let now = exchange.started_at;
+        if let Some(cached) = self.shared.store.find(&info.cache_key(), &request.headers)
+            && cached.reuse_decision(now, &self.request_directives(&info), self.shared.stale_max)
+                == ReuseDecision::Fresh
+        {
+            return ready(MiddlewareFlow::respond(self.serve_cached(&cached, &info, request, now)));
+        }
+        Box::pin(self.serve_or_fetch(exchange, state))
+    }
+
+    /// The response phase.
+    fn finish(&self, exchange: &mut Exchange, state: StageState) -> MiddlewareFlow {
+        let kept = state.and_then(|state| state.downcast::<RequestState>().ok());
+        match kept.map(|kept| *kept) {
+            Some(RequestState::Question(fetch)) => self.handle_upstream_response(*fetch, exchange),
+            Some(RequestState::Unsafe(request)) => {
+                if exchange.failure.is_none() {
+                    self.invalidate(&request, &exchange.response);
+                }
+                self.record_outcome(&mut exchange.response, CacheOutcome::Bypass);
+                MiddlewareFlow::Continue
+            }
+            Some(RequestState::Stripped { target, inner }) => {
+                let mut flow = self.finish(exchange, inner);
+                self.shared.ignored_parameters.restore_in_redirect(&target, exchange, &mut flow);
+                flow
+            }
+            None => {
+                self.record_outcome(&mut exchange.response, CacheOutcome::Bypass);
+                MiddlewareFlow::Continue
+            }
         }
     }
 
@@ -312,21 +368,19 @@ impl AsyncMiddleware for HttpCache {
         exchange: &'a mut Exchange,
         state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
-        self.remove_ignored_parameters(&mut exchange.request);
-        let request = &exchange.request;
-        let info = RequestInfo::new(request, self.owner_id);
-        if !info.can_use_cache() {
-            return self.bypass(exchange, state);
-        }
-        // Fast path for fresh hits.
-        let now = exchange.started_at;
-        if let Some(cached) = self.shared.store.find(&info.cache_key(), &request.headers)
-            && cached.reuse_decision(now, &self.request_directives(&info), self.shared.stale_max)
-                == ReuseDecision::Fresh
-        {
-            return ready(MiddlewareFlow::respond(self.serve_cached(&cached, &info, request, now)));
-        }
-        Box::pin(self.serve_or_fetch(exchange, state))
+        let Some(target) = self.remove_ignored_parameters(&mut exchange.request) else {
+            return self.look_up(exchange, state);
+        };
+        Box::pin(async move {
+            let mut flow = self.look_up(exchange, state).await;
+            if matches!(flow, MiddlewareFlow::Continue) {
+                let inner = state.take();
+                *state = Some(Box::new(RequestState::Stripped { target, inner }));
+            } else {
+                self.shared.ignored_parameters.restore_in_redirect(&target, exchange, &mut flow);
+            }
+            flow
+        })
     }
 
     fn on_response<'a>(
@@ -334,21 +388,7 @@ impl AsyncMiddleware for HttpCache {
         exchange: &'a mut Exchange,
         state: &'a mut StageState,
     ) -> LocalFuture<'a, MiddlewareFlow> {
-        let kept = state.take().and_then(|state| state.downcast::<RequestState>().ok());
-        ready(match kept.map(|kept| *kept) {
-            Some(RequestState::Question(fetch)) => self.handle_upstream_response(*fetch, exchange),
-            Some(RequestState::Unsafe(request)) => {
-                if exchange.failure.is_none() {
-                    self.invalidate(&request, &exchange.response);
-                }
-                self.record_outcome(&mut exchange.response, CacheOutcome::Bypass);
-                MiddlewareFlow::Continue
-            }
-            None => {
-                self.record_outcome(&mut exchange.response, CacheOutcome::Bypass);
-                MiddlewareFlow::Continue
-            }
-        })
+        ready(self.finish(exchange, state.take()))
     }
 
     fn preview(&self, scratch: &mut Exchange) -> Preview {

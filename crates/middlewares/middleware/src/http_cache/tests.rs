@@ -437,3 +437,31 @@ fn urls_that_differ_in_ignored_parameters_share_a_response() {
     send("POST", "b&utm_c=3");
     assert_eq!(send("GET", "b"), "MISS");
 }
+
+#[test]
+fn a_redirect_keeps_each_clients_own_ignored_parameters() {
+    let check = |location: &str, expected: [&str; 3]| {
+        let site = Site::new(Settings {
+            ignore_query_parameters: vec!["utm".into()],
+            ..Settings::default()
+        });
+        let send = async |query: &str| {
+            let mut exchange = fixture::exchange("GET", &format!("http://a.org/a?{query}"));
+            let mut state = None;
+            let flow = site.cache.on_request(&mut exchange, &mut state).await;
+            if let MiddlewareFlow::Respond(response) = flow {
+                return response.headers["location"].clone();
+            }
+            let headers = [("cache-control", "max-age=60"), ("location", location)];
+            site.ask(&mut exchange, &mut state, fixture::response(301, &headers, "moved")).await;
+            read(std::mem::take(&mut exchange.response.body)).await;
+            exchange.response.headers["location"].clone()
+        };
+        assert_eq!(["utm=1&b", "b&utm=2", "b"].map(|it| run(send(it))), expected);
+        assert_eq!(site.asked.get(), 1);
+    };
+    check("/new?b#top", ["/new?utm=1&b#top", "/new?b&utm=2#top", "/new?b#top"]);
+    for location in ["/new?signature=1", "https://other.org/?b", "//other.org/?b"] {
+        check(location, [location; 3]);
+    }
+}
