@@ -26,7 +26,7 @@ pub(super) fn build(part: &ReferencePart) -> Value {
     root["title"] = format!("Ferrovia: {}", part.title.to_lowercase()).into();
     // A file may have only comments.
     root["type"] = json!(["object", "null"]);
-    root["patternProperties"] = json!({r"^(x-|\$)": {}});
+    root["patternProperties"][r"^(x-|\$)"] = json!({});
     root
 }
 
@@ -35,7 +35,25 @@ fn section(sections: &Sections<'_>, path: &str) -> Value {
         let path = entry.path.trim_end_matches(".<name>").trim_end_matches("[n]");
         (path.rsplit('.').next().unwrap_or(path).to_owned(), option(sections, entry))
     });
-    json!({"type": "object", "additionalProperties": false, "properties": Map::from_iter(properties)})
+    let properties = Map::from_iter(properties);
+    // Keys are case-insensitive. With a `$ref` here, each level would be validated twice.
+    let keys: Vec<&str> = properties.keys().map(String::as_str).collect();
+    let spellings = format!("^({})$", any_case(&keys));
+    json!({
+        "type": "object",
+        "additionalProperties": false,
+        "patternProperties": {spellings: {}},
+        "properties": properties,
+    })
+}
+
+/// Returns a regex for the words in any case. JSON Schema has no flag for that.
+fn any_case(words: &[&str]) -> String {
+    let class = |it: char| match it.is_ascii_alphabetic() {
+        true => format!("[{it}{}]", it.to_ascii_uppercase()),
+        false => it.to_string(),
+    };
+    words.join("|").to_lowercase().chars().map(class).collect()
 }
 
 fn option(sections: &Sections<'_>, entry: &OptionEntry) -> Value {
@@ -51,13 +69,7 @@ fn option(sections: &Sections<'_>, entry: &OptionEntry) -> Value {
     }
     let keywords = keywords(entry);
     if !keywords.is_empty() {
-        // JSON Schema has no flag for case-insensitive patterns.
-        let any_case = keywords.join("|").to_lowercase();
-        let any_case = any_case.chars().map(|it| match it.is_ascii_alphabetic() {
-            true => format!("[{it}{}]", it.to_ascii_uppercase()),
-            false => it.to_string(),
-        });
-        let pattern = pattern(&format!("|{}", any_case.collect::<String>()));
+        let pattern = pattern(&format!("|{}", any_case(&keywords)));
         schema["anyOf"] = json!([{"enum": keywords}, {"type": "string", "pattern": pattern}]);
     } else {
         // The forms' choices are not always all valid values.

@@ -32,6 +32,8 @@ VALID = {
     "static": ["{$schema: a, x-note: b, api: true, log: {level: DEBUG}}", "api: {insecure: '${OPEN}'}"],
     "dynamic": ["# empty", "http: {routers: {a: {priority: '{{ env `P` }}', entryPoints: 'a,b', tls: {}}}}"],
 }
+VALID["static"].append("{entrypoints: {web: {address: ':80'}}, providers: {docker: {exposedbydefault: false}}}")
+VALID["dynamic"].append("http: {middlewares: {a: {headers: {STSSeconds: 1}}}}")
 problems = []
 
 
