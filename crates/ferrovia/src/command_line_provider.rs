@@ -18,13 +18,16 @@ pub(crate) struct CommandLineProvider {
 
 impl CommandLineProvider {
     /// Creates a provider whose routers all send their requests to these servers, round robin.
-    pub(crate) fn new(routers: Vec<(String, Router)>, urls: &[String]) -> Self {
+    pub(crate) fn new(routers: Vec<(String, Router)>, urls: &[String], passes_host: bool) -> Self {
         // A path on the command line is intentional, so `preservePath` is implied.
         let server =
             |url: &String| Server { url: url.clone(), preserve_path: true, ..Server::default() };
         let servers = urls.iter().map(server);
-        let balancer =
-            ServersLoadBalancer { servers: servers.collect(), ..ServersLoadBalancer::default() };
+        let balancer = ServersLoadBalancer {
+            servers: servers.collect(),
+            pass_host_header: Some(passes_host),
+            ..ServersLoadBalancer::default()
+        };
         let service = Service { load_balancer: Some(balancer), ..Service::default() };
         let with_service = |(name, router): (String, Router)| {
             (name, Arc::new(Router { service: SERVICE_NAME.to_owned(), ..router }))

@@ -330,8 +330,12 @@ Flags:
   --to <url>            Upstream: http://localhost:3000, https://example.org, app:3000 or :3000
   --bind <ip>           Listen address for hostnames (default: all)
   --dataDir <path>      Directory for certificates (default: ~/.local/share/ferrovia)
+  --change-host-header  Send the upstream's own hostname as Host
+  --insecure            Do not verify the certificates of upstreams
+  --access-log          Log each request to standard output
 
 Flags for HTTPS:
+  --internal-certs      Use a self-signed certificate, also for a public hostname
   --email <address>     Contact address for the CA
   --ca-server <url>     ACME directory of another CA
   --cacert <file>       Verify that CA's server with this certificate instead of the system roots

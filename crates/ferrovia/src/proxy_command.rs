@@ -34,12 +34,14 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
             "ferrovia proxy: failed to create {data_dir}: {error}"
         ));
     }
-    for host in parsed.hostnames.iter().filter(|it| parsed.is_https && !parsed.uses_ca(it)) {
+    let expects_ca = parsed.is_https && !parsed.has("internal-certs");
+    for host in parsed.hostnames.iter().filter(|it| expects_ca && !parsed.uses_ca(it)) {
         crate::print_error(&format!(
             "warning: {host} is no public hostname, so its certificate is self-signed"
         ));
     }
-    let provider = CommandLineProvider::new(parsed.routers(), &parsed.upstream_urls);
+    let passes_host = !parsed.has("change-host-header");
+    let provider = CommandLineProvider::new(parsed.routers(), &parsed.upstream_urls, passes_host);
     startup::run(StartupPlan::from_config(configuration, vec![Arc::new(provider)]))
 }
 
@@ -61,7 +63,14 @@ impl ProxyArgs {
             [&["from", "to", "bind", "dataDir", "http-port"][..], &ACME_FLAGS.map(|it| it.0)]
                 .concat();
         let mut parsed = Self::default();
-        for option in cli_options::parse_pairs(args, &names, help::PROXY) {
+        let (switches, args) = cli_options::extract_options(args, &SWITCHES);
+        for (name, value) in switches {
+            if value.is_some() {
+                return Err(format!("--{name} takes no value"));
+            }
+            parsed.options.insert(name, String::new());
+        }
+        for option in cli_options::parse_pairs(&args, &names, help::PROXY) {
             match option? {
                 ("from", text) => parsed.add_source(text)?,
                 ("to", url) => parsed.upstream_urls.push(parse_server_url(url)?),
@@ -76,12 +85,15 @@ impl ProxyArgs {
             return Err("missing upstream, such as --to http://localhost:3000".to_owned());
         }
         let has_effect = |name: &str| match name {
-            "dataDir" => true,
+            "dataDir" | "change-host-header" | "insecure" | "access-log" => true,
             "bind" => !parsed.hostnames.is_empty(),
-            "http-port" => parsed.is_https,
+            "http-port" | "internal-certs" => parsed.is_https,
             _ => parsed.hostnames.iter().any(|it| parsed.uses_ca(it)),
         };
         if let Some(name) = parsed.options.keys().find(|it| !has_effect(it)) {
+            if parsed.is_https && parsed.has("internal-certs") {
+                return Err(format!("--{name} conflicts with --internal-certs"));
+            }
             return Err(format!("--{name} needs a site such as --from example.org"));
         }
         Ok(parsed)
@@ -113,10 +125,14 @@ impl ProxyArgs {
         Ok(())
     }
 
+    fn has(&self, flag: &str) -> bool {
+        self.options.contains_key(flag)
+    }
+
     fn uses_ca(&self, hostname: &str) -> bool {
         let is_public = hostname.parse::<IpAddr>().is_err()
             && hostname.rsplit_once('.').is_some_and(|(_, tld)| !PRIVATE_TLDS.contains(&tld));
-        self.is_https && (is_public || self.options.contains_key("ca-server"))
+        self.is_https && !self.has("internal-certs") && (is_public || self.has("ca-server"))
     }
 
     fn entry_point(&self) -> &'static str {
@@ -135,7 +151,10 @@ impl ProxyArgs {
         let (name, address) = (self.entry_point(), &self.listen_address);
         let mut flags = vec![format!("--entryPoints.{name}.address={ip}{address}")];
         let mut challenge = "tlsChallenge";
-        let port = option("http-port").unwrap_or("80");
+        let uses_ca = self.hostnames.iter().any(|it| self.uses_ca(it));
+        // A self-signed site on its own port must start without root, and beside a web server.
+        let default_port = if uses_ca || address == ":443" { "80" } else { "off" };
+        let port = option("http-port").unwrap_or(default_port);
         if self.is_https && port != "off" {
             port.parse::<u16>().map_err(|_| format!("--http-port: invalid port {port:?}"))?;
             flags.push(format!("--entryPoints.web.address={ip}:{port}"));
@@ -143,7 +162,7 @@ impl ProxyArgs {
             challenge = "httpChallenge.entryPoint=web";
         }
         let mut data_dir = option("dataDir").map(str::to_owned);
-        if self.hostnames.iter().any(|it| self.uses_ca(it)) {
+        if uses_ca {
             let storage =
                 format!("storage={}/acme.json", data_dir.get_or_insert_with(default_data_dir));
             let given = ACME_FLAGS
@@ -154,6 +173,12 @@ impl ProxyArgs {
                 .extend(settings.map(|it| format!("--certificatesResolvers.{RESOLVER}.acme.{it}")));
         }
         flags.extend(data_dir.map(|it| format!("--dataDir={it}")));
+        if self.has("insecure") {
+            flags.push("--serversTransport.insecureSkipVerify=true".to_owned());
+        }
+        if self.has("access-log") {
+            flags.push("--accessLog=true".to_owned());
+        }
         Ok(flags)
     }
 
@@ -248,6 +273,8 @@ fn is_port(text: &str) -> bool {
 }
 
 const RESOLVER: &str = "default";
+/// Flags without a value, named as in `caddy reverse-proxy`.
+const SWITCHES: [&str; 4] = ["change-host-header", "insecure", "internal-certs", "access-log"];
 /// Flags, and the options of the resolver that they set.
 const ACME_FLAGS: [(&str, &str); 3] =
     [("email", "email"), ("ca-server", "caServer"), ("cacert", "caCertificates")];
@@ -301,6 +328,23 @@ mod tests {
         for local in ["localhost", "nas.lan", "192.0.2.1"] {
             check(local, ":443", Some(""));
         }
+    }
+
+    #[test]
+    fn port_80_and_unverified_upstreams_need_a_reason() {
+        let sets = |line: &str, flag: &str| {
+            let args: Vec<_> = line.split(' ').chain(["--to=1"]).map(str::to_owned).collect();
+            let flags = ProxyArgs::parse(&args).unwrap().static_flags().unwrap();
+            flags.iter().any(|it| it.contains(flag))
+        };
+        assert!(sets("--from=localhost", "web.address=:80"));
+        assert!(sets("--from=https://a.org:8443", "web.address=:80"));
+        assert!(!sets("--from=https://localhost:8443", "web.address"));
+        assert!(!sets("--internal-certs --from=https://a.org:8443", "web.address"));
+        assert!(!sets("--internal-certs --from=a.org", "acme"));
+        assert!(sets("--insecure", "insecureSkipVerify"));
+        assert!(!sets("--change-host-header", "insecureSkipVerify"));
+        check(&["--insecure=false"], Err("--insecure takes no value"));
     }
 
     #[test]
