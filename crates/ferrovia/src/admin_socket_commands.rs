@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::cli_options::{report_unknown_subcommand, report_usage_error};
 use crate::help;
 use crate::output::{OutputFormat, format_table};
-use crate::unknown_flag::{check_config_flags, warn_about_config_flags};
+use crate::unknown_flag::{check_config_flags, reject_misspelled_flags, warn_about_config_flags};
 
 /// Runs `ferrovia cluster <subcommand>`.
 pub(crate) fn run(args: &[String]) -> ExitCode {
@@ -40,7 +40,10 @@ pub(crate) fn list_nodes(args: &[String]) -> ExitCode {
         ));
     }
     let (format, rest) = OutputFormat::extract(args);
-    let asked = find_cluster_node(&rest).and_then(|it| it.fetch_text(Request::get("/nodes")));
+    if let Err(unknown) = reject_misspelled_flags(help::NODES, &rest) {
+        return report_usage_error("cluster", &unknown.to_string());
+    }
+    let asked = LocalNode::find(&rest).and_then(|it| it.fetch_text(Request::get("/nodes")));
     let nodes = match asked {
         Ok(nodes) => nodes,
         Err(code) => return code,

@@ -15,11 +15,11 @@ use serde_json::json;
 use crate::cli_options::{extract_options, report_usage_error};
 use crate::help;
 use crate::output::OutputFormat;
-use crate::unknown_flag::check_config_flags;
+use crate::unknown_flag::{FlagCheck, check_config_flags, reject_misspelled_flags};
 
 pub(crate) fn back_up(args: &[String]) -> ExitCode {
     let (format, args) = OutputFormat::extract(args);
-    run("backup", &args, |layout, file| {
+    run("backup", &args, reject_misspelled_flags, |layout, file| {
         let report = match file {
             "-" if format == OutputFormat::Json => Err(anyhow!("--json needs a file name")),
             "-" if io::stdout().is_terminal() => Err(anyhow!("standard output is a terminal")),
@@ -43,7 +43,7 @@ pub(crate) fn restore(args: &[String]) -> ExitCode {
     let (format, args) = OutputFormat::extract(args);
     let (mut own, args) = extract_options(&args, &["owner"]);
     let owner = own.pop().map(|(_, user)| user.unwrap_or_default().parse());
-    run("restore", &args, |layout, file| {
+    run("restore", &args, check_config_flags, |layout, file| {
         let mut bytes = Vec::new();
         match file {
             "-" => _ = io::stdin().read_to_end(&mut bytes)?,
@@ -67,9 +67,10 @@ pub(crate) fn restore(args: &[String]) -> ExitCode {
 fn run(
     command: &str,
     args: &[String],
+    check_flags: FlagCheck,
     action: impl FnOnce(&NodeLayout, &str) -> Result<()>,
 ) -> ExitCode {
-    let (file, flags) = match split_operand(args, "file", help::BACKUP) {
+    let (file, flags) = match split_operand(args, "file", help::BACKUP, check_flags) {
         Ok(split) => split,
         Err(message) => return report_usage_error(command, &message),
     };
@@ -93,13 +94,14 @@ pub(crate) fn split_operand(
     args: &[String],
     noun: &str,
     help: &str,
+    check_flags: FlagCheck,
 ) -> Result<(String, Vec<String>), String> {
     let is_flag = |word: &str| word.starts_with('-') && word != "-";
     let is_value = |at: usize| at > 0 && is_flag(&args[at - 1]) && !args[at - 1].contains('=');
     let (operands, flags): (Vec<_>, Vec<_>) =
         (0..args.len()).partition(|at| !is_flag(&args[*at]) && !is_value(*at));
     let mut flags = Vec::from_iter(flags.into_iter().map(|at| args[at].clone()));
-    check_config_flags(help, &flags).map_err(|it| it.to_string())?;
+    check_flags(help, &flags).map_err(|it| it.to_string())?;
     let [position] = operands[..] else { return Err(format!("expected one {noun}")) };
     // A mistyped path must not fall back to the defaults, and select another node.
     let (named, _) = extract_options(&flags, &["configFile"]);

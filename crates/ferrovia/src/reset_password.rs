@@ -21,14 +21,16 @@ use crate::cli_options::report_usage_error;
 use crate::hash_password::read_password;
 use crate::help;
 use crate::output::OutputFormat;
+use crate::unknown_flag::check_config_flags;
 
 pub(crate) fn run(args: &[String]) -> ExitCode {
     let (format, mut args) = OutputFormat::extract(args);
     let disables_two_factor = args.extract_if(.., |it| it == "--disable-2fa").count() > 0;
-    let (name, flags) = match split_operand(&args, "username", help::RESET_PASSWORD) {
-        Ok(split) => split,
-        Err(message) => return report_usage_error("reset-password", &message),
-    };
+    let (name, flags) =
+        match split_operand(&args, "username", help::RESET_PASSWORD, check_config_flags) {
+            Ok(split) => split,
+            Err(message) => return report_usage_error("reset-password", &message),
+        };
     let loaded = load_config::load_partial(&flags, &["dataDir", "cluster.nodeName"]);
     let Ok(configuration) = crate::require_config(loaded) else { return ExitCode::FAILURE };
     let result = read_password(&name).context("failed to read the password").and_then(|password| {

@@ -45,6 +45,20 @@ pub(crate) fn check_config_flags(help: &str, args: &[String]) -> Result<(), Unkn
     Err(unknown)
 }
 
+/// For commands that change no node. Scripts may pass them flags without effect, such as
+/// `--verbose`, which only get a warning.
+pub(crate) fn reject_misspelled_flags(help: &str, args: &[String]) -> Result<(), UnknownFlag> {
+    match check_config_flags(help, args) {
+        Err(unknown) if unknown.suggestion.is_none() => {
+            crate::print_error(&format!("warning: {unknown}"));
+            Ok(())
+        }
+        result => result,
+    }
+}
+
+pub(crate) type FlagCheck = fn(&str, &[String]) -> Result<(), UnknownFlag>;
+
 /// For the commands of service managers, where a failure would take a working proxy down.
 pub(crate) fn warn_about_config_flags(help: &str, args: &[String]) {
     if let Err(unknown) = check_config_flags(help, args) {

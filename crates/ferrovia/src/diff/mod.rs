@@ -16,7 +16,7 @@ use explain::diff::{ConfigDiff, DiffInput, compare};
 
 use crate::help;
 use crate::output::OutputFormat;
-use crate::unknown_flag::check_config_flags;
+use crate::unknown_flag::reject_misspelled_flags;
 
 /// Runs the command. Exits with 0 if nothing differs, 1 if something does or may, and 2 if a
 /// configuration fails to load.
@@ -62,7 +62,7 @@ impl Options {
     fn parse(args: &[String]) -> Result<Self, String> {
         let (format, mut rest) = OutputFormat::extract(args);
         let first_flag = rest.iter().position(|it| it.starts_with('-')).unwrap_or_default();
-        check_config_flags(help::DIFF, &rest[first_flag..])?;
+        reject_misspelled_flags(help::DIFF, &rest[first_flag..])?;
         // A flag's value may be a separate argument, as in `--configFile ferrovia.yml`.
         if rest.last().is_some_and(|last| last.starts_with('-')) {
             return Err("the two configurations must be the last arguments".to_owned());

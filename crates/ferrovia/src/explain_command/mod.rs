@@ -14,7 +14,7 @@ use control::protected_files;
 use explain::{ExplainRequest, Explanation, OutputStyle};
 
 use self::api_client::{ApiClientCredentials, ApiClientOptions};
-use crate::unknown_flag::check_config_flags;
+use crate::unknown_flag::{check_config_flags, reject_misspelled_flags};
 use crate::{cli_options, help};
 
 /// The parsed arguments.
@@ -176,7 +176,11 @@ impl ExplainArgs {
             let flag = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'));
             let Some(flag) = flag else {
                 // The argument may be the value of a misspelled flag.
-                check_config_flags(help::EXPLAIN, &parsed.config_flags)?;
+                if let Err(unknown) = check_config_flags(help::EXPLAIN, &parsed.config_flags)
+                    && unknown.resembles_own_flag
+                {
+                    return Err(unknown.into());
+                }
                 parsed.add_positional(argument)?;
                 continue;
             };
@@ -219,7 +223,7 @@ impl ExplainArgs {
                 }
             }
         }
-        check_config_flags(help::EXPLAIN, &parsed.config_flags)?;
+        reject_misspelled_flags(help::EXPLAIN, &parsed.config_flags)?;
         if parsed.request.url.is_empty() {
             return Err("missing request URL, such as GET https://shop.example.com/cart".to_owned());
         }

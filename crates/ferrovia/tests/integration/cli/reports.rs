@@ -136,5 +136,24 @@ fn misspellings_get_a_suggestion() {
     }
 }
 
+#[test]
+fn a_flag_without_effect_stops_only_commands_that_change_a_node() {
+    let directory = TempDir::new("extra-flags");
+    write_config(&directory, "127.0.0.1:0", json!({}));
+    for (line, is_rejected) in [
+        ("explain --verbose=1 http://shop.localhost -c s.yml", false),
+        ("diff --verbose=1 s.yml s.yml", false),
+        ("backup a.tgz -c s.yml --verbose", false),
+        ("cluster nodes -c s.yml --verbose", false),
+        ("restore a.tgz -c s.yml --verbose", true),
+    ] {
+        let args: Vec<_> = line.split(' ').collect();
+        let output = command(&directory.0, &args).output().expect("it runs");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(errors.contains("warning: unknown flag --verbose"), !is_rejected, "{errors}");
+        assert_eq!(errors.contains("for usage"), is_rejected, "{errors}");
+    }
+}
+
 const ROUTES: &str =
     "http:\n  routers: {r: {rule: Host(`shop.localhost`), service: noop@internal}}\n";
