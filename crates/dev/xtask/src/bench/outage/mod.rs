@@ -4,23 +4,20 @@
 
 mod clients;
 mod configuration;
-mod network;
 mod rows;
 mod site;
 
-use std::path::Path;
 use std::thread;
 
 use anyhow::{Context, Result, ensure};
 
 use self::clients::Counts;
-use self::network::LossyLink;
 use self::rows::{Failure, ROWS, Row, Settings};
 use self::site::Site;
+use super::isolation;
+use super::lossy_link::{self, LinkProfile, LossyLink};
 use crate::cli_args::Options;
 use crate::compared_proxies::{InstalledProxy, ProxyKind};
-use crate::external_programs::{find_or_build_ferrovia, raise_fd_limit, require};
-use crate::namespaces;
 
 pub(crate) const USAGE: &str = "\
 usage: cargo xtask bench outage [--ferrovia PATH] [--row ROWS] [--peers ferrovia,haproxy,traefik]
@@ -38,46 +35,20 @@ Exits with an error if Ferrovia misses a goal. Needs root; all traffic stays in 
 ";
 
 const PROXIES: [ProxyKind; 3] = [ProxyKind::Ferrovia, ProxyKind::Haproxy, ProxyKind::Traefik];
+const LINK: LinkProfile = LinkProfile { megabits: 1000.0, round_trip_ms: 100, loss_percent: 1 };
 
 /// A column of the table.
 type Contender<'a> = (&'a InstalledProxy, Settings);
 
 pub(crate) fn run(mut options: Options) -> Result<()> {
     let rows = options.take_list("--row", "row", &ROWS, |row, name| row.name == name)?;
-    let kinds = options.take_list("--peers", "proxy", &PROXIES, |it, name| it.name() == name)?;
-    let binary = options.take_path("--ferrovia")?;
-    let is_isolated = options.take_flag("--isolated");
-    options.finish()?;
-    require("ip", "iproute2")?;
-    require("nft", "nftables")?;
-    let binary = find_or_build_ferrovia(binary.as_deref(), "release")?;
-    let find = |kind| match kind {
-        ProxyKind::Ferrovia => InstalledProxy::find_or_build_ferrovia(Some(&binary), "release"),
-        // Installing needs the host's network.
-        _ if is_isolated => InstalledProxy::find_existing(kind).context(kind.name()),
-        _ => InstalledProxy::find_or_install(kind).context(kind.name()),
-    };
-    let proxies = kinds.into_iter().map(find).collect::<Result<Vec<_>>>()?;
-    if !is_isolated {
-        return run_isolated(&binary);
-    }
-    network::create()?;
-    raise_fd_limit(super::OPEN_FILES_LIMIT)?;
-    print_table(&rows, &proxies)
-}
-
-fn run_isolated(binary: &Path) -> Result<()> {
-    let mut command = namespaces::rerun_command()?;
-    let status = command.args(["--isolated", "--ferrovia"]).arg(binary).status();
-    ensure!(status.context("setpriv")?.success(), "the run failed");
-    Ok(())
+    isolation::run(options, &PROXIES, |proxies| print_table(&rows, proxies))
 }
 
 fn print_table(rows: &[Row], proxies: &[InstalledProxy]) -> Result<()> {
     let (mut contenders, mut titles, mut missed) = (Vec::new(), Vec::new(), Vec::new());
     for proxy in proxies {
         let name = proxy.proxy_kind.name();
-        println!("{name} {} ({})", proxy.version, proxy.origin);
         contenders.extend([(proxy, Settings::Plain), (proxy, Settings::Tuned)]);
         titles.extend([name.to_owned(), format!("{name} tuned")]);
     }
@@ -115,13 +86,14 @@ fn measure(row: Row, contenders: &[Contender<'_>]) -> Result<Vec<Option<Counts>>
     };
     let sites = contenders.iter().map(create).collect::<Result<Vec<_>>>()?;
     let ports = sites.iter().flatten().flat_map(|site| site.upstream_ports).collect();
-    let link = (row.failure == Failure::LossyLink).then(|| LossyLink::start(ports)).transpose()?;
+    let link =
+        (row.failure == Failure::LossyLink).then(|| LossyLink::start(ports, LINK)).transpose()?;
     let counts = thread::scope(|scope| {
         let spawn = |site| scope.spawn(move || Site::measure(site));
         let runs: Vec<_> = sites.into_iter().map(|site| site.map(spawn)).collect();
         runs.into_iter().map(|run| run.map(clients::join).transpose()).collect()
     });
     link.map(LossyLink::stop).transpose()?;
-    network::restore()?;
+    lossy_link::restore()?;
     counts
 }

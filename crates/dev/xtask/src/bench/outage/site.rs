@@ -12,8 +12,8 @@ use testkit::upstream::{MockReply, MockUpstream, RequestLog, UpstreamSpec};
 
 use super::clients::{self, CLOSE_PATH, Counts};
 use super::configuration::ProxyConfig;
-use super::network;
 use super::rows::{Failure, Protocol, Row, Settings};
+use crate::bench::lossy_link;
 use crate::compared_proxies::InstalledProxy;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -66,7 +66,7 @@ impl<'a> Site<'a> {
         let reply_with = |reply| self.upstreams[1].set_reply_override(Some(reply));
         match self.row.failure {
             Failure::Killed => self.upstreams.truncate(1),
-            Failure::PowerOff => network::drop_packets(self.upstream_ports[1])?,
+            Failure::PowerOff => lossy_link::drop_packets(self.upstream_ports[1])?,
             Failure::Frozen => self.upstreams[1].set_paused(true),
             Failure::Slow => reply_with(MockReply { delay_ms: 3000, ..MockReply::default() }),
             Failure::Errors => reply_with(MockReply { status: Some(503), ..MockReply::default() }),
