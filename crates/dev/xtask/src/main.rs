@@ -43,7 +43,7 @@ usage: cargo xtask <command>; each has a --help
   differences   list Ferrovia's intentional differences from Traefik, as Markdown
   reference     generate docs/reference.md and its subpages from the configuration types
   bench         benchmark against other proxies; also `bench instructions`, `middlewares`, `waf`,
-                `reload`, `outage`, `data-nodes`
+                `reload`, `outage`, `network`, `workers`, `data-nodes`
   soak          check that reloads and shutdowns under load lose no requests
   rest          measure the resource usage of an idle proxy
   ingresses     compare Ingress access control with the real nginx
@@ -60,13 +60,15 @@ usage: cargo xtask <command>; each has a --help
 /// A command's name, `--help` text and entry point.
 type Command = (&'static str, &'static str, fn(Options) -> Result<()>);
 
-const COMMANDS: [Command; 25] = [
+const COMMANDS: [Command; 27] = [
     ("record", record_replay::USAGE, record_replay::record),
     ("replay", record_replay::USAGE, record_replay::replay),
     ("differences", "usage: cargo xtask differences\n", list_traefik_differences::run),
     ("reference", "usage: cargo xtask reference\n", reference::run),
     ("bench instructions", bench::instructions::USAGE, bench::instructions::run),
     ("bench middlewares", bench::middlewares::USAGE, bench::middlewares::run),
+    ("bench network", bench::network::USAGE, bench::network::run),
+    ("bench workers", bench::workers::USAGE, bench::workers::run),
     ("bench outage", bench::outage::USAGE, bench::outage::run),
     ("bench data-nodes", bench::data_nodes::USAGE, bench::data_nodes::run),
     ("bench reload", bench::reload::USAGE, bench::reload::run),

@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use quinn_proto::crypto::rustls::QuicClientConfig;
 use quinn_proto::{
     ClientConfig, Connection, ConnectionHandle, DatagramEvent, Dir, Endpoint, EndpointConfig,
-    EndpointEvent, Event, ReadError, StreamEvent, StreamId, VarInt,
+    EndpointEvent, Event, ReadError, StreamEvent, StreamId, TransportConfig, VarInt,
 };
 use socket2::SockRef;
 
@@ -50,6 +50,35 @@ pub(super) fn run(
     load.close_all()?;
     let counts = LoadStats::from_latencies(&load.latencies, began.elapsed(), load.errors);
     Ok(LoadStats { bytes_received: Some(load.bytes_received), ..counts })
+}
+
+/// Times one request on a new connection, with windows that fill a long link. Also returns the bytes
+/// received.
+pub(super) fn time_request(
+    server: SocketAddr,
+    tls: &Arc<rustls::ClientConfig>,
+    (request, upload_bytes): (&BenchRequest, usize),
+    timeout: Duration,
+) -> Result<(Duration, u64)> {
+    let workload =
+        Http3Workload { connections: 1, streams: 1, reconnects_per_request: false, upload_bytes };
+    let mut load = Load::new(server, tls, workload, request)?;
+    let mut transport = TransportConfig::default();
+    transport.stream_receive_window(VarInt::from_u32(16 << 20)).send_window(16 << 20);
+    load.config.transport_config(Arc::new(transport));
+    // A read timeout is too coarse for pacing and acknowledgments.
+    load.socket.set_nonblocking(true)?;
+    let began = Instant::now();
+    load.connect()?;
+    while load.latencies.count() == 0 && load.errors == 0 && began.elapsed() < timeout {
+        std::thread::sleep(Duration::from_micros(250));
+        load.poll_once()?;
+    }
+    let elapsed = began.elapsed();
+    load.close_all()?;
+    ensure!(load.errors == 0, "the request failed");
+    ensure!(load.latencies.count() > 0, "timed out");
+    Ok((elapsed, load.bytes_received))
 }
 
 struct Load {

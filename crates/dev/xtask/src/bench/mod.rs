@@ -10,6 +10,7 @@ mod cpu_pinning;
 mod cpu_time;
 pub(crate) mod data_nodes;
 mod everyday;
+mod goal_table;
 mod goals;
 mod h2load;
 mod handshake;
@@ -20,6 +21,7 @@ mod load_stats;
 mod lossy_link;
 mod memory;
 pub(crate) mod middlewares;
+pub(crate) mod network;
 mod options;
 pub(crate) mod outage;
 pub(crate) mod reload;
@@ -29,6 +31,7 @@ mod sanity_check;
 pub(crate) mod tcp;
 mod upstream;
 pub(crate) mod waf;
+pub(crate) mod workers;
 mod workload;
 mod wrk;
 
@@ -138,6 +141,7 @@ impl Bench {
         let grpc_upstreams = [upstream::start_grpc_server()?, upstream::start_grpc_server()?];
         let everyday_ports = EverydayPorts {
             tls: upstream.tls_port,
+            h2c: upstream.h2c_port,
             upload: everyday::upload_sink::start()?,
             websocket: testkit::websocket::start_echo()?.port(),
         };

@@ -15,8 +15,8 @@ use crate::compared_proxies::{
 };
 
 impl Bench {
-    /// Starts a proxy on its core and checks its responses.
-    pub(super) fn start_proxy(
+    /// Starts a proxy on its core.
+    pub(super) fn start_unchecked(
         &self,
         installed: &InstalledProxy,
         routers: RoutingTable,
@@ -24,8 +24,17 @@ impl Bench {
         let name = installed.proxy_kind.name();
         let site = self.create_fixture(&format!("{name}-{routers:?}"), routers)?;
         let invocation = installed.proxy_kind.configure(&site)?;
-        let core = Some(self.cores.proxy);
-        let proxy = site.start(&installed.program, invocation, core, START_TIMEOUT)?;
+        site.start(&installed.program, invocation, Some(self.cores.proxy), START_TIMEOUT)
+    }
+
+    /// Starts a proxy on its core and checks its responses.
+    pub(super) fn start_proxy(
+        &self,
+        installed: &InstalledProxy,
+        routers: RoutingTable,
+    ) -> Result<RunningProxy> {
+        let name = installed.proxy_kind.name();
+        let proxy = self.start_unchecked(installed, routers)?;
         check_proxy(&proxy, routers).with_context(|| format!("{name} with {routers:?}"))?;
         if routers.router_count() == 1 {
             let mut connection = self.connect_tls(proxy.tls_address)?;

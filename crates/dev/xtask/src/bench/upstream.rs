@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -23,6 +23,8 @@ use crate::external_programs::Executable;
 pub(super) struct Nginx {
     pub(super) ports: [u16; 2],
     pub(super) tls_port: u16,
+    pub(super) h2c_port: u16,
+    dir: PathBuf,
     status_address: SocketAddr,
     _process: ProxyProcess,
 }
@@ -38,13 +40,19 @@ impl Nginx {
             fs::write(dir.join(name), bytes).context(name)?;
         }
         let port = || Ok::<_, anyhow::Error>(ReservedPort::reserve()?.number());
-        let (ports, tls_port, status) = ([port()?, port()?], port()?, port()?);
-        let text = nginx_conf(&dir, ports, (tls_port, TestPki::new(&dir).issue(HOST)?), status);
+        let (ports, tls_port, h2c_port, status) = ([port()?, port()?], port()?, port()?, port()?);
+        let text =
+            nginx_conf(&dir, ports, (tls_port, TestPki::new(&dir).issue(HOST)?), h2c_port, status);
         fs::write(dir.join("nginx.conf"), text).context("nginx.conf")?;
         let mut running = program.start(("-p . -c nginx.conf", &[]), &dir, Some(core))?;
         let status = SocketAddr::from(([127, 0, 0, 1], status));
         running.await_ready(Duration::from_secs(10), || fetch_connection_count(status).is_ok())?;
-        Ok(Self { ports, tls_port, status_address: status, _process: running })
+        Ok(Self { ports, tls_port, h2c_port, dir, status_address: status, _process: running })
+    }
+
+    /// Returns the file that it serves as `/sized/<size>`, and over HTTP/2 as `/h2c/<size>`.
+    pub(super) fn sized_file(&self, size: usize) -> PathBuf {
+        self.dir.join(size.to_string())
     }
 
     /// Returns the connections accepted so far, to verify upstream keep-alive.
@@ -82,6 +90,7 @@ fn nginx_conf(
     dir: &Path,
     [first, second]: [u16; 2],
     (tls_port, issued): (u16, &GeneratedCertificate),
+    h2c_port: u16,
     status: u16,
 ) -> String {
     let (certificate, key) = (issued.certificate_path.display(), issued.key_path.display());
@@ -120,9 +129,14 @@ http {{
     location = /api.json {{ }}
     location = /image.jpg {{ }}
     location = /download.bin {{ }}
+    location /sized/ {{ alias "{dir}/"; }}
     location /tls/ {{ alias "{dir}/"; }}
     location /compressed/ {{ alias "{dir}/"; }}
     location / {{ return 200 "hello from upstream\n"; }}
+  }}
+  server {{
+    listen 127.0.0.1:{h2c_port} http2;
+    location /h2c/ {{ alias "{dir}/"; }}
   }}
   server {{
     listen 127.0.0.1:{status};

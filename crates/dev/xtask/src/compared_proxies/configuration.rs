@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 
 use self::envoy::envoy_config;
 use super::routing_tables::{FILES, FILES_PREFIX, GRPC_PREFIX, HOST, RoutingTable};
-use super::{BenchFixture, ProxyKind, everyday_site};
+use super::{BenchFixture, ProxyKind, everyday_site, network_site};
 use crate::external_programs::Invocation;
 
 impl ProxyKind {
@@ -29,16 +29,16 @@ impl ProxyKind {
                 File::create(folder.join(name)).and_then(|it| it.set_len(length)).context(name)?;
             }
         }
-        let is_everyday = site.routers == RoutingTable::Everyday;
         // Writes next to the configuration would wake the proxies that watch it.
         fs::create_dir_all(site.dir.join("logs")).context("log directory")?;
         Ok(match self {
             Self::Ferrovia | Self::Traefik => {
                 write_file(site, "static.yml", &traefik_static(site))?;
                 let is_cached = self == Self::Ferrovia && site.routers == RoutingTable::OneCached;
-                let routes = match is_everyday {
-                    true => everyday_site::traefik_config(site),
-                    false => traefik_dynamic(site, is_cached),
+                let routes = match site.routers {
+                    RoutingTable::Everyday => everyday_site::traefik_config(site),
+                    RoutingTable::Network => network_site::traefik_config(site),
+                    _ => traefik_dynamic(site, is_cached),
                 };
                 write_file(site, DYNAMIC_FILE, &routes)?;
                 ("--configFile=static.yml", &[("GOMAXPROCS", "1")])
@@ -46,19 +46,19 @@ impl ProxyKind {
             Self::Haproxy => {
                 let both = fs::read_to_string(&site.certificate)? + &fs::read_to_string(&site.key)?;
                 write_file(site, "both.pem", &both)?;
-                let text = if is_everyday {
-                    everyday_site::haproxy_config(site)
-                } else {
-                    haproxy_config(site)
+                let text = match site.routers {
+                    RoutingTable::Everyday => everyday_site::haproxy_config(site),
+                    RoutingTable::Network => network_site::haproxy_config(site),
+                    _ => haproxy_config(site),
                 };
                 write_file(site, "haproxy.cfg", &text)?;
                 ("-db -f haproxy.cfg", &[])
             }
             Self::Nginx => {
-                let text = if is_everyday {
-                    everyday_site::nginx_config(site)
-                } else {
-                    nginx_config(site)
+                let text = match site.routers {
+                    RoutingTable::Everyday => everyday_site::nginx_config(site),
+                    RoutingTable::Network => network_site::nginx_config(site),
+                    _ => nginx_config(site),
                 };
                 write_file(site, "nginx.conf", &text)?;
                 ("-p . -c nginx.conf", &[])
@@ -68,10 +68,10 @@ impl ProxyKind {
                 ("-c envoy.yaml --concurrency 1 --disable-hot-restart -l error", &[])
             }
             Self::Caddy => {
-                let text = if is_everyday {
-                    everyday_site::caddy_config(site)
-                } else {
-                    caddy_config(site)
+                let text = match site.routers {
+                    RoutingTable::Everyday => everyday_site::caddy_config(site),
+                    RoutingTable::Network => network_site::caddy_config(site),
+                    _ => caddy_config(site),
                 };
                 write_file(site, "Caddyfile", &text)?;
                 // Caddy's data directories, relative to the site's directory.
@@ -97,7 +97,7 @@ fn if_telemetry<'a>(site: &BenchFixture, text: &'a str) -> &'a str {
 
 /// Returns `text` only for HTTP/3 rows.
 fn if_http3<'a>(site: &BenchFixture, text: &'a str) -> &'a str {
-    if site.routers == RoutingTable::OneQuic { text } else { "" }
+    if matches!(site.routers, RoutingTable::OneQuic | RoutingTable::Network) { text } else { "" }
 }
 
 /// Returns `text` only for static file rows.

@@ -8,7 +8,7 @@ use super::configuration::nginx_temp_paths;
 use super::{BenchFixture, EverydayPorts, HOST};
 
 pub(super) fn traefik_config(site: &BenchFixture) -> String {
-    let EverydayPorts { tls, upload, websocket } = site.everyday_ports;
+    let EverydayPorts { tls, upload, websocket, .. } = site.everyday_ports;
     let [first, second] = site.upstream_ports;
     let (certificate, key) = (site.certificate.display(), site.key.display());
     let routers = [
@@ -54,7 +54,7 @@ tls:
 
 pub(super) fn haproxy_config(site: &BenchFixture) -> String {
     let BenchFixture { plain_port, tls_port, .. } = site;
-    let EverydayPorts { tls, upload, websocket } = site.everyday_ports;
+    let EverydayPorts { tls, upload, websocket, .. } = site.everyday_ports;
     let [first, second] = site.upstream_ports;
     format!(
         r#"global
@@ -98,7 +98,7 @@ backend websocket
 
 pub(super) fn nginx_config(site: &BenchFixture) -> String {
     let BenchFixture { plain_port, tls_port, .. } = site;
-    let EverydayPorts { tls, upload, websocket } = site.everyday_ports;
+    let EverydayPorts { tls, upload, websocket, .. } = site.everyday_ports;
     let [first, second] = site.upstream_ports;
     let (certificate, key) = (site.certificate.display(), site.key.display());
     let (dir, temp_paths) = (site.dir.display(), nginx_temp_paths(&site.dir));

@@ -23,17 +23,18 @@ pub(crate) struct BenchFixture {
     pub(crate) tls_port: u16,
     pub(crate) upstream_ports: [u16; 2],
     pub(crate) grpc_ports: [u16; 2],
-    /// Only [`RoutingTable::Everyday`] uses them.
+    /// Only [`RoutingTable::Everyday`] and [`RoutingTable::Network`] use them.
     pub(crate) everyday_ports: EverydayPorts,
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
     _reserved_ports: [ReservedPort; 2],
 }
 
-/// The additional upstreams of the everyday site.
+/// The additional upstreams of the everyday and network sites.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct EverydayPorts {
     pub(crate) tls: u16,
+    pub(crate) h2c: u16,
     pub(crate) upload: u16,
     pub(crate) websocket: u16,
 }

@@ -4,6 +4,7 @@ mod configuration;
 mod everyday_site;
 mod fixture;
 mod install;
+mod network_site;
 mod routing_tables;
 
 pub(crate) use self::configuration::DYNAMIC_FILE;

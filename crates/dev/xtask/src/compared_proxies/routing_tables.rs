@@ -21,6 +21,8 @@ pub(crate) enum RoutingTable {
     Files,
     /// One site with an access log, HSTS, compression, uploads and WebSockets.
     Everyday,
+    /// One site with HTTP/3, compression, uploads and an HTTP/2 upstream.
+    Network,
     Hosts,
     HostPaths,
     Paths,
@@ -36,6 +38,7 @@ impl RoutingTable {
             | Self::OneQuic
             | Self::OneCached
             | Self::Everyday
+            | Self::Network
             | Self::NginxService
             | Self::Files => 1,
             Self::Hosts | Self::HostPaths | Self::Paths => LARGE_ROUTER_COUNT,
@@ -52,6 +55,7 @@ impl RoutingTable {
             | Self::OneQuic
             | Self::OneCached
             | Self::Everyday
+            | Self::Network
             | Self::NginxService
             | Self::Files
             | Self::Hosts => {
@@ -70,6 +74,7 @@ impl RoutingTable {
             | Self::OneQuic
             | Self::OneCached
             | Self::Everyday
+            | Self::Network
             | Self::NginxService
             | Self::Files => (HOST.to_owned(), "/".to_owned()),
             Self::Hosts => (format!("host-{index:05}.{HOST}"), "/".to_owned()),
