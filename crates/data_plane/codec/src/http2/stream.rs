@@ -13,7 +13,7 @@ use crate::stream_error::StreamError;
 /// it keeps alive. Smaller data is copied to the queue.
 const ZERO_COPY_DIVISOR: usize = 4;
 /// Maximum chunk size, so that a slow consumer's progress stays visible.
-const CHUNK_MAX: usize = 64 * 1024;
+const CHUNK_MAX: usize = 128 * 1024;
 
 /// A stream with an active handler.
 #[derive(Debug)]
@@ -133,7 +133,10 @@ impl RecvBuffer {
     /// Takes the first `length` bytes out of `input`.
     pub(super) fn fill_from(&mut self, input: &mut BytesMut, length: usize) {
         if length < input.capacity() / ZERO_COPY_DIVISOR || !self.is_empty() {
-            self.append(&input[..length]);
+            // Full frames usually continue to the end of the input.
+            let expected =
+                if length >= super::frame::PAYLOAD_MAX / 2 { input.len() } else { length };
+            self.append(&input[..length], expected);
             input.advance(length);
         } else if length < input.len() {
             self.first_chunk = input.split_to(length).freeze();
@@ -144,17 +147,14 @@ impl RecvBuffer {
         }
     }
 
-    fn append(&mut self, data: &[u8]) {
-        match self.tail.back_mut() {
-            Some(last) if last.len() + data.len() <= CHUNK_MAX => {
-                if last.capacity() - last.len() < data.len() {
-                    let needed = last.len() + data.len();
-                    last.reserve_exact((2 * needed).min(CHUNK_MAX) - last.len());
-                }
-                last.extend_from_slice(data);
-            }
-            _ => self.tail.push_back(data.to_vec()),
+    fn append(&mut self, data: &[u8], expected: usize) {
+        let last = self.tail.pop_back_if(|last| last.len() + data.len() <= CHUNK_MAX);
+        let mut chunk = last.unwrap_or_default();
+        if chunk.capacity() - chunk.len() < data.len() {
+            chunk.reserve_exact(expected.max(chunk.len()).min(CHUNK_MAX - chunk.len()));
         }
+        chunk.extend_from_slice(data);
+        self.tail.push_back(chunk);
     }
 
     /// Returns the next chunk, of bounded size.

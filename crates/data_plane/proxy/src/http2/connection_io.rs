@@ -102,8 +102,14 @@ impl Transport {
         if state.socket.write_buffer.len() > WRITE_BACKLOG_MAX {
             return Poll::Pending;
         }
-        let size =
-            if state.codec.has_partial_data_frame() { ReadSize::Large } else { ReadSize::Small };
+        let size = if state.upload_windows.is_fast() {
+            state.socket.hint_read_size(CHUNK_BULK);
+            ReadSize::Large
+        } else if state.codec.has_partial_data_frame() {
+            ReadSize::Large
+        } else {
+            ReadSize::Small
+        };
         let filled = state.socket.poll_fill(context, size);
         if filled.is_pending() {
             state.socket.shrink_read_buffer();

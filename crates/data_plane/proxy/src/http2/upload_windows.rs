@@ -57,6 +57,11 @@ impl UploadWindows {
         INITIAL_WINDOW + growth.resize(wanted, committed)
     }
 
+    /// Returns `true` if the newest upload has outgrown its initial window.
+    pub(super) fn is_fast(&self) -> bool {
+        self.uploads.last().is_some_and(|upload| upload.growth.bytes() > 0)
+    }
+
     pub(super) fn remove(&mut self, stream: u32) {
         if let Ok(index) = self.uploads.binary_search_by_key(&stream, |it| it.stream) {
             self.uploads.remove(index);
