@@ -16,9 +16,10 @@ pub(crate) const INITIAL_WINDOW: u32 = 128 << 10;
 pub(crate) const WINDOW_MAX: u32 = 16 << 20;
 /// The limit on the growth of all windows.
 const BUDGET_BYTES: u32 = 128 << 20;
-/// A reservation is at most this fraction of what the others leave. Many transfers then converge
-/// on equal parts, and some budget remains for the next one.
-const SHARE_DIVISOR: u32 = 4;
+/// This part of the budget is only for growth up to [`SMALL_GROWTH_MAX`], so that a few large
+/// windows cannot leave everyone else with the initial one.
+const SMALL_GROWTH_RESERVE: u32 = BUDGET_BYTES / 4;
+const SMALL_GROWTH_MAX: u32 = 384 << 10;
 /// A window holds this many round trips of data. A sender in slow start doubles its rate each round
 /// trip, and a measurement may see only half of a burst.
 const ROUND_TRIPS_PER_WINDOW: u32 = 4;
@@ -51,20 +52,31 @@ impl Reservation {
     pub(crate) fn resize(&mut self, wanted: u32, committed: u32) -> u32 {
         let held = self.bytes;
         let _ = self.free_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
-            self.bytes = wanted.min((free + held) / SHARE_DIVISOR).max(committed.min(held));
+            self.bytes = wanted.min(fair_share(free + held)).max(committed.min(held));
             (self.bytes != held).then_some(free + held - self.bytes)
         });
         self.bytes
     }
 
     pub(crate) fn can_grow_to(&self, wanted: u32) -> bool {
-        wanted <= (self.free_bytes.load(Ordering::Relaxed) + self.bytes) / SHARE_DIVISOR
+        wanted <= fair_share(self.free_bytes.load(Ordering::Relaxed) + self.bytes)
+    }
+
+    /// Returns `true` if this is a large part of a budget that is running low.
+    pub(crate) fn is_needed_elsewhere(&self) -> bool {
+        self.bytes > SMALL_GROWTH_MAX && self.free_bytes.load(Ordering::Relaxed) < BUDGET_BYTES / 2
     }
 
     /// Like [`Self::resize`], but never shrinks.
     pub(crate) fn grow(&mut self, wanted: u32) -> u32 {
         if wanted > self.bytes { self.resize(wanted, self.bytes) } else { self.bytes }
     }
+}
+
+/// A reservation is at most half of what the others leave. Many transfers then converge on equal
+/// parts, and some budget remains for the next one.
+fn fair_share(available: u32) -> u32 {
+    (available / 2).min(SMALL_GROWTH_MAX).max(available.saturating_sub(SMALL_GROWTH_RESERVE) / 2)
 }
 
 impl Drop for Reservation {
@@ -126,12 +138,15 @@ mod tests {
         let mut all: Vec<_> =
             (0..100).map(|_| Reservation { free_bytes: &FREE, bytes: 0 }).collect();
         assert_eq!(all[0].grow(WINDOW_MAX), WINDOW_MAX);
+        assert!(!all[0].is_needed_elsewhere());
+        assert!(all[..80].iter_mut().all(|it| it.grow(WINDOW_MAX) >= SMALL_GROWTH_MAX));
         for _ in 0..2000 {
             let sizes =
                 all.iter_mut().map(|it| it.resize(WINDOW_MAX, it.bytes().saturating_sub(16_384)));
             assert!(sizes.sum::<u32>() <= BUDGET_BYTES);
         }
-        assert!(all.iter().all(|it| it.bytes() > BUDGET_BYTES / 120));
+        assert!(all.iter().all(|it| it.bytes() > BUDGET_BYTES / 160));
+        assert!(all[0].is_needed_elsewhere());
         drop(all);
         assert_eq!(FREE.load(Ordering::Relaxed), BUDGET_BYTES);
     }

@@ -244,6 +244,9 @@ impl Session {
     pub(crate) fn update_windows(&self, now: Instant) {
         let (mut windows, mut streams) = (self.windows.borrow_mut(), self.streams.borrow_mut());
         self.transport.with_quic(|quic| windows.update(quic, streams.values_mut(), now));
+        if self.open_streams.is_idle() && windows.is_needed_elsewhere() {
+            self.request_shutdown();
+        }
     }
 
     /// Records that a request's handler is done.

@@ -36,6 +36,11 @@ impl Windows {
         self.watch_for_stalls(now);
     }
 
+    /// Returns `true` if an idle connection should close, to return its receive window.
+    pub(super) fn is_needed_elsewhere(&self) -> bool {
+        self.receive_growth.is_needed_elsewhere()
+    }
+
     pub(super) fn watch_for_stalls(&mut self, now: Instant) {
         self.stall_check_at.get_or_insert(now + STALL_TIMEOUT);
     }

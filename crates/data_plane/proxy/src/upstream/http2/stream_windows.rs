@@ -37,7 +37,7 @@ impl StreamWindows {
     }
 
     pub(super) fn is_grown(&self) -> bool {
-        self.size.get() > INITIAL_STREAM_WINDOW
+        self.size.get().max(self.advertised_size.get()) > INITIAL_STREAM_WINDOW
     }
 
     /// Grows the windows in steps of at least half their size, as far as the budget allows.
