@@ -52,7 +52,12 @@ pub(crate) const COMMANDS: &[Command] = &[
 /// Runs the command that the arguments after the program name select.
 pub(crate) fn run(args: &[String]) -> ExitCode {
     let (name, args) = split_name(args);
-    let Some(command) = find(name) else { return report_unknown(name, &[]) };
+    let Some(command) = find(name) else {
+        return match help::topic_text(name).filter(|_| has_help_flag(args)) {
+            Some(text) => crate::print_output(&text),
+            None => report_unknown(name, &[]),
+        };
+    };
     if name != "help" && has_help_flag(args) {
         return crate::print_output(command.help);
     }

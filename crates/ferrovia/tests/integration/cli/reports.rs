@@ -155,5 +155,13 @@ fn a_flag_without_effect_stops_only_commands_that_change_a_node() {
     }
 }
 
+#[test]
+fn a_help_topic_takes_the_help_flag() {
+    let directory = TempDir::new("topics");
+    for topic in ["flags", "unused-service"] {
+        assert_eq!(run_json(&directory.0, &format!("{topic} --help")).0, 0, "{topic}");
+    }
+}
+
 const ROUTES: &str =
     "http:\n  routers: {r: {rule: Host(`shop.localhost`), service: noop@internal}}\n";
