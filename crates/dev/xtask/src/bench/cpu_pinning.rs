@@ -23,6 +23,18 @@ impl Cores {
         taskset(&["-a", "-p", "-c", &load_generator.to_string(), &std::process::id().to_string()])?;
         Ok(Self { proxy, load_generator })
     }
+
+    /// Lets the threads that `spawn` starts use both cores. Only for the main thread.
+    pub(super) fn spawn_on_both<T>(
+        self,
+        spawn: impl FnOnce() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let both = format!("{},{}", self.proxy, self.load_generator);
+        taskset(&["-p", "-c", &both, &std::process::id().to_string()])?;
+        let spawned = spawn();
+        pin_thread(self.load_generator)?;
+        spawned
+    }
 }
 
 /// Moves the calling thread to a core.

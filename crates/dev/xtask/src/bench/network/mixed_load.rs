@@ -22,7 +22,7 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(5);
 const UPLOADS: usize = 1000;
 /// The upstream reads this much of each upload, so that its window grows.
 const BYTES_BEFORE_STALL: u64 = 1 << 20;
-const STALL_TIMEOUT: Duration = Duration::from_secs(45);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns the 95th percentile of a small request's latency.
 pub(super) fn latency_beside(
@@ -83,7 +83,7 @@ pub(super) fn stalled_upload_growth(bench: &mut Bench, installed: &InstalledProx
 /// It shares a core with the small requests' client, so it has a lower priority.
 fn h2load(proxy: &RunningProxy, path: &str) -> Command {
     let mut command = Command::new("nice");
-    command.args(["h2load", "-D60", &format!("https://{}{path}", proxy.tls_address)]);
+    command.args(["h2load", "-D150", &format!("https://{}{path}", proxy.tls_address)]);
     command
 }
 

@@ -92,7 +92,9 @@ fn median_times(
         Scenario::FarUpstream => vec![bench.everyday_ports.h2c],
         _ => running.iter().map(|it| it.tls_address.port()).collect(),
     };
-    let link = row.link.map(|profile| LossyLink::start(ports, profile)).transpose()?;
+    // A fast link and its client would nearly fill one core.
+    let start_link = |profile| bench.cores.spawn_on_both(|| LossyLink::start(ports, profile));
+    let link = row.link.map(start_link).transpose()?;
     let mut samples = vec![Vec::new(); proxies.len()];
     for _ in 0..rounds {
         for ((installed, proxy), times) in proxies.iter().zip(&running).zip(&mut samples) {
