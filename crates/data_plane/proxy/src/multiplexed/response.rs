@@ -150,13 +150,16 @@ impl<C: StreamProtocol> BodySender<'_, C> {
     fn poll_frames(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BodyError>> {
         // The last chunk waits for one more poll, so that its frame can end the stream.
         let mut expects_end = false;
+        let mut has_sent = false;
         loop {
             if !std::mem::take(&mut expects_end) && !self.pending_data.is_empty() {
                 ready!(self.poll_send_pending(context))?;
                 if matches!(self.body_end, Some(End::Nothing)) {
                     return Poll::Ready(Ok(()));
                 }
-                if self.remaining_length != Some(0) {
+                // Without a length, one chunk is often the whole body, such as a compressed page.
+                let is_later_chunk = std::mem::replace(&mut has_sent, true);
+                if self.remaining_length.map_or(is_later_chunk, |rest| rest > 0) {
                     ready!(scheduler::poll_yield(context));
                 }
             }
