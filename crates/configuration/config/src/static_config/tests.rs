@@ -207,8 +207,13 @@ fn what_takes_no_value_as_a_flag_is_the_same() {
         .collect();
     assert_eq!(wrong, Vec::<&str>::new());
     let flags = traefik_flags();
-    let own =
-        ["api.editor", "entrypoints.<name>.requestid", "providers.rancher", "resolvers.<name>"];
+    let own = [
+        "alerts.destinations.<name>",
+        "api.editor",
+        "entrypoints.<name>.requestid",
+        "providers.rancher",
+        "resolvers.<name>",
+    ];
     let not_flags: Vec<_> = options
         .iter()
         .filter(|(path, option)| option.kind == OptionKind::Switch && !own.contains(&path.as_str()))

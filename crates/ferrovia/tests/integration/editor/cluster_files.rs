@@ -132,6 +132,9 @@ fn edits_and_users_in_the_store_outlive_all_nodes() {
 fn a_file_that_differs_is_kept_until_an_owner_chooses() {
     let [one, two] = start(nodes());
     let by_hand = SHOP.replace("shop", "by hand");
+    eventually("the editor has a snapshot to compare with", || {
+        fs::read_dir(two.path("data/editor/seen")).is_ok_and(|mut files| files.next().is_some())
+    });
     two.write("r.yml", &by_hand);
     eventually("the history has the external edit", || one.history().len() == 1);
     assert_eq!(missing(&one.apply(add_password())), ["edge2 out_of_sync"]);
