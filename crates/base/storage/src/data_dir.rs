@@ -57,11 +57,19 @@ mod tests {
         let list =
             |path: &Path| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
         let top_level = list(Path::new("../.."));
-        for member in top_level.flat_map(|group| list(&group).chain([group])) {
-            let code = sources(&member.join("src"));
+        let members = top_level.flat_map(|group| list(&group).chain([group]));
+        let members: Vec<_> =
+            members.map(|member| (sources(&member.join("src")), member)).collect();
+        for (code, member) in &members {
             for call in code.split(concat!("data_dir", ".join(")).skip(1) {
                 let argument = call.split(')').next().expect("an argument");
-                let constant = code.split_once(&format!("const {argument}: &str = "));
+                let definition = format!("const {argument}: &str = ");
+                let imported = || {
+                    members
+                        .iter()
+                        .find_map(|(other, _)| other.split_once(&format!("pub {definition}")))
+                };
+                let constant = code.split_once(&definition).or_else(imported);
                 let literal = constant.map_or(argument, |(_, value)| value);
                 let name = literal.split(['"', '/']).nth(1).unwrap_or_default();
                 assert!(is_reserved(name), "{member:?}: list {argument} in {}", file!());
