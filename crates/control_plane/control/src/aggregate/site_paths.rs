@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use config::dynamic::{ObjectChange, ObjectMap, Router};
-use routing::compile::{AccessControlSearch, effective_priority};
+use routing::compile::effective_priority;
 use routing::qualify;
 use routing::rule::{Rule, RuleSyntax};
 
@@ -121,19 +121,9 @@ fn inherit_middlewares(
         );
         names
     });
-    let is_missing = |name: &&String| {
-        let experimental = inputs.static_configuration.experimental.as_ref();
-        let search = AccessControlSearch::new(
-            &merged.configuration,
-            experimental,
-            &*inputs.built_in.factory,
-        );
-        !present.contains(name)
-            && search.search_router(
-                FILE,
-                &Router { middlewares: vec![(*name).clone()], ..Router::default() },
-            )
-    };
+    let model = inputs.compile_input(&merged.configuration).protection_model();
+    let is_missing =
+        |name: &&String| !present.contains(name) && model.middleware_restricts_access(name);
     let missing = Vec::from_iter(wanted.iter().filter(is_missing));
     if !missing.is_empty() {
         path.middlewares = merged.flatten_chain(FILE, &path.middlewares);

@@ -13,7 +13,7 @@ use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{Configuration, Router, TcpRouter, TlsOptions};
 use provider_api::MergedProviderConfig;
-use routing::compile::{AccessControlSearch, CompileInput, effective_priority};
+use routing::compile::{AccessCheck, CompileInput, RouterProtection, effective_priority};
 use routing::rule::{ConnectionRule, Rule, RuleSyntax, default_priority};
 use routing::{provider_of, qualify};
 
@@ -155,46 +155,28 @@ fn qualify_all(names: &[String], owner: &str) -> BTreeSet<String> {
     names.iter().map(|it| qualify(it, owner).into_owned()).collect()
 }
 
-/// What an HTTP or TCP router matches, and what it requires of clients.
+/// A router's protection, with its parsed rule.
 struct Route<'a> {
     name: &'a str,
-    rule: &'a str,
+    protection: RouterProtection<'a>,
     syntax: RuleSyntax,
     http: Option<(&'a Router, Rule)>,
     /// Empty if the rule may match any.
     hosts: Vec<String>,
     priority: i64,
-    entry_points: &'a [String],
-    /// Qualified names.
-    parents: &'a [String],
-    is_parent: bool,
-    tls_options: Option<&'a str>,
-    middlewares: BTreeSet<String>,
-    is_protected: bool,
 }
 
 impl<'a> Route<'a> {
     fn http(name: &'a str, router: &'a Router, input: &CompileInput<'_>) -> Option<Self> {
         let syntax = rule_syntax(&router.rule_syntax, input);
         let rule = Rule::parse(&router.rule, syntax).ok()?;
-        let search =
-            AccessControlSearch::new(input.configuration, input.experimental, input.factory);
         Some(Self {
             name,
-            rule: &router.rule,
+            protection: input.protection_model().http_router(name, router),
             syntax,
             hosts: rule.matched_hostnames().unwrap_or_default(),
             http: Some((router, rule)),
-            priority: match router.priority {
-                0 => default_priority(&router.rule),
-                priority => priority,
-            },
-            entry_points: &router.entry_points,
-            parents: &router.parent_refs,
-            is_parent: router.service.is_empty(),
-            tls_options: router.tls.as_ref().map(|it| it.options.as_str()),
-            middlewares: qualify_all(&router.middlewares, name),
-            is_protected: search.search_router(name, router),
+            priority: effective_priority(router),
         })
     }
 
@@ -204,7 +186,7 @@ impl<'a> Route<'a> {
         let names = rule.server_names().iter().filter(|_| !router.rule.contains(['!', '|']));
         Some(Self {
             name,
-            rule: &router.rule,
+            protection: input.protection_model().tcp_router(name, router),
             syntax,
             http: None,
             hosts: names.map(|it| it.to_lowercase()).collect(),
@@ -213,12 +195,6 @@ impl<'a> Route<'a> {
                 0 => default_priority(&router.rule),
                 priority => priority,
             },
-            entry_points: &router.entry_points,
-            parents: &[],
-            is_parent: false,
-            tls_options: router.tls.as_ref().map(|it| it.options.as_str()),
-            middlewares: qualify_all(&router.middlewares, name),
-            is_protected: !router.middlewares.is_empty(),
         })
     }
 
@@ -228,10 +204,11 @@ impl<'a> Route<'a> {
         let exposed: Vec<_> = exposed.collect();
         let first = exposed.first()?.name;
         // A rule cannot contain one of another syntax, so it then matches nothing.
-        let rules =
-            exposed.iter().map(|it| if it.syntax == self.syntax { it.rule } else { self.rule });
+        let rules = exposed.iter().map(|route| {
+            if route.syntax == self.syntax { route.protection.rule } else { self.protection.rule }
+        });
         Some((
-            format!("({}) && !({})", self.rule, rules.collect::<Vec<_>>().join(" || ")),
+            format!("({}) && !({})", self.protection.rule, rules.collect::<Vec<_>>().join(" || ")),
             format!("does not serve the requests that router {first} protects: this node lacks it"),
         ))
     }
@@ -240,25 +217,26 @@ impl<'a> Route<'a> {
     fn inherits(&self, missing: &Route<'_>, merged: &MergedConfig) -> bool {
         let is_wide =
             |hosts: &[String]| hosts.is_empty() || hosts.iter().any(|it| it.contains('*'));
-        let entry_points = match missing.entry_points {
+        let entry_points = match missing.protection.entry_points {
             [] => &merged.models.default_entry_points[..],
             listed => listed,
         };
-        let is_shared =
-            |parent: &String| missing.parents.iter().any(|it| it == merged.configured_name(parent));
+        let is_shared = |parent: &String| {
+            missing.protection.parents.iter().any(|it| it == merged.configured_name(parent))
+        };
         let http = self.http.as_ref().zip(missing.http.as_ref());
         let is_site_path = || {
             http.is_some_and(|((own, _), (main, _))| {
                 inherits_protection(merged.configured_name(self.name), own, missing.name, main)
             })
         };
-        self.parents.is_empty() == missing.parents.is_empty()
+        self.protection.parents.is_empty() == missing.protection.parents.is_empty()
             && (is_wide(&self.hosts)
                 || is_wide(&missing.hosts)
                 || self.hosts.iter().any(|it| missing.hosts.contains(it)))
-            && (self.parents.iter().any(is_shared)
-                || self.entry_points.iter().any(|it| entry_points.contains(it)))
-            && (self.tls_options.is_some() || missing.tls_options.is_none())
+            && (self.protection.parents.iter().any(is_shared)
+                || self.protection.entry_points.iter().any(|it| entry_points.contains(it)))
+            && (self.protection.is_tls || !missing.protection.is_tls)
             && provider_of(self.name) != INTERNAL_PROVIDER
             && (self.priority <= missing.priority || is_site_path())
             && http.is_none_or(|((_, own), (_, other))| !own.is_disjoint(other))
@@ -266,21 +244,20 @@ impl<'a> Route<'a> {
 
     /// Returns `true` if this router has the access control of the other, as after a renaming.
     fn replaces(&self, missing: &Route<'_>) -> bool {
-        let has_options = missing.tls_options.is_none_or(|it| self.tls_options == Some(it));
-        let is_same_rule = self.rule == missing.rule;
-        let has_middlewares = missing.middlewares.is_subset(&self.middlewares);
-        has_options
-            && match self.is_protected {
-                true => {
-                    has_middlewares && !missing.middlewares.is_empty()
-                        || is_same_rule && self.priority == missing.priority
-                }
-                false => {
-                    has_middlewares
-                        && is_same_rule
-                        && (self.tls_options.is_some() || missing.is_parent)
-                }
-            }
+        let own = &self.protection;
+        let required = &missing.protection.checks;
+        let is_same_rule = own.rule == missing.protection.rule;
+        if required.is_empty() {
+            // It only leads to protected routers, or this node has other versions of its checks.
+            let is_parent =
+                missing.http.as_ref().is_some_and(|(router, _)| router.service.is_empty());
+            return is_same_rule && (own.restricts_access() || own.is_tls || is_parent);
+        }
+        // Middlewares and services are often renamed with their router.
+        let is_renamed =
+            is_same_rule && self.priority == missing.priority && own.restricts_access();
+        let mut lacking = required.difference(&own.checks);
+        lacking.all(|check| is_renamed && !matches!(check, AccessCheck::ClientCertificate(_)))
     }
 }
 

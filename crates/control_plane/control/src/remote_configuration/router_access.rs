@@ -1,15 +1,13 @@
-//! Finds the routers with access control, so that a control node with stale files cannot expose one.
+//! Tells the cluster which routers have access control.
 
 use std::collections::{HashMap, HashSet};
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::AccessRestriction;
 use config::static_config::Experimental;
-use routing::compile::AccessControlSearch;
-use routing::{qualify, split_name};
+use routing::compile::{AccessCheck, ProtectionModel};
+use routing::split_name;
 
 use super::fragment_export::fragment_key;
-use crate::aggregate::DEFAULT_TLS_NAME;
 use crate::evaluate::EvaluatedConfig;
 
 /// Returns whether each router has access control, by the key of its fragment.
@@ -19,31 +17,21 @@ pub(super) fn by_key(
 ) -> HashMap<String, bool> {
     let merged = evaluated.merged();
     let all = &merged.configuration;
-    let requires_certificate = |options: &str, router: &str| {
-        let options = match options {
-            "" | DEFAULT_TLS_NAME => all.tls.options.get(DEFAULT_TLS_NAME),
-            named => all.tls.options.get(&*qualify(named, router)),
-        };
-        options.is_none_or(|it| it.client_auth.is_required())
-    };
-    // These routers have the TLS options of their entry points.
+    let model = ProtectionModel { configuration: all, experimental, factory: &*evaluated.factory };
+    // These routers have the TLS options of their entry points. The middlewares of an entry point
+    // do not count: they also apply to any router that would take the requests.
+    let is_certificate = |check: &AccessCheck| matches!(check, AccessCheck::ClientCertificate(_));
     let with_mtls = all.http.routers.iter().filter(|(name, router)| {
-        router.tls.as_ref().is_some_and(|tls| requires_certificate(&tls.options, name))
+        router.tls.is_some() && model.http_router(name, router).checks.iter().any(is_certificate)
     });
     let with_mtls: HashSet<_> = with_mtls.map(|(name, _)| merged.configured_name(name)).collect();
     let http = merged.routers.iter().map(|(name, router)| {
-        let search = AccessControlSearch::new(all, experimental, &*evaluated.factory);
-        let is_protected = with_mtls.contains(name.as_str()) || search.search_router(name, router);
+        let is_protected =
+            with_mtls.contains(name.as_str()) || model.http_router(name, router).restricts_access();
         (ConfigObjectKind::Router, name, is_protected)
     });
     let tcp = all.tcp.routers.iter().map(|(name, router)| {
-        let restricts = |middleware: &String| {
-            let middleware = all.tcp.middlewares.get(&*qualify(middleware, name));
-            middleware.is_none_or(|it| it.access_restriction() != AccessRestriction::AllClients)
-        };
-        let tls = router.tls.as_ref().filter(|it| !it.passthrough);
-        let has_mtls = tls.is_some_and(|it| requires_certificate(&it.options, name));
-        (ConfigObjectKind::TcpRouter, name, has_mtls || router.middlewares.iter().any(restricts))
+        (ConfigObjectKind::TcpRouter, name, model.tcp_router(name, router).restricts_access())
     });
     let udp = all.udp.routers.keys().map(|name| (ConfigObjectKind::UdpRouter, name, false));
     let routers = http.chain(tcp).chain(udp).map(|(kind, qualified, is_protected)| {

@@ -2,31 +2,24 @@
 //!
 //! Traefik drops an invalid router, and a wider one then matches its requests. If the error was in
 //! the access control, that exposes the site. So Ferrovia keeps such a router and denies all its
-//! requests if anything in its chain restricts access, or might: a missing middleware could have
-//! done anything.
+//! requests if it has an [access check](super::AccessCheck), or a router below it has one.
 
 use std::cell::OnceCell;
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
-use config::dynamic::{
-    AccessRestriction, Configuration, Middleware, ObjectMap, Router, Service as Settings,
-};
-use config::static_config::Experimental;
-use exchange::{
-    Exchange, InternalService, LocalFuture, MiddlewareFactory, Preview, Response, ready,
-};
+use config::dynamic::Router;
+use exchange::{Exchange, InternalService, LocalFuture, Preview, Response, ready};
 use http::StatusCode;
 use telemetry::ReasonCode;
 
-use super::{CompileInput, nesting_limits};
-use crate::{Service, ServiceKind, qualify};
+use super::CompileInput;
+use crate::{Service, ServiceKind};
 
 /// The HTTP routers that fail closed instead of being dropped.
 pub(super) struct ProtectedRouters<'a> {
     input: &'a CompileInput<'a>,
-    /// The routers above those with access control. Dropping one would drop that protection.
     ancestors: OnceCell<HashSet<String>>,
 }
 
@@ -36,107 +29,11 @@ impl<'a> ProtectedRouters<'a> {
     }
 
     pub(super) fn contains(&self, name: &str, router: &Router) -> bool {
+        let model = self.input.protection_model();
         (self.input.fails_closed)(ConfigObjectKind::Router, name)
-            || self.has_access_control(name, router)
-            || self.ancestors.get_or_init(|| self.find_ancestors()).contains(name)
+            || model.http_router(name, router).restricts_access()
+            || self.ancestors.get_or_init(|| model.protecting_ancestors()).contains(name)
     }
-
-    fn has_access_control(&self, name: &str, router: &Router) -> bool {
-        let input = self.input;
-        AccessControlSearch::new(input.configuration, input.experimental, input.factory)
-            .search_router(name, router)
-    }
-
-    fn find_ancestors(&self) -> HashSet<String> {
-        let routers = &self.input.configuration.http.routers;
-        let children = routers.iter().filter(|it| !it.1.parent_refs.is_empty());
-        let protected = children.filter(|it| self.has_access_control(it.0, it.1));
-        let mut pending: Vec<_> = protected.map(|it| it.0.clone()).collect();
-        let mut ancestors = HashSet::new();
-        while let Some(name) = pending.pop() {
-            let parents = routers.get(&name).into_iter().flat_map(|it| &it.parent_refs);
-            let parents = parents.map(|it| qualify(it, &name).into_owned());
-            pending.extend(parents.filter(|it| ancestors.insert(it.clone())));
-        }
-        ancestors
-    }
-}
-
-/// Searches a router's middlewares and services for access control.
-pub struct AccessControlSearch<'a> {
-    configuration: &'a Configuration,
-    experimental: Option<&'a Experimental>,
-    factory: &'a dyn MiddlewareFactory,
-    visited: HashSet<String>,
-    depth: usize,
-}
-
-impl<'a> AccessControlSearch<'a> {
-    pub fn new(
-        configuration: &'a Configuration,
-        experimental: Option<&'a Experimental>,
-        factory: &'a dyn MiddlewareFactory,
-    ) -> Self {
-        Self { configuration, experimental, factory, visited: HashSet::new(), depth: 0 }
-    }
-
-    /// Returns `true` if a router restricts access, or may have been meant to.
-    pub fn search_router(mut self, name: &str, router: &Router) -> bool {
-        router.is_unreadable
-            || self.search_middlewares(&router.middlewares, name)
-            || self.search_service(&router.service, name)
-    }
-
-    /// `owner` is the object that references the middlewares.
-    fn search_middlewares(&mut self, names: &[String], owner: &str) -> bool {
-        names.iter().any(|name| {
-            let name = qualify(name, owner);
-            let is_new = self.visited.insert(format!("middleware {name}"));
-            is_new && self.search_nested(|this| this.search_middleware(&name))
-        })
-    }
-
-    fn search_middleware(&mut self, name: &str) -> bool {
-        let Some(middleware) = self.configuration.http.middlewares.get(name) else { return true };
-        if let Some(members) = middleware.chain_members() {
-            return self.search_middlewares(members, name);
-        }
-        if middleware.kinds().next().is_none() {
-            return true;
-        }
-        match self.factory.parse_plugin(middleware, self.experimental) {
-            Ok(Some(plugin)) => restricts_access(&plugin.settings),
-            Ok(None) => restricts_access(middleware),
-            Err(_) => true,
-        }
-    }
-
-    fn search_service(&mut self, name: &str, owner: &str) -> bool {
-        let name = qualify(name, owner).into_owned();
-        let services: &'a ObjectMap<Arc<Settings>> = &self.configuration.http.services;
-        let Some(service) = services.get(&name) else { return false };
-        if !self.visited.insert(format!("service {name}")) {
-            return false;
-        }
-        // Any directive of an nginx block may restrict access.
-        service.nginx.is_some()
-            || self.search_middlewares(&service.middlewares, &name)
-            || service
-                .children()
-                .any(|child| self.search_nested(|this| this.search_service(child, &name)))
-    }
-
-    /// Descends one level. Anything nested too deeply to check is assumed to restrict access.
-    fn search_nested(&mut self, search: impl FnOnce(&mut Self) -> bool) -> bool {
-        self.depth += 1;
-        let found = self.depth > nesting_limits::DEPTH_MAX + 1 || search(self);
-        self.depth -= 1;
-        found
-    }
-}
-
-fn restricts_access(middleware: &Middleware) -> bool {
-    middleware.access_restriction() != AccessRestriction::AllClients
 }
 
 /// Denies all requests of a router.

@@ -16,6 +16,7 @@ mod middleware_context;
 mod middlewares;
 mod nesting_limits;
 mod nginx_service;
+mod protection;
 mod remaining_router_errors;
 mod router_plan;
 mod router_tree;
@@ -43,7 +44,7 @@ use tls::TlsDiagnostic;
 
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
-pub use self::fail_closed::AccessControlSearch;
+pub use self::protection::{AccessCheck, ProtectionModel, RouterProtection};
 pub use self::runtime_status::{
     CompiledLayer4Service, CompiledService, ExposedMiddlewareState, Layer4ObjectInfo,
     MiddlewareInfo, ObjectStatus, RouterInfo, RuntimeStatus, ServiceInfo,

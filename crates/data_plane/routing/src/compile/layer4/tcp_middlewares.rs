@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use config::dynamic::{AccessRestriction, ObjectMap, TcpMiddleware};
+use config::dynamic::{ObjectMap, TcpMiddleware};
 use exchange::{MiddlewareFactory, TcpMiddlewareInstance};
 
 use crate::compile::error::CompileError;
@@ -71,16 +71,6 @@ impl<'a> TcpMiddlewareBuilder<'a> {
             instances.push(instance);
         }
         Ok(instances.into())
-    }
-
-    /// Returns `true` if any of these middlewares restricts access, or is missing and so might
-    /// have.
-    pub(super) fn any_restricts_access(&self, names: &[String]) -> bool {
-        names.iter().any(|name| {
-            self.settings
-                .get(name)
-                .is_none_or(|it| it.access_restriction() != AccessRestriction::AllClients)
-        })
     }
 
     /// Records the errors in the runtime status.

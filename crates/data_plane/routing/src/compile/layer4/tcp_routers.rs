@@ -130,7 +130,11 @@ impl Builder<'_, '_, '_, '_> {
             // Fail closed, so that denied clients cannot reach another router.
             Err(error)
                 if rule.is_ok()
-                    && (self.middlewares.any_restricts_access(&info.settings.middlewares)
+                    && (self
+                        .input
+                        .protection_model()
+                        .tcp_router(name, &router)
+                        .restricts_access()
                         || (self.input.fails_closed)(ConfigObjectKind::TcpRouter, name)) =>
             {
                 info.disable(error);
