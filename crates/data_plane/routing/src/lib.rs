@@ -8,6 +8,7 @@
 //! Start at `compile/mod.rs`, which builds a snapshot.
 //!
 //! - Router selection: `index/mod.rs`, `rule/`; `ferrovia explain` traces it
+//! - What protects a request: `compile/protection.rs`; broken routers: `compile/fail_closed.rs`
 //! - Rule analysis for warnings: `rule/symbolic_condition.rs`, `rule/normal_form.rs`
 //! - TCP router rules: `layer4/`, `rule/tcp/`; built in `compile/layer4/`
 //! - Services and servers: `service.rs`, `endpoint.rs`

@@ -15,6 +15,7 @@ mod acme;
 mod alerts;
 mod application_log;
 mod binary_upgrade;
+mod broken_objects;
 mod browser_check;
 mod cache;
 mod catalog_providers;

@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use config::decode_dynamic::ConfigObjectKind;
 use routing::provider_of;
 
 use super::last_good::transitive_dependencies;
@@ -80,4 +81,13 @@ impl FailClosedPolicy {
             .flat_map(|id| transitive_dependencies(id, merged).into_iter().chain([id.clone()]))
             .collect()
     }
+}
+
+/// Returns `true` if a router leads to an HTTP service that failed to parse, on any kind of node.
+/// The protection model takes that service for absent, but its settings may have had checks.
+pub(super) fn needs_unparsable_service(router: &ObjectId, merged: &MergedConfig) -> bool {
+    let is_unparsable =
+        |id: &ObjectId| id.kind == ConfigObjectKind::Service && merged.unparsable.contains(id);
+    !merged.unparsable.is_empty()
+        && transitive_dependencies(router, merged).iter().any(is_unparsable)
 }

@@ -31,6 +31,7 @@ use provider_api::MergedProviderConfig;
 use routing::compile::{CompileInput, CompileOutput, RuntimeStatus, compile};
 
 pub(crate) use self::fail_closed::FailClosedPolicy;
+use self::fail_closed::needs_unparsable_service;
 use self::findings::DiagnosticsBuilder;
 use self::last_good_status::LastGoodRollback;
 pub use self::lint::ApiRoute;
@@ -135,7 +136,8 @@ pub(crate) fn evaluate_with_policy(
         (configuration, missing_access) =
             fail_closed.cluster_rules.enforce(merged, &inputs, updates);
         let fails_closed = |kind, name: &str| {
-            fail_closed.applies_to(&ObjectId::new(kind, merged.configured_name(name)), merged)
+            let router = ObjectId::new(kind, merged.configured_name(name));
+            fail_closed.applies_to(&router, merged) || needs_unparsable_service(&router, merged)
         };
         let input =
             CompileInput { fails_closed: &fails_closed, ..inputs.compile_input(&configuration) };

@@ -17,7 +17,7 @@ pub(super) fn by_key(
 ) -> HashMap<String, bool> {
     let merged = evaluated.merged();
     let all = &merged.configuration;
-    let model = ProtectionModel { configuration: all, experimental, factory: &*evaluated.factory };
+    let model = ProtectionModel::new(all, experimental, &*evaluated.factory);
     // These routers have the TLS options of their entry points. The middlewares of an entry point
     // do not count: they also apply to any router that would take the requests.
     let is_certificate = |check: &AccessCheck| matches!(check, AccessCheck::ClientCertificate(_));

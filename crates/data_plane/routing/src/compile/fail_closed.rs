@@ -14,22 +14,23 @@ use exchange::{Exchange, InternalService, LocalFuture, Preview, Response, ready}
 use http::StatusCode;
 use telemetry::ReasonCode;
 
-use super::CompileInput;
+use super::{CompileInput, ProtectionModel};
 use crate::{Service, ServiceKind};
 
 /// The HTTP routers that fail closed instead of being dropped.
 pub(super) struct ProtectedRouters<'a> {
     input: &'a CompileInput<'a>,
+    model: ProtectionModel<'a>,
     ancestors: OnceCell<HashSet<String>>,
 }
 
 impl<'a> ProtectedRouters<'a> {
     pub(super) fn new(input: &'a CompileInput<'a>) -> Self {
-        Self { input, ancestors: OnceCell::new() }
+        Self { input, model: input.protection_model(), ancestors: OnceCell::new() }
     }
 
     pub(super) fn contains(&self, name: &str, router: &Router) -> bool {
-        let model = self.input.protection_model();
+        let model = &self.model;
         (self.input.fails_closed)(ConfigObjectKind::Router, name)
             || model.http_router(name, router).restricts_access()
             || self.ancestors.get_or_init(|| model.protecting_ancestors()).contains(name)

@@ -4,6 +4,7 @@
 //! parents, and the checks that a client must pass. It builds nothing, so it also describes routers
 //! that are broken, or that only another node has.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashSet};
 
 use config::dynamic::{AccessRestriction, Configuration, Router, TcpRouter};
@@ -11,7 +12,7 @@ use config::static_config::Experimental;
 use exchange::MiddlewareFactory;
 
 use super::{CompileInput, nesting_limits, tls_options};
-use crate::qualify;
+use crate::{provider_of, qualify};
 
 /// What an HTTP or TCP router matches, and what it requires of clients.
 #[derive(Debug)]
@@ -45,22 +46,29 @@ pub enum AccessCheck {
 }
 
 /// Resolves the references of routers in one configuration.
-#[derive(Clone, Copy)]
 pub struct ProtectionModel<'a> {
-    pub configuration: &'a Configuration,
-    pub experimental: Option<&'a Experimental>,
-    pub factory: &'a dyn MiddlewareFactory,
+    configuration: &'a Configuration,
+    experimental: Option<&'a Experimental>,
+    factory: &'a dyn MiddlewareFactory,
+    has_access_middleware: OnceCell<bool>,
 }
 
 impl<'a> CompileInput<'a> {
     pub fn protection_model(&self) -> ProtectionModel<'a> {
-        let Self { configuration, experimental, factory, .. } = *self;
-        ProtectionModel { configuration, experimental, factory }
+        ProtectionModel::new(self.configuration, self.experimental, self.factory)
     }
 }
 
-impl ProtectionModel<'_> {
-    pub fn http_router<'r>(self, name: &str, router: &'r Router) -> RouterProtection<'r> {
+impl<'a> ProtectionModel<'a> {
+    pub fn new(
+        configuration: &'a Configuration,
+        experimental: Option<&'a Experimental>,
+        factory: &'a dyn MiddlewareFactory,
+    ) -> Self {
+        Self { configuration, experimental, factory, has_access_middleware: OnceCell::new() }
+    }
+
+    pub fn http_router<'r>(&self, name: &str, router: &'r Router) -> RouterProtection<'r> {
         let mut search = CheckSearch::new(self);
         search.add_middlewares(&router.middlewares, name, 0);
         if !router.service.is_empty() {
@@ -80,7 +88,7 @@ impl ProtectionModel<'_> {
         }
     }
 
-    pub fn tcp_router<'r>(self, name: &str, router: &'r TcpRouter) -> RouterProtection<'r> {
+    pub fn tcp_router<'r>(&self, name: &str, router: &'r TcpRouter) -> RouterProtection<'r> {
         let mut checks = BTreeSet::new();
         for middleware in &router.middlewares {
             let middleware = qualify(middleware, name).into_owned();
@@ -103,14 +111,14 @@ impl ProtectionModel<'_> {
     }
 
     /// Returns `true` if the HTTP middleware of this qualified name is or contains a check.
-    pub fn middleware_restricts_access(self, name: &str) -> bool {
+    pub fn middleware_restricts_access(&self, name: &str) -> bool {
         let mut search = CheckSearch::new(self);
         search.add_middleware(name, 0);
         !search.checks.is_empty()
     }
 
     /// Returns the routers above those with access control. Dropping one would drop that protection.
-    pub(super) fn protecting_ancestors(self) -> HashSet<String> {
+    pub(super) fn protecting_ancestors(&self) -> HashSet<String> {
         let routers = &self.configuration.http.routers;
         let children = routers.iter().filter(|(_, router)| !router.parent_refs.is_empty());
         let children = children.map(|(name, router)| self.http_router(name, router));
@@ -127,7 +135,23 @@ impl ProtectionModel<'_> {
         ancestors
     }
 
-    fn certificate_check(self, options: &str, router: &str) -> Option<AccessCheck> {
+    /// Returns `true` if a missing service could have listed a middleware that restricts access.
+    /// Discovered services do not count: they vanish with their upstreams, and operators rely on a
+    /// wider router to take over.
+    fn could_have_had_checks(&self, service: &str) -> bool {
+        let has_access_middleware = || {
+            self.configuration.http.middlewares.iter().any(|(name, middleware)| {
+                middleware.kinds().next().is_some()
+                    && middleware.chain_members().is_none()
+                    && self.middleware_restricts_access(name)
+            })
+        };
+        let provider = provider_of(service).split('-').next().unwrap_or_default();
+        DECLARATIVE_PROVIDERS.contains(&provider)
+            && *self.has_access_middleware.get_or_init(has_access_middleware)
+    }
+
+    fn certificate_check(&self, options: &str, router: &str) -> Option<AccessCheck> {
         let name = tls_options::qualified_name(options, router);
         let options = self.configuration.tls.options.get(&*name);
         let is_required = options.is_none_or(|options| options.client_auth.is_required());
@@ -137,13 +161,13 @@ impl ProtectionModel<'_> {
 
 /// Collects the checks in HTTP middlewares and services, which may refer to each other in cycles.
 struct CheckSearch<'a> {
-    model: ProtectionModel<'a>,
+    model: &'a ProtectionModel<'a>,
     visited: HashSet<AccessCheck>,
     checks: BTreeSet<AccessCheck>,
 }
 
 impl<'a> CheckSearch<'a> {
-    fn new(model: ProtectionModel<'a>) -> Self {
+    fn new(model: &'a ProtectionModel<'a>) -> Self {
         Self { model, visited: HashSet::new(), checks: BTreeSet::new() }
     }
 
@@ -159,7 +183,7 @@ impl<'a> CheckSearch<'a> {
         if !self.visited.insert(check.clone()) {
             return;
         }
-        let ProtectionModel { configuration, experimental, factory } = self.model;
+        let ProtectionModel { configuration, experimental, factory, .. } = *self.model;
         let middleware = configuration.http.middlewares.get(name).filter(|_| depth <= DEPTH_MAX);
         if let Some(members) = middleware.and_then(|middleware| middleware.chain_members()) {
             return self.add_middlewares(members, name, depth);
@@ -186,9 +210,14 @@ impl<'a> CheckSearch<'a> {
             return;
         }
         let configuration = self.model.configuration;
-        let Some(service) = configuration.http.services.get(name) else { return };
+        let Some(service) = configuration.http.services.get(name) else {
+            self.checks.extend(self.model.could_have_had_checks(name).then_some(check));
+            return;
+        };
+        let denies =
+            service.answer.as_ref().is_some_and(|answer| (400..500).contains(&answer.status));
         // Any directive of an nginx block may restrict access.
-        if service.nginx.is_some() {
+        if denies || service.nginx.is_some() {
             self.checks.insert(check);
         }
         self.add_middlewares(&service.middlewares, name, depth);
@@ -198,4 +227,7 @@ impl<'a> CheckSearch<'a> {
     }
 }
 
+/// The providers whose services are written down, not discovered.
+const DECLARATIVE_PROVIDERS: [&str; 7] =
+    ["file", "http", "rest", "consul", "etcd", "redis", "zookeeper"];
 const DEPTH_MAX: usize = nesting_limits::DEPTH_MAX + 1;

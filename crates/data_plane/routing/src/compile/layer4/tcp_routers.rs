@@ -47,8 +47,13 @@ pub(super) fn build(
                 Ok(entry) if info.status != ObjectStatus::Disabled || entry.route.is_none() => {
                     entries.entry(entry_point).or_default().push(entry);
                 }
-                Ok(_) => {}
-                Err(error) => info.disable(error),
+                failed => {
+                    if let Err(error) = failed {
+                        info.disable(error);
+                    }
+                    let closed = builder.fail_closed_if_protected(&info.settings);
+                    entries.entry(entry_point).or_default().extend(closed);
+                }
             }
         }
     }
@@ -94,7 +99,7 @@ impl Builder<'_, '_, '_, '_> {
                 return Err(CompileError::invalid_rule(message, &router.rule, syntax));
             }
         };
-        if router.tls.is_none() && names.first().is_some_and(|name| name != "*") {
+        if router.tls.is_none() && has_hostname(names) {
             let message = format!(
                 "invalid rule: {:?} , has HostSNI matcher, but no TLS on router",
                 router.rule
@@ -126,21 +131,7 @@ impl Builder<'_, '_, '_, '_> {
         });
         let route = match self.build_route(info, tls_mode) {
             _ if fails_closed => None,
-            Ok(route) => Some(route),
-            // Fail closed, so that denied clients cannot reach another router.
-            Err(error)
-                if rule.is_ok()
-                    && (self
-                        .input
-                        .protection_model()
-                        .tcp_router(name, &router)
-                        .restricts_access()
-                        || (self.input.fails_closed)(ConfigObjectKind::TcpRouter, name)) =>
-            {
-                info.disable(error);
-                None
-            }
-            Err(error) => return Err(error),
+            built => Some(built?),
         };
         Ok(TcpRouterEntry {
             rule: rule?,
@@ -148,6 +139,24 @@ impl Builder<'_, '_, '_, '_> {
             tie_breaker: (provider_precedence(self.input, name), name.into()),
             route,
             is_tls: router.tls.is_some(),
+        })
+    }
+
+    /// Keeps the connections of a broken router, so that denied clients cannot reach another one.
+    fn fail_closed_if_protected(&self, router: &TcpRouter) -> Option<TcpRouterEntry> {
+        let name = self.router_name;
+        let syntax = resolve_rule_syntax(&router.rule_syntax, self.input);
+        let rule = ConnectionRule::parse(&router.rule, syntax).ok()?;
+        let protection = self.input.protection_model().tcp_router(name, router);
+        let is_protected = protection.restricts_access()
+            || (self.input.fails_closed)(ConfigObjectKind::TcpRouter, name);
+        let can_match = protection.is_tls || !has_hostname(rule.server_names());
+        (is_protected && can_match).then(|| TcpRouterEntry {
+            rule,
+            priority: router.priority,
+            tie_breaker: (provider_precedence(self.input, name), name.into()),
+            route: None,
+            is_tls: protection.is_tls,
         })
     }
 
@@ -177,6 +186,10 @@ impl Builder<'_, '_, '_, '_> {
             has_default_protocols: *protocols == default,
         }
     }
+}
+
+fn has_hostname(server_names: &[String]) -> bool {
+    server_names.first().is_some_and(|name| name != "*")
 }
 
 /// Returns the rule length, or -1 for a catch-all rule so that it comes last.
