@@ -8,7 +8,6 @@ use std::time::Duration;
 use clients::TokenBucket;
 use config::Diagnostic;
 use provider_api::{DuplicateNamePolicy, ProviderContext, ProviderSignal, UnmergedProviderConfig};
-use tokio::time::{Instant, sleep_until};
 
 use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery, WatchSubscription};
 use crate::managed_objects::ObjectReconciler;
@@ -98,30 +97,21 @@ pub(crate) async fn run_rate_limited(
     }
 }
 
-/// Waits until the initial sync is complete or will not complete soon. Returns `false` if the
-/// provider was stopped.
+/// Waits until the first listing is complete: a part of it would give wrong routes, and make this
+/// node ready. Returns `false` if the provider was stopped.
 async fn wait_for_sync(
     subscription: &WatchSubscription,
     context: &ProviderContext,
     signals: &mut ProviderContext,
 ) -> bool {
     let settled = async {
-        let mut limit = Instant::now() + SYNC_TIMEOUT;
         loop {
-            let now = Instant::now();
-            if let Some(trouble) = subscription.outage_diagnostic() {
-                // Nothing is known yet, so do not publish a configuration that would remove routes.
-                context.report_failure(trouble);
-                limit = now + SYNC_TIMEOUT;
-            } else if subscription.has_synced()
-                || now >= limit && subscription.has_synced_or_failed()
-            {
-                return;
+            match subscription.outage_diagnostic().or_else(|| subscription.sync_failure()) {
+                Some(failure) => context.report_failure(failure),
+                None if subscription.has_synced() => return,
+                None => {}
             }
-            tokio::select! {
-                () = subscription.changed() => {}
-                () = sleep_until(limit), if now < limit => {}
-            }
+            subscription.changed().await;
         }
     };
     tokio::select! {
@@ -136,7 +126,4 @@ async fn wait_for_changes(subscription: &WatchSubscription, throttle: Duration) 
     tokio::time::sleep(BATCH_WINDOW.max(throttle)).await;
 }
 
-/// How long to wait for a kind that cannot be read while others can. Routes would be wrong without
-/// its objects, but having no routes for longer than startup waits for providers would be worse.
-const SYNC_TIMEOUT: Duration = Duration::from_millis(900);
 const BATCH_WINDOW: Duration = Duration::from_millis(5);

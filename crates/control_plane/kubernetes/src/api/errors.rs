@@ -73,6 +73,10 @@ pub(super) fn is_kind_unavailable(error: &HttpRequestError) -> bool {
     matches!(error, HttpRequestError::Status { status, .. } if lasting.contains(status))
 }
 
+pub(super) fn is_forbidden(error: &HttpRequestError) -> bool {
+    matches!(error, HttpRequestError::Status { status: StatusCode::FORBIDDEN, .. })
+}
+
 pub(super) fn error_hint(error: &HttpRequestError) -> &'static str {
     match error {
         HttpRequestError::Status { status: StatusCode::UNAUTHORIZED, .. } => {

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use clients::HttpRequestError;
 use clients::kubernetes::KubernetesClient;
-use config::Diagnostic;
+use config::{Diagnostic, Severity};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::watch::{WatchQuery, list_and_watch};
 use super::{ApiServerSettings, ApiVersions, errors};
-use crate::object_store::{Object, ObjectChange};
+use crate::object_store::{Kind, Object, ObjectChange};
 
 /// The informers of each API server in use. Usually there is one server.
 #[derive(Default)]
@@ -252,21 +252,40 @@ impl WatchSubscription {
         std::mem::take(&mut *lock(&self.queue.changes))
     }
 
-    /// Returns `true` if all kinds that the API server makes available have been listed.
+    /// Returns `true` if all kinds have been listed, except those that are absent or optional.
     pub(crate) fn has_synced(&self) -> bool {
-        self.watches.iter().all(|watch| {
-            let state = lock(&watch.cache.0);
-            state.has_synced
-                || state.last_error.as_ref().is_some_and(|it| errors::is_kind_unavailable(it))
+        !self.watches.iter().any(|watch| self.awaits(watch))
+    }
+
+    /// Returns an error that keeps the first listing from completing.
+    pub(crate) fn sync_failure(&self) -> Option<Diagnostic> {
+        self.watches.iter().filter(|watch| self.awaits(watch)).find_map(|watch| {
+            let error = lock(&watch.cache.0).last_error.clone()?;
+            let mut failure = errors::watch_diagnostic(&watch.query, &error)?;
+            failure.severity = Severity::Error;
+            failure.message = format!(
+                "cannot list {}, so no route is loaded: {error}",
+                watch.query.kind.plural()
+            );
+            Some(failure)
         })
     }
 
-    /// Returns `true` if every kind has either been listed or failed.
-    pub(crate) fn has_synced_or_failed(&self) -> bool {
-        self.watches.iter().all(|watch| {
-            let state = lock(&watch.cache.0);
-            state.has_synced || state.last_error.is_some()
-        })
+    fn awaits(&self, watch: &Watch) -> bool {
+        let has_synced = |watch: &Watch| lock(&watch.cache.0).has_synced;
+        if has_synced(watch) {
+            return false;
+        }
+        let Some(error) = lock(&watch.cache.0).last_error.clone() else { return true };
+        match watch.query.kind {
+            // Only `nodePortLB` and published addresses use them.
+            Kind::Node => false,
+            // No route has a server without them. A role may still leave out some namespaces.
+            kind @ (Kind::Service | Kind::EndpointSlice) if errors::is_forbidden(&error) => {
+                !self.watches.iter().any(|other| other.query.kind == kind && has_synced(other))
+            }
+            _ => !errors::is_kind_unavailable(&error),
+        }
     }
 
     /// Returns the error if all watches are currently failing.
@@ -301,35 +320,35 @@ mod tests {
     use http::StatusCode;
 
     use super::*;
-    use crate::object_store::Kind;
+
+    #[track_caller]
+    fn check(kind: Kind, status: StatusCode, is_complete: bool) {
+        let cache = Arc::new(WatchCache::default());
+        let query = WatchQuery::all_namespaces(kind);
+        let watch = Watch { query, cache: Arc::clone(&cache), task: None };
+        let subscription =
+            WatchSubscription { queue: Arc::default(), watches: vec![Arc::new(watch)] };
+        let state = || (subscription.has_synced(), subscription.sync_failure().is_some());
+        assert_eq!(state(), (false, false));
+        cache.record_error(HttpRequestError::Status {
+            address: "kubernetes".to_owned(),
+            status,
+            text: String::new(),
+            retry_after: None,
+        });
+        assert_eq!(state(), (is_complete, !is_complete));
+        cache.replace(HashMap::new());
+        assert_eq!(state(), (true, false));
+    }
 
     #[test]
-    fn a_kind_that_fails_is_awaited_and_one_that_is_refused_is_not() {
-        let (queue, cache) = (Arc::default(), Arc::new(WatchCache::default()));
-        let watch = Watch {
-            query: WatchQuery::all_namespaces(Kind::Secret),
-            cache: Arc::clone(&cache),
-            task: None,
-        };
-        let subscription = WatchSubscription { queue, watches: vec![Arc::new(watch)] };
-        let fail = |status| {
-            let (address, text) = ("kubernetes".to_owned(), String::new());
-            cache.record_error(HttpRequestError::Status {
-                address,
-                status,
-                text,
-                retry_after: None,
-            });
-        };
-        let found = || (subscription.has_synced(), subscription.has_synced_or_failed());
-        assert_eq!(found(), (false, false));
-        fail(StatusCode::SERVICE_UNAVAILABLE);
-        assert_eq!(found(), (false, true));
-        fail(StatusCode::FORBIDDEN);
-        assert_eq!(found(), (true, true));
-        fail(StatusCode::UNAUTHORIZED);
-        assert_eq!(found(), (false, true));
-        cache.replace(HashMap::new());
-        assert_eq!(found(), (true, true));
+    fn the_first_listing_skips_only_absent_and_optional_kinds() {
+        check(Kind::Secret, StatusCode::SERVICE_UNAVAILABLE, false);
+        check(Kind::Secret, StatusCode::UNAUTHORIZED, false);
+        check(Kind::Secret, StatusCode::FORBIDDEN, true);
+        check(Kind::Middleware, StatusCode::NOT_FOUND, true);
+        check(Kind::EndpointSlice, StatusCode::TOO_MANY_REQUESTS, false);
+        check(Kind::EndpointSlice, StatusCode::FORBIDDEN, false);
+        check(Kind::Node, StatusCode::INTERNAL_SERVER_ERROR, true);
     }
 }
