@@ -422,6 +422,7 @@ fn build_control_settings(
         providers,
         remote_configs: process.received_config.clone(),
         cluster_access_rules: process.cluster_access_rules.clone(),
+        peer_catalogs: process.peer_catalogs.clone(),
         external_diagnostics: Some(process.cluster_diagnostics.subscribe()),
         last_good: Some(Arc::clone(&process.last_good_store)),
     }

@@ -79,6 +79,8 @@ pub(crate) struct ProcessState {
     pub(crate) received_config: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
     /// Set on a control node.
     pub(crate) cluster_access_rules: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
+    /// What a starting control node can borrow from its peers.
+    pub(crate) peer_catalogs: Option<watch::Receiver<Arc<control::PeerCatalogs>>>,
     /// Diagnostics about other nodes.
     pub(crate) cluster_diagnostics: watch::Sender<Arc<[Diagnostic]>>,
     /// Runs while the API is enabled.
@@ -134,6 +136,7 @@ impl ProcessState {
             cluster,
             received_config: None,
             cluster_access_rules: None,
+            peer_catalogs: None,
             cluster_diagnostics: watch::Sender::new([].into()),
             event_recorder: JoinSet::new(),
             traffic_sampler: JoinSet::new(),

@@ -1,6 +1,5 @@
 //! A data node's transfers of configuration, which run beside its reports because they can be slow.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use crate::Cluster;
 use crate::data_node_client::DataNodeClient;
 use crate::heartbeats::{TRANSFER_TIMEOUT, build_client};
 use crate::legacy::snapshot_client::SnapshotAnnouncement;
-use crate::revisions::follower::SyncError;
+use crate::revisions::follower::{Follower, SyncError};
 use crate::revisions::transfer::TransferError;
 
 /// What to get from the control node that this node follows.
@@ -59,27 +58,48 @@ pub(crate) async fn run_downloads(
 }
 
 /// While the followed control node does not see all others, syncs with each of them. That carries
-/// changes across a partition between them.
+/// changes and votes across a partition between them.
 pub(crate) async fn bridge_control_nodes(cluster: Cluster, tls: Arc<ClientConfig>) {
-    let (data_node, mut links) = (&cluster.data_node_client, HashMap::new());
+    let data_node = &cluster.data_node_client;
+    let follower = &data_node.follower;
+    let seeds = &cluster.membership.seeds;
     loop {
         sleep(BRIDGE_INTERVAL).await;
-        data_node.follower.flush().await;
-        let addresses = cluster.membership.seeds.addresses();
-        let mut before = std::mem::take(&mut links);
-        if !data_node.follower.has_revision() || !data_node.may_miss_changes(addresses.len()) {
+        follower.flush().await;
+        let addresses = seeds.addresses();
+        let is_needed = || {
+            follower.has_revision()
+                && data_node.may_miss_changes(addresses.len())
+                && seeds.addresses() == addresses
+        };
+        if !is_needed() {
             continue;
         }
-        links.extend(addresses.iter().filter_map(|address| {
-            before.remove_entry(address).or_else(|| {
-                let url = format!("https://{address}").parse().ok()?;
-                Some((address.clone(), (build_client(&url, &tls, TRANSFER_TIMEOUT), None)))
-            })
-        }));
-        let syncs =
-            links.values_mut().map(|(client, partial)| data_node.follower.sync(client, partial));
+        let urls = addresses.iter().filter_map(|address| format!("https://{address}").parse().ok());
+        let clients: Vec<_> = urls.map(|url| build_client(&url, &tls, TRANSFER_TIMEOUT)).collect();
+        // A new control node must know the votes before it gets this node's revision.
+        let votes = join_all(clients.iter().map(|client| follower.fetch_vote(client)));
+        let _ = timeout(BRIDGE_INTERVAL, votes).await;
+        let supervision = async {
+            while is_needed() {
+                sleep(BRIDGE_INTERVAL).await;
+                follower.flush().await;
+            }
+        };
+        tokio::select! {
+            _ = join_all(clients.iter().map(|client| keep_syncing(follower, client))) => {}
+            () = supervision => {}
+        }
+    }
+}
+
+/// Each control node has its own loop, so that a silent one delays no other's vote.
+async fn keep_syncing(follower: &Arc<Follower>, client: &OutboundHttpClient) {
+    let mut partial = None;
+    loop {
         // The reports and their downloads log the errors that matter.
-        let _ = timeout(BRIDGE_TIMEOUT, join_all(syncs)).await;
+        let _ = timeout(BRIDGE_TIMEOUT, follower.sync(client, &mut partial)).await;
+        sleep(BRIDGE_INTERVAL).await;
     }
 }
 

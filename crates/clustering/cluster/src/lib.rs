@@ -102,7 +102,9 @@ pub use self::rate_limit_sync::RateLimitCounters;
 pub use self::rate_limit_usage::RateLimitUsageReport;
 pub use self::revisions::follower::ReceivedConfig;
 use self::revisions::head::Head;
-pub use self::revisions::output::{AccessRules, ProviderOutput, split_object_key};
+pub use self::revisions::output::{
+    AccessRules, LoadedFiles, ProviderOutput, SourceKind, split_object_key,
+};
 pub use self::revisions::tree::{ConfigObject, Revision};
 use self::rpc::PeerRpc;
 pub use self::rpc::{CertificateFetchHandler, RpcError, RpcHandler};

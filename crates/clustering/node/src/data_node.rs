@@ -21,6 +21,7 @@ use control::{ControlPlaneState, ExportedProviderConfig, FragmentDecoder};
 use exchange::AcmeHttpChallenges;
 use tokio::sync::watch;
 
+pub(crate) use self::message::decode_objects;
 pub use self::publisher::run_publisher;
 
 use self::file_sync::{FileCopies, FileLocations, prefers_own_file};
@@ -124,7 +125,7 @@ impl DataNode {
         let (message, is_revision) = match config {
             ReceivedConfig::None => return None,
             ReceivedConfig::Revision(it) => {
-                (ConfigMessage::from_revision(it, &mut self.decoder), true)
+                (ConfigMessage::from_objects(it.objects(), &mut self.decoder), true)
             }
             ReceivedConfig::Snapshot { content, .. } => (ConfigMessage::decode(content), false),
         };

@@ -9,6 +9,7 @@
 //! - The `cluster` section: `cluster_secrets.rs`, `cluster_reload.rs`
 //! - Sessions: `session_secret.rs`, `session_revocations.rs`
 //! - Configuration for data nodes: `data_node.rs`, `revision_findings.rs`
+//! - Routes that a starting node borrows: `peer_catalogs.rs`
 //! - Configuration drift between nodes: `config_drift.rs`, `access_rules.rs`,
 //!   `crates/control_plane/control/src/remote_configuration/inventory.rs`
 //! - State that an upgrade hands over: `handover/`; a middleware implements `HandoverState`,
@@ -26,6 +27,7 @@ pub mod data_node;
 mod durable_state;
 pub mod handover;
 mod http3_secret;
+pub mod peer_catalogs;
 mod revision_findings;
 mod server_overrides;
 mod session_revocations;

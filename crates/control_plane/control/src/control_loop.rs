@@ -1,5 +1,6 @@
 //! The control loop: receives provider updates and publishes snapshots.
 
+mod borrowing;
 mod handle;
 mod restore;
 mod status;
@@ -20,6 +21,7 @@ use storage::file_watch::WatchedFiles;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
+pub use self::borrowing::PeerCatalogs;
 pub use self::handle::ControlPlane;
 use crate::diagnostic_log::DiagnosticLogger;
 use crate::dns_discovery::{DnsWatcher, ResolvedAddresses};
@@ -52,6 +54,8 @@ pub struct ControlPlaneSettings {
     pub remote_configs: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
     /// Other control nodes' routers with access control, and their default TLS options.
     pub cluster_access_rules: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
+    /// What other control nodes have from the shared catalogs.
+    pub peer_catalogs: Option<watch::Receiver<Arc<PeerCatalogs>>>,
     /// Diagnostics unrelated to the configuration, such as unreachable nodes.
     pub external_diagnostics: Option<watch::Receiver<Arc<[Diagnostic]>>>,
     /// Persists the last known good configuration. Only the first settings are read for it.
@@ -97,6 +101,7 @@ async fn run(
             () = update_notify.notified() => running.process_provider_updates(),
             () = wait_for_change(&mut running.remote_configs) => running.process_remote_configs(),
             () = wait_for_change(&mut running.cluster_access_rules) => running.process_access_rules(),
+            () = wait_for_change(&mut running.peer_catalogs) => running.is_outdated = true,
             () = wait_for_change(&mut running.external_diagnostics) => running.publish_status(),
             _ = running.certificate_files.changed() => running.is_outdated = true,
             () = names.changed.notified() => running.is_outdated = true,
@@ -172,6 +177,9 @@ struct ControlLoop {
     /// The names of the providers in `remote_configs`.
     remote_providers: Vec<Arc<str>>,
     cluster_access_rules: Option<watch::Receiver<Arc<Vec<ExportedProviderConfig>>>>,
+    peer_catalogs: Option<watch::Receiver<Arc<PeerCatalogs>>>,
+    /// The copies among `updates`.
+    borrowed_configs: Arc<Vec<ExportedProviderConfig>>,
     fail_closed: Arc<FailClosedPolicy>,
     external_diagnostics: Option<watch::Receiver<Arc<[Diagnostic]>>>,
 }
@@ -215,6 +223,8 @@ impl ControlLoop {
             received_configs: Arc::default(),
             remote_providers: Vec::new(),
             cluster_access_rules: None,
+            peer_catalogs: None,
+            borrowed_configs: Arc::default(),
             fail_closed: Arc::default(),
             external_diagnostics: None,
         }
@@ -243,7 +253,7 @@ impl ControlLoop {
         } = settings;
         (self.remote_configs, self.external_diagnostics) = (remote_configs, external_diagnostics);
         self.cluster_access_rules = settings.cluster_access_rules;
-        self.process_access_rules();
+        self.peer_catalogs = settings.peer_catalogs;
         self.throttle
             .set_interval(static_configuration.providers.providers_throttle_duration.as_std());
         self.dns_watcher.set_resolvers(&static_configuration.resolvers);
@@ -306,7 +316,8 @@ impl ControlLoop {
 
     fn process_access_rules(&mut self) {
         let Some(rules) = &mut self.cluster_access_rules else { return };
-        let policy = FailClosedPolicy::for_control_node(&rules.borrow_and_update());
+        let policy =
+            FailClosedPolicy::for_control_node(&rules.borrow_and_update(), &self.borrowed_configs);
         self.is_outdated |= *self.fail_closed != policy;
         self.fail_closed = Arc::new(policy);
     }
@@ -323,7 +334,7 @@ impl ControlLoop {
 
     fn queue_update(&mut self, update: MergedProviderConfig) {
         let provider = Arc::clone(&update.provider);
-        let active = self.updates.get(&provider);
+        let active = self.updates.get(&provider).filter(|_| !self.is_borrowed(&provider));
         if !active.is_some_and(|active| active.is_equivalent(&update)) {
             self.throttle.enqueue(update);
             return;
@@ -353,6 +364,8 @@ impl ControlLoop {
         }
         self.is_outdated |= self.retry.as_ref().is_some_and(|retry| retry.retry_at <= now());
         if !self.update_startup_wait() && self.is_outdated {
+            self.borrow_catalogs();
+            self.process_access_rules();
             self.is_outdated = false;
             self.evaluate().await;
         }
@@ -450,6 +463,7 @@ impl ControlLoop {
             updates: self.updates.values().cloned().collect(),
             static_configuration,
             remote_configs: Arc::clone(&self.received_configs),
+            borrowed_configs: Arc::clone(&self.borrowed_configs),
             requested_entry_points: Arc::new(asked),
             evaluated: ExportableEvaluation(Some(evaluated)),
             health_imported: Arc::clone(&self.health_checks.health_imported),

@@ -16,7 +16,7 @@
 //! - Upstream DNS resolution: `dns_resolver.rs`, `crates/data_plane/routing/src/endpoint.rs`
 //! - DNS service discovery: `dns_discovery.rs`, `aggregate/dns_expansion.rs`
 //! - Health checks: `health/`
-//! - Readiness for `/ping` and the hooks: `readiness.rs`
+//! - Readiness for `/ping` and the hooks: `readiness.rs`, `control_loop/borrowing.rs`
 //! - Entry points that a provider requests: `requested_entry_points.rs`;
 //!   `crates/ferrovia/src/server.rs` opens them
 //! - Files and tasks of middlewares: `middleware_file_reload.rs`, `middleware_tasks.rs`
@@ -56,7 +56,7 @@ mod state;
 mod testing;
 
 pub use self::built_in_services::BuiltInServices;
-pub use self::control_loop::{ControlPlane, ControlPlaneSettings};
+pub use self::control_loop::{ControlPlane, ControlPlaneSettings, PeerCatalogs};
 pub use self::dns_resolver::is_unknown_hostname;
 pub use self::evaluate::{ApiRoute, EvaluatedConfig, evaluate};
 pub use self::grouped_findings::group_diagnostics;
@@ -70,7 +70,7 @@ pub use self::last_good_store::{LastGoodError, LastGoodStore};
 pub use self::middleware_tasks::format_outage;
 pub use self::object_locations::ObjectLocator;
 pub use self::readiness::Readiness;
-pub use self::remote_configuration::fragment_export::FragmentExporter;
+pub use self::remote_configuration::fragment_export::{FragmentExporter, fragment_keys};
 pub use self::remote_configuration::{
     ConfigInventory, ExportedConfig, ExportedFileTimes, ExportedProviderConfig, FragmentContents,
     FragmentDecoder, ObjectDifference, ProviderListError, WireFormatVersion, assemble_providers,

@@ -1,6 +1,7 @@
 //! The readiness rule, which `/ping` and the hooks share.
 //!
 //! A starting node is ready once it has a site to serve, or once every provider has delivered.
+//! In a cluster, it must also serve the sites that its ready peers have from shared catalogs.
 //! Orchestrators replace working nodes as soon as new ones are ready. A node stays ready, because a
 //! provider that fails later keeps its last configuration.
 // Traefik: is ready before its providers have delivered.

@@ -8,7 +8,7 @@ pub(crate) mod fragment_export;
 mod fragments;
 mod inventory;
 mod optional_fields;
-mod rejections;
+pub(crate) mod rejections;
 mod router_access;
 mod srv_marker;
 
@@ -132,6 +132,11 @@ pub struct ExportedConfig {
 pub type ExportedFileTimes = Vec<(PathBuf, Option<SystemTime>)>;
 
 impl ExportedProviderConfig {
+    /// Returns a provider without objects.
+    pub fn empty(provider: &str) -> Self {
+        Self { provider: provider.to_owned(), ..Self::default() }
+    }
+
     /// Points middlewares at the files received with the configuration. `files` returns a
     /// middleware's files, keyed by their names in its settings.
     pub fn remap_files<'a>(
@@ -194,4 +199,4 @@ pub fn modified_at(file: &std::path::Path) -> Option<SystemTime> {
 }
 
 /// The provider that carries the shared `default` objects.
-const SHARED_PROVIDER: &str = "file";
+pub(crate) const SHARED_PROVIDER: &str = "file";

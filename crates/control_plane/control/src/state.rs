@@ -41,6 +41,8 @@ pub struct ControlPlaneState {
     pub updates: Arc<[Arc<MergedProviderConfig>]>,
     /// On a data node, the received configurations that are active.
     pub remote_configs: Arc<Vec<ExportedProviderConfig>>,
+    /// On a control node, the copies that stand in for catalogs which have not delivered yet.
+    pub borrowed_configs: Arc<Vec<ExportedProviderConfig>>,
     /// Entry points requested by providers, in addition to those of the static configuration.
     pub requested_entry_points: Arc<EntryPointsByName>,
     /// The evaluation to export to data nodes; see [`ControlPlaneState::export`].

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::static_config::StaticConfiguration;
 use node::data_node::{self, DataNode};
-use node::{cluster_findings, config_drift};
+use node::{cluster_findings, config_drift, peer_catalogs};
 
 use crate::state_and_builtins::ProcessState;
 
@@ -24,6 +24,8 @@ pub(super) async fn start(configuration: &StaticConfiguration, process: &mut Pro
             (Some(node.subscribe_provider_configs()), Some(node.cert_caches()));
         tokio::spawn(node.run(state));
     } else {
+        process.peer_catalogs =
+            peer_catalogs::subscribe(&cluster, configuration, state.clone()).await;
         process.cluster_access_rules = Some(node::access_rules::subscribe(&cluster));
         tokio::spawn(config_drift::monitor(cluster.clone(), state.clone()));
         let editor = Arc::clone(&process.editor);

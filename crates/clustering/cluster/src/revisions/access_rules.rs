@@ -50,7 +50,7 @@ pub(super) fn is_weaker(
 
 /// Returns the keys of the deployed routers above those with access control. They are shared with
 /// the rules, since a child router does not say which site it protects.
-pub(super) fn ancestor_keys<'a>(
+fn ancestor_keys<'a>(
     objects: impl Iterator<Item = (&'a str, &'a ConfigObject)>,
     get: impl Fn(&str) -> Option<&'a ConfigObject>,
 ) -> BTreeSet<String> {
@@ -180,7 +180,11 @@ fn limit_size(rule: &Arc<Entry>) -> Arc<Entry> {
     let options =
         json!({"default": {"clientAuth": {"clientAuthType": "RequireAndVerifyClientCert"}}});
     let fragment = json!({"provider": "file", "configuration": {"tls": {"options": options}}});
-    let lineage = Lineage { revision: rule.lineage.revision, ..Lineage::default() };
+    let lineage = Lineage {
+        revision: rule.lineage.revision,
+        commit: rule.lineage.commit,
+        ..Lineage::default()
+    };
     Entry::new(Arc::clone(&rule.key), Some(ConfigObject::new(fragment.to_string().into())), lineage)
 }
 

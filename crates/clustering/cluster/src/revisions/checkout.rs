@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::access_rules::is_implicit;
-use super::output::{AccessRules, ProviderDigests, is_deployed, split_object_key};
+use super::output::{AccessRules, FileId, ProviderDigests, is_deployed, split_object_key};
 use super::tree::{ABSENT, HISTORY_MAX, Revision};
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -17,6 +17,10 @@ pub(super) struct Checkout {
     /// By key.
     pub(super) divergences: BTreeMap<String, Divergence>,
     pub(super) digests: ProviderDigests,
+    /// `None` if an earlier release made the read.
+    pub(super) file_versions: Option<BTreeMap<FileId, u64>>,
+    /// The providers on which the node does not abstain.
+    pub(super) voting_providers: BTreeSet<String>,
     /// Whether the node has run an earlier release, so that its first read is no new deployment.
     pub(super) is_migrated: bool,
     /// Whether the read is from a backup, so that what differs in the next one is no change.
@@ -27,11 +31,20 @@ pub(super) struct Checkout {
 
 /// A value that this node has, and the head has not.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Divergence {
     pub(super) value: u64,
     /// How far this node has come in the object's history.
     pub(super) version: u64,
     pub(super) order: Order,
+    /// The head's number when the node received a pending value. A file without one never wins.
+    pub(super) received_in: Option<u64>,
+}
+
+impl Divergence {
+    pub(super) fn behind(value: u64, version: u64) -> Self {
+        Self { value, version, order: Order::Behind, received_in: None }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -41,8 +54,9 @@ pub(super) enum Order {
     Behind,
     /// The value lost the merge of a fork.
     Concurrent,
-    /// The node started with the value. It applies once no running node has the head's.
-    Unknown,
+    /// The node received the value after the head's. It waits for the other nodes to agree.
+    #[serde(rename = "unknown")]
+    Pending,
 }
 
 impl Checkout {
@@ -80,25 +94,25 @@ impl Checkout {
         let is_graft = old.header.origins != new.header.origins;
         for (key, old, new) in old.differences(new) {
             let [value, new_value] = [old, new].map(|it| it.map_or(ABSENT, |it| it.value()));
-            if value == new_value {
+            let version = old.map_or(0, |entry| entry.lineage.version);
+            let has_changed_back = new.is_some_and(|entry| entry.lineage.version > version + 1);
+            if value == new_value && !has_changed_back {
                 continue;
             }
             if is_graft && (old.is_none() || is_implicit(key)) {
                 self.initial_keys.insert(key.to_string());
             }
-            let version = old.map_or(0, |it| it.lineage.version);
             let has_lost = old.and(new).is_some_and(|new| {
                 let is_remembered = new.lineage.version < version + HISTORY_MAX as u64;
                 is_remembered && new.find_replaced(value, 0).is_none()
             });
             let divergence = match self.divergences.remove(&**key) {
-                Some(known) => Divergence { order: Order::Behind, ..known },
+                Some(known) => Divergence::behind(known.value, known.version),
                 None if has_lost => Divergence {
-                    value,
-                    version: version.saturating_sub(1),
                     order: Order::Concurrent,
+                    ..Divergence::behind(value, version.saturating_sub(1))
                 },
-                None => Divergence { value, version, order: Order::Behind },
+                None => Divergence::behind(value, version),
             };
             if divergence.value != new_value {
                 self.divergences.insert(key.to_string(), divergence);
@@ -110,16 +124,16 @@ impl Checkout {
     pub(super) fn reconsider_discovered(&mut self) {
         let all = self.divergences.iter_mut();
         for (_, divergence) in all.filter(|(key, _)| !is_deployed(split_object_key(key).0)) {
-            divergence.order = Order::Unknown;
+            divergence.order = Order::Pending;
         }
-    }
-
-    pub(super) fn unordered_keys(&self) -> impl Iterator<Item = &String> {
-        self.divergences.iter().filter(|(_, it)| it.order == Order::Unknown).map(|(key, _)| key)
     }
 
     /// Returns `true` while the files that a new node started with have not been accepted.
     pub(super) fn is_joining(&self) -> bool {
-        self.unordered_keys().any(|key| is_deployed(split_object_key(key).0))
+        self.divergences.iter().any(|(key, own)| {
+            own.order == Order::Pending
+                && is_deployed(split_object_key(key).0)
+                && (self.initial_keys.contains(key) || own.received_in.is_none())
+        })
     }
 }

@@ -1,40 +1,32 @@
 //! Decides what a read of the providers changes in the head.
 //!
-//! A node commits only what changed since its last read. A change to a value that lies ahead of the
-//! node in the object's history is a replay, and commits nothing. `takeover.rs` covers new nodes.
+//! A node that had the head's version of an object commits its change at once. It records any other
+//! difference with its order, which comes from events, and `agreement.rs` decides on it.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::access_rules::is_weaker;
 use super::checkout::{Checkout, Divergence, Order};
 use super::output::{
-    ProviderDigests, ProviderOutput, digest_key, is_deployed, is_derived, split_object_key,
+    FILE_PROVIDER, FileId, ProviderOutput, SourceKind, digest_key, is_deployed, is_derived,
+    split_object_key,
 };
-use super::tree::{ABSENT, ConfigObject, Entry, HISTORY_MAX, Lineage, Revision, fingerprint};
-
-/// What another running control node's providers deliver.
-#[derive(Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct PeerOutput {
-    pub(super) digests: ProviderDigests,
-    pub(super) is_joining: bool,
-}
-
-/// Returns `true` if a running node stands for another version of a provider's objects.
-pub(super) fn is_disputed(provider: &str, own: &ProviderDigests, peers: &[PeerOutput]) -> bool {
-    let established = peers.iter().filter(|it| !(it.is_joining && is_deployed(provider)));
-    established.filter_map(|it| it.digests.get(provider)).any(|it| Some(it) != own.get(provider))
-}
+use super::tree::{ConfigObject, Entry, HISTORY_MAX, Lineage, Revision, fingerprint};
+use super::vote::Vote;
 
 /// A commit in preparation.
 pub(super) struct Commit<'a> {
     pub(super) head: &'a Revision,
     pub(super) output: &'a ProviderOutput,
-    pub(super) peers: &'a [PeerOutput],
+    /// Of the other running control nodes.
+    pub(super) votes: &'a [Vote],
+    before: &'a Checkout,
     pub(super) checkout: Checkout,
-    /// The keys that get this node's value, and whether it is tentative.
-    pub(super) writes: BTreeMap<String, bool>,
+    /// The providers in which the node only follows a running peer through changes that it has missed.
+    replaying: BTreeSet<&'a str>,
+    /// The keys that get this node's value.
+    writes: BTreeSet<String>,
     /// Whether it replaces a value that this node never had.
     pub(super) is_contested: bool,
 }
@@ -42,110 +34,258 @@ pub(super) struct Commit<'a> {
 impl<'a> Commit<'a> {
     pub(super) fn prepare(
         head: &'a Revision,
-        before: &Checkout,
+        before: &'a Checkout,
         output: &'a ProviderOutput,
-        peers: &'a [PeerOutput],
+        votes: &'a [Vote],
     ) -> Self {
         let checkout = Checkout {
             digests: output.digests.clone(),
-            is_migrated: before.is_migrated,
+            file_versions: Some(output.files.versions.clone()),
             ..Checkout::default()
         };
-        let mut commit =
-            Self { head, output, peers, checkout, writes: BTreeMap::new(), is_contested: false };
+        let writes = BTreeSet::new();
+        let mut commit = Self {
+            head,
+            output,
+            votes,
+            before,
+            checkout,
+            replaying: BTreeSet::new(),
+            writes,
+            is_contested: false,
+        };
+        commit.replaying = commit.find_replaying_providers();
         let removed = head.objects().filter(|(key, _)| !output.objects.contains_key(*key));
-        let own = output.objects.iter().map(|(key, it)| (key.as_str(), Some(it)));
+        let own = output.objects.iter().map(|(key, object)| (key.as_str(), Some(object)));
+        let mut changes = Vec::new();
         let mut reclassified = Vec::new();
         for (key, object) in own.chain(removed.map(|(key, _)| (key, None))) {
-            let (entry, value) = (head.get(key), fingerprint(object));
-            match entry {
-                Some(entry) if entry.value() == value => {
-                    let is_protected = object.and_then(|it| it.is_protected);
-                    reclassified.extend((entry.is_protected() != is_protected).then_some(key));
-                }
-                _ if !before.belongs_to(head) => commit.read_first(key, value),
-                _ if differs_from_backup(before, key, value) => commit.read_first(key, value),
-                _ => commit.read_again(key, value, before),
+            let value = fingerprint(object);
+            if let Some(entry) = head.get(key).filter(|entry| entry.value() == value) {
+                let is_protected = object.and_then(|object| object.is_protected);
+                reclassified.extend((entry.is_protected() != is_protected).then_some(key));
+            } else if commit.is_first_read(key, value) {
+                commit.read_first(key);
+            } else if let Some(last) = before.divergences.get(key) {
+                commit.read_again(key, *last);
+            } else {
+                changes.push(key);
             }
         }
-        commit.take_over();
+        commit.apply_changes(&changes);
+        commit.apply_agreement();
         // A router's access control also changes with its middlewares.
         if !commit.writes.is_empty() {
             reclassified
                 .retain(|key| commit.checkout.divergences.is_empty() || !commit.exposes(key));
-            commit.writes.extend(reclassified.into_iter().map(|key| (key.to_owned(), false)));
+            commit.writes.extend(reclassified.into_iter().map(str::to_owned));
         }
-        let is_initial =
-            |key: &&String| before.may_lack_files(head) || before.initial_keys.contains(*key);
-        commit.checkout.initial_keys =
-            commit.checkout.divergences.keys().filter(is_initial).cloned().collect();
-        if (before.is_joining() || before.is_new_to(head)) && !commit.checkout.is_joining() {
-            commit.confirm_additions();
-        }
+        let initial = commit.checkout.divergences.keys().filter(|key| commit.is_initial(key));
+        commit.checkout.initial_keys = initial.cloned().collect();
         commit
     }
 
-    /// Returns `true` if a provider's whole output lies ahead of this node in its history.
-    fn is_replayed_output(&self, provider: &str, before: &Checkout) -> bool {
-        let key = digest_key(provider);
-        let (value, last) = (fingerprint(self.own(&key)), before.divergences.get(&key));
-        self.head
-            .get(&key)
-            .zip(last)
-            .is_some_and(|(it, last)| it.find_replaced(value, last.version).is_some())
-    }
-
-    fn read_again(&mut self, key: &str, value: u64, before: &Checkout) {
-        let (entry, provider) = (self.head.get(key), split_object_key(key).0);
-        let Some(&last) = before.divergences.get(key) else {
-            // The object may have changed and changed back while this node lagged.
-            let replayed = entry.and_then(|it| it.find_replaced(value, 0));
-            match replayed.filter(|_| self.is_replayed_output(provider, before)) {
-                Some(version) => {
-                    self.hold(key, Divergence { value, version, order: Order::Behind })
+    /// Returns `true` if the last read does not tell whether this value is a change.
+    fn is_first_read(&self, key: &str, value: u64) -> bool {
+        let last = self.before.divergences.get(key);
+        !self.before.belongs_to(self.head)
+            || match SourceKind::of_key(key) {
+                SourceKind::Deployed => {
+                    self.before.is_restored && last.is_none_or(|last| last.value != value)
                 }
-                None => _ = self.writes.insert(key.to_owned(), false),
+                SourceKind::Catalog => {
+                    let provider = split_object_key(key).0;
+                    last.is_some()
+                        && self.has_changed(provider)
+                        && !self.before.digests.contains_key(provider)
+                }
+                SourceKind::Local => false,
             }
+    }
+
+    fn read_first(&mut self, key: &str) {
+        let may_add = self.head.is_empty() || !is_deployed(split_object_key(key).0);
+        if may_add && self.head.get(key).is_none() {
+            self.writes.insert(key.to_owned());
             return;
-        };
-        let is_disputed = is_disputed(provider, &self.output.digests, self.peers);
-        let mut next = Divergence { value, ..last };
-        let is_written = if value != last.value {
-            let replayed = entry.and_then(|it| it.find_replaced(value, last.version));
-            if let Some(version) = replayed.filter(|_| is_deployed(provider) || is_disputed) {
-                return self.hold(key, Divergence { value, version, order: Order::Behind });
+        }
+        let mut own = self.received_now(key, 0);
+        // An upgrade deploys no files, and a backup does not have all of them.
+        if self.before.is_migrated || self.before.is_restored && self.is_loss(key) {
+            own.received_in = None;
+        }
+        self.hold(key, own);
+    }
+
+    /// Handles an object whose last value already differed from the head's.
+    fn read_again(&mut self, key: &str, last: Divergence) {
+        let provider = split_object_key(key).0;
+        let entry = self.head.get(key);
+        let received = self.received_now(key, last.version);
+        let adds_protection =
+            is_weaker(key, entry.and_then(|entry| entry.object.as_ref()), self.own(key));
+        if received.value != last.value {
+            if self.replaying.contains(provider) {
+                let version = self.find_replaced(key, &last).unwrap_or(last.version);
+                self.hold(key, Divergence::behind(received.value, version));
+            } else if is_deployed(provider) && !adds_protection
+                || self.exposes(key)
+                || self.may_lack(key)
+            {
+                self.hold(key, received);
+            } else {
+                self.overwrite(key);
             }
-            // A change on top of a missed one may bring back a user or key.
-            let has_credentials = key.contains(".middlewares/") || key.starts_with("file/files/");
-            let is_edit = value != ABSENT && entry.is_some_and(|it| it.object.is_some());
-            !(has_credentials && is_edit && is_deployed(provider) && is_disputed)
         } else if last.order == Order::Concurrent {
-            next.order = Order::Behind;
-            if is_weaker(key, entry.and_then(|it| it.object.as_ref()), self.own(key)) {
-                self.writes.insert(key.to_owned(), false);
-                return;
+            if adds_protection {
+                self.writes.insert(key.to_owned());
+            } else if self.is_contradicted(key, last.value) || self.exposes(key) {
+                self.hold(key, Divergence::behind(last.value, last.version));
+            } else {
+                // The node that wrote the winner may never come back to correct it.
+                self.hold(key, received);
             }
-            // The node that wrote the winner may never come back to correct it.
-            !is_disputed
-        } else {
+        } else if self.is_delivered_again(key) && !self.lags(provider) {
+            self.hold(key, received);
+        } else if provider == "docker"
+            && entry.is_none_or(|entry| entry.object.is_none())
+            && !self.output.failing_providers.contains(provider)
+        {
             // A container that has stopped on another node's engine still runs on this one's.
-            provider == "docker"
-                && entry.is_none_or(|it| it.object.is_none())
-                && !self.output.failing_providers.contains(provider)
-        };
-        match is_written && !self.exposes(key) {
-            true => self.overwrite(key),
-            false => self.hold(key, next),
+            self.overwrite(key);
+        } else {
+            self.hold(key, last);
         }
     }
 
-    /// Makes the head equal to this node's output.
-    pub(super) fn overwrite_all(&mut self) {
-        for key in std::mem::take(&mut self.checkout.divergences).keys() {
-            self.overwrite(key);
+    /// Commits the changes to objects of which this node had the head's version. A deployment is
+    /// committed whole or not at all: a part of it could lack protection that both versions have.
+    fn apply_changes(&mut self, changes: &[&'a str]) {
+        let mut waiting = BTreeSet::new();
+        for (key, last) in &self.before.divergences {
+            let provider = split_object_key(key).0;
+            let own = self.checkout.divergences.get(key);
+            if own.is_some_and(|own| own.value != last.value)
+                && is_deployed(provider)
+                && !is_derived(key)
+            {
+                waiting.insert(provider);
+            }
         }
-        self.checkout.initial_keys.clear();
-        self.confirm_additions();
+        let mut lacks_routes = !self.output.borrowed_providers.is_empty();
+        for key in changes {
+            let provider = split_object_key(key).0;
+            let is_unreliable = self.output.failing_providers.contains(provider)
+                || self.output.files.may_have_vanished;
+            if is_unreliable && SourceKind::of(provider) != SourceKind::Local && self.may_lack(key)
+            {
+                waiting.insert(provider);
+                lacks_routes = true;
+            }
+        }
+        for key in changes {
+            let provider = split_object_key(key).0;
+            let version = self.head.get(key).map_or(0, |entry| entry.lineage.version);
+            let received = self.received_now(key, version);
+            if self.replaying.contains(provider) && is_deployed(provider) {
+                self.hold(key, Divergence::behind(received.value, version));
+            } else if waiting.contains(provider) || lacks_routes && self.is_dependent_loss(key) {
+                self.hold(key, received);
+            } else {
+                self.writes.insert((*key).to_owned());
+            }
+        }
+    }
+
+    /// A lagging node replays if the cluster has already replaced its whole new output, or each new
+    /// value of the objects in which it lags.
+    fn find_replaying_providers(&self) -> BTreeSet<&'a str> {
+        let mut replayed = BTreeSet::new();
+        let mut replayed_whole = BTreeSet::new();
+        let mut novel = BTreeSet::new();
+        for (key, last) in &self.before.divergences {
+            let provider = split_object_key(key).0;
+            let value = fingerprint(self.own(key));
+            if value == last.value || self.head.get(key).is_some_and(|entry| entry.value() == value)
+            {
+                continue;
+            }
+            match self.find_replaced(key, last) {
+                Some(_) if *key == digest_key(provider) => replayed_whole.insert(provider),
+                _ if is_derived(key) => continue,
+                Some(_) => replayed.insert(provider),
+                None => novel.insert(provider),
+            };
+        }
+        let providers = replayed.difference(&novel).chain(&replayed_whole).copied();
+        providers.filter(|provider| self.lags(provider)).collect()
+    }
+
+    /// Returns the version after this node's last one at which the cluster had its new value.
+    fn find_replaced(&self, key: &str, last: &Divergence) -> Option<u64> {
+        self.head.get(key)?.find_replaced(fingerprint(self.own(key)), last.version)
+    }
+
+    /// Returns `true` if a running peer has neither this node's last output nor its new one.
+    fn lags(&self, provider: &str) -> bool {
+        self.votes.iter().any(|vote| {
+            !vote.has_stopped
+                && vote.differs(provider, &self.before.digests)
+                && vote.differs(provider, &self.output.digests)
+        })
+    }
+
+    /// Returns `true` if the source of an unchanged object has changed since the last read.
+    fn is_delivered_again(&self, key: &str) -> bool {
+        let provider = split_object_key(key).0;
+        if provider != FILE_PROVIDER || is_derived(key) {
+            return SourceKind::of(provider) != SourceKind::Local && self.has_changed(provider);
+        }
+        let known = self.file_of(key).zip(self.before.file_versions.as_ref());
+        known.is_some_and(|(file, old)| old.get(&file) != self.output.files.versions.get(&file))
+    }
+
+    fn has_changed(&self, provider: &str) -> bool {
+        self.before.digests.get(provider) != self.output.digests.get(provider)
+    }
+
+    fn received_now(&self, key: &str, version: u64) -> Divergence {
+        Divergence {
+            value: fingerprint(self.own(key)),
+            version,
+            order: Order::Pending,
+            received_in: Some(self.head.header.number),
+        }
+    }
+
+    /// Makes the head equal to this node's output, except for the catalogs that it has borrowed.
+    pub(super) fn overwrite_all(&mut self) {
+        let borrowed = &self.output.borrowed_providers;
+        let is_borrowed = |key: &str| {
+            borrowed.contains(split_object_key(key).0)
+                || !borrowed.is_empty() && self.is_dependent_loss(key)
+        };
+        let keys = self.checkout.divergences.keys().filter(|key| !is_borrowed(key));
+        for key in keys.cloned().collect::<Vec<_>>() {
+            self.overwrite(&key);
+            self.checkout.initial_keys.remove(&key);
+        }
+    }
+
+    /// Returns `true` if this node has differed in an object since it joined.
+    pub(super) fn is_initial(&self, key: &str) -> bool {
+        self.before.may_lack_files(self.head) || self.before.initial_keys.contains(key)
+    }
+
+    /// Returns the file that defines an object on this node, or else in the head.
+    pub(super) fn file_of(&self, key: &str) -> Option<FileId> {
+        self.output.files.by_key.get(key).copied().or(self.head_file(key))
+    }
+
+    /// Returns the file that the head's version of an object came from.
+    pub(super) fn head_file(&self, key: &str) -> Option<FileId> {
+        let entry = self.head.get(key).filter(|_| split_object_key(key).0 == FILE_PROVIDER)?;
+        FileId::new(entry.lineage.commit as u32)
     }
 
     pub(super) fn own(&self, key: &str) -> Option<&'a ConfigObject> {
@@ -156,14 +296,14 @@ impl<'a> Commit<'a> {
         is_weaker(key, self.own(key), self.head.get(key).and_then(|it| it.object.as_ref()))
     }
 
-    pub(super) fn hold(&mut self, key: &str, divergence: Divergence) {
+    fn hold(&mut self, key: &str, divergence: Divergence) {
         self.checkout.divergences.insert(key.to_owned(), divergence);
     }
 
     pub(super) fn overwrite(&mut self, key: &str) {
         self.is_contested |= !is_derived(key);
         self.checkout.divergences.remove(key);
-        self.writes.insert(key.to_owned(), false);
+        self.writes.insert(key.to_owned());
     }
 
     /// Returns the new head, and this node's differences from it.
@@ -177,7 +317,7 @@ impl<'a> Commit<'a> {
         }
         header.number += 1;
         let commit = self.output.digests.values().fold(0, |all, it| all ^ it);
-        let changes = self.writes.iter().map(|(key, &is_tentative)| {
+        let changes = self.writes.iter().map(|key| {
             // A dropped tombstone had no higher version than the horizon.
             let (mut version, mut history) = (header.horizon, Vec::new());
             if let Some(old) = self.head.get(key) {
@@ -185,11 +325,15 @@ impl<'a> Commit<'a> {
                 history.push((version, old.value()));
                 history.drain(..history.len().saturating_sub(HISTORY_MAX));
             }
+            let file = match self.own(key) {
+                Some(_) => self.output.files.by_key.get(key).copied(),
+                None => self.head_file(key),
+            };
             let lineage = Lineage {
                 version: version + 1,
                 revision: header.number,
-                commit,
-                is_tentative,
+                commit: (commit << 32) | u64::from(file.map_or(0, FileId::get)),
+                is_tentative: false,
                 history,
             };
             let entry = Entry::new(key.as_str().into(), self.own(key).cloned(), lineage);
@@ -198,13 +342,6 @@ impl<'a> Commit<'a> {
         let changes = changes.collect();
         (self.head.with_changes(header, changes).limit_tombstones(TOMBSTONES_MAX), self.checkout)
     }
-}
-
-/// A restored node may lack the files that its backup has no copy of. `value` is not the head's.
-fn differs_from_backup(before: &Checkout, key: &str, value: u64) -> bool {
-    before.is_restored
-        && is_deployed(split_object_key(key).0)
-        && before.divergences.get(key).is_none_or(|last| last.value != value)
 }
 
 const TOMBSTONES_MAX: usize = 20_000;

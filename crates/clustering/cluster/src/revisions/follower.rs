@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use clients::OutboundHttpClient;
 use http::StatusCode;
@@ -13,8 +14,9 @@ use tokio::task::spawn_blocking;
 use super::delta::encode_between;
 use super::log_file::LogFile;
 use super::output::describe;
-use super::transfer::{Relay, Summary, TransferError, fetch, post};
+use super::transfer::{Relay, Summary, TransferError, fetch, fetch_summary, post};
 use super::tree::Revision;
+use super::vote::RecentVotes;
 
 /// The configuration that a data node is to serve.
 #[derive(Clone, Default)]
@@ -47,6 +49,8 @@ pub(crate) struct Follower {
     state: Mutex<State>,
     /// The sealed notice of each removed control node, by member ID.
     removals: Mutex<BTreeMap<u64, Arc<str>>>,
+    /// The sealed vote of each control node, by member ID.
+    votes: RecentVotes<u64, String>,
 }
 
 #[derive(Clone, Default)]
@@ -75,7 +79,13 @@ impl Follower {
             false => ReceivedConfig::Revision(revision.clone()),
         });
         let state = Mutex::new(State { revision, seal, disk_error: None });
-        Arc::new(Self { received, file: Mutex::new(file), state, removals: Mutex::default() })
+        Arc::new(Self {
+            received,
+            file: Mutex::new(file),
+            state,
+            removals: Mutex::default(),
+            votes: RecentVotes::default(),
+        })
     }
 
     fn lock_state(&self) -> MutexGuard<'_, State> {
@@ -104,6 +114,7 @@ impl Follower {
                 let reason = "its control node was removed".to_owned();
                 return Err(SyncError::Rejected { name: head.name(), reason });
             }
+            self.exchange_votes(client, &summary).await;
             let State { revision: own, seal, .. } = self.lock_state().clone();
             if !head.descends_from(&own) {
                 let rejected = |reason| SyncError::Rejected { name: head.name(), reason };
@@ -130,6 +141,26 @@ impl Follower {
             }
         }
         Err(TransferError::Timeout.into())
+    }
+
+    /// Learns a control node's vote without moving to its head.
+    pub(crate) async fn fetch_vote(&self, client: &OutboundHttpClient) {
+        let known_id = self.lock_state().revision.id.clone();
+        if let Ok(summary) = fetch_summary(client, known_id).await {
+            self.exchange_votes(client, &summary).await;
+        }
+    }
+
+    /// Tells a control node which others run, so that it does not take a partition for their stop.
+    async fn exchange_votes(&self, client: &OutboundHttpClient, summary: &Summary) {
+        let Some((member, vote)) = summary.member.zip(summary.vote.clone()) else { return };
+        self.votes.insert(member, vote);
+        let mut others = self.votes.younger_than(VOTE_AGE_MAX);
+        others.remove(&member);
+        for vote in others.into_values() {
+            // The control node refuses the vote of a removed node, or of one with another secret.
+            let _ = tokio::time::timeout(VOTE_AGE_MAX, post(client, "vote", vote.into())).await;
+        }
     }
 
     /// Returns the notice for a control node that was removed. Otherwise records its removals.
@@ -203,6 +234,8 @@ fn check_takeover(own: &Revision, head: &Revision) -> Result<(), String> {
     }
 }
 
+/// A little longer than the interval at which a data node bridges a partition.
+const VOTE_AGE_MAX: Duration = Duration::from_millis(1500);
 const ATTEMPTS_MAX: usize = 3;
 /// The largest request that a control node reads.
 const RELAY_BYTES_MAX: usize = 64 << 20;

@@ -1,7 +1,7 @@
 //! A control node's head: it commits the output of its providers, merges other nodes' revisions,
 //! and serves the result.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 
 use super::access_rules::StoredRules;
 use super::checkout::Checkout;
-use super::commit::{Commit, PeerOutput, is_disputed};
+use super::commit::Commit;
 use super::delta::Delta;
 use super::log_file::LogFile;
 use super::output::{
@@ -24,8 +24,10 @@ use super::output::{
 use super::seal::{self, RemovalNotice};
 use super::transfer::{ObjectsRequest, PAGE_BYTES, Relay, Summary};
 use super::tree::Revision;
+use super::vote::{RecentVotes, Vote};
 use crate::Cluster;
 use crate::config_status::abridge;
+use crate::peer_table::LIVENESS_TIMEOUT;
 
 pub(crate) struct Head {
     /// Locked only on blocking threads.
@@ -33,6 +35,10 @@ pub(crate) struct Head {
     pub(super) view: watch::Sender<View>,
     pub(super) access_rules: watch::Sender<AccessRules>,
     pub(super) is_served: AtomicBool,
+    /// Whether this process has merged a peer's head, or found it equal to its own.
+    pub(super) has_fetched: AtomicBool,
+    /// From data nodes, by the name of the control node.
+    relayed_votes: RecentVotes<String, Vote>,
 }
 
 struct Writer {
@@ -42,6 +48,9 @@ struct Writer {
     stored_rules: Arc<StoredRules>,
     file: LogFile,
     contested_since: Option<Instant>,
+    is_starting: bool,
+    /// The peers that refused a connection at the last read, until it is committed.
+    stopped_peers: BTreeSet<String>,
 }
 
 /// The result of the last update.
@@ -61,14 +70,19 @@ pub(super) struct View {
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Announcement {
     pub(super) revision: String,
-    pub(super) output: PeerOutput,
+    pub(super) output: Vote,
     pub(super) held_back: Vec<String>,
 }
 
 pub(super) enum Update {
     /// The peers have changed, or time has passed.
     Retry,
-    Read(Arc<ProviderOutput>),
+    Read {
+        output: Arc<ProviderOutput>,
+        stopped_peers: BTreeSet<String>,
+    },
+    /// These providers keep the node from its first read.
+    Abstain(BTreeSet<String>),
     /// `is_trunk` decides which one is grafted onto the other, if they are unrelated.
     Merge {
         other: Revision,
@@ -92,6 +106,8 @@ impl Head {
             stored_rules: Arc::default(),
             file,
             contested_since: None,
+            is_starting: true,
+            stopped_peers: BTreeSet::new(),
         };
         let access_rules = watch::Sender::new(writer.checkout.unconfirmed_access_rules(&head));
         let view = View { head, announcement: writer.announcement(&[]), ..View::default() };
@@ -100,6 +116,8 @@ impl Head {
             view: watch::Sender::new(view),
             access_rules,
             is_served: false.into(),
+            has_fetched: false.into(),
+            relayed_votes: RecentVotes::default(),
         }
     }
 
@@ -132,14 +150,18 @@ impl Head {
 
 impl Writer {
     /// Returns `true` if the output has been committed.
-    fn apply(&mut self, update: Update, peers: &[PeerOutput], is_alone: bool) -> bool {
+    fn apply(&mut self, update: Update, peers: &[Vote], is_alone: bool) -> bool {
         let is_overwrite = matches!(update, Update::Overwrite);
         let mut may_wait = !is_alone && !is_overwrite;
         match update {
             Update::Retry | Update::Overwrite => {}
             Update::StoredRules(rules) => self.stored_rules = rules,
             Update::MemberRemoved => self.checkout.reconsider_discovered(),
-            Update::Read(output) => {
+            Update::Abstain(providers) => {
+                self.checkout.voting_providers.retain(|provider| !providers.contains(provider));
+                self.is_starting = false;
+            }
+            Update::Read { output, .. } => {
                 if self.output.replace(output).is_none() {
                     self.checkout.reconsider_discovered();
                 }
@@ -172,6 +194,8 @@ impl Writer {
         }
         (self.head, self.checkout) = commit.finish();
         self.contested_since = None;
+        self.is_starting = false;
+        self.stopped_peers.clear();
         true
     }
 
@@ -196,16 +220,19 @@ impl Writer {
         }
     }
 
-    fn announcement(&self, peers: &[PeerOutput]) -> Announcement {
+    fn announcement(&self, peers: &[Vote]) -> Announcement {
         let Checkout { divergences, digests, .. } = &self.checkout;
         // Nodes with their own Docker engines are expected to differ.
         let held_back = divergences.keys().filter(|key| {
             let provider = split_object_key(key).0;
-            !is_derived(key) && (is_deployed(provider) || !is_disputed(provider, digests, peers))
+            let is_disputed = || peers.iter().any(|vote| vote.differs(provider, digests));
+            !is_derived(key) && (is_deployed(provider) || !is_disputed())
         });
+        let mut vote = Vote::new(&self.checkout);
+        vote.is_starting = self.is_starting;
         Announcement {
             revision: self.head.name(),
-            output: PeerOutput { digests: digests.clone(), is_joining: self.checkout.is_joining() },
+            output: vote,
             held_back: abridge(held_back.map(|key| describe(key))),
         }
     }
@@ -217,6 +244,17 @@ pub(super) fn announcements(cluster: &Cluster) -> Vec<(String, Announcement)> {
     all.filter_map(|(name, it)| Some((name, serde_json::from_value(it?).ok()?))).collect()
 }
 
+/// Returns the votes of the other control nodes that this node or a data node reaches.
+pub(super) fn votes(cluster: &Cluster, stopped_peers: &BTreeSet<String>) -> Vec<Vote> {
+    let mut votes: BTreeMap<_, _> = cluster.head.relayed_votes.younger_than(LIVENESS_TIMEOUT);
+    votes.remove(&cluster.node_name());
+    for (name, Announcement { output: mut vote, .. }) in announcements(cluster) {
+        vote.has_stopped = stopped_peers.contains(&name);
+        votes.insert(name, vote);
+    }
+    votes.into_values().collect()
+}
+
 /// Stores the result before any node sees it. Returns `true` if the output has been committed.
 pub(super) async fn update(cluster: &Cluster, update: Update) -> bool {
     let cluster = cluster.clone();
@@ -225,9 +263,13 @@ pub(super) async fn update(cluster: &Cluster, update: Update) -> bool {
         if cluster.data_nodes.is_retired() {
             return false;
         }
-        let peers: Vec<_> = announcements(&cluster).into_iter().map(|it| it.1.output).collect();
+        if let Update::Read { stopped_peers, .. } = &update {
+            writer.stopped_peers.clone_from(stopped_peers);
+        }
+        let peers = votes(&cluster, &writer.stopped_peers);
+        let is_alone = peers.is_empty() && cluster.membership.list().len() <= 1;
         let (id, checkout) = (writer.head.id.clone(), writer.checkout.clone());
-        let is_committed = writer.apply(update, &peers, cluster.membership.list().len() <= 1);
+        let is_committed = writer.apply(update, &peers, is_alone);
         if id != writer.head.id || checkout != writer.checkout || writer.file.error.is_some() {
             writer.file.store(&writer.head, &writer.checkout);
         }
@@ -266,6 +308,10 @@ pub(crate) async fn handle_request(
         "head" => serve_summary(cluster, &body),
         "objects" => run_blocking(cluster, body, serve_objects).await,
         "removal" => RemovalNotice::apply(cluster, &body).map(|()| Vec::new()),
+        "vote" => seal::open_vote(cluster, &body).map(|(name, vote)| {
+            cluster.head.relayed_votes.insert(name, vote);
+            Vec::new()
+        }),
         "relay" => merge_relayed(cluster, body).await,
         _ => Err(StatusCode::NOT_FOUND),
     };
@@ -289,6 +335,8 @@ fn serve_summary(cluster: &Cluster, known_id: &[u8]) -> Result<Vec<u8>, StatusCo
     let mut summary =
         Summary::new(&head, known_id, seal, cluster.head.is_served.load(Ordering::Relaxed));
     summary.member = Some(cluster.membership.member_id);
+    let vote = cluster.head.view.borrow().announcement.output.clone();
+    summary.vote = Some(seal::seal_vote(cluster, &vote)?);
     summary.removals = RemovalNotice::new(cluster);
     Ok(serde_json::to_vec(&summary).unwrap_or_default())
 }

@@ -5,12 +5,13 @@
 //! changes nothing. No clock takes part in that order, and neither does `cluster.store`.
 //!
 //! - Without I/O: `tree.rs`, `merge.rs`, `delta.rs`; `checkout.rs` and `commit.rs` decide what a
-//!   control node's providers change, and `takeover.rs` those of a new node
+//!   control node's providers change, and `agreement.rs` what wins by the nodes' votes (`vote.rs`)
 //! - On disk and on the wire: `log_file.rs`, `transfer.rs`, `seal.rs`
 //! - In the replicated store: `access_rules.rs`
 //! - Control nodes: `head.rs`, `peer_sync.rs`. Data nodes: `follower.rs`
 
 pub(crate) mod access_rules;
+mod agreement;
 mod checkout;
 mod commit;
 mod delta;
@@ -21,8 +22,8 @@ mod merge;
 pub(crate) mod output;
 pub(crate) mod peer_sync;
 mod seal;
-mod takeover;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transfer;
 pub(crate) mod tree;
+mod vote;

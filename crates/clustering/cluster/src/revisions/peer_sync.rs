@@ -1,19 +1,19 @@
 //! Keeps the heads of the control nodes equal. Heartbeats name each node's head, and a node fetches
 //! and merges those that differ from its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use clients::OutboundHttpClient;
+use clients::{HttpRequestError, OutboundHttpClient};
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::access_rules::{RECORD_PREFIX, StoredRules};
-use super::head::{TOPIC, Update, announcements, update};
+use super::head::{TOPIC, Update, announcements, update, votes};
 use super::output::{AccessRules, ProviderOutput};
 use super::transfer::{TransferError, fetch};
 use super::tree::Revision;
@@ -24,8 +24,34 @@ use crate::membership::{NodeInfo, NodeStatus};
 impl Cluster {
     /// Commits what has changed since this control node's last read of its providers.
     pub async fn commit_output(&self, output: Arc<ProviderOutput>) {
-        self.fetch_peer_heads(FETCH_BEFORE_COMMIT_TIMEOUT).await;
-        update(self, Update::Read(output)).await;
+        let stopped_peers = self.fetch_peer_heads(FETCH_BEFORE_COMMIT_TIMEOUT).await;
+        update(self, Update::Read { output, stopped_peers }).await;
+    }
+
+    /// Lets the other nodes agree without this one, while these providers prevent its first commit.
+    pub async fn abstain(&self, providers: BTreeSet<String>) {
+        update(self, Update::Abstain(providers)).await;
+    }
+
+    /// Returns this control node's head, which includes the commits of its peers.
+    pub fn head_revision(&self) -> Revision {
+        self.head.view.borrow().head.clone()
+    }
+
+    /// Returns `true` if the head is more than what an earlier process has stored.
+    pub fn has_fetched_peer_head(&self) -> bool {
+        let own = self.head.view.borrow().head.name();
+        let is_equal = announcements(self).iter().any(|(_, peer)| peer.revision == own);
+        !own.is_empty() && (is_equal || self.head.has_fetched.load(Ordering::Relaxed))
+    }
+
+    /// Returns the providers that running control nodes of earlier releases have committed.
+    pub fn legacy_peer_providers(&self) -> BTreeSet<String> {
+        let votes = announcements(self).into_iter().map(|(_, announcement)| announcement.output);
+        votes
+            .filter(|vote| vote.providers.is_none())
+            .flat_map(|vote| vote.digests.into_keys())
+            .collect()
     }
 
     /// Makes this node's output the head. Returns its name, or `None` if there is no output.
@@ -39,11 +65,11 @@ impl Cluster {
         self.head.access_rules.subscribe()
     }
 
-    /// Gives a new or restored node those rules before its first request.
-    pub(crate) async fn fetch_first_head(&self) {
+    /// Gives a starting node the heads and announcements of its peers before its first request.
+    pub async fn fetch_first_head(&self) {
         let is_probed = || self.membership.lock_table().peers.iter().all(|it| it.is_probed);
         let probed = async {
-            while announcements(self).is_empty() && !is_probed() {
+            while !is_probed() {
                 sleep(Duration::from_millis(5)).await;
             }
         };
@@ -72,13 +98,16 @@ impl Cluster {
         });
     }
 
-    /// Avoids most forks. A slow peer's head is merged later.
-    async fn fetch_peer_heads(&self, time_limit: Duration) {
-        let peers = announcements(self);
-        let clients = peers.iter().filter_map(|(name, _)| client_for(self, name));
-        let fetches =
-            clients.map(|client| async move { merge_head(self, &client, &mut None).await });
-        let _ = timeout(time_limit, join_all(fetches)).await;
+    /// Avoids most forks. A slow peer's head is merged later. Returns the peers that refused the
+    /// connection.
+    async fn fetch_peer_heads(&self, time_limit: Duration) -> BTreeSet<String> {
+        let fetches = announcements(self).into_iter().map(|(name, _)| async move {
+            let client = client_for(self, &name)?;
+            let result = timeout(time_limit, merge_head(self, &client, &mut None)).await.ok()?;
+            matches!(result, Err(TransferError::Request(HttpRequestError::Connect { .. })))
+                .then_some(name)
+        });
+        join_all(fetches).await.into_iter().flatten().collect()
     }
 
     /// Returns the revision that this control node offers, unless its first read is still held back.
@@ -158,7 +187,7 @@ async fn follow_members(cluster: &Cluster) {
     let (mut known_outputs, mut known_names) = (Vec::new(), Vec::new());
     loop {
         sleep(INTERVAL).await;
-        let outputs: Vec<_> = announcements(cluster).into_iter().map(|it| it.1.output).collect();
+        let outputs = votes(cluster, &BTreeSet::new());
         let names = cluster.membership.control_node_names();
         let needs_retry = cluster.head.view.borrow().needs_retry;
         if known_names.iter().any(|it| !names.contains(it)) {
@@ -187,12 +216,14 @@ async fn merge_head(
     let own = || cluster.head.view.borrow().head.clone();
     let summary = fetch(client, partial.get_or_insert_with(own)).await?;
     let (own, other) = (own(), partial.take().unwrap_or_default());
+    let has_revision = !other.is_empty();
     if !own.descends_from(&other) {
         let is_served = cluster.head.is_served.load(Ordering::Relaxed);
         let is_trunk = (summary.is_served, other.header.number, &other.id)
             > (is_served, own.header.number, &own.id);
         update(cluster, Update::Merge { other, is_trunk }).await;
     }
+    cluster.head.has_fetched.fetch_or(has_revision, Ordering::Relaxed);
     Ok(())
 }
 

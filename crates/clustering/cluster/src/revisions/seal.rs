@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
+use super::vote::Vote;
 use crate::Cluster;
 
 /// The control nodes that were removed. A data node passes it to one that is cut off from the rest.
@@ -38,6 +39,17 @@ impl RemovalNotice {
         }
         Ok(())
     }
+}
+
+pub(super) fn seal_vote(cluster: &Cluster, vote: &Vote) -> Result<String, StatusCode> {
+    let json = serde_json::to_vec(&(cluster.node_name(), vote)).unwrap_or_default();
+    seal(cluster, VOTE, &STANDARD.encode(json))
+}
+
+/// Returns the name of a control node, and its vote.
+pub(super) fn open_vote(cluster: &Cluster, seal: &[u8]) -> Result<(String, Vote), StatusCode> {
+    let json = STANDARD.decode(open(cluster, VOTE, seal)?).unwrap_or_default();
+    serde_json::from_slice(&json).map_err(|_| StatusCode::BAD_REQUEST)
 }
 
 /// Seals a subject without spaces, and this node's member ID.
@@ -73,4 +85,5 @@ pub(super) fn open(cluster: &Cluster, kind: &str, seal: &[u8]) -> Result<String,
 
 /// Its subject is a revision's ID.
 pub(super) const REVISION: &str = "revision";
+const VOTE: &str = "vote";
 const REMOVAL: &str = "removal";

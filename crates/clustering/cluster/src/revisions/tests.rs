@@ -1,3 +1,5 @@
+mod histories;
+
 use bytes::Bytes;
 use http::StatusCode;
 use replication::{ReplicatedStore, StoreSettings};
@@ -6,28 +8,47 @@ use testkit::temp_dir::TempDir;
 
 use super::access_rules::{DEFAULT_TLS_KEY, StoredRules};
 use super::checkout::Checkout;
-use super::commit::{Commit, PeerOutput};
+use super::commit::Commit;
 use super::delta::{Delta, encode_between};
 use super::log_file::LogFile;
 use super::output::{ProviderOutput, is_derived, split_object_key};
 use super::transfer::{ObjectsRequest, Relay, Summary};
 use super::tree::{ConfigObject, Revision};
+use super::vote::Vote;
 use crate::{Cluster, NodeSettings};
 
-/// Each word is a name of one letter and a value. `m` is a middleware, `x` to `z` are routers of
-/// containers, and the rest are routers in files. A router with `!` has access control.
+/// Each word is a name of one letter and a value. `m` is a middleware, `u` and `v` are routers in a
+/// catalog, `x` to `z` are routers of containers, and the rest are routers in files. `k` has a file of
+/// its own. A router with `!` has access control. A trailing `?` is a file that fails to load.
 fn output(text: &str) -> ProviderOutput {
-    let objects = text.split_whitespace().map(|word| {
-        let (name, mut object) = (&word[..1], ConfigObject::new(word.to_owned().into()));
-        object.is_protected = (name != "m").then(|| word.contains('!'));
-        let section = match name {
+    let words = || text.trim_end_matches('?').split_whitespace();
+    let key = |word: &str| {
+        let section = match &word[..1] {
             "m" => "file/http.middlewares",
+            "u" | "v" => "nomad/http.routers",
             "x" | "y" | "z" => "docker/http.routers",
             _ => "file/http.routers",
         };
-        (format!("{section}/{name}"), object)
+        format!("{section}/{}", &word[..1])
+    };
+    let objects = words().map(|word| {
+        let mut object = ConfigObject::new(word.to_owned().into());
+        object.is_protected = (!word.starts_with('m')).then(|| word.contains('!'));
+        (key(word), object)
     });
-    ProviderOutput::new(objects.collect())
+    let mut output = ProviderOutput::new(objects.collect());
+    for word in words().filter(|word| key(word).starts_with("file/")) {
+        let file = if word.starts_with('k') { "k.yml" } else { "routes.yml" };
+        output.files.add(file, word, vec![key(word)]);
+    }
+    if text.ends_with('?') {
+        output.files.add("routes.yml", "?", Vec::new());
+    }
+    output.files.has_none_deployed = output.files.is_empty();
+    output.files.may_have_vanished = output.files.is_empty();
+    output.catalogs.insert("nomad".to_owned());
+    output.failing_providers.extend(text.ends_with('?').then(|| "file".to_owned()));
+    output
 }
 
 #[derive(Clone, Default)]
@@ -56,13 +77,14 @@ impl Node {
 
     /// Returns what data nodes get. `peer` is a running node.
     fn read(&mut self, text: &str, peer: Option<&Self>) -> String {
-        peer.inspect(|it| self.merge(&it.head));
-        let peer = peer.map(|it| PeerOutput {
-            digests: it.checkout.digests.clone(),
-            is_joining: it.checkout.is_joining(),
-        });
+        self.read_beside(text, peer.as_slice())
+    }
+
+    fn read_beside(&mut self, text: &str, peers: &[&Self]) -> String {
+        peers.iter().for_each(|peer| self.merge(&peer.head));
+        let votes: Vec<_> = peers.iter().map(|peer| Vote::new(&peer.checkout)).collect();
         let (head, checkout) =
-            Commit::prepare(&self.head, &self.checkout, &output(text), peer.as_slice()).finish();
+            Commit::prepare(&self.head, &self.checkout, &output(text), &votes).finish();
         assert!(head.descends_from(&self.head));
         *self = Self { head, checkout, text: text.to_owned() };
         let objects = self.head.objects().filter(|(key, _)| !is_derived(key));
@@ -93,9 +115,59 @@ fn a_replay_changes_nothing_but_a_revert_does() {
 fn a_node_that_missed_a_change_does_not_undo_it() {
     let (one, mut two) = pair("a0 b0 m0", &["a1! m1"]);
     assert_eq!(two.read("a0 b0 c0 m0", Some(&one)), "a1! c0 m1");
-    assert_eq!(two.read("a2 b0 c0 m2", Some(&one)), "a1! c0 m1");
-    assert_eq!(two.read("a2 b0 c0 m2", None), "a1! c0 m1");
-    assert_eq!(two.read("a3! b0 c0 m3", None), "a3! c0 m3");
+    assert_eq!(two.read("a0 b0 c0 m0", None), "a1! c0 m1");
+    assert_eq!(two.read("a0 b0 c0 k0 m0", None), "a1! c0 k0 m1");
+}
+
+#[test]
+fn the_files_of_a_new_node_do_not_win_after_it_has_missed_a_change() {
+    let mut old = Node::after(&["a0 m1"]);
+    let mut new = Node::default();
+    new.read("a0 m0", Some(&old));
+    old.read("a1 m1", Some(&new));
+    new.merge(&old.head);
+    assert_eq!(new.read("a0 m0", None), "a1 m1");
+}
+
+#[test]
+fn a_file_that_reaches_all_running_nodes_wins_whole() {
+    let (canary, mut two) = pair("a0 k0 m0", &["a0 b1 k1 m1"]);
+    two.merge(&canary.head);
+    assert_eq!(two.read("a2 k0 m0", None), "a2 k1 m0");
+}
+
+#[test]
+fn a_change_on_top_of_a_missed_one_waits_whole_for_agreement() {
+    let (one, mut two) = pair("a0! m0", &["a0! m1"]);
+    assert_eq!(two.read("a2 m2", Some(&one)), "a0! m1");
+    assert_eq!(two.read("a2 m2", None), "a2 m2");
+}
+
+#[test]
+fn a_file_that_differs_on_each_node_holds_back_no_other() {
+    let old = Node::after(&["a0 k0"]);
+    let [mut one, mut two] = [Node::default(), Node::default()];
+    one.read("a1 k1", Some(&old));
+    assert_eq!(two.read("a1 k2", Some(&one)), "a1 k0");
+}
+
+#[test]
+fn a_catalog_wins_unless_it_is_contradicted_or_a_first_empty_listing() {
+    let old = Node::after(&["u0! v0"]);
+    let mut new = Node::default();
+    new.read("", Some(&old));
+    assert_eq!(new.read("", None), "u0! v0");
+    assert_eq!(new.read("u1", Some(&old)), "u0! v0");
+    assert_eq!(new.read("u1", None), "u1");
+    assert_eq!(new.read("", None), "");
+}
+
+#[test]
+fn a_catalog_that_was_polled_before_a_change_removes_no_access_control() {
+    let (one, mut two) = pair("u0 v0", &["u1! v1"]);
+    assert_eq!(two.read("u0 v0", Some(&one)), "u1! v1");
+    assert_eq!(two.read("u0 v0", None), "u1! v0");
+    assert_eq!(two.read("u0 v2", None), "u0 v2");
 }
 
 #[test]
@@ -108,7 +180,7 @@ fn forks_merge_per_object_and_keep_access_control() {
 }
 
 #[test]
-fn a_reinstalled_node_applies_only_new_files() {
+fn the_files_of_a_reinstalled_node_win_unless_it_abstains() {
     let served = Node::after(&["a0! m0", "a0! m1", "a0! b0 m1"]).head;
     let check = |files: &str, expected: &str| {
         let mut node = Node::after(&[files]);
@@ -116,12 +188,12 @@ fn a_reinstalled_node_applies_only_new_files() {
         assert_eq!(node.read(files, None), expected, "{files}");
         assert_eq!(node.read(files, None), expected, "{files}");
     };
-    check("a0! m1", "a0! b0 m1");
-    check("a0! b0 c0 m0", "a0! b0 c0 m1");
-    check("a9 m9", "a0! b0 m1");
-    check("b1", "a0! b1 m1");
+    check("a0! m1", "a0! m1");
+    check("a0! b0 c0 m0", "a0! b0 c0 m0");
+    check("a9 m9", "a9 m9");
+    check("c0", "c0");
     check("", "a0! b0 m1");
-    check("c0", "a0! b0 c0 m1");
+    check("b1?", "a0! b0 m1");
     check("a2! c0 m2", "a2! c0 m2");
 }
 
@@ -133,15 +205,15 @@ fn containers_do_not_make_up_for_missing_files() {
 }
 
 #[test]
-fn a_chain_from_before_a_reinstallation_removes_no_access_control() {
+fn a_chain_from_before_a_reinstallation_does_not_return() {
     let mut node = Node::after(&["a1! b1"]);
     node.merge(&Node::after(&["a0 b0!"]).head);
-    assert_eq!(node.read("a1! b1", None), "a1! b0!");
+    assert_eq!(node.read("a1! b1", None), "a1! b1");
 }
 
 #[test]
 fn a_restore_without_the_files_is_no_change() {
-    for files in ["", "b0", "a1 b0"] {
+    for files in ["", "b0"] {
         let mut node = Node::after(&["a0! b0"]);
         node.checkout.is_restored = true;
         assert_eq!(node.read(files, None), "a0! b0");
@@ -179,7 +251,13 @@ async fn a_stored_rule_stays_until_every_running_node_has_replaced_it() {
 fn default_tls_output(ca_files: &[String]) -> ProviderOutput {
     let options = json!({"default": {"clientAuth": {"caFiles": ca_files}}});
     let fragment = json!({"configuration": {"tls": {"options": options}}}).to_string();
-    ProviderOutput::new([(DEFAULT_TLS_KEY.to_owned(), ConfigObject::new(fragment.into()))].into())
+    let object = ConfigObject::new(fragment.into());
+    let mut output = ProviderOutput::new([(DEFAULT_TLS_KEY.to_owned(), object)].into());
+    for text in ca_files {
+        output.files.add("tls.yml", text, vec![DEFAULT_TLS_KEY.to_owned()]);
+    }
+    output.files.has_none_deployed = ca_files.is_empty();
+    output
 }
 
 fn first_read(head: &Revision, ca_files: &[String]) -> (Revision, Checkout) {
@@ -214,8 +292,7 @@ async fn default_client_certificates_reach_a_node_that_started_alone() {
 #[test]
 fn default_client_certificates_return_after_losing_a_merge() {
     let read = |(head, checkout): &(Revision, Checkout), ca_files: &[String]| {
-        let digests = [("file".to_owned(), 0)].into();
-        let peer = PeerOutput { digests, is_joining: false };
+        let peer: Vote = serde_json::from_value(json!({"digests": {"file": 0}})).expect("a vote");
         Commit::prepare(head, checkout, &default_tls_output(ca_files), &[peer]).finish()
     };
     let (base, ca_files) = (first_read(&Revision::default(), &[]), ["ca".to_owned()]);
@@ -249,7 +326,7 @@ fn a_rollout_in_progress_is_no_missing_access_rule() {
 #[test]
 fn new_nodes_take_over_when_the_last_old_one_is_gone() {
     let (old, mut one, mut two) = (Node::after(&["a0 b0"]), Node::default(), Node::default());
-    assert_eq!(one.read("a1 c1", Some(&old)), "a0 b0 c1");
+    assert_eq!(one.read("a1 c1", Some(&old)), "a0 b0");
     assert_eq!(two.read("a1 c1", Some(&one)), "a1 c1");
 }
 

@@ -30,6 +30,8 @@ pub(super) struct Summary {
     /// The control node's member ID.
     pub(super) member: Option<u64>,
     pub(super) removals: Option<RemovalNotice>,
+    /// The control node's sealed vote.
+    pub(super) vote: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -68,6 +70,7 @@ impl Summary {
             is_served,
             member: None,
             removals: None,
+            vote: None,
         }
     }
 }
@@ -117,10 +120,7 @@ pub(super) async fn fetch(
     client: &OutboundHttpClient,
     copy: &mut Revision,
 ) -> Result<Summary, TransferError> {
-    let summary =
-        tokio::time::timeout(SUMMARY_TIMEOUT, post(client, "head", copy.id.clone().into()));
-    let summary = summary.await.map_err(|_| TransferError::Timeout)??;
-    let summary: Summary = serde_json::from_slice(&summary).map_err(|_| TransferError::Invalid)?;
+    let summary = fetch_summary(client, copy.id.clone()).await?;
     for _ in 0..PAGES_MAX {
         if copy.id == summary.id {
             return Ok(summary);
@@ -132,6 +132,15 @@ pub(super) async fn fetch(
         *copy = applied.ok().flatten().ok_or(TransferError::Invalid)?;
     }
     Err(TransferError::Invalid)
+}
+
+pub(super) async fn fetch_summary(
+    client: &OutboundHttpClient,
+    known_id: String,
+) -> Result<Summary, TransferError> {
+    let summary = tokio::time::timeout(SUMMARY_TIMEOUT, post(client, "head", known_id.into()));
+    let summary = summary.await.map_err(|_| TransferError::Timeout)??;
+    serde_json::from_slice(&summary).map_err(|_| TransferError::Invalid)
 }
 
 pub(super) async fn post(
@@ -157,7 +166,7 @@ fn unpack(text: &str) -> Vec<u64> {
     bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
 }
 
-/// Followed by `head`, `objects`, `relay` or `removal`.
+/// Followed by `head`, `objects`, `relay`, `vote` or `removal`.
 pub(crate) const PATH: &str = "/v3/revisions/";
 pub(super) const PAGE_BYTES: usize = 4 << 20;
 const PAGES_MAX: usize = 1024;

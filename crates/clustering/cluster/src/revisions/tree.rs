@@ -50,9 +50,10 @@ pub(super) struct Lineage {
     pub(super) version: u64,
     /// The number of the revision that wrote it.
     pub(super) revision: u64,
-    /// Equal for all objects of a commit, so that ties go to the same side.
+    /// The upper half is equal for all objects of a commit, so that ties go to the same side. The
+    /// lower half identifies the object's file, or is 0. Earlier releases fill it with a hash.
     pub(super) commit: u64,
-    /// Whether a new node added it, whose other objects have not been accepted.
+    /// Whether a graft added it. Only earlier releases read this.
     pub(super) is_tentative: bool,
     /// The version and fingerprint of earlier values, the oldest first.
     pub(super) history: Vec<(u64, u64)>,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{ConfigObject, EncodedSnapshot, Revision, legacy_formats};
+use cluster::{ConfigObject, EncodedSnapshot, legacy_formats};
 use control::{ExportedProviderConfig, FragmentDecoder, assemble_providers, decode_providers};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -60,12 +60,11 @@ impl ConfigMessage {
     }
 
     /// Like [`Self::decode`], but decodes only the objects that `decoder` has not seen last time.
-    pub(super) fn from_revision(
-        revision: &Revision,
+    pub(super) fn from_objects<'a>(
+        objects: impl Iterator<Item = (&'a str, &'a ConfigObject)>,
         decoder: &mut FragmentDecoder,
     ) -> anyhow::Result<Self> {
-        let SortedObjects { format, envelope, fragments, files } =
-            SortedObjects::new(revision.objects())?;
+        let SortedObjects { format, envelope, fragments, files } = SortedObjects::new(objects)?;
         let providers =
             decoder.decode(&fragments, format, envelope.requires.first().map(String::as_str))?;
         Ok(Self::new(envelope, providers, files))
@@ -99,6 +98,14 @@ impl ConfigMessage {
         }
         Self { envelope, providers, files }
     }
+}
+
+/// Decodes the providers in a part of a revision, as strictly as a data node does.
+pub(crate) fn decode_objects<'a>(
+    objects: impl Iterator<Item = (&'a str, &'a ConfigObject)>,
+    decoder: &mut FragmentDecoder,
+) -> anyhow::Result<Vec<ExportedProviderConfig>> {
+    Ok(ConfigMessage::from_objects(objects, decoder)?.providers)
 }
 
 #[cfg(test)]

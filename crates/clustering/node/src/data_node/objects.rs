@@ -77,7 +77,7 @@ impl<'a> SortedObjects<'a> {
     }
 }
 
-const FILES_SECTION: &str = "files";
-const ENVELOPE_SECTION: &str = "envelope";
+const FILES_SECTION: &str = ProviderOutput::FILES_SECTION;
+const ENVELOPE_SECTION: &str = ProviderOutput::ENVELOPE_SECTION;
 /// An object and its metadata must fit into a response of 64 MiB.
 const OBJECT_BYTES_MAX: usize = 63 << 20;

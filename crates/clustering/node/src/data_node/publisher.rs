@@ -1,11 +1,15 @@
 //! Reads a control node's active configuration after each change, and commits it for data nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use cluster::{Cluster, ProviderOutput, SnapshotPublisher};
-use control::{ControlPlaneState, FragmentExporter, WireFormatVersion, modified_at};
+use cluster::{
+    Cluster, ConfigObject, LoadedFiles, ProviderOutput, SnapshotPublisher, SourceKind,
+    split_object_key,
+};
+use control::{ControlPlaneState, FragmentExporter, WireFormatVersion, fragment_keys, modified_at};
 use exchange::AcmeHttpChallenges;
 use serde_json::json;
 use tokio::sync::watch;
@@ -13,6 +17,7 @@ use tokio::task::spawn_blocking;
 
 use super::message::ConfigMessage;
 use super::{FILE_CHECK_INTERVAL, objects};
+use crate::peer_catalogs;
 use crate::server_overrides::ServerOverrides;
 
 /// Runs for the life of the process. It also runs without data nodes, because the first one needs
@@ -27,19 +32,18 @@ pub async fn run_publisher(
 ) {
     let mut override_changes = overrides.subscribe();
     let (mut last, mut snapshots) = (None::<Read>, SnapshotPublisher::new(ConfigMessage::encode));
+    let mut abstentions = None;
     loop {
         let current = Arc::clone(&state.borrow_and_update());
         let read_at = current.published_at.unwrap_or_else(SystemTime::now);
         // The objects of a provider that has not delivered would count as deleted.
         let is_complete = current.generation > 0
             && current.readiness.is_ready()
-            && current
-                .providers
-                .iter()
-                .all(|it| current.updates.iter().any(|update| update.provider == it.name));
+            && silent_providers(&current).next().is_none();
         let inputs = Inputs::new(&current, &challenges);
         if is_complete && !last.as_ref().is_some_and(|it| it.is_current(&inputs)) {
             let lacks_files = lacks_own_files(&current);
+            let current = Arc::clone(&current);
             last = spawn_blocking(move || {
                 last.unwrap_or_default().repeat(&current, inputs, lacks_files)
             })
@@ -48,8 +52,16 @@ pub async fn run_publisher(
             if let Some(read) = &last {
                 cluster.commit_output(Arc::clone(&read.output)).await;
             }
+        } else if last.is_none() && current.generation > 0 {
+            let providers: BTreeSet<_> =
+                silent_providers(&current).chain(inputs.failing_providers).collect();
+            if abstentions.replace(providers.clone()).as_ref() != Some(&providers) {
+                cluster.abstain(providers).await;
+            }
         }
-        if let Some(read) = &last {
+        peer_catalogs::announce(&cluster, &current, is_complete);
+        // A snapshot may consist of this node's output alone.
+        if let Some(read) = last.as_ref().filter(|read| read.output.borrowed_providers.is_empty()) {
             let list = || overrides.list().iter().map(|it| json!(it)).collect();
             snapshots.update(&cluster, &read.output, list, read_at).await;
         }
@@ -59,6 +71,12 @@ pub async fn run_publisher(
             () = tokio::time::sleep(FILE_CHECK_INTERVAL) => {}
         }
     }
+}
+
+fn silent_providers(state: &ControlPlaneState) -> impl Iterator<Item = String> {
+    let names = state.providers.iter().map(|provider| &provider.name);
+    let silent = names.filter(|name| state.updates.iter().all(|update| update.provider != **name));
+    silent.map(ToString::to_string)
 }
 
 /// What a read depends on, apart from files.
@@ -73,7 +91,11 @@ struct Inputs {
 impl Inputs {
     fn new(state: &ControlPlaneState, challenges: &AcmeHttpChallenges) -> Self {
         let failing = state.providers.iter().filter(|it| it.error().is_some()).map(|it| &it.name);
-        let partial = state.updates.iter().filter(|it| it.source_failures().next().is_some());
+        // In a catalog, one invalid service must not hold back the others.
+        let partial = state.updates.iter().filter(|update| {
+            SourceKind::of(&update.provider) != SourceKind::Catalog
+                && update.source_failures().next().is_some()
+        });
         Self {
             generation: state.generation,
             thumbprints: challenges
@@ -111,15 +133,60 @@ impl Read {
             "seeds": inputs.seeds,
             "on_demand": state.on_demand_resolvers(),
         });
-        let objects =
+        let mut objects =
             objects::collect(&self.exporter, &settings, &inputs.thumbprints, self.output.objects());
+        remove_borrowed(&mut objects, state);
         let accounts: BTreeSet<_> = inputs.thumbprints.values().collect();
         let names =
             state.runtime.certificates.as_ref().map(|it| it.challenge_names()).unwrap_or_default();
         let mut output = ProviderOutput::new(objects);
         output.ready_challenges = json!({"accounts": accounts, "names": names});
-        output.failing_providers.clone_from(&inputs.failing_providers);
-        output.failing_providers.extend(lacks_files.then(|| "file".to_owned()));
+        let providers = state.providers.iter().map(|provider| provider.name.to_string());
+        output.catalogs =
+            providers.filter(|name| SourceKind::of(name) == SourceKind::Catalog).collect();
+        output.borrowed_providers =
+            state.borrowed_configs.iter().map(|copy| copy.provider.clone()).collect();
+        output.failing_providers = &inputs.failing_providers | &output.borrowed_providers;
+        output.files = self.load_files(state, lacks_files);
         Self { inputs, exporter: self.exporter, output: Arc::new(output) }
+    }
+
+    fn load_files(&self, state: &ControlPlaneState, has_only_edited_files: bool) -> LoadedFiles {
+        let mut files = LoadedFiles::default();
+        let Some(update) = state.updates.iter().find(|update| &*update.provider == "file") else {
+            return files;
+        };
+        let root = update.local_sources.as_ref().map_or(Path::new(""), |local| &local.root);
+        for source in update.locations.sources.iter().filter(|source| !source.file().is_empty()) {
+            let path = Path::new(&**source.file());
+            files.add(
+                &path.strip_prefix(root).unwrap_or(path).to_string_lossy(),
+                source.text().map_or("", |text| text),
+                fragment_keys(&update.provider, &source.configuration),
+            );
+        }
+        files.has_none_deployed = has_only_edited_files || files.is_empty();
+        // The editor deletes its own last file on purpose.
+        let was_emptied = files.is_empty() && !self.output.files.has_none_deployed;
+        let is_first_read = self.inputs.generation == 0;
+        files.may_have_vanished = was_emptied || is_first_read && files.has_none_deployed;
+        files
+    }
+}
+
+/// A borrowed object is never committed: the cluster may have replaced it meanwhile.
+fn remove_borrowed(objects: &mut HashMap<String, ConfigObject>, state: &ControlPlaneState) {
+    for update in state.updates.iter() {
+        if state.borrowed_configs.iter().all(|copy| *copy.provider != *update.provider) {
+            continue;
+        }
+        objects.retain(|key, _| split_object_key(key).0 != &*update.provider);
+        let [options, store] = ProviderOutput::DEFAULT_TLS_KEYS;
+        if update.configuration.tls.options.contains_key("default") {
+            objects.remove(options);
+        }
+        if update.configuration.tls.stores.contains_key("default") {
+            objects.remove(store);
+        }
     }
 }

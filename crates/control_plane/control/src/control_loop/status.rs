@@ -8,6 +8,7 @@ use provider_api::{MergedProviderConfig, ProviderStatusReport};
 use crate::control_loop::{ControlLoop, now};
 use crate::lint_task::LintInput;
 use crate::readiness::has_user_router;
+use crate::remote_configuration::rejections;
 use crate::{ControlPlaneState, ObjectLocator};
 
 impl ControlLoop {
@@ -51,10 +52,20 @@ impl ControlLoop {
         let names = own.map(|it| &it.status().name).chain(&self.remote_providers).map(|it| &**it);
         let (mut incomplete, silent): (Vec<&str>, Vec<&str>) =
             names.partition(|name| self.updates.contains_key(*name));
-        incomplete.retain(|name| self.updates[*name].source_failures().next().is_some());
+        incomplete.retain(|name| {
+            self.is_borrowed(name) || self.updates[*name].source_failures().next().is_some()
+        });
         incomplete.extend(&silent);
         incomplete.extend(self.static_configuration.providers.rejected.iter().map(String::as_str));
-        if incomplete.is_empty() || has_user_router(&evaluated.runtime, &silent) {
+        let mut unserved = rejections::describe(&self.borrowed_configs, &evaluated.runtime);
+        if let Some(catalogs) = self.peer_catalogs.as_ref().map(|all| Arc::clone(&all.borrow())) {
+            let lacking = incomplete.iter().filter(|name| !self.updates.contains_key(**name));
+            let served = lacking.filter(|name| catalogs.served.contains(**name));
+            unserved.extend(served.map(|name| format!("the sites of {name}")));
+        }
+        if let Some(first) = unserved.first() {
+            tracing::warn!("not ready: another node serves what this one cannot: {first}");
+        } else if incomplete.is_empty() || has_user_router(&evaluated.runtime, &silent) {
             self.readiness.set_ready();
         } else if self.generation == 1 {
             let providers = incomplete.join(", ");

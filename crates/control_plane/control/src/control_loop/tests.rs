@@ -203,6 +203,7 @@ fn settings(static_text: &str, scripts: &[&Script]) -> ControlPlaneSettings {
         built_in: built_in_services(),
         remote_configs: None,
         cluster_access_rules: None,
+        peer_catalogs: None,
         external_diagnostics: None,
         last_good: None,
         providers: scripts.iter().map(|script| Arc::clone(&script.provider)).collect(),

@@ -29,8 +29,11 @@ pub(crate) struct FailClosedPolicy {
 }
 
 impl FailClosedPolicy {
-    pub(crate) fn for_control_node(rules: &[ExportedProviderConfig]) -> Self {
-        Self { cluster_rules: ClusterAccessRules::new(rules), ..Self::default() }
+    pub(crate) fn for_control_node(
+        rules: &[ExportedProviderConfig],
+        borrowed: &[ExportedProviderConfig],
+    ) -> Self {
+        Self { cluster_rules: ClusterAccessRules::new(rules), ..Self::new(borrowed) }
     }
 
     pub(crate) fn new(all: &[ExportedProviderConfig]) -> Self {

@@ -70,6 +70,38 @@ impl FragmentExporter {
     }
 }
 
+/// Returns the keys of the objects in one source of a provider.
+pub fn fragment_keys(provider: &str, source: &Configuration) -> Vec<String> {
+    let Configuration { http, tcp, udp, tls } = source;
+    let certificates: Vec<String> = tls.certificates.iter().map(certificate_name).collect();
+    let mut keys = Vec::new();
+    let mut add = |kind, names: &mut dyn Iterator<Item = &String>| {
+        keys.extend(names.map(|name| fragment_key(provider, kind, name)));
+    };
+    add(Kind::Router, &mut http.routers.keys());
+    add(Kind::Service, &mut http.services.keys());
+    add(Kind::Middleware, &mut http.middlewares.keys());
+    add(Kind::ServersTransport, &mut http.servers_transports.keys());
+    add(Kind::TcpRouter, &mut tcp.routers.keys());
+    add(Kind::TcpService, &mut tcp.services.keys());
+    add(Kind::TcpMiddleware, &mut tcp.middlewares.keys());
+    add(Kind::TcpServersTransport, &mut tcp.servers_transports.keys());
+    add(Kind::UdpRouter, &mut udp.routers.keys());
+    add(Kind::UdpService, &mut udp.services.keys());
+    add(Kind::TlsOptions, &mut tls.options.keys());
+    add(Kind::TlsStore, &mut tls.stores.keys());
+    add(Kind::Certificate, &mut certificates.iter());
+    keys
+}
+
+/// A certificate is named by the hash of its settings, so a renewed file keeps its key.
+fn certificate_name(certificate: &CertificateAndStores) -> String {
+    let CertificateAndStores { cert_file, key_file, stores } = certificate;
+    let settings = [cert_file, key_file].into_iter().chain(stores);
+    let hash = settings.fold(0, |seed, setting| XxHash64::oneshot(seed, setting.as_bytes()));
+    format!("{hash:016x}")
+}
+
 pub(super) fn fragment_key(provider: &str, kind: Kind, name: &str) -> String {
     let [protocol, objects] = section_path(kind);
     [provider, "/", protocol, ".", objects, "/", name].concat()
@@ -138,14 +170,11 @@ impl Encoder<'_, '_> {
         }
     }
 
-    /// A certificate is named by the hash of its settings, so a renewed file keeps its key.
     fn add_certificates(&mut self, old: &CertificateFiles, new: &mut CertificateFiles) {
         let (provider, now, mut order) = (self.provider, SystemTime::now(), String::new());
         for certificate in &provider.configuration.tls.certificates {
-            let CertificateAndStores { cert_file, key_file, stores } = certificate;
-            let settings = [cert_file, key_file].into_iter().chain(stores);
-            let hash = settings.fold(0, |seed, it| XxHash64::oneshot(seed, it.as_bytes()));
-            let name = format!("{hash:016x}");
+            let CertificateAndStores { cert_file, key_file, .. } = certificate;
+            let name = certificate_name(certificate);
             order.push_str(&name[..ORDER_PREFIX_BYTES]);
             let key = fragment_key(&provider.provider, Kind::Certificate, &name);
             let versions =

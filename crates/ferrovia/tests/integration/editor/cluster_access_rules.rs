@@ -62,6 +62,7 @@ fn a_node_that_reaches_only_the_store_fails_closed_until_it_publishes() {
     old.kill();
 
     let statuses = |node: &Node| ["admin", "shop", "other"].map(|host| node.get(host).0);
+    fs::remove_file(new.path("dynamic/r.yml")).expect("a deployed file");
     new.start();
     assert_eq!(statuses(&new), ["404", "404", "200"]);
     assert!(new.findings("missing-access-control").contains("admin@file"));

@@ -98,12 +98,14 @@ fn a_control_node_that_missed_a_change_does_not_undo_it() {
     }
     data.wait_for_status("app", 401);
     stays_protected_until(&data, "the refusal", || holds_back(&two, "two", "app@file"));
+    // A new version of the file wins whole, because all running control nodes have it.
     publish(&two, Value::Null, "third");
-    stays_protected_until(&data, "the next version", || data.status("third") == OPEN);
+    data.wait_for_status("third", OPEN);
+    assert_eq!([data.status("app"), data.status("second")], [OPEN, 404]);
 }
 
 #[test]
-fn a_reinstalled_control_node_neither_exposes_nor_removes_routes() {
+fn the_files_of_a_reinstalled_control_node_win_unless_they_are_empty() {
     let mut control = Node::control("one");
     publish(&control, password(), "first");
     let mut data = Node::data(&[control.address()]);
@@ -119,8 +121,6 @@ fn a_reinstalled_control_node_neither_exposes_nor_removes_routes() {
         control.write("dynamic.yml", routes.to_string());
         control.start();
     };
-    reinstall(&mut control, sites(&[("app", Value::Null), ("first", Value::Null)]));
-    stays_protected_until(&data, "the refusal", || holds_back(&control, "one", "app@file"));
     reinstall(&mut control, json!({}));
     data.kill();
     data.start();
@@ -130,10 +130,12 @@ fn a_reinstalled_control_node_neither_exposes_nor_removes_routes() {
     stays_protected_until(&data, "the next version", || data.status("second") == OPEN);
     assert_eq!(data.status("first"), 404);
     reinstall(&mut control, sites(&[("app", Value::Null)]));
-    stays_protected_until(&data, "the refusal", || holds_back(&control, "one", "app@file"));
+    data.wait_for_status("app", OPEN);
+    reinstall(&mut control, json!({}));
+    eventually_within("the abstention", LIMIT, || holds_back(&control, "one", "app@file"));
     let output = crate::data_nodes::command_output(&control.directory.0, &["cluster", "publish"]);
     assert!(output.starts_with("published revision"), "{output}");
-    data.wait_for_status("app", OPEN);
+    data.wait_for_status("app", 404);
 }
 
 #[test]

@@ -48,9 +48,13 @@ fn a_data_node_gets_the_changes_of_control_nodes_that_do_not_see_each_other() {
         one.entry_of("one")["revision"] == two.entry_of("two")["revision"]
     });
     one.write("dynamic.yml", sites(&[("app", password())]).to_string());
+    eventually_within("the relayed change", LIMIT, || {
+        data.status("app") == 401
+            && one.entry_of("one")["revision"] == two.entry_of("two")["revision"]
+    });
     two.write("dynamic.yml", sites(&[("app", Value::Null), ("blog", Value::Null)]).to_string());
     data.wait_for_status("blog", OPEN);
-    data.wait_for_status("app", 401);
+    assert_eq!(data.status("app"), 401);
 }
 
 #[test]

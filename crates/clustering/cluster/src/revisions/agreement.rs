@@ -1,0 +1,120 @@
+//! Commits the values that a node could not commit as a change of its own.
+//!
+//! A value wins if the node received it after the head's, and no running control node contradicts it.
+//! A node abstains from a provider whose input may be incomplete.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::access_rules::is_implicit;
+use super::checkout::{Divergence, Order};
+use super::commit::Commit;
+use super::output::{
+    FILE_PROVIDER, ProviderOutput, SourceKind, is_derived, is_shared, split_object_key,
+};
+
+impl Commit<'_> {
+    pub(super) fn apply_agreement(&mut self) {
+        let divergences = &self.checkout.divergences;
+        let lacking = divergences.keys().filter(|key| self.may_lack(key));
+        let mut abstentions: BTreeSet<&str> = lacking.map(|key| split_object_key(key).0).collect();
+        let lacks_routes = !self.output.borrowed_providers.is_empty()
+            || abstentions.iter().any(|provider| *provider != ACME_PROVIDER);
+        abstentions.extend(self.output.failing_providers.iter().map(String::as_str));
+        let last_missed = self.last_missed_revisions();
+        // A file wins whole. A certificate that it lists is a file of its own.
+        let file_of =
+            |key: &str| self.file_of(key).filter(|_| split_object_key(key).1 != "tls.certificates");
+        let contradicted =
+            divergences.iter().filter(|(key, own)| self.is_contradicted(key, own.value));
+        let disputed_files: BTreeSet<_> =
+            contradicted.filter_map(|(key, _)| file_of(key)).collect();
+        let wins = |key: &str, own: &Divergence| {
+            let provider = split_object_key(key).0;
+            let abstains = self.output.failing_providers.contains(provider)
+                || abstentions.contains(provider) && (self.is_loss(key) || is_derived(key))
+                || lacks_routes && self.is_dependent_loss(key);
+            !abstains
+                && self.is_later_than_head(key, own, last_missed.get(provider).copied())
+                && !self.is_contradicted(key, own.value)
+                && file_of(key).is_none_or(|file| !disputed_files.contains(&file))
+        };
+        let winners = divergences.iter().filter(|(key, own)| wins(key, own));
+        let winners: Vec<String> = winners.map(|(key, _)| key.clone()).collect();
+        let providers = self.output.digests.keys().chain(&self.output.catalogs);
+        let voting = providers.filter(|provider| !abstentions.contains(provider.as_str()));
+        self.checkout.voting_providers = voting.cloned().collect();
+        for key in winners {
+            self.overwrite(&key);
+        }
+    }
+
+    /// Returns the last revision of each provider whose change this node still lacks.
+    fn last_missed_revisions(&self) -> BTreeMap<&str, u64> {
+        let mut revisions = BTreeMap::new();
+        for (key, own) in &self.checkout.divergences {
+            let is_missed = own.order == Order::Behind && !is_derived(key);
+            if let Some(entry) = self.head.get(key).filter(|_| is_missed) {
+                let last = revisions.entry(split_object_key(key).0).or_insert(0);
+                *last = entry.lineage.revision.max(*last);
+            }
+        }
+        revisions
+    }
+
+    fn is_later_than_head(&self, key: &str, own: &Divergence, last_missed: Option<u64>) -> bool {
+        let is_pending = own.order == Order::Pending;
+        match SourceKind::of_key(key) {
+            SourceKind::Deployed => is_pending && own.received_in >= last_missed.or(Some(0)),
+            // Until its next poll, this node may lag behind one that has just stopped.
+            SourceKind::Catalog => is_pending || !self.may_open_access(key),
+            SourceKind::Local => is_pending,
+        }
+    }
+
+    fn may_open_access(&self, key: &str) -> bool {
+        let section = split_object_key(key).1;
+        let is_protected = self.head.get(key).and_then(|entry| entry.is_protected());
+        section.ends_with(".middlewares") || section == "tls.options" || is_protected == Some(true)
+    }
+
+    pub(super) fn is_contradicted(&self, key: &str, value: u64) -> bool {
+        self.votes.iter().any(|vote| vote.contradicts(key, value, &self.output.digests))
+    }
+
+    /// Returns `true` if this node's value is the one that it would have without the object's source.
+    pub(super) fn is_loss(&self, key: &str) -> bool {
+        let is_built_in = || is_implicit(key) && !self.output.files.by_key.contains_key(key);
+        !is_derived(key)
+            && (self.own(key).is_none()
+                || is_built_in() && (self.exposes(key) || self.head_file(key).is_some()))
+    }
+
+    /// Returns `true` if an object may be absent only because its provider's input is incomplete.
+    pub(super) fn may_lack(&self, key: &str) -> bool {
+        let (provider, section, _) = split_object_key(key);
+        if !self.is_loss(key) || section == ProviderOutput::ENVELOPE_SECTION {
+            return false;
+        }
+        // An engine without containers is normal: the objects were those of another engine.
+        let is_empty_first_read = self.is_initial(key)
+            && !self.output.populated_providers.contains(provider)
+            && provider != "docker";
+        let files = &self.output.files;
+        let lacks_source = match provider {
+            FILE_PROVIDER => self.head_file(key).is_some_and(|file| {
+                is_empty_first_read
+                    || files.has_none_deployed && !files.versions.contains_key(&file)
+            }),
+            _ => is_empty_first_read,
+        };
+        lacks_source || self.output.failing_providers.contains(provider)
+    }
+
+    /// Returns `true` if this node lacks an object that the routers of any provider may need: a
+    /// certificate from a resolver, a referenced file, or default TLS settings.
+    pub(super) fn is_dependent_loss(&self, key: &str) -> bool {
+        self.is_loss(key) && (split_object_key(key).0 == ACME_PROVIDER || is_shared(key))
+    }
+}
+
+const ACME_PROVIDER: &str = "acme";
