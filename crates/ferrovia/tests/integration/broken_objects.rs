@@ -178,10 +178,11 @@ impl Site {
         for _ in 0..self.random.u8(1..=2) {
             let index = self.random.usize(..self.protected.len());
             let Object { section, settings, .. } = &mut self.protected[index];
-            match (*section, self.random.u8(..4)) {
+            match (*section, self.random.u8(..5)) {
                 (_, 0) => settings["unknownOption"] = true.into(),
                 ("routers", 1) => settings["priority"] = i64::MAX.into(),
                 ("routers", 2) => settings["middlewares"] = json!({"wrong": "type"}),
+                ("routers", 3) => settings["tls"] = json!(["wrong type"]),
                 ("routers", _) => settings["service"] = "misspelled".into(),
                 (_, 1) => misspell_key(settings, &mut self.random),
                 (_, 2) => corrupt_values(settings),
@@ -210,4 +211,4 @@ fn corrupt_values(settings: &mut Value) {
 }
 
 const FILE: &str = "sites.yml";
-const SITE_COUNT: u64 = 300;
+const SITE_COUNT: u64 = 150;

@@ -11,7 +11,7 @@ use super::{ConfigObjectKind, DecodedConfig, decode_dynamic};
 use crate::decode;
 use crate::diagnostic::{Diagnostic, SourceLocation};
 use crate::diagnostic_cause::Cause;
-use crate::dynamic::Configuration;
+use crate::dynamic::{Configuration, Router, TcpRouter};
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue};
 
 impl DecodedConfig {
@@ -58,12 +58,20 @@ pub(super) fn recover_router(
     let name = name.to_owned();
     match kind {
         ConfigObjectKind::Router => {
-            let router = decode_valid_part(node).map(|router| (name, Arc::new(router)));
-            legible.http.routers.extend(router);
+            if let Some(mut router) = decode_valid_part::<Router>(node) {
+                if asks_for_tls(node) {
+                    router.tls.get_or_insert_default();
+                }
+                legible.http.routers.insert(name, Arc::new(router));
+            }
         }
         ConfigObjectKind::TcpRouter => {
-            let router = decode_valid_part(node).map(|router| (name, router));
-            legible.tcp.routers.extend(router);
+            if let Some(mut router) = decode_valid_part::<TcpRouter>(node) {
+                if asks_for_tls(node) {
+                    router.tls.get_or_insert_default();
+                }
+                legible.tcp.routers.insert(name, router);
+            }
         }
         _ => {}
     }
@@ -71,16 +79,41 @@ pub(super) fn recover_router(
 }
 
 fn decode_valid_part<T: DeserializeOwned>(node: &ConfigTreeNode) -> Option<T> {
+    let decode = |node: &ConfigTreeNode| decode::decode::<T>(node, Some(&"it".into()), "");
     let mut node = node.clone();
     for _ in 0..ROUNDS_MAX {
-        let decoded = decode::decode::<T>(&node, Some(&"it".into()), "");
+        let decoded = decode(&node);
         let wrong = invalid_value_locations(&decoded.diagnostics);
         if wrong.is_empty() {
             return decoded.value;
         }
         remove_values(&mut node, &wrong, &mut HashSet::new());
     }
-    None
+    // A mapping in the place of another type cannot be told from its first key by its location.
+    let ConfigTreeValue::Mapping(mut entries) =
+        std::mem::replace(&mut node.value, ConfigTreeValue::Null)
+    else {
+        return None;
+    };
+    entries.retain(|entry| {
+        node.value = ConfigTreeValue::Mapping(vec![entry.clone()]);
+        invalid_value_locations(&decode(&node).diagnostics).is_empty()
+    });
+    node.value = ConfigTreeValue::Mapping(entries);
+    decode(&node).value
+}
+
+/// Returns `true` if a router has a `tls` section, valid or not. It is a part of the router's match.
+fn asks_for_tls(router: &ConfigTreeNode) -> bool {
+    let ConfigTreeValue::Mapping(entries) = &router.value else { return false };
+    let mut sections = entries.iter().filter(|(key, _)| key.text.eq_ignore_ascii_case("tls"));
+    sections.any(|(_, section)| match &section.value {
+        ConfigTreeValue::Null => false,
+        ConfigTreeValue::Scalar(scalar) => !["false", "f", "no", "off", "0", ""]
+            .iter()
+            .any(|word| scalar.text.eq_ignore_ascii_case(word)),
+        ConfigTreeValue::Mapping(_) | ConfigTreeValue::Sequence(_) => true,
+    })
 }
 
 /// Returns the locations of invalid values in objects.

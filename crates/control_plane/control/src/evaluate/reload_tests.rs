@@ -65,7 +65,16 @@ fn check(seed: u64) {
         previous.iter_mut().filter(|_| !has_history).for_each(forget_last_good);
         let next = evaluate_next(&settings, &patched, &built_in, previous.as_ref(), None, 1);
         let frame = StaticInputs::new(&settings, &built_in);
-        let input = frame.compile_input(next.configuration());
+        let fails_closed = |kind, name: &str| {
+            needs_unparsable_service(
+                &ObjectId::new(kind, next.merged.configured_name(name)),
+                &next.merged,
+            )
+        };
+        let input = CompileInput {
+            fails_closed: &fails_closed,
+            ..frame.compile_input(next.configuration())
+        };
         if has_history {
             assert_same(&describe(&next.compiled), &describe(&compile(&input, None, 1)), &context);
         } else {

@@ -7,7 +7,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashSet};
 
-use config::dynamic::{AccessRestriction, Configuration, Router, TcpRouter};
+use config::dynamic::{AccessRestriction, Configuration, Router, Service, TcpRouter};
 use config::static_config::Experimental;
 use exchange::MiddlewareFactory;
 
@@ -135,7 +135,7 @@ impl<'a> ProtectionModel<'a> {
         ancestors
     }
 
-    /// Returns `true` if a missing service could have listed a middleware that restricts access.
+    /// Returns `true` if a missing or empty service could have listed a middleware that restricts access.
     /// Discovered services do not count: they vanish with their upstreams, and operators rely on a
     /// wider router to take over.
     fn could_have_had_checks(&self, service: &str) -> bool {
@@ -210,7 +210,8 @@ impl<'a> CheckSearch<'a> {
             return;
         }
         let configuration = self.model.configuration;
-        let Some(service) = configuration.http.services.get(name) else {
+        let service = configuration.http.services.get(name);
+        let Some(service) = service.filter(|service| ***service != Service::default()) else {
             self.checks.extend(self.model.could_have_had_checks(name).then_some(check));
             return;
         };
