@@ -40,7 +40,10 @@ impl Commit<'_> {
         };
         let winners = divergences.iter().filter(|(key, own)| wins(key, own));
         let winners: Vec<String> = winners.map(|(key, _)| key.clone()).collect();
-        let providers = self.output.digests.keys().chain(&self.output.catalogs);
+        let configured = self.output.configured_providers.iter();
+        let catalogs =
+            configured.filter(|provider| SourceKind::of(provider) == SourceKind::Catalog);
+        let providers = self.output.digests.keys().chain(catalogs);
         let voting = providers.filter(|provider| !abstentions.contains(provider.as_str()));
         self.checkout.voting_providers = voting.cloned().collect();
         for key in winners {
@@ -63,10 +66,11 @@ impl Commit<'_> {
 
     fn is_later_than_head(&self, key: &str, own: &Divergence, last_missed: Option<u64>) -> bool {
         let is_pending = own.order == Order::Pending;
+        let is_configured = self.output.configured_providers.contains(split_object_key(key).0);
         match SourceKind::of_key(key) {
             SourceKind::Deployed => is_pending && own.received_in >= last_missed.or(Some(0)),
             // Until its next poll, this node may lag behind one that has just stopped.
-            SourceKind::Catalog => is_pending || !self.may_open_access(key),
+            SourceKind::Catalog => is_pending || is_configured && !self.may_open_access(key),
             SourceKind::Local => is_pending,
         }
     }
@@ -105,7 +109,7 @@ impl Commit<'_> {
                 is_empty_first_read
                     || files.has_none_deployed && !files.versions.contains_key(&file)
             }),
-            _ => is_empty_first_read,
+            _ => is_empty_first_read && self.output.configured_providers.contains(provider),
         };
         lacks_source || self.output.failing_providers.contains(provider)
     }

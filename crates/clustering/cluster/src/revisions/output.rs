@@ -15,8 +15,8 @@ pub struct ProviderOutput {
     pub(super) digests: ProviderDigests,
     /// The providers with an object of their own.
     pub(super) populated_providers: BTreeSet<String>,
-    /// The shared catalogs that the node reads, also those without objects.
-    pub catalogs: BTreeSet<String>,
+    /// Includes those without objects.
+    pub configured_providers: BTreeSet<String>,
     /// The providers that fail, or may lack a source. Their objects may be outdated.
     pub failing_providers: BTreeSet<String>,
     /// The failing providers that have never delivered. The output has none of their objects.

@@ -46,7 +46,7 @@ fn output(text: &str) -> ProviderOutput {
     }
     output.files.has_none_deployed = output.files.is_empty();
     output.files.may_have_vanished = output.files.is_empty();
-    output.catalogs.insert("nomad".to_owned());
+    output.configured_providers.insert("nomad".to_owned());
     output.failing_providers.extend(text.ends_with('?').then(|| "file".to_owned()));
     output
 }
@@ -160,6 +160,18 @@ fn a_catalog_wins_unless_it_is_contradicted_or_a_first_empty_listing() {
     assert_eq!(new.read("u1", Some(&old)), "u0! v0");
     assert_eq!(new.read("u1", None), "u1");
     assert_eq!(new.read("", None), "");
+}
+
+#[test]
+fn a_node_without_a_catalog_removes_its_objects_only_as_a_replacement() {
+    let (one, mut two) = pair("a0", &["a0 u0"]);
+    two.merge(&one.head);
+    let mut output = output("a0");
+    output.configured_providers.clear();
+    for (checkout, is_kept) in [(&two.checkout, true), (&Checkout::default(), false)] {
+        let (head, _) = Commit::prepare(&two.head, checkout, &output, &[]).finish();
+        assert_eq!(head.objects().any(|(key, _)| key.starts_with("nomad/")), is_kept);
+    }
 }
 
 #[test]

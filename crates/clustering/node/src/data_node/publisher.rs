@@ -142,8 +142,7 @@ impl Read {
         let mut output = ProviderOutput::new(objects);
         output.ready_challenges = json!({"accounts": accounts, "names": names});
         let providers = state.providers.iter().map(|provider| provider.name.to_string());
-        output.catalogs =
-            providers.filter(|name| SourceKind::of(name) == SourceKind::Catalog).collect();
+        output.configured_providers = providers.collect();
         output.borrowed_providers =
             state.borrowed_configs.iter().map(|copy| copy.provider.clone()).collect();
         output.failing_providers = &inputs.failing_providers | &output.borrowed_providers;
