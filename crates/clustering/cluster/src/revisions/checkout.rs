@@ -19,6 +19,7 @@ pub(super) struct Checkout {
     pub(super) digests: ProviderDigests,
     /// `None` if an earlier release made the read.
     pub(super) file_versions: Option<BTreeMap<FileId, u64>>,
+    pub(super) failed_files: BTreeSet<String>,
     /// The providers on which the node does not abstain.
     pub(super) voting_providers: BTreeSet<String>,
     /// Whether the node has run an earlier release, so that its first read is no new deployment.

@@ -41,6 +41,7 @@ impl<'a> Commit<'a> {
         let checkout = Checkout {
             digests: output.digests.clone(),
             file_versions: Some(output.files.versions.clone()),
+            failed_files: output.files.failed.clone(),
             ..Checkout::default()
         };
         let writes = BTreeSet::new();
@@ -172,11 +173,17 @@ impl<'a> Commit<'a> {
                 waiting.insert(provider);
             }
         }
+        // A file that already failed at the last read cannot explain what is gone since.
+        let files = &self.output.files;
+        let has_lost_files =
+            files.may_have_vanished || !files.failed.is_subset(&self.before.failed_files);
         let mut lacks_routes = !self.output.borrowed_providers.is_empty();
         for key in changes {
             let provider = split_object_key(key).0;
-            let is_unreliable = self.output.failing_providers.contains(provider)
-                || self.output.files.may_have_vanished;
+            let is_unreliable = match provider {
+                FILE_PROVIDER => has_lost_files,
+                _ => self.output.failing_providers.contains(provider),
+            };
             if is_unreliable && SourceKind::of(provider) != SourceKind::Local && self.may_lack(key)
             {
                 waiting.insert(provider);

@@ -33,6 +33,8 @@ pub struct LoadedFiles {
     pub(super) versions: BTreeMap<FileId, u64>,
     /// The file that defines each object.
     pub(super) by_key: HashMap<String, FileId>,
+    /// The files that fail to load.
+    pub failed: BTreeSet<String>,
     /// Whether there are no files, apart from those that the editor replicates.
     pub has_none_deployed: bool,
     /// Whether files may be gone by accident, such as a volume that is not mounted.

@@ -43,6 +43,7 @@ fn output(text: &str) -> ProviderOutput {
     }
     if text.ends_with('?') {
         output.files.add("routes.yml", "?", Vec::new());
+        output.files.failed.insert("broken.yml".to_owned());
     }
     output.files.has_none_deployed = output.files.is_empty();
     output.files.may_have_vanished = output.files.is_empty();
@@ -172,6 +173,12 @@ fn a_node_without_a_catalog_removes_its_objects_only_as_a_replacement() {
         let (head, _) = Commit::prepare(&two.head, checkout, &output, &[]).finish();
         assert_eq!(head.objects().any(|(key, _)| key.starts_with("nomad/")), is_kept);
     }
+}
+
+#[test]
+fn only_a_file_that_newly_fails_holds_back_a_removal() {
+    assert_eq!(Node::after(&["a0 b0!"]).read("a1?", None), "a0 b0!");
+    assert_eq!(Node::after(&["a0 b0!?"]).read("a1?", None), "a1");
 }
 
 #[test]

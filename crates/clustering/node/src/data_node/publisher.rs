@@ -86,6 +86,7 @@ struct Inputs {
     thumbprints: BTreeMap<String, Arc<str>>,
     seeds: Vec<[u8; 32]>,
     failing_providers: BTreeSet<String>,
+    failed_files: BTreeSet<String>,
 }
 
 impl Inputs {
@@ -96,7 +97,12 @@ impl Inputs {
             SourceKind::of(&update.provider) != SourceKind::Catalog
                 && update.source_failures().next().is_some()
         });
+        let files = state.updates.iter().filter(|update| &*update.provider == "file");
+        let failed_files = files.flat_map(|update| update.source_failures()).map(|failure| {
+            failure.place.as_ref().map_or(&*failure.message, |place| &place.file).to_owned()
+        });
         Self {
+            failed_files: failed_files.collect(),
             generation: state.generation,
             thumbprints: challenges
                 .thumbprints()
@@ -146,11 +152,16 @@ impl Read {
         output.borrowed_providers =
             state.borrowed_configs.iter().map(|copy| copy.provider.clone()).collect();
         output.failing_providers = &inputs.failing_providers | &output.borrowed_providers;
-        output.files = self.load_files(state, lacks_files);
+        output.files = self.load_files(state, &inputs, lacks_files);
         Self { inputs, exporter: self.exporter, output: Arc::new(output) }
     }
 
-    fn load_files(&self, state: &ControlPlaneState, has_only_edited_files: bool) -> LoadedFiles {
+    fn load_files(
+        &self,
+        state: &ControlPlaneState,
+        inputs: &Inputs,
+        has_only_edited_files: bool,
+    ) -> LoadedFiles {
         let mut files = LoadedFiles::default();
         let Some(update) = state.updates.iter().find(|update| &*update.provider == "file") else {
             return files;
@@ -164,6 +175,7 @@ impl Read {
                 fragment_keys(&update.provider, &source.configuration),
             );
         }
+        files.failed.clone_from(&inputs.failed_files);
         files.has_none_deployed = has_only_edited_files || files.is_empty();
         // The editor deletes its own last file on purpose.
         let was_emptied = files.is_empty() && !self.output.files.has_none_deployed;
