@@ -12,21 +12,31 @@
 //!
 //! - Stored formats: `revision.rs`, `blobs.rs`
 //! - Forks: `rebase.rs` decides which edits lose, `merge.rs` merges one file, with `diff.rs`
+//! - References that a merge would break: `reference_check.rs`, `references.rs`
+//! - Lost edits that need an operator: `conflicts.rs`, `access_control.rs`
 //! - What a checkout may overwrite: `pending.rs`
 //! - Removing old revisions: `garbage.rs`
 
+mod access_control;
 mod blobs;
+mod conflicts;
 pub mod diff;
 mod garbage;
 mod merge;
 mod pending;
 mod rebase;
+mod reference_check;
+mod references;
 mod repository;
 mod revision;
+#[cfg(test)]
+mod tests;
 
 pub use self::blobs::sha256_hex;
+pub use self::conflicts::OpenConflict;
 pub use self::garbage::GarbageCollector;
 pub use self::pending::{LOG_LENGTH_MAX, PendingEdits};
+pub use self::references::object_path;
 pub use self::repository::{Draft, Head, Repository, StorePolicy};
 pub use self::revision::{
     Change, Edit, EditRef, FileState, Lineage, LostEdit, Revision, VersionVector,

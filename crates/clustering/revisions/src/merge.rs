@@ -110,7 +110,7 @@ pub(crate) fn merge(
     Ok(if text.trim_start_matches('\u{feff}').trim().is_empty() { String::new() } else { text })
 }
 
-fn format_of(file: &str) -> FileFormat {
+pub(crate) fn format_of(file: &str) -> FileFormat {
     FileFormat::from_file_name(file).unwrap_or(FileFormat::Yaml)
 }
 

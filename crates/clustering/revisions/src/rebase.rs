@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::blobs::{Blobs, Missing};
 use crate::merge::{Objects, changed_objects, merge};
+use crate::reference_check::{Conflict, ReferenceCheck};
 use crate::revision::{Edit, EditRef, FileState, LostEdit, Revision};
 
 pub(crate) struct RevisionBuilder<'a> {
@@ -11,10 +12,9 @@ pub(crate) struct RevisionBuilder<'a> {
     revision: Revision,
     /// The names of the objects in each file that has concurrent edits.
     concurrent_files: BTreeMap<String, BTreeSet<String>>,
+    /// Set while a fork is merged.
+    references: Option<ReferenceCheck>,
 }
-
-/// A file, and its objects that both sides have changed.
-type Conflict = (String, BTreeSet<String>);
 
 /// Returns the revision that has the edits of both. Every node computes the same one.
 pub(crate) fn merge_forks(
@@ -28,6 +28,7 @@ pub(crate) fn merge_forks(
         ancestor = blobs.revision(&ancestor.parent)?;
     }
     let mut builder = RevisionBuilder::new(blobs, trunk);
+    builder.references = Some(ReferenceCheck::new(trunk, fork, &edits));
     for (file, state) in &trunk.files {
         if fork.files.get(file).is_none_or(|it| it.hash != state.hash) {
             builder.index_objects(file, &state.hash)?;
@@ -46,15 +47,22 @@ pub(crate) fn merge_forks(
 impl<'a> RevisionBuilder<'a> {
     pub(crate) fn new(blobs: &'a mut Blobs, parent: &Revision) -> Self {
         let revision = Revision { parent: parent.id.clone(), edits: Vec::new(), ..parent.clone() };
-        Self { blobs, revision, concurrent_files: BTreeMap::new() }
+        Self { blobs, revision, concurrent_files: BTreeMap::new(), references: None }
     }
 
     pub(crate) fn apply(&mut self, edit: Edit) -> Result<(), Missing> {
         let objects = self.objects_to_check(&edit)?;
-        let files = match self.find_in_other_files(&edit, &objects) {
+        let mut files = match self.find_in_other_files(&edit, &objects) {
             Some(conflict) => Err(conflict),
             None => self.merge_files(&edit)?,
         };
+        if let Some(references) = &mut self.references
+            && references.observe(self.blobs, &edit)?
+            && let Ok(merged) = &files
+            && let Some(conflict) = references.find_broken(self.blobs, &self.revision.files, merged)
+        {
+            files = Err(conflict);
+        }
         match files {
             Ok(files) => {
                 for (file, state) in files {
@@ -132,6 +140,10 @@ impl<'a> RevisionBuilder<'a> {
             let (mut text, mut lineage) = (self.blobs.text(&change.after)?, &change.lineage);
             let current = self.revision.files.get(file);
             if let Some(current) = current.filter(|it| Some(&it.hash) != change.base.as_ref()) {
+                // A committed change by hand yields to the edit that was made on top of it.
+                if change.before == change.after && !edit.is_choice {
+                    continue;
+                }
                 lineage = &current.lineage;
                 if current.hash != change.before && current.hash != change.after {
                     let [before, now] =
@@ -178,5 +190,5 @@ impl<'a> RevisionBuilder<'a> {
     }
 }
 
-const LOST_EDITS_MAX: usize = 1000;
+pub(crate) const LOST_EDITS_MAX: usize = 1000;
 const LISTED_OBJECTS_MAX: usize = 10;

@@ -122,6 +122,22 @@ impl Revision {
     }
 }
 
+impl EditRef {
+    /// Returns the reference for those files of a change by hand in which no edit remains. The mark
+    /// is in the ID, because earlier releases would drop a new field.
+    #[must_use]
+    pub fn to_deployment(&self) -> Self {
+        Self { id: format!("{}{DEPLOYMENT_SUFFIX}", self.id), ..self.clone() }
+    }
+}
+
+impl FileState {
+    /// Returns `true` if a change by hand has replaced all edits, so that none is left to replay.
+    pub fn is_deployed(&self) -> bool {
+        self.edit.id.ends_with(DEPLOYMENT_SUFFIX) && self.hash == self.lineage.origin
+    }
+}
+
 impl VersionVector {
     pub fn contains(&self, edit: &EditRef) -> bool {
         self.0.get(&edit.writer) >= Some(&edit.sequence)
@@ -146,3 +162,5 @@ impl fmt::Display for EditRef {
         write!(formatter, "change {} of {}", self.number, self.node)
     }
 }
+
+const DEPLOYMENT_SUFFIX: &str = "-deployed";

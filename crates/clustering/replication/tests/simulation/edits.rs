@@ -2,7 +2,8 @@
 //! and failures of the engine.
 //!
 //! Each edit adds a router of its own to two files. Some also append their name to a shared router,
-//! so its final value shows every update that was overwritten unnoticed.
+//! so its final value shows every update that was overwritten unnoticed. Others use or delete a
+//! middleware, so that a merge could break a reference.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +20,8 @@ use crate::world::{ENGINE, World};
 const NODES: usize = 3;
 const FILES: [&str; 2] = ["a.yml", "b.yml"];
 const ORIGINAL: &str = "http:\n  routers:\n    shared:\n      rule: start end\n";
+/// The first file starts with these middlewares.
+const MIDDLEWARES: usize = 12;
 const FAULTY_SECONDS: u64 = 25;
 
 pub(crate) struct Outcome {
@@ -26,32 +29,73 @@ pub(crate) struct Outcome {
     pub(crate) lost: usize,
 }
 
+/// What an edit does besides adding its own routers.
+#[derive(Clone, Copy, PartialEq)]
+enum Extra {
+    None,
+    ChangeShared,
+    /// Of the first middleware that no router uses.
+    UseMiddleware,
+    DeleteMiddleware,
+}
+
 struct Attempt {
     name: String,
-    changes_shared: bool,
+    extra: Extra,
     is_acknowledged: bool,
 }
 
 fn texts(repository: &Repository) -> [String; 2] {
     let head = repository.head().revision;
     let text = |hash: &str| repository.text(hash).expect("the text of the head");
-    FILES.map(|file| head.files.get(file).map_or(ORIGINAL.to_owned(), |it| text(&it.hash)))
+    FILES.map(|file| head.files.get(file).map_or_else(|| original(file), |state| text(&state.hash)))
+}
+
+fn original(file: &str) -> String {
+    if file != FILES[0] {
+        return ORIGINAL.to_owned();
+    }
+    // The last one is never deleted.
+    let middlewares: String = (0..=MIDDLEWARES).map(definition).collect();
+    ORIGINAL.replace("  routers:", &format!("  middlewares:\n{middlewares}  routers:"))
+}
+
+fn definition(middleware: usize) -> String {
+    format!("    m{middleware}: {{compress: {{}}}}\n")
+}
+
+fn is_used(middleware: usize, text: &str) -> bool {
+    text.lines().any(|line| {
+        line.ends_with(&format!("- m{middleware}")) || line.ends_with(&format!("[m{middleware}]"))
+    })
 }
 
 async fn edit(
     repository: &Repository,
     name: &str,
-    changes_shared: bool,
+    extra: Extra,
     policy: StorePolicy,
 ) -> Result<bool, WriteError> {
     repository.fetch(policy).await?;
     let number = repository.sync().await.revision.number + 1;
     let mut draft = repository.draft();
     let mut edit = Edit { reference: repository.next_edit(name, number), ..Edit::default() };
-    for (file, before) in FILES.into_iter().zip(texts(repository)) {
+    let texts = texts(repository);
+    let unused = (0..MIDDLEWARES)
+        .find(|index| texts[0].contains(&definition(*index)) && !is_used(*index, &texts[1]));
+    for (file, before) in FILES.into_iter().zip(texts) {
         let mut after = format!("{before}    {name}-{}:\n      rule: own\n", &file[..1]);
-        if changes_shared && file == FILES[1] {
-            after = after.replace(" end", &format!(" {name} end"));
+        match (extra, unused, file == FILES[0]) {
+            (Extra::ChangeShared, _, false) => {
+                after = after.replace(" end", &format!(" {name} end"))
+            }
+            (Extra::UseMiddleware, Some(index), false) => {
+                after += &format!("      middlewares: [m{index}]\n")
+            }
+            (Extra::DeleteMiddleware, Some(index), true) => {
+                after = after.replace(&definition(index), "")
+            }
+            _ => {}
         }
         edit.changes.insert(file.to_owned(), draft.change(file, &before, &after));
     }
@@ -74,14 +118,16 @@ async fn run_node(world: &World, node: usize, policy: StorePolicy) -> Vec<Attemp
             store.catch_up(Duration::from_secs(4)).await;
             while is_faulty(world) {
                 world.pause(1500).await;
-                let (index, changes_shared) = (attempts.len(), world.below(3) == 0);
+                let index = attempts.len();
+                let extra = match world.below(6) {
+                    0 | 1 => Extra::ChangeShared,
+                    2 => Extra::UseMiddleware,
+                    3 => Extra::DeleteMiddleware,
+                    _ => Extra::None,
+                };
                 let name = format!("e{node}x{index}");
-                attempts.push(Attempt {
-                    name: name.clone(),
-                    changes_shared,
-                    is_acknowledged: false,
-                });
-                let result = edit(&repository, &name, changes_shared, policy).await;
+                attempts.push(Attempt { name: name.clone(), extra, is_acknowledged: false });
+                let result = edit(&repository, &name, extra, policy).await;
                 assert!(policy == StorePolicy::Accept || result != Ok(false));
                 attempts[index].is_acknowledged = result.is_ok();
             }
@@ -167,12 +213,22 @@ pub(crate) async fn run(seed: u64) -> Outcome {
     let repositories = start_all(&world).await;
     let head = converge(&repositories).await;
     let [first, second] = texts(&repositories[0]);
-    for Attempt { name, changes_shared, is_acknowledged } in attempts.iter().flatten() {
+    for index in (0..MIDDLEWARES).filter(|index| is_used(*index, &second)) {
+        assert!(
+            first.contains(&definition(index)),
+            "a merge has deleted m{index}, which is in use"
+        );
+    }
+    for Attempt { name, extra, is_acknowledged } in attempts.iter().flatten() {
         let is_present = first.contains(&format!("{name}-a:"));
         assert_eq!(second.contains(&format!("{name}-b:")), is_present, "{name} is torn");
-        assert_eq!(second.contains(&format!(" {name} ")), is_present && *changes_shared, "{name}");
+        assert_eq!(
+            second.contains(&format!(" {name} ")),
+            is_present && *extra == Extra::ChangeShared,
+            "{name}"
+        );
         match head.has_lost(name) {
-            true => assert!(!is_present && *changes_shared, "{name} has lost without cause"),
+            true => assert!(!is_present && *extra != Extra::None, "{name} has lost without cause"),
             false => assert!(is_present || !is_acknowledged, "{name} is lost unnoticed"),
         }
     }
@@ -228,8 +284,11 @@ fn a_required_store_takes_no_edit_beside_a_head_that_it_has_in_part() {
         let repositories = start_all(&world).await;
         let store = world.store(0).expect("a node");
         store.put("editor/head", serde_json::json!(["missing"])).await.expect("a write");
-        let refused = edit(&repositories[1], "e0", true, StorePolicy::Refuse).await;
+        let refused = edit(&repositories[1], "e0", Extra::ChangeShared, StorePolicy::Refuse).await;
         assert!(matches!(refused, Err(WriteError::EngineUnavailable(_))), "{refused:?}");
-        assert_eq!(edit(&repositories[1], "e1", true, StorePolicy::Accept).await, Ok(true));
+        assert_eq!(
+            edit(&repositories[1], "e1", Extra::ChangeShared, StorePolicy::Accept).await,
+            Ok(true)
+        );
     });
 }
