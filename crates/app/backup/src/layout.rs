@@ -19,6 +19,7 @@ use crate::journal;
 pub struct NodeLayout {
     pub(crate) data_dir: PathBuf,
     pub(crate) is_data_node: bool,
+    pub(crate) is_clustered: bool,
     pub(crate) storages: Vec<AcmeStorage>,
     pub(crate) editor: Option<EditorFiles>,
     /// The static configuration, which may be in the editor's directory.
@@ -51,6 +52,10 @@ impl NodeLayout {
         Ok(Self {
             data_dir: files::resolve(&configured_data_dir(configuration))?,
             is_data_node: matches!(role, Some(ClusterRole::Data)),
+            is_clustered: configuration
+                .cluster
+                .as_ref()
+                .is_some_and(|cluster| !cluster.peers.is_empty() || !cluster.store.is_empty()),
             storages,
             editor: EditorFiles::find(configuration)?,
             config_file: config_file.and_then(|it| it.canonicalize().ok()),

@@ -8,9 +8,11 @@
 //! - The file format: `archive.rs`
 //! - The files of a node: `layout.rs`, `editor_files.rs`; its journal: `journal.rs`
 //! - Keeping a node and a restore apart: `data_dir_lock.rs`
+//! - The files that a cluster may have in a newer version: `changed_files.rs`
 //! - Owners and symlinks: `owner.rs`, `files.rs`
 
 mod archive;
+mod changed_files;
 mod data_dir_lock;
 mod editor_files;
 mod files;

@@ -12,6 +12,7 @@ use acme::safe_write;
 use anyhow::{Context, Result, ensure};
 
 use crate::archive::{self, FileContent, Manifest};
+use crate::changed_files::ChangedFiles;
 use crate::data_dir_lock::{DataDirLock, incomplete_marker};
 use crate::editor_files::{EditorListing, is_optional};
 use crate::files::{self, PathContext};
@@ -29,7 +30,8 @@ pub struct RestoreReport {
     pub user: String,
     /// A backup of the replaced state.
     pub replaced: PathBuf,
-    /// Sentences about served files that the backup lacks, and that were kept.
+    /// Sentences about served files that the backup lacks, and that were kept. In a cluster, also
+    /// about those that were replaced.
     pub warnings: Vec<String>,
 }
 
@@ -57,8 +59,10 @@ pub fn restore(
     let saved = list_saved(&replaced, &extra);
     kept.extend(extra.into_values().filter(|path| !saved.contains(path)));
     obsolete.extend(saved);
-    plan.apply(backup, &obsolete)
-        .and_then(|()| files::remove(&marker))
+    let warnings = plan
+        .apply(backup, &obsolete)
+        .and_then(|()| plan.record_changed_files(backup, &replaced))
+        .and_then(|warnings| files::remove(&marker).map(|()| warnings))
         .context("the restore is incomplete; fix the cause and run it again")?;
     let describe =
         |path: &PathBuf| format!("{} is not in the backup, and was kept", files::escape(path));
@@ -67,7 +71,7 @@ pub fn restore(
         created: plan.manifest.created,
         user: plan.owner.user_name().unwrap_or_else(|| plan.owner.uid.to_string()),
         replaced,
-        warnings: kept.iter().map(describe).collect(),
+        warnings: kept.iter().map(describe).chain(warnings).collect(),
     })
 }
 
@@ -233,6 +237,16 @@ impl<'a> RestorePlan<'a> {
             changed.try_for_each(|path| self.write(path, &content))
         })?;
         Ok(())
+    }
+
+    /// Tells a control node which of its files have changed, and returns the warnings about them.
+    fn record_changed_files(&self, backup: &[u8], replaced: &Path) -> Result<Vec<String>> {
+        let Some(editor) = self.layout.editor.as_ref().filter(|_| self.layout.is_clustered) else {
+            return Ok(Vec::new());
+        };
+        let changed = ChangedFiles::find(&editor.directory, backup, replaced)?;
+        self.write(&replaced.with_file_name("changed-files.json"), &changed.to_object())?;
+        Ok(changed.warnings(&editor.directory))
     }
 
     fn write(&self, path: &Path, content: &FileContent) -> Result<()> {
