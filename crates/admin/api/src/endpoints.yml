@@ -386,9 +386,9 @@ endpoints:
     summary: List the files and users that differ between nodes (owners only)
     json: NodeDifferences
   POST /api/edit/sync:
-    summary: Choose one node's version for all (owners only)
+    summary: Choose one node's version for all, or dismiss conflicts (owners only)
     body: ChoiceRequest
-    json: EditResult | Vec<EditorUser>
+    json: EditResult | Vec<EditorUser> | NodeDifferences
 
 # A description, or the keys of an OpenAPI parameter. The default is a string in the query.
 parameters:
@@ -532,6 +532,7 @@ types:
         versions: [{node: String, hash: Option<String>}]
         problems: [String]
     users: [{name: String, isConflict: bool, versions: [{node: String, account: Option<EditorUser>}]}]
+    conflicts?: [{id: String, file: String, message: String, discardsAccessControl: bool}]
     lost?: [{id: String, number: u64, node: String, objects: [String]}]
 
 # The rest of the OpenAPI document.

@@ -25,16 +25,26 @@ pub(crate) fn loaded_files(state: &ControlPlaneState) -> impl Iterator<Item = Lo
 /// Returns `true` if `text` is the active version of a file. Empty `text` means that the file does
 /// not exist.
 pub(crate) fn is_applied(state: &ControlPlaneState, path: &Path, text: &str) -> bool {
-    let is_it = |source: &LoadedFile<'_>| {
-        source.path.file_name() == path.file_name()
-            && canonical_path(source.path).is_some_and(|it| it == path)
-    };
-    let source = loaded_files(state).find(is_it);
+    let source = find_loaded(state, path);
     let text = text.trim_start_matches('\u{feff}');
     match source.and_then(|source| source.content.text().cloned()) {
         Some(known) => *known == *text,
         None => text.is_empty(),
     }
+}
+
+/// Returns the active version of the file at a canonical path.
+pub(crate) fn find_loaded<'a>(state: &'a ControlPlaneState, path: &Path) -> Option<LoadedFile<'a>> {
+    loaded_files(state).find(|source| {
+        source.path.file_name() == path.file_name()
+            && canonical_path(source.path).is_some_and(|canonical| canonical == path)
+    })
+}
+
+/// Returns `true` if the file provider has failed to load a file.
+pub(crate) fn has_failed_file(state: &ControlPlaneState) -> bool {
+    let mut updates = state.updates.iter().filter(|update| *update.provider == *"file");
+    updates.any(|update| update.source_failures().next().is_some())
 }
 
 /// Also resolves a deleted file, which stays active until the provider notices.

@@ -75,6 +75,9 @@ pub(crate) struct HistoryEntry {
     /// `lines` was redacted by option type. Entries of earlier releases may have secrets there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_redacted: bool,
+    /// Whether its node has found the file changed by hand. Builds up to `ad53318f` do not set it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_external: bool,
     /// If `who` is limited by `hosts`: fingerprints of the services and middlewares that are this
     /// editor's afterwards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -8,6 +8,7 @@
 //!   them to find errors and affected requests
 //! - On all control nodes: `cluster/publish.rs` commits a revision, `cluster/checkout.rs` writes it
 //!   to each node's files, `cluster/progress.rs` waits for the other nodes
+//! - Changes by hand in a cluster: `cluster/agreement.rs`, `cluster/restored_files.rs`
 //! - Merging users: `accounts/user_records.rs`, `accounts/account.rs`; first run: `first_run.rs`
 //! - The Settings page and the backup download: `settings_handlers.rs`
 

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use config::static_config::Editor as Settings;
 use config_edit::check_editable;
@@ -11,7 +12,7 @@ use revisions::{FileState, Head, LOG_LENGTH_MAX, PendingEdits, Revision};
 use serde_json::json;
 use storage::store::{Store, WriteCondition};
 
-use super::manual_changes::current_hash;
+use super::manual_changes::{current_hash, is_replicated};
 use super::status::HoldReason;
 use super::{ClusterState, lock};
 use crate::Editor;
@@ -55,6 +56,11 @@ impl Editor {
                 Ok(Some(incoming)) => drop(ready.insert(file.0, incoming)),
                 Err(reason) => drop(held.insert(file.0.clone(), reason)),
             }
+        }
+        let incoming = ready.values().map(|incoming| &incoming.replacement);
+        for name in self.find_replaced_edits(cluster, &head.revision, incoming) {
+            ready.remove(&name);
+            held.insert(name, HoldReason::Replaced);
         }
         // An edit applies to all of its files or to none.
         while let Some((name, sibling)) = ready.iter().find_map(|(name, incoming)| {
@@ -136,6 +142,7 @@ impl Editor {
         let _ =
             self.runtime.block_on(self.store.put(INTENT_KEY, json!(files), WriteCondition::Any));
         self.replace_files(replacements)?;
+        lock(&cluster.seen_files).extend(files.iter().map(|(name, _)| (*name).clone()));
         files.iter().for_each(|(name, state)| self.mark_checked_out(cluster, (name, state)));
         let _ = self.runtime.block_on(self.store.delete(INTENT_KEY, WriteCondition::Any));
         // If this fails, the history also lists the change as an external edit.
@@ -193,7 +200,7 @@ impl ClusterState {
         log
     }
 
-    /// Prepares writing the head's version. Returns `None` if the file already has its text.
+    /// Prepares writing the head's version. Returns `None` if the file needs no change.
     fn prepare_incoming(
         &self,
         head: &Head,
@@ -206,6 +213,7 @@ impl ClusterState {
         let old_content = target.read()?;
         let hash = sha256_hex(&old_content);
         if hash == state.hash {
+            lock(&self.seen_files).insert(name.clone());
             return Ok(None);
         }
         let checked_out = lock(&self.checkout).get(name).cloned();
@@ -214,9 +222,27 @@ impl ClusterState {
         if is_ahead && !head.incomplete.is_empty() {
             return Err(HoldReason::Incomplete);
         }
-        let pending = PendingEdits::new(log, (name, state), checked_out.as_ref());
-        let is_outdated = pending.ancestors.contains(&hash)
-            || old_content.is_empty() && missing == MissingFiles::Create
+        let predates_lineage = checked_out
+            .as_ref()
+            .is_none_or(|own| own.lineage.generation < state.lineage.generation);
+        let agreement = self.agreement((name, state)).filter(|_| predates_lineage);
+        // All members have left behind an earlier edit's text, and a backup's.
+        let is_stale = agreement.is_some()
+            && (checked_out.as_ref().is_some_and(|own| own.hash == hash && !own.is_deployed())
+                || lock(&self.restored_files).get(name).is_some_and(|file| file.after == hash));
+        let is_created = old_content.is_empty()
+            && missing == MissingFiles::Create
+            && is_replicated((name, state), settings);
+        if state.is_deployed() && predates_lineage && !is_stale && !is_created {
+            // No edit is left to replay, so this node's own deployment applies.
+            self.has_local_changes.store(true, Ordering::SeqCst);
+            return Ok(None);
+        }
+        let mut pending = PendingEdits::new(log, (name, state), checked_out.as_ref());
+        pending.ancestors.extend(agreement.map(|agreement| agreement.hash));
+        let is_outdated = is_stale
+            || pending.ancestors.contains(&hash)
+            || is_created
             || self.repository.is_intermediate_text(
                 &head.revision,
                 (name, &hash),
@@ -228,11 +254,14 @@ impl ClusterState {
         let new_content = self.repository.text(&state.hash).ok_or(HoldReason::Incomplete)?;
         check_editable(&new_content, name)
             .map_err(|declined| EditorError::from_edit_error(declined, name))?;
+        if checked_out.is_none() && hash == state.lineage.origin && !old_content.is_empty() {
+            self.has_deployed_file.store(true, Ordering::SeqCst);
+        }
         let replacement = FileReplacement { target, old_content, new_content };
         replacement.check_writable()?;
         let has_lost = last_edit.is_some_and(|edit| head.revision.has_lost(&edit.id))
             && hash != state.lineage.origin;
-        let discards_local = is_ahead || has_lost || pending.discarded.contains(&hash);
+        let discards_local = is_ahead || has_lost || is_stale || pending.discarded.contains(&hash);
         Ok(Some(IncomingFile { replacement, siblings: pending.files, discards_local }))
     }
 }

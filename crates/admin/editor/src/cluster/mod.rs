@@ -3,13 +3,17 @@
 //! The author's node commits an edit to the chain of [`revisions`] ([`publish`]). Every node writes
 //! the head to its own files, unless that would overwrite something that the cluster does not know
 //! ([`checkout`]). The response waits for the other nodes ([`progress`]). What remains different is a
-//! finding ([`status`]) until an owner chooses a version ([`resolve`]).
+//! finding ([`status`]) until an owner chooses a version ([`resolve`]), or all members have the same
+//! one ([`agreement`]).
 
+mod acknowledgement;
+mod agreement;
 mod checkout;
 mod manual_changes;
 mod progress;
 mod publish;
 mod resolve;
+mod restored_files;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +32,7 @@ use tokio::sync::{Notify, watch};
 
 use self::checkout::MissingFiles;
 pub(crate) use self::publish::DiscardedContents;
+use self::restored_files::RestoredFile;
 use self::status::SyncStatus;
 use crate::error::EditorError;
 use crate::{Editor, editor_settings};
@@ -84,6 +89,14 @@ pub(crate) struct ClusterState {
     settings: Mutex<Option<Settings>>,
     /// The last version that each file had. A copy is in `dataDir`.
     checkout: Mutex<BTreeMap<String, FileState>>,
+    /// The files of the head that have existed since this process started.
+    seen_files: Mutex<BTreeSet<String>>,
+    /// Whether this process has replayed edits over a file that was deployed here.
+    has_deployed_file: AtomicBool,
+    /// The files that a restore has changed, until they are compared with a peer's.
+    restored_files: Mutex<BTreeMap<String, RestoredFile>>,
+    /// The IDs of the lost edits that were checked for access control.
+    reviewed_losses: Mutex<BTreeSet<String>>,
     /// Whether a file may have been changed by hand since the last check.
     has_local_changes: AtomicBool,
     /// Sent after every attempt to apply the records.
@@ -103,6 +116,10 @@ impl ClusterState {
             nodes,
             settings: Mutex::default(),
             checkout: Mutex::default(),
+            seen_files: Mutex::default(),
+            has_deployed_file: false.into(),
+            restored_files: Mutex::default(),
+            reviewed_losses: Mutex::default(),
             has_local_changes: true.into(),
             status: watch::Sender::default(),
             change_signal,
@@ -158,6 +175,7 @@ impl Editor {
         let Some(settings) = cluster.settings() else { return };
         let _one = self.lock_changes();
         self.load_checkout(cluster, &settings);
+        self.load_restored_files(cluster);
         let is_new = lock(&cluster.checkout).is_empty() && !self.history.has_snapshots();
         self.runtime.block_on(cluster.repository.sync());
         self.runtime.block_on(cluster.nodes.sync_older_nodes());
@@ -167,6 +185,7 @@ impl Editor {
         self.history.import_local_entries().unwrap_or_else(|error| log("history", error));
         self.skip_superseded_changes(cluster, &settings);
         self.apply_head(if is_new { MissingFiles::Create } else { MissingFiles::Keep });
+        self.update_restored_files(cluster, &settings);
     }
 
     /// Applies the revisions that have arrived. The caller holds the editor's lock.
@@ -181,12 +200,26 @@ impl Editor {
         self.runtime.block_on(cluster.nodes.sync_older_nodes());
         let head = cluster.repository.head();
         let held_files = self.check_out(cluster, &head, missing, &settings);
+        self.review_losses(cluster);
         cluster.publish_status(SyncStatus {
+            conflicts: cluster.repository.open_conflicts(),
             modified_files: cluster.modified_files(&head.revision, &settings),
             user_disagreements: self.accounts.user_disagreements(),
             head,
             held_files,
         });
+    }
+
+    /// Records the lost edits that had access control. That needs the objects of all providers.
+    fn review_losses(&self, cluster: &ClusterState) {
+        let state = Arc::clone(&self.state.borrow());
+        if state.generation > 0 {
+            let active =
+                state.updates.iter().map(|update| (&*update.provider, &update.configuration));
+            let reviewed = &mut lock(&cluster.reviewed_losses);
+            // The writes continue in the background.
+            drop(cluster.repository.review_losses(reviewed, &active.collect()));
+        }
     }
 
     /// Applies the changes of other nodes for as long as the future is polled.
@@ -203,7 +236,12 @@ impl Editor {
             }
         };
         let watch_releases = cluster.nodes.watch_older_nodes(&cluster.change_signal);
-        tokio::join!(self.follow_head(cluster), collect_garbage, watch_releases);
+        tokio::join!(
+            self.follow_head(cluster),
+            self.follow_manual_changes(cluster),
+            collect_garbage,
+            watch_releases
+        );
     }
 
     async fn follow_head(self: &Arc<Self>, cluster: &ClusterState) {

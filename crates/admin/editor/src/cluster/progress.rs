@@ -1,13 +1,17 @@
 //! Waits until a change is active on all control nodes, and responds to their requests.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use config::Diagnostic;
 use config::static_config::Editor as Settings;
+use control::ControlPlaneState;
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::acknowledgement::find_rejection;
 use super::manual_changes::APPLIED_FILES_PATH;
 use super::status::NO_EDITOR_MESSAGE;
 use super::{ClusterState, PeerError};
@@ -145,20 +149,28 @@ impl Editor {
             return Progress::missing("out_of_sync", cause);
         }
         drop(status);
-        match entry.files.iter().all(|it| self.is_file_active(&it.file, settings)) {
-            true => Progress::Active,
-            false => Progress::Pending,
+        let state = Arc::clone(&self.state.borrow());
+        let files = entry.files.iter().map(|change| active_path(&state, &change.file, settings));
+        let Some(paths) = files.collect::<Option<Vec<_>>>() else { return Progress::Pending };
+        let mut changes = paths.iter().zip(&entry.files);
+        match changes.find_map(|(path, change)| find_rejection(&state, path, change)) {
+            None => Progress::Active,
+            Some(Diagnostic { object, message, .. }) => {
+                let object = object.as_deref().unwrap_or("the change");
+                Progress::missing(
+                    "rejected",
+                    format!("on {node}, {object} is not in effect: {message}"),
+                )
+            }
         }
     }
+}
 
-    fn is_file_active(&self, file: &str, settings: &Settings) -> bool {
-        let place = ConfigDir::new(&settings.folder).and_then(|folder| folder.resolve_file(file));
-        let Ok((bytes, place)) = place.and_then(|it| Ok((it.read()?, it))) else {
-            return false;
-        };
-        let state = Arc::clone(&self.state.borrow());
-        is_applied(&state, &place.path, &String::from_utf8_lossy(&bytes))
-    }
+/// Returns the path of a file, if the node has loaded its current text.
+fn active_path(state: &ControlPlaneState, file: &str, settings: &Settings) -> Option<PathBuf> {
+    let file = ConfigDir::new(&settings.folder).ok()?.resolve_file(file).ok()?;
+    let bytes = file.read().ok()?;
+    is_applied(state, &file.path, &String::from_utf8_lossy(&bytes)).then_some(file.path)
 }
 
 impl Progress {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use config::static_config::Editor as Settings;
 use replication::WriteError;
-use revisions::{Draft, Edit, StorePolicy};
+use revisions::{Draft, Edit, EditRef, StorePolicy};
 
 use super::{ClusterState, lock};
 use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
@@ -53,20 +53,33 @@ impl Editor {
         }
         own.iter().try_for_each(FileReplacement::check_writable)?;
         let draft = cluster.draft_edit(entry, replacements, author.discarded_contents);
+        let is_in_store = self.commit_draft(cluster, entry, &draft, policy, durability)?;
+        // After a crash or a failure here, this node applies the change as the others do.
+        let _ = self.write_files(cluster, &cluster.repository.head().revision, &own);
+        self.apply_remote_edits();
+        self.runtime.block_on(cluster.nodes.store_for_older_nodes());
+        Ok(is_in_store)
+    }
+
+    /// Commits a draft with its history entry. Returns `true` if `cluster.store` has it.
+    pub(super) fn commit_draft(
+        &self,
+        cluster: &ClusterState,
+        entry: &HistoryEntry,
+        draft: &Draft,
+        policy: StorePolicy,
+        durability: &mut Durability,
+    ) -> Result<bool, EditorError> {
         // The entry comes first, because it makes other nodes roll back an unconfirmed change. The
         // history lists it once the head has the edit.
         durability.defer_not_durable(self.history.add(entry, u32::MAX))?;
-        let result = self.runtime.block_on(cluster.repository.commit(&draft, policy));
+        let result = self.runtime.block_on(cluster.repository.commit(draft, policy));
         if let Err(WriteError::Declined(_)) = result {
             self.history.withdraw(entry);
             return Err(EditorError::conflict());
         }
         let is_in_store = result == Ok(true);
         durability.defer_not_durable(result.map(drop).map_err(Into::into))?;
-        // After a crash or a failure here, this node applies the change as the others do.
-        let _ = self.write_files(cluster, &cluster.repository.head().revision, &own);
-        self.apply_remote_edits();
-        self.runtime.block_on(cluster.nodes.store_for_older_nodes());
         Ok(is_in_store)
     }
 
@@ -128,6 +141,13 @@ impl ClusterState {
         cause.map_or(Ok(()), |cause| Err(EditorError::out_of_sync(file, cause)))
     }
 
+    /// Gives an entry the place after the head.
+    pub(super) fn assign_edit(&self, entry: &mut HistoryEntry) -> EditRef {
+        entry.number = entry.number.max(self.repository.head().revision.number.saturating_add(1));
+        entry.assign_id(self.node_name());
+        entry.edit.insert(self.repository.next_edit(&entry.id, entry.number)).clone()
+    }
+
     fn draft_edit(
         &self,
         entry: &mut HistoryEntry,
@@ -135,10 +155,7 @@ impl ClusterState {
         discarded: Option<&DiscardedContents>,
     ) -> Draft {
         let (head, mut draft) = (self.repository.head().revision, self.repository.draft());
-        entry.number = entry.number.max(head.number.saturating_add(1));
-        entry.assign_id(self.node_name());
-        let reference =
-            entry.edit.insert(self.repository.next_edit(&entry.id, entry.number)).clone();
+        let reference = self.assign_edit(entry);
         let mut edit = Edit { reference, changes: BTreeMap::new(), is_choice: discarded.is_some() };
         for FileReplacement { target, old_content, new_content } in replacements {
             // A choice replaces the head's version, whatever this node has.

@@ -5,21 +5,22 @@ use std::sync::Arc;
 
 use config::static_config::Editor as Settings;
 use config_edit::check_editable;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use revisions::LostEdit;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::ClusterState;
 use super::publish::DiscardedContents;
+use super::status::describe_conflict;
 use crate::active_files::loaded_files;
 use crate::api_request::EditorRequest;
 use crate::authorization::Principal;
 use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
 use crate::error::EditorError;
+use crate::records::await_writes;
 use crate::{Author, Editor, accounts};
 
-/// Chooses the version of files or users that all nodes get.
+/// Chooses the version of files or users that all nodes get, or dismisses conflicts.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ChoiceRequest {
@@ -27,6 +28,9 @@ struct ChoiceRequest {
     files: BTreeSet<String>,
     #[serde(default)]
     users: Vec<String>,
+    /// The IDs of lost edits.
+    #[serde(default)]
+    dismiss: BTreeSet<String>,
     /// The node that has this version. For files, `None` is the latest edit.
     node: Option<String>,
 }
@@ -45,12 +49,16 @@ impl Editor {
         let problems = cluster.file_problems();
         let head = cluster.repository.head().revision;
         let edited = &head.files;
+        let empty = sha256_hex(b"");
         let view = |name: &String| {
             let hashes = nodes.iter().map(|(node, files)| (node, files.get(name)));
             let hashes: Vec<_> = hashes.collect();
             let problems = problems.iter().filter(|it| it.file == *name);
             let problems: Vec<_> = problems.map(|it| &it.message).collect();
-            let differs = hashes.windows(2).any(|pair| pair[0].1 != pair[1].1);
+            // The findings lag behind a change by hand.
+            let edit = edited.get(name).filter(|state| !state.is_deployed());
+            let lacks_edit = edit.is_some_and(|edit| *hashes[0].1.unwrap_or(&empty) != edit.hash);
+            let differs = lacks_edit || hashes.windows(2).any(|pair| pair[0].1 != pair[1].1);
             let versions = hashes.iter().map(|(node, hash)| json!({"node": node, "hash": hash}));
             (differs || !problems.is_empty()).then(|| {
                 json!({
@@ -67,7 +75,16 @@ impl Editor {
         let lost = head.lost.iter().map(|LostEdit { edit, objects, .. }| {
             json!({"id": edit.id, "number": edit.number, "node": edit.node, "objects": objects})
         });
+        let conflicts = cluster.repository.open_conflicts().into_iter().map(|conflict| {
+            json!({
+                "id": conflict.lost.edit.id,
+                "file": conflict.lost.file,
+                "message": describe_conflict(&conflict),
+                "discardsAccessControl": conflict.discards_access_control,
+            })
+        });
         json!({
+            "conflicts": conflicts.collect::<Value>(),
             "node": cluster.node_name(),
             "revision": head.id,
             "files": files,
@@ -83,13 +100,26 @@ impl Editor {
         owner: &Principal,
         settings: &Settings,
     ) -> Result<Value, EditorError> {
-        let ChoiceRequest { files, users, node } = accounts::parse_body(request)?;
+        let ChoiceRequest { files, users, dismiss, node } = accounts::parse_body(request)?;
         let Some(cluster) = &self.cluster else {
             return Err(EditorError::bad_request("this node is not a control node of a cluster"));
         };
-        if files.is_empty() == users.is_empty() || files.len() + users.len() > CHOICES_MAX {
-            let message = format!("a choice requires either files or users, {CHOICES_MAX} at most");
+        let mut counts = [files.len(), users.len(), dismiss.len()];
+        counts.sort_unstable();
+        if !matches!(counts, [0, 0, 1..=CHOICES_MAX]) {
+            let message =
+                format!("a choice requires one of files, users and dismiss, {CHOICES_MAX} at most");
             return Err(EditorError::bad_request(message));
+        }
+        let conflicts = cluster.repository.open_conflicts();
+        if !dismiss.is_empty() {
+            let head = cluster.repository.head().revision;
+            let is_open = |id: &str| conflicts.iter().any(|conflict| conflict.lost.edit.id == id);
+            if let Some(unknown) = dismiss.iter().find(|id| !is_open(id) && !head.has_lost(id)) {
+                return Err(EditorError::change_not_found(unknown));
+            }
+            self.dismiss_conflicts(cluster, dismiss.iter(), owner)?;
+            return Ok(self.list_differences(settings));
         }
         if files.is_empty() {
             let node =
@@ -111,7 +141,29 @@ impl Editor {
             };
             self.commit(replacements, &author, settings)
         })?;
-        self.finish_commit(committed, settings)
+        let response = self.finish_commit(committed, settings)?;
+        let settled = conflicts.iter().filter(|conflict| {
+            conflict.discards_access_control && files.contains(&conflict.lost.file)
+        });
+        self.dismiss_conflicts(cluster, settled.map(|conflict| &conflict.lost.edit.id), owner)?;
+        Ok(response)
+    }
+
+    fn dismiss_conflicts<'a>(
+        &self,
+        cluster: &ClusterState,
+        ids: impl Iterator<Item = &'a String>,
+        owner: &Principal,
+    ) -> Result<(), EditorError> {
+        let dismiss = |id: &String| {
+            tracing::info!(id, who = owner.name, "dismissed the conflict of a lost edit");
+            cluster.repository.dismiss_conflict(id)
+        };
+        let result = self.runtime.block_on(await_writes(ids.map(dismiss).collect()));
+        // The next list of differences must not have them.
+        let _guard = self.lock_changes();
+        self.apply_remote_edits();
+        result
     }
 
     /// Returns the hashes of this node's active and edited files that exist.
@@ -144,8 +196,7 @@ impl Editor {
     ) -> Result<(FileReplacement, Vec<String>), EditorError> {
         let target = config_dir.resolve_file(name)?;
         let old_content = target.read()?;
-        let path = format!("files/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
-        let others = self.runtime.block_on(cluster.nodes.query_all(&path)).into_iter();
+        let others = self.query_file(cluster, name).into_iter();
         let others: BTreeMap<_, _> =
             others.filter_map(|(node, it)| Some((node, it.ok()?))).collect();
         let chosen = match node {

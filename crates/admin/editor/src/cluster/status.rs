@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use config::{Diagnostic, DiagnosticObjectKind};
-use revisions::{Head, LostEdit};
+use revisions::{Head, LostEdit, OpenConflict};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -20,6 +20,7 @@ pub(super) struct SyncStatus {
     pub(super) held_files: BTreeMap<String, HoldReason>,
     /// The files that had it, and were then changed by hand.
     pub(super) modified_files: Vec<String>,
+    pub(super) conflicts: Vec<OpenConflict>,
     pub(super) user_disagreements: UserDisagreements,
 }
 
@@ -32,6 +33,8 @@ pub(super) struct FileProblem {
 
 pub(super) enum HoldReason {
     Differs,
+    /// The nodes that had applied the change have replaced it by hand.
+    Replaced,
     /// Not all records of the change have arrived.
     Incomplete,
     /// This other file of the change is held.
@@ -55,10 +58,16 @@ impl SyncStatus {
         self.held_files.values().any(|reason| matches!(reason, HoldReason::Failed(_)))
     }
 
+    /// Returns the files that do not have the head's text.
+    pub(super) fn differing_files(&self) -> impl Iterator<Item = &String> {
+        self.held_files.keys().chain(&self.modified_files)
+    }
+
     /// Says why this node lacks the head's version of a file, if it does.
     pub(super) fn describe_held(&self, file: &str, node: &str) -> Option<String> {
         let cause = match self.held_files.get(file)? {
             HoldReason::Differs => format!("its {file:?} was changed by hand or differed before"),
+            HoldReason::Replaced => format!("another node has since changed {file:?} by hand"),
             HoldReason::Incomplete => "a part of the change has not arrived".to_owned(),
             HoldReason::Sibling(other) => format!("the change also needs {other:?}"),
             HoldReason::Failed(error) => error.clone(),
@@ -70,13 +79,14 @@ impl SyncStatus {
     fn to_announcement(&self, node: &str, files_max: usize) -> Announcement {
         let held = |file: &String| Some((file.clone(), self.describe_held(file, node)?));
         let modified = |file: &String| {
-            let edit = &self.head.revision.files.get(file)?.edit;
+            let edit =
+                &self.head.revision.files.get(file).filter(|state| !state.is_deployed())?.edit;
             Some((file.clone(), format!("on {node}, it was changed or deleted after {edit}")))
         };
         Announcement {
             revision: self.head.revision.id.clone(),
             held: self.held_files.keys().take(files_max).filter_map(held).collect(),
-            modified: self.modified_files.iter().take(files_max).filter_map(modified).collect(),
+            modified: self.modified_files.iter().filter_map(modified).take(files_max).collect(),
         }
     }
 }
@@ -109,11 +119,13 @@ impl ClusterState {
                 }));
             }
         }
-        let lost = status.head.revision.lost.iter().filter(|lost| !lost.is_resolved);
-        for LostEdit { edit, file, objects, winner, .. } in lost {
-            let subject = objects.first().map_or("its text", String::as_str);
-            let message = format!("{subject} was edited concurrently: {winner} wins over {edit}");
-            problems.push(FileProblem { code: CONFLICT_CODE, file: file.clone(), message });
+        for conflict in &status.conflicts {
+            let file = conflict.lost.file.clone();
+            problems.push(FileProblem {
+                code: CONFLICT_CODE,
+                file,
+                message: describe_conflict(conflict),
+            });
         }
         problems
     }
@@ -170,11 +182,26 @@ impl Editor {
     }
 }
 
+pub(super) fn describe_conflict(conflict: &OpenConflict) -> String {
+    let LostEdit { edit, objects, winner, .. } = &conflict.lost;
+    let subject = match Vec::from_iter(objects)[..] {
+        [] => "its text was".to_owned(),
+        [only] => format!("{only} was"),
+        [first, second, ..] => format!("{first} and {second} were"),
+    };
+    let note = match conflict.discards_access_control {
+        true => ", which had access control; this finding stays until an owner dismisses it",
+        false => "",
+    };
+    format!("{subject} edited concurrently: {winner} wins over {edit}{note}")
+}
+
 pub(super) const NO_EDITOR_MESSAGE: &str =
     "it is starting, runs an earlier release, or has no api.editor";
 const OUT_OF_SYNC_CODE: &str = "editor-out-of-sync";
 const CONFLICT_CODE: &str = "replication-conflict";
 const MODIFIED_CODE: &str = "editor-file-modified";
-const CONFLICT_HINT: &str = "the history has the lost edit; make it again, or choose a version";
+const CONFLICT_HINT: &str =
+    "the history has the lost edit; make it again, or dismiss it under Editor, Cluster";
 const RESOLVE_HINT: &str = "an owner can choose a version in the dashboard, under Editor, Cluster";
 const ANNOUNCED_FILES_MAX: usize = 20;

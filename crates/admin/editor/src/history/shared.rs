@@ -84,13 +84,14 @@ impl SharedHistory {
     pub(super) fn evict(&self, old: Vec<&HistoryEntry>) -> Vec<PendingWrite> {
         let Some(newest) = old.first() else { return Vec::new() };
         let head = self.repository.head().revision;
+        let conflicts = self.repository.open_conflicts();
         self.remove_where(|entry| match &entry.edit {
             Some(edit) if !head.seen.contains(edit) => {
                 entry.number < newest.number && entry.node == self.node_name()
             }
             _ => {
                 old.iter().any(|it| it.id == entry.id)
-                    && head.lost.iter().all(|it| it.is_resolved || it.edit.id != entry.id)
+                    && conflicts.iter().all(|conflict| conflict.lost.edit.id != entry.id)
             }
         })
     }

@@ -10,12 +10,14 @@ use testkit::wait::eventually;
 use super::cluster_fixture::{Node, PASSWORD, nodes, start};
 use crate::binary::ferrovia_command;
 
-fn run(node: &Node, command: &str, file: &Path) -> Result<(), String> {
+/// Runs `ferrovia backup` or `restore`, and returns its standard error.
+pub(super) fn run(node: &Node, command: &str, file: &Path) -> Result<String, String> {
     fs::write(node.path("command.yml"), node.settings.to_string()).expect("a file");
     let mut process = ferrovia_command();
     process.current_dir(node.path("")).args([command, "-c", "command.yml"]).arg(file);
     let output = process.output().expect("a process");
-    output.status.success().then_some(()).ok_or(String::from_utf8_lossy(&output.stderr).into())
+    let messages = String::from_utf8_lossy(&output.stderr).into_owned();
+    if output.status.success() { Ok(messages) } else { Err(messages) }
 }
 
 fn standalone() -> Node {

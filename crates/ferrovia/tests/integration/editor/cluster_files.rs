@@ -22,7 +22,7 @@ http:
 ";
 
 /// Protects the host `r` with a middleware in a new file.
-fn add_password() -> Value {
+pub(super) fn add_password() -> Value {
     let login = json!({"basicAuth": {"users": [format!("kim:{HASH}")]}});
     json!([
         {"file": "auth/login.yml", "path": ["http", "middlewares", "login"], "value": login},
@@ -30,12 +30,12 @@ fn add_password() -> Value {
     ])
 }
 
-fn set_body(body: &str) -> Value {
+pub(super) fn set_body(body: &str) -> Value {
     json!([{"file": "r.yml", "text": SHOP.replace("shop", body)}])
 }
 
 /// Returns `node reason` for each node that lacks a change.
-fn missing(response: &Value) -> Vec<String> {
+pub(super) fn missing(response: &Value) -> Vec<String> {
     let nodes = response["missingOn"].as_array().expect("a list").iter();
     nodes.map(|it| format!("{} {}", it["node"], it["reason"]).replace('"', "")).collect()
 }
@@ -163,20 +163,25 @@ fn a_file_that_differs_is_kept_until_an_owner_chooses() {
     assert_eq!([one.file("r.yml"), two.file("r.yml")], [Some(by_hand.clone()), Some(by_hand)]);
 }
 
-#[test]
-fn the_dashboard_applies_the_version_of_another_node() {
-    let Some(mut browser) = Browser::start() else { return };
-    let [one, two] = nodes();
-    two.write("r.yml", &SHOP.replace("shop", "other"));
-    let [one, _two] = start([one, two]);
-    one.call("POST users", json!({"name": "ann", "password": PASSWORD, "role": "owner"}));
-    browser.navigate(&format!("http://{}/dashboard/#/editor/cluster", one.api()));
+/// Creates an owner, and logs in.
+pub(super) fn open_cluster_page(browser: &mut Browser, node: &Node) {
+    node.call("POST users", json!({"name": "ann", "password": PASSWORD, "role": "owner"}));
+    browser.navigate(&format!("http://{}/dashboard/#/editor/cluster", node.api()));
     browser
         .wait_for("document.querySelector('[autocomplete=current-password]')?.checkVisibility()");
     for (text, key) in [("ann", "Tab"), (PASSWORD, "Enter")] {
         browser.type_text(text);
         browser.press_key(key);
     }
+}
+
+#[test]
+fn the_dashboard_applies_the_version_of_another_node() {
+    let Some(mut browser) = Browser::start() else { return };
+    let [one, two] = nodes();
+    two.write("r.yml", &SHOP.replace("shop", "other"));
+    let [one, _two] = start([one, two]);
+    open_cluster_page(&mut browser, &one);
     browser.wait_for_text("Use the version of edge2");
     browser.evaluate("[...document.querySelectorAll('main li button')].at(-1).click()");
     browser.wait_for_text("All reachable control nodes have the same files and users.");
@@ -276,7 +281,7 @@ fn any_node_confirms_or_rolls_back_a_lockout() {
     assert_eq!(one.history()[0]["undoes"], 2);
 }
 
-fn add_site(file: &str, name: &str, body: &str) -> Value {
+pub(super) fn add_site(file: &str, name: &str, body: &str) -> Value {
     let router = json!({"rule": format!("Host(`{name}`)"), "service": name});
     let service = json!({"answer": {"status": 200, "body": body}});
     json!([

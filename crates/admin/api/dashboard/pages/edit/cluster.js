@@ -14,7 +14,9 @@ import { sentence } from "./panel.js";
  * @typedef {{ file: string, latestEdit: string | null, versions: FileVersion[],
  *   problems: string[] }} DifferingFile
  * @typedef {{ name: string, isConflict: boolean, versions: UserVersion[] }} DifferingUser
- * @typedef {{ files?: string[], users?: string[], node?: string }} Choice
+ * @typedef {{ id: string, file: string, message: string,
+ *   discardsAccessControl: boolean }} Conflict
+ * @typedef {{ files?: string[], users?: string[], dismiss?: string[], node?: string }} Choice
  * @typedef {{ label: string, detail: string, choice: Choice }} Option
  */
 
@@ -24,10 +26,11 @@ export function show({ main, signal }) {
   main.append(place);
   const load = async () => {
     try {
-      /** @type {{ files: DifferingFile[], users: DifferingUser[] }} */
-      const { files, users } = await ask(["sync"], {}, signal);
+      /** @type {{ files: DifferingFile[], users: DifferingUser[], conflicts?: Conflict[] }} */
+      const { files, users, conflicts = [] } = await ask(["sync"], {}, signal);
       put(
         place,
+        list("Lost edits", CONFLICTS_NOTE, conflicts, (conflict) => conflictRow(conflict, load)),
         list("Files that differ", FILES_NOTE, files, (file) => fileRow(file, load)),
         list("Users that differ", USERS_NOTE, users, (user) => userRow(user, load)),
         files.length || users.length
@@ -42,6 +45,7 @@ export function show({ main, signal }) {
   void load();
 }
 
+const CONFLICTS_NOTE = "These edits are not in effect. The edit history shows what they changed.";
 const FILES_NOTE = "All nodes get the version that you choose. The edit history keeps the others.";
 const USERS_NOTE = "All nodes get the account that you choose, with its password.";
 
@@ -56,6 +60,17 @@ function list(title, note, items, toRow) {
   if (!items.length) return null;
   const rows = h("ul", { class: "history" }, items.map(toRow));
   return section(title, {}, h("p", { class: "muted" }, note), rows);
+}
+
+/**
+ * @param {Conflict} conflict
+ * @param {() => Promise<void>} reload
+ */
+function conflictRow({ id, file, message, discardsAccessControl }, reload) {
+  const detail = discardsAccessControl
+    ? "First check that its sites are protected"
+    : "Changes no file";
+  return row(file, [message], [{ label: "Dismiss", detail, choice: { dismiss: [id] } }], reload);
 }
 
 /**
