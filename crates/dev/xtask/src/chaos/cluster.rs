@@ -1,5 +1,6 @@
 //! The hosts of a run: nodes, and optionally etcd.
 
+use std::cell::Cell;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -11,6 +12,7 @@ use super::configuration::{self, ROUTES_FILE, SECRET};
 use super::etcd::EtcdMember;
 use super::network::{self, CLUSTER_PORT, Host};
 use super::node::Node;
+use super::release::Release;
 use super::site::Site;
 
 #[derive(Clone, Copy)]
@@ -37,6 +39,8 @@ pub(super) struct Cluster {
     pub(super) nodes: Vec<Node>,
     pub(super) etcd: Vec<EtcdMember>,
     pub(super) site: Site,
+    /// The release that control nodes get with their routes.
+    pub(super) release: Cell<Release>,
 }
 
 impl Cluster {
@@ -55,7 +59,13 @@ impl Cluster {
         let member =
             |it| EtcdMember::create(Host::create(&format!("etcd{it}"), nodes.len() + it)?, root);
         let etcd = (1..=topology.etcd_members).map(member).collect::<Result<_>>()?;
-        let cluster = Self { topology, nodes, etcd, site: Site::start()? };
+        let cluster = Self {
+            topology,
+            nodes,
+            etcd,
+            site: Site::start()?,
+            release: Cell::new(Release::FIRST),
+        };
         for node in &cluster.nodes {
             cluster.configure(node, node.name())?;
             let token = || cluster.nodes[0].run_command(&["cluster", "token", "--role=data"]);
@@ -89,6 +99,10 @@ impl Cluster {
         &self.nodes[..=self.spare_index()]
     }
 
+    pub(super) fn data_nodes(&self) -> &[Node] {
+        &self.nodes[self.spare_index() + 1..]
+    }
+
     /// Returns the nodes that belong to the cluster now.
     pub(super) fn members(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| !node.status().is_absent)
@@ -100,14 +114,14 @@ impl Cluster {
         control_nodes.chain(self.etcd.iter().map(|it| &it.host)).map(|it| it.address).collect()
     }
 
-    /// Gives a control node the routes of a generation.
+    /// Gives a control node the routes of a generation, and the current release.
     pub(super) fn deploy_routes(&self, node: &Node, generation: u64) -> Result<()> {
         let routes =
             configuration::routes_config(generation, self.site.upstream(), &self.site.issuer());
-        match fs::read_to_string(node.path(ROUTES_FILE)) {
-            Ok(deployed) if deployed == routes => Ok(()),
-            _ => node.write_file(ROUTES_FILE, &routes),
+        if !fs::read_to_string(node.path(ROUTES_FILE)).is_ok_and(|deployed| deployed == routes) {
+            node.write_file(ROUTES_FILE, &routes)?;
         }
+        self.release.get().install(node)
     }
 
     pub(super) fn start_etcd(&self) -> Result<()> {

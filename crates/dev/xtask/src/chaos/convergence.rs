@@ -39,6 +39,10 @@ impl Run<'_> {
         self.editors.check_idle()?;
         self.cluster.members().try_for_each(|node| self.check_health(node))?;
         self.check_counters()?;
+        let expected = self.cluster.release.get().responses();
+        for node in self.cluster.members() {
+            self.await_responses(node, &expected, Instant::now())?;
+        }
         self.check_registers()?;
         let mut denials = Vec::new();
         for (number, write) in self.ledger.writes.iter().enumerate() {

@@ -90,6 +90,13 @@ impl Editors {
         }
     }
 
+    /// Expects none of the settled objects any more.
+    pub(super) fn forget_objects(&self) {
+        let mut state = self.state();
+        state.settled.clear();
+        state.deletable.clear();
+    }
+
     pub(super) fn check_idle(&self) -> Result<()> {
         let is_idle = self.state().edits.iter().all(|it| it.outcome != Outcome::InFlight);
         ensure!(is_idle, "an edit has no response");

@@ -135,6 +135,7 @@ impl Run<'_> {
             | Fault::EtcdQuorumLost => &member().host,
             _ => &node.host,
         };
+        self.round.has_stale_install |= fault == Fault::Reinstall && variant;
         self.record_fault(fault, &format!("at {}", host.name));
         match fault {
             Fault::Kill | Fault::EmptyDataDir | Fault::OldDataDir => {
@@ -187,6 +188,12 @@ impl Run<'_> {
 
     fn record_fault(&mut self, fault: Fault, detail: &str) {
         self.log(&format!("  FAULT {fault:?} {detail}"));
+        // A second fault may leave that node as the only running one, whose files then win.
+        if self.round.has_stale_install && self.round.has_fault && fault != Fault::Failover {
+            for node in self.cluster.data_nodes() {
+                node.status().round.may_get_stale_files = true;
+            }
+        }
         self.round.has_fault = true;
         self.editors.record_fault();
         *self.fault_counts.entry(fault).or_default() += 1;
@@ -215,7 +222,12 @@ impl Run<'_> {
         self.cluster.nodes[index].replace_data(backup)
     }
 
-    fn restore(&mut self, index: usize, control_node: usize, is_new_machine: bool) -> Result<()> {
+    pub(super) fn restore(
+        &mut self,
+        index: usize,
+        control_node: usize,
+        is_new_machine: bool,
+    ) -> Result<()> {
         let node = &self.cluster.nodes[index];
         self.kill_node(index)?;
         self.record_wipe(index);
@@ -241,7 +253,7 @@ impl Run<'_> {
         node.start()
     }
 
-    fn partition(&self, fault: Fault, index: usize, is_outbound: bool) -> Result<()> {
+    pub(super) fn partition(&self, fault: Fault, index: usize, is_outbound: bool) -> Result<()> {
         let own = self.cluster.nodes[index].host.address;
         let clients = match fault {
             Fault::ControlPartition => self.cluster.control_nodes(),

@@ -3,11 +3,13 @@
 //! A round makes writes, injects faults, repairs everything, and waits until all nodes agree. The
 //! [`ledger`] knows which results are correct, and a [`probe`] watches each node throughout, while
 //! [`editors`] keep changing the configuration. The seed determines the faults and the writes, but not
-//! their timing.
+//! their timing. Rounds of [`deployments`] come first, because they may replace all nodes at once.
 
 mod cluster;
 mod configuration;
 mod convergence;
+mod deployments;
+mod edit_effects;
 mod edit_ledger;
 mod editors;
 mod etcd;
@@ -17,6 +19,7 @@ mod membership;
 mod network;
 mod node;
 mod probe;
+mod release;
 mod site;
 mod workload;
 
@@ -32,21 +35,23 @@ use self::cluster::{Cluster, Topology};
 use self::editors::Editors;
 use self::ledger::Ledger;
 use self::probe::Probes;
+use self::release::Release;
 use crate::cli_args::Options;
 use crate::external_programs::{find_or_build_ferrovia, require};
 use crate::namespaces;
 
 pub(crate) const USAGE: &str = "\
 usage: cargo xtask chaos [--topology NAME] [--data-nodes N] [--seconds N] [--edits N] [--seed S]
-                         [--binary PATH]
+                         [--only PART] [--binary PATH]
 
-Runs a cluster under random faults, in network namespaces without a route to the outside.
+Runs a cluster under deployments and random faults, in isolated network namespaces.
 Needs root, iproute2, nftables and libfaketime.
 
   --topology NAME   pair (default); data-nodes: 3 control and 6 data nodes; etcd: 3 nodes and etcd;
                     etcd-required: 3 nodes with cluster.requireStore, and 3 etcd members
   --data-nodes N    replaces the topology's number of data nodes
-  --seconds N       how long to start new rounds of faults; default 300
+  --seconds N       how long to start new rounds; default 300. Each deployment drill runs at least once
+  --only PART       deployments or faults; default: a third of the time for deployments
   --edits N         go on until this many concurrent edits are in effect; default 500 per 300 s
   --seed S          selects the faults and writes; default: random
   --binary PATH     default: a release build of this workspace
@@ -69,6 +74,12 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     let duration = Duration::from_secs(options.take_number("--seconds", 300, 3600)?);
     let edits = options.take_number("--edits", duration.as_secs() * 5 / 3, 100_000)? as usize;
     let seed = options.take_seed()?.unwrap_or_else(|| fastrand::u64(..1_000_000));
+    let schedule = match options.take_value("--only")?.as_deref() {
+        None => Schedule { deployments: Some(duration / 3), faults: Some(duration), edits },
+        Some("deployments") => Schedule { deployments: Some(duration), faults: None, edits },
+        Some("faults") => Schedule { deployments: None, faults: Some(duration), edits },
+        Some(part) => bail!("unknown part {part:?}\n{USAGE}"),
+    };
     let binary = options.take_path("--binary")?;
     options.finish()?;
     require("ip", "iproute2")?;
@@ -81,7 +92,15 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     let Some(directory) = std::env::var_os(DIRECTORY_ENV_VAR) else { return run_isolated(&binary) };
     println!("topology {name}, seed {seed}");
     let cluster = Cluster::create(topology, &binary, Path::new(&directory))?;
-    run_cluster(&cluster, seed, duration, edits)
+    run_cluster(&cluster, seed, &schedule)
+}
+
+/// Until when, since the start of the run, each part starts new rounds.
+struct Schedule {
+    deployments: Option<Duration>,
+    faults: Option<Duration>,
+    /// The faults go on until this many edits are in effect.
+    edits: usize,
 }
 
 /// Runs this command again in new namespaces.
@@ -100,7 +119,7 @@ fn run_isolated(binary: &Path) -> Result<()> {
     Ok(())
 }
 
-fn run_cluster(cluster: &Cluster, seed: u64, duration: Duration, edits: usize) -> Result<()> {
+fn run_cluster(cluster: &Cluster, seed: u64, schedule: &Schedule) -> Result<()> {
     let probes = Probes::default();
     let editors = &Editors::default();
     let mut run = Run {
@@ -115,6 +134,8 @@ fn run_cluster(cluster: &Cluster, seed: u64, duration: Duration, edits: usize) -
         valid_session: String::new(),
         fault_counts: BTreeMap::new(),
         slowest_convergence: Duration::ZERO,
+        releases: vec![Release::FIRST],
+        slowest_deployment: Duration::ZERO,
     };
     let result = thread::scope(|scope| {
         for node in &cluster.nodes {
@@ -124,7 +145,7 @@ fn run_cluster(cluster: &Cluster, seed: u64, duration: Duration, edits: usize) -
             let random = run.random.fork();
             scope.spawn(move || editors.edit_until_stopped(index, node, random));
         }
-        let result = run.run_rounds(duration, edits);
+        let result = run.run_rounds(schedule);
         editors.stop();
         probes.stop();
         cluster.stop();
@@ -135,6 +156,11 @@ fn run_cluster(cluster: &Cluster, seed: u64, duration: Duration, edits: usize) -
     println!("concurrent edits: {}", editors.summary());
     println!("requests: {}", probes.summary());
     println!("slowest convergence: {:.1?}", run.slowest_convergence);
+    println!(
+        "releases: {}; slowest to reach the data nodes: {:.1?}",
+        run.releases.len(),
+        run.slowest_deployment
+    );
     result?;
     println!("ok: {} rounds", run.ledger.round - 1);
     Ok(())
@@ -155,6 +181,8 @@ struct Run<'a> {
     /// How often each fault was injected.
     fault_counts: BTreeMap<faults::Fault, usize>,
     slowest_convergence: Duration,
+    releases: Vec<Release>,
+    slowest_deployment: Duration,
 }
 
 /// What has happened since the last convergence.
@@ -164,6 +192,8 @@ struct Round {
     focus_node: usize,
     has_fault: bool,
     has_wipe: bool,
+    /// A node has started with an empty `dataDir` and the routes of generation 0.
+    has_stale_install: bool,
     has_full_disk: bool,
     has_new_routes: bool,
     has_membership_change: bool,
@@ -171,12 +201,17 @@ struct Round {
 }
 
 impl Run<'_> {
-    fn run_rounds(&mut self, duration: Duration, edits: usize) -> Result<()> {
+    fn run_rounds(&mut self, schedule: &Schedule) -> Result<()> {
         self.repair()?;
         self.await_convergence()?;
+        schedule.deployments.map_or(Ok(()), |duration| self.run_deployments(duration))?;
+        let Some(duration) = schedule.faults else { return Ok(()) };
         self.valid_session = self.cluster.site.log_in(&self.cluster.nodes[0])?;
-        let (started, mut seeds) = (Instant::now(), self.random.fork());
-        while started.elapsed() < duration || self.editors.kept_count() < edits {
+        let mut seeds = self.random.fork();
+        while self.fault_counts.is_empty()
+            || self.started_at.elapsed() < duration
+            || self.editors.kept_count() < schedule.edits
+        {
             ensure!(self.ledger.round < 10 + self.editors.kept_count(), "too few edits succeed");
             self.random = seeds.fork();
             self.run_round()?;

@@ -43,6 +43,8 @@ pub(super) struct RoundStatus {
     /// Its process was replaced, and its disk may lack what the previous one had in memory.
     pub(super) may_lose_state: bool,
     pub(super) is_restarted: bool,
+    /// All running control nodes may have been deployed with stale files.
+    pub(super) may_get_stale_files: bool,
     pub(super) is_store_wiped: bool,
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::node::{Node, Phase, Status};
-use super::site::{self, Counters, Denial};
+use super::site::{self, Counter, Counters, Denial};
 
 #[derive(Default)]
 pub(super) struct Probes {
@@ -77,7 +77,11 @@ impl Probes {
             ensure!(before.round.is_wiped && was_alone(), "write {number} is undone");
         }
         if !node.is_control {
-            ensure!(sample.private_status == 401, "the password is gone");
+            if before.round.may_get_stale_files || after.round.may_get_stale_files {
+                highest.retain(|counter, _| *counter == Counter::Weight);
+            } else {
+                ensure!(sample.private_status == 401, "the password is gone");
+            }
             if before.round.may_lose_state || after.round.may_lose_state {
                 highest.clear();
             }

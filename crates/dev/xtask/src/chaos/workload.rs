@@ -142,6 +142,7 @@ impl Run<'_> {
     /// Writes the next generation of routes. The repair gives it to the nodes that miss it now.
     pub(super) fn deploy_routes(&mut self, skipped: Option<usize>) -> Result<()> {
         let generation = self.routes_generation() + 1;
+        self.choose_release();
         for (index, node) in self.cluster.control_nodes().iter().enumerate() {
             if Some(index) != skipped && node.status().phase != Phase::Faulted {
                 self.cluster.deploy_routes(node, generation)?;
