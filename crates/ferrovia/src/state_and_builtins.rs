@@ -10,7 +10,7 @@ use alerting::AlertManager;
 use api::{
     ActionHandlers, ApiService, CertificateRenewer, DashboardService, EventJournal, ExplainHandler,
     NodeAdminState, NodeDrainer, NodeReporter, OverrideChange, OverrideWriter, PingService,
-    PrometheusService, RestConfigSender, RestService, ShutdownState, StatusProbes,
+    PrometheusService, RestConfigSender, RestService, ShutdownState,
 };
 use cluster::{Cluster, NodeStatus};
 use config::Diagnostic;
@@ -30,6 +30,7 @@ use proxy::DataPlane;
 use registry::MiddlewareAndServiceFactory;
 use request_log::RequestLog;
 use settings::SettingsStore;
+use site_status::{SiteMonitor, StatusProbes};
 use telemetry::traffic::TrafficStats;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -151,7 +152,7 @@ impl ProcessState {
 
     /// Starts the periodic site checks. The reference is weak, because the snapshot holds the API.
     pub(crate) fn start_site_monitor(&self, data_plane: &Arc<DataPlane>) {
-        let monitor = api::SiteMonitor {
+        let monitor = SiteMonitor {
             probes: Arc::clone(&self.probes),
             state: self.control_state.subscribe(),
             orders: self.certificate_statuses.subscribe(),

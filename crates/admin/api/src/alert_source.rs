@@ -7,11 +7,11 @@ use alerting::{AlertKey, AlertKind, AlertSource, Condition, LocalReport, Message
 use config::{Cause, Diagnostic};
 use control::{ControlPlaneState, IssuanceStatus, ManagedCertificateStatus};
 use provider_api::ProviderHealth;
+use site_status::{SiteHealth, SiteHealthMap, StatusProbes};
 use tokio::sync::watch;
 
 use crate::EventJournal;
 use crate::service::own_findings;
-use crate::status::{SiteHealth, SiteHealthMap, StatusProbes};
 
 /// Works without the `api` section.
 pub struct NodeAlertSource {

@@ -11,10 +11,10 @@ use control::{
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
+use site_status::Verdict;
 use tokio::sync::watch;
 
 use crate::list_query::ListQuery;
-use crate::status::Verdict;
 use crate::views::certificates::{CertificateEntry, CertificateView};
 
 /// Starts a resolver's order for these domains now.

@@ -14,8 +14,7 @@
 //! - JSON of each object kind: `views/`; search and pagination: `list_query.rs`
 //! - Runtime actions and their authorization: `service/writes.rs`, `service/action_scope.rs`
 //! - The login for reading: `service/read_access.rs`
-//! - Site status: `status/site_routes.rs` finds the routers that win, `status/site_check.rs` sends
-//!   requests through them, `status/monitor.rs` repeats that, `status/evaluator.rs` has the result
+//! - Site status: `service/status_reads.rs` serves the verdicts of the crate `site_status`
 //! - Stored alerts: `alert_source.rs` feeds the crate `alerting`, and `service/notifications.rs`
 //!   shows its state
 //! - Recent requests: `requests/`; `requests/reader.rs` decides which a user sees
@@ -47,7 +46,6 @@ mod rest_provider;
 mod routes;
 mod server_overrides;
 mod service;
-mod status;
 mod support_dump;
 mod used_by_index;
 mod version;
@@ -66,5 +64,4 @@ pub use self::prometheus::PrometheusService;
 pub use self::rest_provider::{RestConfigSender, RestService, decode_rest_config};
 pub use self::server_overrides::{OverrideChange, OverrideWriter};
 pub use self::service::{ActionHandlers, ApiService, ExplainHandler, NodeLister, NodeReporter};
-pub use self::status::{SiteHealth, SiteHealthMap, SiteMonitor, StatusProbes};
 pub use self::version::VersionInfo;

@@ -5,9 +5,8 @@ use std::borrow::Cow;
 use config::decode_dynamic::ConfigObjectKind;
 use http::Method;
 use percent_encoding::percent_decode_str;
+use site_status::ObjectKind;
 use telemetry::traffic;
-
-use crate::status::ObjectKind;
 
 /// An API endpoint. Names are percent-decoded.
 #[derive(Debug, PartialEq, Eq)]

@@ -132,7 +132,7 @@ const LAYERS: [&[&str]; 9] = [
         "routing",
     ],
     &["control", "middleware", "providers", "proxy"],
-    &["acme", "editor", "explain", "lifecycle", "registry"],
+    &["acme", "editor", "explain", "lifecycle", "registry", "site_status"],
     &["api", "backup", "config_check", "import_verify", "monitoring", "node"],
     &["ferrovia", "xtask"],
 ];
@@ -247,6 +247,7 @@ const CRATES_WITHOUT_FIELD_ACCESS: &[&str] = &[
     "provider_api",
     "proxy",
     "routing",
+    "site_status",
     "storage",
 ];
 /// Field names that other structs also have.

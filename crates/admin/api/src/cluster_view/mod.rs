@@ -4,7 +4,6 @@
 //! its view merges their reports with the local data. A data node's report is untrusted: it is
 //! decoded into types that have no node name, and is never passed through.
 
-mod counters;
 mod replies;
 mod report;
 
@@ -12,10 +11,10 @@ use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use serde::Serialize;
+pub(crate) use site_status::{Rates, Step, parse_optional_time, parse_time, time_to_millis};
 
-pub(crate) use self::counters::{Rates, Step};
 pub(crate) use self::replies::{MissingNode, NodeNames, NodeReplies};
-pub(crate) use self::report::{Report, parse_optional_time, parse_time, time_to_millis};
+pub(crate) use self::report::Report;
 
 /// The nodes that this node can query.
 pub trait ClusterNodes: Send + Sync {

@@ -39,6 +39,12 @@ pub(crate) struct NodeNames {
 }
 
 impl NodeReplies {
+    /// Merges the replies to a read of statuses.
+    pub(crate) fn observations(&self) -> site_status::RemoteObservations {
+        let merged = site_status::RemoteObservations::new(self.items());
+        if self.excludes_local { merged.without_local() } else { merged }
+    }
+
     pub(crate) fn new(
         local_name: String,
         excludes_local: bool,

@@ -3,8 +3,7 @@
 use api_http::response::ApiResponse;
 use editor::{Principal, Role};
 use http::StatusCode;
-
-use crate::status::{IndexedRouter, ObjectKind, SiteIndex};
+use site_status::{IndexedRouter, ObjectKind, SiteIndex};
 
 /// What an action affects.
 #[derive(Clone, Copy)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api_http::response::ApiResponse;
 use exchange::Exchange;
 use http::StatusCode;
+use site_status::ObjectKind;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::ApiService;
@@ -14,7 +15,6 @@ use crate::cluster_view::{ClusterNodes, NodeReplies};
 use crate::list_query::{ListQuery, parse_strict_parameters};
 use crate::requests::{self, Reader};
 use crate::routes::{ApiRoute, ConfigSection, StatusRoute};
-use crate::status::ObjectKind;
 use crate::views::nodes::{self, NodeSummary};
 
 pub(super) struct ClusterAccess {

@@ -6,10 +6,10 @@ use alerting::{AlertManager, DestinationView};
 use api_http::response::ApiResponse;
 use editor::{Principal, Role};
 use http::StatusCode;
+use site_status::{State, Verdict};
 
 use super::responses::not_found_response;
 use super::{ApiService, StateHandlers};
-use crate::status::{State, Verdict};
 
 impl ApiService {
     /// Enables `/api/notifications`.

@@ -13,7 +13,6 @@ use super::responses::{not_found_response, object_response, page_response};
 use crate::cluster_view::NodeReplies;
 use crate::list_query::ListQuery;
 use crate::routes::{ApiRoute, ConfigSection};
-use crate::status::RemoteObservations;
 use crate::views::middlewares::MiddlewareView;
 use crate::views::routers::RouterView;
 use crate::views::services::ServiceView;
@@ -29,7 +28,7 @@ impl StateHandlers {
         query: ListQuery,
         replies: &NodeReplies,
     ) -> ApiResponse {
-        let remote = Arc::new(RemoteObservations::new(replies));
+        let remote = Arc::new(replies.observations());
         let query = &self.filter_by_health(section, query, &remote);
         match section {
             ConfigSection::Routers => {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use api_http::response::ApiResponse;
+use site_status::{RemoteObservations, StatusEvaluator, StatusProbes};
 
 use super::responses::{not_found_response, page_response};
 use super::{ApiService, StateHandlers};
 use crate::cluster_view::NodeReplies;
 use crate::list_query::ListQuery;
 use crate::routes::{ConfigSection, StatusRoute};
-use crate::status::{RemoteObservations, StatusEvaluator, StatusProbes};
 use crate::views::sites::SiteView;
 use crate::views::{alerts, object_status, sites};
 
@@ -33,7 +33,7 @@ impl StateHandlers {
     ) -> ApiResponse {
         let remote = match route {
             StatusRoute::Alerts => Arc::default(),
-            _ => Arc::new(RemoteObservations::new(replies)),
+            _ => Arc::new(replies.observations()),
         };
         self.with_evaluator(remote, |status| match route {
             StatusRoute::Sites => {

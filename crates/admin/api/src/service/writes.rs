@@ -10,6 +10,7 @@ use editor::Principal;
 use exchange::Exchange;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
+use site_status::{ObjectKind, SiteIndex};
 
 use super::action_scope::ActionScope;
 use super::responses::not_found_response;
@@ -19,7 +20,6 @@ use crate::cluster_view::NodeReplies;
 use crate::list_query::ListQuery;
 use crate::node_drain::{self, NodeDrainer};
 use crate::routes::{ApiRoute, StatusRoute};
-use crate::status::{ObjectKind, SiteIndex};
 use crate::{OverrideWriter, cache_purge, server_overrides};
 
 /// Carries out the actions that the API cannot take itself.

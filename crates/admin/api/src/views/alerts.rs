@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
+use site_status::{ObjectKind, ServerSubject, State, StatusEvaluator, Verdict};
 use waf_findings::{WafStatus, unix_millis};
 
 use crate::cluster_view::{NodeNames, NodeReplies, Report};
 use crate::list_query::{ListPage, ListQuery};
-use crate::status::{ObjectKind, ServerSubject, State, StatusEvaluator, Verdict};
 
 /// An alert in `/api/alerts`.
 #[derive(Serialize, Deserialize)]

@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use control::{IssuanceStatus, ManagedCertificateStatus};
 use routing::compile::RuntimeStatus;
 use serde::Serialize;
+use site_status::issuer;
 use tls::{CertificateInfo, KeyKind};
 
 use crate::list_query::{ListPage, ListQuery};
-use crate::status::issuer;
 
 /// A certificate in `/api/certificates`.
 #[derive(Serialize)]

@@ -11,12 +11,12 @@ use config::dynamic::{ObjectMap, TcpMiddleware, TcpRouter, TcpService, UdpRouter
 use routing::compile::{Layer4ObjectInfo, RuntimeStatus};
 use routing::{MemberStatus, ServerPool, provider_of};
 use serde::Serialize;
+use site_status::ServerSubject;
 
 use super::servers::{ServerFailuresView, matches_health_filter};
 use super::{RedactedSettings, error_messages};
 use crate::list_query::{ListPage, ListQuery, NamedItem};
 use crate::routes::ConfigSection;
-use crate::status::ServerSubject;
 use crate::used_by_index::UsedByIndex;
 
 /// A router in `/api/rawdata`.

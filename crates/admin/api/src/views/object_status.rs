@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use serde::Serialize;
+use site_status::{ObjectKind, StatusEvaluator, Verdict};
 
 use crate::list_query::{ListPage, ListQuery};
-use crate::status::{ObjectKind, StatusEvaluator, Verdict};
 
 /// The status of a router, service or middleware.
 #[derive(Serialize)]

@@ -8,10 +8,10 @@ use config::redacted_url;
 use routing::compile::RuntimeStatus;
 use routing::{LastFailure, LoadBalancer, MemberStatus};
 use serde::Serialize;
+use site_status::{ServerSubject, Verdict};
 
 use super::traffic::format_time;
 use crate::list_query::{ListPage, ListQuery};
-use crate::status::{ServerSubject, Verdict};
 
 /// A server in `/api/http/services/{name}/servers`.
 #[derive(Serialize)]

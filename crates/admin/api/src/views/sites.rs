@@ -8,13 +8,13 @@ use config::dynamic::Middleware;
 use config::redacted_url;
 use routing::{provider_of, qualify};
 use serde::Serialize;
-
-use super::traffic::round_significant;
-use crate::list_query::{ListPage, ListQuery};
-use crate::status::{
+use site_status::{
     CertificateStatus, IndexedRouter, Site, SiteAccess, State, StatusEvaluator, Verdict,
     reachable_balancers,
 };
+
+use super::traffic::round_significant;
+use crate::list_query::{ListPage, ListQuery};
 
 /// A site in `/api/sites`.
 #[derive(Serialize)]

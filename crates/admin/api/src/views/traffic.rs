@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use serde::Serialize;
+use site_status::RemoteObservations;
 use telemetry::traffic::{TrafficScope, TrafficStats};
 use util::unix_seconds;
 
 use super::traffic_series::{MAIN, SeriesSet, ServerCounters};
 use crate::cluster_view::{MissingNode, NodeReplies, Rates, Report, Step};
 use crate::list_query::{ListPage, ListQuery};
-use crate::status::RemoteObservations;
 
 /// `/api/traffic`.
 #[derive(Serialize)]

@@ -8,13 +8,13 @@ use std::time::{Duration, SystemTime};
 use api_http::response::ApiResponse;
 use http::StatusCode;
 use serde_json::json;
+use site_status::SiteIndex;
 use telemetry::traffic::{BlockPeriod, TrafficArchive, TrafficScope};
 
 use super::traffic::{SeriesView, format_time};
 use super::traffic_series::{MAIN, SeriesSet};
 use crate::cluster_view::NodeReplies;
 use crate::list_query::parse_strict_parameters;
-use crate::status::SiteIndex;
 
 struct HistoryQuery {
     range: Duration,

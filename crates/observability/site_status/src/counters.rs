@@ -9,22 +9,22 @@ type Latency = Option<[f32; 3]>;
 
 /// The last minute of one object, and its totals since startup.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Rates {
+pub struct Rates {
     #[serde(rename = "rps")]
-    pub(crate) requests_per_second: f64,
+    pub requests_per_second: f64,
     #[serde(rename = "eps")]
-    pub(crate) errors_per_second: f64,
-    pub(crate) latency: Latency,
-    pub(crate) requests: u64,
-    pub(crate) errors: u64,
+    pub errors_per_second: f64,
+    pub latency: Latency,
+    pub requests: u64,
+    pub errors: u64,
 }
 
 /// One step of a series: the numbers of requests, 4xx and 5xx responses, and the latency.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Step(pub(crate) [u32; 3], pub(crate) Latency);
+pub struct Step(pub [u32; 3], pub Latency);
 
 impl Rates {
-    pub(crate) fn merge(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         self.requests_per_second += other.requests_per_second.clamp(0.0, VALUE_MAX.into());
         self.errors_per_second += other.errors_per_second.clamp(0.0, VALUE_MAX.into());
         self.latency = highest(self.latency, other.latency);
@@ -32,14 +32,14 @@ impl Rates {
         self.errors = self.errors.saturating_add(other.errors);
     }
 
-    pub(crate) fn sum(all: impl IntoIterator<Item = impl Into<Self>>) -> Self {
+    pub fn sum(all: impl IntoIterator<Item = impl Into<Self>>) -> Self {
         let mut sum = Self::default();
         all.into_iter().for_each(|rates| sum.merge(&rates.into()));
         sum
     }
 
     /// Returns the fraction of the last minute's requests that failed with a server error.
-    pub(crate) fn error_ratio(&self) -> f64 {
+    pub fn error_ratio(&self) -> f64 {
         match self.requests_per_second {
             0.0 => 0.0,
             requests => self.errors_per_second / requests,
@@ -48,7 +48,7 @@ impl Rates {
 }
 
 impl Step {
-    pub(crate) fn merged(self, other: Self) -> Self {
+    pub fn merged(self, other: Self) -> Self {
         Self([0, 1, 2].map(|at| self.0[at].saturating_add(other.0[at])), highest(self.1, other.1))
     }
 }

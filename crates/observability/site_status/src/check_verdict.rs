@@ -8,16 +8,16 @@ use exchange::ProxyError;
 use routing::site_check::{CheckHandler, CheckOutcome, SiteCheckReport};
 use telemetry::ReasonCode;
 
-use super::site_routes::VisitTarget;
-use super::verdict::{ObjectKind, State, Verdict};
+use crate::site_routes::VisitTarget;
+use crate::verdict::{ObjectKind, State, Verdict};
 
 /// The verdict for servers that accept no connection. Their own status then reports it.
-pub(super) const UNREACHABLE: &str = "upstream-unreachable";
+pub(crate) const UNREACHABLE: &str = "upstream-unreachable";
 /// The check was denied before it reached a server.
-pub(super) const DENIED: &str = "requests-denied";
-pub(super) const MAINTENANCE: &str = "requests-maintenance";
+pub(crate) const DENIED: &str = "requests-denied";
+pub(crate) const MAINTENANCE: &str = "requests-maintenance";
 
-pub(super) fn judge(
+pub(crate) fn judge(
     state: &ControlPlaneState,
     target: &VisitTarget,
     report: &SiteCheckReport,
@@ -65,7 +65,7 @@ pub(super) fn judge(
     worst
 }
 
-pub(super) fn judge_outcome(
+pub(crate) fn judge_outcome(
     state: &ControlPlaneState,
     target: &VisitTarget,
     outcome: &CheckOutcome,
@@ -166,7 +166,7 @@ fn judge_local(
     }
 }
 
-pub(super) fn is_unreachable(error: &ProxyError) -> bool {
+pub(crate) fn is_unreachable(error: &ProxyError) -> bool {
     error.is_unreachable() || error.reason == ReasonCode::TlsVerifyFailed
 }
 
@@ -181,7 +181,7 @@ fn no_home_page(what: &str) -> Verdict {
 }
 
 impl Verdict {
-    pub(super) fn maintenance() -> Self {
+    pub(crate) fn maintenance() -> Self {
         Self::new(
             State::Unchecked,
             MAINTENANCE,

@@ -1,7 +1,7 @@
 //! The status of servers and services.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,27 +14,28 @@ use control::ConnectProbe;
 use routing::compile::{Layer4ObjectInfo, RuntimeStatus};
 use routing::{Endpoint, LoadBalancer, Reachability, RequestTrend, Server, Service, ServiceKind};
 
-use super::site_index::IndexedRouter;
-use super::traffic_evidence::TrafficEvidence;
-use super::verdict::{ObjectKind, State, Verdict};
+use crate::indexed_router::IndexedRouter;
+use crate::service_tree::{children, reachable_balancers};
+use crate::traffic_evidence::TrafficEvidence;
+use crate::verdict::{ObjectKind, State, Verdict};
 
 /// A server of any protocol.
 #[derive(Clone, Copy)]
-pub(crate) struct ServerSubject<'a> {
-    pub(crate) endpoint: &'a Endpoint,
+pub struct ServerSubject<'a> {
+    pub endpoint: &'a Endpoint,
     /// The configured URL or address.
-    pub(crate) name: &'a str,
+    pub name: &'a str,
     has_health_check: bool,
 }
 
 impl<'a> ServerSubject<'a> {
-    pub(crate) fn from_http(balancer: &LoadBalancer, server: &'a Server) -> Self {
+    pub fn from_http(balancer: &LoadBalancer, server: &'a Server) -> Self {
         let has_health_check = balancer.pool.health_checks().get(&server.endpoint).is_some();
         Self { endpoint: &server.endpoint, name: &server.url, has_health_check }
     }
 
     /// Returns the servers of a TCP or UDP service.
-    pub(crate) fn from_layer4<T>(service: &'a Layer4ObjectInfo<T>) -> impl Iterator<Item = Self> {
+    pub fn from_layer4<T>(service: &'a Layer4ObjectInfo<T>) -> impl Iterator<Item = Self> {
         let balancer = service.compiled.as_ref().and_then(|built| built.0.load_balancer());
         let servers = service.servers().iter();
         servers.map(move |it| Self {
@@ -45,7 +46,7 @@ impl<'a> ServerSubject<'a> {
         })
     }
 
-    pub(crate) fn verdict(self, now: Instant) -> Verdict {
+    pub fn verdict(self, now: Instant) -> Verdict {
         let unchecked = |code, cause: &'static str| Verdict::new(State::Unchecked, code, cause);
         if self.endpoint.overrides.admin_state() != AdminState::Ready {
             return unchecked("upstream-drained", "An operator took the server out of rotation.");
@@ -126,7 +127,7 @@ impl<'a> ServerSubject<'a> {
 }
 
 /// Evaluates each service once, however many routers share it.
-pub(super) struct ServiceVerdicts<'a> {
+pub(crate) struct ServiceVerdicts<'a> {
     runtime: &'a RuntimeStatus,
     traffic: TrafficEvidence<'a>,
     now: Instant,
@@ -134,11 +135,11 @@ pub(super) struct ServiceVerdicts<'a> {
 }
 
 impl<'a> ServiceVerdicts<'a> {
-    pub(super) fn new(runtime: &'a RuntimeStatus, traffic: TrafficEvidence<'a>) -> Self {
+    pub(crate) fn new(runtime: &'a RuntimeStatus, traffic: TrafficEvidence<'a>) -> Self {
         Self { runtime, traffic, now: Instant::now(), cache: RefCell::default() }
     }
 
-    pub(super) fn for_service(&self, service: &Service) -> Arc<Verdict> {
+    pub(crate) fn for_service(&self, service: &Service) -> Arc<Verdict> {
         let key = std::ptr::from_ref(service);
         if let Some(cached) = self.cache.borrow().get(&key) {
             return Arc::clone(cached);
@@ -248,11 +249,11 @@ fn index_file_verdict(files: &FileServer) -> Verdict {
 }
 
 impl Verdict {
-    pub(super) fn serving() -> Self {
+    pub(crate) fn serving() -> Self {
         Self::new(State::Ok, "upstream-serving", "Requests succeeded within the last minute.")
     }
 
-    pub(super) fn local_response() -> Self {
+    pub(crate) fn local_response() -> Self {
         Self::new(State::Ok, "upstream-local", "Ferrovia responds directly.")
     }
 }
@@ -270,22 +271,8 @@ fn combine_member_verdicts(members: Vec<Arc<Verdict>>) -> Option<Arc<Verdict>> {
     Some(worst)
 }
 
-/// Returns the load balancers whose responses reach the clients of a service.
-pub(crate) fn reachable_balancers(service: &Arc<Service>) -> Vec<&Arc<Service>> {
-    let (mut found, mut pending, mut seen) = (Vec::new(), vec![service], HashSet::new());
-    while let Some(service) = pending.pop() {
-        if service.load_balancer().is_some() {
-            found.push(service);
-        } else {
-            let children = children(service).into_iter().rev();
-            pending.extend(children.filter(|child| seen.insert(Arc::as_ptr(child))));
-        }
-    }
-    found
-}
-
 /// Returns probes for some of a router's servers in rotation.
-pub(super) fn connect_probes(router: &IndexedRouter) -> Vec<ConnectProbe> {
+pub(crate) fn connect_probes(router: &IndexedRouter) -> Vec<ConnectProbe> {
     let balancers =
         router.service.iter().flat_map(reachable_balancers).filter_map(|it| it.load_balancer());
     let probes = balancers.flat_map(|balancer| {
@@ -298,23 +285,10 @@ pub(super) fn connect_probes(router: &IndexedRouter) -> Vec<ConnectProbe> {
     probes.take(CHECKED_SERVERS_MAX).collect()
 }
 
-/// Omits mirrors, because clients never see their responses.
-pub(super) fn children(service: &Service) -> Vec<&Arc<Service>> {
-    match &service.kind {
-        ServiceKind::Weighted(weighted) => weighted.services.iter().collect(),
-        ServiceKind::HighestRandomWeight(hashed) => hashed.services.iter().collect(),
-        ServiceKind::Mirroring(mirroring) => vec![&mirroring.service],
-        ServiceKind::Failover(failover) => vec![&failover.service, &failover.fallback],
-        ServiceKind::Scripted(scripted) => vec![&scripted.script_service],
-        ServiceKind::Nginx(nginx) => nginx.upstreams.iter().collect(),
-        ServiceKind::LoadBalancer(_) | ServiceKind::Internal(_) => Vec::new(),
-    }
-}
-
 /// How long a single check verifies a site, or a server that has no health check.
-pub(super) const CHECK_RESULT_TTL: Duration = Duration::from_secs(60);
+pub(crate) const CHECK_RESULT_TTL: Duration = Duration::from_secs(60);
 /// Servers per router that a check or a round of probes connects to.
-pub(super) const CHECKED_SERVERS_MAX: usize = 32;
+pub(crate) const CHECKED_SERVERS_MAX: usize = 32;
 /// Fewer failed responses in a row may be the fault of the requests.
 const FAILURE_STREAK_MIN: u32 = 3;
 

@@ -15,14 +15,15 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, sleep_until};
 
-use super::evaluator::StatusEvaluator;
-use super::probes::StatusProbes;
-use super::site_check::{CheckTrigger, bounded};
-use super::site_health::{SiteHealth, SiteHealthMap};
-use super::site_index::{Site, SiteIndex, is_monitored};
-use super::site_routes::VISITS_MAX;
-use super::traffic_evidence::STEPS_PER_MINUTE;
-use super::upstream::{CHECKED_SERVERS_MAX, connect_probes, reachable_balancers};
+use crate::evaluator::StatusEvaluator;
+use crate::probes::StatusProbes;
+use crate::service_tree::reachable_balancers;
+use crate::site_check::{CheckTrigger, bounded};
+use crate::site_health::{SiteHealth, SiteHealthMap};
+use crate::site_index::{Site, SiteIndex, is_monitored};
+use crate::site_routes::VISITS_MAX;
+use crate::traffic_evidence::STEPS_PER_MINUTE;
+use crate::upstream::{CHECKED_SERVERS_MAX, connect_probes};
 
 /// The background work behind the status of sites. It needs neither the API nor a reader.
 #[derive(Clone)]

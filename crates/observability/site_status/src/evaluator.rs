@@ -10,22 +10,24 @@ use routing::compile::ObjectStatus;
 use routing::{Service, provider_of};
 use telemetry::traffic::{STEP, TrafficRates, TrafficScope, TrafficStats};
 
-use super::access::SiteAccess;
-use super::certificate::{CertificateStatus, CertificateVerdicts};
-use super::check_verdict::{MAINTENANCE, UNREACHABLE};
-use super::observations::{Observation, RemoteObservations};
-use super::probes::StatusProbes;
-use super::site_index::{IndexedRouter, Site, SiteIndex};
-use super::site_routes::{SHADOWED, SiteRoutes};
-use super::traffic_evidence::TrafficEvidence;
-use super::upstream::{CHECK_RESULT_TTL, ServiceVerdicts, reachable_balancers};
-use super::verdict::{ObjectKind, State, Verdict};
-use crate::cluster_view::Rates;
+use crate::access::SiteAccess;
+use crate::certificate::{CertificateStatus, CertificateVerdicts};
+use crate::check_verdict::{MAINTENANCE, UNREACHABLE};
+use crate::counters::Rates;
+use crate::indexed_router::IndexedRouter;
+use crate::observations::{Observation, RemoteObservations};
+use crate::probes::StatusProbes;
+use crate::service_tree::reachable_balancers;
+use crate::site_index::{Site, SiteIndex};
+use crate::site_routes::{SHADOWED, SiteRoutes};
+use crate::traffic_evidence::TrafficEvidence;
+use crate::upstream::{CHECK_RESULT_TTL, ServiceVerdicts};
+use crate::verdict::{ObjectKind, State, Verdict};
 
 /// Evaluates statuses for one API response.
-pub(crate) struct StatusEvaluator<'a> {
-    pub(crate) state: &'a ControlPlaneState,
-    pub(crate) index: &'a SiteIndex,
+pub struct StatusEvaluator<'a> {
+    pub state: &'a ControlPlaneState,
+    pub index: &'a SiteIndex,
     probes: &'a StatusProbes,
     services: ServiceVerdicts<'a>,
     certificates: CertificateVerdicts<'a>,
@@ -37,11 +39,11 @@ pub(crate) struct StatusEvaluator<'a> {
     remote: Arc<RemoteObservations>,
     is_data_node_report: bool,
     /// Unless set, only sites that have been checked or shown are routed.
-    pub(super) routes_all_sites: bool,
+    pub(crate) routes_all_sites: bool,
 }
 
 impl<'a> StatusEvaluator<'a> {
-    pub(crate) fn new(
+    pub fn new(
         state: &'a ControlPlaneState,
         index: &'a SiteIndex,
         orders: &'a [ManagedCertificateStatus],
@@ -63,19 +65,19 @@ impl<'a> StatusEvaluator<'a> {
         }
     }
 
-    pub(crate) fn with_remote(self, remote: Arc<RemoteObservations>) -> Self {
+    pub fn with_remote(self, remote: Arc<RemoteObservations>) -> Self {
         Self { remote, ..self }
     }
 
     /// Evaluates for a control node's view of the cluster.
-    pub(crate) fn for_report(mut self) -> Self {
+    pub fn for_report(mut self) -> Self {
         let cluster = self.state.static_configuration.cluster.as_ref();
         self.is_data_node_report = cluster.is_some_and(|it| it.is_data_node());
         self.certificates.defers_missing = self.is_data_node_report;
         self
     }
 
-    pub(crate) fn observe_sites(
+    pub fn observe_sites(
         &self,
         is_wanted: impl Fn(&String) -> bool,
     ) -> Vec<(&'a str, Observation)> {
@@ -89,7 +91,7 @@ impl<'a> StatusEvaluator<'a> {
         sites.map(|site| (&*site.hostname, observe(site))).collect()
     }
 
-    pub(crate) fn observe_objects(
+    pub fn observe_objects(
         &self,
         kind: ObjectKind,
         is_wanted: impl Fn(&String) -> bool,
@@ -110,13 +112,13 @@ impl<'a> StatusEvaluator<'a> {
     }
 
     /// Returns the worst status of a site's routers, for this hostname only.
-    pub(crate) fn site_verdict(&self, site: &Site) -> Arc<Verdict> {
+    pub fn site_verdict(&self, site: &Site) -> Arc<Verdict> {
         let local = Verdict::worst(self.site_verdicts(site)).unwrap_or_else(inactive_verdict);
         self.remote.verdict(&site.hostname, |it| &it.status, local)
     }
 
     /// Returns all verdicts on a site, without those of routers that others replace on purpose.
-    pub(super) fn site_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
+    pub(crate) fn site_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
         let hostname = std::slice::from_ref(&site.hostname);
         let all =
             site.routers.iter().flat_map(|it| for_site(it, self.router_verdicts(it, hostname)));
@@ -125,12 +127,12 @@ impl<'a> StatusEvaluator<'a> {
         all
     }
 
-    pub(crate) fn access(&self, site: &'a Site) -> &'a SiteAccess {
+    pub fn access(&self, site: &'a Site) -> &'a SiteAccess {
         &self.index.routes(site, self.state).access
     }
 
     /// Returns the worst result of this node's last check of a site.
-    pub(crate) fn request_verdict(&self, site: &Site) -> Arc<Verdict> {
+    pub fn request_verdict(&self, site: &Site) -> Arc<Verdict> {
         let mut all = self.check_verdicts(site);
         // The check continues past a chain that a client would reject.
         if !all.is_empty()
@@ -150,17 +152,17 @@ impl<'a> StatusEvaluator<'a> {
         })
     }
 
-    pub(super) fn check_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
+    pub(crate) fn check_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
         site.routers.iter().filter_map(|router| Some(self.last_check(router, site)?.0)).collect()
     }
 
-    pub(crate) fn site_router_verdict(&self, router: &IndexedRouter, site: &Site) -> Arc<Verdict> {
+    pub fn site_router_verdict(&self, router: &IndexedRouter, site: &Site) -> Arc<Verdict> {
         let aspects = self.router_verdicts(router, std::slice::from_ref(&site.hostname));
         Verdict::worst(aspects).unwrap_or_else(inactive_verdict)
     }
 
     /// Returns the status of an HTTP object. A router has the worst over all its hostnames.
-    pub(crate) fn object_verdict(&self, kind: ObjectKind, name: &str) -> Arc<Verdict> {
+    pub fn object_verdict(&self, kind: ObjectKind, name: &str) -> Arc<Verdict> {
         let local = match kind {
             ObjectKind::Routers => {
                 let aspects =
@@ -174,7 +176,7 @@ impl<'a> StatusEvaluator<'a> {
     }
 
     /// Returns the sorted names of all HTTP objects of a kind.
-    pub(crate) fn object_names(&self, kind: ObjectKind) -> Vec<&'a String> {
+    pub fn object_names(&self, kind: ObjectKind) -> Vec<&'a String> {
         let runtime = &self.state.runtime;
         match kind {
             ObjectKind::Routers => runtime.routers.keys().collect(),
@@ -184,7 +186,7 @@ impl<'a> StatusEvaluator<'a> {
     }
 
     /// Returns all verdicts on a router for these hostnames, causes before their effects.
-    pub(crate) fn router_verdicts(
+    pub fn router_verdicts(
         &self,
         router: &IndexedRouter,
         hostnames: &[String],
@@ -316,7 +318,7 @@ impl<'a> StatusEvaluator<'a> {
     }
 
     /// Returns the worst of a service's configuration and its upstreams.
-    pub(crate) fn service_verdict(&self, name: &str) -> Arc<Verdict> {
+    pub fn service_verdict(&self, name: &str) -> Arc<Verdict> {
         let built = self.state.runtime.services.get(name).and_then(|info| info.compiled.as_ref());
         let upstream = built.map(|built| self.services.for_service(&built.0));
         let problem = self.index.config_problems.get(ObjectKind::Services, name);
@@ -334,7 +336,7 @@ impl<'a> StatusEvaluator<'a> {
         })
     }
 
-    pub(crate) fn site_upstream_verdict(&self, site: &Site) -> Arc<Verdict> {
+    pub fn site_upstream_verdict(&self, site: &Site) -> Arc<Verdict> {
         let all =
             site.routers.iter().flat_map(|it| for_site(it, self.path_verdicts(it, Some(site))));
         let local = Verdict::worst(all.filter(|it| it.code.starts_with("upstream-")))
@@ -343,7 +345,7 @@ impl<'a> StatusEvaluator<'a> {
     }
 
     /// Returns `None` for a site without HTTPS.
-    pub(crate) fn certificate_status(&self, site: &Site) -> Option<CertificateStatus<'a>> {
+    pub fn certificate_status(&self, site: &Site) -> Option<CertificateStatus<'a>> {
         let resolver =
             site.routers.iter().filter_map(|router| router.cert_resolver.as_ref()).max()?;
         let mut found = self.certificates.for_hostname(&site.hostname, resolver);
@@ -351,12 +353,12 @@ impl<'a> StatusEvaluator<'a> {
         Some(found)
     }
 
-    pub(crate) fn dns_verdict(&self, site: &Site) -> Arc<Verdict> {
+    pub fn dns_verdict(&self, site: &Site) -> Arc<Verdict> {
         let unchecked = || Verdict::new(State::Unchecked, "dns-unchecked", "Not checked recently.");
         self.probes.dns_verdict(&site.hostname).unwrap_or_else(|| Arc::new(unchecked()))
     }
 
-    pub(crate) fn site_rates(&self, site: &Site) -> Rates {
+    pub fn site_rates(&self, site: &Site) -> Rates {
         self.remote
             .rates(&site.hostname, Rates::sum(site.outermost_routers().map(|it| self.rates(it))))
     }
@@ -401,7 +403,7 @@ impl<'a> StatusEvaluator<'a> {
 }
 
 /// Data nodes get the routers for the dashboard, ping and metrics, but need not serve them.
-pub(crate) fn is_disabled_admin_router(state: &ControlPlaneState, name: &str) -> bool {
+pub fn is_disabled_admin_router(state: &ControlPlaneState, name: &str) -> bool {
     let info = state.runtime.routers.get(name).filter(|it| it.status == ObjectStatus::Disabled);
     info.and_then(|it| it.router.service.strip_suffix("@internal")).is_some_and(|it| it != "noop")
 }

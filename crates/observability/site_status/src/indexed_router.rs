@@ -1,144 +1,51 @@
-//! Routers by hostname, with everything that they depend on. Built once per configuration.
+//! A router with its hostnames, and everything that it depends on.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{Arc, OnceLock};
+use std::collections::HashSet;
+use std::sync::Arc;
 
 use config::dynamic::{AccessRestriction, Middleware, Router};
-use config::keyword_enums::MonitoredSites;
 use control::ControlPlaneState;
 use routing::compile::{RouterInfo, RuntimeStatus};
 use routing::rule::{Rule, RuleSyntax};
 use routing::{Service, qualify};
 
-use super::configuration::ConfigurationProblems;
-use super::site_routes::{ExampleCache, SiteRoutes};
-use super::verdict::{ObjectKind, Verdict};
-
-/// The part of the status that changes only with the configuration.
-#[derive(Default)]
-pub(crate) struct SiteIndex {
-    /// Sorted by name.
-    pub(crate) routers: Vec<Arc<IndexedRouter>>,
-    /// Sorted by hostname.
-    pub(crate) sites: Vec<Site>,
-    pub(super) config_problems: ConfigurationProblems,
-    examples: ExampleCache,
-}
-
-/// A hostname and its HTTP routers.
-pub(crate) struct Site {
-    pub(crate) hostname: String,
-    /// Never empty. The main router comes first.
-    pub(crate) routers: Vec<Arc<IndexedRouter>>,
-    /// Whether it is checked periodically.
-    pub(crate) is_monitored: bool,
-    pub(super) routes: OnceLock<Box<SiteRoutes>>,
-}
+use crate::configuration::ConfigurationProblems;
+use crate::verdict::{ObjectKind, Verdict};
 
 /// A router with its references resolved.
-pub(crate) struct IndexedRouter {
-    pub(crate) name: String,
-    pub(crate) settings: Arc<Router>,
-    pub(crate) hostnames: Vec<String>,
+pub struct IndexedRouter {
+    pub name: String,
+    pub settings: Arc<Router>,
+    pub hostnames: Vec<String>,
     /// The hostnames of its ancestors, sorted.
-    parent_hostnames: Vec<String>,
+    pub(crate) parent_hostnames: Vec<String>,
     /// Estimates how many conditions narrow it to a part of the site.
     condition_count: usize,
     /// Whether the router provably matches no other hostnames.
-    pub(crate) is_host_bound: bool,
+    pub is_host_bound: bool,
     /// The name of the router that accepts the connection: this one, or its top-level parent.
-    pub(crate) root_router: String,
+    pub root_router: String,
     /// `None` without TLS, and empty with TLS but no resolver.
-    pub(crate) cert_resolver: Option<String>,
+    pub cert_resolver: Option<String>,
     /// Whether it redirects HTTP to HTTPS.
-    pub(crate) is_https_redirect: bool,
-    pub(crate) service: Option<Arc<Service>>,
+    pub is_https_redirect: bool,
+    pub service: Option<Arc<Service>>,
     /// The middlewares of the router, its parents and its service, with the members of chains.
-    pub(crate) middlewares: Vec<String>,
+    pub middlewares: Vec<String>,
     /// All services and middlewares that its requests may reach.
-    dependencies: Vec<(ObjectKind, String)>,
+    pub(crate) dependencies: Vec<(ObjectKind, String)>,
     /// Whether it or a dependency runs on its last known good version. The runtime shows the
     /// configured version, so the active one may reach other objects.
-    pub(crate) has_unknown_dependencies: bool,
+    pub has_unknown_dependencies: bool,
     /// The routers that name this one in `parentRefs`, directly or not.
-    pub(super) descendants: Vec<String>,
-    pub(super) config_problem: Option<Arc<Verdict>>,
+    pub(crate) descendants: Vec<String>,
+    pub(crate) config_problem: Option<Arc<Verdict>>,
 }
 
-type NamedRouter<'a> = (&'a String, &'a RouterInfo);
-
-impl SiteIndex {
-    pub(crate) fn new(state: &ControlPlaneState) -> Self {
-        let (runtime, config_problems) = (&*state.runtime, ConfigurationProblems::new(state));
-        let mut descendants: HashMap<&String, Vec<String>> = HashMap::new();
-        let rejected = rejected_routers(state);
-        let all =
-            runtime.routers.iter().map(|(name, info)| (name, rejected.get(name).unwrap_or(info)));
-        let lineages: Vec<_> = all.map(|it| router_and_ancestors(runtime, it)).collect();
-        for lineage in &lineages {
-            for (parent, _) in &lineage[1..] {
-                descendants.entry(parent).or_default().push(lineage[0].0.clone());
-            }
-        }
-        let mut by_hostname: BTreeMap<String, Vec<Arc<IndexedRouter>>> = BTreeMap::new();
-        let mut routers = Vec::with_capacity(lineages.len());
-        for lineage in &lineages {
-            let descendants = descendants.remove(lineage[0].0).unwrap_or_default();
-            let router =
-                Arc::new(IndexedRouter::new(state, &config_problems, lineage, descendants));
-            for hostname in &router.hostnames {
-                by_hostname.entry(hostname.clone()).or_default().push(Arc::clone(&router));
-            }
-            routers.push(router);
-        }
-        let sites = by_hostname.into_iter().map(|(hostname, mut routers)| {
-            routers.sort_by_key(|router| router.main_router_rank());
-            let is_monitored = routers.iter().any(|router| is_monitored(state, &router.settings));
-            Site { hostname, routers, is_monitored, routes: OnceLock::new() }
-        });
-        Self { routers, sites: sites.collect(), config_problems, examples: ExampleCache::default() }
-    }
-
-    /// Returns where a site's requests go. `state` is the one that the index was built from.
-    pub(super) fn routes<'a>(&self, site: &'a Site, state: &ControlPlaneState) -> &'a SiteRoutes {
-        site.routes.get_or_init(|| Box::new(SiteRoutes::new(state, site, &self.examples)))
-    }
-
-    pub(crate) fn site(&self, hostname: &str) -> Option<&Site> {
-        let hostname = canonical_hostname(hostname);
-        self.sites.get(self.sites.binary_search_by(|site| site.hostname.cmp(&hostname)).ok()?)
-    }
-
-    pub(crate) fn router(&self, name: &str) -> Option<&Arc<IndexedRouter>> {
-        self.routers.get(self.routers.binary_search_by(|it| it.name.as_str().cmp(name)).ok()?)
-    }
-
-    /// Returns the routers whose requests may reach each object of a kind, by the object's name.
-    pub(crate) fn routers_by_object(&self, kind: ObjectKind) -> HashMap<&str, Vec<&IndexedRouter>> {
-        let mut users: HashMap<&str, Vec<&IndexedRouter>> = HashMap::new();
-        for router in &self.routers {
-            for (_, name) in router.dependencies.iter().filter(|(of, _)| *of == kind) {
-                users.entry(name).or_default().push(router);
-            }
-        }
-        users
-    }
-}
-
-impl Site {
-    /// Returns the router that most likely serves the home page.
-    pub(crate) fn main_router(&self) -> &IndexedRouter {
-        &self.routers[0]
-    }
-
-    /// Returns the routers whose traffic adds up to the site's. A parent's includes its children's.
-    pub(crate) fn outermost_routers(&self) -> impl Iterator<Item = &Arc<IndexedRouter>> {
-        self.routers.iter().filter(|it| it.parent_hostnames.binary_search(&self.hostname).is_err())
-    }
-}
+pub(crate) type NamedRouter<'a> = (&'a String, &'a RouterInfo);
 
 impl IndexedRouter {
-    fn new(
+    pub(crate) fn new(
         state: &ControlPlaneState,
         problems: &ConfigurationProblems,
         lineage: &[NamedRouter<'_>],
@@ -195,7 +102,7 @@ impl IndexedRouter {
     }
 
     /// Returns `true` if a fixed error response replaces the whole site, as in maintenance mode.
-    pub(super) fn is_in_maintenance(&self, runtime: &RuntimeStatus) -> bool {
+    pub(crate) fn is_in_maintenance(&self, runtime: &RuntimeStatus) -> bool {
         let service = runtime.services.get(self.service.as_ref().map_or("", |it| &*it.name));
         let answer = service.and_then(|info| info.service.answer.as_ref());
         let mut middlewares = self.middlewares.iter().filter_map(|it| runtime.middlewares.get(it));
@@ -207,7 +114,7 @@ impl IndexedRouter {
     }
 
     /// The lowest rank is a site's main router.
-    fn main_router_rank(&self) -> impl Ord + use<> {
+    pub(crate) fn main_router_rank(&self) -> impl Ord + use<> {
         let Router { rule, service, .. } = &*self.settings;
         (
             self.is_https_redirect,
@@ -217,49 +124,6 @@ impl IndexedRouter {
             rule.len(),
         )
     }
-}
-
-/// Returns `true` if a router's sites are checked periodically. The mark is not an option of its
-/// own, because earlier releases close a router with an unknown key.
-pub(super) fn is_monitored(state: &ControlPlaneState, router: &Router) -> bool {
-    match MonitoredSites::from_any_case(&state.static_configuration.site_checks.sites) {
-        Some(MonitoredSites::All) => true,
-        Some(MonitoredSites::None) => false,
-        Some(MonitoredSites::Marked) | None => router.description.starts_with("Monitored site"),
-    }
-}
-
-/// Returns the valid part of routers that never parsed. The runtime lists them without a rule, so
-/// a typo would otherwise hide their site.
-fn rejected_routers(state: &ControlPlaneState) -> HashMap<String, RouterInfo> {
-    let mut found = HashMap::new();
-    for update in state.updates.iter() {
-        let parts =
-            update.rejected_objects.iter().filter_map(|rejected| rejected.valid_part.as_ref());
-        for (name, router) in parts.flat_map(|part| &part.http.routers) {
-            let name = format!("{name}@{}", update.provider);
-            if state.runtime.routers.get(&name).is_some_and(|info| info.router.rule.is_empty()) {
-                let router = Arc::clone(router);
-                found.insert(name, RouterInfo { router, ..RouterInfo::default() });
-            }
-        }
-    }
-    found
-}
-
-/// Returns a router, followed by its ancestors.
-fn router_and_ancestors<'a>(
-    runtime: &'a RuntimeStatus,
-    router: NamedRouter<'a>,
-) -> Vec<NamedRouter<'a>> {
-    let (mut lineage, mut seen, mut next) = (vec![router], HashSet::new(), 0);
-    while let Some(&(name, info)) = lineage.get(next) {
-        let parents = info.router.parent_refs.iter();
-        let parents = parents.filter_map(|it| runtime.routers.get_key_value(&*qualify(it, name)));
-        lineage.extend(parents.filter(|(parent, _)| *parent != router.0 && seen.insert(*parent)));
-        next += 1;
-    }
-    lineage
 }
 
 /// Returns the hostnames of routers, and whether they match no others.
@@ -329,6 +193,6 @@ fn middleware_refs(names: &[String], owner: &str) -> impl Iterator<Item = (Objec
     names.iter().map(move |name| (ObjectKind::Middlewares, qualify(name, owner).into_owned()))
 }
 
-fn canonical_hostname(hostname: &str) -> String {
+pub(crate) fn canonical_hostname(hostname: &str) -> String {
     hostname.trim_end_matches('.').to_ascii_lowercase()
 }

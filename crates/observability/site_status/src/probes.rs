@@ -14,23 +14,23 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
-use super::dns;
-use super::site_check::{CheckResult, CheckTrigger, SiteChecker};
-use super::site_health::SiteHealthMap;
-use super::site_index::{Site, SiteIndex};
-use super::verdict::{State, Verdict};
+use crate::dns;
+use crate::site_check::{CheckResult, CheckTrigger, SiteChecker};
+use crate::site_health::SiteHealthMap;
+use crate::site_index::{Site, SiteIndex};
+use crate::verdict::{State, Verdict};
 
 /// Runs the status probes, and keeps their results across reloads.
 pub struct StatusProbes {
-    pub(super) runner: OnceLock<SiteCheckRunner>,
+    pub(crate) runner: OnceLock<SiteCheckRunner>,
     /// The index of the most recently used state.
     index: Mutex<(Weak<ControlPlaneState>, Arc<SiteIndex>)>,
     checks: Mutex<HashMap<String, Arc<CheckResult>>>,
     /// Wakes the scheduler after an operator's check.
-    pub(super) checked: Notify,
-    pub(super) subscribed: Notify,
-    pub(super) health: watch::Sender<Option<Arc<SiteHealthMap>>>,
-    pub(super) awaiting_recovery: watch::Sender<Vec<String>>,
+    pub(crate) checked: Notify,
+    pub(crate) subscribed: Notify,
+    pub(crate) health: watch::Sender<Option<Arc<SiteHealthMap>>>,
+    pub(crate) awaiting_recovery: watch::Sender<Vec<String>>,
     /// At most one entry per site, with the time of its lookup.
     dns_results: Mutex<DnsResults>,
     check_permits: Semaphore,
@@ -40,7 +40,7 @@ pub struct StatusProbes {
 type DnsResults = HashMap<String, (Instant, Arc<Verdict>)>;
 
 /// Too many site checks are in flight.
-pub(crate) struct TooManyChecks;
+pub struct TooManyChecks;
 
 impl StatusProbes {
     /// Follows the health of all sites. It is `None` at first, and evaluated only for subscribers.
@@ -56,7 +56,7 @@ impl StatusProbes {
     }
 
     /// Returns the index of a state, building it on first use.
-    pub(crate) fn site_index(&self, state: &Arc<ControlPlaneState>) -> Arc<SiteIndex> {
+    pub fn site_index(&self, state: &Arc<ControlPlaneState>) -> Arc<SiteIndex> {
         let mut known = lock(&self.index);
         if !known.0.ptr_eq(&Arc::downgrade(state)) {
             *known = (Arc::downgrade(state), Arc::new(SiteIndex::new(state)));
@@ -67,7 +67,7 @@ impl StatusProbes {
     }
 
     /// Drops the index of another state, which would keep removed servers and their connections.
-    pub(super) fn drop_outdated_index(&self, state: &Arc<ControlPlaneState>) {
+    pub(crate) fn drop_outdated_index(&self, state: &Arc<ControlPlaneState>) {
         if let Ok(mut known) = self.index.try_lock()
             && !known.0.ptr_eq(&Arc::downgrade(state))
         {
@@ -76,7 +76,7 @@ impl StatusProbes {
     }
 
     /// Checks a site and resolves its hostname, for an operator.
-    pub(crate) async fn check_site(
+    pub async fn check_site(
         &self,
         state: &Arc<ControlPlaneState>,
         index: &SiteIndex,
@@ -89,7 +89,7 @@ impl StatusProbes {
         Ok(())
     }
 
-    pub(super) async fn run_check(
+    pub(crate) async fn run_check(
         &self,
         state: &Arc<ControlPlaneState>,
         index: &SiteIndex,
@@ -123,16 +123,16 @@ impl StatusProbes {
         checks.insert(site.hostname.clone(), Arc::new(result));
     }
 
-    pub(super) fn last_check(&self, hostname: &str) -> Option<Arc<CheckResult>> {
+    pub(crate) fn last_check(&self, hostname: &str) -> Option<Arc<CheckResult>> {
         lock(&self.checks).get(hostname).cloned()
     }
 
-    pub(super) fn has_failed_check(&self) -> bool {
+    pub(crate) fn has_failed_check(&self) -> bool {
         lock(&self.checks).values().any(|it| it.failure_count > 0)
     }
 
     /// Starts to recheck unreachable servers and failed lookups, unless that happened recently.
-    pub(crate) fn spawn_recheck(self: &Arc<Self>, objects: &Arc<RuntimeStatus>, runtime: &Handle) {
+    pub fn spawn_recheck(self: &Arc<Self>, objects: &Arc<RuntimeStatus>, runtime: &Handle) {
         let Ok(permit) = Arc::clone(&self.recheck_permit).try_acquire_owned() else { return };
         let (probes, objects) = (Arc::clone(self), Arc::clone(objects));
         runtime.spawn(async move {
@@ -151,7 +151,7 @@ impl StatusProbes {
     }
 
     /// Returns the last DNS result. A failure stays until a lookup succeeds, but a success expires.
-    pub(super) fn dns_verdict(&self, hostname: &str) -> Option<Arc<Verdict>> {
+    pub(crate) fn dns_verdict(&self, hostname: &str) -> Option<Arc<Verdict>> {
         let (time, verdict) = lock(&self.dns_results).get(hostname)?.clone();
         (verdict.is_problem() || time.elapsed() < DNS_RESULT_TTL).then_some(verdict)
     }

@@ -5,29 +5,30 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::verdict::{State, Verdict};
-use crate::cluster_view::{NodeReplies, Rates};
+use crate::counters::Rates;
+use crate::verdict::{State, Verdict};
 
 /// An item of a node's report. Only sites have `upstream` and `certificate`.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Observation {
-    pub(crate) status: Option<Arc<Verdict>>,
-    pub(crate) upstream: Option<Arc<Verdict>>,
-    pub(crate) certificate: Option<Arc<Verdict>>,
-    pub(crate) rates: Rates,
+pub struct Observation {
+    pub status: Option<Arc<Verdict>>,
+    pub upstream: Option<Arc<Verdict>>,
+    pub certificate: Option<Arc<Verdict>>,
+    pub rates: Rates,
 }
 
 /// The merged observations of all other nodes, for objects of one kind.
 #[derive(Default)]
-pub(crate) struct RemoteObservations {
+pub struct RemoteObservations {
     by_name: HashMap<String, Observation>,
     excludes_local: bool,
 }
 
 impl RemoteObservations {
-    pub(crate) fn new(replies: &NodeReplies) -> Self {
+    /// Takes each item with the name of its node.
+    pub fn new<'a>(items: impl IntoIterator<Item = (&'a str, (String, Observation))>) -> Self {
         let mut by_name = HashMap::<String, Observation>::new();
-        for (node, (name, other)) in replies.items::<(String, Observation)>() {
+        for (node, (name, other)) in items {
             let known = by_name.entry(name).or_default();
             known.rates.merge(&other.rates);
             for (known, other) in [
@@ -41,11 +42,16 @@ impl RemoteObservations {
                 }
             }
         }
-        Self { by_name, excludes_local: replies.excludes_local }
+        Self { by_name, excludes_local: false }
+    }
+
+    /// Ignores what this node has seen.
+    pub fn without_local(self) -> Self {
+        Self { excludes_local: true, ..self }
     }
 
     /// Returns the cluster's verdict on one aspect of an object.
-    pub(super) fn verdict(
+    pub(crate) fn verdict(
         &self,
         name: &str,
         aspect: fn(&Observation) -> &Option<Arc<Verdict>>,
@@ -61,12 +67,12 @@ impl RemoteObservations {
         }
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+    pub fn names(&self) -> impl Iterator<Item = &str> {
         self.by_name.keys().map(String::as_str)
     }
 
     /// Returns the cluster's traffic of an object.
-    pub(crate) fn rates(&self, name: &str, local: Rates) -> Rates {
+    pub fn rates(&self, name: &str, local: Rates) -> Rates {
         let others = self.by_name.get(name).map(|it| it.rates);
         Rates::sum(others.into_iter().chain((!self.excludes_local).then_some(local)))
     }

@@ -11,39 +11,39 @@ use routing::layer4::ConnectionRouteMatch;
 use routing::rule::{ExampleRequest, ExampleRequestValues, Rule, TcpConnectionView};
 use routing::{EntryPointRoutes, Route, RouteTarget, RouterIndex, provider_of};
 
-use super::access::{SiteAccess, redirects_to_https};
-use super::site_index::{IndexedRouter, Site};
-use super::verdict::{ObjectKind, State, Verdict};
+use crate::access::{SiteAccess, redirects_to_https};
+use crate::indexed_router::IndexedRouter;
+use crate::verdict::{ObjectKind, State, Verdict};
 
 /// The routing of one hostname.
 #[derive(Default)]
-pub(super) struct SiteRoutes {
+pub(crate) struct SiteRoutes {
     /// The requests of a check, main router first.
-    pub(super) visits: Vec<Visit>,
+    pub(crate) visits: Vec<Visit>,
     /// Why routers lose their requests, by their names.
-    pub(super) losses: HashMap<String, Arc<Verdict>>,
-    pub(super) access: SiteAccess,
+    pub(crate) losses: HashMap<String, Arc<Verdict>>,
+    pub(crate) access: SiteAccess,
 }
 
 /// A request that is meant for one of a site's routers.
-pub(super) struct Visit {
-    pub(super) router: Arc<IndexedRouter>,
-    pub(super) target: VisitTarget,
+pub(crate) struct Visit {
+    pub(crate) router: Arc<IndexedRouter>,
+    pub(crate) target: VisitTarget,
     /// The fingerprint of the router that wins.
-    pub(super) route: u64,
+    pub(crate) route: u64,
 }
 
 /// A request and where it enters.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct VisitTarget {
-    pub(super) entry_point: Arc<str>,
-    pub(super) is_tls: bool,
-    pub(super) request: ExampleRequest,
+pub(crate) struct VisitTarget {
+    pub(crate) entry_point: Arc<str>,
+    pub(crate) is_tls: bool,
+    pub(crate) request: ExampleRequest,
 }
 
 /// The values of rules that compete with many sites, by router. Regexes make them expensive.
 #[derive(Default)]
-pub(super) struct ExampleCache(Mutex<HashMap<Arc<str>, Arc<ExampleRequestValues>>>);
+pub(crate) struct ExampleCache(Mutex<HashMap<Arc<str>, Arc<ExampleRequestValues>>>);
 
 /// An entry point, with or without TLS, as the clients of one hostname see it.
 #[derive(Clone, Copy)]
@@ -55,26 +55,30 @@ struct Listener<'a> {
 }
 
 impl SiteRoutes {
-    pub(super) fn new(state: &ControlPlaneState, site: &Site, cache: &ExampleCache) -> Self {
+    pub(crate) fn new(
+        state: &ControlPlaneState,
+        hostname: &str,
+        routers: &[Arc<IndexedRouter>],
+        cache: &ExampleCache,
+    ) -> Self {
         let mut routes = Self::default();
         let Some(snapshot) = state.snapshot() else { return routes };
-        let host =
-            &site.hostname.trim_matches(['[', ']']).replace("**", "*").replace('*', "site-check");
+        let host = &hostname.trim_matches(['[', ']']).replace("**", "*").replace('*', "site-check");
         routes.access.host.clone_from(host);
         let listeners = snapshot.entry_points.iter().flat_map(|(name, routes)| {
             [true, false].map(|is_tls| Listener { name, routes, is_tls, host })
         });
         let mut listeners = Vec::from_iter(listeners.filter(|it| it.index().may_match_host(host)));
         listeners.sort_by_key(|it| (!it.is_usual(state), it.name));
-        let own: HashSet<&str> = site.routers.iter().map(|it| &*it.root_router).collect();
-        for router in &site.routers {
+        let own: HashSet<&str> = routers.iter().map(|it| &*it.root_router).collect();
+        for router in routers {
             routes.add_router(state, router, &listeners, &own);
         }
         for listener in listeners.iter().filter(|it| it.tcp_takeover().is_none()) {
-            routes.add_competitors(state, site, *listener, &own, cache);
+            routes.add_competitors(state, routers, *listener, &own, cache);
         }
         // A hand-written path does not inherit its site's protection.
-        for path in site.routers.iter().filter(|it| {
+        for path in routers.iter().filter(|it| {
             it.name.contains("-path-") && it.name.ends_with("@file") && it.name == it.root_router
         }) {
             let mut alone = Self::default();
@@ -164,7 +168,7 @@ impl SiteRoutes {
     fn add_competitors(
         &mut self,
         state: &ControlPlaneState,
-        site: &Site,
+        routers: &[Arc<IndexedRouter>],
         listener: Listener<'_>,
         own: &HashSet<&str>,
         cache: &ExampleCache,
@@ -188,7 +192,7 @@ impl SiteRoutes {
             let rules = [&*other.rule];
             let taken =
                 listener.route_examples(&values, paths, &rules).find(|(request, winner)| {
-                    winner.name == *name && site.routers.iter().any(|it| affects(request, it))
+                    winner.name == *name && routers.iter().any(|it| affects(request, it))
                 });
             if let Some((request, winner)) = taken {
                 let was_partial = self.access.is_partial;
@@ -202,7 +206,7 @@ impl SiteRoutes {
 }
 
 impl VisitTarget {
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         let scheme = if self.is_tls { "https" } else { "http" };
         format!("{scheme}://{}{}", self.request.authority(), self.request.path)
     }
@@ -285,7 +289,7 @@ impl<'a> Listener<'a> {
     }
 }
 
-pub(super) fn entry_point_port(state: &ControlPlaneState, name: &str) -> Option<u16> {
+pub(crate) fn entry_point_port(state: &ControlPlaneState, name: &str) -> Option<u16> {
     Some(state.static_configuration.entry_points.get(name)?.listen_address().ok()?.port)
 }
 
@@ -329,11 +333,11 @@ fn takeover_verdict(router: &IndexedRouter, entry_point: &str, tcp: Option<&str>
     Verdict::new(state, "route-taken", cause).with_fix("Give the TCP router its own entry point.")
 }
 
-pub(super) const SHADOWED: &str = "route-shadowed";
+pub(crate) const SHADOWED: &str = "route-shadowed";
 /// A documentation address (RFC 5737), which no application trusts and no visitor has.
 const CLIENT_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// Routers per site that a check sends a request to.
-pub(super) const VISITS_MAX: usize = 16;
+pub(crate) const VISITS_MAX: usize = 16;
 const COMPETITORS_MAX: usize = 64;
 const PATHS_MAX: usize = 32;
 const EXAMPLES_PER_PATH_MAX: usize = 16;

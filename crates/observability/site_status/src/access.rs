@@ -8,19 +8,19 @@ use exchange::Stage;
 use routing::{Route, RouteTarget, Service, ServiceKind};
 use serde::Serialize;
 
-use super::upstream::children;
+use crate::service_tree::children;
 
 /// The `access` field of a site.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct SiteAccess {
+pub struct SiteAccess {
     /// The types of the middlewares that allow only known clients, and their equivalents.
     restricted_by: BTreeSet<String>,
     /// Whether only some requests meet a restriction.
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
     /// The router that takes requests from the site's own.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) router: Option<Arc<str>>,
+    pub(crate) router: Option<Arc<str>>,
     #[serde(skip)]
     has_public: bool,
     /// The restrictions that one of the site's paths lacks.
@@ -28,12 +28,12 @@ pub(crate) struct SiteAccess {
     bypassed: BTreeSet<String>,
     /// The host that child routers must match. Empty for any.
     #[serde(skip)]
-    pub(super) host: String,
+    pub(crate) host: String,
 }
 
 impl SiteAccess {
     /// Adds a router that gets requests. `guards` apply before its middlewares.
-    pub(super) fn add(&mut self, state: &ControlPlaneState, route: &Route, guards: Vec<&str>) {
+    pub(crate) fn add(&mut self, state: &ControlPlaneState, route: &Route, guards: Vec<&str>) {
         if route.tls_options.is_none() && redirects_to_https(state, route) {
             return;
         }
@@ -43,7 +43,7 @@ impl SiteAccess {
     }
 
     /// Stops listing the restrictions that a path lacks, unless the site reads as partly public.
-    pub(super) fn limit_to(&mut self, path: &Self) {
+    pub(crate) fn limit_to(&mut self, path: &Self) {
         if !self.is_partial && !self.restricted_by.is_disjoint(&path.restricted_by) {
             self.bypassed.extend(&self.restricted_by - &path.restricted_by);
             self.restricted_by.retain(|it| path.restricted_by.contains(it));
@@ -51,20 +51,20 @@ impl SiteAccess {
     }
 
     /// Returns `true` if applications may expect the identity of a user.
-    pub(super) fn has_login(&self) -> bool {
+    pub(crate) fn has_login(&self) -> bool {
         self.restricted_by
             .union(&self.bypassed)
             .any(|it| !matches!(&**it, "ipAllowList" | "ipWhiteList" | "respond"))
     }
 
-    pub(super) fn is_unrestricted(state: &ControlPlaneState, route: &Route) -> bool {
+    pub(crate) fn is_unrestricted(state: &ControlPlaneState, route: &Route) -> bool {
         let mut access = Self::default();
         access.add_route(state, route, false);
         access.restricted_by.is_empty()
     }
 
     /// Returns `true` if `winner` serves anonymous clients, and `loser` would not.
-    pub(super) fn is_weaker(state: &ControlPlaneState, winner: &Route, loser: &Route) -> bool {
+    pub(crate) fn is_weaker(state: &ControlPlaneState, winner: &Route, loser: &Route) -> bool {
         let [winner, loser] = [winner, loser].map(|route| {
             let mut access = Self::default();
             access.add_route(state, route, false);
@@ -132,7 +132,7 @@ impl SiteAccess {
     }
 }
 
-pub(super) fn redirects_to_https(state: &ControlPlaneState, route: &Route) -> bool {
+pub(crate) fn redirects_to_https(state: &ControlPlaneState, route: &Route) -> bool {
     let mut settings = route.stages.iter().filter_map(|it| state.active_middleware(it.name()));
     settings.any(|it| it.redirects_to_https())
 }

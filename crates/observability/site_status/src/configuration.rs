@@ -8,14 +8,14 @@ use config::decode_dynamic::ConfigObjectKind;
 use control::ControlPlaneState;
 use routing::compile::{CompileError, ObjectStatus};
 
-use super::verdict::{ObjectKind, State, Verdict, to_sentence};
+use crate::verdict::{ObjectKind, State, Verdict, to_sentence};
 
 /// The HTTP objects that do not work as configured.
 #[derive(Default)]
-pub(super) struct ConfigurationProblems(HashMap<ObjectKind, HashMap<String, Arc<Verdict>>>);
+pub(crate) struct ConfigurationProblems(HashMap<ObjectKind, HashMap<String, Arc<Verdict>>>);
 
 impl ConfigurationProblems {
-    pub(super) fn new(state: &ControlPlaneState) -> Self {
+    pub(crate) fn new(state: &ControlPlaneState) -> Self {
         let mut problems = Self::default();
         problems.add_stale_files(state);
         let errors = state.diagnostics.iter().rev().filter(|it| it.is_error());
@@ -51,7 +51,7 @@ impl ConfigurationProblems {
         problems
     }
 
-    pub(super) fn get(&self, kind: ObjectKind, name: &str) -> Option<Arc<Verdict>> {
+    pub(crate) fn get(&self, kind: ObjectKind, name: &str) -> Option<Arc<Verdict>> {
         self.0.get(&kind)?.get(name).cloned()
     }
 

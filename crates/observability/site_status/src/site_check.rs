@@ -13,51 +13,51 @@ use routing::{FailureStage, RequestTrend};
 use tokio::sync::OnceCell;
 use util::url::{UrlParts, split_host_port};
 
-use super::access::SiteAccess;
-use super::check_verdict::{DENIED, is_unreachable, judge, judge_outcome};
-use super::site_routes::{SHADOWED, SiteRoutes, Visit, VisitTarget, entry_point_port};
-use super::upstream::connect_probes;
-use super::verdict::{State, Verdict};
+use crate::access::SiteAccess;
+use crate::check_verdict::{DENIED, is_unreachable, judge, judge_outcome};
+use crate::site_routes::{SHADOWED, SiteRoutes, Visit, VisitTarget, entry_point_port};
+use crate::upstream::connect_probes;
+use crate::verdict::{State, Verdict};
 
 /// The last check of a site.
-pub(super) struct CheckResult {
-    pub(super) routers: Vec<RouterResult>,
-    pub(super) finished_at: Instant,
-    pub(super) started: SystemTime,
+pub(crate) struct CheckResult {
+    pub(crate) routers: Vec<RouterResult>,
+    pub(crate) finished_at: Instant,
+    pub(crate) started: SystemTime,
     /// Checks in a row that have found an error, and when the first of them ended.
-    pub(super) failure_count: u32,
-    pub(super) failing_since: SystemTime,
+    pub(crate) failure_count: u32,
+    pub(crate) failing_since: SystemTime,
 }
 
-pub(super) struct RouterResult {
-    pub(super) router: String,
-    pub(super) verdict: Arc<Verdict>,
+pub(crate) struct RouterResult {
+    pub(crate) router: String,
+    pub(crate) verdict: Arc<Verdict>,
     route: u64,
 }
 
 impl CheckResult {
     /// Returns `true` if the configuration that was checked is still active.
-    pub(super) fn is_current(&self, routes: &SiteRoutes) -> bool {
+    pub(crate) fn is_current(&self, routes: &SiteRoutes) -> bool {
         self.routers.len() == routes.visits.len()
             && self.routers.iter().zip(&routes.visits).all(|(result, visit)| result.is_for(visit))
     }
 }
 
 impl RouterResult {
-    pub(super) fn is_for(&self, visit: &Visit) -> bool {
+    pub(crate) fn is_for(&self, visit: &Visit) -> bool {
         self.route == visit.route
     }
 }
 
 /// Who wants a check.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum CheckTrigger {
+pub(crate) enum CheckTrigger {
     Operator,
     Schedule,
 }
 
 /// One check in progress.
-pub(super) struct SiteChecker<'a> {
+pub(crate) struct SiteChecker<'a> {
     runner: &'a SiteCheckRunner,
     state: &'a Arc<ControlPlaneState>,
     routes: &'a SiteRoutes,
@@ -69,7 +69,7 @@ pub(super) struct SiteChecker<'a> {
 type SharedReport = OnceCell<Option<Arc<SiteCheckReport>>>;
 
 impl<'a> SiteChecker<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         runner: &'a SiteCheckRunner,
         state: &'a Arc<ControlPlaneState>,
         routes: &'a SiteRoutes,
@@ -79,7 +79,7 @@ impl<'a> SiteChecker<'a> {
     }
 
     /// Returns `None` while the process starts or stops.
-    pub(super) async fn run(&self) -> Option<Vec<RouterResult>> {
+    pub(crate) async fn run(&self) -> Option<Vec<RouterResult>> {
         let checks = Vec::from_iter(self.routes.visits.iter().map(|it| self.check_router(it)));
         join_all(checks).await.into_iter().collect()
     }
@@ -267,7 +267,7 @@ fn same_site_url<'a>(location: &'a str, host: &str) -> Option<UrlParts<'a>> {
 }
 
 /// Limits an interval or timeout to between a second and a day.
-pub(super) fn bounded(duration: config::Duration) -> Duration {
+pub(crate) fn bounded(duration: config::Duration) -> Duration {
     duration.as_std().clamp(Duration::from_secs(1), Duration::from_secs(86_400))
 }
 

@@ -6,16 +6,16 @@ use std::time::{Duration, SystemTime};
 use routing::{Service, ServiceKind};
 use telemetry::traffic::{STEP, TrafficRates, TrafficScope, TrafficStats};
 
-use super::site_index::IndexedRouter;
-use super::upstream::{children, reachable_balancers};
-use super::verdict::{ObjectKind, State, Verdict};
+use crate::indexed_router::IndexedRouter;
+use crate::service_tree::{children, reachable_balancers};
+use crate::verdict::{ObjectKind, State, Verdict};
 
 #[derive(Clone, Copy)]
-pub(super) struct TrafficEvidence<'a>(pub(super) &'a TrafficStats);
+pub(crate) struct TrafficEvidence<'a>(pub(crate) &'a TrafficStats);
 
 impl TrafficEvidence<'_> {
     /// Returns `true` if a request got a status below 400 after `since`, within the last minute.
-    pub(super) fn has_success(self, scope: TrafficScope, name: &str, since: SystemTime) -> bool {
+    pub(crate) fn has_success(self, scope: TrafficScope, name: &str, since: SystemTime) -> bool {
         let series = self.0.series(scope, name, STEPS_PER_MINUTE);
         let mut steps = series.latest_steps();
         steps.any(|(end, it)| {
@@ -25,7 +25,7 @@ impl TrafficEvidence<'_> {
 
     /// As [`Self::has_success`], for the current servers of a service. Responses from a cache or a
     /// login do not count.
-    pub(super) fn has_served(self, service: &Service, since: SystemTime) -> bool {
+    pub(crate) fn has_served(self, service: &Service, since: SystemTime) -> bool {
         let ServiceKind::LoadBalancer(balancer) = &service.kind else {
             let mut balancers = children(service).into_iter().flat_map(reachable_balancers);
             return balancers.any(|it| self.has_served(it, since));
@@ -38,7 +38,7 @@ impl TrafficEvidence<'_> {
 
     /// Reports 5xx responses that no upstream caused, such as those of a failing `forwardAuth`.
     /// A later configuration change puts them in doubt, and a later passed check ends them.
-    pub(super) fn proxy_errors<'s>(
+    pub(crate) fn proxy_errors<'s>(
         self,
         router: &IndexedRouter,
         services: impl Iterator<Item = &'s Arc<Service>>,
@@ -90,7 +90,7 @@ impl TrafficEvidence<'_> {
     }
 }
 
-pub(super) const STEPS_PER_MINUTE: usize = (60 / STEP.as_secs()) as usize;
+pub(crate) const STEPS_PER_MINUTE: usize = (60 / STEP.as_secs()) as usize;
 const ERROR_RATIO_MAX: f64 = 0.05;
 const FAILURE_STREAK_MIN: u64 = 3;
 /// The minute that traffic rates cover, plus their delay.

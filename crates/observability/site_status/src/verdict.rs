@@ -7,29 +7,29 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize, Serializer};
 use util::unix_seconds;
 
-use crate::cluster_view::parse_optional_time;
+use crate::timestamp::parse_optional_time;
 
 /// A status, its cause, and what the operator can do about it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Verdict {
-    pub(crate) state: State,
+pub struct Verdict {
+    pub state: State,
     /// Stable, and prefixed with the aspect, such as `upstream-unreachable`.
-    pub(crate) code: Cow<'static, str>,
-    pub(crate) cause: Cow<'static, str>,
+    pub code: Cow<'static, str>,
+    pub cause: Cow<'static, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) fix: Option<Cow<'static, str>>,
+    pub fix: Option<Cow<'static, str>>,
     /// The original error, if `cause` interprets it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) detail: Option<String>,
+    pub detail: Option<String>,
     /// When the cause was observed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "parse_optional_time")]
     time: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) object: Option<ObjectRef>,
+    pub object: Option<ObjectRef>,
     /// Only this node's orders, so that no other node can suggest an action.
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
-    pub(crate) order: Option<Arc<OrderRef>>,
+    pub order: Option<Arc<OrderRef>>,
     /// The node that reported it, unless that is this one.
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
     node: Option<String>,
@@ -38,7 +38,7 @@ pub(crate) struct Verdict {
 /// In ascending order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum State {
+pub enum State {
     /// Verified to work.
     Ok,
     Unchecked,
@@ -50,7 +50,7 @@ pub(crate) enum State {
 
 /// The object that causes a status.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct ObjectRef {
+pub struct ObjectRef {
     protocol: Protocol,
     kind: ObjectKind,
     name: String,
@@ -66,7 +66,7 @@ enum Protocol {
 /// Serialized as in API paths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum ObjectKind {
+pub enum ObjectKind {
     Routers,
     Services,
     Middlewares,
@@ -75,19 +75,15 @@ pub(crate) enum ObjectKind {
 /// An ACME order that the operator can retry or renew.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct OrderRef {
-    pub(super) resolver: String,
-    pub(super) domains: Vec<String>,
+pub struct OrderRef {
+    pub(crate) resolver: String,
+    pub(crate) domains: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) next_try: Option<String>,
+    pub(crate) next_try: Option<String>,
 }
 
 impl Verdict {
-    pub(crate) fn new(
-        state: State,
-        code: &'static str,
-        cause: impl Into<Cow<'static, str>>,
-    ) -> Self {
+    pub fn new(state: State, code: &'static str, cause: impl Into<Cow<'static, str>>) -> Self {
         let (code, cause) = (code.into(), cause.into());
         Self {
             state,
@@ -102,43 +98,43 @@ impl Verdict {
         }
     }
 
-    pub(crate) fn with_fix(self, fix: impl Into<Cow<'static, str>>) -> Self {
+    pub fn with_fix(self, fix: impl Into<Cow<'static, str>>) -> Self {
         Self { fix: Some(fix.into()), ..self }
     }
 
-    pub(crate) fn with_node(self, node: &str) -> Self {
+    pub fn with_node(self, node: &str) -> Self {
         Self { node: Some(node.to_owned()), ..self }
     }
 
-    pub(crate) fn with_time(self, time: SystemTime) -> Self {
+    pub fn with_time(self, time: SystemTime) -> Self {
         Self { time: Some(util::rfc3339::format(unix_seconds(time).cast_signed())), ..self }
     }
 
     /// Names the HTTP object that causes the status.
-    pub(crate) fn with_object(self, kind: ObjectKind, name: &str) -> Self {
+    pub fn with_object(self, kind: ObjectKind, name: &str) -> Self {
         Self {
             object: Some(ObjectRef { protocol: Protocol::Http, kind, name: name.to_owned() }),
             ..self
         }
     }
 
-    pub(crate) fn with_tcp_service(self, name: &str) -> Self {
+    pub fn with_tcp_service(self, name: &str) -> Self {
         let (kind, name) = (ObjectKind::Services, name.to_owned());
         Self { object: Some(ObjectRef { protocol: Protocol::Tcp, kind, name }), ..self }
     }
 
-    pub(crate) fn is_problem(&self) -> bool {
+    pub fn is_problem(&self) -> bool {
         self.state >= State::Warning
     }
 
     /// Returns the first of the most severe verdicts.
-    pub(super) fn worst(all: impl IntoIterator<Item = Arc<Self>>) -> Option<Arc<Self>> {
+    pub(crate) fn worst(all: impl IntoIterator<Item = Arc<Self>>) -> Option<Arc<Self>> {
         all.into_iter().reduce(|worst, next| if next.state > worst.state { next } else { worst })
     }
 }
 
 impl State {
-    pub(crate) fn as_str(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
             Self::Unchecked => "unchecked",
@@ -156,7 +152,7 @@ impl Serialize for State {
 }
 
 /// Turns a log-style message into a sentence.
-pub(super) fn to_sentence(message: &str) -> String {
+pub(crate) fn to_sentence(message: &str) -> String {
     let mut text = message.to_owned();
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();

@@ -1,35 +1,16 @@
-//! Whether a site is up or down, for alerts.
+//! Reduces verdicts to up or down, for alerts.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::check_verdict::{MAINTENANCE, UNREACHABLE};
-use super::evaluator::StatusEvaluator;
-use super::site_index::Site;
-use super::verdict::{State, Verdict};
-
-/// All sites of this node, by hostname.
-pub type SiteHealthMap = BTreeMap<String, SiteHealth>;
-
-/// Whether visitors can use a site.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SiteHealth {
-    /// A check, a health check or traffic shows it. There may be warnings.
-    Up,
-    /// There is no evidence either way.
-    Unknown,
-    /// It is closed on purpose.
-    Maintenance,
-    Down {
-        code: String,
-        cause: String,
-        fix: Option<String>,
-    },
-}
+use crate::check_verdict::{MAINTENANCE, UNREACHABLE};
+use crate::evaluator::StatusEvaluator;
+use crate::site_health::SiteHealth;
+use crate::site_index::Site;
+use crate::verdict::{State, Verdict};
 
 impl SiteHealth {
     /// `is_connectable` is set if its servers have just accepted a connection.
-    pub(super) fn evaluate(
+    pub(crate) fn evaluate(
         status: &StatusEvaluator<'_>,
         site: &Site,
         is_connectable: bool,

@@ -10,23 +10,23 @@ use serde::Serialize;
 use tls::{Certificate, CertificateInfo, ChainTrust};
 use util::unix_seconds;
 
-use super::verdict::{OrderRef, State, Verdict, to_sentence};
+use crate::verdict::{OrderRef, State, Verdict, to_sentence};
 
 /// The `certificate` field of a site.
 #[derive(Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct CertificateStatus<'a> {
+pub struct CertificateStatus<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     resolver: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     issuer: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) not_after: Option<String>,
-    pub(crate) status: Arc<Verdict>,
+    pub not_after: Option<String>,
+    pub status: Arc<Verdict>,
 }
 
 /// Finds and evaluates certificates by hostname.
-pub(super) struct CertificateVerdicts<'a> {
+pub(crate) struct CertificateVerdicts<'a> {
     state: &'a ControlPlaneState,
     /// By domain, which may be a wildcard.
     orders_by_domain: HashMap<&'a str, &'a ManagedCertificateStatus>,
@@ -34,7 +34,7 @@ pub(super) struct CertificateVerdicts<'a> {
     /// The time spent on validating chains.
     validation_time: Cell<Duration>,
     /// Set if the reader is a control node, which knows why this node lacks a certificate.
-    pub(super) defers_missing: bool,
+    pub(crate) defers_missing: bool,
     /// By the certificate and the order, which many hostnames may share.
     cache: RefCell<HashMap<Sources, CertificateStatus<'a>>>,
 }
@@ -42,7 +42,7 @@ pub(super) struct CertificateVerdicts<'a> {
 type Sources = (Option<*const CertificateInfo>, Option<*const ManagedCertificateStatus>, bool);
 
 impl<'a> CertificateVerdicts<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         state: &'a ControlPlaneState,
         orders: &'a [ManagedCertificateStatus],
     ) -> Self {
@@ -61,7 +61,7 @@ impl<'a> CertificateVerdicts<'a> {
     }
 
     /// `resolver` is the router's `certResolver`, which may be empty.
-    pub(super) fn for_hostname(&self, hostname: &str, resolver: &str) -> CertificateStatus<'a> {
+    pub(crate) fn for_hostname(&self, hostname: &str, resolver: &str) -> CertificateStatus<'a> {
         let wildcard = ["*.", hostname.split_once('.').unwrap_or_default().1].concat();
         let order = self
             .orders_by_domain
@@ -167,7 +167,7 @@ impl<'a> CertificateVerdicts<'a> {
 
 impl Verdict {
     /// Evaluates an ACME order, regardless of the certificate that is being served.
-    pub(crate) fn from_order(order: &ManagedCertificateStatus) -> Self {
+    pub fn from_order(order: &ManagedCertificateStatus) -> Self {
         let (mut verdict, next_try) = match &order.progress {
             IssuanceStatus::Ordering => return pending_verdict(),
             IssuanceStatus::Valid { .. } => {
@@ -284,7 +284,7 @@ fn check_validity(info: &CertificateInfo, now: i64) -> Verdict {
 }
 
 /// Returns the short name of a certificate's CA.
-pub(crate) fn issuer(info: &CertificateInfo) -> &str {
+pub fn issuer(info: &CertificateInfo) -> &str {
     let name = &info.issuer_name;
     if name.organization.is_empty() { &name.common_name } else { &name.organization }
 }

@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::time::{Duration, SystemTime};
 
-use super::verdict::{State, Verdict};
+use crate::verdict::{State, Verdict};
 
 /// Resolves a hostname with the system resolver. Never connects to the addresses.
-pub(super) async fn check(hostname: &str) -> Verdict {
+pub(crate) async fn check(hostname: &str) -> Verdict {
     if hostname.contains('*') {
         return Verdict::new(State::Unchecked, "dns-unchecked", "Wildcards are not looked up.");
     }

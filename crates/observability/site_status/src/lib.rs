@@ -1,0 +1,50 @@
+//! The status of servers, services, routers and sites, with its cause and fix.
+//!
+//! Traefik's `status` and `serverStatus` say whether an object is configured and in rotation. A
+//! [`Verdict`] says whether it is known to work. The evidence is the last site check, which takes
+//! the path of a real request, and what traffic and health checks have shown since. Nothing here
+//! affects how requests are handled.
+//!
+//! Start at `evaluator.rs`.
+//!
+//! - Sites and their routers: `site_index.rs`; `site_routes.rs` finds the routers that win
+//! - Checks: `site_check.rs` sends the requests, `check_verdict.rs` judges them, `monitor.rs`
+//!   repeats them, and `probes.rs` keeps the results
+//! - Input for alerts: `health_evaluation.rs`
+
+mod access;
+mod certificate;
+mod check_verdict;
+mod configuration;
+mod counters;
+mod dns;
+mod evaluator;
+mod health_evaluation;
+mod indexed_router;
+mod monitor;
+mod observations;
+mod probes;
+mod service_tree;
+mod site_check;
+mod site_health;
+mod site_index;
+mod site_routes;
+mod timestamp;
+mod traffic_evidence;
+mod upstream;
+mod verdict;
+
+pub use self::access::SiteAccess;
+pub use self::certificate::{CertificateStatus, issuer};
+pub use self::counters::{Rates, Step};
+pub use self::evaluator::{StatusEvaluator, is_disabled_admin_router};
+pub use self::indexed_router::IndexedRouter;
+pub use self::monitor::SiteMonitor;
+pub use self::observations::{Observation, RemoteObservations};
+pub use self::probes::{StatusProbes, TooManyChecks};
+pub use self::service_tree::reachable_balancers;
+pub use self::site_health::{SiteHealth, SiteHealthMap};
+pub use self::site_index::{Site, SiteIndex};
+pub use self::timestamp::{parse_optional_time, parse_time, time_to_millis};
+pub use self::upstream::ServerSubject;
+pub use self::verdict::{ObjectKind, ObjectRef, OrderRef, State, Verdict};

@@ -1,0 +1,151 @@
+//! Routers by hostname, with everything that they depend on. Built once per configuration.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::{Arc, OnceLock};
+
+use config::dynamic::Router;
+use config::keyword_enums::MonitoredSites;
+use control::ControlPlaneState;
+use routing::compile::{RouterInfo, RuntimeStatus};
+use routing::qualify;
+
+use crate::configuration::ConfigurationProblems;
+use crate::indexed_router::{IndexedRouter, NamedRouter, canonical_hostname};
+use crate::site_routes::{ExampleCache, SiteRoutes};
+use crate::verdict::ObjectKind;
+
+/// The part of the status that changes only with the configuration.
+#[derive(Default)]
+pub struct SiteIndex {
+    /// Sorted by name.
+    pub routers: Vec<Arc<IndexedRouter>>,
+    /// Sorted by hostname.
+    pub sites: Vec<Site>,
+    pub(crate) config_problems: ConfigurationProblems,
+    examples: ExampleCache,
+}
+
+/// A hostname and its HTTP routers.
+pub struct Site {
+    pub hostname: String,
+    /// Never empty. The main router comes first.
+    pub routers: Vec<Arc<IndexedRouter>>,
+    /// Whether it is checked periodically.
+    pub is_monitored: bool,
+    pub(crate) routes: OnceLock<Box<SiteRoutes>>,
+}
+
+impl SiteIndex {
+    pub fn new(state: &ControlPlaneState) -> Self {
+        let (runtime, config_problems) = (&*state.runtime, ConfigurationProblems::new(state));
+        let mut descendants: HashMap<&String, Vec<String>> = HashMap::new();
+        let rejected = rejected_routers(state);
+        let all =
+            runtime.routers.iter().map(|(name, info)| (name, rejected.get(name).unwrap_or(info)));
+        let lineages: Vec<_> = all.map(|it| router_and_ancestors(runtime, it)).collect();
+        for lineage in &lineages {
+            for (parent, _) in &lineage[1..] {
+                descendants.entry(parent).or_default().push(lineage[0].0.clone());
+            }
+        }
+        let mut by_hostname: BTreeMap<String, Vec<Arc<IndexedRouter>>> = BTreeMap::new();
+        let mut routers = Vec::with_capacity(lineages.len());
+        for lineage in &lineages {
+            let descendants = descendants.remove(lineage[0].0).unwrap_or_default();
+            let router =
+                Arc::new(IndexedRouter::new(state, &config_problems, lineage, descendants));
+            for hostname in &router.hostnames {
+                by_hostname.entry(hostname.clone()).or_default().push(Arc::clone(&router));
+            }
+            routers.push(router);
+        }
+        let sites = by_hostname.into_iter().map(|(hostname, mut routers)| {
+            routers.sort_by_key(|router| router.main_router_rank());
+            let is_monitored = routers.iter().any(|router| is_monitored(state, &router.settings));
+            Site { hostname, routers, is_monitored, routes: OnceLock::new() }
+        });
+        Self { routers, sites: sites.collect(), config_problems, examples: ExampleCache::default() }
+    }
+
+    /// Returns where a site's requests go. `state` is the one that the index was built from.
+    pub(crate) fn routes<'a>(&self, site: &'a Site, state: &ControlPlaneState) -> &'a SiteRoutes {
+        site.routes.get_or_init(|| {
+            Box::new(SiteRoutes::new(state, &site.hostname, &site.routers, &self.examples))
+        })
+    }
+
+    pub fn site(&self, hostname: &str) -> Option<&Site> {
+        let hostname = canonical_hostname(hostname);
+        self.sites.get(self.sites.binary_search_by(|site| site.hostname.cmp(&hostname)).ok()?)
+    }
+
+    pub fn router(&self, name: &str) -> Option<&Arc<IndexedRouter>> {
+        self.routers.get(self.routers.binary_search_by(|it| it.name.as_str().cmp(name)).ok()?)
+    }
+
+    /// Returns the routers whose requests may reach each object of a kind, by the object's name.
+    pub fn routers_by_object(&self, kind: ObjectKind) -> HashMap<&str, Vec<&IndexedRouter>> {
+        let mut users: HashMap<&str, Vec<&IndexedRouter>> = HashMap::new();
+        for router in &self.routers {
+            for (_, name) in router.dependencies.iter().filter(|(of, _)| *of == kind) {
+                users.entry(name).or_default().push(router);
+            }
+        }
+        users
+    }
+}
+
+impl Site {
+    /// Returns the router that most likely serves the home page.
+    pub fn main_router(&self) -> &IndexedRouter {
+        &self.routers[0]
+    }
+
+    /// Returns the routers whose traffic adds up to the site's. A parent's includes its children's.
+    pub fn outermost_routers(&self) -> impl Iterator<Item = &Arc<IndexedRouter>> {
+        self.routers.iter().filter(|it| it.parent_hostnames.binary_search(&self.hostname).is_err())
+    }
+}
+
+/// Returns `true` if a router's sites are checked periodically. The mark is not an option of its
+/// own, because earlier releases close a router with an unknown key.
+pub(crate) fn is_monitored(state: &ControlPlaneState, router: &Router) -> bool {
+    match MonitoredSites::from_any_case(&state.static_configuration.site_checks.sites) {
+        Some(MonitoredSites::All) => true,
+        Some(MonitoredSites::None) => false,
+        Some(MonitoredSites::Marked) | None => router.description.starts_with("Monitored site"),
+    }
+}
+
+/// Returns the valid part of routers that never parsed. The runtime lists them without a rule, so
+/// a typo would otherwise hide their site.
+fn rejected_routers(state: &ControlPlaneState) -> HashMap<String, RouterInfo> {
+    let mut found = HashMap::new();
+    for update in state.updates.iter() {
+        let parts =
+            update.rejected_objects.iter().filter_map(|rejected| rejected.valid_part.as_ref());
+        for (name, router) in parts.flat_map(|part| &part.http.routers) {
+            let name = format!("{name}@{}", update.provider);
+            if state.runtime.routers.get(&name).is_some_and(|info| info.router.rule.is_empty()) {
+                let router = Arc::clone(router);
+                found.insert(name, RouterInfo { router, ..RouterInfo::default() });
+            }
+        }
+    }
+    found
+}
+
+/// Returns a router, followed by its ancestors.
+fn router_and_ancestors<'a>(
+    runtime: &'a RuntimeStatus,
+    router: NamedRouter<'a>,
+) -> Vec<NamedRouter<'a>> {
+    let (mut lineage, mut seen, mut next) = (vec![router], HashSet::new(), 0);
+    while let Some(&(name, info)) = lineage.get(next) {
+        let parents = info.router.parent_refs.iter();
+        let parents = parents.filter_map(|it| runtime.routers.get_key_value(&*qualify(it, name)));
+        lineage.extend(parents.filter(|(parent, _)| *parent != router.0 && seen.insert(*parent)));
+        next += 1;
+    }
+    lineage
+}
