@@ -10,6 +10,7 @@ mod expand;
 mod one_pass;
 mod pattern_shape;
 mod repetition;
+mod required_text;
 mod translate;
 
 use std::fmt;

@@ -15,6 +15,7 @@ mod bucket;
 mod path_tree;
 pub(crate) mod route;
 mod shadowed_routers;
+mod substring_index;
 
 use std::cmp::Reverse;
 use std::sync::{Arc, OnceLock};
@@ -63,6 +64,8 @@ pub struct RouterIndex {
     /// Keyed by the parent domain after `*.`.
     wildcards: HostBuckets,
     any_host: Option<Bucket>,
+    /// The rules of `any_host`, built on demand for the status of sites.
+    by_substring: OnceLock<Box<substring_index::SubstringIndex>>,
     /// The number of routers whose rule lists no host, or `*`.
     catch_all_count: usize,
 }
@@ -106,6 +109,7 @@ impl RouterIndex {
         let mut next = Self {
             by_name: self.by_name.clone(),
             sorted_routers: OnceLock::new(),
+            by_substring: OnceLock::new(),
             hosts: self.hosts.clone(),
             wildcards: self.wildcards.clone(),
             any_host: self.any_host.clone(),
@@ -252,15 +256,7 @@ impl RouterIndex {
     fn search<'a, 'v>(&'a self, view: &'v RequestView<'v>) -> Search<'a, 'v> {
         let host = view.host();
         let name = host.trim_end_matches('.');
-        let mut search = Search {
-            view,
-            // Rules ignore one trailing dot. With more, each rule must be evaluated.
-            has_canonical_host: host.len() - name.len() <= 1,
-            best_match: None,
-            evaluation_count: 0,
-            candidate_lists: [&[]; LISTS_MAX],
-            list_count: 0,
-        };
+        let mut search = Search::new(view, host.len() - name.len());
         self.buckets_for_host(name).for_each(|bucket| {
             bucket.walk(|| view.routing_path(), |candidates| search.add_candidates(candidates));
         });
@@ -281,7 +277,20 @@ struct Search<'a, 'v> {
     list_count: usize,
 }
 
-impl<'a> Search<'a, '_> {
+impl<'a, 'v> Search<'a, 'v> {
+    #[inline]
+    fn new(view: &'v RequestView<'v>, trailing_dot_count: usize) -> Self {
+        Self {
+            view,
+            // Rules ignore one trailing dot. With more, each rule must be evaluated.
+            has_canonical_host: trailing_dot_count <= 1,
+            best_match: None,
+            evaluation_count: 0,
+            candidate_lists: [&[]; LISTS_MAX],
+            list_count: 0,
+        }
+    }
+
     fn add_candidates(&mut self, candidates: &'a [Candidate]) {
         if candidates.first().is_none_or(|first| !first.precedes(self.best_match)) {
             return;

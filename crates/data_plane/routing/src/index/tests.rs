@@ -301,3 +301,30 @@ fn a_patched_index_releases_removed_routes() {
     check(&index, "a", "/", "kept");
     assert_eq!(route.strong_count(), 0);
 }
+
+#[test]
+fn examples_skip_unrelated_host_regexes_and_find_the_same_router() {
+    let forms = [
+        r"Host(`sN.test`) || HostRegexp(`^.+\.sN\.test$`)",
+        r"HostRegexp(`(?i)^(www[.])?SN\.TEST$`) && PathPrefix(`/`)",
+        r"HostRegexp(`^sN\..*test`) && !HostRegexp(`x`)",
+        r"HostRegexp(`(a|www).sN.test`)",
+    ];
+    let rules = (100..200).flat_map(|number| {
+        forms.iter().skip(number % 4).map(move |form| form.replace('N', &number.to_string()))
+    });
+    let index = index(rules.chain(["!Host(`s103.test`)".to_owned()]));
+    let connection = connection();
+    for number in 95..120 {
+        for prefix in ["", "www.", "a.", "x.y."] {
+            let request = request(&format!("{prefix}s{number}.test"), "/");
+            let view = RequestView::new(&request, &connection);
+            let search = index.search_by_substrings(&view);
+            assert_eq!(
+                search.best_match.map_or("", |entry| &entry.route.name),
+                scan(&index, &request, &connection)
+            );
+            assert!(search.evaluation_count <= 6, "{}", search.evaluation_count);
+        }
+    }
+}

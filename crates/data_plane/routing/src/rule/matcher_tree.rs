@@ -74,6 +74,19 @@ impl MatcherNode {
         }
     }
 
+    pub(super) fn host_substrings(&self) -> Vec<Vec<String>> {
+        match self {
+            Self::Leaf { is_negated: true, .. } => vec![Vec::new()],
+            Self::Leaf { matcher, .. } => matcher.host_substrings(),
+            Self::All(nodes) => nodes
+                .iter()
+                .map(Self::host_substrings)
+                .find(|alternatives| !alternatives.iter().any(Vec::is_empty))
+                .unwrap_or_else(|| vec![Vec::new()]),
+            Self::Any(nodes) => nodes.iter().flat_map(Self::host_substrings).collect(),
+        }
+    }
+
     /// Returns index keys. A matching request satisfies at least one.
     pub(super) fn index_keys(&self) -> Vec<IndexKey> {
         match self {

@@ -125,6 +125,11 @@ impl Rule {
         self.root.may_match_host(host)
     }
 
+    /// Returns alternatives. A matching ASCII hostname contains all the strings of one of them.
+    pub(crate) fn host_substrings(&self) -> Vec<Vec<String>> {
+        self.root.host_substrings()
+    }
+
     /// Returns all `Host` arguments in lowercase, including those under `!` and `||`. Traefik
     /// selects TLS options and requests certificates by these names.
     pub fn host_arguments(&self) -> &[String] {

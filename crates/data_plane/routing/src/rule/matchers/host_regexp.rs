@@ -40,6 +40,10 @@ impl HttpMatcher for HostRegexp {
         vec![if self.matches_all { IndexKey::match_all() } else { IndexKey::default() }]
     }
 
+    fn host_substrings(&self) -> Vec<Vec<String>> {
+        vec![self.regex.required_substrings()]
+    }
+
     fn terms(&self) -> Vec<Term<'_>> {
         vec![if self.matches_all { Term::Anything } else { Term::from_host_regex(&self.regex) }]
     }

@@ -21,7 +21,7 @@ pub(super) mod v2;
 
 use go_compat::go_regex::GoRegex;
 
-use crate::rule::index_key::IndexKey;
+use crate::rule::index_key::{HostKey, IndexKey};
 use crate::rule::language::{self, ObservedValue, RuleLanguage, is_accepted_spelling};
 use crate::rule::symbolic_condition::Term;
 use crate::rule::{RequestView, RuleSyntax, go_text};
@@ -52,6 +52,15 @@ pub(super) trait HttpMatcher: Send + Sync {
     /// Returns index keys. A matching request satisfies at least one.
     fn index_keys(&self) -> Vec<IndexKey> {
         vec![IndexKey::default()]
+    }
+
+    /// Returns alternatives. A matching ASCII hostname contains all the strings of one of them.
+    fn host_substrings(&self) -> Vec<Vec<String>> {
+        let substrings = |key: IndexKey| match key.host {
+            HostKey::Any => Vec::new(),
+            HostKey::Exact(name) | HostKey::Wildcard(name) => vec![name.to_string()],
+        };
+        self.index_keys().into_iter().map(substrings).collect()
     }
 
     /// Returns whether this lowercase hostname matches, or `None` if the matcher does not test the

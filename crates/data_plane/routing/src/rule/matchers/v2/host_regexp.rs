@@ -47,6 +47,10 @@ impl HttpMatcher for HostRegexp {
         self.hosts.iter().any(|expected| expected.regex.is_match(host))
     }
 
+    fn host_substrings(&self) -> Vec<Vec<String>> {
+        self.hosts.iter().map(|host| host.regex.required_substrings()).collect()
+    }
+
     fn index_keys(&self) -> Vec<IndexKey> {
         index_key::union_keys(self.hosts.iter().map(|host| host.key.clone()))
     }
