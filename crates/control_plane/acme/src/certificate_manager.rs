@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use config::Diagnostic;
 use config::decode_dynamic::DecodedConfig;
@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use util::unix_seconds;
 
 use crate::acme_client::AcmeError;
+use crate::certificate_cleanup::CertificateCleanup;
 use crate::certificate_resolver::{
     CertificateResolver, OrderAttempt, TaskOutcome, wait_until_reachable,
 };
@@ -125,8 +126,17 @@ impl CertificateManager {
             let news = replicator.next_updates().await;
             self.merge_cluster_updates(news);
         }
+        let mut cleanup = CertificateCleanup::default();
         loop {
             let known = Arc::clone(&state.borrow_and_update());
+            let cleanup_pause = match known.generation {
+                0 => None,
+                _ => {
+                    cleanup
+                        .run(&self.resolvers, &known, self.handles.cluster.as_ref(), Instant::now())
+                        .await
+                }
+            };
             let now = SystemTime::now();
             let look = (known.generation > 0).then(|| self.scan(&known, now));
             let (findings, next) =
@@ -135,6 +145,7 @@ impl CertificateManager {
             self.announce_readiness(&known).await;
             let pause =
                 next.and_then(|next| next.duration_since(now).ok()).unwrap_or(SCAN_INTERVAL);
+            let pause = pause.min(cleanup_pause.unwrap_or(pause));
             tokio::select! {
                 signal = context.next_signal() => match signal {
                     ProviderSignal::Stop => return,

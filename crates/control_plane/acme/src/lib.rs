@@ -10,6 +10,7 @@
 //!
 //! Start at `provider.rs`.
 //!
+//! - Certificates of removed sites: `certificate_cleanup.rs`
 //! - Scheduling and orders: `schedule.rs`, `order.rs`, `acme_client.rs`
 //! - Challenges: `challenge_solvers.rs`, `dns/`
 //! - Adding a DNS-01 provider: `dns/declarative_providers.rs`, `dns/provider_registry.rs`
@@ -22,6 +23,7 @@
 mod account_contact;
 mod account_key;
 mod acme_client;
+mod certificate_cleanup;
 mod certificate_manager;
 mod certificate_resolver;
 mod challenge_readiness;

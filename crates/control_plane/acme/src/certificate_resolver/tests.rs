@@ -7,6 +7,7 @@ use testkit::temp_dir::TempDir;
 use tls::CertificateStore;
 use tokio::sync::watch;
 
+use crate::certificate_cleanup::CertificateCleanup;
 use crate::replication::{CertificateReplicator, ClusterUpdate, SharedCertificate};
 use crate::x509_and_csr::ChainInfo;
 
@@ -219,4 +220,90 @@ fn fingerprints_are_those_of_earlier_releases() {
         "onDemand": {"names": ["*.a.test"]},
     });
     check(all_sections, "HeGSesVVWXo-CT4boQlxmEkinrdnjkrbFJKlH-OWDeU");
+}
+
+/// A node that stores these certificates, and has a TLS router with each of these rules.
+struct CleanupNode {
+    resolvers: [Rc<CertificateResolver>; 1],
+    state: ControlPlaneState,
+    cluster: Option<CertReplicationHandles>,
+    folder: TempDir,
+}
+
+impl CleanupNode {
+    fn new(certificates: &[IssuedCertificate], rules: &[&str]) -> Self {
+        let folder = TempDir::new("acme-cleanup");
+        let resolver = resolver(&folder);
+        for issued in certificates {
+            resolver
+                .storage
+                .put_certificate("le", &issued.info.names, issued, None)
+                .expect("a file");
+        }
+        let mut runtime = RuntimeStatus::default();
+        for rule in rules {
+            let router =
+                config::dynamic::Router { tls: Some(Default::default()), ..Default::default() };
+            let parsed = routing::rule::Rule::parse(rule, routing::rule::RuleSyntax::V3);
+            let info = routing::compile::RouterInfo {
+                router: router.into(),
+                rule: parsed.ok().map(Arc::new),
+                ..Default::default()
+            };
+            runtime.routers.insert((*rule).to_owned(), info);
+        }
+        let state =
+            ControlPlaneState { runtime: runtime.into(), generation: 1, ..Default::default() };
+        Self { resolvers: [Rc::new(resolver)], state, cluster: None, folder }
+    }
+
+    /// Returns the names that remain in the file.
+    async fn clean(&self) -> Vec<String> {
+        let mut cleanup = CertificateCleanup::default();
+        let now = std::time::Instant::now();
+        for now in [now, now + DAY] {
+            cleanup.run(&self.resolvers, &self.state, self.cluster.as_ref(), now).await;
+        }
+        let stored = resolver(&self.folder).storage.certificates("le");
+        stored.iter().map(|issued| issued.info.names.join(" ")).collect()
+    }
+}
+
+#[tokio::test]
+async fn only_expired_certificates_without_a_router_are_deleted() {
+    let mut stored = Vec::from(
+        ["gone.org", "used.org", "*.wild.org", "regex.org"].map(|name| issued(&[name], 99, 90)),
+    );
+    stored.push(issued(&["valid.org"], 89, 90));
+    let rules =
+        ["Host(`USED.org`) || Host(`a.wild.org`)", "HostRegexp(`^regex`)", "PathPrefix(`/`)"];
+    let mut node = CleanupNode::new(&stored, &rules);
+    let mut provider = provider_api::ProviderStatusReport::starting("docker".into());
+    provider.record_health(Some(config::Diagnostic::error("unreachable-provider", "down")));
+    node.state.providers.push(provider);
+    assert_eq!(node.clean().await.len(), 5);
+    node.state.providers[0].record_health(None);
+    assert_eq!(node.clean().await, ["used.org", "*.wild.org", "regex.org", "valid.org"]);
+    assert_eq!(CleanupNode::new(&stored, &["Hots(`gone.org`)"]).clean().await.len(), 5);
+}
+
+#[tokio::test]
+async fn an_expired_certificate_stays_while_another_node_uses_it() {
+    let stored = [issued(&["a.org"], 99, 90)];
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+    let shared = serde_json::json!(SharedCertificate::new(&[], &stored[0]));
+    store
+        .put("certificates/le/a", shared, storage::store::WriteCondition::Any)
+        .await
+        .expect("stored");
+    let node = |name: &str, rules: &[&str]| {
+        let handles = CertReplicationHandles::for_test(Arc::clone(&store), 0);
+        let cluster = Some(CertReplicationHandles { node: name.to_owned(), ..handles });
+        CleanupNode { cluster, ..CleanupNode::new(&stored, rules) }
+    };
+    assert_eq!(node("one", &["Host(`a.org`)"]).clean().await, ["a.org"]);
+    assert_eq!(node("two", &[]).clean().await, ["a.org"]);
+    assert!(node("one", &[]).clean().await.is_empty());
+    assert!(node("two", &[]).clean().await.is_empty());
+    assert!(store.list("certificates/").await.expect("a list")[0].value["key"].is_null());
 }

@@ -203,6 +203,22 @@ impl AcmeJson {
         })
     }
 
+    pub(crate) fn remove_certificate(
+        &self,
+        resolver: &str,
+        issued: &IssuedCertificate,
+    ) -> io::Result<()> {
+        let chain = |stored: &Value| {
+            base64_decode(&StoredCertificate::deserialize(stored).ok()?.certificate)
+        };
+        self.update_resolver(resolver, |known| {
+            if let Some(certificates) = known[CERTIFICATES].as_array_mut() {
+                certificates
+                    .retain(|stored| chain(stored).as_deref() != Some(issued.chain.as_bytes()));
+            }
+        })
+    }
+
     fn update_resolver(&self, name: &str, change: impl FnOnce(&mut Value)) -> io::Result<()> {
         {
             let mut resolvers = self.resolvers.borrow_mut();

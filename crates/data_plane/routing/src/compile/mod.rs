@@ -5,6 +5,7 @@
 //! addresses, pooled connections and sessions. An object that fails to build is reported and
 //! skipped, along with its dependents. Everything else goes live.
 
+mod certificate_usage;
 mod composite_services;
 mod effective_settings;
 mod error;
@@ -42,6 +43,7 @@ use exchange::{
 };
 use tls::TlsDiagnostic;
 
+pub use self::certificate_usage::CertificateUsage;
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
 pub use self::protection::{AccessCheck, ProtectionModel, RouterProtection};

@@ -1,5 +1,6 @@
 //! Lints for expired, expiring and unused certificates, and for hostnames without one.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use config::Cause;
 use config::decode_dynamic::ConfigObjectKind;
 use config::static_config::Cluster;
 use config::suggest;
-use routing::compile::{ObjectStatus, RouterInfo};
+use routing::compile::{CertificateUsage, ObjectStatus, RouterInfo};
 use routing::provider_of;
 use tls::{Certificate, CertificateInfo, CertificateStore};
 
@@ -17,8 +18,16 @@ use crate::aggregate::{DEFAULT_TLS_NAME, ObjectId};
 impl Linter<'_> {
     pub(super) fn check_certificates(&mut self) {
         let Some(certificates) = self.runtime.certificates.clone() else { return };
-        let positions: Vec<(usize, &Arc<Certificate>)> =
+        let mut positions: Vec<(usize, &Arc<Certificate>)> =
             certificates.iter_with_positions().collect();
+        // The resolver deletes the certificate of a removed site once it has expired.
+        let usage = LazyCell::new(|| CertificateUsage::new(self.runtime));
+        positions.retain(|(position, certificate)| {
+            let origin = self.merged.certificate_origins.get(*position);
+            origin.is_none_or(|(provider, _)| &**provider != "acme")
+                || usage.includes_any(&certificate.info().server_names)
+        });
+        drop(usage);
         for (position, certificate) in &positions {
             self.check_validity(certificate.info(), Some(*position));
             if let Some(issuer) = certificate.missing_issuer() {
