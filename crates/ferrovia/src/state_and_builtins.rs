@@ -158,6 +158,7 @@ impl ProcessState {
             orders: self.certificate_statuses.subscribe(),
             traffic: Arc::clone(&self.traffic),
         };
+        data_plane.sample_visits(self.probes.visit_feed());
         let data_plane = Arc::downgrade(data_plane);
         monitor.start(Arc::new(move |check| {
             let data_plane = data_plane.upgrade();

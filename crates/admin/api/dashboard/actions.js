@@ -14,7 +14,8 @@ import { setToken, tokenHeaders } from "./session.js";
  * @property {string} subject What the action applies to.
  * @property {string | null} warning The consequence to confirm, or `null` to act at once.
  * @property {string[]} path
- * @property {object} body
+ * @property {object | ((form: HTMLFormElement) => object)} body
+ * @property {() => unknown} [fields] Renders the inputs that `body` reads.
  * @property {(response: any) => string} success
  */
 
@@ -93,7 +94,7 @@ function drainButton(subject, state, path, { body, warning }) {
 }
 
 /** @param {Action} action */
-function button(action) {
+export function button(action) {
   const click = async () => {
     if (action.warning) return openDialog(action, null);
     node.disabled = true;
@@ -106,9 +107,12 @@ function button(action) {
   return node;
 }
 
-/** @param {Action} action */
-async function run({ path, body, success }) {
-  const text = success(await act(path, body));
+/**
+ * @param {Action} action
+ * @param {HTMLFormElement} [form]
+ */
+async function run({ path, body, success }, form) {
+  const text = success(await act(path, form && typeof body === "function" ? body(form) : body));
   const toast = h("p", { class: "toast", role: "status" });
   document.querySelector(".toast")?.remove();
   document.querySelector("#main")?.append(toast);
@@ -128,10 +132,11 @@ const openDialog = (action, problem) =>
     title: `${action.label} ${action.subject}`,
     warning: action.warning && prose(action.warning),
     label: action.label,
+    fields: action.fields?.(),
     run(form) {
-      const tokenField = form.querySelector("input");
+      const tokenField = /** @type {HTMLInputElement?} */ (form.querySelector("[name=token]"));
       if (tokenField) setToken(tokenField.value.trim());
-      return run(action);
+      return run(action, form);
     },
     describe,
     problem,

@@ -7,6 +7,7 @@ import { h, put } from "./dom.js";
  * @typedef {object} Confirmation
  * @property {string} title
  * @property {unknown} warning
+ * @property {unknown} [fields] Inputs that `run` reads from the form.
  * @property {string} label The text of the button that confirms.
  * @property {boolean} [isDestructive]
  * @property {(form: HTMLFormElement) => Promise<void>} run
@@ -39,6 +40,7 @@ export async function confirmDialog(confirmation) {
       { submit },
       h("h2", {}, title),
       warning ? h("p", {}, warning) : null,
+      confirmation.fields ?? null,
       error,
       h("div", { class: "tools" }, cancel, confirm),
     ),

@@ -51,6 +51,7 @@ const SUMMARIES = {
   requests: "Requests fail",
   "requests-denied": "Requests are denied",
   route: "Not routed",
+  "route-external": "Redirect to an internal address",
   "route-loop": "Redirect loop",
   "route-shadowed": "Another router wins",
   "route-taken": "A TCP router wins",

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use alerting::{AlertKey, AlertKind, AlertSource, Condition, LocalReport, MessageView, Problem};
+use alerting::{
+    AlertKey, AlertKind, AlertSource, Condition, LocalReport, MessageView, Problem, SiteChecks,
+};
 use config::{Cause, Diagnostic};
 use control::{ControlPlaneState, IssuanceStatus, ManagedCertificateStatus};
 use provider_api::ProviderHealth;
@@ -48,8 +50,9 @@ impl AlertSource for NodeAlertSource {
             problems.entry(key).or_insert(problem);
         }
         for (hostname, health) in sites.iter().flat_map(|it| it.iter()) {
-            if let SiteHealth::Down { cause, fix, .. } = health {
-                let problem = Problem::new(cause, fix.as_deref().unwrap_or_default());
+            if let SiteHealth::Down { cause, fix, since, .. } = health {
+                let problem = Problem::new(cause, fix.as_deref().unwrap_or_default())
+                    .with_age(since.map(|time| time.elapsed()).unwrap_or_default());
                 problems.insert(AlertKey::new(AlertKind::Site, hostname), problem);
             }
         }
@@ -82,6 +85,10 @@ impl AlertSource for NodeAlertSource {
             watched.clone_from(&hostnames);
             self.probes.watch_for_recovery(hostnames);
         }
+    }
+
+    fn set_checks(&self, checks: SiteChecks) {
+        self.probes.set_check_settings(checks);
     }
 
     fn set_enabled(&self, is_enabled: bool) {

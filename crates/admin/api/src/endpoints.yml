@@ -67,6 +67,17 @@ endpoints:
     summary: Check a site now
     body: Empty
     json: SiteView
+  POST /api/sites/{hostname}/check-settings:
+    summary: Set the path and the expected status of a site's check
+    body: CheckSettingsRequest
+    json: Empty
+  POST /api/sites/{hostname}/mute:
+    summary: Mute the alerts of a site for a time
+    body: MuteRequest
+    json: Empty
+  GET /api/sites/{hostname}/outages:
+    summary: List the outages of a site
+    json: Vec<OutageView>
   GET /api/alerts:
     summary: List current runtime problems
     page: views::AlertView

@@ -47,6 +47,9 @@ pub(crate) enum ApiRoute<'a> {
     Status(StatusRoute<'a>),
     /// Probes a site, by hostname.
     SiteCheck(Cow<'a, str>),
+    SiteCheckSettings(Cow<'a, str>),
+    SiteMute(Cow<'a, str>),
+    SiteOutages(Cow<'a, str>),
     /// Stored alerts and their deliveries.
     Notifications,
     /// Sends a test message to a destination.
@@ -119,6 +122,11 @@ impl<'a> ApiRoute<'a> {
             ["sites"] => Self::Status(StatusRoute::Sites),
             ["sites", hostname] => Self::Status(StatusRoute::Site(decode_name(hostname)?)),
             ["sites", hostname, "check"] => Self::SiteCheck(decode_name(hostname)?),
+            ["sites", hostname, "check-settings"] => {
+                Self::SiteCheckSettings(decode_name(hostname)?)
+            }
+            ["sites", hostname, "mute"] => Self::SiteMute(decode_name(hostname)?),
+            ["sites", hostname, "outages"] => Self::SiteOutages(decode_name(hostname)?),
             ["alerts"] => Self::Status(StatusRoute::Alerts),
             ["status", kind] => {
                 Self::Status(StatusRoute::Objects(ConfigSection::parse("http", kind)?.http_kind()?))
@@ -175,6 +183,8 @@ impl<'a> ApiRoute<'a> {
             | Self::Purge(_)
             | Self::CertificateRenewal
             | Self::SiteCheck(_)
+            | Self::SiteCheckSettings(_)
+            | Self::SiteMute(_)
             | Self::NotificationTest(_)
             | Self::Node(_) => method == Method::POST,
             _ => false,

@@ -319,6 +319,7 @@ impl StateHandlers {
             ),
             ApiRoute::Journal => page_response(self.journal.list(&list_query), |view| view),
             ApiRoute::Notifications => self.get_notifications(),
+            ApiRoute::SiteOutages(name) => self.get_outages(&name),
             ApiRoute::Search => {
                 ApiResponse::json(&search::find(&list_query, runtime, configuration, diagnostics))
             }
@@ -380,6 +381,8 @@ impl StateHandlers {
             ApiRoute::Purge(_)
             | ApiRoute::CertificateRenewal
             | ApiRoute::SiteCheck(_)
+            | ApiRoute::SiteCheckSettings(_)
+            | ApiRoute::SiteMute(_)
             | ApiRoute::NotificationTest(_)
             | ApiRoute::Node(_) => ApiResponse::empty(StatusCode::METHOD_NOT_ALLOWED),
             ApiRoute::Explain | ApiRoute::Events | ApiRoute::Nodes => ApiResponse::not_found(),

@@ -54,6 +54,7 @@ words! {
         Slack = "slack",
         Ntfy = "ntfy",
         Email = "email",
+        Heartbeat = "heartbeat",
     }
     /// The encryption of an SMTP connection.
     SmtpEncryption {

@@ -21,6 +21,12 @@ impl CoarseInstant {
         Self(millis(elapsed).saturating_add(EPOCH_OFFSET))
     }
 
+    /// Returns the milliseconds since an arbitrary origin.
+    #[inline]
+    pub fn millis_since_origin(self) -> u64 {
+        self.0
+    }
+
     /// Returns this timestamp plus `duration`.
     #[must_use]
     pub fn saturating_add(self, duration: Duration) -> Self {

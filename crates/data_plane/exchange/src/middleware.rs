@@ -118,7 +118,7 @@ pub trait CapacityLimitedService: Send + Sync {
 
 /// An asynchronous middleware, for subrequests or body reads.
 pub trait AsyncMiddleware: Send + Sync {
-    /// Checks that the authentication service works, for a site check that bypasses this
+    /// Checks that the service it needs works, for a site check that bypasses this
     /// middleware. Uses no user's credentials.
     fn check_auth_service<'a>(
         &'a self,

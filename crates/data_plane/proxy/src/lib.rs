@@ -9,6 +9,7 @@
 //!
 //! # Clients
 //!
+//! - The sample of requests for the status of sites: `visits.rs`
 //! - Listeners, transports and worker assignment: `data_plane.rs`, `accept_loop.rs`,
 //!   `worker_pool.rs`, `worker_thread.rs`
 //! - Connections: `accept.rs`, then `http1/request_loop.rs` or `http2/connection_task.rs`; for QUIC
@@ -105,6 +106,7 @@ mod tick_loop;
 mod tls_handshake;
 mod udp;
 mod upstream;
+mod visits;
 mod worker;
 mod worker_pool;
 mod worker_thread;

@@ -40,6 +40,8 @@ pub(crate) struct Worker {
     pub(crate) observers: Rc<Observers>,
     /// Number of in-flight background requests.
     pub(crate) background_request_count: Rc<Cell<usize>>,
+    /// The state of the generator that samples visits.
+    pub(crate) visit_random: Cell<u64>,
     pub(crate) workers: Arc<WorkerPool>,
     snapshot: RefCell<Cache<Arc<ArcSwap<RoutingSnapshot>>, Arc<RoutingSnapshot>>>,
     subrequest_client: Rc<dyn SubrequestClient>,
@@ -74,6 +76,7 @@ impl Worker {
                 hostname: hostname(),
                 observers: Rc::new(observers),
                 background_request_count: Rc::default(),
+                visit_random: Cell::new(fastrand::u64(..) | 1),
                 workers,
                 snapshot,
                 subrequest_client: client(false),

@@ -25,6 +25,7 @@ pub(crate) struct WorkerPool {
     pub(crate) http2_counters: AbuseCounters,
     pub(crate) http3_counters: AbuseCounters,
     pub(crate) failure_log: FailureLog,
+    pub(crate) visit_feed: std::sync::OnceLock<Arc<telemetry::visits::VisitFeed>>,
     /// `None` with a single worker.
     pub(crate) idle_directory: Option<Arc<IdleDirectory>>,
     /// The listeners that have stopped accepting for lack of file descriptors.
@@ -61,6 +62,7 @@ impl WorkerPool {
             http2_counters: AbuseCounters::default(),
             http3_counters: AbuseCounters::default(),
             failure_log: FailureLog::default(),
+            visit_feed: Default::default(),
             idle_directory: (count.get() > 1).then(Arc::default),
             stalled_listeners: LiveGauge::default(),
             is_draining: AtomicBool::new(false),

@@ -131,7 +131,7 @@ const LAYERS: [&[&str]; 9] = [
         "request_log",
         "routing",
     ],
-    &["control", "middleware", "providers", "proxy"],
+    &["availability", "control", "middleware", "providers", "proxy"],
     &["acme", "editor", "explain", "lifecycle", "registry", "site_status"],
     &["api", "backup", "config_check", "import_verify", "monitoring", "node"],
     &["ferrovia", "xtask"],
@@ -333,8 +333,17 @@ const UTILITY_COPIES: [(&str, &str); 7] = [
     ("recursive(true).mode(0o700)", "system::create_private_directory"),
 ];
 /// Crates without sockets, threads, clock reads, locks and runtime.
-const PURE_CRATES: [&str; 8] =
-    ["balance", "codec", "config", "config_edit", "exchange", "header_list", "util", "waf"];
+const PURE_CRATES: [&str; 9] = [
+    "availability",
+    "balance",
+    "codec",
+    "config",
+    "config_edit",
+    "exchange",
+    "header_list",
+    "util",
+    "waf",
+];
 const FORBIDDEN_IN_PURE_CRATES: [&str; 8] = [
     "Instant::now",
     "SystemTime::now",

@@ -1,5 +1,6 @@
 //! Alerts, from an outage to their destinations.
 
+mod outages;
 pub(crate) mod receivers;
 
 use std::net::TcpListener;
@@ -77,6 +78,11 @@ impl Node {
         });
     }
 
+    /// Posts an action on a site, and returns the status.
+    fn act(&self, path: &str, body: Value) -> String {
+        post(self.ports[1].address(), &format!("sites/{path}"), &body).0
+    }
+
     /// Returns the error.
     fn test(&self, name: &str) -> String {
         let path = format!("notifications/{name}/test");
@@ -151,7 +157,7 @@ fn an_outage_that_only_a_data_node_of_the_peer_sees_is_reported() {
         let patch = json!({"cluster": cluster, "siteChecks": {"sites": "none"}});
         Node::start(&upstream, webhook(&hook), patch)
     };
-    let _controls = std::thread::scope(|scope| {
+    let controls = std::thread::scope(|scope| {
         let second = scope.spawn(|| start("b", 1));
         (start("a", 0), second.join().expect("a node"))
     });
@@ -162,6 +168,9 @@ fn an_outage_that_only_a_data_node_of_the_peer_sees_is_reported() {
     hook.expect(&[DOWN]);
     upstream.respond_with(200);
     hook.expect(&[DOWN, RECOVERED]);
+
+    assert_eq!(controls.1.act("shop.localhost/check-settings", json!({"path": "/ready"})), "200");
+    eventually("the data node uses the path", || upstream.has_received("GET /ready "));
 }
 
 #[test]
@@ -260,4 +269,31 @@ fn email_verifies_the_server_and_survives_a_closed_mailbox() {
     }
     let mail = tls.mail(0);
     assert_eq!((&mail["subject"], &mail["to"]), (&json!(DOWN), &json!(["ops@example.org"])));
+}
+
+#[test]
+fn a_deferred_recipient_gets_the_mail_later_and_alone() {
+    let Some(server) = SmtpServer::start("starttls") else { return };
+    let destinations = json!({"mail": {
+        "type": "email", "host": "localhost", "port": server.port.number(), "ca": server.ca,
+        "username": "proxy", "password": "hunter2",
+        "from": "proxy@example.org", "to": ["later@example.org", "ops@example.org"],
+    }});
+    let upstream = HttpReceiver::start();
+    upstream.respond_with(HttpReceiver::BROKEN);
+    let _node = Node::start(&upstream, destinations, json!({}));
+    assert_eq!(server.mail(0)["to"], json!(["ops@example.org"]));
+    assert_eq!(server.mail(1)["to"], json!(["later@example.org"]));
+    assert_eq!(server.mail(1)["subject"], DOWN);
+}
+
+#[test]
+fn heartbeats_repeat_and_their_failure_is_shown() {
+    let [upstream, monitor] = [(); 2].map(|()| HttpReceiver::start());
+    let destinations =
+        json!({"alive": {"type": "heartbeat", "url": format!("{}/hunter2", monitor.url())}});
+    let node = Node::start(&upstream, destinations, json!({}));
+    eventually("a heartbeat arrives", || monitor.has_received("GET /hunter2 "));
+    monitor.respond_with(404);
+    node.wait_for("/api/notifications", "returned 404");
 }

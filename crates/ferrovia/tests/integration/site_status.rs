@@ -264,3 +264,29 @@ fn a_failed_order_names_its_cause_and_can_be_retried() {
     let explained = String::from_utf8(explained.expect("an output").stdout).expect("text");
     assert!(explained.contains("the certificate matches a.example"), "{explained}");
 }
+
+#[test]
+fn the_overview_lists_all_errors_first_and_maintenance_has_one_name() {
+    let Some(mut browser) = Browser::start() else { return };
+    let mut fixture = Fixture::start();
+    let routes = "
+http:
+  routers:
+    a: {rule: 'Host(`a.localhost`)', service: a}
+    b: {rule: 'Host(`b.localhost`)', service: b}
+    c: {rule: 'Host(`c.localhost`)', service: c}
+    paused: {rule: 'Host(`paused.localhost`)', service: a, middlewares: [pause]}
+  middlewares: {pause: {respond: {status: 503}}}
+  services: {a: &empty {loadBalancer: {servers: []}}, b: *empty, c: *empty}
+";
+    fixture.proxy.replace_file("more.yml", routes);
+    fixture.proxy.wait_for_config(&["paused@file"], &[]);
+    assert_eq!(fixture.proxy.get("shop.localhost", "/?q=bad").0, "403");
+    browser.navigate(&format!("http://{}/dashboard/", fixture.proxy.api()));
+    browser.wait_for_text("rule 7 (Bad query)");
+    let codes = browser.evaluate("[...document.querySelectorAll('.row[data-code]')].map((row) => row.dataset.code).slice(-2)");
+    assert_eq!(codes, json!(["upstream-empty", "waf-blocked"]));
+    browser.evaluate("location.hash = '#/sites/paused.localhost'");
+    browser.wait_for_text("Maintenance");
+    assert_eq!(browser.evaluate("/Offline|Closed|Failing/.test(document.body.innerText)"), false);
+}

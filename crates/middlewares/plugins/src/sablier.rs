@@ -221,6 +221,24 @@ impl Query {
 }
 
 impl AsyncMiddleware for Sablier {
+    /// Starts no session. Any response shows that Sablier runs.
+    fn check_auth_service<'a>(
+        &'a self,
+        exchange: &'a Exchange,
+    ) -> LocalFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            if !self.fails_open {
+                let request = self.service.build_request(Method::GET, "/health");
+                self.service
+                    .send(exchange, request, PAGE_BYTES_MAX)
+                    .await
+                    .map_err(|_| "Sablier does not respond".to_owned())?;
+                self.service.clear_error();
+            }
+            Ok(())
+        })
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,

@@ -6,7 +6,7 @@ use replication::ReplicatedStore;
 use serde::{Deserialize, Serialize};
 use util::Backoff;
 
-use crate::channels::SendError;
+use crate::channels::{Receipt, SendError};
 use crate::ledger::Ledger;
 use crate::message::Message;
 
@@ -21,6 +21,16 @@ pub(crate) struct DeliveryState {
     pub(crate) failures: u32,
     pub(crate) error: Option<String>,
     pub(crate) retry_at: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deferral: Option<Box<Deferral>>,
+}
+
+/// Recipients that a mail server has deferred. They catch up without holding up the others.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Deferral {
+    pub(crate) recipients: Vec<String>,
+    pub(crate) state: DeliveryState,
 }
 
 impl DeliveryState {
@@ -38,14 +48,51 @@ impl DeliveryState {
     }
 
     /// Returns the state after an attempt to deliver the messages up to an ID.
-    pub(crate) fn after_attempt(self, id: u64, result: Result<(), SendError>, now: u64) -> Self {
-        let Err(SendError { message, retry_after }) = result else {
-            return Self { cursor: id, delivered_at: Some(now), ..Self::default() };
+    pub(crate) fn after_attempt(
+        self,
+        id: u64,
+        result: Result<Receipt, SendError>,
+        now: u64,
+    ) -> Self {
+        let SendError { message, retry_after } = match result {
+            Ok(receipt) => return self.after_delivery(id, receipt, now),
+            Err(error) => error,
         };
         let wait = retry_after.unwrap_or_default();
         let wait = wait.clamp(BACKOFF.delay_for_attempt(self.failures), WAIT_MAX);
         let retry_at = Some(now + wait.as_millis() as u64);
         Self { failures: self.failures.saturating_add(1), error: Some(message), retry_at, ..self }
+    }
+
+    /// Returns the state after an attempt for the deferred recipients alone.
+    pub(crate) fn after_deferred_attempt(
+        mut self,
+        result: Result<Receipt, SendError>,
+        now: u64,
+    ) -> Self {
+        if let Some(mut deferral) = self.deferral.take() {
+            match result {
+                Ok(receipt) => deferral.recipients = receipt.deferred,
+                Err(error) => deferral.state = deferral.state.after_attempt(0, Err(error), now),
+            }
+            let is_pending =
+                !deferral.recipients.is_empty() && deferral.state.failures < DEFERRED_ATTEMPTS_MAX;
+            self.deferral = is_pending.then_some(deferral);
+        }
+        self
+    }
+
+    fn after_delivery(self, id: u64, receipt: Receipt, now: u64) -> Self {
+        let mut deferral = self.deferral;
+        for recipient in receipt.deferred {
+            let state = Self { cursor: self.cursor, ..Self::default() };
+            let deferral = deferral
+                .get_or_insert_with(|| Box::new(Deferral { recipients: Vec::new(), state }));
+            if !deferral.recipients.contains(&recipient) {
+                deferral.recipients.push(recipient);
+            }
+        }
+        Self { cursor: id, delivered_at: Some(now), deferral, ..Self::default() }
     }
 }
 
@@ -55,6 +102,8 @@ pub(crate) fn delivery_key(destination: &str) -> String {
 
 pub(crate) const DELIVERIES_PREFIX: &str = "alerts/deliveries/";
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(5 * 60));
+/// About a day.
+const DEFERRED_ATTEMPTS_MAX: u32 = 300;
 /// Limits `Retry-After`.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 

@@ -9,7 +9,7 @@
 //! Start at `tracker.rs`, which has no I/O and takes the time as input.
 //!
 //! - Input: `observation.rs`, `polling.rs`; `crates/admin/api/src/alert_source.rs` finds problems
-//! - Stored state: `ledger.rs`, `message.rs`
+//! - Stored state: `ledger.rs`, `message.rs`, `outages.rs`; mutes and checks: `site_settings.rs`
 //! - The background task: `runner.rs`; which node acts: `roles.rs`; retries: `delivery.rs`
 //! - Webhooks and email: `channels/`
 //! - The API, metrics and the Settings page: `manager.rs`, `views.rs`, `settings_section.rs`
@@ -20,10 +20,13 @@ mod ledger;
 mod manager;
 mod message;
 mod observation;
+mod outages;
 mod polling;
 mod roles;
 mod runner;
 mod settings_section;
+mod site_settings;
+mod timeline;
 mod tracker;
 mod views;
 
@@ -31,7 +34,9 @@ pub use self::manager::{AlertInputs, AlertManager};
 pub use self::message::MessageView;
 pub use self::observation::{AlertKey, AlertKind, AlertSource, Condition, LocalReport, Problem};
 pub use self::polling::{AlertCluster, ClusterMember, QUERY_PREFIX};
-pub use self::views::{DestinationView, NotificationsView};
+pub use self::site_settings::{CheckSettings, SiteChecks};
+pub use self::timeline::AlertTimeline;
+pub use self::views::{DestinationView, NotificationsView, OutageView};
 
 /// Locks a mutex. No critical section in this crate leaves its data invalid if it panics.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

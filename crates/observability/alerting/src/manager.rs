@@ -8,7 +8,7 @@ use std::time::Duration;
 use config::static_config::{AlertDestination, StaticConfiguration};
 use replication::ReplicatedStore;
 use serde_json::{Value, json};
-use settings::SettingsStore;
+use settings::{SettingsError, SettingsStore};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -17,6 +17,7 @@ use crate::ledger::{LEDGER_KEY, Ledger};
 use crate::message::MessageView;
 use crate::observation::{AlertKey, AlertKind, AlertSource, Condition, LocalReport, Problem};
 use crate::polling::{self, AlertCluster, QUERY_PREFIX};
+use crate::site_settings::{CheckSettings, SiteSettings};
 use crate::{channels, lock, runner, settings_section, unix_millis};
 
 pub struct AlertInputs {
@@ -34,6 +35,7 @@ pub struct AlertManager {
     pub(crate) inputs: AlertInputs,
     pub(crate) configuration: watch::Sender<Arc<StaticConfiguration>>,
     pub(crate) is_stopping: watch::Sender<bool>,
+    pub(crate) site_settings: SiteSettings,
     ledger: Mutex<Arc<Ledger>>,
     is_reload_rejected: AtomicBool,
     task: Mutex<Option<JoinHandle<()>>>,
@@ -46,6 +48,7 @@ impl AlertManager {
     /// Loads the stored alerts, and records their messages as events.
     pub fn new(inputs: AlertInputs, configuration: &StaticConfiguration) -> Arc<Self> {
         let manager = Self {
+            site_settings: SiteSettings::new(&inputs.store),
             inputs,
             configuration: watch::Sender::new(Arc::new(configuration.clone())),
             is_stopping: watch::Sender::new(false),
@@ -54,6 +57,7 @@ impl AlertManager {
             task: Mutex::default(),
         };
         manager.set_ledger(manager.stored_ledger().unwrap_or_default());
+        manager.sync_site_settings();
         Arc::new(manager)
     }
 
@@ -87,9 +91,53 @@ impl AlertManager {
 
     /// Replies to a control node's query.
     pub fn reply(&self, query: &str, bytes_max: usize) -> Option<String> {
-        let open: Vec<AlertKey> = serde_json::from_str(query.strip_prefix(QUERY_PREFIX)?).ok()?;
+        let query = query.strip_prefix(QUERY_PREFIX)?;
+        if let Ok(checks) = serde_json::from_str(query) {
+            if self.is_data_node() {
+                self.inputs.source.set_checks(checks);
+            }
+            return Some("{}".to_owned());
+        }
+        let open: Vec<AlertKey> = serde_json::from_str(query).ok()?;
         self.watch_sites(&open);
         Some(polling::encode_reply(self.observe(&open), &open, bytes_max))
+    }
+
+    /// Replaces a site's check settings on all nodes.
+    pub async fn set_check(&self, site: &str, check: CheckSettings) -> Result<(), SettingsError> {
+        self.require_control_node()?;
+        let result = self.site_settings.set_check(site, check).await;
+        self.sync_site_settings();
+        result
+    }
+
+    /// Raises no alert for a site from now on for this long. Zero ends the mute.
+    pub async fn mute(&self, site: &str, duration: config::Duration) -> Result<(), SettingsError> {
+        self.require_control_node()?;
+        if duration.is_negative() || duration.as_std() > MUTE_MAX {
+            return Err(SettingsError::Invalid(
+                "the duration must be between 0s and a year".to_owned(),
+            ));
+        }
+        let millis = duration.as_std().as_millis() as u64;
+        self.site_settings.mute(site, (millis > 0).then(|| unix_millis() + millis)).await
+    }
+
+    pub(crate) fn sync_site_settings(&self) {
+        if let Some(checks) = self.site_settings.stored_checks().filter(|_| !self.is_data_node()) {
+            self.inputs.source.set_checks(checks);
+        }
+    }
+
+    fn is_data_node(&self) -> bool {
+        self.inputs.cluster.as_ref().is_some_and(|cluster| cluster.is_data_node())
+    }
+
+    fn require_control_node(&self) -> Result<(), SettingsError> {
+        if self.is_data_node() {
+            return Err(SettingsError::Invalid("change this on a control node".to_owned()));
+        }
+        Ok(())
     }
 
     /// Sends a test message to the destination with this name, preferring a static one. Returns
@@ -175,6 +223,7 @@ impl AlertManager {
     }
 }
 
+const MUTE_MAX: Duration = Duration::from_secs(366 * 86_400);
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer than [`STOP_TIMEOUT`].
 const HANDOVER_DELAY: Duration = Duration::from_secs(5);

@@ -112,8 +112,12 @@ impl Message {
     fn title(&self) -> String {
         let Some(first) = self.changes.first() else { return String::new() };
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
-        let is_named = first.subject.len() <= 100 && first.subject.bytes().all(is_plain);
-        let headline = first.headline(if is_named { &first.subject } else { "" });
+        let name = match first.object() {
+            Some((_, name)) => name.split('@').next().unwrap_or_default(),
+            None => &first.subject,
+        };
+        let is_named = name.len() <= 100 && name.bytes().all(is_plain);
+        let headline = first.headline(if is_named { name } else { "" });
         match (self.firing, self.resolved) {
             (1, 0) | (0, 1) => headline,
             (count, 0) | (0, count) => format!("{headline} (and {} more)", count.saturating_sub(1)),
@@ -123,6 +127,15 @@ impl Message {
 }
 
 impl AlertChange {
+    /// Returns the noun and the name of a subject that is monitored like a site.
+    fn object(&self) -> Option<(&'static str, &str)> {
+        match (self.kind, self.subject.split_once(':')?) {
+            (AlertKind::Site, ("router", name)) => Some(("Router", name)),
+            (AlertKind::Site, ("tcp", name)) => Some(("TCP service", name)),
+            _ => None,
+        }
+    }
+
     fn headline(&self, subject: &str) -> String {
         let (noun, failure, recovery) = match self.kind {
             AlertKind::Node => ("Node", "is down", "has recovered"),
@@ -131,6 +144,7 @@ impl AlertChange {
             AlertKind::Configuration => ("Configuration", "was rejected", "is no longer rejected"),
             AlertKind::System => ("Dependency", "is failing", "has recovered"),
         };
+        let noun = self.object().map_or(noun, |(noun, _)| noun);
         let predicate = match self.state {
             AlertTransition::Firing => failure,
             AlertTransition::Flapping => "is flapping",
@@ -146,7 +160,8 @@ impl AlertChange {
     }
 
     fn paragraph(&self) -> String {
-        let mut lines = vec![format!("{}.", self.headline(&self.subject))];
+        let name = self.object().map_or(&*self.subject, |(_, name)| name);
+        let mut lines = vec![format!("{}.", self.headline(name))];
         let Self { cause, fix, since, node, .. } = self;
         let fields = [("Cause", cause), ("Fix", fix), ("Problem began", since), ("Seen by", node)];
         let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());

@@ -1,10 +1,11 @@
 //! The problems that nodes observe.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::MessageView;
+use crate::{MessageView, SiteChecks};
 
 /// This node's sites, certificates and configuration. No method may block.
 pub trait AlertSource: Send + Sync {
@@ -13,6 +14,9 @@ pub trait AlertSource: Send + Sync {
 
     /// Looks for the recovery of these sites, even without traffic.
     fn watch_sites(&self, hostnames: Vec<String>);
+
+    /// Replaces the check settings of all sites.
+    fn set_checks(&self, checks: SiteChecks);
 
     /// Starts or stops the work that `observe` needs.
     fn set_enabled(&self, is_enabled: bool);
@@ -67,6 +71,8 @@ impl AlertKey {
 pub struct Problem {
     pub(crate) cause: String,
     pub(crate) fix: String,
+    /// How long it had lasted when it was observed, in milliseconds.
+    pub(crate) age: u64,
     /// In a cluster, a node that has the problem.
     #[serde(skip)]
     pub(crate) node: String,
@@ -75,7 +81,12 @@ pub struct Problem {
 impl Problem {
     pub fn new(cause: &str, fix: &str) -> Self {
         let [cause, fix] = [cause, fix].map(|text| single_line(text, TEXT_BYTES_MAX));
-        Self { cause, fix, node: String::new() }
+        Self { cause, fix, age: 0, node: String::new() }
+    }
+
+    /// Dates the problem back to its first evidence.
+    pub fn with_age(self, age: Duration) -> Self {
+        Self { age: age.as_millis() as u64, ..self }
     }
 }
 
@@ -104,6 +115,8 @@ pub struct LocalReport {
 pub(crate) struct Observations {
     pub(crate) conditions: BTreeMap<AlertKey, Condition>,
     pub(crate) problems: BTreeMap<AlertKey, Problem>,
+    /// Their problems raise no alert.
+    pub(crate) muted: BTreeSet<AlertKey>,
 }
 
 /// Shortens untrusted text, and replaces the characters that break or reorder lines.

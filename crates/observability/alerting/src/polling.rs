@@ -44,7 +44,8 @@ pub struct ClusterMember {
     pub is_down: bool,
 }
 
-/// Starts a query, and is followed by the keys of the open alerts. Earlier releases reject it.
+/// Starts a query, and is followed by the keys of the open alerts, or by an object with the check
+/// settings of sites. Earlier releases reject it.
 pub const QUERY_PREFIX: &str = "alerts/1 ";
 
 /// Combines this node's report on the open alerts with those of the other nodes, unless those
@@ -116,7 +117,8 @@ pub(crate) fn combine(
     for (node, report) in reports {
         let node = single_line(&node, SUBJECT_BYTES_MAX);
         for (key, it) in report.problems.into_iter().filter(|it| it.0.kind != AlertKind::Node) {
-            let problem = || Problem { node: node.clone(), ..Problem::new(&it.cause, &it.fix) };
+            let problem =
+                || Problem { node: node.clone(), age: it.age, ..Problem::new(&it.cause, &it.fix) };
             all.problems.entry(AlertKey::new(key.kind, &key.subject)).or_insert_with(problem);
         }
     }

@@ -14,7 +14,9 @@ use crate::ledger::{LEDGER_KEY, Ledger};
 use crate::manager::{AlertManager, Destinations};
 use crate::message::Message;
 use crate::observation::Observations;
+use crate::outages::{OUTAGES_KEY, OutageRecorder};
 use crate::roles::{Announcement, Roles};
+use crate::site_settings::SiteChecks;
 use crate::tracker::{Tick, Tracker};
 use crate::{channels, polling, unix_millis};
 
@@ -33,6 +35,10 @@ struct Runner {
     cursors: BTreeMap<String, u64>,
     in_flight: BTreeMap<String, AbortHandle>,
     deliveries: JoinSet<()>,
+    heartbeats_sent_at: BTreeMap<String, Instant>,
+    outages: OutageRecorder,
+    /// The check settings that the data nodes were last sent, and when.
+    shared_checks: (SiteChecks, Instant),
 }
 
 /// Runs until the manager stops. For the first `wait`, it only observes.
@@ -48,6 +54,7 @@ pub(crate) async fn run(manager: Arc<AlertManager>, wait: Duration) {
             let active = Arc::clone(&configuration.borrow_and_update());
             let delay = active.alerts.delay.as_std();
             runner.update_destinations();
+            manager.sync_site_settings();
             let is_enabled = active.records_traffic()
                 || active.metrics.is_some()
                 || !runner.destinations.is_empty();
@@ -61,6 +68,7 @@ pub(crate) async fn run(manager: Arc<AlertManager>, wait: Duration) {
                 () = tokio::time::sleep(interval), if is_enabled => {}
                 _ = configuration.changed() => {}
                 _ = settings.changed() => {}
+                () = manager.site_settings.changed.notified() => {}
             }
             if slept_at.elapsed() > interval + TAKEOVER_DELAY {
                 // The process was suspended, so another node may have taken over.
@@ -95,6 +103,9 @@ impl Runner {
             cursors: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             deliveries: JoinSet::new(),
+            heartbeats_sent_at: BTreeMap::new(),
+            outages: OutageRecorder::new(&inputs.store),
+            shared_checks: (SiteChecks::new(), Instant::now()),
             manager,
         }
     }
@@ -114,6 +125,7 @@ impl Runner {
             }
         }
         self.cursors.retain(|id, _| current.contains_key(id));
+        self.heartbeats_sent_at.retain(|id, _| current.get(id) == self.destinations.get(id));
         self.destinations = current;
     }
 
@@ -123,7 +135,10 @@ impl Runner {
         }
         self.sync_ledger().await;
         let ledger = self.manager.ledger();
-        let observations = self.poll(&ledger).await;
+        self.share_checks().await;
+        let mut observations = self.poll(&ledger).await;
+        observations.muted = self.manager.site_settings.muted_sites();
+        self.outages.observe(&observations, unix_millis());
         self.exchange_announcements();
         let tick = Tick { now: Instant::now(), unix_millis: unix_millis(), delay };
         let next = self.tracker.step(&ledger, observations, tick);
@@ -138,9 +153,10 @@ impl Runner {
                 self.needs_sync.store(true, Ordering::Relaxed);
                 self.sync_ledger().await;
             }
+            self.record_outages(tick).await;
             self.delete_unused_records().await;
         }
-        self.start_deliveries();
+        self.start_deliveries((delay * 2).clamp(Duration::from_secs(1), HEARTBEAT_INTERVAL_MAX));
         self.exchange_announcements();
     }
 
@@ -156,6 +172,35 @@ impl Runner {
         self.manager.set_ledger(merged);
         if let Some(value) = value {
             self.manager.write(LEDGER_KEY, value).await;
+        }
+    }
+
+    async fn record_outages(&mut self, tick: Tick) {
+        let ledger = self.manager.ledger();
+        let open = ledger.open_alerts().map(|alert| (&alert.key, alert.since));
+        let current = open.chain(self.tracker.lasting_problems(tick));
+        // Unrelated instances in one directory would end each other's outages.
+        let is_stored = !self.manager.inputs.shares_data_dir || !self.destinations.is_empty();
+        if is_stored
+            && let Some(value) =
+                self.outages.update(&self.manager.inputs.store, current, tick.unix_millis)
+        {
+            self.manager.write(OUTAGES_KEY, value).await;
+        }
+    }
+
+    /// Data nodes do not replicate the settings. Repeating them reaches those that start later.
+    async fn share_checks(&mut self) {
+        let cluster = self.manager.inputs.cluster.as_ref();
+        let Some(cluster) = cluster.filter(|cluster| !cluster.is_data_node()) else { return };
+        let Some(checks) = self.manager.site_settings.stored_checks() else { return };
+        let (shared, shared_at) = &self.shared_checks;
+        if checks != *shared
+            || cluster.has_remote_problems()
+            || shared_at.elapsed() > SHARE_INTERVAL
+        {
+            cluster.query(format!("{}{}", polling::QUERY_PREFIX, json!(checks)), 16).await;
+            self.shared_checks = (checks, Instant::now());
         }
     }
 
@@ -195,7 +240,7 @@ impl Runner {
     }
 
     /// Runs one task per destination, so that a silent one delays no other.
-    fn start_deliveries(&mut self) {
+    fn start_deliveries(&mut self, heartbeat_interval: Duration) {
         while self.deliveries.try_join_next().is_some() {}
         self.in_flight.retain(|_, task| !task.is_finished());
         let ledger = self.manager.ledger();
@@ -212,12 +257,37 @@ impl Runner {
             let (manager, key) = (Arc::clone(&self.manager), delivery_key(id));
             let task = if stored.as_ref() != Some(&state) {
                 self.deliveries.spawn(async move { manager.write(&key, json!(state)).await })
-            } else if is_sender
-                && state.is_due(unix_millis())
-                && let Some(message) = Message::combine(state.backlog(&ledger).iter())
+            } else if !is_sender {
+                continue;
+            } else if channels::is_heartbeat(destination) {
+                if self
+                    .heartbeats_sent_at
+                    .get(id)
+                    .is_some_and(|time| time.elapsed() < heartbeat_interval)
+                {
+                    continue;
+                }
+                self.heartbeats_sent_at.insert(id.clone(), Instant::now());
+                self.deliveries.spawn(send_heartbeat(
+                    manager,
+                    id.clone(),
+                    destination.clone(),
+                    state,
+                ))
+            } else if let Some(message) = due_message(&state, &ledger) {
+                self.deliveries.spawn(deliver(
+                    manager,
+                    id.clone(),
+                    destination.clone(),
+                    message,
+                    state,
+                ))
+            } else if let Some(deferral) = &state.deferral
+                && let Some(message) = due_message(&deferral.state, &ledger)
             {
-                let delivery = deliver(manager, id.clone(), destination.clone(), message, state);
-                self.deliveries.spawn(delivery)
+                let mut destination = destination.clone();
+                destination.to.retain(|recipient| deferral.recipients.contains(recipient));
+                self.deliveries.spawn(deliver_deferred(manager, key, destination, message, state))
             } else {
                 continue;
             };
@@ -244,13 +314,56 @@ impl Runner {
     }
 }
 
-async fn deliver(
+fn due_message(state: &DeliveryState, ledger: &Ledger) -> Option<Message> {
+    state.is_due(unix_millis()).then(|| Message::combine(state.backlog(ledger).iter()))?
+}
+
+/// Writes nothing while heartbeats arrive.
+async fn send_heartbeat(
     manager: Arc<AlertManager>,
     id: String,
+    destination: AlertDestination,
+    state: DeliveryState,
+) {
+    let result = channels::send(&destination, &Message::default().view()).await;
+    if let (Err(error), 0) = (&result, state.failures) {
+        tracing::warn!(destination = id, error = error.message, "failed to send a heartbeat");
+    }
+    if result.is_err() || state.failures > 0 || state.delivered_at.is_none() {
+        let state = state.after_attempt(manager.ledger().last_id(), result, unix_millis());
+        manager.write(&delivery_key(&id), json!(DeliveryState { retry_at: None, ..state })).await;
+    }
+}
+
+async fn deliver_deferred(
+    manager: Arc<AlertManager>,
+    key: String,
     destination: AlertDestination,
     message: Message,
     state: DeliveryState,
 ) {
+    let result = match destination.to.is_empty() {
+        true => Ok(channels::Receipt::default()),
+        false => channels::send(&destination, &message.view()).await,
+    };
+    manager.write(&key, json!(state.after_deferred_attempt(result, unix_millis()))).await;
+}
+
+async fn deliver(
+    manager: Arc<AlertManager>,
+    id: String,
+    mut destination: AlertDestination,
+    message: Message,
+    mut state: DeliveryState,
+) {
+    if let Some(deferral) = &state.deferral {
+        let is_current = |recipient: &String| !deferral.recipients.contains(recipient);
+        if destination.to.iter().any(is_current) {
+            destination.to.retain(is_current);
+        } else {
+            state.deferral = None;
+        }
+    }
     let result = channels::send(&destination, &message.view()).await;
     if let Err(error) = &result {
         tracing::warn!(destination = id, error = error.message, "failed to deliver an alert");
@@ -266,6 +379,8 @@ fn log_message(message: &Message) {
     }
 }
 
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(55);
+const SHARE_INTERVAL: Duration = Duration::from_secs(120);
 const INTERVAL_MIN: Duration = Duration::from_millis(200);
 const INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// Several heartbeats.

@@ -136,6 +136,9 @@ const KINDS: &[EntryKind] = &[
             CA,
         ],
     },
+EntryKind { id: "heartbeat", label: "Heartbeat", fields: &[
+Field::secret("url", "Heartbeat URL").destination().example("https://monitor.example.org/ping/…").hint("Gets a request every minute, so that your monitor notices when Ferrovia stops."),
+Field::secret("token", "Bearer token").optional(), CA,],},
 ];
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! The state machine that decides when observations become a message.
 //!
-//! A problem is raised once it has lasted for the delay, and takes younger ones along, so that a
-//! mass failure is one message. Recoveries work the same way. The timers follow from the ledger
-//! and the observations alone, so a node that does not write the ledger has the same ones.
+//! A problem is raised once it has lasted for the delay. In a mass failure it takes younger ones
+//! along, so that there is one message. Recoveries work the same way. The timers follow from the
+//! ledger and the observations alone, so a node that does not write the ledger has the same ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crate::format_time;
@@ -14,10 +14,23 @@ use crate::observation::{AlertKey, AlertKind, Condition, Observations, Problem};
 
 #[derive(Default)]
 pub(crate) struct Tracker {
-    /// When each problem without an open alert was first and last seen.
-    failing: BTreeMap<AlertKey, (Instant, Instant)>,
+    failing: BTreeMap<AlertKey, PendingProblem>,
     /// Since when, and why, each open alert has had no problem.
     clearing: BTreeMap<AlertKey, (Instant, AlertTransition)>,
+}
+
+/// A problem without an open alert.
+struct PendingProblem {
+    first_seen: Instant,
+    last_seen: Instant,
+    /// The Unix time of its first evidence.
+    since: u64,
+}
+
+impl PendingProblem {
+    fn age(&self) -> Duration {
+        self.last_seen - self.first_seen
+    }
 }
 
 /// The time of one evaluation.
@@ -38,32 +51,58 @@ impl Tracker {
     pub(crate) fn step(
         &mut self,
         ledger: &Ledger,
-        Observations { mut conditions, problems }: Observations,
+        Observations { mut conditions, problems, muted }: Observations,
         tick: Tick,
     ) -> Option<Ledger> {
         let candidates = admit(ledger, problems, &mut conditions);
-        let mut changes = self.raise(ledger, candidates, tick);
+        let mut changes = self.raise(ledger, candidates, &muted, tick);
         changes.extend(self.resolve(ledger, &conditions, tick));
         (!changes.is_empty()).then(|| apply(ledger, changes, tick))
     }
 
-    fn raise(&mut self, ledger: &Ledger, candidates: Candidates, tick: Tick) -> Changes {
+    /// Returns the problems that are due but not raised, as muted ones are, with their start times.
+    pub(crate) fn lasting_problems(&self, tick: Tick) -> impl Iterator<Item = (&AlertKey, u64)> {
+        self.failing
+            .iter()
+            .filter(move |(_, pending)| pending.age() >= tick.delay)
+            .map(|(key, pending)| (key, pending.since))
+    }
+
+    fn raise(
+        &mut self,
+        ledger: &Ledger,
+        mut candidates: Candidates,
+        muted: &BTreeSet<AlertKey>,
+        tick: Tick,
+    ) -> Changes {
         let Tick { now, unix_millis, delay } = tick;
-        for key in candidates.keys() {
-            self.failing.entry(key.clone()).or_insert((now, now)).1 = now;
+        for (key, (problem, _)) in &candidates {
+            let since = unix_millis.saturating_sub(problem.age.min(BACKDATING_MILLIS_MAX));
+            self.failing
+                .entry(key.clone())
+                .or_insert(PendingProblem { first_seen: now, last_seen: now, since })
+                .last_seen = now;
         }
         // A short break does not restart the timer, or rapid flapping would go unreported.
-        self.failing.retain(|key, (_, last)| now - *last <= delay && !ledger.is_open(key));
-        let age = |key: &AlertKey| self.failing.get(key).map_or(Duration::ZERO, |it| now - it.0);
+        self.failing
+            .retain(|key, pending| now - pending.last_seen <= delay && !ledger.is_open(key));
+        candidates.retain(|key, _| !muted.contains(key));
+        let age =
+            |key: &AlertKey| self.failing.get(key).map_or(Duration::ZERO, PendingProblem::age);
         let is_due = |key: &AlertKey| match key.kind {
             AlertKind::Node => age(key) >= delay.mul_f32(NODE_DELAYS),
             _ => age(key) >= delay,
         };
         let due: Vec<_> = candidates.keys().filter(|it| is_due(it)).map(|it| it.kind).collect();
         let has_node = due.contains(&AlertKind::Node);
-        let joins = |key: &AlertKey| !due.is_empty() && (has_node || key.kind != AlertKind::Node);
+        let count = candidates.len();
+        let joins = |key: &AlertKey| {
+            !due.is_empty()
+                && (has_node || key.kind != AlertKind::Node)
+                && may_join(key, age(key), count, delay)
+        };
         let raise = |(key, (problem, count)): (AlertKey, (Problem, usize))| {
-            let since = unix_millis.saturating_sub(age(&key).as_millis() as u64);
+            let since = self.failing.get(&key).map_or(unix_millis, |pending| pending.since);
             let previous = ledger.get(&key).filter(|it| {
                 Duration::from_millis(since.saturating_sub(it.message)) < delay * STABLE_DELAYS
             });
@@ -105,11 +144,19 @@ impl Tracker {
             if let Some(age) = (now - since).checked_sub(delay * extra) {
                 is_due |= age >= delay;
                 let alert = StoredAlert { is_open: false, ..alert.clone() };
-                ready.push((alert, state, Problem::default()));
+                ready.push((age, (alert, state, Problem::default())));
             }
         }
-        if is_due { ready } else { Vec::new() }
+        let count = ready.len();
+        ready.retain(|(age, (alert, ..))| is_due && may_join(&alert.key, *age, count, delay));
+        ready.into_iter().map(|(_, change)| change).collect()
     }
+}
+
+/// Returns `true` if one of `count` changes joins a message early. A site that only restarts must
+/// not be reported along with another's outage.
+fn may_join(key: &AlertKey, age: Duration, count: usize, delay: Duration) -> bool {
+    key.kind != AlertKind::Site || count > CHANGES_MAX || age >= delay * 3 / 4
 }
 
 /// Selects the new problems that fit in the ledger. The rest of each kind share one alert.
@@ -164,7 +211,7 @@ fn apply(ledger: &Ledger, changes: Changes, tick: Tick) -> Ledger {
     });
     ordered.extend(rest);
     let (mut message, mut alerts) = (Message { id, ..Message::default() }, Vec::new());
-    for (alert, state, Problem { cause, fix, node }) in ordered {
+    for (alert, state, Problem { cause, fix, node, .. }) in ordered {
         match alert.is_open {
             true => message.firing += alert.count,
             false => message.resolved += alert.count,
@@ -184,6 +231,7 @@ fn apply(ledger: &Ledger, changes: Changes, tick: Tick) -> Ledger {
 const NODE_DELAYS: f32 = 2.5;
 /// Outages closer than this many delays form a streak.
 const STABLE_DELAYS: u32 = 10;
+const BACKDATING_MILLIS_MAX: u64 = 600_000;
 const FLAPPING_STREAK: u32 = 3;
 /// Sorts after every hostname.
 pub(crate) const OVERFLOW_SUBJECT: &str = "{others}";

@@ -10,7 +10,7 @@ use crate::manager::AlertManager;
 use crate::message::{Message, MessageView};
 use crate::observation::AlertKind;
 use crate::tracker::OVERFLOW_SUBJECT;
-use crate::{format_time, polling};
+use crate::{channels, format_time, outages, polling, unix_millis};
 
 /// `/api/notifications`.
 #[derive(Serialize)]
@@ -50,7 +50,37 @@ pub struct DestinationView {
     last_delivery: Option<String>,
 }
 
+/// An outage of a site that has lasted for `alerts.delay`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OutageView {
+    start: String,
+    /// Absent while it lasts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end: Option<String>,
+    duration_seconds: u64,
+    cause: String,
+}
+
 impl AlertManager {
+    /// Returns a site's outages, newest first.
+    pub fn outages(&self, site: &str) -> Vec<OutageView> {
+        let own =
+            outages::load(&self.inputs.store).into_iter().filter(|outage| outage.site == site);
+        own.map(|outage| OutageView {
+            start: format_time(outage.start),
+            end: outage.end.map(format_time),
+            duration_seconds: outage.end.unwrap_or_else(unix_millis).saturating_sub(outage.start)
+                / 1000,
+            cause: outage.cause,
+        })
+        .collect()
+    }
+
+    pub fn muted_until(&self, site: &str) -> Option<String> {
+        self.site_settings.muted_until(site).map(format_time)
+    }
+
     pub fn view(&self) -> NotificationsView {
         let ledger = self.ledger();
         let open = ledger.open_alerts().map(|it| OpenAlertView {
@@ -74,7 +104,8 @@ impl AlertManager {
     pub fn counts(&self) -> [(&'static str, usize); 5] {
         let mut keys: BTreeSet<_> = self.observe(&[]).problems.into_iter().map(|it| it.0).collect();
         keys.extend(self.ledger().open_alerts().map(|it| it.key.clone()));
-        keys.retain(|it| it.subject != OVERFLOW_SUBJECT);
+        let muted = self.site_settings.muted_sites();
+        keys.retain(|key| key.subject != OVERFLOW_SUBJECT && !muted.contains(key));
         if let Some(cluster) = &self.inputs.cluster {
             keys.extend(polling::down_nodes(&cluster.members()));
         }
@@ -88,9 +119,13 @@ impl AlertManager {
     ) -> DestinationView {
         let (source, name) = id.split_once('/').unwrap_or_default();
         let state = DeliveryState::load(&self.inputs.store, id);
-        let pending = state.as_ref().map_or(0, |it| it.backlog(&self.ledger()).len());
-        let DeliveryState { delivered_at, failures, error, retry_at, .. } =
+        let pending = state
+            .as_ref()
+            .filter(|_| !channels::is_heartbeat(destination))
+            .map_or(0, |it| it.backlog(&self.ledger()).len());
+        let DeliveryState { delivered_at, failures, error, retry_at, deferral, .. } =
             state.unwrap_or_default();
+        let error = error.or_else(|| deferral?.state.error);
         let invalid = destination.validate().err();
         DestinationView {
             name: name.to_owned(),

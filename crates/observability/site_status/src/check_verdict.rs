@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use availability::CheckGrade;
 use config::redacted_url;
 use control::ControlPlaneState;
 use exchange::ProxyError;
 use routing::site_check::{CheckHandler, CheckOutcome, SiteCheckReport};
 use telemetry::ReasonCode;
+use util::url::{UrlParts, split_host_port};
 
-use crate::site_routes::VisitTarget;
+use crate::site_routes::{Expectation, VisitTarget};
 use crate::verdict::{ObjectKind, State, Verdict};
 
 /// The verdict for servers that accept no connection. Their own status then reports it.
@@ -34,8 +36,12 @@ pub(crate) fn judge(
             Some("oAuthIntrospection") => "token introspection failed",
             _ => error,
         };
-        let cause = format!("The authentication service of `{name}` is unavailable: {error}.");
-        return Verdict::new(State::Error, "auth-unavailable", cause)
+        let (code, noun) = match state.active_middleware(name).map(|settings| settings.kind()) {
+            Some("rateLimit" | "crowdsec" | "sablier") => ("requests-failing", "service"),
+            _ => ("auth-unavailable", "authentication service"),
+        };
+        let cause = format!("The {noun} of `{name}` is unavailable: {error}.");
+        return Verdict::new(State::Error, code, cause)
             .with_fix(
                 "Start the service, or correct its address and credentials in the middleware.",
             )
@@ -80,6 +86,11 @@ pub(crate) fn judge_outcome(
         Verdict::new(State::Error, code, cause).with_fix(fix)
     };
     let path = &target.request.path;
+    if let Some(verdict) =
+        judge_expected(target, outcome).or_else(|| judge_redirect(target, outcome))
+    {
+        return verdict;
+    }
     match &outcome.handler {
         CheckHandler::Listener => failed(
             "route-closed",
@@ -141,6 +152,89 @@ pub(crate) fn judge_outcome(
             judge_local(kind, name, target, status, &what).with_object(ObjectKind::Services, name)
         }
     }
+}
+
+/// Compares a response with the operator's settings, if there are any.
+fn judge_expected(target: &VisitTarget, outcome: &CheckOutcome) -> Option<Verdict> {
+    let status = outcome.result.as_ref().ok()?.status.as_u16();
+    let service = match &outcome.handler {
+        CheckHandler::Server { service, .. } => service,
+        CheckHandler::LocalService(service) if &**service != "closed@internal" => service,
+        _ => return None,
+    };
+    let expected = match target.expectation {
+        Expectation::Status(expected) if status == expected => return Some(passed(target, status)),
+        Expectation::Status(expected) => expected.to_string(),
+        Expectation::Success if status >= 400 => "one below 400".to_owned(),
+        Expectation::Success | Expectation::Learned => return None,
+    };
+    let cause = format!("`{}` responds with status {status} instead of {expected}.", target.url());
+    Some(
+        Verdict::new(State::Error, "upstream-failing", cause)
+            .with_fix("Check the application's log, or correct the site's check.")
+            .with_object(ObjectKind::Services, service),
+    )
+}
+
+/// Finds a redirect to an address that only the proxy can reach.
+fn judge_redirect(target: &VisitTarget, outcome: &CheckOutcome) -> Option<Verdict> {
+    let CheckHandler::Server { service, server, .. } = &outcome.handler else { return None };
+    let location = UrlParts::split(outcome.result.as_ref().ok()?.location.as_deref()?);
+    let host = location.scheme.map(|_| split_host_port(location.host_port()).0)?;
+    let address = host.parse::<std::net::IpAddr>();
+    let is_upstream = location.host_port() == UrlParts::split(&server.url).host_port();
+    let is_internal = is_upstream && (address.is_ok() || !host.contains('.'))
+        || host == "localhost"
+        || address.is_ok_and(|address| address.is_loopback() || address.is_unspecified());
+    (is_internal && host != target.request.host).then(|| {
+        let cause = format!("`{}` redirects to the internal address `{host}`.", target.url());
+        Verdict::new(State::Error, "route-external", cause)
+            .with_fix("Set the application's public URL.")
+            .with_object(ObjectKind::Services, service)
+    })
+}
+
+/// Grades the last report of a check. Returns `None` if a policy has decided the response.
+pub(crate) fn grade(
+    target: &VisitTarget,
+    report: &SiteCheckReport,
+    verdict: &Verdict,
+) -> Option<CheckGrade> {
+    let is_unsupported = |outcome: &CheckOutcome| match (&outcome.handler, &outcome.result) {
+        (CheckHandler::Server { .. }, Ok(response)) => {
+            matches!(response.status.as_u16(), 400 | 421 | 501 | 505)
+        }
+        // A gRPC server resets the stream.
+        (CheckHandler::Server { server, .. }, Err(error)) => {
+            error.reason == ReasonCode::UpstreamResetBeforeHeaders
+                && !server.url.starts_with("http:")
+        }
+        _ => false,
+    };
+    if verdict.state == State::Error {
+        let is_understood =
+            !report.auth_failures.is_empty() || !report.outcomes.iter().any(is_unsupported);
+        return Some(if is_understood { CheckGrade::Broken } else { CheckGrade::Unsupported });
+    }
+    let grades = report.outcomes.iter().filter_map(|outcome| {
+        match (&outcome.handler, outcome.result.as_ref().ok()?.status.as_u16()) {
+            (_, status) if status < 400 || target.expectation == Expectation::Status(status) => {
+                Some(CheckGrade::Success)
+            }
+            (CheckHandler::Server { .. }, ..500) => Some(CheckGrade::ClientError),
+            (CheckHandler::LocalService(_), _) if verdict.code == "upstream-index" => {
+                Some(CheckGrade::ClientError)
+            }
+            _ => None,
+        }
+    });
+    grades.max()
+}
+
+/// Returns `true` if the application asks for a login or limits the rate, which it may begin to do.
+pub(crate) fn is_challenge(report: &SiteCheckReport) -> bool {
+    let mut responses = report.outcomes.iter().filter_map(|outcome| outcome.result.as_ref().ok());
+    responses.any(|response| matches!(response.status.as_u16(), 401 | 429))
 }
 
 /// Judges an error response that Ferrovia has generated.

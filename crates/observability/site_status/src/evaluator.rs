@@ -1,5 +1,7 @@
 //! Weighs site checks, traffic, health checks and certificates into the status of routers and sites.
 
+mod request_path;
+
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,11 +10,11 @@ use std::time::SystemTime;
 use control::{ControlPlaneState, ManagedCertificateStatus};
 use routing::compile::ObjectStatus;
 use routing::{Service, provider_of};
-use telemetry::traffic::{STEP, TrafficRates, TrafficScope, TrafficStats};
+use telemetry::traffic::{TrafficRates, TrafficScope, TrafficStats};
 
 use crate::access::SiteAccess;
 use crate::certificate::{CertificateStatus, CertificateVerdicts};
-use crate::check_verdict::{MAINTENANCE, UNREACHABLE};
+use crate::check_verdict::MAINTENANCE;
 use crate::counters::Rates;
 use crate::indexed_router::IndexedRouter;
 use crate::observations::{Observation, RemoteObservations};
@@ -21,14 +23,14 @@ use crate::service_tree::reachable_balancers;
 use crate::site_index::{Site, SiteIndex};
 use crate::site_routes::{SHADOWED, SiteRoutes};
 use crate::traffic_evidence::TrafficEvidence;
-use crate::upstream::{CHECK_RESULT_TTL, ServiceVerdicts};
+use crate::upstream::ServiceVerdicts;
 use crate::verdict::{ObjectKind, State, Verdict};
 
 /// Evaluates statuses for one API response.
 pub struct StatusEvaluator<'a> {
     pub state: &'a ControlPlaneState,
     pub index: &'a SiteIndex,
-    probes: &'a StatusProbes,
+    pub(crate) probes: &'a StatusProbes,
     services: ServiceVerdicts<'a>,
     certificates: CertificateVerdicts<'a>,
     traffic: &'a TrafficStats,
@@ -50,6 +52,7 @@ impl<'a> StatusEvaluator<'a> {
         probes: &'a StatusProbes,
         traffic: &'a TrafficStats,
     ) -> Self {
+        probes.visitors.collect(state);
         Self {
             state,
             index,
@@ -143,17 +146,15 @@ impl<'a> StatusEvaluator<'a> {
             all.extend(is_rejected.then_some(certificate.status));
         }
         Verdict::worst(all).unwrap_or_else(|| {
-            let cause = if site.is_monitored {
+            let cause = if site.check.as_ref().is_some_and(|check| check.use_health_check) {
+                "The service's health check replaces the request."
+            } else if site.is_monitored {
                 "Waiting for the next check."
             } else {
                 "The site is not monitored."
             };
             Arc::new(Verdict::new(State::Unchecked, "requests-unchecked", cause))
         })
-    }
-
-    pub(crate) fn check_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
-        site.routers.iter().filter_map(|router| Some(self.last_check(router, site)?.0)).collect()
     }
 
     pub fn site_router_verdict(&self, router: &IndexedRouter, site: &Site) -> Arc<Verdict> {
@@ -212,97 +213,6 @@ impl<'a> StatusEvaluator<'a> {
         }
         all.sort_by_key(|it| it.code == "tls-failed");
         all
-    }
-
-    /// Returns the verdicts on the way from the listener to the upstream.
-    fn path_verdicts(&self, router: &IndexedRouter, site: Option<&Site>) -> Vec<Arc<Verdict>> {
-        let loss = site.and_then(|site| self.routes(site)?.losses.get(&router.name).cloned());
-        let (check, checked_at) = site.and_then(|site| self.last_check(router, site)).unzip();
-        if let Some(loss) = loss {
-            return [loss].into_iter().chain(check).collect();
-        }
-        let has_passed = check.as_ref().is_some_and(|it| it.state == State::Ok);
-        let is_closed = check.as_ref().is_some_and(|it| it.code == MAINTENANCE);
-        let mut all = Vec::new();
-        if is_closed || router.is_in_maintenance(&self.state.runtime) {
-            all.push(Arc::new(Verdict::maintenance()));
-        }
-        let settings =
-            || router.middlewares.iter().filter_map(|it| self.state.active_middleware(it));
-        let upstream = self.upstream_verdict(router);
-        // The servers' own status is newer, but only the check knows whether the others work.
-        let adds_to_servers =
-            |it: &Verdict| upstream.code == UNREACHABLE && it.state > upstream.state;
-        let check = check.filter(|it| it.code != UNREACHABLE || adds_to_servers(it));
-        if upstream.state != State::Unchecked || !has_passed {
-            all.push(upstream);
-        }
-        // Traffic can show what a check could not.
-        let is_conclusive =
-            |it: &Arc<Verdict>| it.state != State::Unchecked || !self.is_serving(router);
-        all.extend(check.filter(is_conclusive));
-        let is_explained =
-            router.config_problem.as_ref().is_some_and(|it| it.state == State::Error)
-                || all.iter().any(|it| it.is_problem() || it.code == MAINTENANCE)
-                || settings().any(|it| it.kind() == "respond");
-        let is_parent = !router.descendants.is_empty();
-        let needs_auth = !router.is_https_redirect && settings().any(|it| it.needs_auth_service());
-        if !is_explained {
-            let passed_at = checked_at.filter(|_| has_passed).or_else(|| {
-                let (site, main) = (site.filter(|_| is_parent)?, site?.main_router());
-                let check = self.last_check(main, site).filter(|it| it.0.state == State::Ok)?;
-                (main.root_router == router.root_router).then_some(check.1)
-            });
-            // Without such a service, the errors may be those of a drain that has ended.
-            let outage = if needs_auth { State::Error } else { State::Warning };
-            let errors = TrafficEvidence(self.traffic).proxy_errors(
-                router,
-                self.services_behind(router),
-                self.rates(router),
-                outage,
-                self.state.published_at,
-                passed_at,
-            );
-            all.extend(errors.map(
-                |errors| match settings().any(|it| it.kind() == "maintenance") {
-                    true => Arc::new(Verdict::maintenance()),
-                    false => Arc::new(errors),
-                },
-            ));
-        }
-        if needs_auth && !is_parent && !has_passed && !self.is_serving(router) {
-            let cause = "No recent check or request shows that the authentication service works.";
-            all.push(Arc::new(Verdict::new(State::Unchecked, "auth-unchecked", cause)));
-        }
-        all
-    }
-
-    /// Returns a router's result in the last check, and when that began. An error stays until the
-    /// next check. Other results end with a change to the router, or expire if no check follows.
-    fn last_check(
-        &self,
-        router: &IndexedRouter,
-        site: &Site,
-    ) -> Option<(Arc<Verdict>, SystemTime)> {
-        let check = self.probes.last_check(&site.hostname)?;
-        let result = check.routers.iter().find(|it| it.router == router.name)?;
-        let mut verdict = Arc::clone(&result.verdict);
-        if verdict.state != State::Error {
-            let is_current =
-                self.index.routes(site, self.state).visits.iter().any(|it| result.is_for(it));
-            let is_fresh = site.is_monitored || check.finished_at.elapsed() < CHECK_RESULT_TTL;
-            return (is_current && is_fresh).then_some((verdict, check.started));
-        }
-        let (traffic, since) = (TrafficEvidence(self.traffic), check.failing_since + STEP);
-        if verdict.code == "upstream-failing"
-            && traffic.has_success(TrafficScope::Router, &router.name, since)
-            && router.service.as_ref().is_some_and(|it| traffic.has_served(it, since))
-        {
-            let verdict = Arc::make_mut(&mut verdict);
-            verdict.state = State::Warning;
-            verdict.cause = format!("{} Other requests succeed.", verdict.cause).into();
-        }
-        Some((verdict, check.started))
     }
 
     fn routes<'s>(&self, site: &'s Site) -> Option<&'s SiteRoutes> {

@@ -7,7 +7,8 @@ use config::dynamic::{AccessRestriction, Middleware, Router};
 use control::ControlPlaneState;
 use routing::compile::{RouterInfo, RuntimeStatus};
 use routing::rule::{Rule, RuleSyntax};
-use routing::{Service, qualify};
+use routing::{Service, provider_of, qualify};
+use telemetry::visits::VisitSubject;
 
 use crate::configuration::ConfigurationProblems;
 use crate::verdict::{ObjectKind, Verdict};
@@ -111,6 +112,18 @@ impl IndexedRouter {
         };
         answer.is_some_and(|answer| answer.status >= 500)
             || (self.condition_count == 0 && middlewares.any(|info| rejects_all(&info.middleware)))
+    }
+
+    pub(crate) fn subject(&self) -> VisitSubject {
+        VisitSubject::Router(self.name.as_str().into())
+    }
+
+    /// Returns the subject of its alerts, if it belongs to no site.
+    pub(crate) fn alert_subject(&self) -> Option<String> {
+        let is_standalone = self.hostnames.is_empty()
+            && self.descendants.is_empty()
+            && provider_of(&self.name) != "internal";
+        is_standalone.then(|| format!("router:{}", self.name))
     }
 
     /// The lowest rank is a site's main router.

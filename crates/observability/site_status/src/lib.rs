@@ -10,6 +10,8 @@
 //! - Sites and their routers: `site_index.rs`; `site_routes.rs` finds the routers that win
 //! - Checks: `site_check.rs` sends the requests, `check_verdict.rs` judges them, `monitor.rs`
 //!   repeats them, and `probes.rs` keeps the results
+//! - Visitors: `visitors.rs`, `visit_outcome.rs`
+//! - Outages: `evaluator/request_path.rs` and `tcp_services.rs` call the crate `availability`
 //! - Input for alerts: `health_evaluation.rs`
 
 mod access;
@@ -29,10 +31,13 @@ mod site_check;
 mod site_health;
 mod site_index;
 mod site_routes;
+mod tcp_services;
 mod timestamp;
 mod traffic_evidence;
 mod upstream;
 mod verdict;
+mod visit_outcome;
+mod visitors;
 
 pub use self::access::SiteAccess;
 pub use self::certificate::{CertificateStatus, issuer};
@@ -48,3 +53,8 @@ pub use self::site_index::{Site, SiteIndex};
 pub use self::timestamp::{parse_optional_time, parse_time, time_to_millis};
 pub use self::upstream::ServerSubject;
 pub use self::verdict::{ObjectKind, ObjectRef, OrderRef, State, Verdict};
+
+/// Locks a mutex. No critical section in this crate leaves its data invalid if it panics.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use balance::CoarseInstant;
 use control::{ConnectProbe, ControlPlaneState, ManagedCertificateStatus};
+use futures_util::StreamExt;
 use futures_util::future::join_all;
 use routing::RequestTrend;
 use routing::site_check::SiteCheckRunner;
@@ -16,13 +17,14 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, sleep_until};
 
 use crate::evaluator::StatusEvaluator;
+use crate::health_evaluation::HealthEvaluation;
 use crate::probes::StatusProbes;
 use crate::service_tree::reachable_balancers;
 use crate::site_check::{CheckTrigger, bounded};
-use crate::site_health::{SiteHealth, SiteHealthMap};
+use crate::site_health::SiteHealth;
 use crate::site_index::{Site, SiteIndex, is_monitored};
 use crate::site_routes::VISITS_MAX;
-use crate::traffic_evidence::STEPS_PER_MINUTE;
+use crate::tcp_services;
 use crate::upstream::{CHECKED_SERVERS_MAX, connect_probes};
 
 /// The background work behind the status of sites. It needs neither the API nor a reader.
@@ -42,7 +44,45 @@ impl SiteMonitor {
     pub fn start(self, runner: SiteCheckRunner) {
         if self.probes.runner.set(runner).is_ok() {
             tokio::spawn(self.clone().run_checks());
+            tokio::spawn(self.clone().collect_visits());
+            tokio::spawn(self.clone().probe_routers_without_host());
             tokio::spawn(self.publish_health());
+        }
+    }
+
+    async fn collect_visits(self) {
+        loop {
+            self.probes.visitors.arrived.notified().await;
+            sleep(COLLECTION_INTERVAL).await;
+            let state = Arc::clone(&self.state.borrow());
+            self.probes.visitors.collect(&state);
+        }
+    }
+
+    /// Connects to the servers of monitored routers that have no hostname to send a request for.
+    async fn probe_routers_without_host(mut self) {
+        loop {
+            let interval = bounded(self.state.borrow().static_configuration.site_checks.interval);
+            sleep(interval).await;
+            let state = Arc::clone(&self.state.borrow_and_update());
+            let probes = Arc::clone(&self.probes);
+            let plan = move || {
+                if !has_monitored_site(&state) {
+                    return Vec::new();
+                }
+                let index = probes.site_index(&state);
+                let routers = index.routers.iter().filter(|router| {
+                    router.alert_subject().is_some() && is_monitored(&state, &router.settings)
+                });
+                Vec::from_iter(routers.flat_map(|router| connect_probes(router)))
+            };
+            let planned = spawn_blocking(plan).await.unwrap_or_default();
+            if planned.is_empty() && self.state.changed().await.is_err() {
+                return;
+            }
+            futures_util::stream::iter(planned)
+                .for_each_concurrent(RECHECKS_MAX, ConnectProbe::check)
+                .await;
         }
     }
 
@@ -126,19 +166,25 @@ impl SiteMonitor {
             .services
             .values()
             .filter_map(|it| it.compiled.as_ref()?.0.load_balancer());
-        let mut endpoints = services.flat_map(|it| &it.servers).map(|it| &it.endpoint);
+        let tcp = state
+            .runtime
+            .tcp_services
+            .values()
+            .flat_map(|info| info.servers())
+            .map(|server| &server.endpoint);
+        let mut endpoints = services
+            .flat_map(|balancer| &balancer.servers)
+            .map(|server| &server.endpoint)
+            .chain(tcp);
+        self.probes.visitors.collect(&state);
+        let has_failed_visitor = self.probes.visitors.take_news();
         let health = self.probes.health.borrow().clone();
         // Without checks, only this task would index each change. That can wait for a quiet round.
         has_changed && has_monitored_site(&state)
             || self.probes.has_failed_check()
             || !self.probes.awaiting_recovery.borrow().is_empty()
             || health.is_none_or(|all| all.values().any(|it| matches!(it, SiteHealth::Down { .. })))
-            || self
-                .traffic
-                .total_series(STEPS_PER_MINUTE)
-                .data_points
-                .iter()
-                .any(|it| it.errors_5xx > 0)
+            || has_failed_visitor
             || endpoints
                 .any(|it| !it.is_available(now) || it.outcomes.trend() != RequestTrend::NotFailing)
     }
@@ -156,8 +202,12 @@ impl SiteMonitor {
             hostnames.into_iter().partition(|it| health[it] == SiteHealth::Up);
         let (probes, state) = (Arc::clone(&self.probes), Arc::clone(&self.state.borrow()));
         let index = spawn_blocking(move || probes.site_index(&state)).await.unwrap_or_default();
+        let state = Arc::clone(&self.state.borrow());
         let sites = Vec::from_iter(
-            unknown.iter().filter_map(|it| index.site(it)).take(RECHECKS_MAX).map(if_connectable),
+            unknown
+                .iter()
+                .take(RECHECKS_MAX)
+                .map(|subject| if_connectable(&state, &index, subject)),
         );
         up.extend(join_all(sites).await.into_iter().flatten());
         up
@@ -169,10 +219,7 @@ impl SiteMonitor {
         let mut status =
             StatusEvaluator::new(&state, &index, &orders, &self.probes, &self.traffic).for_report();
         status.routes_all_sites = index.sites.len() <= ROUTED_SITES_MAX;
-        let evaluate =
-            |site: &Site| SiteHealth::evaluate(&status, site, connectable.contains(&site.hostname));
-        let all: SiteHealthMap =
-            index.sites.iter().map(|it| (it.hostname.clone(), evaluate(it))).collect();
+        let all = HealthEvaluation { status: &status, connectable }.run();
         if all.values().any(|it| matches!(it, SiteHealth::Down { .. })) {
             self.probes.spawn_recheck(&state.runtime, &Handle::current());
         }
@@ -184,7 +231,7 @@ impl SiteMonitor {
 
 /// Lists the monitored sites, and others until an operator's failed check passes.
 fn schedule(probes: &StatusProbes, state: &Arc<ControlPlaneState>, start: Instant) -> Schedule {
-    if !has_monitored_site(state) && !probes.has_failed_check() {
+    if !has_monitored_site(state) && !probes.has_failed_check() && !probes.has_check_settings() {
         return Schedule::default();
     }
     let (index, interval) =
@@ -193,13 +240,18 @@ fn schedule(probes: &StatusProbes, state: &Arc<ControlPlaneState>, start: Instan
         let Some(last) = probes.last_check(&site.hostname) else {
             return site.is_monitored.then_some(start + CHECK_SPACING);
         };
-        let delay = match last.failure_count {
-            0 if !site.is_monitored => return None,
-            _ if !last.is_current(index.routes(site, state)) => RETRY_DELAY,
-            0 => interval,
-            // Ahead of any backlog, so that a single failure does not last long enough for an alert.
-            1 if last.finished_at.elapsed() >= RETRY_DELAY => return Some(start),
-            count => RETRY_DELAY * count.min(RETRY_STEPS_MAX),
+        let delay = match last.retry_delay() {
+            None if !site.is_monitored => return None,
+            _ if !last.is_current(index.routes(site, state)) => CHANGE_DELAY,
+            None => interval,
+            // Ahead of any backlog, which would delay the alert.
+            Some(delay)
+                if last.finished_at.elapsed() >= delay
+                    && last.routers.iter().any(|result| result.history.awaits_retry()) =>
+            {
+                return Some(start);
+            }
+            Some(delay) => delay,
         };
         Some(last.finished_at + delay.min(interval))
     };
@@ -228,15 +280,30 @@ fn connection_count(site: &Site) -> usize {
     counts.take(VISITS_MAX).sum()
 }
 
-/// Returns a site's hostname if each of its routers has a server that accepts connections.
-async fn if_connectable(site: &Site) -> Option<String> {
-    for router in site.routers.iter().take(VISITS_MAX) {
-        let results = join_all(connect_probes(router).into_iter().map(ConnectProbe::recheck)).await;
+/// Returns the subject of an alert if each of its routers has a server that accepts connections.
+async fn if_connectable(
+    state: &ControlPlaneState,
+    index: &SiteIndex,
+    subject: &str,
+) -> Option<String> {
+    let groups = match subject.split_once(':') {
+        Some(("router", name)) => vec![connect_probes(index.router(name)?)],
+        Some(("tcp", name)) => vec![tcp_services::connect_probes(&state.runtime, name)],
+        _ => index
+            .site(subject)?
+            .routers
+            .iter()
+            .take(VISITS_MAX)
+            .map(|router| connect_probes(router))
+            .collect(),
+    };
+    for probes in groups {
+        let results = join_all(probes.into_iter().map(ConnectProbe::recheck)).await;
         if !results.is_empty() && !results.contains(&true) {
             return None;
         }
     }
-    Some(site.hostname.clone())
+    Some(subject.to_owned())
 }
 
 /// Returns the time between two evaluations of all sites, which keeps their share of CPU time low.
@@ -249,9 +316,8 @@ const CHECK_SPACING: Duration = Duration::from_millis(5);
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 /// Enough for that rate if every check waits for the default timeout.
 const CONNECTIONS_MAX: usize = 1024;
-/// After a change. After a failure, it grows by this much with each check.
-const RETRY_DELAY: Duration = Duration::from_secs(3);
-const RETRY_STEPS_MAX: u32 = 5;
+const CHANGE_DELAY: Duration = Duration::from_secs(3);
+const COLLECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// Certificates expire and files vanish without any news.
 const QUIET_ROUNDS_MAX: u64 = 10;
 /// Sites per evaluation that get a connection probe.

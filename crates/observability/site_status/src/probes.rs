@@ -1,24 +1,27 @@
 //! The results of site checks, and the rechecks that clear an alert without traffic.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
+use alerting::SiteChecks;
 use balance::AdminState;
 use control::{ConnectProbe, ControlPlaneState};
 use futures_util::future::join_all;
 use routing::compile::RuntimeStatus;
 use routing::site_check::SiteCheckRunner;
 use routing::{Endpoint, RequestTrend};
+use telemetry::visits::VisitFeed;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::dns;
 use crate::site_check::{CheckResult, CheckTrigger, SiteChecker};
 use crate::site_health::SiteHealthMap;
 use crate::site_index::{Site, SiteIndex};
-use crate::verdict::{State, Verdict};
+use crate::verdict::Verdict;
+use crate::visitors::Visitors;
+use crate::{dns, lock};
 
 /// Runs the status probes, and keeps their results across reloads.
 pub struct StatusProbes {
@@ -26,6 +29,8 @@ pub struct StatusProbes {
     /// The index of the most recently used state.
     index: Mutex<(Weak<ControlPlaneState>, Arc<SiteIndex>)>,
     checks: Mutex<HashMap<String, Arc<CheckResult>>>,
+    pub(crate) visitors: Visitors,
+    settings: Mutex<SiteChecks>,
     /// Wakes the scheduler after an operator's check.
     pub(crate) checked: Notify,
     pub(crate) subscribed: Notify,
@@ -51,15 +56,42 @@ impl StatusProbes {
 
     /// Sets the sites with an open alert. Unmonitored ones are up once their servers accept a
     /// connection.
-    pub fn watch_for_recovery(&self, hostnames: Vec<String>) {
+    pub fn watch_for_recovery(&self, mut hostnames: Vec<String>) {
+        hostnames.sort_unstable();
         self.awaiting_recovery.send_replace(hostnames);
+    }
+
+    pub(crate) fn has_open_alert(&self, subject: &str) -> bool {
+        self.awaiting_recovery.borrow().binary_search_by(|name| name.as_str().cmp(subject)).is_ok()
+    }
+
+    /// Returns the queue for the data plane's sample of requests.
+    pub fn visit_feed(&self) -> Arc<VisitFeed> {
+        Arc::clone(&self.visitors.feed)
+    }
+
+    /// Replaces the operator's settings, and checks the sites whose settings have changed.
+    pub fn set_check_settings(&self, settings: SiteChecks) {
+        let previous = std::mem::replace(&mut *lock(&self.settings), settings.clone());
+        if previous != settings {
+            *lock(&self.index) = Default::default();
+            lock(&self.checks)
+                .retain(|hostname, _| previous.get(hostname) == settings.get(hostname));
+            self.checked.notify_one();
+        }
+    }
+
+    pub(crate) fn has_check_settings(&self) -> bool {
+        !lock(&self.settings).is_empty()
     }
 
     /// Returns the index of a state, building it on first use.
     pub fn site_index(&self, state: &Arc<ControlPlaneState>) -> Arc<SiteIndex> {
         let mut known = lock(&self.index);
         if !known.0.ptr_eq(&Arc::downgrade(state)) {
-            *known = (Arc::downgrade(state), Arc::new(SiteIndex::new(state)));
+            let settings = lock(&self.settings).clone();
+            *known = (Arc::downgrade(state), Arc::new(SiteIndex::new(state, &settings)));
+            self.visitors.retain_hostnames(|hostname| known.1.site(hostname).is_some());
             lock(&self.dns_results).retain(|hostname, _| known.1.site(hostname).is_some());
             lock(&self.checks).retain(|hostname, _| known.1.site(hostname).is_some());
         }
@@ -101,25 +133,17 @@ impl StatusProbes {
             SystemTime::now(),
             SiteChecker::new(runner, state, index.routes(site, state), trigger),
         );
-        let Some(routers) = checker.run().await else { return };
+        let previous = self.last_check(&site.hostname);
+        let Some(routers) = checker.run(previous.as_deref(), self.visitors.now_ms()).await else {
+            return;
+        };
         let (mut checks, now) = (lock(&self.checks), SystemTime::now());
         let previous = checks.get(&site.hostname);
         // A slow check must not replace one that began later.
         if previous.is_some_and(|it| (started..now).contains(&it.started)) {
             return;
         }
-        let (failure_count, failing_since) = match previous.filter(|it| it.failure_count > 0) {
-            _ if routers.iter().all(|it| it.verdict.state != State::Error) => (0, now),
-            Some(previous) => (previous.failure_count.saturating_add(1), previous.failing_since),
-            None => (1, now),
-        };
-        let result = CheckResult {
-            routers,
-            finished_at: Instant::now(),
-            started,
-            failure_count,
-            failing_since,
-        };
+        let result = CheckResult { routers, finished_at: Instant::now(), started };
         checks.insert(site.hostname.clone(), Arc::new(result));
     }
 
@@ -128,7 +152,7 @@ impl StatusProbes {
     }
 
     pub(crate) fn has_failed_check(&self) -> bool {
-        lock(&self.checks).values().any(|it| it.failure_count > 0)
+        lock(&self.checks).values().any(|check| check.retry_delay().is_some())
     }
 
     /// Starts to recheck unreachable servers and failed lookups, unless that happened recently.
@@ -179,6 +203,8 @@ impl Default for StatusProbes {
             index: Mutex::default(),
             checks: Mutex::default(),
             checked: Notify::new(),
+            visitors: Visitors::new(),
+            settings: Mutex::default(),
             subscribed: Notify::new(),
             health: watch::Sender::default(),
             awaiting_recovery: watch::Sender::default(),
@@ -187,10 +213,6 @@ impl Default for StatusProbes {
             recheck_permit,
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn run_connect_probes(servers: Vec<ConnectProbe>) {

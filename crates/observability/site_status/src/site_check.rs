@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use availability::{CheckGrade, CheckHistory};
 use config::dynamic::SiteCheckMode;
 use control::{ConnectProbe, ControlPlaneState};
 use futures_util::future::join_all;
@@ -14,8 +15,8 @@ use tokio::sync::OnceCell;
 use util::url::{UrlParts, split_host_port};
 
 use crate::access::SiteAccess;
-use crate::check_verdict::{DENIED, is_unreachable, judge, judge_outcome};
-use crate::site_routes::{SHADOWED, SiteRoutes, Visit, VisitTarget, entry_point_port};
+use crate::check_verdict::{DENIED, grade, is_challenge, is_unreachable, judge, judge_outcome};
+use crate::site_routes::{Expectation, SHADOWED, SiteRoutes, Visit, VisitTarget, entry_point_port};
 use crate::upstream::connect_probes;
 use crate::verdict::{State, Verdict};
 
@@ -24,18 +25,24 @@ pub(crate) struct CheckResult {
     pub(crate) routers: Vec<RouterResult>,
     pub(crate) finished_at: Instant,
     pub(crate) started: SystemTime,
-    /// Checks in a row that have found an error, and when the first of them ended.
-    pub(crate) failure_count: u32,
-    pub(crate) failing_since: SystemTime,
 }
 
 pub(crate) struct RouterResult {
     pub(crate) router: String,
     pub(crate) verdict: Arc<Verdict>,
+    pub(crate) history: CheckHistory,
+    /// Unset if a policy has decided the response.
+    pub(crate) is_graded: bool,
+    identity: u64,
     route: u64,
 }
 
 impl CheckResult {
+    /// Returns the time until it repeats, if it has failed.
+    pub(crate) fn retry_delay(&self) -> Option<Duration> {
+        self.routers.iter().filter_map(|result| result.history.retry_delay()).min()
+    }
+
     /// Returns `true` if the configuration that was checked is still active.
     pub(crate) fn is_current(&self, routes: &SiteRoutes) -> bool {
         self.routers.len() == routes.visits.len()
@@ -45,7 +52,7 @@ impl CheckResult {
 
 impl RouterResult {
     pub(crate) fn is_for(&self, visit: &Visit) -> bool {
-        self.route == visit.route
+        self.route == visit.route && self.identity == visit.identity()
     }
 }
 
@@ -79,13 +86,51 @@ impl<'a> SiteChecker<'a> {
     }
 
     /// Returns `None` while the process starts or stops.
-    pub(crate) async fn run(&self) -> Option<Vec<RouterResult>> {
-        let checks = Vec::from_iter(self.routes.visits.iter().map(|it| self.check_router(it)));
-        join_all(checks).await.into_iter().collect()
+    pub(crate) async fn run(
+        &self,
+        previous: Option<&CheckResult>,
+        now_ms: u64,
+    ) -> Option<Vec<RouterResult>> {
+        let checks = Vec::from_iter(
+            self.routes.visits.iter().map(|visit| self.check_router(visit, previous, now_ms)),
+        );
+        let probes =
+            Vec::from_iter(self.routes.unvisited.iter().flat_map(|router| connect_probes(router)));
+        let (results, _) =
+            tokio::join!(join_all(checks), join_all(probes.into_iter().map(ConnectProbe::check)));
+        results.into_iter().collect()
     }
 
-    async fn check_router(&self, visit: &Visit) -> Option<RouterResult> {
-        let mut verdict = self.follow(visit).await?;
+    async fn check_router(
+        &self,
+        visit: &Visit,
+        previous: Option<&CheckResult>,
+        now_ms: u64,
+    ) -> Option<RouterResult> {
+        let mut report = Arc::default();
+        let mut verdict = self.follow(visit, &mut report).await?;
+        let identity = visit.identity();
+        let previous = previous
+            .and_then(|check| check.routers.iter().find(|result| result.identity == identity));
+        let mut history = previous.map(|result| result.history).unwrap_or_default();
+        if visit.target.expectation != Expectation::Learned {
+            history.best = CheckGrade::Success;
+        }
+        let grade = grade(&visit.target, &report, &verdict);
+        if grade == Some(CheckGrade::ClientError) && is_challenge(&report) {
+            history.best = CheckGrade::ClientError;
+        }
+        match grade {
+            Some(grade) => history.record(grade, now_ms),
+            None => history.failure_count = 0,
+        }
+        if self.trigger == CheckTrigger::Operator {
+            history.confirm();
+        }
+        if history.failure_count > 0 && verdict.state != State::Error {
+            let cause = format!("{} It used to succeed.", verdict.cause);
+            verdict = Verdict::new(State::Error, "upstream-failing", cause).with_fix("Check the application. If this is intended, set the status that the site's check expects.");
+        }
         if verdict.code == DENIED {
             join_all(connect_probes(&visit.router).into_iter().map(ConnectProbe::check)).await;
         }
@@ -94,24 +139,33 @@ impl<'a> SiteChecker<'a> {
         }
         verdict = verdict.with_time(SystemTime::now());
         let (router, route) = (visit.router.name.clone(), visit.route);
-        Some(RouterResult { router, verdict: Arc::new(verdict), route })
+        Some(RouterResult {
+            router,
+            verdict: Arc::new(verdict),
+            history,
+            is_graded: grade.is_some(),
+            identity,
+            route,
+        })
     }
 
-    async fn follow(&self, visit: &Visit) -> Option<Verdict> {
+    async fn follow(&self, visit: &Visit, report: &mut Arc<SiteCheckReport>) -> Option<Verdict> {
         let (mut target, mut seen) = (visit.target.clone(), Vec::new());
         if !self.may_send(visit, &target) {
             let cause = "The request might reach another router with access control.";
             return Some(Verdict::new(State::Unchecked, SHADOWED, cause));
         }
         loop {
-            let report = self.send(&target).await?;
-            let verdict = judge(self.state, &target, &report);
+            *report = self.send(&target).await?;
+            let verdict = judge(self.state, &target, report);
             let Some(outcome) = report.outcomes.first().filter(|_| verdict.state == State::Ok)
             else {
                 return Some(verdict);
             };
             let is_upstream = matches!(outcome.handler, CheckHandler::Server { .. });
             let location = outcome.result.as_ref().ok().and_then(|it| it.location.as_deref());
+            let is_expected = is_upstream && matches!(target.expectation, Expectation::Status(_));
+            let location = location.filter(|_| !is_expected);
             // Behind a login, the application may only miss the identity that a visitor has.
             let location = location.filter(|_| !(is_upstream && self.routes.access.has_login()));
             let Some(url) = location.and_then(|it| same_site_url(it, &target.request.host)) else {
@@ -152,7 +206,7 @@ impl<'a> SiteChecker<'a> {
     /// A check bypasses access control, so neither a redirect nor another router's rule may choose
     /// the request that a protected router gets.
     fn may_send(&self, visit: &Visit, target: &VisitTarget) -> bool {
-        let VisitTarget { entry_point, is_tls, request: example } = target;
+        let VisitTarget { entry_point, is_tls, request: example, .. } = target;
         let routes = self.state.snapshot().and_then(|it| it.entry_points.get(entry_point));
         let Some((routes, request)) = routes.zip(example.to_request()) else { return false };
         // Admission would normalize such a path, and another router might then win.
@@ -160,10 +214,14 @@ impl<'a> SiteChecker<'a> {
             || example.path.split('/').any(|it| matches!(it, "." | ".."));
         let index = if *is_tls { &routes.https } else { &routes.http };
         let connection = example.build_connection_info(entry_point);
-        let Some(winner) = index.find(&request, &connection) else {
+        let Some(winner) = index.find_for_example(&request, &connection).map(|entry| &entry.route)
+        else {
             return !is_ambiguous;
         };
-        let mut owners = self.routes.visits.iter().filter(|it| it.target == *target);
+        let mut owners =
+            self.routes.visits.iter().filter(|owner| {
+                owner.target == *target && target.expectation == Expectation::Learned
+            });
         let mut lineage = std::iter::successors(Some(winner), |&route| match &route.target {
             RouteTarget::Children(index) => index.find(&request, &connection),
             RouteTarget::Service(_) => None,
@@ -205,7 +263,7 @@ impl<'a> SiteChecker<'a> {
     }
 
     async fn send_uncached(&self, target: &VisitTarget) -> Option<Arc<SiteCheckReport>> {
-        let (state, VisitTarget { entry_point, is_tls, request }) =
+        let (state, VisitTarget { entry_point, is_tls, request, .. }) =
             (Arc::clone(self.state), target.clone());
         let check = SiteCheck {
             snapshot: Arc::clone(state.snapshot()?),

@@ -1,8 +1,9 @@
 //! Whether a site is up or down, for alerts.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
-/// All sites of this node, by hostname.
+/// All sites of this node, by hostname. Also `router:NAME` without a hostname, and `tcp:SERVICE`.
 pub type SiteHealthMap = BTreeMap<String, SiteHealth>;
 
 /// Whether visitors can use a site.
@@ -18,5 +19,7 @@ pub enum SiteHealth {
         code: String,
         cause: String,
         fix: Option<String>,
+        /// The first evidence, if it is known.
+        since: Option<Instant>,
     },
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
+use alerting::{CheckSettings, SiteChecks};
 use config::dynamic::Router;
 use config::keyword_enums::MonitoredSites;
 use control::ControlPlaneState;
@@ -12,6 +13,7 @@ use routing::qualify;
 use crate::configuration::ConfigurationProblems;
 use crate::indexed_router::{IndexedRouter, NamedRouter, canonical_hostname};
 use crate::site_routes::{ExampleCache, SiteRoutes};
+use crate::upstream::health_checked_servers;
 use crate::verdict::ObjectKind;
 
 /// The part of the status that changes only with the configuration.
@@ -32,11 +34,13 @@ pub struct Site {
     pub routers: Vec<Arc<IndexedRouter>>,
     /// Whether it is checked periodically.
     pub is_monitored: bool,
+    /// The operator's settings, if any.
+    pub check: Option<Box<CheckSettings>>,
     pub(crate) routes: OnceLock<Box<SiteRoutes>>,
 }
 
 impl SiteIndex {
-    pub fn new(state: &ControlPlaneState) -> Self {
+    pub fn new(state: &ControlPlaneState, checks: &SiteChecks) -> Self {
         let (runtime, config_problems) = (&*state.runtime, ConfigurationProblems::new(state));
         let mut descendants: HashMap<&String, Vec<String>> = HashMap::new();
         let rejected = rejected_routers(state);
@@ -61,8 +65,10 @@ impl SiteIndex {
         }
         let sites = by_hostname.into_iter().map(|(hostname, mut routers)| {
             routers.sort_by_key(|router| router.main_router_rank());
-            let is_monitored = routers.iter().any(|router| is_monitored(state, &router.settings));
-            Site { hostname, routers, is_monitored, routes: OnceLock::new() }
+            let check = checks.get(&hostname).cloned().map(Box::new);
+            let is_monitored = check.is_some() && monitored_sites(state) != MonitoredSites::None
+                || routers.iter().any(|router| is_monitored(state, &router.settings));
+            Site { hostname, routers, is_monitored, check, routes: OnceLock::new() }
         });
         Self { routers, sites: sites.collect(), config_problems, examples: ExampleCache::default() }
     }
@@ -70,13 +76,28 @@ impl SiteIndex {
     /// Returns where a site's requests go. `state` is the one that the index was built from.
     pub(crate) fn routes<'a>(&self, site: &'a Site, state: &ControlPlaneState) -> &'a SiteRoutes {
         site.routes.get_or_init(|| {
-            Box::new(SiteRoutes::new(state, &site.hostname, &site.routers, &self.examples))
+            let mut routes = SiteRoutes::new(state, &site.hostname, &site.routers, &self.examples);
+            if let Some(check) = &site.check {
+                routes.apply(check);
+            }
+            Box::new(routes)
         })
     }
 
     pub fn site(&self, hostname: &str) -> Option<&Site> {
         let hostname = canonical_hostname(hostname);
         self.sites.get(self.sites.binary_search_by(|site| site.hostname.cmp(&hostname)).ok()?)
+    }
+
+    /// Returns the canonical name of a site, `router:NAME` or `tcp:NAME`, if that can raise alerts.
+    pub fn alert_subject(&self, state: &ControlPlaneState, name: &str) -> Option<String> {
+        match name.split_once(':') {
+            Some(("router", router)) => self.router(router)?.alert_subject(),
+            Some(("tcp", service)) => {
+                state.runtime.tcp_services.contains_key(service).then(|| name.to_owned())
+            }
+            _ => Some(self.site(name)?.hostname.clone()),
+        }
     }
 
     pub fn router(&self, name: &str) -> Option<&Arc<IndexedRouter>> {
@@ -96,6 +117,10 @@ impl SiteIndex {
 }
 
 impl Site {
+    pub fn has_health_check(&self) -> bool {
+        self.routers.iter().any(|router| health_checked_servers(router).next().is_some())
+    }
+
     /// Returns the router that most likely serves the home page.
     pub fn main_router(&self) -> &IndexedRouter {
         &self.routers[0]
@@ -110,11 +135,16 @@ impl Site {
 /// Returns `true` if a router's sites are checked periodically. The mark is not an option of its
 /// own, because earlier releases close a router with an unknown key.
 pub(crate) fn is_monitored(state: &ControlPlaneState, router: &Router) -> bool {
-    match MonitoredSites::from_any_case(&state.static_configuration.site_checks.sites) {
-        Some(MonitoredSites::All) => true,
-        Some(MonitoredSites::None) => false,
-        Some(MonitoredSites::Marked) | None => router.description.starts_with("Monitored site"),
+    match monitored_sites(state) {
+        MonitoredSites::All => true,
+        MonitoredSites::None => false,
+        MonitoredSites::Marked => router.description.starts_with("Monitored site"),
     }
+}
+
+fn monitored_sites(state: &ControlPlaneState) -> MonitoredSites {
+    MonitoredSites::from_any_case(&state.static_configuration.site_checks.sites)
+        .unwrap_or(MonitoredSites::Marked)
 }
 
 /// Returns the valid part of routers that never parsed. The runtime lists them without a rule, so

@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use alerting::CheckSettings;
 use control::ControlPlaneState;
 use exchange::Stage;
 use routing::layer4::ConnectionRouteMatch;
@@ -20,6 +21,8 @@ use crate::verdict::{ObjectKind, State, Verdict};
 pub(crate) struct SiteRoutes {
     /// The requests of a check, main router first.
     pub(crate) visits: Vec<Visit>,
+    /// The routers that get only a connection, because the operator has chosen the request.
+    pub(crate) unvisited: Vec<Arc<IndexedRouter>>,
     /// Why routers lose their requests, by their names.
     pub(crate) losses: HashMap<String, Arc<Verdict>>,
     pub(crate) access: SiteAccess,
@@ -39,6 +42,16 @@ pub(crate) struct VisitTarget {
     pub(crate) entry_point: Arc<str>,
     pub(crate) is_tls: bool,
     pub(crate) request: ExampleRequest,
+    pub(crate) expectation: Expectation,
+}
+
+/// The responses that pass a check.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Expectation {
+    /// None worse than before.
+    Learned,
+    Success,
+    Status(u16),
 }
 
 /// The values of rules that compete with many sites, by router. Regexes make them expensive.
@@ -86,6 +99,34 @@ impl SiteRoutes {
             routes.access.limit_to(&alone.access);
         }
         routes
+    }
+
+    /// Replaces the requests with the operator's.
+    pub(crate) fn apply(&mut self, check: &CheckSettings) {
+        let mut visits = std::mem::take(&mut self.visits);
+        if check.use_health_check || visits.is_empty() {
+            return;
+        }
+        let target =
+            check.path.as_deref().map(|target| target.split_once('?').unwrap_or((target, "")));
+        let prefix_length = |visit: &Visit| {
+            let prefix = &visit.target.request.path;
+            target.filter(|(path, _)| path.starts_with(prefix)).map(|_| prefix.len())
+        };
+        let closest =
+            (0..visits.len()).rev().max_by_key(|position| prefix_length(&visits[*position]));
+        let mut visit = visits.remove(closest.unwrap_or(0));
+        if let Some((path, query)) = target {
+            visit.target.request.path = path.to_owned();
+            visit.target.request.query = query.to_owned();
+        }
+        visit.target.expectation = check.status.map_or(Expectation::Success, Expectation::Status);
+        self.unvisited = visits
+            .into_iter()
+            .map(|other| other.router)
+            .filter(|router| !router.is_https_redirect)
+            .collect();
+        self.visits.push(visit);
     }
 
     fn add_router(
@@ -142,6 +183,7 @@ impl SiteRoutes {
                 let target = VisitTarget {
                     entry_point: Arc::clone(listener.name),
                     is_tls: listener.is_tls,
+                    expectation: Expectation::Learned,
                     request,
                 };
                 visit = Some(Visit {
@@ -202,6 +244,15 @@ impl SiteRoutes {
                 }
             }
         }
+    }
+}
+
+impl Visit {
+    /// Identifies the check across reloads. New servers must do as well as the old ones.
+    pub(crate) fn identity(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.router.name, &self.router.settings.service, &self.target).hash(&mut hasher);
+        hasher.finish()
     }
 }
 
@@ -266,10 +317,11 @@ impl<'a> Listener<'a> {
             let example = [anonymous, listed]
                 .into_iter()
                 .find(|it| rules.iter().all(|rule| rule.matches_example(it)))?;
-            let winner = self
-                .index()
-                .find(&example.to_request()?, &example.build_connection_info(self.name))?;
-            Some((example, winner))
+            let winner = self.index().find_for_example(
+                &example.to_request()?,
+                &example.build_connection_info(self.name),
+            )?;
+            Some((example, &winner.route))
         })
     }
 

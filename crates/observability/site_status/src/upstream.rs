@@ -25,7 +25,7 @@ pub struct ServerSubject<'a> {
     pub endpoint: &'a Endpoint,
     /// The configured URL or address.
     pub name: &'a str,
-    has_health_check: bool,
+    pub(crate) has_health_check: bool,
 }
 
 impl<'a> ServerSubject<'a> {
@@ -104,7 +104,8 @@ impl<'a> ServerSubject<'a> {
         let (state, what): (_, String) = match trend {
             RequestTrend::NotFailing => return None,
             RequestTrend::Unreachable => (State::Error, "is unreachable".into()),
-            RequestTrend::Failing(FAILURE_STREAK_MIN..) => (State::Error, "is failing".into()),
+            // The requests may be at fault. The rule for sites decides whether it is an outage.
+            RequestTrend::Failing(2..) => (State::Warning, "is failing".into()),
             RequestTrend::Failing(_) => (State::Warning, "failed its last request".into()),
             RequestTrend::Intermittent(count) => {
                 (State::Warning, format!("failed {count} recent requests"))
@@ -259,7 +260,7 @@ impl Verdict {
 }
 
 /// Combines members that share the load. Losing some of them is only a warning.
-fn combine_member_verdicts(members: Vec<Arc<Verdict>>) -> Option<Arc<Verdict>> {
+pub(crate) fn combine_member_verdicts(members: Vec<Arc<Verdict>>) -> Option<Arc<Verdict>> {
     let total = members.len();
     let failed = members.iter().filter(|member| member.state == State::Error).count();
     let mut worst = Verdict::worst(members)?;
@@ -269,6 +270,22 @@ fn combine_member_verdicts(members: Vec<Arc<Verdict>>) -> Option<Arc<Verdict>> {
         worst.cause = format!("{} Affected upstreams: {failed} of {total}.", worst.cause).into();
     }
     Some(worst)
+}
+
+/// Returns the servers behind a router that have a health check.
+pub(crate) fn health_checked_servers(
+    router: &IndexedRouter,
+) -> impl Iterator<Item = ServerSubject<'_>> {
+    let balancers = router
+        .service
+        .iter()
+        .flat_map(reachable_balancers)
+        .filter_map(|service| service.load_balancer());
+    balancers
+        .flat_map(|balancer| {
+            balancer.servers.iter().map(move |server| ServerSubject::from_http(balancer, server))
+        })
+        .filter(|server| server.has_health_check)
 }
 
 /// Returns probes for some of a router's servers in rotation.
@@ -289,8 +306,6 @@ pub(crate) fn connect_probes(router: &IndexedRouter) -> Vec<ConnectProbe> {
 pub(crate) const CHECK_RESULT_TTL: Duration = Duration::from_secs(60);
 /// Servers per router that a check or a round of probes connects to.
 pub(crate) const CHECKED_SERVERS_MAX: usize = 32;
-/// Fewer failed responses in a row may be the fault of the requests.
-const FAILURE_STREAK_MIN: u32 = 3;
 
 #[cfg(test)]
 mod tests {

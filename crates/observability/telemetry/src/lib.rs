@@ -11,6 +11,7 @@
 //! - Span contents: `traces/trace.rs`, `crates/data_plane/proxy/src/observe/spans.rs`
 //! - Log rotation: `log_file/mod.rs` locks and rotates, `log_file/backups.rs` names,
 //!   `log_file/cleanup.rs` deletes and compresses
+//! - The sample of requests behind the status of sites: `visits/`
 //! - Traffic history: `traffic/archive.rs`; `crates/clustering/node/src/traffic_store.rs` stores
 //!   it, and `crates/admin/api/dashboard/traffic-charts.js` draws it
 
@@ -25,6 +26,7 @@ mod request_id;
 pub mod traces;
 pub mod traffic;
 mod url_redaction;
+pub mod visits;
 
 pub use self::access_log::{
     AccessRecord, ClientRecord, ConnectionRecord, FailedAttempt, MatchedRouterRecord,

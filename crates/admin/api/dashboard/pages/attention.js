@@ -31,11 +31,12 @@ export async function attend(place, query, signal) {
       ? page(["sites"], { sortBy: "status" })
       : page([], { alerts: "all", node: selectedNode() });
     const rows = [
-      silent.map(provider),
+      silent.filter(({ status }) => status !== "starting").map(provider),
       errors.items.map(finding),
       more(errors, "error", page(["diagnostics"], { status: "error", node: selectedNode() })),
       alerts.items.map(alertRow),
       more(alerts, "alert", rest),
+      silent.filter(({ status }) => status === "starting").map(provider),
       warnings.total ? told(warnings) : [],
     ].flat();
     const found = rows.length ? h("ul", { class: "attention-list" }, rows) : null;

@@ -9,6 +9,7 @@ import { count, rate, share, untilEnd } from "../format.js";
 import { heading, link, mark, page, section, STATES } from "../parts.js";
 import { isProblem, statusMark, statusSummary } from "../status.js";
 import { siteChecks } from "./site-checks.js";
+import { monitoringRows, mutedText, siteOutages } from "./site-monitoring.js";
 import { siteTraffic, withTotals } from "./site-traffic.js";
 
 /**
@@ -28,6 +29,8 @@ import { siteTraffic, withTotals } from "./site-traffic.js";
  * @property {Verdict} dns
  * @property {Verdict} request
  * @property {boolean} isMonitored
+ * @property {import("./site-monitoring.js").CheckSettings} [check]
+ * @property {string} [mutedUntil]
  * @property {SiteRouter[]} routers
  * @property {{ kind: string, service: string, targets: string[], targetCount: number, status: Verdict }} upstream
  * @property {{ resolver?: string, notAfter?: string, status: Verdict } | null} certificate
@@ -53,7 +56,7 @@ const ACCESS = {
   hmac: "HMAC",
   oAuthIntrospection: "OAuth token",
   nginxCondition: "nginx condition",
-  respond: "Closed",
+  respond: "Denies all",
 };
 /** @type {Record<string, string>} */
 const FEATURES = { waf: "WAF", httpCache: "Cache", browserCheck: "Bot challenge" };
@@ -128,6 +131,7 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
   const marks = h("span", { class: "marks" });
   const facts = h("dl", { class: "site-facts" });
   const routers = h("tbody", {});
+  const monitoring = h("ul", { class: "monitoring" });
   const actions = h("div", { class: "tools" });
   /** @param {SiteRouter} router */
   const row = (router) =>
@@ -154,7 +158,7 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
       Access: accessCell,
       Traffic: trafficCell,
     };
-    renew(marks, [site.status.state, site.middlewares, site.routers[0]], () => [
+    renew(marks, [site.status.state, site.status.code, site.middlewares, site.routers[0]], () => [
       siteMark(site),
       featureTags(site),
       editLink(rootFirst(site)[0], hasEditor),
@@ -164,6 +168,7 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
         h("div", {}, h("dt", {}, title), h("dd", {}, cell(site))),
       ),
     );
+    renew(monitoring, [site.check, site.mutedUntil, site.isMonitored], () => monitoringRows(site));
     renew(routers, site.routers, () => rootFirst(site).map(row));
     renew(actions, site.middlewares, () => [
       site.middlewares
@@ -175,7 +180,9 @@ function showOne({ main, segments: [, hostname], signal }, hasEditor) {
     main,
     heading(hostname, { above: h("a", { href: page(["sites"]) }, "Sites"), marks }),
     facts,
-    siteChecks(hostname, signal, { loaded }),
+    siteChecks(hostname, signal, { loaded: (site) => loaded({ check: undefined, mutedUntil: undefined, ...site }) }),
+    section("Monitoring", {}, monitoring),
+    siteOutages(hostname, signal),
     siteTraffic(hostname, signal, (today) => loaded({ today })),
     section("Routers", {}, h("table", {}, routers)),
     actions,
@@ -256,13 +263,14 @@ function accessCell({ access: { restrictedBy, isPartial, router } }) {
  */
 const siteMark = ({ status, access }) =>
   access.restrictedBy.includes("respond") && !access.isPartial && !isProblem(status)
-    ? mark("idle", "Offline")
+    ? mark("idle", "Maintenance")
     : statusMark(status);
 
 /** @param {Site} site */
 const statusCell = (site) => [
   siteMark(site),
   below(isProblem(site.status) && statusSummary(site.status)),
+  below(mutedText(site)),
   below(isProblem(site.status) && site.status.node && `On ${site.status.node}`),
 ];
 

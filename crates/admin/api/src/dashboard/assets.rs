@@ -107,6 +107,7 @@ const SOURCES: &[(&str, &str)] = &sources![
     "pages/attention.js" "pages/changes.js" "pages/explain.js" "pages/finding.js" "pages/lists.js"
     "pages/middleware.js" "pages/nodes.js" "pages/overview.js" "pages/router.js" "pages/service.js"
     "pages/waf.js" "pages/waf-allow.js" "pages/edit/waf-allow.js"
+    "pages/site-monitoring.js"
     "pages/sites.js" "pages/site-checks.js" "pages/edit/certificate-upload.js"
     "pages/edit/open-api.js" "pages/edit/site/catalog.js" "pages/edit/site/conflicts.js"
     "pages/edit/site/container-labels.js" "pages/edit/site/draft.js" "pages/edit/site/features.js"

@@ -27,6 +27,14 @@ impl StateHandlers {
         self.alerts.as_ref().map_or_else(ApiResponse::not_found, |it| ApiResponse::json(&it.view()))
     }
 
+    pub(super) fn get_outages(&self, name: &str) -> ApiResponse {
+        let state = self.state();
+        match self.probes.site_index(&state).alert_subject(&state, name).zip(self.alerts.as_ref()) {
+            Some((subject, alerts)) => ApiResponse::json(&alerts.outages(&subject)),
+            None => not_found_response("site", name),
+        }
+    }
+
     pub(super) async fn test_destination(&self, caller: &Principal, name: &str) -> ApiResponse {
         if caller.role < Role::Owner {
             return ApiResponse::error(

@@ -36,11 +36,13 @@ impl StateHandlers {
             _ => Arc::new(replies.observations()),
         };
         self.with_evaluator(remote, |status| match route {
-            StatusRoute::Sites => {
-                page_response(sites::list(status, query), |it| SiteView::new(status, it))
-            }
+            StatusRoute::Sites => page_response(sites::list(status, query), |site| {
+                SiteView::new(status, site, self.alerts.as_deref())
+            }),
             StatusRoute::Site(hostname) => match status.index.site(hostname) {
-                Some(site) => ApiResponse::json(&SiteView::new(status, site)),
+                Some(site) => {
+                    ApiResponse::json(&SiteView::new(status, site, self.alerts.as_deref()))
+                }
                 None => not_found_response("site", hostname),
             },
             StatusRoute::Alerts => page_response(

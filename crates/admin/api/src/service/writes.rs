@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
+use alerting::CheckSettings;
 use api_http::request_body::read;
 use api_http::response::ApiResponse;
 use api_http::response_offload::ResponseOffloader;
+use config::Duration;
 use control::ControlPlaneState;
 use editor::Principal;
 use exchange::Exchange;
 use http::{Method, StatusCode};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use settings::SettingsError;
 use site_status::{ObjectKind, SiteIndex};
 
 use super::action_scope::ActionScope;
@@ -42,6 +46,22 @@ struct Action {
     state_handlers: Arc<StateHandlers>,
     handlers: ActionHandlers,
     offloader: ResponseOffloader,
+}
+
+/// An empty object restores the automatic check.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+struct CheckSettingsRequest {
+    path: Option<String>,
+    status: Option<u16>,
+    use_health_check: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MuteRequest {
+    /// From now on, such as `2h`. `0s` ends the mute.
+    duration: Duration,
 }
 
 impl ApiService {
@@ -114,6 +134,8 @@ impl Action {
                 self.state_handlers.test_destination(caller, &name).await
             }
             Some(ApiRoute::SiteCheck(hostname)) => self.check_site(&hostname).await?,
+            Some(ApiRoute::SiteCheckSettings(hostname)) => self.set_check(&hostname).await?,
+            Some(ApiRoute::SiteMute(name)) => self.mute(&name).await?,
             _ => ApiResponse::not_found(),
         })
     }
@@ -145,6 +167,42 @@ impl Action {
             .await)
     }
 
+    async fn set_check(&self, hostname: &str) -> Result<ApiResponse, ApiResponse> {
+        let index = self.site_index().await?;
+        let site = index.site(hostname).ok_or_else(|| not_found_response("site", hostname))?;
+        ActionScope::Hostnames(std::slice::from_ref(&site.hostname)).authorize(&self.caller)?;
+        let CheckSettingsRequest { path, status, use_health_check } = self.parse_body()?;
+        if use_health_check && !site.has_health_check() {
+            return Err(ApiResponse::error(
+                StatusCode::BAD_REQUEST,
+                "the site's service has no health check",
+            ));
+        }
+        let alerts = self.state_handlers.alerts.as_ref().ok_or_else(ApiResponse::not_found)?;
+        Ok(stored_response(
+            alerts
+                .set_check(&site.hostname, CheckSettings { path, status, use_health_check })
+                .await,
+        ))
+    }
+
+    async fn mute(&self, name: &str) -> Result<ApiResponse, ApiResponse> {
+        let index = self.site_index().await?;
+        let subject = index
+            .alert_subject(&self.state, name)
+            .ok_or_else(|| not_found_response("site", name))?;
+        let is_object = ["router:", "tcp:"].iter().any(|prefix| subject.starts_with(prefix));
+        let scope = if is_object {
+            ActionScope::Global
+        } else {
+            ActionScope::Hostnames(std::slice::from_ref(&subject))
+        };
+        scope.authorize(&self.caller)?;
+        let MuteRequest { duration } = self.parse_body()?;
+        let alerts = self.state_handlers.alerts.as_ref().ok_or_else(ApiResponse::not_found)?;
+        Ok(stored_response(alerts.mute(&subject, duration).await))
+    }
+
     async fn authorize_object(&self, kind: ObjectKind, name: &str) -> Result<(), ApiResponse> {
         // Only callers limited by `hosts` need the index.
         if ActionScope::Global.authorize(&self.caller).is_err() {
@@ -165,6 +223,18 @@ impl Action {
         serde_json::from_slice(&self.body).map_err(|error| {
             ApiResponse::error(StatusCode::BAD_REQUEST, &format!("invalid request: {error}"))
         })
+    }
+}
+
+fn stored_response(result: Result<(), SettingsError>) -> ApiResponse {
+    match result {
+        Ok(()) => ApiResponse::json(&serde_json::Map::new()),
+        Err(SettingsError::Invalid(message)) => {
+            ApiResponse::error(StatusCode::BAD_REQUEST, &message)
+        }
+        Err(SettingsError::Write(error)) => {
+            ApiResponse::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())
+        }
     }
 }
 

@@ -73,7 +73,7 @@ fn merge(mut alerts: Vec<AlertView>, replies: &NodeReplies) -> Vec<AlertView> {
     alerts
 }
 
-/// A few alerts of each kind come first, so that many of one kind do not hide the others.
+/// Errors come first. Within a state, a few of each kind lead, so that one kind hides no other.
 fn in_display_order(mut alerts: Vec<AlertView>) -> Vec<AlertView> {
     let mut counts = HashMap::<_, usize>::new();
     alerts.sort_by_key(|it| Reverse((it.verdict.state, it.site_count)));
@@ -82,6 +82,7 @@ fn in_display_order(mut alerts: Vec<AlertView>) -> Vec<AlertView> {
             < TOP_ALERTS_PER_CODE
     });
     first.extend(rest);
+    first.sort_by_key(|alert| Reverse(alert.verdict.state));
     first
 }
 
@@ -136,6 +137,7 @@ fn collect_problems<'a>(status: &StatusEvaluator<'a>) -> Vec<Problem<'a>> {
     let others: Vec<_> =
         services.filter(|it| is_alert(it) && !reported.contains(&it.object)).collect();
     all.extend(others.into_iter().map(|verdict| (verdict, None)));
+    all.extend(status.tcp_service_outages().into_iter().map(|verdict| (verdict, None)));
     let now = Instant::now();
     for (name, info) in &runtime.tcp_services {
         let found = ServerSubject::from_layer4(info).map(|server| server.verdict(now));

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use alerting::{AlertManager, CheckSettings};
 use config::dynamic::Middleware;
 use config::redacted_url;
 use routing::{provider_of, qualify};
@@ -32,6 +33,10 @@ pub(crate) struct SiteView<'a> {
     dns: Arc<Verdict>,
     request: Arc<Verdict>,
     is_monitored: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    check: Option<&'a CheckSettings>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    muted_until: Option<String>,
     access: &'a SiteAccess,
     middlewares: Vec<MiddlewareView<'a>>,
     traffic: TrafficView,
@@ -135,7 +140,11 @@ fn sort_key<'a>(status: &StatusEvaluator<'a>, site: &'a Site, query: &ListQuery)
 }
 
 impl<'a> SiteView<'a> {
-    pub(crate) fn new(status: &StatusEvaluator<'a>, site: &'a Site) -> Self {
+    pub(crate) fn new(
+        status: &StatusEvaluator<'a>,
+        site: &'a Site,
+        alerts: Option<&AlertManager>,
+    ) -> Self {
         let router = |router: &'a Arc<IndexedRouter>| RouterView {
             name: &router.name,
             configured_name: status.state.locator.configured_name(&router.name),
@@ -160,6 +169,8 @@ impl<'a> SiteView<'a> {
             dns: status.dns_verdict(site),
             request: status.request_verdict(site),
             is_monitored: site.is_monitored,
+            check: site.check.as_deref(),
+            muted_until: alerts.and_then(|alerts| alerts.muted_until(&site.hostname)),
             access: status.access(site),
             middlewares: flattened_middlewares(status, site.main_router())
                 .map(middleware)

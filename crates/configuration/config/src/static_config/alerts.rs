@@ -22,11 +22,11 @@ section! {
 section! {
     /// A webhook or a mailbox.
     pub struct AlertDestination {
-        /// `webhook`, `slack`, `ntfy` or `email`. Default: `webhook`. Not in Traefik. Example:
-        /// `slack`.
+        /// `webhook`, `slack`, `ntfy`, `email`, or `heartbeat` for a URL that gets a request every
+        /// minute instead of alerts. Default: `webhook`. Not in Traefik. Example: `slack`.
         #[serde(rename = "type")]
         pub kind: String = "webhook",
-        /// URL of the webhook or the ntfy topic. Not in Traefik. Example:
+        /// URL of the webhook, the ntfy topic or the heartbeat. Not in Traefik. Example:
         /// `https://ntfy.example.org/alerts`.
         pub url: String,
         /// Bearer token for `url`. Not in Traefik. Example: `7c4a8d09ca3762af`.
@@ -60,7 +60,7 @@ impl AlertDestination {
     /// Returns the type of a valid destination.
     pub fn validate(&self) -> Result<DestinationKind, InvalidDestination> {
         let kind = DestinationKind::from_any_case(&self.kind)
-            .ok_or(("type", "must be webhook, slack, ntfy or email"))?;
+            .ok_or(("type", "must be webhook, slack, ntfy, email or heartbeat"))?;
         match kind {
             DestinationKind::Email => self.validate_email()?,
             _ => self.validate_webhook(kind)?,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use exchange::{ProxyError, TlsInfo};
 use routing::site_check::{CheckHandler, CheckOutcome, SiteCheck, SiteCheckReport};
 use telemetry::ReasonCode;
+use telemetry::visits::VisitFeed;
 use tokio::sync::oneshot;
 
 use super::DataPlane;
@@ -12,6 +13,11 @@ use crate::listener::SiteCheckJob;
 use crate::worker_pool::WorkerCommand;
 
 impl DataPlane {
+    /// Starts to send a sample of the requests to this feed.
+    pub fn sample_visits(&self, feed: Arc<VisitFeed>) {
+        let _ = self.workers.visit_feed.set(feed);
+    }
+
     /// Runs a site check. Returns `None` while the process starts or stops.
     pub async fn check_site(&self, check: SiteCheck) -> Option<SiteCheckReport> {
         let (settings, local) = {

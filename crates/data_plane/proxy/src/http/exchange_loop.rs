@@ -31,6 +31,7 @@ use crate::http::{failover_and_mirroring, local_responses};
 use crate::observe::{self, SERVICE_PREFIX, ServiceCall, spans};
 use crate::on_demand_tls;
 use crate::upstream::attempt::{AttemptHistory, ParentService};
+use crate::visits::{self, Responder};
 use crate::worker::Worker;
 
 /// Produces the response to a client's request. The exchange uses one snapshot throughout.
@@ -72,6 +73,7 @@ pub(crate) async fn run(
     if snapshot.needs_original_path {
         record_original_path(&mut exchange.request);
     }
+    visits::sample_request(worker, route, exchange);
     let downstream = Downstream { connection, client: Some(client), settings: Some(settings) };
     run_from(worker, downstream, exchange, RouteHop::Route(route)).await;
     if exchange.response.is_interstitial {
@@ -183,6 +185,9 @@ impl<'s> ExchangeDriver<'s> {
             } else {
                 self.run_request_phases(exchange).await;
             }
+            if exchange.record.visit.is_some() {
+                visits::record_attempt(exchange, self.responder());
+            }
             prepend_sticky_cookies(&mut exchange.response, &mut self.chain.sticky_cookies);
             self.downstream.advertise_http3(&mut exchange.response);
             if !self.chain.needs_response() && exchange.record.trace.is_none() {
@@ -207,6 +212,16 @@ impl<'s> ExchangeDriver<'s> {
                     }
                 }
             }
+        }
+    }
+
+    /// Returns the step that has ended the request phases.
+    #[cold]
+    fn responder(&self) -> Responder<'_> {
+        match self.chain.stages.get(self.passed_stage_count) {
+            Some(ChainStage { stage, .. }) => Responder::Middleware(stage.name()),
+            None if self.last_server_id.is_some() => Responder::Upstream,
+            None => Responder::Local,
         }
     }
 
@@ -266,6 +281,7 @@ impl<'s> ExchangeDriver<'s> {
                 Action::Enter(hop) => {
                     if let RouteHop::Route(child) = hop {
                         observe::record_child_route(&mut exchange.record, child);
+                        visits::sample_request(self.worker, child, exchange);
                     }
                     self.enter_hop(hop, exchange);
                     continue;

@@ -22,6 +22,7 @@ use crate::http::{client_address, exchange_loop, request_id};
 use crate::observe::transfer_stats::TransferStats;
 use crate::observe::{parse_error_reason, set_reason_header};
 use crate::upstream::pool::ConnectionLease;
+use crate::visits;
 use crate::worker::Worker;
 
 /// Writes the response to one request in one HTTP version.
@@ -115,6 +116,8 @@ pub(crate) fn serve<R: Responder>(
         exchange_loop::run(client, responder.client(), &mut exchange, &snapshot).await;
         drop(snapshot);
         let Exchange { response, record, .. } = &mut exchange;
+        let visit =
+            record.visit.take().and_then(|visit| visits::record_head(worker, visit, response));
         set_reason_header(settings, connection, record, response);
         request_id::add_to_response(&settings.http, record, response);
         let is_disconnected = is_client_disconnected(&exchange);
@@ -146,6 +149,9 @@ pub(crate) fn serve<R: Responder>(
             && let Some(reason) = responder.client().deadlines().expiry_reason()
         {
             responder.transfer_stats().record_timeout(reason);
+        }
+        if let Some(visit) = visit {
+            visits::record_body(worker, &visit, responder.transfer_stats());
         }
         worker.observers.finish_record(
             record,

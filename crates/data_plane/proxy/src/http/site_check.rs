@@ -128,13 +128,12 @@ impl<'a> CheckWalk<'a> {
     ) -> Result<(), StatusCode> {
         for stage in stages.iter().filter(|it| it.phases() != MiddlewarePhases::Response) {
             let result = match (self.check.mode_of)(stage.name()) {
-                SiteCheckMode::Stop => return Err(StatusCode::FORBIDDEN),
                 SiteCheckMode::Run => self.with_deadline(self.run_stage(stage, exchange)).await,
                 SiteCheckMode::Preview => match stage.preview(exchange).outcome {
                     PreviewOutcome::Answers(response) => Ok(Some(*response)),
                     PreviewOutcome::Passes | PreviewOutcome::MayPass => Ok(None),
                 },
-                mode @ (SiteCheckMode::Bypass | SiteCheckMode::Authorize) => {
+                mode @ (SiteCheckMode::Bypass | SiteCheckMode::Authorize | SiteCheckMode::Stop) => {
                     let result =
                         timeout_at(self.deadline, self.check_auth(stage, mode, exchange)).await;
                     let is_late = result.is_err();
@@ -144,7 +143,7 @@ impl<'a> CheckWalk<'a> {
                             .borrow_mut()
                             .push((Arc::clone(stage.name()), error));
                     }
-                    if is_late {
+                    if is_late || mode == SiteCheckMode::Stop {
                         return Err(StatusCode::FORBIDDEN);
                     }
                     Ok(None)

@@ -19,9 +19,9 @@ pub(crate) struct TransferStats {
     /// Bytes of the response's body.
     pub(crate) sent_bytes: Cell<u64>,
     /// Why the response was aborted.
-    pub(super) abort_reason: Cell<Option<ReasonCode>>,
+    pub(crate) abort_reason: Cell<Option<ReasonCode>>,
     /// The gRPC status from the response trailers.
-    pub(super) grpc_status: RefCell<Option<HeaderValue>>,
+    pub(crate) grpc_status: RefCell<Option<HeaderValue>>,
 }
 
 impl TransferStats {

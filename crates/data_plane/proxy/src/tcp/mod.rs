@@ -26,6 +26,7 @@ use crate::protocol_detection::read_client_hello;
 use crate::relay::{HalfCloseTimeout, relay};
 use crate::tls_handshake;
 use crate::upstream::connect::ClientAddresses;
+use crate::visits;
 use crate::worker::Worker;
 use crate::worker_pool::LoadGuard;
 
@@ -129,6 +130,7 @@ async fn proxy_connection(
         client.borrow().stream.reset_on_close();
         server.socket.borrow().stream.reset_on_close();
     }
+    visits::sample_connection(&worker, route, ip, &server.endpoint, transfer);
     server.endpoint.totals.record_bytes(transfer.received_bytes.get(), transfer.sent_bytes.get());
 }
 

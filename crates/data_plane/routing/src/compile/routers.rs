@@ -353,6 +353,7 @@ impl<'a> Builder<'_, 'a> {
             service_name,
             tls_options: options,
             has_gateway_listener: has_gateway_listener(router),
+            sampler: Arc::default(),
             cert_resolver: cert_resolver(router),
             denied_characters: denied.clone(),
             observability: observability(name, router),
@@ -391,6 +392,7 @@ impl<'a> Builder<'_, 'a> {
             // Deny regardless of the connection's TLS options.
             tls_options: None,
             has_gateway_listener: has_gateway_listener(&root.router),
+            sampler: Arc::default(),
             cert_resolver: cert_resolver(&root.router),
             denied_characters: DeniedEncodedPathCharacters::default(),
             observability: observability(&root.name, &root.router),

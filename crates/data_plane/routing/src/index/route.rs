@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use exchange::Stage;
 use telemetry::EnabledObservers;
+use telemetry::visits::VisitSampler;
 use util::percent;
 
 use crate::{RouterIndex, RouterTimeouts, Service};
@@ -32,6 +33,7 @@ pub struct Route {
     pub observability: EnabledObservers,
     /// The router's own timeouts. No parent or child router has any then.
     pub timeouts: Option<Box<RouterTimeouts>>,
+    pub sampler: Arc<VisitSampler>,
 }
 
 /// The destination of a route.

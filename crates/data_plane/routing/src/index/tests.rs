@@ -20,6 +20,7 @@ pub(super) fn entry(name: &str, rule: &str, priority: Option<i64>) -> IndexedRou
             target: RouteTarget::Children(RouterIndex::build(Vec::new())),
             tls_options: None,
             has_gateway_listener: false,
+            sampler: Arc::default(),
             cert_resolver: None,
             denied_characters: DeniedEncodedPathCharacters::default(),
             service_name: name.into(),

@@ -46,6 +46,7 @@ pub struct TcpRoute {
     pub middlewares: Box<[Arc<dyn TcpMiddlewareInstance>]>,
     pub service: Arc<Layer4Service>,
     pub tls_mode: TcpTlsMode,
+    pub sampler: Arc<telemetry::visits::VisitSampler>,
 }
 
 /// How a router handles client TLS.

@@ -52,6 +52,10 @@ impl HttpReceiver {
         self.accepted.lock().expect("no panic").clone()
     }
 
+    pub(super) fn has_received(&self, text: &str) -> bool {
+        self.accepted().iter().any(|(head, body)| head.contains(text) || body.contains(text))
+    }
+
     /// Waits for as many generic webhooks, and compares their titles.
     #[track_caller]
     pub(super) fn expect(&self, titles: &[&str]) {

@@ -11,9 +11,14 @@ from aiosmtpd.smtp import SMTP, AuthResult
 
 
 class Handler:
+    has_deferred = False
+
     async def handle_RCPT(self, server, session, envelope, address, options):
         if address.startswith("gone@"):
             return "550 no such mailbox"
+        if address.startswith("later@") and not Handler.has_deferred:
+            Handler.has_deferred = True
+            return "450 greylisted"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 

@@ -39,9 +39,13 @@ fn actions_follow_roles_hosts_and_csrf_rules() {
     let (drain, purge) = (json!({"url": url, "state": "drain"}), json!({"all": true}));
     let order = |domains: &[&str]| json!({"resolver": "none", "domains": domains});
     // The path, the body, and the statuses without and with `hosts`.
-    let cases: [(&str, Value, u16, u16); 12] = [
+    let cases: [(&str, Value, u16, u16); 16] = [
         ("sites/KIM.localhost./check", json!({}), 200, 200),
         ("sites/other.localhost/check", json!({}), 200, 403),
+        ("sites/kim.localhost/mute", json!({"duration": "1h"}), 200, 200),
+        ("sites/other.localhost/mute", json!({"duration": "1h"}), 200, 403),
+        ("sites/kim.localhost/check-settings", json!({}), 200, 200),
+        ("sites/other.localhost/check-settings", json!({}), 200, 403),
         ("http/services/own@file/servers", drain.clone(), 200, 200),
         ("http/services/shared%40file/servers", drain.clone(), 200, 403),
         ("http/services/wide@file/servers", drain, 200, 403),

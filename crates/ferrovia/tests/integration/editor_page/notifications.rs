@@ -28,7 +28,7 @@ fn an_owner_adds_a_mailbox_that_gets_an_outage_and_its_recovery() {
     desk.fill("Password (optional)", "hunter2");
     desk.press("Save");
     desk.press("Send test");
-    desk.browser.wait_for_text("invalid peer certificate");
+    desk.browser.wait_for_text("not signed by a trusted CA");
 
     // Another CA could mean another server, so the password does not stay.
     desk.press("Edit");

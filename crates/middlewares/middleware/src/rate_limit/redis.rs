@@ -100,10 +100,15 @@ impl RedisRateLimiter {
         }
     }
 
-    async fn take_token(&self, exchange: &Exchange, rate: &Rate) -> Result<Wait, RedisScriptError> {
+    async fn take_token(
+        &self,
+        exchange: &Exchange,
+        rate: &Rate,
+        source: &[u8],
+    ) -> Result<Wait, RedisScriptError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let arguments = rate.script_arguments(now);
-        let key = bucket_key(&self.key_prefix, &self.limit.source.raw_key_for(exchange));
+        let key = bucket_key(&self.key_prefix, source);
         let asked = exchange.subrequest_client.run_redis_script(
             &self.redis,
             &self.script,
@@ -119,7 +124,8 @@ impl RedisRateLimiter {
     }
 
     async fn enforce(&self, exchange: &Exchange, rate: &Rate) -> MiddlewareFlow {
-        let result = self.take_token(exchange, rate).await;
+        let result =
+            self.take_token(exchange, rate, &self.limit.source.raw_key_for(exchange)).await;
         let wait = match (result, &self.report_logger) {
             (Ok(Wait(wait)), None) => wait,
             (Ok(Wait(wait)), Some(report)) => {
@@ -158,6 +164,18 @@ impl RedisRateLimiter {
 }
 
 impl AsyncMiddleware for RedisRateLimiter {
+    fn check_auth_service<'a>(
+        &'a self,
+        exchange: &'a Exchange,
+    ) -> LocalFuture<'a, Result<(), String>> {
+        let (Some(rate), None) = (&self.rate, &self.report_logger) else { return ready(Ok(())) };
+        Box::pin(async move {
+            // No client's source has a line break, so the check has its own bucket.
+            let result = self.take_token(exchange, rate, b"\nsite-check").await;
+            result.map(drop).map_err(|error| error.to_string())
+        })
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,

@@ -233,6 +233,9 @@ fn report_unexpected_status(service: &ExternalService, status: StatusCode) {
 
 impl BanResponse {
     fn build(&self, exchange: &Exchange, client: IpAddr, reason: DenialReason) -> Response {
+        if matches!(reason, DenialReason::TechnicalIssue) {
+            exchange.record.record_dependency_failure();
+        }
         let trace = self.trace_header.as_ref().and_then(|name| exchange.request.headers.get(name));
         let trace =
             trace.map_or_else(String::new, |it| String::from_utf8_lossy(it.as_bytes()).into());
@@ -259,6 +262,17 @@ impl BanResponse {
 }
 
 impl AsyncMiddleware for Crowdsec {
+    fn check_auth_service<'a>(
+        &'a self,
+        exchange: &'a Exchange,
+    ) -> LocalFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let remediation =
+                self.lookup_remediation(exchange, exchange.connection.peer.ip()).await;
+            remediation.map(drop).ok_or_else(|| "CrowdSec provides no decisions".to_owned())
+        })
+    }
+
     fn on_request<'a>(
         &'a self,
         exchange: &'a mut Exchange,

@@ -163,6 +163,11 @@ impl Geoblock {
                 if let LookupResult::Country(country) = lookup {
                     first.get_or_insert(country);
                 }
+                if matches!(lookup, LookupResult::Late | LookupResult::Failure)
+                    && !self.allows(lookup)
+                {
+                    exchange.record.record_dependency_failure();
+                }
                 self.allows(lookup)
             };
             if !passes {

@@ -1,16 +1,27 @@
 //! Sends one message to one destination. Errors are stored and shown, so they contain no secret.
 
 mod email;
+mod smtp_stream;
 mod webhook;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::keyword_enums::DestinationKind;
-use config::static_config::AlertDestination;
+use config::static_config::{AlertDestination, ClientTls};
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 
-pub(crate) use self::email::is_certificate_pem;
-use crate::message::MessageView;
+use crate::message::{MessageView, TEST};
 use crate::observation::{TEXT_BYTES_MAX, single_line};
+
+/// The result of a delivery to at least one recipient.
+#[derive(Debug, Default)]
+pub(crate) struct Receipt {
+    /// The addresses that a mail server has refused for now.
+    pub(crate) deferred: Vec<String>,
+}
 
 #[derive(Debug)]
 pub(crate) struct SendError {
@@ -27,22 +38,49 @@ impl From<String> for SendError {
 pub(crate) async fn send(
     destination: &AlertDestination,
     message: &MessageView,
-) -> Result<(), SendError> {
+) -> Result<Receipt, SendError> {
     let kind = destination.validate().map_err(|(option, problem)| format!("{option} {problem}"))?;
     let sending = async {
-        match kind {
-            DestinationKind::Email => email::send(destination, message).await.map_err(Into::into),
-            DestinationKind::Webhook => webhook::post(destination, webhook::generic(message)).await,
-            DestinationKind::Slack => webhook::post(destination, webhook::slack(message)).await,
-            DestinationKind::Ntfy => webhook::post(destination, webhook::ntfy(message)).await,
-        }
+        let payload = match kind {
+            DestinationKind::Email => return Ok(email::send(destination, message).await?),
+            DestinationKind::Webhook => webhook::generic(message),
+            DestinationKind::Slack => webhook::slack(message),
+            DestinationKind::Ntfy => webhook::ntfy(message),
+            DestinationKind::Heartbeat => webhook::heartbeat(),
+        };
+        webhook::send(destination, payload).await.map(|()| Receipt::default())
     };
-    let result = tokio::time::timeout(TIMEOUT, sending).await;
-    let result = result.map_err(|_| format!("no response within {TIMEOUT:?}"))?;
+    // SMTP has a timeout for each step.
+    let result = if kind == DestinationKind::Email && message.status != TEST {
+        sending.await
+    } else {
+        tokio::time::timeout(TIMEOUT, sending)
+            .await
+            .map_err(|_| format!("no response within {TIMEOUT:?}"))?
+    };
     result.map_err(|error| SendError {
         message: single_line(&error.message, TEXT_BYTES_MAX),
         ..error
     })
+}
+
+pub(crate) fn is_heartbeat(destination: &AlertDestination) -> bool {
+    DestinationKind::from_any_case(&destination.kind) == Some(DestinationKind::Heartbeat)
+}
+
+pub(crate) fn is_certificate_pem(text: &str) -> bool {
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    !text.contains("PRIVATE KEY") && certificates.is_ok_and(|all| !all.is_empty())
+}
+
+/// Returns `None` for the system's CAs.
+async fn load_tls(destination: &AlertDestination) -> Result<Option<Arc<ClientConfig>>, String> {
+    if destination.ca.is_empty() {
+        return Ok(None);
+    }
+    let tls = ClientTls { ca: destination.ca.clone(), ..ClientTls::default() };
+    let loaded = tokio::task::spawn_blocking(move || clients::load_tls_config(&tls)).await;
+    loaded.map_err(|error| error.to_string())?.map(Some).map_err(|error| error.to_string())
 }
 
 /// Shorter than the dashboard waits for the result of a test.

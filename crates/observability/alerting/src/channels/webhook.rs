@@ -1,12 +1,14 @@
 //! Generic, Slack-compatible and ntfy webhooks.
 
+use std::time::Duration;
+
 use clients::{HttpClientOptions, HttpRequestError, OutboundHttpClient, Url};
-use config::static_config::{AlertDestination, ClientTls};
+use config::static_config::AlertDestination;
 use http::Request;
 use http::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
-use super::SendError;
+use super::{SendError, load_tls};
 use crate::message::{FIRING, MessageView};
 
 type Payload = http::Result<Request<String>>;
@@ -19,10 +21,13 @@ pub(super) fn generic(message: &MessageView) -> Payload {
 /// close. A zero-width space disarms mentions.
 pub(super) fn slack(message: &MessageView) -> Payload {
     let mut text = String::new();
-    for character in message.text.chars() {
+    for (position, character) in message.text.char_indices() {
         match character {
-            // Slack decodes no other entities.
-            '&' | '<' | '>' => text.extend(util::html::entity(character as u8)),
+            // Mattermost shows entities in a code block as they are. Only these two can start markup.
+            '&' if message.text[position + 1..].starts_with(char::is_alphabetic) => {
+                text.push_str("&\u{200b}")
+            }
+            '<' => text.push('‹'),
             '`' => text.push('\''),
             '@' => text.push_str("@\u{200b}"),
             _ => text.push(character),
@@ -45,8 +50,12 @@ pub(super) fn ntfy(message: &MessageView) -> Payload {
         .body(shorten(&message.text, NTFY_BYTES_MAX))
 }
 
-/// Follows no redirect, and never reads the response body.
-pub(super) async fn post(
+pub(super) fn heartbeat() -> Payload {
+    Request::get("/").body(String::new())
+}
+
+/// Follows no redirect.
+pub(super) async fn send(
     destination: &AlertDestination,
     payload: Payload,
 ) -> Result<(), SendError> {
@@ -58,18 +67,42 @@ pub(super) async fn post(
     if !destination.token.is_empty() {
         options.authorization = Some(clients::bearer(&destination.token).map_err(describe)?);
     }
-    if !destination.ca.is_empty() {
-        let tls = ClientTls { ca: destination.ca.clone(), ..ClientTls::default() };
-        let loaded = tokio::task::spawn_blocking(move || clients::load_tls_config(&tls)).await;
-        options.tls = Some(loaded.map_err(|error| error.to_string())?.map_err(describe)?);
-    }
+    options.tls = load_tls(destination).await?;
+    let credentials = format!("{} {}", destination.url, destination.token);
     let request = payload.map_err(|error| error.to_string())?;
-    let response = OutboundHttpClient::new(url, options).stream(request).await.map_err(describe)?;
+    let mut response =
+        OutboundHttpClient::new(url, options).stream(request).await.map_err(describe)?;
     if response.status.is_success() {
         return Ok(());
     }
-    let message = format!("{server} returned {}", response.status);
+    let mut message = format!("{server} returned {}", response.status);
+    if let Ok(Ok(Some(body))) = tokio::time::timeout(BODY_TIMEOUT, response.next_chunk()).await
+        && let Some(reason) = refusal_reason(&body, &credentials)
+    {
+        message = format!("{message}: {reason}");
+    }
     Err(SendError { message, retry_after: clients::parse_retry_after(&response.headers) })
+}
+
+/// Returns the short text in which Slack, Discord, Mattermost and ntfy give the cause. A server may
+/// echo the request, so words of the URL and the token are masked, and so are long ones.
+fn refusal_reason(body: &[u8], credentials: &str) -> Option<String> {
+    let text = match serde_json::from_slice::<Value>(body) {
+        Ok(json) => json["error"].as_str().or(json["message"].as_str())?.to_owned(),
+        Err(_) => str::from_utf8(body).ok()?.trim().to_owned(),
+    };
+    let is_separator = |character: char| !character.is_ascii_alphanumeric();
+    let is_secret = |part: &str| {
+        part.len() > WORD_BYTES_MAX
+            || credentials
+                .split(is_separator)
+                .any(|secret| secret.len() > 3 && part.contains(secret))
+    };
+    let words = text
+        .split(' ')
+        .map(|word| if word.split(is_separator).any(is_secret) { "[secret]" } else { word });
+    let is_plain = (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.contains(['<', '\n']);
+    is_plain.then(|| Vec::from_iter(words).join(" "))
 }
 
 fn json_request(body: &Value) -> Payload {
@@ -85,6 +118,9 @@ fn shorten(text: &str, bytes_max: usize) -> String {
     format!("{}\n...", start.rsplit_once('\n').map_or(start, |it| it.0))
 }
 
+const BODY_TIMEOUT: Duration = Duration::from_secs(2);
+const REASON_BYTES_MAX: usize = 200;
+const WORD_BYTES_MAX: usize = 15;
 /// Discord rejects more than 2,000 characters.
 const CHAT_BYTES_MAX: usize = 1800;
 /// ntfy turns more than 4,096 bytes into an attachment.
@@ -97,6 +133,25 @@ mod tests {
     use crate::{AlertKey, AlertKind, Problem};
 
     #[test]
+    fn a_refusal_has_its_reason_but_no_secret() {
+        let reason =
+            |body: &str| refusal_reason(body.as_bytes(), "https://a.test/hunter2 tk_s3cret");
+        assert_eq!(reason("channel_is_archived\n").as_deref(), Some("channel_is_archived"));
+        assert_eq!(reason(r#"{"error":"page not found"}"#).as_deref(), Some("page not found"));
+        assert_eq!(
+            reason("no %2Fhunter2 for tk_s3cret").as_deref(),
+            Some("no [secret] for [secret]")
+        );
+        assert_eq!(reason("<html>"), None);
+    }
+
+    #[test]
+    fn chat_messages_have_no_entities() {
+        let message = MessageView { text: "a && b > c".to_owned(), ..MessageView::for_test(0) };
+        assert!(slack(&message).expect("a request").body().contains("a && b > c"));
+    }
+
+    #[test]
     fn random_markup_stays_text() {
         let parts =
             ["<!channel>", "@here", "```", "\r\nBcc: x", "=?utf-8?", "[a](b)", "é", "&", "a"];
@@ -105,7 +160,7 @@ mod tests {
             let length = if random.bool() { random.usize(..3) } else { random.usize(..200) };
             let text: String = (0..length).map(|_| parts[random.usize(..parts.len())]).collect();
             let AlertKey { kind, subject } = AlertKey::new(AlertKind::Site, &text);
-            let Problem { cause, fix, node } = Problem::new(&text, &text);
+            let Problem { cause, fix, node, .. } = Problem::new(&text, &text);
             let (state, since, firing) =
                 (AlertTransition::Firing, String::new(), random.usize(1..9));
             let changes =

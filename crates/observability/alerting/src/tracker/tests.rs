@@ -24,7 +24,7 @@ impl Simulation {
                 (key.clone(), if problems.contains_key(key) { Condition::Failing } else { others })
             };
             let conditions = self.ledger.open_alerts().map(condition).collect();
-            let observations = Observations { conditions, problems };
+            let observations = Observations { conditions, problems, ..Observations::default() };
             if let Some(next) = self.tracker.step(&self.ledger, observations, self.tick) {
                 let title = next.messages.last().expect("a message").view().title;
                 self.sent.push(format!("{} {title}", self.tick.unix_millis / 1000));
@@ -134,4 +134,14 @@ fn random_problems_fit_in_a_record_and_all_resolve() {
     }
     node.run(400, &[], Condition::Recovered);
     assert_eq!(node.ledger.open_alerts().count(), 0);
+}
+
+#[test]
+fn a_blip_does_not_join_the_message_of_another_site() {
+    let sites = ["a", "b"].map(|name| AlertKey::new(AlertKind::Site, name));
+    let mut node = Simulation::new();
+    node.run(25, &sites[..1], Condition::Recovered);
+    node.run(15, &sites, Condition::Recovered);
+    node.run(60, &sites[..1], Condition::Recovered);
+    assert_eq!(node.sent, [DOWN]);
 }

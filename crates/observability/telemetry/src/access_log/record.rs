@@ -20,6 +20,7 @@ use super::timestamps::{Fraction, Timestamp, TimestampFormatter};
 use super::waf_record::WafRecord;
 use crate::metrics::ProtocolLabel;
 use crate::traces::{SpanContext, Trace};
+use crate::visits::ActiveVisit;
 use crate::{
     BrowserCheckOutcome, EnabledObservers, ObserverInterest, ReasonCode, RequestId, redact_url,
 };
@@ -65,6 +66,8 @@ pub struct AccessRecord {
     pub waf_record: Option<Box<WafRecord>>,
     /// Outcome of the bot challenge.
     pub browser_check: Option<BrowserCheckOutcome>,
+    /// Set if the request is sampled for the status of its site.
+    pub visit: Option<Box<ActiveVisit>>,
 }
 
 /// Details of a client connection.
@@ -254,6 +257,7 @@ impl AccessRecord {
             trace: None,
             waf_record: None,
             browser_check: None,
+            visit: None,
         }
     }
 
@@ -273,6 +277,15 @@ impl AccessRecord {
         self.trace = None;
         self.waf_record = None;
         self.browser_check = None;
+        self.visit = None;
+    }
+
+    /// Notes that a middleware's external service has failed. If a middleware then responds, that
+    /// is an outage and no policy denial.
+    pub fn record_dependency_failure(&self) {
+        if let Some(visit) = &self.visit {
+            visit.has_failed_dependency.set(true);
+        }
     }
 
     /// Returns `true` if an observer needs the response headers.

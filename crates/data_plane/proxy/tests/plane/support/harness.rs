@@ -161,6 +161,7 @@ impl Setup {
             target: RouteTarget::Service(Arc::clone(service)),
             tls_options: None,
             has_gateway_listener: false,
+            sampler: Arc::default(),
             cert_resolver: None,
             denied_characters: Default::default(),
             service_name: Arc::clone(&compiled_route.service_name),

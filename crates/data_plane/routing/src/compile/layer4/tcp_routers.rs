@@ -173,7 +173,13 @@ impl Builder<'_, '_, '_, '_> {
         let built = self.services.get_or_build(&service);
         let built = built.map_err(|error| service_reference_error(error, &service))?;
         let middlewares = self.middlewares.build_for_router(name, &info.settings.middlewares)?;
-        Ok(Arc::new(TcpRoute { name: name.into(), middlewares, service: built, tls_mode }))
+        Ok(Arc::new(TcpRoute {
+            name: name.into(),
+            middlewares,
+            service: built,
+            tls_mode,
+            sampler: Arc::default(),
+        }))
     }
 
     fn build_tls_termination(&self, options: &str) -> TlsTermination {

@@ -59,7 +59,7 @@ export function show({ main, signal }) {
 }
 
 /** @param {Destination} destination */
-function deliveryStatus({ pending, error, nextTry, lastDelivery }) {
+function deliveryStatus({ type, pending, error, nextTry, lastDelivery }) {
   if (error) {
     const retry = nextTry ? `Next attempt: ${moment(new Date(nextTry))}.` : "";
     return [
@@ -68,6 +68,7 @@ function deliveryStatus({ pending, error, nextTry, lastDelivery }) {
       pending ? h("small", {}, `${several(pending, "message")} waiting. ${retry}`) : null,
     ];
   }
+  if (type === "heartbeat") return lastDelivery ? mark("good", "Heartbeats arrive") : mark("idle", "Sending…");
   if (pending) return mark("idle", "Sending…");
   if (!lastDelivery) return mark("idle", "No alert sent yet");
   return mark("good", `Last delivery: ${moment(new Date(lastDelivery))}`);

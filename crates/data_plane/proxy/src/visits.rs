@@ -1,0 +1,175 @@
+//! hot path
+//!
+//! Samples requests and TCP connections for the status of sites. The cold functions allocate.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use exchange::{Exchange, FailureSide, Response};
+use http::HeaderValue;
+use routing::layer4::TcpRoute;
+use routing::{Endpoint, Route};
+use telemetry::ReasonCode;
+use telemetry::metrics::{ProtocolLabel, grpc_code};
+use telemetry::visits::{
+    ActiveVisit, SampleKind, VisitRequest, VisitResult, VisitSampler, VisitSubject,
+};
+
+use crate::observe::transfer_stats::TransferStats;
+use crate::worker::Worker;
+
+/// Decides whether to sample a request that enters a router.
+#[inline]
+pub(crate) fn sample_request(worker: &Worker, route: &Route, exchange: &mut Exchange) {
+    if let Some(kind) = select(worker, &route.sampler) {
+        begin_request(worker, route, kind, exchange);
+    }
+}
+
+#[inline]
+fn select(worker: &Worker, sampler: &VisitSampler) -> Option<SampleKind> {
+    // A multiplicative congruential generator costs one multiplication.
+    worker.visit_random.update(|state| state.wrapping_mul(0xf135_7aea_2e62_a9c5));
+    sampler.select(worker.clock.coarse_now().millis_since_origin(), worker.visit_random.get())
+}
+
+fn begin(
+    worker: &Worker,
+    sampler: &Arc<VisitSampler>,
+    kind: SampleKind,
+    describe: impl FnOnce() -> (VisitSubject, VisitRequest),
+) -> Option<ActiveVisit> {
+    if kind == SampleKind::Random {
+        sampler.charge(worker.clock.coarse_now().millis_since_origin());
+    }
+    let feed = worker.workers.visit_feed.get().filter(|feed| !feed.is_full())?;
+    let (subject, request) = describe();
+    Some(ActiveVisit::begin(feed, sampler, kind, subject, request, worker.clock.now()))
+}
+
+#[cold]
+fn begin_request(worker: &Worker, route: &Route, kind: SampleKind, exchange: &mut Exchange) {
+    let Exchange { request, connection, record, .. } = exchange;
+    let describe = || {
+        let mut visit = VisitRequest::from_http(
+            &request.method,
+            request.authority.name(),
+            request.path(),
+            request.query().unwrap_or_default(),
+            &request.headers,
+            connection.peer.ip(),
+        );
+        let is_upload = request.body.length().is_none_or(|length| length > SMALL_BODY_BYTES_MAX);
+        visit.may_wait |= is_upload && !ProtocolLabel::detect(&request.headers, None).is_grpc();
+        if request.upgrade.is_some() {
+            // A server may accept only upgrades at this URL.
+            visit.is_home = false;
+            visit.pattern = !visit.pattern;
+        }
+        (VisitSubject::Router(Arc::clone(&route.name)), visit)
+    };
+    if let Some(mut active) = begin(worker, &route.sampler, kind, describe) {
+        active.parent = record.visit.take();
+        record.visit = Some(Box::new(active));
+    }
+}
+
+/// The step that has ended the request phases.
+pub(crate) enum Responder<'a> {
+    Middleware(&'a Arc<str>),
+    Upstream,
+    Local,
+}
+
+/// Notes the result of the request phases, before an error page or a stale response hides it.
+#[cold]
+pub(crate) fn record_attempt(exchange: &mut Exchange, responder: Responder<'_>) {
+    let Exchange { response, failure, record, .. } = exchange;
+    let Some(active) = &mut record.visit else { return };
+    let status = response.status.as_u16();
+    active.result = match (failure, responder) {
+        (Some(failure), _) if failure.reason == ReasonCode::ClientGone => VisitResult::Abandoned,
+        (Some(failure), _) if failure.side() == FailureSide::Client => VisitResult::Inconclusive,
+        (Some(failure), _) => VisitResult::ProxyError(failure.reason),
+        (None, Responder::Middleware(name)) if active.has_failed_dependency.get() => {
+            VisitResult::DependencyFailed(Arc::clone(name))
+        }
+        (None, Responder::Middleware(name)) => VisitResult::Middleware(Arc::clone(name), status),
+        (None, Responder::Upstream) => grpc_failure(response.headers.get("grpc-status"))
+            .unwrap_or(VisitResult::Upstream(status)),
+        // An `nginx` service passes on its upstream's response.
+        (None, Responder::Local) if active.result == VisitResult::Upstream(status) => return,
+        (None, Responder::Local) => VisitResult::Local(status),
+    };
+}
+
+/// Publishes the result. Returns the visit if the response body may still change it.
+#[cold]
+pub(crate) fn record_head(
+    worker: &Worker,
+    mut active: Box<ActiveVisit>,
+    response: &Response,
+) -> Option<Box<ActiveVisit>> {
+    active.publish_head(worker.clock.now());
+    active.body_length = response.body.length();
+    let content_type = response.headers.get(http::header::CONTENT_TYPE);
+    let is_stream = response.upgrade.is_some()
+        || active.visit.request.may_wait
+        || content_type.is_some_and(|value| value.as_bytes().starts_with(b"text/event-stream"));
+    (!is_stream).then_some(active)
+}
+
+#[cold]
+pub(crate) fn record_body(worker: &Worker, active: &ActiveVisit, transfer: &TransferStats) {
+    // Socket buffers take this much, so the client has not held the body up.
+    let has_stalled = transfer.sent_bytes.get()
+        < active.body_length.unwrap_or(0).min(SMALL_BODY_BYTES_MAX)
+        && active.visit.head.get().is_some_and(|(time, _)| *time + STALL_MIN < worker.clock.now());
+    let failure = match transfer.abort_reason.get() {
+        Some(reason @ (ReasonCode::UpstreamCutBody | ReasonCode::UpstreamReadTimeout)) => {
+            Some(VisitResult::ProxyError(reason))
+        }
+        Some(ReasonCode::ClientGone) if has_stalled => {
+            Some(VisitResult::ProxyError(ReasonCode::UpstreamCutBody))
+        }
+        _ => grpc_failure(transfer.grpc_status.borrow().as_ref()),
+    };
+    if let Some(failure) = failure {
+        active.publish_late_failure(&failure);
+    }
+}
+
+fn grpc_failure(status: Option<&HeaderValue>) -> Option<VisitResult> {
+    // UNKNOWN, INTERNAL, UNAVAILABLE and DATA_LOSS.
+    matches!(grpc_code(Some(status?)), 2 | 13..=15).then_some(VisitResult::Upstream(500))
+}
+
+/// Samples a finished TCP connection. It has failed if the server ignored the client's data.
+pub(crate) fn sample_connection(
+    worker: &Worker,
+    route: &TcpRoute,
+    client: IpAddr,
+    server: &Endpoint,
+    transfer: &TransferStats,
+) {
+    let Some(kind) = select(worker, &route.sampler) else { return };
+    let result = match (transfer.received_bytes(), transfer.sent_bytes.get()) {
+        (_, 1..) => VisitResult::Upstream(200),
+        // A server with other clients may only have dropped a port scanner.
+        (1.., 0) if server.open_connections.value() <= 1 => {
+            VisitResult::ProxyError(ReasonCode::UpstreamClosedBeforeHeaders)
+        }
+        _ => return,
+    };
+    let describe = || {
+        (VisitSubject::TcpService(Arc::clone(&route.service.name)), VisitRequest::from_tcp(client))
+    };
+    if let Some(mut active) = begin(worker, &route.sampler, kind, describe) {
+        active.result = result;
+        active.publish_head(worker.clock.now());
+    }
+}
+
+const SMALL_BODY_BYTES_MAX: u64 = 16 << 10;
+const STALL_MIN: Duration = Duration::from_millis(1500);

@@ -1,0 +1,130 @@
+//! What counts as an outage, and the operator's settings for a site.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use testkit::browser::Browser;
+
+use super::*;
+
+#[test]
+fn visitors_show_outages_of_all_kinds_but_denials_do_not() {
+    let [upstream, broken, hook] = [(); 3].map(|()| HttpReceiver::start());
+    broken.respond_with(500);
+    let [closed, database] = reserve_ports();
+    let frozen = TcpListener::bind("127.0.0.1:0").expect("a listener");
+    let patch = json!({"siteChecks": null, "entryPoints": {"db": {"address": database.address()}}});
+    let node = Node::start(&upstream, webhook(&hook), patch);
+    let routes = "
+http:
+  routers:
+    hung: {rule: Host(`hung`), service: hung, observability: {metrics: false}}
+    redis: {rule: Host(`redis`), service: s, middlewares: [redis]}
+    crowdsec: {rule: Host(`crowdsec`), service: s, middlewares: [crowdsec]}
+    tenants: {rule: HostRegexp(`^tenant`), service: broken, middlewares: [page]}
+    office: {rule: Host(`office`), service: s, middlewares: [office]}
+    disabled: {rule: Host(`disabled`) && Path(`/`), service: stopped, middlewares: [disabled], description: Monitored site}
+  middlewares:
+    redis: {rateLimit: {average: 100, redis: {endpoints: ['CLOSED']}}}
+    crowdsec: {crowdsec: {enabled: true, crowdsecMode: live, crowdsecLapiHost: 'CLOSED', crowdsecLapiKey: a}}
+    page: {errors: {status: ['500'], service: s, statusRewrites: {'500': 200}}}
+    office: {ipAllowList: {sourceRange: [10.0.0.1], rejectStatusCode: 503}}
+    disabled: {respond: {status: 403}}
+  services:
+    hung: {loadBalancer: {servers: [{url: 'http://FROZEN'}]}}
+    broken: {loadBalancer: {servers: [{url: 'BROKEN'}]}}
+    stopped: {loadBalancer: {servers: [{url: 'http://CLOSED'}]}}
+tcp:
+  routers: {db: {rule: HostSNI(`*`), service: db, entryPoints: [db]}}
+  services: {db: {loadBalancer: {servers: [{address: 'CLOSED'}]}}}
+";
+    let routes = routes
+        .replace("CLOSED", &closed.address().to_string())
+        .replace("FROZEN", &frozen.local_addr().expect("an address").to_string())
+        .replace("BROKEN", &broken.url());
+    node.directory.replace("dynamic/more.yml", routes);
+    node.wait_for("/api/rawdata", "tenants@file");
+    let web = node.ports[0].address();
+    let _client = TcpStream::connect(database.address()).expect("a connection");
+    let expected =
+        ["Site hung", "Site redis", "Site crowdsec", "Router tenants@file", "TCP service db@file"];
+    eventually("all outages are reported", || {
+        for host in ["office", "disabled", "redis", "crowdsec", "tenant"] {
+            get(web, host, "/");
+        }
+        let mut visitor = TcpStream::connect(web).expect("a connection");
+        visitor.set_read_timeout(Some(Duration::from_millis(1100))).expect("a timeout");
+        visitor.write_all(b"GET / HTTP/1.1\r\nHost: hung\r\n\r\n").expect("a request");
+        assert!(visitor.read(&mut [0]).is_err());
+        expected.iter().all(|subject| hook.has_received(&format!("{subject} is down")))
+    });
+    assert!(!hook.has_received("office") && !hook.has_received("disabled"));
+    assert_eq!(node.act("tcp:db@file/mute", json!({"duration": "1h"})), "200");
+    for name in ["redis", "crowdsec"] {
+        let (_, site) = post(node.ports[1].address(), &format!("sites/{name}/check"), &json!({}));
+        assert_eq!(site["request"]["code"], "requests-failing", "{site}");
+    }
+}
+
+#[test]
+fn invalid_settings_are_rejected_and_valid_ones_survive_a_restart() {
+    let upstream = HttpReceiver::start();
+    let mut node = Node::start(&upstream, json!({}), json!({"siteChecks": null}));
+    node.wait_for("/api/sites", "shop.localhost");
+    let paths = ["up", "/a HTTP/1.1\r\nX: y", "/a/../admin", "/%61dmin", "//admin"]
+        .map(|path| json!({"path": path}));
+    for body in paths.into_iter().chain([
+        json!({"status": 99}),
+        json!({"pth": "/"}),
+        json!({"useHealthCheck": true}),
+    ]) {
+        assert_eq!(node.act("shop.localhost/check-settings", body.clone()), "400", "{body}");
+    }
+    assert_eq!(node.act("shop.localhost/mute", json!({"duration": "-1h"})), "400");
+    assert_eq!(node.act("other.localhost/mute", json!({"duration": "1h"})), "404");
+    assert_eq!(node.act("SHOP.localhost/mute", json!({"duration": "1h"})), "200");
+    assert_eq!(
+        node.act("shop.localhost/check-settings", json!({"path": "/up?a=b", "status": 204})),
+        "200"
+    );
+    eventually("the path is checked", || upstream.has_received("GET /up?a=b "));
+    node.restart();
+    node.wait_for("/api/sites/shop.localhost", "status 200 instead of 204");
+    node.wait_for("/api/sites/shop.localhost", "mutedUntil");
+}
+
+#[test]
+fn the_dashboard_mutes_a_site_lists_its_outage_and_sets_its_check() {
+    let Some(mut browser) = Browser::start() else { return };
+    let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
+    let node = Node::start(&upstream, webhook(&hook), json!({}));
+    node.wait_for("/api/sites", "responds with status 200");
+    let act = |browser: &mut Browser, selector: &str, action: &str| {
+        browser.wait_for(&format!("document.querySelector({selector:?})"));
+        browser.evaluate(&format!("document.querySelector({selector:?}).{action}"));
+    };
+    browser
+        .navigate(&format!("http://{}/dashboard/#/sites/shop.localhost", node.ports[1].address()));
+    act(&mut browser, "[aria-label^=Mute]", "click()");
+    act(&mut browser, ".action-dialog .main", "click()");
+    act(&mut browser, "[name=token]", "value = 's3cret'");
+    act(&mut browser, ".action-dialog .main", "click()");
+    browser.wait_for_text("Muted until");
+    upstream.respond_with(404);
+    node.wait_for("/api/sites/shop.localhost/outages", "It used to succeed");
+    node.wait_for("/api/notifications", r#""messages":[]"#);
+
+    act(&mut browser, "[aria-label^=Unmute]", "click()");
+    hook.expect(&[DOWN]);
+    browser.wait_for_text("so far");
+    act(&mut browser, ".monitoring [aria-label^=Change]", "click()");
+    act(&mut browser, "[name=mode]", "value = 'request'");
+    act(&mut browser, "[name=mode]", "dispatchEvent(new Event('change'))");
+    act(&mut browser, "[name=status]", "value = '404'");
+    act(&mut browser, ".action-dialog .main", "click()");
+    browser.wait_for_text("must return 404");
+    hook.expect(&[DOWN, RECOVERED]);
+    node.wait_for("/api/sites/shop.localhost/outages", r#""end":"#);
+    assert_eq!(browser.evaluate("document.querySelectorAll('.outages tbody tr').length"), 1);
+}

@@ -1,0 +1,22 @@
+//! The rule that decides whether a site is down (docs/reference/monitoring.md).
+//!
+//! [`decide`] is a pure function of two signals, visitors and checks, and of its previous result.
+//! This crate knows no configuration, and reads no clock: times are the caller's milliseconds.
+//!
+//! Start at `rule.rs`.
+//!
+//! - Visitors: `visitor_log.rs` classifies requests, and `visitor_signal.rs` weighs them
+//! - Checks: `check_history.rs`
+//! - The traffic model: `crates/observability/availability/tests/simulation/model.rs`
+
+mod check_history;
+mod rule;
+#[cfg(test)]
+mod tests;
+mod visitor_log;
+mod visitor_signal;
+
+pub use self::check_history::{CheckGrade, CheckHistory};
+pub use self::rule::{CheckSignal, Decision, Signals, decide};
+pub use self::visitor_log::{Outcome, Sample, SampledRequest, VisitorLog};
+pub use self::visitor_signal::VisitorSignal;

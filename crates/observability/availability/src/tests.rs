@@ -1,0 +1,106 @@
+use telemetry::visits::VisitRequest;
+
+use super::CheckGrade::{Broken, ClientError, Success, Unsupported};
+use super::*;
+
+/// Repeats each phase's requests every two seconds, for its number of seconds. Returns whether the
+/// site is down at the end. A request is a client, a URL (uppercase for an asset), and a status,
+/// or `?` if it is abandoned after 12 seconds, or `~` if it then succeeds.
+fn is_down(phases: &[(u64, &str)]) -> bool {
+    let mut log = VisitorLog::default();
+    let mut decision = Decision::default();
+    let rounds = phases
+        .iter()
+        .flat_map(|(seconds, requests)| std::iter::repeat_n(requests, *seconds as usize / 2));
+    for (requests, now_ms) in rounds.zip((10_000..).step_by(2000)) {
+        for word in requests.split_whitespace() {
+            let name = word.as_bytes()[1];
+            let request = VisitRequest {
+                client: word.as_bytes()[0].into(),
+                url: name.into(),
+                pattern: name.into(),
+                is_read: true,
+                is_home: name == b'/',
+                is_auxiliary: name.is_ascii_uppercase(),
+                ..VisitRequest::default()
+            };
+            let outcome =
+                word[2..].replace('~', "200").parse().map_or(Outcome::Abandoned, Outcome::Status);
+            let started_ms = now_ms - if word.ends_with(['?', '~']) { 12_000 } else { 0 };
+            log.record(&SampledRequest {
+                request,
+                outcome,
+                started_ms,
+                ended_ms: now_ms,
+                is_counterexample: false,
+            });
+        }
+        let samples = log.samples(std::iter::empty(), None);
+        decision =
+            decide(&decision, Signals { now_ms, delay_ms: 30_000, samples, ..Signals::default() });
+    }
+    decision.failing_since_ms.is_some()
+}
+
+const WORKING: (u64, &str) = (20, "1/200 1a200 1b200 1c200");
+
+#[test]
+fn assets_neither_hide_nor_end_an_outage() {
+    assert!(is_down(&[WORKING, (40, "1/500 1A200 1B200 1C200")]));
+    assert!(is_down(&[WORKING, (40, "1/500 2a500"), (60, "3R200")]));
+    assert!(!is_down(&[WORKING, (40, "1/500 2a500"), (2, "3a200"), (10, "")]));
+}
+
+#[test]
+fn one_client_or_url_is_discounted_only_if_it_stops_or_others_succeed() {
+    assert!(is_down(&[WORKING, (40, "1a500 1b500")]));
+    assert!(is_down(&[WORKING, (40, "1a500 2a500")]));
+    assert!(is_down(&[WORKING, (40, "1/200 1a500 1b500 1c500")]));
+    assert!(!is_down(&[WORKING, (40, "1a500 1b500"), (10, "")]));
+    assert!(!is_down(&[WORKING, (90, "1a500 1b500 1c500 2/200")]));
+    assert!(!is_down(&[WORKING, (90, "1x500 2x500 3x500 1/200")]));
+}
+
+#[test]
+fn an_outage_begins_at_half_of_the_requests_and_ends_below_a_quarter() {
+    let third = (120, "1a500 2b200 3c200 2b500 3a200 1c200 3c500 1b200 2a200");
+    assert!(!is_down(&[WORKING, third]));
+    assert!(is_down(&[WORKING, (40, "1a500 2b500"), third]));
+    assert!(!is_down(&[WORKING, (20, "1a500 2b500")]));
+}
+
+#[test]
+fn waits_and_404s_count_only_where_they_are_unusual() {
+    assert!(is_down(&[WORKING, (12, ""), (40, "1a?")]));
+    assert!(is_down(&[WORKING, (12, ""), (40, "1a~ 1b~ 1c~")]));
+    assert!(!is_down(&[WORKING, (12, ""), (90, "1a~ 2a?")]));
+    assert!(!is_down(&[WORKING, (90, "1x? 2x?")]));
+    assert!(is_down(&[WORKING, (40, "1a404 1b404 1c404")]));
+    assert!(!is_down(&[WORKING, (90, "1a404 1x404 1y404 1z404")]));
+}
+
+fn checked(grades: &[CheckGrade], signals: Signals) -> Decision {
+    let mut history = CheckHistory::default();
+    grades.iter().for_each(|grade| history.record(*grade, 0));
+    decide(&Decision::default(), Signals { check: Some(history), ..signals })
+}
+
+#[test]
+fn only_a_check_that_has_never_passed_is_outranked() {
+    let visited = || Signals { has_served: true, ..Signals::default() };
+    assert_eq!(checked(&[Broken; 3], visited()).check, CheckSignal::Outranked);
+    assert_eq!(checked(&[Broken; 3], Signals::default()).check, CheckSignal::Failing);
+    assert_eq!(checked(&[Unsupported; 3], Signals::default()).check, CheckSignal::Unsupported);
+    assert_eq!(checked(&[Success, Broken, Broken], visited()).check, CheckSignal::Retrying);
+    assert_eq!(
+        checked(&[Success, ClientError, ClientError, ClientError], visited()).check,
+        CheckSignal::Failing
+    );
+}
+
+#[test]
+fn a_404_after_a_restart_resolves_no_alert() {
+    let alerted = || Signals { has_open_alert: true, ..Signals::default() };
+    assert!(checked(&[ClientError], alerted()).is_in_doubt);
+    assert!(!checked(&[Success], alerted()).is_in_doubt);
+}

@@ -1,0 +1,92 @@
+//! Feeds seeded site-days through the real sampler, rule and alert tracker, with default timings.
+//!
+//! `SIMULATION_SEEDS=0..10000` selects the days. `cargo xtask simulate` sets it.
+
+mod model;
+mod node;
+
+use self::model::{DAY, Site};
+use self::node::Node;
+
+#[derive(Default)]
+struct Totals {
+    /// Seconds until the message, for the outages of checked or visited sites.
+    delays: Vec<u64>,
+    /// The outages of other sites, and how many of them were reported.
+    other_count: usize,
+    other_reported_count: usize,
+    false_alarms: Vec<String>,
+    violations: Vec<String>,
+}
+
+#[test]
+fn outages_are_reported_once_and_healthy_sites_stay_silent() {
+    let seeds = std::env::var("SIMULATION_SEEDS").unwrap_or_else(|_| "0..200".to_owned());
+    let (first, end) = seeds.split_once("..").expect("a range");
+    let range = first.parse::<u64>().expect("a seed")..end.parse().expect("a seed");
+    let mut totals = Totals::default();
+    range.clone().for_each(|seed| run_day(seed, &mut totals));
+    let Totals { mut delays, other_count, other_reported_count, false_alarms, violations } = totals;
+    delays.sort_unstable();
+    violations.iter().chain(&false_alarms).for_each(|line| eprintln!("{line}"));
+    println!(
+        "seeds {seeds}: {} outages of checked or visited sites, reported after {} s in the median and {} s at most; \
+         {other_reported_count} of {other_count} other outages reported; {} false alarms; {} violations",
+        delays.len(),
+        delays.get(delays.len() / 2).unwrap_or(&0),
+        delays.last().unwrap_or(&0),
+        false_alarms.len(),
+        violations.len(),
+    );
+    assert!(violations.is_empty());
+    assert!(false_alarms.len() <= range.count() / 1000);
+}
+
+fn run_day(seed: u64, totals: &mut Totals) {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let site = Site::generate(&mut random);
+    let mut node = Node::new(&site);
+    let mut requests = Vec::new();
+    let mut visits = Vec::new();
+    for time in 60..DAY {
+        if site.add_requests(time, &mut random, &mut requests) {
+            visits.push(time);
+        }
+        requests.drain(..).for_each(|request| node.receive(request, &mut random));
+        node.advance(time);
+    }
+    let describe = |problem: &str| {
+        format!("seed {seed}: {problem}; messages at {:?}; {site:?}", node.messages)
+    };
+    let outage = site.outage.as_ref().map(|(period, _)| period);
+    let (alerts, false_alarms): (Vec<_>, Vec<_>) = node.messages.chunks(2).partition(|alert| {
+        outage.is_some_and(|period| (period.start..period.end + 120).contains(&alert[0]))
+    });
+    totals.false_alarms.extend(false_alarms.iter().map(|_| describe("false alarm")));
+    let Some(outage) = outage else { return };
+    // A visited site has a page view at least every 15 seconds of the first two minutes.
+    let is_visited = (outage.start..outage.start + 105).all(|time| {
+        visits
+            .get(visits.partition_point(|visit| *visit < time))
+            .is_some_and(|visit| *visit < time + 15)
+    });
+    if site.check.is_none() && !is_visited {
+        totals.other_count += 1;
+        totals.other_reported_count += usize::from(!alerts.is_empty());
+        if alerts.len() > 1
+            || alerts.iter().any(|alert| alert.get(1).is_some_and(|time| *time < outage.end))
+        {
+            totals.false_alarms.push(describe("false recovery"));
+        }
+        return;
+    }
+    match alerts[..] {
+        [[raised, resolved]]
+            if *raised <= outage.start + 120
+                && (outage.end..outage.end + 300).contains(resolved) =>
+        {
+            totals.delays.push(raised - outage.start)
+        }
+        _ => totals.violations.push(describe("expected one timely alert and one recovery")),
+    }
+}

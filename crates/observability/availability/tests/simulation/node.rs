@@ -1,0 +1,152 @@
+//! A node that samples, checks, evaluates every two seconds, and polls for alerts every five.
+
+use std::time::Instant;
+
+use alerting::{AlertTimeline, Condition};
+use availability::{
+    CheckGrade, CheckHistory, Decision, Outcome, SampledRequest, Signals, VisitorLog, decide,
+};
+use telemetry::visits::VisitSampler;
+
+use crate::model::{Fault, Site};
+
+pub(crate) struct Node<'a> {
+    site: &'a Site,
+    sampler: VisitSampler,
+    needs_counterexample: bool,
+    in_flight: Vec<SampledRequest>,
+    log: VisitorLog,
+    check: Option<CheckHistory>,
+    next_check: u64,
+    /// The end and the result of the check in flight.
+    running_check: Option<(u64, CheckGrade)>,
+    is_unreachable: bool,
+    decision: Decision,
+    /// Evaluations and polls are skipped from these times on, because they would change nothing.
+    evaluate_until: u64,
+    poll_until: u64,
+    timeline: AlertTimeline,
+    /// Their times. Alerts and recoveries alternate.
+    pub(crate) messages: Vec<u64>,
+}
+
+impl<'a> Node<'a> {
+    pub(crate) fn new(site: &'a Site) -> Self {
+        Self {
+            site,
+            sampler: VisitSampler::default(),
+            needs_counterexample: false,
+            in_flight: Vec::new(),
+            log: VisitorLog::default(),
+            check: None,
+            next_check: 0,
+            running_check: None,
+            is_unreachable: false,
+            decision: Decision::default(),
+            evaluate_until: 120,
+            poll_until: 0,
+            timeline: AlertTimeline::new(Instant::now()),
+            messages: Vec::new(),
+        }
+    }
+
+    pub(crate) fn receive(&mut self, request: SampledRequest, random: &mut fastrand::Rng) {
+        self.is_unreachable = self.refuses(request.started_ms / 1000);
+        let is_failure = !matches!(request.outcome, Outcome::Status(..500));
+        if self.sampler.select(request.started_ms, random.u64(..)).is_some() {
+            self.sampler.charge(request.started_ms);
+            self.needs_counterexample = is_failure;
+            self.in_flight.push(request);
+        } else if !is_failure && std::mem::take(&mut self.needs_counterexample) {
+            self.in_flight.push(SampledRequest { is_counterexample: true, ..request });
+        }
+    }
+
+    pub(crate) fn advance(&mut self, time: u64) {
+        self.run_check(time);
+        if self.is_unreachable && time.is_multiple_of(4) {
+            self.is_unreachable = self.refuses(time);
+        }
+        if time.is_multiple_of(2) {
+            self.evaluate(time);
+        }
+        if self.has_open_alert() || self.decision.failing_since_ms.is_some() {
+            self.poll_until = time + 60;
+        }
+        if time.is_multiple_of(5) && time < self.poll_until {
+            let condition = match self.decision.failing_since_ms {
+                Some(_) => Condition::Failing,
+                None if self.decision.is_in_doubt => Condition::Unknown,
+                None => Condition::Recovered,
+            };
+            if self.timeline.poll(time * 1000, condition) != self.has_open_alert() {
+                self.messages.push(time);
+            }
+        }
+    }
+
+    fn evaluate(&mut self, time: u64) {
+        let now_ms = time * 1000;
+        let as_waiting = |request: &SampledRequest| SampledRequest {
+            outcome: Outcome::Waiting,
+            ended_ms: now_ms,
+            ..*request
+        };
+        let mut has_news =
+            self.is_unreachable || self.check.is_some_and(|history| history.failure_count > 0);
+        while let Some(position) =
+            self.in_flight.iter().position(|request| request.ended_ms <= now_ms)
+        {
+            let finished = self.in_flight.remove(position);
+            has_news |= self.log.record(&finished);
+        }
+        if has_news
+            || self
+                .in_flight
+                .iter()
+                .any(|request| self.log.classify(&as_waiting(request)).is_some())
+        {
+            self.evaluate_until = time + 10;
+        }
+        if time < self.evaluate_until.max(self.poll_until) {
+            let signals = Signals {
+                now_ms,
+                delay_ms: 30_000,
+                samples: self.log.samples(self.in_flight.iter().map(as_waiting), None),
+                has_served: self.log.has_served(),
+                check: self.check,
+                passes_health_check: false,
+                is_unreachable: self.is_unreachable,
+                has_open_alert: self.has_open_alert(),
+            };
+            self.decision = decide(&self.decision, signals);
+        }
+    }
+
+    fn run_check(&mut self, time: u64) {
+        let Some(usual) = self.site.check else { return };
+        if self.running_check.is_none() && time >= self.next_check {
+            self.is_unreachable = self.refuses(time);
+            self.running_check = Some(match self.site.fault(time) {
+                None => (time, usual),
+                Some((Fault::Hang, end)) if end < time + 5 => (end, usual),
+                Some((Fault::Hang, _)) => (time + 5, CheckGrade::Broken),
+                Some((Fault::NotFound, _)) => (time, CheckGrade::ClientError),
+                Some(_) => (time, CheckGrade::Broken),
+            });
+        }
+        if let Some((_, grade)) = self.running_check.take_if(|(end, _)| *end <= time) {
+            let history = self.check.get_or_insert_default();
+            history.record(grade, time * 1000);
+            self.next_check = time + history.retry_delay().map_or(30, |delay| delay.as_secs());
+        }
+    }
+
+    fn refuses(&self, time: u64) -> bool {
+        matches!(self.site.fault(time), Some((Fault::Refused, _)))
+    }
+
+    fn has_open_alert(&self) -> bool {
+        self.messages.len() % 2 == 1
+    }
+}

@@ -1,0 +1,262 @@
+//! Gathers a router's signals for the rule in `availability`, and words its decision.
+
+use std::sync::Arc;
+
+use availability::{CheckGrade, CheckHistory, CheckSignal, Decision, Signals, VisitorSignal};
+use config::dynamic::{AccessRestriction, Middleware, SiteCheckMode};
+use telemetry::visits::hash_host;
+
+use super::StatusEvaluator;
+use crate::check_verdict::{MAINTENANCE, UNREACHABLE};
+use crate::indexed_router::IndexedRouter;
+use crate::site_index::Site;
+use crate::upstream::{CHECK_RESULT_TTL, health_checked_servers};
+use crate::verdict::{State, Verdict};
+use crate::visit_outcome::failure_verdict;
+use crate::visitors::VisitorDetails;
+
+/// A router's result in the last check.
+struct LastCheck {
+    verdict: Arc<Verdict>,
+    history: Option<CheckHistory>,
+}
+
+impl StatusEvaluator<'_> {
+    /// Returns the verdicts on the way from the listener to the upstream.
+    pub(super) fn path_verdicts(
+        &self,
+        router: &IndexedRouter,
+        site: Option<&Site>,
+    ) -> Vec<Arc<Verdict>> {
+        let loss = site.and_then(|site| self.routes(site)?.losses.get(&router.name).cloned());
+        let mut upstream = self.upstream_verdict(router);
+        // Sablier stops idle servers, so only visitors can show an outage.
+        if self.has_middleware(router, |settings| settings.site_check_mode() == SiteCheckMode::Stop)
+        {
+            excuse(&mut upstream);
+        }
+        // The servers' own status is newer, but only the check knows whether the others work.
+        let check = site.and_then(|site| self.last_check(router, site)).filter(
+            |LastCheck { verdict, .. }| {
+                verdict.code != UNREACHABLE
+                    || loss.is_some()
+                    || upstream.code == UNREACHABLE && verdict.state > upstream.state
+            },
+        );
+        let mut signals =
+            site.map(|site| self.check_signals(router, site, check.as_ref())).unwrap_or_default();
+        signals.is_unreachable |= loss.is_none() && upstream.state == State::Error;
+        let (decision, details) = self.decide(router, site, signals);
+        let check = check.map(|check| check.into_verdict(decision.check));
+        if let Some(loss) = loss {
+            return [loss].into_iter().chain(check).collect();
+        }
+
+        let has_passed = check.as_ref().is_some_and(|verdict| verdict.state == State::Ok);
+        let is_in_maintenance =
+            check.as_ref().map_or(details.is_in_maintenance, |verdict| verdict.code == MAINTENANCE)
+                || router.is_in_maintenance(&self.state.runtime);
+        let mut all = Vec::from_iter(is_in_maintenance.then(|| Arc::new(Verdict::maintenance())));
+        all.extend((upstream.state != State::Unchecked || !has_passed).then_some(upstream));
+        // Other evidence can show what a check could not.
+        all.extend(check.filter(|verdict| {
+            verdict.state != State::Unchecked
+                || decision.check != CheckSignal::Outranked && !self.is_serving(router)
+        }));
+        let known = all.iter().chain(&router.config_problem).map(|verdict| verdict.state).max();
+        let visitors = self.visitor_verdict(router, &decision, &details);
+        all.extend(visitors.filter(|verdict| Some(verdict.state) > known).map(Arc::new));
+        let needs_auth = !router.is_https_redirect
+            && router.descendants.is_empty()
+            && self.has_middleware(router, Middleware::needs_auth_service);
+        if needs_auth && !has_passed && !self.is_serving(router) {
+            let cause = "No recent check or request shows that the authentication service works.";
+            all.push(Arc::new(Verdict::new(State::Unchecked, "auth-unchecked", cause)));
+        }
+
+        let denies_all = |settings: &Middleware| {
+            settings.kind() == "respond"
+                && settings.access_restriction() == AccessRestriction::Known
+        };
+        if is_in_maintenance || self.has_middleware(router, denies_all) {
+            all.iter_mut().for_each(excuse);
+        }
+        if let Some(since_ms) = decision.failing_since_ms {
+            let since = self.probes.visitors.to_wall_time(since_ms);
+            for verdict in all.iter_mut().filter(|verdict| verdict.state == State::Error) {
+                *verdict = Arc::new(Verdict::clone(verdict).with_time(since));
+            }
+        }
+        all
+    }
+
+    /// Returns the results of the last check, as the rule has last weighed them.
+    pub(crate) fn check_verdicts(&self, site: &Site) -> Vec<Arc<Verdict>> {
+        let verdict = |router: &Arc<IndexedRouter>| {
+            let check = self.last_check(router, site)?;
+            let decision = self.probes.visitors.last_decision(&router.subject(), &site.hostname);
+            Some(check.into_verdict(decision.unwrap_or_default().check))
+        };
+        site.routers.iter().filter_map(verdict).collect()
+    }
+
+    /// Returns the signals that all subjects of alerts have.
+    pub(crate) fn with_alert_signals(&self, subject: &str, signals: Signals) -> Signals {
+        Signals {
+            delay_ms: self.state.static_configuration.alerts.delay.as_std().as_millis() as u64,
+            has_open_alert: self.probes.has_open_alert(subject),
+            ..signals
+        }
+    }
+
+    fn decide(
+        &self,
+        router: &IndexedRouter,
+        site: Option<&Site>,
+        signals: Signals,
+    ) -> (Decision, VisitorDetails) {
+        let hostname = site.map_or("", |site| &site.hostname);
+        let signals =
+            self.with_alert_signals(router.alert_subject().as_deref().unwrap_or(hostname), signals);
+        let is_one_of_many =
+            router.is_host_bound && router.hostnames.len() > 1 && !hostname.contains('*');
+        self.probes.visitors.decide(
+            router.subject(),
+            hostname,
+            is_one_of_many.then(|| hash_host(hostname)),
+            signals,
+        )
+    }
+
+    fn check_signals(
+        &self,
+        router: &IndexedRouter,
+        site: &Site,
+        check: Option<&LastCheck>,
+    ) -> Signals {
+        let Some(LastCheck { verdict, history }) = check else {
+            // A parent is checked through its children.
+            let children = router
+                .descendants
+                .iter()
+                .filter_map(|name| self.last_check(self.index.router(name)?, site)?.history);
+            let passed_before = children.filter(|history| history.best > CheckGrade::Unsupported);
+            return Signals {
+                check: passed_before.max_by_key(|history| (history.failure_count, history.latest)),
+                ..Signals::default()
+            };
+        };
+        let has_failed = verdict.state == State::Error;
+        // Visitors may use only one of several routers to the same application.
+        let mut equivalent = site.routers.iter().filter(|other| {
+            router.is_https_redirect || other.settings.service == router.settings.service
+        });
+        // Neither an old session nor a health check shows that a login or a redirect works.
+        let is_upstream = has_failed && verdict.code == "upstream-failing";
+        Signals {
+            check: *history,
+            is_unreachable: has_failed && verdict.code == UNREACHABLE,
+            has_served: is_upstream
+                && equivalent
+                    .clone()
+                    .any(|other| self.probes.visitors.has_served(&other.subject())),
+            passes_health_check: is_upstream
+                && equivalent.any(|other| {
+                    health_checked_servers(other)
+                        .any(|server| server.endpoint.outcomes.probe_passed_at().is_some())
+                }),
+            ..Signals::default()
+        }
+    }
+
+    fn visitor_verdict(
+        &self,
+        router: &IndexedRouter,
+        decision: &Decision,
+        details: &VisitorDetails,
+    ) -> Option<Verdict> {
+        let (state, percent) = match decision.visitors {
+            VisitorSignal::Failing { percent, .. } => (State::Error, percent),
+            VisitorSignal::Degraded { percent } => (State::Warning, percent),
+            VisitorSignal::Doubtful { .. }
+                if decision.check == CheckSignal::Passing && !decision.is_in_doubt =>
+            {
+                return None;
+            }
+            VisitorSignal::Doubtful { last_failure_ms, .. }
+                if self.state.published_at
+                    > Some(self.probes.visitors.to_wall_time(last_failure_ms)) =>
+            {
+                let cause = "Requests failed before the last configuration change.";
+                return Some(Verdict::new(State::Unchecked, "requests-unchecked", cause));
+            }
+            VisitorSignal::Doubtful { percent, .. } => (State::Warning, percent),
+            VisitorSignal::Silent | VisitorSignal::Working => return None,
+        };
+        Some(failure_verdict(state, percent, details.last_failure.as_ref(), &router.name))
+    }
+
+    /// A failure stays until the next check. Other results end with a change to the router, or
+    /// expire if no check follows.
+    fn last_check(&self, router: &IndexedRouter, site: &Site) -> Option<LastCheck> {
+        let check = self.probes.last_check(&site.hostname)?;
+        let result = check.routers.iter().find(|result| result.router == router.name)?;
+        let is_current =
+            || self.index.routes(site, self.state).visits.iter().any(|visit| result.is_for(visit));
+        let is_fresh = site.is_monitored || check.finished_at.elapsed() < CHECK_RESULT_TTL;
+        (result.history.failure_count > 0 || is_fresh && is_current()).then(|| LastCheck {
+            verdict: Arc::clone(&result.verdict),
+            history: result.is_graded.then_some(result.history),
+        })
+    }
+
+    fn has_middleware(
+        &self,
+        router: &IndexedRouter,
+        matches: impl Fn(&Middleware) -> bool,
+    ) -> bool {
+        router
+            .middlewares
+            .iter()
+            .filter_map(|name| self.state.active_middleware(name))
+            .any(|settings| matches(settings))
+    }
+}
+
+impl LastCheck {
+    fn into_verdict(mut self, signal: CheckSignal) -> Arc<Verdict> {
+        let is_unsupported =
+            self.history.is_some_and(|history| history.latest == CheckGrade::Unsupported);
+        let (state, note) = match signal {
+            _ if self.verdict.state != State::Error || self.verdict.code == UNREACHABLE => {
+                return self.verdict;
+            }
+            CheckSignal::Absent | CheckSignal::Passing | CheckSignal::Failing => {
+                return self.verdict;
+            }
+            CheckSignal::Retrying => (State::Warning, "The check is being repeated."),
+            CheckSignal::Unsupported => {
+                (State::Warning, "The server may not support this request.")
+            }
+            CheckSignal::Outranked if is_unsupported => {
+                (State::Unchecked, "Other requests succeed.")
+            }
+            CheckSignal::Outranked => (State::Warning, "Other requests succeed."),
+        };
+        let verdict = Arc::make_mut(&mut self.verdict);
+        verdict.state = state;
+        verdict.cause = format!("{} {note}", verdict.cause).into();
+        if signal != CheckSignal::Retrying {
+            verdict.fix =
+                Some("If this is normal, set the path or the status of the site's check.".into());
+        }
+        self.verdict
+    }
+}
+
+/// Keeps the cause of a problem that affects no visitor.
+fn excuse(verdict: &mut Arc<Verdict>) {
+    if verdict.is_problem() {
+        Arc::make_mut(verdict).state = State::Unchecked;
+    }
+}

@@ -1,0 +1,201 @@
+//! Collects the sampled requests, and keeps the rule's last decision for each router and hostname.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, SystemTime};
+
+use availability::{Decision, Outcome, SampledRequest, Signals, VisitorLog};
+use control::ControlPlaneState;
+use telemetry::visits::{Visit, VisitFeed, VisitResult, VisitSubject};
+use tokio::sync::Notify;
+
+use crate::lock;
+use crate::visit_outcome::{is_maintenance_page, to_outcome};
+
+pub(crate) struct Visitors {
+    pub(crate) feed: Arc<VisitFeed>,
+    pub(crate) arrived: Arc<Notify>,
+    /// The origin of the rule's times.
+    epoch: Instant,
+    table: Mutex<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    subjects: HashMap<VisitSubject, SubjectState>,
+    generation: u64,
+    has_new_failure: bool,
+}
+
+#[derive(Default)]
+struct SubjectState {
+    log: VisitorLog,
+    in_flight: Vec<Arc<Visit>>,
+    details: VisitorDetails,
+    /// By hostname, which is empty for a subject without one.
+    decisions: Vec<(String, Decision)>,
+}
+
+/// What explains a decision.
+#[derive(Clone, Default)]
+pub(crate) struct VisitorDetails {
+    pub(crate) last_failure: Option<VisitResult>,
+    /// Whether the last visitor got a maintenance page.
+    pub(crate) is_in_maintenance: bool,
+}
+
+impl Visitors {
+    pub(crate) fn new() -> Self {
+        let arrived = Arc::new(Notify::new());
+        let waker = Arc::clone(&arrived);
+        let feed = Arc::new(VisitFeed::new(move || waker.notify_one()));
+        Self { feed, arrived, epoch: Instant::now(), table: Mutex::default() }
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.to_ms(Instant::now())
+    }
+
+    pub(crate) fn to_instant(&self, time_ms: u64) -> Instant {
+        self.epoch + Duration::from_millis(time_ms)
+    }
+
+    pub(crate) fn to_wall_time(&self, time_ms: u64) -> SystemTime {
+        SystemTime::now() - Duration::from_millis(self.now_ms().saturating_sub(time_ms))
+    }
+
+    /// Takes in new visits, and logs those that have ended.
+    pub(crate) fn collect(&self, state: &ControlPlaneState) {
+        let mut table = lock(&self.table);
+        let Table { subjects, generation, has_new_failure } = &mut *table;
+        if state.generation > *generation {
+            *generation = state.generation;
+            subjects.retain(|subject, _| match subject {
+                VisitSubject::Router(name) => state.runtime.routers.contains_key(name),
+                VisitSubject::TcpService(name) => state.runtime.tcp_services.contains_key(name),
+            });
+        }
+        for visit in self.feed.take_all() {
+            subjects.entry(visit.subject.clone()).or_default().in_flight.push(visit);
+        }
+        let now = Instant::now();
+        for subject in subjects.values_mut() {
+            *has_new_failure |= self.advance(subject, state, now);
+        }
+    }
+
+    /// Returns `true` if a request has failed or was overdue since the last call.
+    pub(crate) fn take_news(&self) -> bool {
+        std::mem::take(&mut lock(&self.table).has_new_failure)
+    }
+
+    pub(crate) fn retain_hostnames(&self, exists: impl Fn(&str) -> bool) {
+        for subject in lock(&self.table).subjects.values_mut() {
+            subject.decisions.retain(|(hostname, _)| hostname.is_empty() || exists(hostname));
+        }
+    }
+
+    pub(crate) fn has_served(&self, subject: &VisitSubject) -> bool {
+        lock(&self.table).subjects.get(subject).is_some_and(|state| state.log.has_served())
+    }
+
+    /// Applies the rule to these signals and the visitors. `host` selects those of one hostname.
+    pub(crate) fn decide(
+        &self,
+        subject: VisitSubject,
+        hostname: &str,
+        host: Option<u32>,
+        signals: Signals,
+    ) -> (Decision, VisitorDetails) {
+        let subjects = &mut lock(&self.table).subjects;
+        if signals.check.is_none() && !signals.is_unreachable && !subjects.contains_key(&subject) {
+            return Default::default();
+        }
+        let SubjectState { log, in_flight, details, decisions } =
+            subjects.entry(subject).or_default();
+        let now = Instant::now();
+        let samples = log.samples(self.waiting(in_flight, now), host);
+        let position = decisions
+            .binary_search_by(|(name, _)| name.as_str().cmp(hostname))
+            .unwrap_or_else(|position| {
+                if decisions.is_empty() {
+                    decisions.reserve_exact(1);
+                }
+                decisions.insert(position, (hostname.to_owned(), Decision::default()));
+                position
+            });
+        let decision = &mut decisions[position].1;
+        *decision =
+            availability::decide(decision, Signals { now_ms: self.to_ms(now), samples, ..signals });
+        (*decision, details.clone())
+    }
+
+    pub(crate) fn last_decision(&self, subject: &VisitSubject, hostname: &str) -> Option<Decision> {
+        let table = lock(&self.table);
+        let decisions = &table.subjects.get(subject)?.decisions;
+        Some(decisions[decisions.binary_search_by(|(name, _)| name.as_str().cmp(hostname)).ok()?].1)
+    }
+
+    /// Returns `true` if a request has failed or is overdue.
+    fn advance(&self, subject: &mut SubjectState, state: &ControlPlaneState, now: Instant) -> bool {
+        let SubjectState { log, in_flight, details, .. } = subject;
+        let is_over = |visit: &mut Arc<Visit>| {
+            Arc::get_mut(visit).is_some()
+                || visit.started_at + WAIT_MAX < now
+                || visit.head.get().is_some_and(|(time, _)| *time + BODY_WAIT_MAX < now)
+        };
+        let mut has_failure = false;
+        for visit in Vec::from_iter(in_flight.extract_if(.., is_over)) {
+            let Some((time, head)) = visit.head.get() else { continue };
+            let result = visit.late_failure.get().unwrap_or(head);
+            details.is_in_maintenance = is_maintenance_page(state, result);
+            let Some(outcome) = to_outcome(state, &visit.subject, result) else { continue };
+            let mut sampled = self.to_sampled(&visit, outcome, *time);
+            if matches!(visit.subject, VisitSubject::TcpService(_)) && outcome == Outcome::Cut {
+                // Some protocols have no responses, and others ignore the data of scanners.
+                if !log.has_served() {
+                    continue;
+                }
+                sampled.request.pattern = UNKNOWN_PATTERN;
+            }
+            if log.record(&sampled) {
+                has_failure = true;
+                details.last_failure = Some(result.clone());
+            }
+        }
+        in_flight.drain(..in_flight.len().saturating_sub(IN_FLIGHT_MAX));
+        in_flight.shrink_to_fit();
+        log.evict(self.to_ms(now));
+        has_failure || self.waiting(in_flight, now).any(|request| log.classify(&request).is_some())
+    }
+
+    fn waiting(
+        &self,
+        in_flight: &[Arc<Visit>],
+        now: Instant,
+    ) -> impl Iterator<Item = SampledRequest> {
+        let unanswered = in_flight.iter().filter(|visit| visit.head.get().is_none());
+        unanswered.map(move |visit| self.to_sampled(visit, Outcome::Waiting, now))
+    }
+
+    fn to_sampled(&self, visit: &Visit, outcome: Outcome, end: Instant) -> SampledRequest {
+        SampledRequest {
+            request: visit.request,
+            outcome,
+            started_ms: self.to_ms(visit.started_at),
+            ended_ms: self.to_ms(end),
+            is_counterexample: visit.is_counterexample,
+        }
+    }
+
+    fn to_ms(&self, time: Instant) -> u64 {
+        time.saturating_duration_since(self.epoch).as_millis() as u64
+    }
+}
+
+/// A response whose body takes longer counts by its status.
+const BODY_WAIT_MAX: Duration = Duration::from_secs(25);
+const WAIT_MAX: Duration = Duration::from_secs(600);
+const IN_FLIGHT_MAX: usize = 256;
+/// Differs from that of successful TCP connections.
+const UNKNOWN_PATTERN: u32 = 1;

@@ -1,0 +1,48 @@
+//! The bounded queue of visits from the workers to the control plane.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::visit::Visit;
+
+pub struct VisitFeed {
+    sender: Sender<Arc<Visit>>,
+    /// Workers never take this lock.
+    receiver: Mutex<Receiver<Arc<Visit>>>,
+    length: AtomicUsize,
+    wake_reader: Box<dyn Fn() + Send + Sync>,
+}
+
+impl VisitFeed {
+    /// `wake_reader` is called for the first visit after each [`Self::take_all`].
+    pub fn new(wake_reader: impl Fn() + Send + Sync + 'static) -> Self {
+        let (sender, receiver) = channel();
+        Self {
+            sender,
+            receiver: Mutex::new(receiver),
+            length: AtomicUsize::new(0),
+            wake_reader: Box::new(wake_reader),
+        }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.length.load(Relaxed) >= LENGTH_MAX
+    }
+
+    pub fn take_all(&self) -> Vec<Arc<Visit>> {
+        self.length.store(0, Relaxed);
+        self.receiver.lock().unwrap_or_else(PoisonError::into_inner).try_iter().collect()
+    }
+
+    pub(super) fn push(&self, visit: &Arc<Visit>) {
+        // The feed owns the receiver, so this cannot fail.
+        let _ = self.sender.send(Arc::clone(visit));
+        if self.length.fetch_add(1, Relaxed) == 0 {
+            (self.wake_reader)();
+        }
+    }
+}
+
+const LENGTH_MAX: usize = 4096;
