@@ -23,6 +23,9 @@ pub struct MiddlewareKind {
     pub inspects_raw_request: bool,
     /// Whether it counts or remembers requests, so that site checks must bypass it.
     pub is_stateful: bool,
+    /// Whether it must run after a site's path is chosen: it rewrites the path, watches one
+    /// upstream, or would respond from a cache ahead of the path's own access checks.
+    pub is_per_path: bool,
 }
 
 /// The clients that a middleware allows.
@@ -72,11 +75,11 @@ macro_rules! kinds {
 }
 
 kinds! {
-    add_prefix "addPrefix" AllClients changes_path,
-    strip_prefix "stripPrefix" AllClients changes_path,
-    strip_prefix_regex "stripPrefixRegex" AllClients changes_path,
-    replace_path "replacePath" AllClients changes_path,
-    replace_path_regex "replacePathRegex" AllClients changes_path,
+    add_prefix "addPrefix" AllClients changes_path is_per_path,
+    strip_prefix "stripPrefix" AllClients changes_path is_per_path,
+    strip_prefix_regex "stripPrefixRegex" AllClients changes_path is_per_path,
+    replace_path "replacePath" AllClients changes_path is_per_path,
+    replace_path_regex "replacePathRegex" AllClients changes_path is_per_path,
     // Access depends on its members.
     chain "chain" AllClients,
     ip_white_list "ipWhiteList" Known,
@@ -92,7 +95,7 @@ kinds! {
     forward_auth "forwardAuth" Known,
     in_flight_req "inFlightReq" AllClients is_stateful,
     buffering "buffering" AllClients,
-    circuit_breaker "circuitBreaker" AllClients is_stateful,
+    circuit_breaker "circuitBreaker" AllClients is_stateful is_per_path,
     compress "compress" AllClients may_be_empty,
     pass_tls_client_cert "passTLSClientCert" AllClients,
     retry "retry" AllClients,
@@ -101,8 +104,8 @@ kinds! {
     request_header_modifier "requestHeaderModifier" AllClients,
     response_header_modifier "responseHeaderModifier" AllClients,
     request_redirect "requestRedirect" AllClients,
-    url_rewrite "URLRewrite" AllClients changes_path,
-    ingress_nginx "ingressNGINX" Known changes_path is_internal,
+    url_rewrite "URLRewrite" AllClients changes_path is_per_path,
+    ingress_nginx "ingressNGINX" Known changes_path is_internal is_per_path,
     respond "respond" AllClients may_be_empty,
     rewrite_location "rewriteLocation" AllClients,
     replace_text "replaceText" AllClients,
@@ -114,7 +117,7 @@ kinds! {
     ldap "ldap" Known,
     api_key "apiKey" Known,
     hmac "hmac" Known,
-    http_cache "httpCache" AllClients is_stateful may_be_empty is_cache,
+    http_cache "httpCache" AllClients is_stateful may_be_empty is_cache is_per_path,
     // Filters by request content, like `filterRequest`.
     waf "waf" Most may_be_empty inspects_raw_request,
     browser_check "browserCheck" Most may_be_empty,
@@ -136,8 +139,8 @@ kinds! {
     maintenance "maintenance" AllClients,
     modsecurity "modsecurity" Most,
     // WebAssembly guests and unknown plugins are opaque, and many of them authenticate.
-    wasm "wasm" Known changes_path,
-    plugin "plugin" Known changes_path,
+    wasm "wasm" Known changes_path is_per_path,
+    plugin "plugin" Known changes_path is_per_path,
 }
 
 impl Middleware {
@@ -180,6 +183,49 @@ impl Middleware {
     /// Returns `true` if some paths are exempt from its authentication.
     pub fn has_public_paths(&self) -> bool {
         self.oidc.as_ref().is_some_and(|it| !it.public_paths.is_empty())
+    }
+
+    /// Returns the request headers in which a login names the user. A route that skips the login
+    /// must remove them. `None` means that this is no such login, or that a regex selects them.
+    pub fn identity_headers(&self) -> Option<Vec<&str>> {
+        let mut names: Vec<&str> = Vec::new();
+        if let Some(basic) = &self.basic_auth {
+            names.push(&basic.header_field);
+        } else if let Some(digest) = &self.digest_auth {
+            names.push(&digest.header_field);
+        } else if let Some(ldap) = &self.ldap {
+            names.extend(ldap.forward_username.then_some(&*ldap.forward_username_header));
+            if ldap.forward_entry {
+                names.extend(["Ldap-Extra-Attr-Dn", "Ldap-Extra-Attr-Cn"]);
+            }
+        } else if let Some(oidc) = &self.oidc {
+            names.extend(oidc.forward_headers.keys().map(String::as_str));
+            names.extend(oidc.headers.iter().map(|header| header.name.as_str()));
+        } else {
+            let forward = self.forward_auth.as_ref()?;
+            if !forward.auth_response_headers_regex.is_empty() {
+                return None;
+            }
+            names.extend(forward.auth_response_headers.iter().map(String::as_str));
+        }
+        names.retain(|name| !name.is_empty());
+        Some(names)
+    }
+
+    /// Returns the [`Self::identity_headers`] that a client could send through a route with these
+    /// middlewares, in any spelling.
+    pub fn forgeable_headers(&self, route: &[&Self]) -> Option<Vec<&str>> {
+        let mut headers = self.identity_headers()?;
+        let mut filters = route.iter().filter_map(|settings| settings.filter_request.as_ref());
+        if filters.any(|filter| filter.drop_aliases) {
+            // The filter leaves only the spelling with hyphens.
+            let is_separator = |character: char| !character.is_ascii_alphanumeric();
+            let setters = route.iter().filter_map(|settings| settings.headers.as_ref());
+            for set in setters.flat_map(|setter| setter.custom_request_headers.keys()) {
+                headers.retain(|name| !name.replace(is_separator, "-").eq_ignore_ascii_case(set));
+            }
+        }
+        Some(headers)
     }
 
     /// Returns `true` if it allows requests only while an external service works.
@@ -250,6 +296,7 @@ const DEFAULT_KIND: MiddlewareKind = MiddlewareKind {
     is_cache: false,
     inspects_raw_request: false,
     is_stateful: false,
+    is_per_path: false,
 };
 
 #[cfg(test)]
@@ -271,6 +318,13 @@ mod tests {
             assert_eq!(middleware.kinds().count(), 1);
         }
         assert_eq!(named("nothing").expect("an empty one").kind(), "");
+    }
+
+    #[test]
+    fn path_rewrites_and_caches_run_per_path() {
+        for kind in MIDDLEWARE_KINDS.iter().filter(|kind| kind.changes_path || kind.is_cache) {
+            assert!(kind.is_per_path, "{}", kind.name);
+        }
     }
 
     #[test]
