@@ -8,6 +8,7 @@ mod merge;
 mod object_id;
 mod qualified_objects;
 mod site_paths;
+mod site_roles;
 mod static_inputs;
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,10 @@
 //! Gives a site's paths the protection that they do not get from a parent router.
 //!
-//! The site form writes paths as children of the site's router, beside a child `<site>-other-paths`
-//! with the main service. Protection that is added to that child or its service would miss the
-//! paths. So would any protection in a file whose paths are top-level routers. Routers that the form
-//! did not write are only reported, and behave as in Traefik.
+//! The site form writes paths as children of the site's router, beside a fallback with the main
+//! service. Protection that is added to the fallback or its service would miss the paths. So would
+//! any protection in a file whose paths are top-level routers. Likewise, the protection of a login
+//! router would miss its siblings, although only the exemption may skip anything, and only the
+//! login. Routers that the form did not write are only reported, and behave as in Traefik.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,15 +12,15 @@ use std::sync::Arc;
 use config::dynamic::{ObjectChange, ObjectMap, Router};
 use routing::compile::effective_priority;
 use routing::qualify;
-use routing::rule::{Rule, RuleSyntax};
 
+use super::site_roles::{FILE, SiteRole, is_from_form, parse_rule, site_by_name, site_names};
 use super::{MergedConfig, StaticInputs};
 
-/// The routers that are named like a site's paths, and the protection that they lack.
+/// The protection that the paths of sites lack.
 #[derive(Clone, Default)]
 pub(crate) struct SitePaths {
     pub(crate) gaps: Vec<ProtectionGap>,
-    /// The input of the last run, and the routers with such names in it.
+    /// The input of the last run, and the children and top-level paths in it.
     configured: ObjectMap<Arc<Router>>,
     candidates: ObjectMap<Arc<Router>>,
 }
@@ -44,45 +45,53 @@ impl SitePaths {
         let mut routers = merged.routers.clone();
         let before = std::mem::replace(&mut self.configured, routers.clone());
         for ObjectChange { name, new, .. } in before.diff(&merged.routers, Arc::ptr_eq) {
-            if name.ends_with(FILE) && (name.contains(PATH) || name.contains(FALLBACK)) {
-                self.candidates.set(name, new.cloned());
+            let candidate = new.filter(|router| {
+                !router.parent_refs.is_empty() || SiteRole::of(name, router).is_some()
+            });
+            if candidate.is_some() || self.candidates.get(name).is_some() {
+                self.candidates.set(name, candidate.cloned());
             }
         }
-        let fallbacks = self
-            .candidates
-            .iter()
-            .filter(|it| it.0.contains(FALLBACK) && split_rule(it.1).is_none());
-        let fallbacks: HashMap<_, _> =
-            fallbacks.filter_map(|(_, it)| Some((only_parent(it)?, it))).collect();
-        self.gaps.clear();
-        for (name, path) in
-            self.candidates.iter().filter(|it| it.0.contains(PATH) && split_rule(it.1).is_some())
-        {
-            let found = match only_parent(path) {
-                Some(site) => fallbacks.get(&site).map(|main| (site, *main)),
-                None => name.match_indices(PATH).find_map(|(at, _)| {
-                    let site = [&name[..at], FILE].concat();
-                    let main = merged.routers.get(&site)?;
-                    may_share_hostname(main, path).then_some((site, main))
-                }),
-            };
-            let Some((site, main)) = found else { continue };
-            let mut protected = Router::clone(path);
-            let mut settings = inherit_middlewares(&mut protected, main, merged, inputs);
-            settings.extend(
-                inherit_conditions(&mut protected, main, inputs).into_iter().map(str::to_owned),
-            );
-            let is_enforced = is_from_form(path, main);
-            if is_enforced && protected != **path {
-                routers.insert(name.clone(), protected.into());
+        let mut by_role = HashMap::new();
+        for (name, router) in &self.candidates {
+            if let Some(role) = SiteRole::of(name, router) {
+                by_role.insert((role, parents(name, router)), router);
             }
-            let gap = |setting| ProtectionGap {
-                site: site.clone(),
-                path: name.clone(),
-                setting,
-                is_enforced,
+        }
+        self.gaps.clear();
+        for (name, path) in &self.candidates {
+            let role = SiteRole::of(name, path);
+            let parents = parents(name, path);
+            let sibling = |role, parents: &[String]| {
+                by_role.get(&(role, parents.to_vec())).map(|main| (parents[0].clone(), *main))
             };
-            self.gaps.extend(settings.into_iter().map(gap));
+            let mut mains = Vec::from_iter(match role {
+                Some(SiteRole::Login) => continue,
+                Some(SiteRole::Path) if parents.is_empty() => {
+                    site_by_name(&merged.routers, name, path)
+                }
+                Some(SiteRole::Path) => sibling(SiteRole::Fallback, &parents),
+                _ => None,
+            });
+            mains.extend(parents.chunks(1).filter_map(|parent| sibling(SiteRole::Login, parent)));
+            for (site, main) in mains {
+                let mut protected = Router::clone(routers.get(name).unwrap_or(path));
+                let mut settings = inherit_middlewares(name, &mut protected, main, merged, inputs);
+                settings.extend(
+                    inherit_conditions(&mut protected, main, inputs).into_iter().map(str::to_owned),
+                );
+                let is_enforced = is_from_form(path, main);
+                if is_enforced && protected != **path {
+                    routers.insert(name.clone(), protected.into());
+                }
+                let gap = |setting| ProtectionGap {
+                    site: site.clone(),
+                    path: name.clone(),
+                    setting,
+                    is_enforced,
+                };
+                self.gaps.extend(settings.into_iter().map(gap));
+            }
         }
         routers
     }
@@ -95,27 +104,28 @@ pub(crate) fn inherits_protection(
     main_name: &str,
     main: &Router,
 ) -> bool {
-    let is_main = |main_name: &str| match path.parent_refs.is_empty() {
-        true => name.strip_prefix(main_name).is_some_and(|it| it.starts_with(PATH)),
-        false => name.contains(PATH) && main_name.contains(FALLBACK),
+    let is_related = match (SiteRole::of(name, path), SiteRole::of(main_name, main)) {
+        (Some(SiteRole::Path), _) if path.parent_refs.is_empty() => {
+            site_names(name).any(|site| site == main_name)
+        }
+        (Some(SiteRole::Path), Some(SiteRole::Fallback)) | (_, Some(SiteRole::Login)) => true,
+        _ => false,
     };
-    name.ends_with(FILE)
-        && main_name.strip_suffix(FILE).is_some_and(is_main)
-        && split_rule(path).is_some()
-        && is_from_form(path, main)
+    is_related && is_from_form(path, main)
 }
 
 /// Adds the access checks of the main router and its service, and describes the added ones.
 fn inherit_middlewares(
+    path_name: &str,
     path: &mut Router,
     main: &Router,
     merged: &MergedConfig,
     inputs: &StaticInputs<'_>,
 ) -> Vec<String> {
-    let [present, wanted] = [&*path, main].map(|router| {
-        let name = qualify(&router.service, FILE);
+    let [present, wanted] = [(path_name, &*path), (FILE, main)].map(|(owner, router)| {
+        let name = qualify(&router.service, owner);
         let service = merged.configuration.http.services.get(&*name);
-        let mut names = merged.flatten_chain(FILE, &router.middlewares);
+        let mut names = merged.flatten_chain(owner, &router.middlewares);
         names.extend(
             service.into_iter().flat_map(|it| merged.flatten_chain(&name, &it.middlewares)),
         );
@@ -124,15 +134,29 @@ fn inherit_middlewares(
     let model = inputs.compile_input(&merged.configuration).protection_model();
     let is_missing =
         |name: &&String| !present.contains(name) && model.middleware_restricts_access(name);
-    let missing = Vec::from_iter(wanted.iter().filter(is_missing));
+    let is_exemption = SiteRole::of(path_name, path) == Some(SiteRole::Exemption);
+    let forgeable = |name: &str| {
+        let middlewares = &merged.configuration.http.middlewares;
+        let login = middlewares.get(name).filter(|_| is_exemption)?;
+        let route = present.iter().filter_map(|name| middlewares.get(name));
+        login.forgeable_headers(&Vec::from_iter(route.map(|settings| &**settings)))
+    };
+    let mut missing = Vec::from_iter(wanted.iter().filter(is_missing));
+    missing.retain(|name| forgeable(name).is_none_or(|headers| !headers.is_empty()));
     if !missing.is_empty() {
-        path.middlewares = merged.flatten_chain(FILE, &path.middlewares);
+        path.middlewares = merged.flatten_chain(path_name, &path.middlewares);
         // A check may depend on an earlier middleware, such as one that finds the client's address.
         let at =
             path.middlewares.iter().zip(&wanted).take_while(|(one, other)| one == other).count();
         path.middlewares.splice(at..at, missing.iter().copied().cloned());
     }
-    missing.iter().map(|name| format!("the middleware {name:?}")).collect()
+    let describe = |name: &&String| match forgeable(name) {
+        Some(headers) => {
+            format!("the removal of {}, and so needs the login {name:?}", headers.join(", "))
+        }
+        None => format!("the middleware {name:?}"),
+    };
+    missing.iter().map(describe).collect()
 }
 
 /// Limits a path to the requests that the main router would get, and describes the added limits.
@@ -173,52 +197,15 @@ fn inherit_conditions(
     added
 }
 
-/// Recognizes the form's output by a description, which Traefik lacks, or else by the priority that
-/// the form derives from the site's and the length of the path.
-fn is_from_form(path: &Router, main: &Router) -> bool {
-    if !path.parent_refs.is_empty() {
-        return !main.description.is_empty();
-    }
-    let Some((hosts, prefix)) = split_rule(path) else { return false };
-    let hosts = hosts.trim_end_matches(" && ");
-    let hosts = hosts.strip_prefix('(').and_then(|it| it.strip_suffix(')')).unwrap_or(hosts);
-    let length = |text: &str| i64::try_from(text.encode_utf16().count()).unwrap_or(i64::MAX);
-    let base = path.priority.saturating_sub(length(" && PathPrefix(``)") + length(prefix));
-    main.description.starts_with("Monitored site")
-        || base > 0 && base == main.priority
-        || hosts.split(" || ").chain([hosts]).any(|it| base > 0 && base == length(it))
-}
-
-/// For a rule as the form writes it for a path, returns the text before the path, and the path.
-fn split_rule(router: &Router) -> Option<(&str, &str)> {
-    let (start, rest) = router.rule.split_once("`) || PathPrefix(`")?;
-    let (hosts, path) = start.rsplit_once("Path(`")?;
-    rest.strip_prefix(path)?.starts_with("/`)").then(|| (hosts.trim_end_matches('('), path))
-}
-
-fn only_parent(router: &Router) -> Option<String> {
-    let [parent] = &router.parent_refs[..] else { return None };
-    Some(qualify(parent, FILE).into_owned())
+/// Returns the qualified names of a router's parents, sorted.
+fn parents(name: &str, router: &Router) -> Vec<String> {
+    let names = router.parent_refs.iter().map(|parent| qualify(parent, name).into_owned());
+    let mut names = Vec::from_iter(names);
+    names.sort_unstable();
+    names
 }
 
 fn tls_options(router: &Router) -> Option<String> {
     let options = router.tls.as_ref()?.options.as_str();
     Some(qualify(if options.is_empty() { "default" } else { options }, FILE).into_owned())
 }
-
-fn may_share_hostname(site: &Router, path: &Router) -> bool {
-    let hostnames = parse_rule(path).map(|it| it.certificate_names()).unwrap_or_default();
-    let rule = parse_rule(site);
-    let is_shared = |rule: &Rule, host: &String| {
-        rule.host_arguments().contains(host) || rule.may_match_host(host)
-    };
-    hostnames.iter().any(|host| rule.as_ref().is_none_or(|it| is_shared(it, host)))
-}
-
-fn parse_rule(router: &Router) -> Option<Rule> {
-    Rule::parse(&router.rule, RuleSyntax::from_name(&router.rule_syntax)).ok()
-}
-
-const FILE: &str = "@file";
-const PATH: &str = "-path-";
-const FALLBACK: &str = "-other-paths";

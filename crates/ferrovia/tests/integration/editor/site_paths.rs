@@ -66,6 +66,39 @@ fn protection_that_is_added_by_hand_reaches_the_paths() {
     }
 }
 
+/// A site with an exemption for `/api`, whose routers only their marks identify.
+fn gated_site() -> String {
+    let routers = "
+http:
+  routers:
+    r: {rule: Host(`a.test`)}
+    a: {description: Requests that need the login., parentRefs: [r], rule: PathPrefix(`/`), priority: 1, middlewares: [login]}
+    b: {description: Requests that need no login., parentRefs: [r], rule: Path(`/api`), priority: 2}
+    c: {description: Requests that no path takes., parentRefs: [a, b], rule: PathPrefix(`/`), priority: 1, service: s}
+    d: {description: Path of a site., service: s, parentRefs: [b, a], rule: Path(`/api`)}";
+    [routers, &SITE[SITE.find("\n  middlewares:").expect("middlewares")..]].concat()
+}
+
+#[test]
+fn an_exemption_skips_only_a_login_whose_headers_it_removes() {
+    let site = gated_site();
+    let stage = Stage::with_token(&[("r.yml", &site)]);
+    assert_eq!(statuses(&stage), ["401", "200"]);
+    let files = stage.files();
+    for (old, new, expected) in [
+        ("[login]}\n    b", "[closed, login]}\n    b", "503"),
+        ("{users:", "{headerField: X-User, users:", "401"),
+        ("service: s}", "service: guarded}", "401"),
+        ("    d:", "    e: {parentRefs: [r], rule: Path(`/api`), service: s}\n    d:", "401"),
+        ("    login:", "    renamed:", "404"),
+    ] {
+        let text = site.replace(old, new);
+        let answer = stage.apply(json!([{"file": "r.yml", "text": text}]));
+        stage.refused(answer, (422, "findings"), &files);
+        assert_eq!(statuses(&Stage::with_token(&[("r.yml", &text)])), [expected; 2], "{new}");
+    }
+}
+
 #[test]
 fn an_invalid_site_with_a_protected_path_fails_closed() {
     let wide = "http: {routers: {wide: {rule: PathPrefix(`/`), priority: 1, service: s}}}";
