@@ -313,6 +313,20 @@ impl Splice {
     }
 }
 
+/// Joins the removals of consecutive items, which may claim the same blanks.
+fn join_removals(removals: impl Iterator<Item = Splice>) -> Vec<Splice> {
+    let mut joined: Vec<Splice> = Vec::new();
+    for removal in removals {
+        match joined.last_mut() {
+            Some(last) if last.range.end >= removal.range.start => {
+                last.range.end = removal.range.end
+            }
+            _ => joined.push(removal),
+        }
+    }
+    joined
+}
+
 /// Applies non-overlapping splices to `text`.
 fn apply_splices(text: &str, mut splices: Vec<Splice>) -> String {
     splices.sort_by_key(|splice| (splice.range.start, splice.range.end));

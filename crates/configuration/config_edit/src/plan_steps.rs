@@ -1,19 +1,25 @@
 //! Plans the minimal steps for a change, so that unchanged values keep their comments and quoting.
 
+use std::ops::Range;
+
 use config::located_tree::{ConfigTreeNode, ConfigTreeValue};
 use serde_json::{Map, Value as Json};
 
 use super::path::{KeyPathSegment, get_child};
 
-/// An edit at one location of the text.
+/// An edit that parses the text once.
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
     /// Replaces a value.
     Set { path: Vec<KeyPathSegment>, value: Json },
+    /// Replaces scalars with scalars.
+    SetScalars { values: Vec<(Vec<KeyPathSegment>, Json)> },
     /// Adds an entry to a non-empty mapping.
     Add { parent: Vec<KeyPathSegment>, name: String, value: Json },
-    /// Inserts an item into a non-empty list.
-    Insert { parent: Vec<KeyPathSegment>, index: usize, value: Json },
+    /// Inserts items into a non-empty list.
+    Insert { parent: Vec<KeyPathSegment>, index: usize, values: Vec<Json> },
+    /// Removes items that another item follows.
+    RemoveItems { parent: Vec<KeyPathSegment>, range: Range<usize> },
     /// Removes an entry or item that is not the only one.
     Remove { path: Vec<KeyPathSegment> },
 }
@@ -95,7 +101,7 @@ fn plan_add(
             Step::Add { parent, name: name.clone(), value }
         }
         (KeyPathSegment::Index(at), ConfigTreeValue::Sequence(items)) if !items.is_empty() => {
-            Step::Insert { parent, index: *at, value }
+            Step::Insert { parent, index: *at, values: vec![value] }
         }
         _ => Step::Set { path: parent, value: wrap_in_parents(std::slice::from_ref(key), &value) },
     });
@@ -131,6 +137,13 @@ fn plan_value_update(
             plan_list_update(items, path, target, steps);
         }
         _ if super::expected_tree::is_same_value(node, &ConfigTreeNode::from_json(value, "")) => {}
+        (ConfigTreeValue::Scalar(_), Json::String(_) | Json::Number(_) | Json::Bool(_)) => {
+            let change = (path.to_vec(), value.clone());
+            match steps.last_mut() {
+                Some(Step::SetScalars { values }) => values.push(change),
+                _ => steps.push(Step::SetScalars { values: vec![change] }),
+            }
+        }
         _ => steps.push(Step::Set { path: path.to_vec(), value: value.clone() }),
     }
 }
@@ -159,11 +172,17 @@ fn plan_list_update(
     for (at, (item, value)) in old.iter().zip(new).enumerate() {
         plan_value_update(item, &child_path(path, KeyPathSegment::Index(first + at)), value, steps);
     }
-    for (at, value) in new.iter().enumerate().skip(old.len()) {
-        steps.push(Step::Insert { parent: path.to_vec(), index: first + at, value: value.clone() });
-    }
-    for at in (new.len()..old.len()).rev() {
-        steps.push(Step::Remove { path: child_path(path, KeyPathSegment::Index(first + at)) });
+    let index = first + old.len().min(new.len());
+    if new.len() > old.len() {
+        let values = new[old.len()..].to_vec();
+        steps.push(Step::Insert { parent: path.to_vec(), index, values });
+    } else if new.len() < old.len() {
+        // The last one goes alone, because it may take the preceding separator with it.
+        let range = index..first + old.len() - 1;
+        if !range.is_empty() {
+            steps.push(Step::RemoveItems { parent: path.to_vec(), range });
+        }
+        steps.push(Step::Remove { path: child_path(path, KeyPathSegment::Index(index)) });
     }
 }
 

@@ -117,3 +117,33 @@ fn random_edits_take_memory_in_proportion() {
     }
     assert!(made > 20, "only {made} edits were made");
 }
+
+#[test]
+fn a_list_edit_parses_the_file_a_constant_number_of_times() {
+    let styles = [
+        (FileFormat::Yaml, "a:\n  - first # kept\n  - b"),
+        (FileFormat::Yaml, "a:\r\n- first # kept\r\n- b\r\n"),
+        (FileFormat::Yaml, "a: [first, b] # kept\n"),
+        (FileFormat::Toml, "a = ['first', 'b'] # kept\n"),
+        (FileFormat::Toml, "a = [\n  'first', # kept\n  'b',\n]\n"),
+        (FileFormat::Toml, "a = [\n  'first', # kept\n  'b'\n]\n"),
+        (FileFormat::Toml, "[[a]]\nurl = 'first' # kept\n"),
+    ];
+    for (format, text) in styles {
+        let has_tables = text.starts_with("[[");
+        let mut text = text.to_owned();
+        // Appends, inserts, replaces, and removes in the middle and at the end.
+        for numbers in [200..400, 0..400, 1..401, 200..401, 200..202, 0..0] {
+            let names = ["first".to_owned()].into_iter().chain(numbers.map(|at| format!("n{at}")));
+            let items =
+                names.map(|name| if has_tables { json!({"url": name}) } else { json!(name) });
+            let value: Json = items.collect();
+            let mut budget = EditBudget::new(4 * (text.len() + value.to_string().len()));
+            let changes = [set(vec!["a".into()], value)];
+            text =
+                crate::edit_with_budget(&text, "a", format, &DYNAMIC_SCHEMA, &changes, &mut budget)
+                    .unwrap_or_else(|error| panic!("{error}: {text}"));
+            assert!(text.contains("# kept"), "{text}");
+        }
+    }
+}

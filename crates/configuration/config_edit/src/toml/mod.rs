@@ -1,5 +1,6 @@
 //! Applies edit steps to TOML text.
 
+mod remove;
 mod value_spans;
 mod write;
 
@@ -18,7 +19,15 @@ pub(super) fn apply(text: &str, step: &Step) -> Result<String, StepError> {
     let splices = match step {
         Step::Set { path, value } => return page.set(path, value),
         Step::Add { parent, name, value } => page.add_entry(parent, name, value)?,
-        Step::Insert { parent, index, value } => page.insert_item(parent, *index, value)?,
+        Step::SetScalars { values } => {
+            let splices = values.iter().map(|(path, value)| match page.find(path)? {
+                PathTarget::Whole(_, old) | PathTarget::Part(_, _, old) => Ok(replace(old, value)),
+                _ => Err(StepError::unsupported_syntax(0)),
+            });
+            splices.collect::<Result<_, _>>()?
+        }
+        Step::Insert { parent, index, values } => page.insert_items(parent, *index, values)?,
+        Step::RemoveItems { parent, range } => page.remove_items(parent, range.clone())?,
         Step::Remove { path } => page.remove(path)?,
     };
     Ok(apply_splices(text, splices))
@@ -97,13 +106,7 @@ impl TomlEditor<'_> {
             }
             PathTarget::Spread => return self.replace_tables(path, value),
         };
-        let rendered = match (value, &old.content) {
-            (Json::String(text), Content::Scalar(encoding)) => {
-                write::format_string(text, *encoding)
-            }
-            _ => write::format_inline(value),
-        };
-        Ok(apply_splices(self.text, vec![Splice::new(old.range.clone(), rendered)]))
+        Ok(apply_splices(self.text, vec![replace(old, value)]))
     }
 
     /// Replaces tables with a value of another kind.
@@ -179,12 +182,12 @@ impl TomlEditor<'_> {
                     return Err(StepError::unsupported_syntax(value_of.range.start));
                 };
                 let last = entries.last().map(|entry| entry.start..entry.value.range.end);
-                return Ok(self.insert_after(value_of, last, &write::format_pair(name, value)));
+                return Ok(self.insert_after(value_of, last, &[write::format_pair(name, value)]));
             }
             PathTarget::Implied(table, _, keys) => {
                 let pair =
                     format!("{}.{}", write::format_keys(keys), write::format_pair(name, value));
-                return Ok(self.insert_after(table, element_ranges(table).pop(), &pair));
+                return Ok(self.insert_after(table, element_ranges(table).pop(), &[pair]));
             }
             PathTarget::Spread => {}
         }
@@ -269,18 +272,18 @@ impl TomlEditor<'_> {
         })
     }
 
-    fn insert_item(
+    fn insert_items(
         &self,
         parent: &[KeyPathSegment],
         at: usize,
-        value: &Json,
+        values: &[Json],
     ) -> Result<Vec<Splice>, StepError> {
         match self.find(parent)? {
             PathTarget::Whole(_, list) | PathTarget::Part(_, _, list) => {
                 let Content::Array(items) = &list.content else {
                     return Err(StepError::unsupported_syntax(list.range.start));
                 };
-                let rendered = write::format_inline(value);
+                let rendered = Vec::from_iter(values.iter().map(write::format_inline));
                 if at == 0
                     && let Some(first) = items.first()
                 {
@@ -295,17 +298,20 @@ impl TomlEditor<'_> {
                         ),
                         false => ", ".to_owned(),
                     };
-                    return Ok(vec![Splice::insert(start, format!("{rendered}{between}"))]);
+                    return Ok(vec![Splice::insert(start, rendered.join(&between) + &between)]);
                 }
                 let before = at.checked_sub(1).and_then(|at| items.get(at));
                 Ok(self.insert_after(list, before.map(|item| item.range.clone()), &rendered))
             }
             PathTarget::Implied(table, ..) => Err(StepError::unsupported_syntax(table.range.start)),
             PathTarget::Spread => {
-                let Json::Object(entries) = value else {
-                    return Err(StepError::unsupported_syntax(0));
-                };
-                let rendered = write::format_array_table(&key_names(parent), entries);
+                let names = key_names(parent);
+                let tables: Option<Vec<_>> = values
+                    .iter()
+                    .map(|value| Some(write::format_array_table(&names, value.as_object()?)))
+                    .collect();
+                let rendered =
+                    tables.ok_or_else(|| StepError::unsupported_syntax(0))?.join(&String::new());
                 let item = |at: usize| {
                     let path: Vec<KeyPathSegment> =
                         parent.iter().cloned().chain([KeyPathSegment::Index(at)]).collect();
@@ -326,13 +332,14 @@ impl TomlEditor<'_> {
         }
     }
 
-    /// Inserts an item or entry into `container`, after the one at `previous`.
+    /// Inserts items or entries into `container`, after the one at `previous`.
     fn insert_after(
         &self,
         container: &Value,
         previous: Option<Range<usize>>,
-        rendered: &str,
+        elements: &[String],
     ) -> Vec<Splice> {
+        let rendered = elements.join(", ");
         let Some(previous) = previous else {
             let blank = if rendered.contains('=') { " " } else { "" };
             return vec![Splice::new(
@@ -347,6 +354,8 @@ impl TomlEditor<'_> {
         {
             // Use a separate line, like the sibling.
             let blanks = &self.text[start..previous.start];
+            let rendered =
+                elements.join(&format!(",{}{blanks}", line_offsets::line_ending(self.text)));
             let line = format!("{blanks}{rendered}{}", if comma.is_some() { "," } else { "" });
             let mut splices =
                 vec![line_offsets::insert_below(self.text, comma.unwrap_or(previous.end), &[line])];
@@ -371,55 +380,6 @@ impl TomlEditor<'_> {
         }
     }
 
-    fn remove(&self, path: &[KeyPathSegment]) -> Result<Vec<Splice>, StepError> {
-        match self.find(path)? {
-            PathTarget::Whole(statement, _) => Ok(vec![Splice::remove(
-                line_offsets::extend_to_lines(self.text, statement.range.clone()),
-            )]),
-            PathTarget::Part(container, at, _) | PathTarget::Implied(container, at, _) => {
-                Ok(vec![Splice::remove(self.element_range(container, at))])
-            }
-            PathTarget::Spread => {
-                Ok(self.remove_statements(|at| self.statements[at].path.starts_with(path)))
-            }
-        }
-    }
-
-    /// Removes statements, and the text between consecutive removed ones.
-    fn remove_statements(&self, is_removed: impl Fn(usize) -> bool) -> Vec<Splice> {
-        let mut splices: Vec<Splice> = Vec::new();
-        for (at, statement) in self.statements.iter().enumerate().filter(|(at, _)| is_removed(*at))
-        {
-            let lines = line_offsets::extend_to_lines(self.text, statement.range.clone());
-            match splices.last_mut() {
-                Some(last) if is_removed(at - 1) => last.range.end = lines.end,
-                _ => splices.push(Splice::remove(lines)),
-            }
-        }
-        splices
-    }
-
-    /// Returns the byte range of an item or entry, including its comma.
-    fn element_range(&self, container: &Value, at: usize) -> Range<usize> {
-        let ranges = element_ranges(container);
-        let range = &ranges[at];
-        let comma = self.comma_end(range.end);
-        let end = comma.unwrap_or(range.end);
-        let line = line_offsets::line_end(self.text, end);
-        let rest = self.text[end..line].trim();
-        let is_alone = line_offsets::is_first_on_line(self.text, range.start)
-            && line_offsets::line_start(self.text, range.start) > container.range.start
-            && (rest.is_empty() || rest.starts_with('#'));
-        if is_alone {
-            return line_offsets::extend_to_lines(self.text, range.start..end);
-        }
-        match (at.checked_sub(1).and_then(|at| ranges.get(at)), ranges.get(at + 1)) {
-            (_, Some(next)) => range.start..next.start,
-            (Some(before), None) => before.end..range.end,
-            (None, None) => range.start..end,
-        }
-    }
-
     /// Inserts tables after a statement, preceded by a blank line.
     fn insert_tables_after(&self, last: &Statement, rendered: &[String]) -> Splice {
         let lines: Vec<String> = [String::new()].iter().chain(rendered).cloned().collect();
@@ -441,6 +401,15 @@ impl TomlEditor<'_> {
             }
         }
     }
+}
+
+/// Replaces a value. A string keeps its quoting.
+fn replace(old: &Value, value: &Json) -> Splice {
+    let rendered = match (value, &old.content) {
+        (Json::String(text), Content::Scalar(encoding)) => write::format_string(text, *encoding),
+        _ => write::format_inline(value),
+    };
+    Splice::new(old.range.clone(), rendered)
 }
 
 /// Resolves the first keys of a path. Returns the index, the value and the number of keys consumed.

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use self::value_spans::{Document, Entry, Item, Kind, Value};
 use super::path::KeyPathSegment;
 use super::plan_steps::Step;
-use super::{Splice, StepError, apply_splices, line_offsets};
+use super::{Splice, StepError, apply_splices, join_removals, line_offsets};
 
 /// Applies a step to a well-formed text.
 pub(super) fn apply(text: &str, step: &Step) -> Result<String, StepError> {
@@ -21,8 +21,20 @@ pub(super) fn apply(text: &str, step: &Step) -> Result<String, StepError> {
         Step::Add { parent, name, value } => {
             page.add_entry(page.find_collection(&document, parent)?, name, value)
         }
-        Step::Insert { parent, index, value } => {
-            page.insert_item(page.find_collection(&document, parent)?, *index, value)
+        Step::SetScalars { values } => {
+            let mut splices = Vec::new();
+            for (path, value) in values {
+                splices.extend(page.set(&page.find_slot(&document, path)?, value));
+            }
+            splices
+        }
+        Step::Insert { parent, index, values } => {
+            page.insert_items(page.find_collection(&document, parent)?, *index, values)
+        }
+        Step::RemoveItems { parent, range } => {
+            let list = page.find_collection(&document, parent)?;
+            let slots = range.clone().filter_map(|index| child_slot(list, index));
+            join_removals(slots.flat_map(|slot| page.remove(&slot)))
         }
         Step::Remove { path } => page.remove(&page.find_slot(&document, path)?),
     };
@@ -324,17 +336,18 @@ impl YamlEditor<'_> {
         vec![line_offsets::insert_below(self.text, last.end(), &rendered)]
     }
 
-    fn insert_item(&self, container: &Value, at: usize, value: &Json) -> Vec<Splice> {
+    fn insert_items(&self, container: &Value, at: usize, values: &[Json]) -> Vec<Splice> {
         let before = at.checked_sub(1).and_then(|at| child_slot(container, at));
         if container.is_flow() {
-            let rendered = write::format_inline(value, true);
+            let items = values.iter().map(|value| write::format_inline(value, true));
+            let rendered = Vec::from_iter(items).join(", ");
             return vec![match before {
                 Some(before) => Splice::insert(before.end(), format!(", {rendered}")),
                 None => Splice::insert(container.start + 1, format!("{rendered}, ")),
             }];
         }
         let indent = line_offsets::byte_column(self.text, container.start);
-        let items = Json::Array(vec![value.clone()]);
+        let items = Json::Array(values.to_vec());
         let rendered = write::format_block(&items, indent, self.indentation);
         vec![match before {
             Some(before) => line_offsets::insert_below(self.text, before.end(), &rendered),
