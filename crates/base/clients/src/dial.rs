@@ -13,7 +13,7 @@ use http_body_util::Empty;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, UnixStream};
@@ -79,6 +79,23 @@ impl OutboundHttpClient {
             let (address, limit) = (url.to_string(), self.options.connect_timeout);
             Err(HttpRequestError::Timeout { address, phase: "connection", limit })
         })
+    }
+
+    /// Returns the server's certificate after a TLS handshake with these settings. Sends no request.
+    pub async fn server_certificate(
+        &self,
+        settings: &tls::ClientSettings,
+    ) -> Result<Option<CertificateDer<'static>>, HttpRequestError> {
+        let url = &self.base_url;
+        let limit = self.options.connect_timeout;
+        let (config, _) = tls::build_client_config(settings)?;
+        let opened = async { tls_handshake(self.dial(url).await?, config, &url.host, url).await };
+        let stream = timeout(limit, opened).await.map_err(|_| HttpRequestError::Timeout {
+            address: url.to_string(),
+            phase: "TLS handshake",
+            limit,
+        })??;
+        Ok(stream.get_ref().1.peer_certificates().and_then(|chain| chain.first().cloned()))
     }
 
     /// Upgrades a raw connection to TLS after both sides have agreed to (STARTTLS).

@@ -255,7 +255,7 @@ impl Certificate {
 }
 
 impl CertificateInfo {
-    fn new(parsed: &X509Certificate<'_>, leaf: &CertificateDer<'_>) -> Self {
+    pub(crate) fn new(parsed: &X509Certificate<'_>, leaf: &CertificateDer<'_>) -> Self {
         let subject_name = DistinguishedNameParts::new(parsed.subject());
         let common_name = subject_name.common_name.clone();
         let sans: Vec<String> = parsed

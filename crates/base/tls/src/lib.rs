@@ -60,7 +60,8 @@ pub use certificate::{Certificate, CertificateInfo, DistinguishedNameParts, KeyK
 pub use certificates::CertificateStore;
 pub use chain_trust::{ChainTrust, ChainValidation};
 pub use client::{
-    ClientSettings, PemFileSnapshot, build_client_config, clone_with_alpn, pinned_client_config,
+    ClientSettings, PemFileSnapshot, UpstreamPin, build_client_config, clone_with_alpn,
+    pinned_client_config,
 };
 pub use cluster_auth::{
     ClusterKeyring, ClusterPeer, ClusterTlsConfigs, control_node_configs, data_node_config,

@@ -300,3 +300,22 @@ fn protocols_are_offered_as_asked() {
     let (config, _) = build_client_config(&insecure().with_alpn(&["http/1.1"])).unwrap();
     assert_eq!(config.alpn_protocols, [b"http/1.1".to_vec()]);
 }
+
+#[test]
+fn a_pin_accepts_only_its_certificate_under_any_server_name() {
+    for names in [&["nas.lan"][..], &["*.nas.lan"], &["::1"], &[]] {
+        let served = TestCertificate::self_signed(names);
+        let other = TestCertificate::self_signed(names);
+        let chain =
+            crate::trust_store::read_certificates(std::slice::from_ref(&served.certificate));
+        let pin = crate::UpstreamPin::new(&chain.unwrap()[0]).unwrap();
+        let mut settings = pin.client_settings();
+        check(&settings, "127.0.0.1", &served, Ok(()));
+        assert!(dial(&settings, "127.0.0.1", &other).is_err(), "{names:?}");
+
+        // A fingerprint is checked in addition to the chain.
+        settings.root_cas = vec![other.certificate.clone()];
+        assert!(dial(&settings, "127.0.0.1", &served).is_err(), "{names:?}");
+        assert_eq!(dial(&settings, "127.0.0.1", &other).is_ok(), names == ["nas.lan"]);
+    }
+}

@@ -10,7 +10,7 @@ use x509_parser::extensions::GeneralName;
 
 use crate::Error;
 use crate::algorithms::PROVIDER;
-use crate::certificate::parse;
+use crate::certificate::{parse, sha256};
 use crate::handshake_signatures::verify_handshake_signatures;
 use crate::key_usage::PeerRole;
 use crate::trust_store::TrustStore;
@@ -32,6 +32,8 @@ pub(super) struct ServerVerifier {
 enum AlternativeName {
     Host(String),
     Uri(String),
+    /// For a certificate without names: its SHA-256, in hex.
+    Fingerprint(String),
 }
 
 impl ServerVerifier {
@@ -98,6 +100,9 @@ impl ServerCertVerifier for ServerVerifier {
 impl AlternativeName {
     fn new(san: &PeerCertSan) -> Result<Self, Error> {
         let value = san.value.clone();
+        if let Some(hex) = value.strip_prefix(FINGERPRINT_PREFIX).filter(|_| san.is_plain) {
+            return Ok(Self::Fingerprint(hex.replace(':', "").to_ascii_lowercase()));
+        }
         match san.kind.as_str() {
             _ if san.is_plain && value.contains(':') => Ok(Self::Uri(value)),
             _ if san.is_plain => Ok(Self::Host(value)),
@@ -112,12 +117,13 @@ impl AlternativeName {
         match self {
             Self::Host(name) => has_host(leaf, name),
             Self::Uri(uri) => has_uri(leaf, uri),
+            Self::Fingerprint(hex) => *hex == util::hex::encode(&sha256(leaf)),
         }
     }
 }
 
 /// Returns `true` if a certificate is valid for a DNS name or an IP address.
-fn has_host(leaf: &CertificateDer<'_>, expected: &str) -> bool {
+pub(super) fn has_host(leaf: &CertificateDer<'_>, expected: &str) -> bool {
     let (Ok(name), Ok(parsed)) =
         (ServerName::try_from(expected), ParsedCertificate::try_from(leaf))
     else {
@@ -133,3 +139,5 @@ fn has_uri(leaf: &CertificateDer<'_>, expected: &str) -> bool {
     let mut names = extension.value.general_names.iter();
     names.any(|name| matches!(name, GeneralName::URI(uri) if uri.eq_ignore_ascii_case(expected)))
 }
+
+pub(super) const FINGERPRINT_PREFIX: &str = "sha256:";

@@ -60,7 +60,8 @@ pub struct ServersTransport {
     #[serde(rename = "peerCertURI", skip_serializing_if = "String::is_empty")]
     pub peer_cert_uri: String,
     /// SANs, of which the upstream certificate must have one. The chain is verified even with
-    /// `insecureSkipVerify`. A list of plain strings also replaces the hostname check.
+    /// `insecureSkipVerify`. A list of plain strings also replaces the hostname check. The string
+    /// `sha256:<hex>` matches the certificate with that fingerprint.
     #[serde(rename = "peerCertSANs", skip_serializing_if = "Vec::is_empty")]
     pub peer_cert_sans: Vec<super::PeerCertSan>,
     /// Accepted SPIFFE identities. Not supported yet.
