@@ -308,9 +308,11 @@ impl<'a> HostScope<'a> {
         let Some(HttpObject::Router(router)) = graph.0.get(id) else { return false };
         let is_own = |host: &String| self.hosts.iter().any(|own| pattern_covers_host(own, host));
         let mut domains = router.tls.iter().flat_map(|tls| &tls.domains);
-        let has_own_hosts = match graph.only_parent(id, router) {
-            Some((parent, _)) => {
-                self.is_own_router(graph, parent)
+        let has_own_hosts = match graph.site_router(id, router) {
+            Some(_) => {
+                let names = router.parent_refs.iter().map(|name| routing::qualify(name, &id.1));
+                let parents = BTreeSet::from_iter(names.map(|name| (id.0, name.into_owned())));
+                parents.iter().all(|parent| self.is_own_router(graph, parent))
                     && self.parse_rule(router).is_some_and(|it| {
                         it.host_arguments().is_empty() && it.matched_hostnames().is_none()
                     })

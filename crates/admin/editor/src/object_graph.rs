@@ -81,17 +81,30 @@ impl ObjectGraph {
         })
     }
 
-    /// Returns the parent of a router that has exactly one, if that is a top-level router.
-    pub(crate) fn only_parent(
+    /// Returns the one top-level router from which a child gets all its requests, directly or
+    /// through one layer of routers, as in a site with login exemptions.
+    pub(crate) fn site_router(
         &self,
         id: &ObjectId,
         child: &Router,
     ) -> Option<(&ObjectId, &Router)> {
-        let [name] = &child.parent_refs[..] else { return None };
-        match self.0.get_key_value(&(id.0, qualify(name, &id.1).into_owned()))? {
-            (id, HttpObject::Router(it)) if it.parent_refs.is_empty() => Some((id, &**it)),
+        let find = |name: &String, user: &ObjectId| match self
+            .0
+            .get_key_value(&(user.0, qualify(name, &user.1).into_owned()))?
+        {
+            (id, HttpObject::Router(router)) => Some((id, &**router)),
             _ => None,
-        }
+        };
+        let mut roots = child.parent_refs.iter().map(|name| {
+            let (parent_id, parent) = find(name, id)?;
+            match &parent.parent_refs[..] {
+                [] => Some((parent_id, parent)),
+                [root] => find(root, parent_id).filter(|(_, root)| root.parent_refs.is_empty()),
+                _ => None,
+            }
+        });
+        let first = roots.next()??;
+        roots.all(|root| root.is_some_and(|root| root.0 == first.0)).then_some(first)
     }
 
     /// Returns `roots` and everything they reference transitively, including missing objects.

@@ -128,7 +128,7 @@ fn candidate_changes([old, new]: &[Vec<MergedProviderConfig>; 2]) -> Option<Vec<
 
 /// Returns the names that a router serves or orders certificates for. `None` means any.
 fn hostnames(graph: &ObjectGraph, (id, router): (&ObjectId, &Router)) -> Option<Vec<String>> {
-    let router = graph.only_parent(id, router).map_or(router, |it| it.1);
+    let router = graph.site_router(id, router).map_or(router, |it| it.1);
     let rule = Rule::parse(&router.rule, RuleSyntax::from_name(&router.rule_syntax)).ok()?;
     let mut names = rule.matched_hostnames().filter(|_| router.parent_refs.is_empty())?;
     let domains = router.tls.iter().flat_map(|tls| &tls.domains);

@@ -216,6 +216,28 @@ fn a_child_router_belongs_to_the_editor_of_its_parent() {
 }
 
 #[test]
+fn a_grandchild_router_needs_all_its_ancestors_in_one_own_site() {
+    let lab = Lab::start();
+    let site = |gate_parent: &str, gate_rule: &str, parents: &[&str]| {
+        let leaf = json!({"parentRefs": parents, "rule": "PathPrefix(`/`)", "service": "mine"});
+        [
+            remove("routers/mine/service"),
+            put("routers/x", json!({"parentRefs": ["mine"], "rule": "Path(`/`)"})),
+            put("routers/y", json!({"parentRefs": [gate_parent], "rule": gate_rule})),
+            put("routers/z", leaf),
+        ]
+    };
+    for parent in ["r", "panel", "y", "z", "missing"] {
+        lab.denied(&site(parent, "Path(`/hook`)", &["x", "y"]));
+    }
+    lab.denied(&site("mine", "Host(`r`)", &["x", "y"]));
+    lab.denied(&site("mine", "Path(`/hook`)", &["x", "y", "r"]));
+    lab.denied(&[put("routers/mine/rule", json!("Host(`*`)"))]);
+    lab.allowed("kim", &site("mine", "Path(`/hook`)", &["x", "y"]));
+    assert_eq!(lab.stage.0.get("a.lab.org", "/hook").1, "mine");
+}
+
+#[test]
 fn own_objects_can_be_made_used_and_removed_in_separate_steps() {
     let lab = Lab::start();
     let token = json!({"headers": {"customRequestHeaders": {"Authorization": "Bearer own"}}});
