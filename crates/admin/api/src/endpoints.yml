@@ -369,6 +369,13 @@ endpoints:
     summary: List the files, or get one with its content
     json: Vec<EditorFile> | EditorFile
     parameters: [file]
+  GET /api/edit/site-form:
+    summary: Get the caller's address and properties of middlewares, for the site form
+    json: SiteFormFacts
+  POST /api/edit/upstream-certificate:
+    summary: Fetch the certificate of an HTTPS upstream, to pin it
+    body: UpstreamCertificateRequest
+    json: UpstreamCertificate
   POST /api/edit/hash:
     summary: Hash a password for basicAuth
     body: editor::LoginRequest
@@ -490,6 +497,20 @@ types:
   SettingsSection:
     kinds: [settings::EntryKind]
     entries: [{..: settings::Entry, secrets: [String], status: Value, hasConflict: bool}]
+  SiteFormFacts:
+    clientAddress: String
+    perPathKinds: [String]
+    perPathMiddlewares: [String]
+    identityHeaders: Map<Vec<String>>
+  UpstreamCertificateRequest: {url: String}
+  UpstreamCertificate:
+    names: [String]
+    issuer: String
+    notAfter: String
+    fingerprint: String
+    isTrusted: bool
+    pem: String
+    identity: String
   HashedUser: {user: String}
   UndoRequest: {"confirmOpenApi?": bool}
   EditorFile: {file: String, hash: Option<String>, reason: Option<String>, "text?": String, "value?": Value}

@@ -11,6 +11,7 @@
 //! - Changes by hand in a cluster: `cluster/agreement.rs`, `cluster/restored_files.rs`
 //! - Merging users: `accounts/user_records.rs`, `accounts/account.rs`; first run: `first_run.rs`
 //! - The Settings page and the backup download: `settings_handlers.rs`
+//! - The site form: `site_form.rs`, `upstream_certificate.rs`
 
 mod accounts;
 mod active_files;
@@ -39,6 +40,8 @@ mod records;
 mod redaction_cache;
 mod related_objects;
 mod settings_handlers;
+mod site_form;
+mod upstream_certificate;
 mod validate;
 
 use std::path::PathBuf;
@@ -175,7 +178,11 @@ impl Editor {
         let is_edit = matches!(path, "preview" | "apply" | "sync") || path.ends_with("/undo");
         let pool = match (is_change, is_edit) {
             (false, _) => &self.read_pool,
-            _ if path == "backup" || path.starts_with("settings/") => &self.settings_pool,
+            _ if matches!(path, "backup" | "upstream-certificate")
+                || path.starts_with("settings/") =>
+            {
+                &self.settings_pool
+            }
             (true, false) => &self.write_pool,
             (true, true) => &self.edit_pool,
         };
@@ -242,6 +249,15 @@ impl Editor {
             ("GET", ["schema"]) => {
                 principal()?;
                 return Ok(ApiResponse::from_body(SCHEMA.as_bytes(), "application/json"));
+            }
+            ("GET", ["site-form"]) => {
+                principal()?;
+                let state = Arc::clone(&self.state.borrow());
+                site_form::describe(&state, request)
+            }
+            ("POST", ["upstream-certificate"]) => {
+                let principal = principal_with_role(Role::Editor)?;
+                self.runtime.block_on(upstream_certificate::inspect(request, &principal))?
             }
             ("GET", ["files"]) => self.get_files(request, &principal()?, settings)?,
             ("GET", ["history"]) => {

@@ -96,6 +96,7 @@ call("POST /api/edit/password", {"password": ann["password"], "new": password["p
 call("POST /api/edit/factor", password)
 call("POST /api/edit/users", password | {"name": "bob", "role": "editor", "hosts": ["a.localhost"]})
 call("POST /api/edit/hash", ann)
+call("POST /api/edit/upstream-certificate", {"url": "https://" + setup["web"]})
 call("POST /api/edit/acme-contact", {"email": "ann@example.org"})
 call("POST /api/edit/backup", password)
 
