@@ -91,7 +91,7 @@ impl<'a> CertificateVerdicts<'a> {
             return known.clone();
         }
         let Some(verdict) = self.evaluate(served, order) else {
-            return status(self.missing_certificate_verdict(resolver));
+            return status(self.missing_certificate_verdict(hostname, resolver));
         };
         let distrust = certificate.and_then(|it| self.check_trust(it, lacks_san));
         let verdict = match distrust.filter(|it| it.state > verdict.state) {
@@ -144,7 +144,11 @@ impl<'a> CertificateVerdicts<'a> {
         Some(verdict)
     }
 
-    fn missing_certificate_verdict(&self, resolver: &str) -> Verdict {
+    fn missing_certificate_verdict(&self, hostname: &str, resolver: &str) -> Verdict {
+        if hostname == "*" {
+            let cause = "The default site has no hostname, so no certificate is checked.";
+            return Verdict::new(State::Unchecked, "certificate-unchecked", cause);
+        }
         if self.defers_missing {
             let cause = "The control node has sent no certificate.";
             return Verdict::new(State::Unchecked, "certificate-unchecked", cause);

@@ -115,11 +115,7 @@ pub(crate) fn judge_outcome(
             let verdict = match error {
                 Some(error) if is_unreachable(error) => {
                     let cause = format!("`{url}` is unreachable: {}.", error.message());
-                    failed(
-                        UNREACHABLE,
-                        cause,
-                        "Start the application, or correct the upstream address.",
-                    )
+                    failed(UNREACHABLE, cause, connection_advice(error.reason))
                 }
                 None if status == 404 && is_home && server.scheme.is_cgi_gateway() => {
                     no_home_page(&what)
@@ -248,6 +244,8 @@ fn judge_local(
     let path = &target.request.path;
     let cause = format!("`{name}` ends `GET {path}` with {what}.");
     match (kind, status) {
+        // The 404 page of the default site, whose check has this hostname.
+        ("respond", 404) if target.request.host == "site-check" => passed(target, status),
         ("respond" | "maintenance", _) | ("nginx", 503) if path == "/" => Verdict::maintenance(),
         ("respond" | "maintenance", _) => passed(target, status),
         ("nginx" | "ingressNGINX", 401 | 403) => Verdict::new(State::Unchecked, DENIED, cause),
@@ -267,6 +265,20 @@ pub(crate) fn is_unreachable(error: &ProxyError) -> bool {
 fn passed(target: &VisitTarget, status: u16) -> Verdict {
     let cause = format!("`{}` responds with status {status}.", target.url());
     Verdict::new(State::Ok, "upstream-verified", cause)
+}
+
+fn connection_advice(reason: ReasonCode) -> &'static str {
+    match reason {
+        ReasonCode::TlsVerifyFailed => {
+            "Test and trust the certificate in the site form, or set `rootCAs` in a servers transport."
+        }
+        ReasonCode::TlsHandshakeFailed => {
+            "Use `http://` if this port has no TLS. Otherwise check its TLS versions."
+        }
+        ReasonCode::DnsFailed => "Correct the hostname, or create its DNS record.",
+        ReasonCode::ConnectRefused => "Start the application, or correct the upstream address.",
+        _ => "Check the upstream address, and that Ferrovia may connect to it.",
+    }
 }
 
 fn no_home_page(what: &str) -> Verdict {

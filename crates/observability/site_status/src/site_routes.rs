@@ -361,7 +361,13 @@ fn fingerprint(route: &Route, visited: &str) -> u64 {
         RouteTarget::Service(service) => Arc::as_ptr(service).hash(&mut hasher),
         RouteTarget::Children(index) => match index.router(visited) {
             Some(child) => fingerprint(&child.route, visited).hash(&mut hasher),
-            None => std::ptr::hash(route, &mut hasher),
+            // The visited router may be further down, as in a site with login exemptions.
+            None => index.entries().for_each(|child| match &child.route.target {
+                RouteTarget::Children(below) if below.router(visited).is_some() => {
+                    fingerprint(&child.route, visited).hash(&mut hasher);
+                }
+                _ => std::ptr::hash(route, &mut hasher),
+            }),
         },
     }
     hasher.finish()

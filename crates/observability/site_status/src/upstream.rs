@@ -115,7 +115,7 @@ impl<'a> ServerSubject<'a> {
         let (code, fix) = match trend {
             RequestTrend::Unreachable if self.endpoint.is_tls => (
                 "upstream-unreachable",
-                "Check that the application is running, uses TLS, and has a trusted certificate.",
+                "Check that this address serves TLS with a trusted certificate. The site form can test and trust it.",
             ),
             RequestTrend::Unreachable => {
                 ("upstream-unreachable", "Start the application, or correct the upstream address.")
