@@ -34,7 +34,7 @@ export function elsewhere(known) {
     put(
       text,
       isLabels
-        ? compose(changes.length ? labelsOf(changes, base) : labels(base, value))
+        ? labelSnippet(changes, base, value)
         : manifest(
             place,
             provider,
@@ -80,6 +80,14 @@ function meant(value, path, options) {
   return Object.fromEntries(
     entries.map(([key, one]) => [key, meant(one, `${path}.${key.toLowerCase()}`, options)]),
   );
+}
+
+function labelSnippet(changes, base, value) {
+  try {
+    return compose(changes.length ? labelsOf(changes, base) : labels(base, value));
+  } catch ({ message }) {
+    return `# ${message.replace(/\s/g, " ")}\n`;
+  }
 }
 
 /** The labels that are different; those that have to go have no value. */

@@ -1,17 +1,25 @@
 // Objects as labels of containers, which say the same as a file.
 
-/** Gives the labels of an object: pairs of name and value. */
+import { doubleQuoted } from "./yaml.js";
+
+/** Gives the labels of an object: pairs of name and value. Throws if they would mean something else. */
 export function labels(path, value) {
-  const name = path.join(".");
-  if (Array.isArray(value)) {
-    if (value.every((one) => typeof one !== "object")) return [[name, value.join(",")]];
-    return value.flatMap((one, index) =>
-      labels([...path.slice(0, -1), `${path.at(-1)}[${index}]`], one),
-    );
-  }
   if (value === null || value === undefined) return [];
+  const odd = path.find((key) => !/^[\p{L}\p{N}_-]+$/u.test(key));
+  if (odd !== undefined)
+    throw new Error(`Labels cannot have the name “${odd}”. Use only letters, digits, - and _.`);
+  const name = path.reduce((text, key) => text + (typeof key === "number" ? `[${key}]` : `.${key}`));
+  if (Array.isArray(value)) {
+    if (!value.length) return [];
+    if (value.every((one) => typeof one !== "object")) {
+      if (value.some((one) => /,|^\s|\s$/.test(one)))
+        throw new Error(`Labels cannot list ${path.at(-1)} with commas or surrounding spaces.`);
+      return [[name, value.join(",")]];
+    }
+    return value.flatMap((one, index) => labels([...path, index], one));
+  }
   if (typeof value !== "object") return [[name, String(value)]];
-  const entries = Object.entries(value);
+  const entries = Object.entries(value).filter(([, member]) => member !== undefined);
   // An empty section says that it is there.
   if (!entries.length) return [[name, "true"]];
   return entries.flatMap(([key, member]) => labels([...path, key], member));
@@ -26,4 +34,4 @@ export const compose = (pairs) =>
     ),
   ].join("\n") + "\n";
 
-const quoted = (text) => `"${text.replace(/["\\]/g, "\\$&").replaceAll("$", "$$$$")}"`;
+const quoted = (text) => doubleQuoted(text).replaceAll("$", "$$$$");

@@ -26,5 +26,12 @@ function scalar(value) {
   if (typeof value !== "string") return String(value);
   return PLAIN.test(value) && !WORD.test(value) && !value.endsWith(" ")
     ? value
-    : JSON.stringify(value);
+    : doubleQuoted(value);
 }
+
+/** JSON leaves some characters unescaped that YAML forbids, or reads as line breaks. */
+export const doubleQuoted = (text) =>
+  JSON.stringify(text).replace(
+    /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
