@@ -3,6 +3,7 @@
 mod accounts_and_files;
 mod notifications;
 mod settings;
+mod site_options;
 mod site_routing;
 mod sites;
 mod waf_allow;

@@ -11,7 +11,7 @@ use super::{Desk, SHOP};
 const HOST: &str = "shop.localhost";
 
 /// Returns an upstream, its address and its requests.
-fn upstream() -> (MockUpstream, String, RequestLog) {
+pub(super) fn upstream() -> (MockUpstream, String, RequestLog) {
     let log = RequestLog::default();
     let server = MockUpstream::start_plaintext(UpstreamSpec::default(), &log).expect("a server");
     let address = server.address().to_string();
@@ -23,7 +23,7 @@ fn take_count(log: &RequestLog, path: &str) -> usize {
 }
 
 impl Desk {
-    fn toggle_and_save(&mut self, control: &str) {
+    pub(super) fn toggle_and_save(&mut self, control: &str) {
         self.reopen_site("r");
         self.click_on(&format!("[name={control}]"));
         self.save_site();

@@ -5,7 +5,7 @@ import { get, list } from "../../../api.js";
 
 /**
  * @typedef {Record<string, any>} ApiObject An object as the API or a file has it.
- * @typedef {"routers" | "services" | "middlewares"} Kind
+ * @typedef {"routers" | "services" | "middlewares" | "serversTransports"} Kind
  * @typedef {object} Catalog
  * @property {ApiObject | undefined} secure The entry point for HTTPS.
  * @property {ApiObject | undefined} plain The entry point for HTTP.
@@ -13,6 +13,10 @@ import { get, list } from "../../../api.js";
  * @property {string[]} entryPoints
  * @property {ApiObject[]} services
  * @property {string[]} certified The names of valid certificates that no resolver manages.
+ * @property {string} clientAddress The user's, as Ferrovia sees it.
+ * @property {string[]} perPathKinds The middleware types that must run after a path is chosen.
+ * @property {string[]} perPathMiddlewares The existing middlewares of those types.
+ * @property {Record<string, string[]>} identityHeaders By login: the headers that name the user.
  */
 
 const LISTED_MAX = 500;
@@ -40,7 +44,8 @@ export const listed = async (path, parameters, signal) =>
  * @returns {Promise<ApiObject[]>}
  */
 export async function lookUp(kind, names, signal) {
-  if (!names.length) return [];
+  // The API has no list of transports.
+  if (!names.length || kind === "serversTransports") return [];
   // Traefik's lists cannot be filtered by exact name.
   /** @type {ApiObject[]} */
   const found = await get(["status", kind], { name: names.map(fullName) }, signal);
@@ -63,9 +68,10 @@ export const runtimeNames = ({ entryPoints }, kind, name) =>
  */
 export async function loadCatalog(signal) {
   const paths = [["entrypoints"], ["http", "middlewares"], ["http", "services"], ["certificates"]];
-  const [entryPoints, middlewares, services, certificates] = await Promise.all(
-    paths.map((path) => listed(path, {}, signal)),
-  );
+  const [facts, [entryPoints, middlewares, services, certificates]] = await Promise.all([
+    get(["edit", "site-form"], {}, signal),
+    Promise.all(paths.map((path) => listed(path, {}, signal))),
+  ]);
   /** @param {ApiObject} object */
   const isUsable = ({ name, status }) => status !== "disabled" && !name.endsWith("@internal");
   const tcp = entryPoints.filter(({ address }) => !address.endsWith("/udp"));
@@ -75,6 +81,7 @@ export async function loadCatalog(signal) {
   const secure = find(/:443\b/, /^(web-?secure|https)$/i) ?? tcp.find(({ http }) => http?.tls);
   const plain = find(/:80\b/, /^(web|http)$/i);
   return {
+    ...facts,
     entryPoints: tcp.map(({ name }) => name),
     secure,
     plain: plain === secure ? undefined : plain,

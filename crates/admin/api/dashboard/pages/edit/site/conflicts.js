@@ -1,11 +1,12 @@
 // @ts-check
 // Detects other routers for a site's hostnames, and edits that others made meanwhile.
 
-import { fullName, listed, localName, lookUp } from "./catalog.js";
+import { fullName, listed, lookUp } from "./catalog.js";
+import { parseExemptions } from "./exemption-rule.js";
 import { ACCESS_CONTROLS } from "./features.js";
-import { InputError, parsePathRule, parseRule } from "./hostnames.js";
-import { FALLBACK_NAME } from "./path-routers.js";
-import { loadSite } from "./stored.js";
+import { ANY_HOST, ANY_PATH, InputError, parsePathRule, parseRule } from "./hostnames.js";
+import { cloneTemplate } from "./plan-clone.js";
+import { loadSite, ownObjects } from "./stored.js";
 
 /**
  * @typedef {import("./draft.js").Draft} Draft
@@ -24,21 +25,27 @@ import { loadSite } from "./stored.js";
  * @returns {Promise<OtherRouter[]>}
  */
 export async function otherRouters(draft) {
-  const { address, oldAddress: old, addedPaths, convertedPaths, site, signal } = draft;
+  const { address, oldAddress: old, addedPaths, convertedPaths, original, signal } = draft;
   if (!address) return [];
-  const children = site ? [...site.paths.map((one) => one.router), ...site.customChildren] : [];
-  const own = [site?.router, site?.redirect, ...children].map((one) => one && fullName(one.name));
+  // A clone competes with its original only on a shared hostname.
+  const isApart = !address.hosts.some((host) => old?.hosts.includes(host));
+  const site = original && isApart ? original : draft.site;
+  const own = (site ? ownObjects(site) : [])
+    .filter((one) => one.kind === "routers")
+    .map((one) => fullName(one.name));
   const found = new Map();
-  const wildcards = address.hosts.map((host) => host.replace(/^[^.]+/, "*"));
+  const wildcards = address.hosts
+    .map((host) => host.replace(/^[^.]+/, "*"))
+    .filter((host) => host !== ANY_HOST);
   const hosts = [...new Set([...address.hosts, ...(old?.hosts ?? []), ...wildcards])];
   for (const { hostname, routers, access } of await listed(["sites"], { name: hosts }, signal)) {
     const isAdded =
       address.hosts.includes(hostname) &&
-      (old?.path !== address.path || !old.hosts.includes(hostname));
+      (original || old?.path !== address.path || !old.hosts.includes(hostname));
     for (const { configuredName: name, rule, isRedirect } of routers) {
       if (isRedirect || own.includes(name) || found.get(name)?.taken) continue;
       // Its parent stands for it.
-      if (FALLBACK_NAME.test(localName(name)) && !rule.includes("Host")) continue;
+      if (rule === ANY_PATH || parseExemptions(rule)) continue;
       const prefix = parseRule(rule)?.path ?? "";
       const path = (parseRule(rule) ?? parsePathRule(rule))?.path;
       const isTaken =
@@ -80,6 +87,7 @@ export function accessGaps({ address, oldAddress: old, addedPaths, values, initi
       !initial.maintenance &&
       hasNarrower &&
       "They will keep serving during maintenance.",
+    values.disabled && !initial.disabled && hasNarrower && "They will not be disabled.",
   ].filter(Boolean);
 }
 
@@ -88,9 +96,12 @@ export function accessGaps({ address, oldAddress: old, addedPaths, values, initi
  * on, `If-Match` does this.
  * @param {Draft} draft
  */
-export async function checkCurrent({ site, created, catalog, signal }) {
+export async function checkCurrent(draft) {
+  const { original, created, catalog, signal } = draft;
+  const site = original ?? draft.site;
   const taken = await Promise.all(created.map(({ kind, name }) => lookUp(kind, [name], signal)));
-  const current = site && (await loadSite(fullName(site.router.name), catalog, signal));
+  const loaded = site && (await loadSite(fullName(site.router.name), catalog, signal));
+  const current = original && loaded ? cloneTemplate(loaded) : loaded;
   // Any new site starts to share the redirect's middleware.
   const [before, now] = [site, current].map((one) =>
     JSON.stringify({ ...one, redirectScheme: null }),

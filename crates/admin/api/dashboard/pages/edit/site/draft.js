@@ -16,11 +16,12 @@ import { listAt } from "./stored.js";
  * @typedef {object} FormContext
  * @property {import("./catalog.js").Catalog} catalog
  * @property {import("./stored.js").StoredSite | null} site `null` for a new site.
+ * @property {boolean} [isClone] Whether saving creates a copy of `site`.
  * @property {Person} person
  * @property {AbortSignal} signal
  */
 
-const KINDS = ["routers", "middlewares", "services"];
+const KINDS = ["routers", "middlewares", "services", "serversTransports"];
 
 /**
  * Returns the numbers of the controls `name-0`, `name-1` and so on that exist.
@@ -60,15 +61,19 @@ export class Draft {
   addedPaths = [];
   /** @type {string[]} The paths whose top-level routers become children with this save. */
   convertedPaths = [];
+  /** @type {string[]} The middlewares of the login switches after this save. */
+  logins = [];
 
   /**
    * @param {FormContext} context
    * @param {Values} initial
    * @param {Values} values
    */
-  constructor({ catalog, site, person, signal }, initial, values) {
+  constructor({ catalog, site, isClone, person, signal }, initial, values) {
     this.catalog = catalog;
     this.site = site;
+    /** The site that is being cloned. Planning replaces `site` with its copy. */
+    this.original = isClone ? site : null;
     this.person = person;
     this.signal = signal;
     this.initial = initial;
@@ -136,7 +141,16 @@ export class Draft {
    * @param {ApiObject} value
    */
   async create(kind, wanted, value) {
-    const name = await this.freeName(kind, wanted);
+    return this.add(kind, await this.freeName(kind, wanted), value);
+  }
+
+  /**
+   * Like `create`, with exactly this name.
+   * @param {Kind} kind
+   * @param {string} name
+   * @param {ApiObject} value
+   */
+  add(kind, name, value) {
     const object = { kind, name, file: this.site?.router.file, value };
     this.created.push(object);
     // One by one, so that the file has them in this order.

@@ -12,7 +12,7 @@ import { HTML_TYPE } from "./visitor-page.js";
  * @property {string} [placeholder]
  * @property {string} [hint]
  * @property {string} [missing] The message for a required option that is empty.
- * @property {"list" | "secret" | "boolean"} [type]
+ * @property {"list" | "secret" | "boolean" | "number" | "headers"} [type]
  * @property {[string, string][]} [choices]
  * @typedef {object} Feature
  * @property {string} id The name of the switch, and the suffix of the middleware's name.
@@ -30,6 +30,45 @@ import { HTML_TYPE } from "./visitor-page.js";
  * @type {Feature[]}
  */
 export const FEATURES = [
+  {
+    id: "hsts",
+    kind: "headers",
+    title: "HSTS",
+    text: "Tell browsers to use only HTTPS",
+    options: [
+      {
+        key: "stsSeconds",
+        label: "Duration",
+        type: "number",
+        initial: "31536000",
+        choices: [
+          ["300", "5 minutes, for a trial"],
+          ["2592000", "30 days"],
+          ["31536000", "1 year"],
+          ["63072000", "2 years"],
+        ],
+        hint: "Sent only over HTTPS. Browsers remember it this long, even if you turn it off.",
+      },
+      {
+        key: "stsIncludeSubdomains",
+        label: "Applies to",
+        type: "boolean",
+        choices: [
+          ["", "These domain names"],
+          ["true", "All their subdomains too"],
+        ],
+      },
+    ],
+  },
+  {
+    id: "disabled",
+    kind: "respond",
+    title: "Disable this site",
+    text: "Keep its settings and domain names, and deny all requests with 403",
+    fixed: { status: 403, contentType: HTML_TYPE },
+    page: { title: "Site disabled", message: "This site is not available." },
+    options: [],
+  },
   {
     id: "denied",
     kind: "errors",
@@ -164,6 +203,27 @@ export const FEATURES = [
     ],
   },
   {
+    id: "headers",
+    kind: "headers",
+    title: "Custom headers",
+    text: "Set or remove request and response headers",
+    options: [
+      {
+        key: "customResponseHeaders",
+        label: "Response headers, for visitors",
+        type: "headers",
+        placeholder: "X-Robots-Tag: none",
+      },
+      {
+        key: "customRequestHeaders",
+        label: "Request headers, for the upstream",
+        type: "headers",
+        placeholder: "X-Environment: production",
+        hint: "One per line. An empty value, as in “Server:”, removes the header.",
+      },
+    ],
+  },
+  {
     id: "cache",
     kind: "httpCache",
     title: "Cache",
@@ -172,8 +232,9 @@ export const FEATURES = [
   },
 ];
 
+export const LOGINS = ["login", "sso"];
 /** The switches that admit only known clients. */
-export const ACCESS_CONTROLS = ["login", "sso", "from"];
+export const ACCESS_CONTROLS = [...LOGINS, "from"];
 
 /** Types that identify or throttle clients, and so belong before the checks. */
 const EARLY = new Set(
@@ -184,15 +245,23 @@ const EARLY = new Set(
 
 /**
  * Returns the switch that stands for a middleware.
- * @param {ApiObject | undefined} middleware
+ * @param {ApiObject | undefined} middleware From the API, or `{ feature }` for a planned one.
+ * @returns {Feature | undefined}
  */
 export function featureOf(middleware) {
+  if (middleware?.feature) return middleware.feature;
   const type = middleware?.type?.toLowerCase();
-  if (type === "respond" && middleware?.respond?.status !== 503) return undefined;
-  if (type === "errors")
+  if (type === "headers") {
+    // A switch must not turn off options that it does not show.
+    const keys = Object.keys(middleware?.headers ?? {});
+    return FEATURES.find(
+      (one) => keys.length && keys.every((key) => one.options.some((option) => option.key === key)),
+    );
+  }
+  if (type === "errors" || type === "respond")
     return FEATURES.find(
       (one) =>
-        one.kind === type && String(one.fixed?.status) === String(middleware?.errors?.status),
+        one.kind === type && String(one.fixed?.status) === String(middleware?.[type]?.status),
     );
   return FEATURES.find(
     (one) => one.kind.toLowerCase() === type || one.alternatives?.includes(type),

@@ -10,6 +10,10 @@
 /** Input that the user has to complete or correct. */
 export class InputError extends Error {}
 
+/** The hostname of the default site. */
+export const ANY_HOST = "*";
+export const ANY_PATH = "PathPrefix(`/`)";
+
 const HOSTS_MAX = 100;
 const HOSTNAME = /^(\*\.)?(?!-)[\w-]{1,63}(?<!-)(\.(?!-)[\w-]{1,63}(?<!-))*$/;
 
@@ -25,6 +29,7 @@ export const splitList = (text) => text.split(/[\s,;]+/).filter(Boolean);
  * @returns {Address}
  */
 export function parseAddress(text) {
+  if (text === ANY_HOST) return { hosts: [ANY_HOST], path: "" };
   // A query may contain commas.
   const entries = splitList(text.replace(/[?#]\S*/g, "")).map(parseEntry);
   if (!entries.length) throw new InputError("Enter a domain name.");
@@ -37,6 +42,7 @@ export function parseAddress(text) {
 
 /** @param {string} text */
 function parseEntry(text) {
+  if (text === ANY_HOST) throw new InputError("For the default site, enter only `*`.");
   const rest = text.replace(/^https?:\/\//i, "");
   const url = /[`\\]|:\//.test(rest) ? null : URL.parse(`https://${rest}`);
   const host = url?.hostname.replace(/^%2a/i, "*").replace(/\.$/, "") ?? "";
@@ -131,4 +137,4 @@ export const suggestName = ({ hosts: [host], path }) =>
   `${/^[\d.]+$/.test(host) ? host : host.replace(/^(www|\*)\./, "").split(".")[0]}${path}`
     .toLowerCase()
     .replace(/[^a-z0-9]+/g, "-")
-    .replace(/^-|-$/g, "") || "site";
+    .replace(/^-|-$/g, "") || (host === ANY_HOST ? "default-site" : "site");

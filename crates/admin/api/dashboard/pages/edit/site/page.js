@@ -5,12 +5,13 @@ import { h, put } from "../../../dom.js";
 import { failure, heading, page } from "../../../parts.js";
 import { copier } from "../fields.js";
 import { member } from "../form.js";
-import { panel } from "../panel.js";
-import { loadCatalog } from "./catalog.js";
+import { panel, sentence } from "../panel.js";
+import { fullName, loadCatalog } from "./catalog.js";
 import { accessGaps, checkCurrent, otherRouters } from "./conflicts.js";
 import { containerLabels } from "./container-labels.js";
 import { Draft } from "./draft.js";
-import { InputError, parseRule } from "./hostnames.js";
+import { ANY_HOST, InputError, parseRule } from "./hostnames.js";
+import { cloneTemplate } from "./plan-clone.js";
 import { planSite } from "./plan.js";
 import { removalForm } from "./removal.js";
 import { savedView } from "./saved.js";
@@ -22,27 +23,49 @@ import { loadSite } from "./stored.js";
 const DEBOUNCE_MS = 200;
 
 /**
- * Shows the form for the router in `path`, or an empty one.
+ * Shows the form for the router in `path`, for its clone, or an empty one.
  * @param {{ main: HTMLElement, path: string[] } & Pick<FormContext, "person" | "signal">} context
  */
-export async function show({ main, path: [, id], signal, person }) {
+export async function show({ main, path: [, id, action], signal, person }) {
   try {
     const catalog = await loadCatalog(signal);
-    const site = id ? await loadSite(id, catalog, signal) : null;
+    const isClone = action === "clone";
+    const loaded = id ? await loadSite(id, catalog, signal) : null;
     if (signal.aborted) return;
     // That page shows where the router is defined.
-    if (id && !site) return location.replace(page(["editor", "http", "routers", id]));
-    if (site) {
-      const address = parseRule(member(site.router.value, "rule") ?? "");
-      const title = `Edit ${address ? address.hosts[0] + address.path : site.router.name}`;
+    if (id && !loaded) return location.replace(page(["editor", "http", "routers", id]));
+    if (loaded) {
+      const address = parseRule(member(loaded.router.value, "rule") ?? "");
+      const name = address ? address.hosts[0] + address.path : loaded.router.name;
+      const title = `${isClone ? "Clone" : "Edit"} ${name === ANY_HOST ? "the default site" : name}`;
       put(main, heading(title, { above: h("a", { href: page(["sites"]) }, "Sites") }));
     }
-    const { node } = new SiteForm({ catalog, site, person, signal });
+    const site = loaded && isClone ? cloneTemplate(loaded) : loaded;
+    const { node } = new SiteForm({ catalog, site, isClone, person, signal });
     main.append(node);
-    if (!site) node.elements.address.focus();
+    if (!site || isClone) node.elements.address.focus();
   } catch (problem) {
-    if (!signal.aborted) main.append(failure(problem));
+    if (signal.aborted) return;
+    main.append(problem instanceof InputError ? notice(problem.message) : failure(problem));
   }
+}
+
+/** @param {string} text */
+const notice = (text) => h("p", { class: "notice" }, sentence(text));
+
+/** @param {FormContext} context */
+function siteNotices({ site, isClone }) {
+  const features = Object.values(site?.features ?? {});
+  const shared = features.flatMap(({ used, own }) => (used && !own ? [`\`${used}\``] : []));
+  return [
+    site?.features.disabled.used &&
+      notice("This site is disabled. Enable it under “Maintenance and errors”."),
+    isClone &&
+      shared.length > 0 &&
+      notice(
+        `Both sites will share ${shared.join(", ")}, because secrets and shared middlewares are not copied. To separate them, choose “Only for this site” below.`,
+      ),
+  ];
 }
 
 class SiteForm {
@@ -50,31 +73,21 @@ class SiteForm {
   draft = null;
   planning = Promise.resolve();
   revision = 0;
+  /** Whether a failed API call ended the planning. Save then plans again. */
+  mayRetry = false;
   /** Never aborts: a save continues after the user has left the page. */
   planSignal = new AbortController().signal;
   others = h("p", { class: "notice", hidden: true });
   confirmation = h("label", { class: "check" });
+  labelProblem = h("div", { class: "outcome", role: "alert" });
 
   /** @param {FormContext} context */
   constructor(context) {
-    const { site, person } = context;
+    const { site, isClone, person } = context;
     this.context = context;
-    this.more = site
-      ? [
-          h(
-            "button",
-            {
-              type: "button",
-              class: "button",
-              click: () => this.replace(removalForm(context, site)),
-            },
-            "Delete…",
-          ),
-        ]
-      : copier("Copy as labels", () => this.draft && containerLabels(this.draft));
     this.panel = panel({
       ...context,
-      more: this.more,
+      more: this.actions(),
       toLine: null,
       verify: async () => void (this.draft && (await checkCurrent(this.draft))),
       done: () => this.draft && this.replace(savedView(this.draft, context.signal)),
@@ -82,11 +95,16 @@ class SiteForm {
     this.fields = h(
       "fieldset",
       { class: "column", disabled: person.role === "viewer", input: () => this.update() },
+      siteNotices(context),
       sections(context),
     );
     const buttons = this.panel.save.parentElement;
     buttons.before(h("h2", {}, "Review and save"));
-    buttons.after(this.others);
+    buttons.after(this.labelProblem, this.others);
+    const review = () => this.panel.node.scrollIntoView();
+    this.panel.save.after(
+      h("button", { type: "button", class: "button review", click: review }, "Review"),
+    );
     const submit = (/** @type {Event} */ event) => this.submit(event);
     this.node = h(
       "form",
@@ -96,7 +114,34 @@ class SiteForm {
     );
     this.initial = readValues(this.fields);
     this.update();
-    this.panel.update(site ? [] : "Enter a domain name.");
+    this.panel.update(site && !isClone ? [] : "Enter a domain name.");
+  }
+
+  /** Returns the buttons beside Save. */
+  actions() {
+    const { site, isClone } = this.context;
+    if (!site) return copier("Copy as labels", () => this.labels());
+    if (isClone) return null;
+    const href = page(["editor", "sites", fullName(site.router.name), "clone"]);
+    const click = () => this.replace(removalForm(this.context, site));
+    return [
+      h("a", { class: "button", href }, "Clone"),
+      h("button", { type: "button", class: "button", click }, "Delete…"),
+    ];
+  }
+
+  /** Returns the labels, or shows why there are none. */
+  labels() {
+    try {
+      if (!this.draft) throw new InputError("Complete the form first.");
+      const text = containerLabels(this.draft);
+      put(this.labelProblem);
+      return text;
+    } catch (problem) {
+      put(this.labelProblem, notice(/** @type {Error} */ (problem).message));
+      this.labelProblem.scrollIntoView({ block: "center" });
+      return null;
+    }
   }
 
   update() {
@@ -106,14 +151,7 @@ class SiteForm {
       this.initial,
       readValues(this.fields),
     );
-    const { target, denied, outage } = draft.values;
-    // Labels describe one container.
-    const isOneService =
-      target === "upstream" &&
-      !denied &&
-      !outage &&
-      this.fields.querySelectorAll(".rows > li").length === 1;
-    this.more[0].hidden = !draft.site && !isOneService;
+    put(this.labelProblem);
     const revision = ++this.revision;
     this.draft = null;
     this.confirmation.remove();
@@ -131,6 +169,7 @@ class SiteForm {
     /** @type {Awaited<ReturnType<typeof otherRouters>>} */
     let others = [];
     let message;
+    let mayRetry = false;
     try {
       await planSite(draft);
       others = await otherRouters(draft);
@@ -138,6 +177,7 @@ class SiteForm {
       if (taken) throw new InputError(`\`${taken}\` already belongs to another site.`);
     } catch (problem) {
       message = /** @type {Error} */ (problem).message;
+      mayRetry = !(problem instanceof InputError);
     }
     if (!isCurrent()) return;
     this.others.hidden = !others.length;
@@ -153,6 +193,8 @@ class SiteForm {
     const gaps = message ? [] : accessGaps(draft, others);
     if (gaps.length) this.confirm(draft, gaps.join(" "));
     else this.panel.update(message ?? draft.changes);
+    this.mayRetry = mayRetry;
+    if (mayRetry) this.panel.save.disabled = false;
   }
 
   /**
@@ -172,12 +214,15 @@ class SiteForm {
   async submit(event) {
     event.preventDefault();
     if (this.fields.disabled) return;
+    if (this.mayRetry) this.update();
     const focused = /** @type {HTMLElement} */ (document.activeElement);
     // The values must stay those of the plan that is being saved.
     this.fields.disabled = true;
     await this.panel.apply(this.planning);
     this.fields.disabled = false;
-    focused.focus();
+    focused.focus({ preventScroll: true });
+    // The form is still there if saving failed. On a phone, the reason is below the fields.
+    this.panel.node.scrollIntoView({ block: "nearest" });
   }
 
   /** @param {HTMLElement} next */

@@ -7,37 +7,68 @@ import { parsePathRule, splitList } from "./hostnames.js";
 
 /** @typedef {Record<string, Record<string, any>>} Routers The routers of a file, by name. */
 
-/** The name of the child that has the site's main service. */
-export const FALLBACK_NAME = /-other-paths(-\d+)?$/;
+/** A child's `description` starts with its role. `site_roles.rs` has the same list. */
+export const MARKS = {
+  path: "Path of a site.",
+  fallback: "Requests that no path takes.",
+  login: "Requests that need the login.",
+  exempt: "Requests that need no login.",
+};
 
 /** @param {unknown} router */
-export function onlyParent(router) {
-  const parents = splitList(String(member(router, "parentRefs") ?? ""));
-  return parents.length === 1 ? localName(parents[0]) : undefined;
+export const parentsOf = (router) =>
+  splitList(String(member(router, "parentRefs") ?? "")).map(localName);
+
+/**
+ * Returns a key of `MARKS`. Names count only without a mark, as in files of earlier releases.
+ * @param {string} name
+ * @param {unknown} router
+ */
+export function roleOf(name, router) {
+  const description = String(member(router, "description"));
+  const marked = Object.entries(MARKS).find(([, mark]) => description.startsWith(mark));
+  if (marked && parentsOf(router).length) return marked[0];
+  if (name.includes("-path-") && parsePathRule(member(router, "rule") ?? "")) return "path";
+  return /-other-paths(-\d+)?$/.test(name) ? "fallback" : undefined;
 }
 
 /**
- * A path is a child of the site's router, or a top-level router for one of its hostnames.
+ * A path is a child of the site's router or of its two `gates`, or a top-level router for one of
+ * its hostnames.
  * @param {Routers} routers
  * @param {string} site The name of the site's router.
  */
 export function siteRouters(routers, site) {
   const siteRule = String(member(routers[site], "rule")).toLowerCase();
   const names = Object.keys(routers);
+  /** @type {(name: string, parents: string[]) => boolean} */
+  const isBelow = (name, parents) =>
+    parentsOf(routers[name]).sort().join() === parents.toSorted().join();
+  /** @type {(role: string, parents: string[]) => string | undefined} */
+  const child = (role, parents) =>
+    names.find((name) => isBelow(name, parents) && roleOf(name, routers[name]) === role);
+  const login = child("login", [site]);
+  const exempt = child("exempt", [site]);
+  const gates = login && exempt ? [login, exempt] : [];
+  const parents = gates.length ? gates : [site];
   const paths = names.flatMap((name) => {
-    const address = name.includes("-path-") && parsePathRule(member(routers[name], "rule") ?? "");
+    const isPath = roleOf(name, routers[name]) === "path";
+    const address = isPath && parsePathRule(member(routers[name], "rule") ?? "");
     if (!address) return [];
     const isOwn = member(routers[name], "parentRefs")
-      ? onlyParent(routers[name]) === site && !address.hosts.length
+      ? isBelow(name, parents) && !address.hosts.length
       : name.startsWith(`${site}-path-`) &&
         address.hosts.some((host) => siteRule.includes(`\`${host}\``));
     return isOwn ? [{ name, path: address.path }] : [];
   });
-  const children = names.filter(
-    (name) => onlyParent(routers[name]) === site && !paths.some((one) => one.name === name),
-  );
-  const fallback = children.find((name) => FALLBACK_NAME.test(name));
-  return { paths, fallback, custom: children.filter((name) => name !== fallback) };
+  const fallback = child("fallback", parents);
+  const known = [...gates, fallback, ...paths.map((one) => one.name)];
+  const custom = names.filter((name) => {
+    const own = parentsOf(routers[name]);
+    const isOwn = own.length && own.every((parent) => parent === site || gates.includes(parent));
+    return isOwn && !known.includes(name);
+  });
+  return { gates, paths, fallback, custom };
 }
 
 /**
@@ -46,10 +77,10 @@ export function siteRouters(routers, site) {
  * @param {string} name
  */
 export function owningSite(routers, name) {
-  const parent = onlyParent(routers[name]);
+  const [parent] = parentsOf(routers[name]);
   const prefixes = [...name.matchAll(/-path-/g)].map(({ index }) => name.slice(0, index));
-  return (parent ? [parent] : prefixes).find((site) => {
-    const { paths, fallback } = siteRouters(routers, site);
-    return site in routers && (fallback === name || paths.some((one) => one.name === name));
+  return (parent ? [...parentsOf(routers[parent]), parent] : prefixes).find((site) => {
+    const { gates, paths, fallback } = siteRouters(routers, site);
+    return site in routers && [...gates, fallback, ...paths.map((one) => one.name)].includes(name);
   });
 }

@@ -4,7 +4,8 @@
 import { call } from "../calls.js";
 import { member } from "../form.js";
 import { localName } from "./catalog.js";
-import { FEATURES, insertInOrder } from "./features.js";
+import { FEATURES, LOGINS, insertInOrder } from "./features.js";
+import { parseHeaders } from "./header-lines.js";
 import { InputError, splitList } from "./hostnames.js";
 import { listAt, pageBody } from "./stored.js";
 import { HTML_TYPE, messageOf, visitorPage } from "./visitor-page.js";
@@ -33,10 +34,10 @@ export async function planMiddlewares(draft) {
     let name;
     if (values[feature.id])
       name = values[`${feature.id}-use`] || (await planOwn(draft, feature, own));
+    if (name && LOGINS.includes(feature.id)) draft.logins.push(name);
     if (name === used) continue;
     replacements.push([used, name]);
-    if (name && !known.has(name))
-      known.set(name, { type: feature.kind, [feature.kind]: feature.fixed });
+    if (name && !known.has(name)) known.set(name, { feature });
     if (own && own.name === used && isDisposable(feature, own, pageService))
       draft.remove(own, pageService);
   }
@@ -97,15 +98,14 @@ async function planOwn(draft, { id, kind, options, fixed, page }, own) {
     if (own && !draft.isChanged(`${id}-${key}`)) continue;
     const text = draft.values[`${id}-${key}`];
     if (!text && missing) throw new InputError(missing);
-    if (!text) changed[key] = undefined;
-    else
-      changed[key] =
-        type === "list" ? splitList(text) : type === "boolean" ? text === "true" : text;
+    changed[key] = text ? parseOption(text, type) : undefined;
   }
+  if (id === "headers" && options.every(({ key }) => !draft.values[`${id}-${key}`]))
+    throw new InputError("Enter a custom header, or turn them off.");
   if (id === "waf" && !own && !changed.rules && draft.person.hasWafRules === false)
     throw new InputError("Install the OWASP rules, or enter their directory.");
   if (page && (!own || draft.isChanged(`${id}-body`)))
-    Object.assign(changed, await pageOptions(draft, id, page.title));
+    Object.assign(changed, await pageOptions(draft, id, kind, page.title));
   if (id === "login") Object.assign(changed, await loginOptions(draft, written));
   if (id === "sso") Object.assign(changed, callbackOption(draft, written));
   if (!own)
@@ -119,17 +119,29 @@ async function planOwn(draft, { id, kind, options, fixed, page }, own) {
 }
 
 /**
+ * @param {string} text
+ * @param {import("./features.js").FeatureOption["type"]} type
+ */
+function parseOption(text, type) {
+  if (type === "list") return splitList(text);
+  if (type === "headers") return parseHeaders(text);
+  if (type === "number") return Number(text);
+  return type === "boolean" ? text === "true" : text;
+}
+
+/**
  * Writes the page of a switch. A body that is not such a page is edited as it is.
  * @param {Draft} draft
  * @param {string} id
+ * @param {string} kind
  * @param {string} title
  */
-async function pageOptions(draft, id, title) {
+async function pageOptions(draft, id, kind, title) {
   const stored = draft.site?.features[id] ?? {};
   const isCustom = stored.own && messageOf(title, pageBody(stored)) === undefined;
   const message = draft.values[`${id}-body`];
   const body = isCustom ? message : visitorPage(title, message);
-  if (id === "maintenance") return { body };
+  if (kind === "respond") return { body };
   if (stored.pageService) return void draft.set(stored.pageService, ["answer", "body"], body);
   const answer = { status: 200, headers: { "Content-Type": HTML_TYPE }, body };
   return { service: await draft.create("services", `${draft.name}-${id}`, { answer }) };

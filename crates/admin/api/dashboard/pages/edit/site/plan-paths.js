@@ -2,10 +2,12 @@
 // Plans a site's router. With paths it is their parent, so that they share its protection.
 
 import { member } from "../form.js";
-import { localName } from "./catalog.js";
+import { fullName, localName } from "./catalog.js";
 import { rowIds } from "./draft.js";
-import { InputError, formatPathRule, parsePath, suggestName } from "./hostnames.js";
-import { onlyParent } from "./path-routers.js";
+import { ANY_PATH, InputError, formatPathRule, parsePath, suggestName } from "./hostnames.js";
+import { MARKS, parentsOf } from "./path-routers.js";
+import { hasExemptions, planGates, splitAtLogin } from "./plan-exemptions.js";
+import { planPin } from "./plan-pin.js";
 import { SERVICE_NAME, newServer } from "./plan-upstreams.js";
 import { listAt, onlyServer } from "./stored.js";
 
@@ -13,13 +15,6 @@ import { listAt, onlyServer } from "./stored.js";
  * @typedef {import("./draft.js").Draft} Draft
  * @typedef {{ id: number, name: string, path: string, stored?: import("./stored.js").StoredPath }} PathRow
  */
-
-const ANY_PATH = "PathPrefix(`/`)";
-/**
- * Types that must run after a path is chosen: they rewrite it, watch one upstream, or would respond
- * ahead of a path's own access checks.
- */
-const PER_PATH = /prefix|replacepath|urlrewrite|circuitbreaker|cache|souin/i;
 
 /**
  * @param {Draft} draft
@@ -33,18 +28,20 @@ export async function planRouters(draft, options, shared, reorder) {
   const onRoot = hasFallback ? parentMiddlewares(draft, shared) : options.middlewares;
   /** @param {string[]} names */
   const remaining = (names) => names.filter((one) => !isListed(onRoot, one));
-  const root = hasFallback ? { ...options, service: undefined, middlewares: onRoot } : options;
+  const { ahead, gated } = splitAtLogin(draft, onRoot);
+  const root = hasFallback ? { ...options, service: undefined, middlewares: ahead } : options;
   if (site) draft.update(site.root, root);
   else await draft.create("routers", name, root);
-  await planPaths(draft, (own) => remaining(reorder(own, shared)));
+  const parentRefs = await planGates(draft, gated, reorder);
+  await planPaths(draft, parentRefs, (own) => remaining(reorder(own, shared)));
 
   const handling = { service: options.service, middlewares: remaining(options.middlewares) };
   if (!hasFallback) draft.remove(site?.fallback);
-  else if (site?.fallback) draft.update(site.fallback, handling);
+  else if (site?.fallback) draft.update(site.fallback, { parentRefs, ...handling });
   else
     await draft.create("routers", `${name}-other-paths`, {
-      description: `Requests that no path takes. Add access control to the router ${name}.`,
-      parentRefs: [name],
+      description: `${MARKS.fallback} Add access control to the router ${name}.`,
+      parentRefs,
       rule: ANY_PATH,
       priority: 1,
       ...handling,
@@ -63,7 +60,8 @@ function isParent({ site, values }) {
     ([key, value]) =>
       !/^(description|parentRefs|priority|service|middlewares)$/i.test(key) && value !== ANY_PATH,
   );
-  return isCustom || Boolean(rowIds(values, "path").length || site?.customChildren.length);
+  const hasChildren = Boolean(rowIds(values, "path").length || site?.customChildren.length);
+  return isCustom || hasChildren || hasExemptions(values);
 }
 
 /**
@@ -75,16 +73,20 @@ function parentMiddlewares({ site, catalog, created }, names) {
   /** @type {(name: string, chains?: string[]) => boolean} */
   const isPerPath = (name, chains = []) => {
     const planned = created.find((one) => one.kind === "middlewares" && one.name === name);
-    if (planned) return PER_PATH.test(Object.keys(planned.value)[0]);
+    if (planned) return catalog.perPathKinds.some((kind) => member(planned.value, kind));
     const known = catalog.middlewares.get(localName(name));
     if (!known || chains.includes(name)) return true;
     /** @type {string[]} */
     const members = known.chain?.middlewares ?? [];
-    return PER_PATH.test(known.type) || members.some((one) => isPerPath(one, [...chains, name]));
+    return (
+      catalog.perPathMiddlewares.includes(fullName(known.name)) ||
+      members.some((one) => isPerPath(one, [...chains, name]))
+    );
   };
   // Children that the form does not write need what the parent has, and any new check.
   const wasParent = site?.fallback || site?.customChildren.length;
-  const kept = wasParent ? listAt(site?.root.value, "middlewares") : [];
+  const parents = wasParent ? [site?.root, site?.gates?.login] : [];
+  const kept = parents.flatMap((router) => listAt(router?.value, "middlewares"));
   const existing = wasParent ? listAt(site?.router.value, "middlewares") : names;
   const first = names.findIndex((one) => isPerPath(one) && !isListed(kept, one));
   return names.filter(
@@ -95,9 +97,10 @@ function parentMiddlewares({ site, catalog, created }, names) {
 
 /**
  * @param {Draft} draft
+ * @param {string[]} parentRefs
  * @param {(names: string[]) => string[]} inherit Updates the middlewares of a path.
  */
-async function planPaths(draft, inherit) {
+async function planPaths(draft, parentRefs, inherit) {
   const { site, address, values } = draft;
   const ids = rowIds(values, "path");
   site?.paths.forEach(
@@ -118,14 +121,17 @@ async function planPaths(draft, inherit) {
     // The cache and the checks must see the whole path.
     const middlewares = [...inherit(own), ...(await planStrip(draft, row))];
     const options = {
-      parentRefs: [draft.name],
+      parentRefs,
       rule: formatPathRule(path),
       service: await planUpstream(draft, row),
       middlewares,
     };
+    planPin(draft, `path-pin-${id}`, options.service, stored?.service);
     if (stored) draft.update(stored.router, options);
-    else await draft.create("routers", name, options);
-    if (!stored || onlyParent(stored.router.value)) continue;
+    else await draft.create("routers", name, { description: MARKS.path, ...options });
+    if (!stored || parentsOf(stored.router.value).length) continue;
+    if (!member(stored.router.value, "description"))
+      draft.set(stored.router, ["description"], MARKS.path);
     draft.convertedPaths.push(path);
     for (const key of ["priority", "entryPoints", "tls", "observability"])
       if (member(stored.router.value, key) !== undefined) draft.set(stored.router, [key], undefined);

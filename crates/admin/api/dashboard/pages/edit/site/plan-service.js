@@ -1,5 +1,5 @@
 // @ts-check
-// Plans a site's service: upstreams, a directory, PHP, or a placeholder for a redirect.
+// Plans a site's service: upstreams, a directory, PHP, a 404 page, or a placeholder for a redirect.
 
 import { member } from "../form.js";
 import { fullName, localName } from "./catalog.js";
@@ -13,12 +13,21 @@ import {
   updateBalancer,
 } from "./plan-upstreams.js";
 import { listAt, onlyServer, serversOf } from "./stored.js";
+import { HTML_TYPE, visitorPage } from "./visitor-page.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
 
 const PHP_SOCKET = "/run/php/php-fpm.sock";
 const PHP_SOURCE = "*.php";
+const NOT_FOUND = {
+  status: 404,
+  headers: { "Content-Type": HTML_TYPE },
+  body: visitorPage("Not found", "There is no site at this address."),
+};
 const SERVER_URL = ["loadBalancer", "servers", 0, "url"];
+
+/** @param {import("./stored.js").Stored | undefined} service */
+const isNotFound = (service) => Number(member(member(service?.value, "answer"), "status")) === 404;
 
 /**
  * Returns the values of the service's fields. A service that they cannot describe appears by name.
@@ -28,9 +37,10 @@ export function serviceValues(site) {
   const files = member(site?.service?.value, "files");
   const [scripts, name] = [member(files, "scripts"), member(site?.router.value, "service")];
   const upstreams = storedUpstreams(site?.service);
-  const address = files || site?.destination || !name ? "" : fullName(name);
+  const local = site?.destination ? "redirect" : isNotFound(site?.service) ? "not-found" : null;
+  const address = files || local || !name ? "" : fullName(name);
   return {
-    target: site?.destination ? "redirect" : scripts ? "php" : files ? "directory" : "upstream",
+    target: local ?? (scripts ? "php" : files ? "directory" : "upstream"),
     upstreams: upstreams.length ? upstreams : [{ id: 0, address, weight: "1", isDrained: false }],
     root: member(files, "root") ?? "",
     php: scripts ? (onlyServer(site?.php) ?? fullName(scripts)) : PHP_SOCKET,
@@ -44,9 +54,10 @@ export function serviceValues(site) {
  */
 export async function planService(draft) {
   const { site, values } = draft;
-  if (values.target === "redirect") {
+  if (values.target === "redirect" || values.target === "not-found") {
     if (!draft.isChanged("target")) return undefined;
     draft.remove(site?.php);
+    if (values.target === "not-found") return replaceService(draft, { answer: NOT_FOUND });
     // No request reaches it. With `noop@internal`, logs and traffic would omit the site.
     return replaceService(draft, { answer: { status: 204 } });
   }
@@ -114,10 +125,7 @@ async function planPhp(draft) {
  */
 async function replaceService(draft, options) {
   const service = draft.site?.service;
-  if (
-    !service ||
-    !(serversOf(service).length || member(service.value, "files") || draft.site?.destination)
-  ) {
+  if (!service || (draft.initial.target === "upstream" && !serversOf(service).length)) {
     checkReplaceable(draft);
     return draft.create("services", draft.name, options);
   }

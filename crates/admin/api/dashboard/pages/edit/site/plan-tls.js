@@ -4,7 +4,7 @@
 import { member } from "../form.js";
 import { hasCertificate } from "./catalog.js";
 import { isSame } from "./draft.js";
-import { InputError } from "./hostnames.js";
+import { ANY_HOST, InputError } from "./hostnames.js";
 
 /** @param {string} host */
 export const isWildcard = (host) => host.startsWith("*.");
@@ -22,6 +22,8 @@ export function planTls(draft) {
   const certResolver = isInherited
     ? defaults?.certResolver
     : /^resolver:(.*)/.exec(values.https)?.[1];
+  if (certResolver && address?.hosts[0] === ANY_HOST)
+    throw new InputError("The default site has no name for an automatic certificate.");
   const wildcard = address?.hosts.find(
     (host) => isWildcard(host) && !hasCertificate(catalog, host),
   );

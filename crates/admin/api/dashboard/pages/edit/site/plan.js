@@ -3,13 +3,15 @@
 
 import { member } from "../form.js";
 import { listed, localName, lookUp } from "./catalog.js";
-import { formatRule, parseAddress, parseRule, suggestName } from "./hostnames.js";
+import { ANY_HOST, formatRule, parseAddress, parseRule, suggestName } from "./hostnames.js";
+import { planClone } from "./plan-clone.js";
 import { planDestination } from "./plan-destination.js";
 import { planMiddlewares } from "./plan-middlewares.js";
 import { planRouters } from "./plan-paths.js";
+import { planPin, unusedPins } from "./plan-pin.js";
 import { planService } from "./plan-service.js";
 import { planTls } from "./plan-tls.js";
-import { MONITORED, NO_SERVICE, listAt } from "./stored.js";
+import { MONITORED, MONITORED_LATER, MONITORING_MARK, NO_SERVICE, listAt } from "./stored.js";
 
 /**
  * @typedef {import("./catalog.js").ApiObject} ApiObject
@@ -17,20 +19,17 @@ import { MONITORED, NO_SERVICE, listAt } from "./stored.js";
  * @typedef {import("./stored.js").Stored} Stored
  */
 
+/** Below every default priority, and below the usual catch-all with priority 1. */
+const DEFAULT_SITE_PRIORITY = -1;
+
 /**
  * Fills a draft. Throws an `InputError` if the form is incomplete.
  * @param {Draft} draft
  */
 export async function planSite(draft) {
+  await planAddress(draft);
+  if (draft.original) await planClone(draft, draft.original);
   const { site, values } = draft;
-  draft.oldAddress = site && parseRule(member(site.router.value, "rule") ?? "");
-  draft.address = draft.isChanged("address") ? parseAddress(values.address) : draft.oldAddress;
-  if (site) draft.name = site.router.name;
-  else if (draft.address)
-    draft.name = await draft.freeName("routers", values.name || suggestName(draft.address), [
-      "",
-      "-http",
-    ]);
   const added = draft.address?.hosts.filter((host) => !draft.oldAddress?.hosts.includes(host));
   if (site && added?.length)
     draft.sharedHosts = (await listed(["sites"], { name: added }, draft.signal)).map(
@@ -64,6 +63,8 @@ export async function planSite(draft) {
   const option = (key) => (key in options ? options[key] : member(site?.router.value, key));
   const shared = protection(site?.router);
   await planRouters(draft, { ...options, service: option("service") }, shared, reorder);
+  if (values.target === "upstream") planPin(draft, "pin", option("service"), site?.service);
+  draft.remove(...unusedPins(draft));
 
   const wantsRedirect = values.https !== "none" && values.redirect;
   const isDecided = draft.isChanged("redirect", "https");
@@ -80,18 +81,31 @@ export async function planSite(draft) {
 }
 
 /**
+ * Sets the draft's addresses and name.
+ * @param {Draft} draft
+ */
+async function planAddress(draft) {
+  const { site, original, values } = draft;
+  draft.oldAddress = site && parseRule(member(site.router.value, "rule") ?? "");
+  const isEntered = original || draft.isChanged("address");
+  draft.address = isEntered ? parseAddress(values.address) : draft.oldAddress;
+  if (site && !original) draft.name = site.router.name;
+  else if (draft.address) {
+    const wanted = values.name || suggestName(draft.address);
+    draft.name = await draft.freeName("routers", wanted, ["", "-http"]);
+  }
+}
+
+/**
  * Adds or removes the mark for periodic checks, and keeps the rest of the description.
  * @param {Draft} draft
  */
 function monitoring(draft) {
-  if (!draft.isChanged("monitor")) return {};
-  const text = (member(draft.site?.router.value, "description") ?? "").replace(
-    new RegExp(`^${MONITORED}:? ?`),
-    "",
-  );
-  return {
-    description: [draft.values.monitor && MONITORED, text].filter(Boolean).join(": ") || undefined,
-  };
+  if (!draft.isChanged("monitor", "disabled")) return {};
+  const { monitor, disabled } = draft.values;
+  const text = (member(draft.site?.router.value, "description") ?? "").replace(MONITORING_MARK, "");
+  const mark = monitor && (disabled ? MONITORED_LATER : MONITORED);
+  return { description: [mark, text].filter(Boolean).join(": ") || undefined };
 }
 
 /**
@@ -103,6 +117,7 @@ function monitoring(draft) {
 function matching({ address, oldAddress: old, sharedHosts }, router) {
   if (!address || (old && formatRule(old) === formatRule(address))) return {};
   const rule = formatRule(address);
+  if (address.hosts[0] === ANY_HOST) return { rule, priority: DEFAULT_SITE_PRIORITY };
   /** @param {import("./hostnames.js").Address} address */
   const singles = ({ hosts, path }) =>
     hosts.map((host) => formatRule({ hosts: [host], path }).length);
@@ -110,7 +125,7 @@ function matching({ address, oldAddress: old, sharedHosts }, router) {
   const keepsRoutes =
     old?.path === address.path && old.hosts.some((one) => address.hosts.includes(one));
   const wasPinned = old && old.hosts.length > 1 && singles(old).includes(written);
-  if (written && !wasPinned) return { rule };
+  if (written && !wasPinned && old?.hosts[0] !== ANY_HOST) return { rule };
   const candidates = keepsRoutes
     ? [
         written || member(router?.value, "rule").length,

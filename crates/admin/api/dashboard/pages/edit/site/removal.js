@@ -9,6 +9,8 @@ import { panel } from "../panel.js";
 import { checkCurrent, otherRouters } from "./conflicts.js";
 import { Draft } from "./draft.js";
 import { parseRule } from "./hostnames.js";
+import { unusedPins } from "./plan-pin.js";
+import { ownObjects } from "./stored.js";
 
 /**
  * @param {import("./draft.js").FormContext} context
@@ -16,23 +18,11 @@ import { parseRule } from "./hostnames.js";
  * @returns {HTMLElement}
  */
 export function removalForm(context, site) {
-  const { router, redirect, redirectScheme, service, php, features, paths, destination } = site;
-  const middlewares = Object.values(features).flatMap(({ own, pageService }) => [own, pageService]);
-  const branches = paths.flatMap((one) => [one.router, one.service, one.strip]);
-  const objects = [
-    router,
-    redirect,
-    service,
-    php,
-    site.fallback,
-    ...site.customChildren,
-    ...branches,
-    ...middlewares,
-    destination?.middleware,
-    redirectScheme,
-  ];
   const draft = new Draft({ ...context, signal: new AbortController().signal }, {}, {});
-  draft.remove(...objects);
+  draft.remove(...ownObjects(site));
+  const pins = unusedPins(draft);
+  draft.remove(...pins);
+  const objects = [...ownObjects(site), ...pins];
   const outcome = panel({
     ...context,
     label: "Delete",
@@ -42,7 +32,7 @@ export function removalForm(context, site) {
     done: () => (location.hash = page(["sites"])),
   });
   outcome.save.classList.add("danger");
-  draft.address = draft.oldAddress = parseRule(member(router.value, "rule") ?? "");
+  draft.address = draft.oldAddress = parseRule(member(site.router.value, "rule") ?? "");
   otherRouters(draft).then(
     (others) => {
       const heirs = others.filter((one) => one.isBroader).map((one) => one.name);

@@ -6,7 +6,8 @@ import { share } from "../../../format.js";
 import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName } from "./catalog.js";
-import { onlyParent } from "./path-routers.js";
+import { parentsOf } from "./path-routers.js";
+import { pinField } from "./pin-field.js";
 import { serviceValues } from "./plan-service.js";
 import { SERVICE_NAME, addressControl, enteredUpstreams } from "./plan-upstreams.js";
 import { onlyServer } from "./stored.js";
@@ -23,7 +24,8 @@ const INTERVALS = [
 ];
 
 /** @param {FormContext} context */
-export function upstreamFields({ site }) {
+export function upstreamFields(context) {
+  const { site } = context;
   const { upstreams } = serviceValues(site);
   const rows = rowList("upstream", upstreams.length, (id) => {
     const { address = "", weight = "1", isDrained = false } = upstreams[id] ?? {};
@@ -38,6 +40,7 @@ export function upstreamFields({ site }) {
   const interval = check ? (member(check, "interval") ?? "30s") : "10s";
   return [
     rows,
+    pinField(context, "pin", site?.service, rows),
     h(
       "div",
       { class: "feature health" },
@@ -82,20 +85,23 @@ export function refreshUpstreams(form, values) {
 }
 
 /** @param {FormContext} context */
-export function pathSection({ site }) {
+export function pathSection(context) {
+  const { site } = context;
   const rows = rowList("path", site?.paths.length ?? 0, (id) => {
     const { path, router, service, strip } = site?.paths[id] ?? {};
     const value =
       router && (onlyServer(service) ?? fullName(member(router.value, "service") ?? ""));
+    const upstream = field("Forward to", input(`path-server-${id}`, { ...ADDRESS, value }));
     return [
       field("Path", input(`path-${id}`, { value: path, placeholder: "/api" })),
-      field("Forward to", input(`path-server-${id}`, { ...ADDRESS, value })),
+      upstream,
       h(
         "label",
         { class: "check" },
         h("input", { type: "checkbox", name: `path-strip-${id}`, checked: Boolean(strip) }),
         "Strip the path prefix",
       ),
+      pinField(context, `path-pin-${id}`, service, upstream),
     ];
   });
   const note =
@@ -104,7 +110,7 @@ export function pathSection({ site }) {
     "div",
     { class: "sheet", role: "group", "aria-label": "Paths" },
     h("div", {}, h("h2", {}, "Paths"), h("small", {}, note)),
-    site?.paths.some((one) => !onlyParent(one.router.value))
+    site?.paths.some((one) => !parentsOf(one.router.value).length)
       ? h("p", { class: "notice" }, "Saving turns these paths into child routers of the site.")
       : null,
     rows,

@@ -6,6 +6,7 @@ import { page } from "../../../parts.js";
 import { siteChecks } from "../../site-checks.js";
 import { reopen } from "../link.js";
 import { fullName } from "./catalog.js";
+import { ANY_HOST } from "./hostnames.js";
 
 /** The API runs only a few checks at once. */
 const CHECKED_MAX = 6;
@@ -17,8 +18,9 @@ const CHECKED_MAX = 6;
  */
 export function savedView({ name, address, values }, signal) {
   const scheme = values.https === "none" ? "http" : "https";
-  const title = address ? `${scheme}://${address.hosts[0]}${address.path}` : name;
-  const hosts = address?.hosts ?? [];
+  const isNamed = address && address.hosts[0] !== ANY_HOST;
+  const title = isNamed ? `${scheme}://${address.hosts[0]}${address.path}` : name;
+  const hosts = values.disabled ? [] : (address?.hosts ?? []);
   /** @type {(path: string[], text: string) => HTMLElement} */
   const button = (path, text) =>
     h(
@@ -30,6 +32,7 @@ export function savedView({ name, address, values }, signal) {
     "div",
     { class: "column" },
     h("h2", { tabindex: "-1" }, `Site ${title} saved.`),
+    values.disabled ? h("p", {}, "It is disabled, and denies all requests.") : null,
     hosts.slice(0, CHECKED_MAX).map((host) => siteChecks(host, signal, { startsCheck: true })),
     hosts
       .slice(CHECKED_MAX)

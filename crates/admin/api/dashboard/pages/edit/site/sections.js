@@ -6,13 +6,14 @@ import { page } from "../../../parts.js";
 import { field, input, proposals, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName, hasCertificate, localName } from "./catalog.js";
+import { exemptionFields } from "./exemption-fields.js";
 import { ACCESS_CONTROLS, FEATURES, featureOf } from "./features.js";
-import { formatAddress, parseAddress, parseRule } from "./hostnames.js";
+import { ANY_HOST, formatAddress, parseAddress, parseRule } from "./hostnames.js";
 import { CALLBACK_PATH } from "./plan-middlewares.js";
 import { serviceValues } from "./plan-service.js";
 import { isWildcard } from "./plan-tls.js";
 import { pathSection, refreshUpstreams, upstreamFields } from "./rows.js";
-import { MONITORED, listAt } from "./stored.js";
+import { MONITORING_MARK, listAt } from "./stored.js";
 import { featureSwitch, toggle } from "./switches.js";
 
 /**
@@ -25,6 +26,7 @@ const TARGETS = [
   ["directory", "Static files"],
   ["php", "PHP"],
   ["redirect", "Redirect"],
+  ["not-found", "404 page"],
 ];
 
 /** @param {FormContext} context */
@@ -38,10 +40,10 @@ export function sections(context) {
       first && h("div", { class: "feature" }, first),
       ids
         .flatMap((id) => FEATURES.filter((one) => one.id === id))
-        .map((one) => featureSwitch(one, context)),
+        .map((one) => [featureSwitch(one, context), one.id === "sso" && exemptionFields(context)]),
     );
   const router = context.site?.router.value;
-  const isMonitored = !router || String(member(router, "description")).startsWith(MONITORED);
+  const isMonitored = !router || MONITORING_MARK.test(member(router, "description"));
   const monitor = toggle(
     "monitor",
     "Monitor this site",
@@ -60,7 +62,8 @@ export function sections(context) {
     pathSection(context),
     switches("Access control", ACCESS_CONTROLS),
     switches("Features", ["waf", "challenge", "cache"], monitor),
-    switches("Maintenance and errors", ["maintenance", "outage", "denied"]),
+    switches("Headers", ["hsts", "headers"]),
+    switches("Maintenance and errors", ["maintenance", "outage", "denied", "disabled"]),
     advanced(context),
   ];
 }
@@ -92,11 +95,15 @@ export function refresh(form, { site, catalog, person }) {
   const needsDns = Boolean(uncovered?.some(isWildcard));
   const dnsResolvers = person.dnsResolvers ?? [];
   form.querySelector(".needs-dns")?.toggleAttribute("hidden", !needsDns || dnsResolvers.length > 0);
+  const isDefault = address?.hosts[0] === ANY_HOST;
   if (!site && !https.dataset.chosen && catalog.secure) {
     const [resolver] = [...(needsDns ? dnsResolvers : []), ...(person.resolvers ?? [])];
     https.value = uncovered?.length === 0 ? "own" : resolver ? `resolver:${resolver}` : "none";
+    if (isDefault) https.value = catalog.plain && !catalog.plain.http?.redirections ? "none" : "own";
   }
   const values = readValues(form);
+  const notFound = form.querySelector("[value=not-found]")?.parentElement;
+  notFound?.toggleAttribute("hidden", !isDefault && values.target !== "not-found");
   refreshUpstreams(form, values);
   /** @param {string} condition A control's name, or `name=one|other`. */
   const holds = (condition) => {
@@ -104,7 +111,7 @@ export function refresh(form, { site, catalog, person }) {
     return value ? value.split("|").includes(values[name]) : Boolean(values[name]);
   };
   for (const node of form.querySelectorAll("div")) {
-    if (node.dataset.if) node.hidden = !holds(node.dataset.if);
+    if (node.dataset.if) node.hidden = !node.dataset.if.split(",").some(holds);
     if (node.dataset.unless) node.hidden = holds(node.dataset.unless);
   }
   const written = member(member(site?.features.sso.own?.value, "oidc"), "redirectUrl");
@@ -114,10 +121,11 @@ export function refresh(form, { site, catalog, person }) {
     callback.startsWith("/") && address?.hosts.map((host) => `${scheme}://${host}${callback}`);
   const shown = address && formatAddress(address);
   const notes = {
-    address:
-      shown && (shown !== values.address || address.path)
+    address: isDefault
+      ? "The default site serves every request that no other site takes"
+      : shown && (shown !== values.address || address.path)
         ? `Serves ${address.path ? "only paths that start with " : ""}${shown}`
-        : "Separate several names with commas or spaces",
+        : "Separate several names with commas. Enter * for the default site",
     https: httpsNote(values, uncovered, person),
     callback: `Register this redirect URI with the provider: ${uris ? uris.join(", ") : callback}`,
   };
@@ -139,20 +147,23 @@ function validAddress(text = "") {
  * @param {string[] | undefined} uncovered
  * @param {import("./draft.js").Person} person
  */
-function httpsNote({ https, login }, uncovered, { resolvers }) {
+function httpsNote({ https, login, address }, uncovered, { resolvers }) {
+  if (https === "own" && address === ANY_HOST)
+    return "Browsers warn about names that no certificate covers.";
   if (https === "own")
     return uncovered?.length ? `No custom certificate covers ${uncovered.join(", ")}.` : "";
   if (https.startsWith("resolver:") && uncovered?.length === 0)
     return "A custom certificate covers these names. Remove it to get an automatic one.";
   if (https !== "none") return "";
   if (login) return "Without HTTPS, browsers send the password unencrypted.";
+  if (address === ANY_HOST) return "Over HTTPS, unknown names get a plain 404.";
   return resolvers?.length
     ? ""
     : "For Let's Encrypt, add a certificate resolver to the static configuration.";
 }
 
 /** @param {FormContext} context */
-function addressField({ site }) {
+function addressField({ site, isClone }) {
   const rule = member(site?.router.value, "rule") ?? "";
   const address = parseRule(rule);
   if (site && !address)
@@ -162,7 +173,7 @@ function addressField({ site }) {
       "To change this custom rule, edit the router under Advanced.",
     );
   const control = input("address", {
-    value: address && formatAddress(address),
+    value: !isClone && address && formatAddress(address),
     required: true,
     placeholder: "photos.example.org",
   });
@@ -275,15 +286,15 @@ function httpsFields({ site, catalog: { plain, secure }, person }) {
 }
 
 /** @param {FormContext} context */
-function advanced({ site, catalog }) {
+function advanced({ site, isClone, catalog }) {
   const switched = Object.values(site?.features ?? {}).map(({ used }) => used);
   const used = listAt(site?.router.value, "middlewares")
     .map(localName)
     .filter((name) => !switched.includes(name) && name !== site?.destination?.middleware.name);
   const offered = [...catalog.middlewares].filter(
-    // The last kind belongs to a redirect site or a path.
+    // The last kind belongs to a redirect site, a path or an exemption.
     ([name, one]) =>
-      !featureOf(one) && !one.redirectScheme && !/-(redirect|path-.*-strip)(-\d+)?$/.test(name),
+      !featureOf(one) && !one.redirectScheme && !/-(redirect|path-.*-strip|no-aliases)(-\d+)?$/.test(name),
   );
   const boxes = [...new Set([...used, ...offered.map(([name]) => name)])].map((name) =>
     h(
@@ -312,7 +323,7 @@ function advanced({ site, catalog }) {
       boxes.length
         ? h("fieldset", { class: "question" }, h("legend", {}, "Other middlewares"), boxes)
         : null,
-      site
+      site && !isClone
         ? h(
             "div",
             { class: "buttons" },

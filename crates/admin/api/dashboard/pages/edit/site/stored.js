@@ -10,6 +10,7 @@ import { FEATURES, featureOf } from "./features.js";
 import { parseRule, splitList } from "./hostnames.js";
 import { owningSite, siteRouters } from "./path-routers.js";
 import { parseDestination } from "./plan-destination.js";
+import { transportOf } from "./plan-pin.js";
 
 /**
  * @typedef {import("./catalog.js").ApiObject} ApiObject
@@ -20,9 +21,12 @@ import { parseDestination } from "./plan-destination.js";
  * @property {string} [file]
  * @property {ApiObject} value
  * @typedef {object} StoredSite
- * @property {Stored} router `root`, with the service and middlewares of `fallback` added.
+ * @property {Stored} router `root`, with the service and middlewares of the login and `fallback`.
  * @property {Stored} root The router with the site's rule.
  * @property {Stored} [fallback] Its child for the requests that no path takes.
+ * @property {{ login: Stored, exempt: Stored, filters: Stored[] }} [gates] The routers for requests
+ *   with and without login, and the middlewares that remove identity headers on the latter.
+ * @property {Stored[]} pins The transports of its services that only pin certificates.
  * @property {Stored[]} customChildren Its children that the form cannot describe.
  * @property {boolean} inheritsTls Whether the entry point turns on HTTPS.
  * @property {Stored} [redirect] The router that redirects HTTP to HTTPS.
@@ -43,6 +47,28 @@ import { parseDestination } from "./plan-destination.js";
 export const NO_SERVICE = "noop@internal";
 /** A router whose description starts like this is checked periodically. */
 export const MONITORED = "Monitored site";
+/** Replaces that mark while the site is disabled. */
+export const MONITORED_LATER = "Monitored when enabled";
+export const MONITORING_MARK = new RegExp(`^(${MONITORED}|${MONITORED_LATER}):? ?`);
+
+/**
+ * Returns the routers, services and middlewares that only this site uses.
+ * @param {StoredSite} site
+ */
+export const ownObjects = (site) =>
+  [
+    site.root,
+    site.redirect,
+    site.service,
+    site.php,
+    ...(site.gates ? [site.gates.login, site.gates.exempt, ...site.gates.filters] : []),
+    site.fallback,
+    ...site.customChildren,
+    ...site.paths.flatMap((one) => [one.router, one.service, one.strip]),
+    ...Object.values(site.features).flatMap(({ own, pageService }) => [own, pageService]),
+    site.destination?.middleware,
+    site.redirectScheme,
+  ].filter((one) => one !== undefined);
 
 /**
  * @param {StoredFeature} feature
@@ -100,7 +126,7 @@ export async function loadSite(id, catalog, signal) {
   const routers = member(http, "routers");
   const name = owningSite(routers, localName(id)) ?? localName(id);
   const running = await lookUp("routers", runtimeNames(catalog, "routers", name), signal);
-  const { branches, ...tree } = objects.routerTree(name);
+  const { branches, gates, ...tree } = objects.routerTree(name);
   const { router, fallback, customChildren } = tree;
   const twin = objects.inFile("routers", `${name}-http`);
   const [used, [first]] = [router, twin].map((one) =>
@@ -115,7 +141,7 @@ export async function loadSite(id, catalog, signal) {
     catalog.middlewares.get(first)?.redirectScheme?.scheme === "https";
   const redirect = isRedirect ? twin : undefined;
   const serving = [router, ...branches.map((one) => one.router), ...customChildren];
-  objects.routers = [...serving, fallback, redirect].flatMap((one) =>
+  objects.routers = [...serving, ...gates, fallback, redirect].flatMap((one) =>
     one ? runtimeNames(catalog, "routers", one.name) : [],
   );
   const services = serving.map((one) => localName(member(one.value, "service") ?? ""));
@@ -167,8 +193,11 @@ export async function loadSite(id, catalog, signal) {
   const inheritsTls = running.some(({ tls }) => tls) && member(router.value, "tls") === undefined;
   const [target] = await lookUp("services", listAt(router.value, "service"), signal);
   const serviceMiddlewares = target?.middlewares ?? [];
+  const [login, exempt] = gates;
   return {
     ...tree,
+    gates: exempt && { login, exempt, filters: await objects.identityFilters(exempt, used) },
+    pins: objects.pins([service, ...paths.map((one) => one.service)]),
     inheritsTls,
     redirect,
     redirectScheme,
@@ -214,15 +243,35 @@ class SiteObjects {
     const found = siteRouters(member(this.http, "routers"), site);
     const [root, fallback] = [stored(site), found.fallback ? stored(found.fallback) : undefined];
     const service = member(fallback?.value, "service");
-    const names = [root, fallback].flatMap((one) => listAt(one?.value, "middlewares"));
+    const gates = found.gates.map(stored);
+    const names = [root, gates[0], fallback].flatMap((one) => listAt(one?.value, "middlewares"));
     const value = { ...root.value, service, middlewares: [...new Set(names)] };
     return {
       router: fallback ? { ...root, value } : root,
       root,
+      gates,
       fallback,
       customChildren: found.custom.map(stored),
       branches: found.paths.map(({ name, path }) => ({ path, router: stored(name) })),
     };
+  }
+
+  /**
+   * @param {Stored} exempt
+   * @param {string[]} shared The middlewares of the whole site.
+   */
+  async identityFilters(exempt, shared) {
+    const names = listAt(exempt.value, "middlewares").filter((one) => !shared.includes(one));
+    const headers = await this.owned("middlewares", names[0]);
+    const aliases = await this.owned("middlewares", names[1]);
+    return headers?.value.headers && aliases?.value.filterRequest ? [headers, aliases] : [];
+  }
+
+  /** @param {(Stored | undefined)[]} services */
+  pins(services) {
+    return [...new Set(services.map((one) => transportOf(one?.value)))]
+      .flatMap((name) => this.inFile("serversTransports", name) ?? [])
+      .filter(({ value }) => Object.keys(value ?? {}).sort().join() === "peerCertSANs,rootCAs");
   }
 
   /**

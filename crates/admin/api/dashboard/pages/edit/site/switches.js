@@ -7,6 +7,7 @@ import { field, input, select } from "../fields.js";
 import { member } from "../form.js";
 import { fullName } from "./catalog.js";
 import { featureOf } from "./features.js";
+import { formatHeaders } from "./header-lines.js";
 import { listAt, pageBody } from "./stored.js";
 import { messageOf } from "./visitor-page.js";
 
@@ -94,6 +95,10 @@ function messageField({ id, page }, stored) {
  * @param {unknown} written The options of the existing middleware.
  */
 function optionField(name, { key, label, initial, placeholder, hint, type, choices }, written) {
+  if (type === "headers") {
+    const attributes = { name, placeholder, rows: 2, spellcheck: "false", autocapitalize: "none" };
+    return field(label, h("textarea", attributes, formatHeaders(member(written, key))), hint);
+  }
   const value = [(written ? member(written, key) : initial) ?? ""].flat().join(", ");
   if (choices) return field(label, select(name, choices, value), hint);
   if (type === "secret") {
