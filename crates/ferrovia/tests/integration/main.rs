@@ -67,6 +67,7 @@ mod runtime_api;
 mod schemas;
 mod server_pool;
 mod server_state;
+mod site_planner;
 mod site_status;
 mod srv_discovery;
 mod system_trust_store;
