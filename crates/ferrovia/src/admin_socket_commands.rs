@@ -10,6 +10,7 @@ use config_check::{container_proxy_args, load_config};
 use http::Request;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
+use util::terminal::escape_line;
 
 use crate::cli_options::{report_unknown_subcommand, report_usage_error};
 use crate::help;
@@ -49,7 +50,7 @@ pub(crate) fn list_nodes(args: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     if format == OutputFormat::Json {
-        return crate::print_output(nodes.trim());
+        return crate::print_json(nodes.trim());
     }
     match serde_json::from_str::<Vec<NodeInfo>>(&nodes) {
         Ok(nodes) => crate::print_output(&format_node_table(&nodes)),
@@ -281,10 +282,11 @@ impl LocalNode {
     }
 
     pub(crate) fn report_error(&self, error: &anyhow::Error) -> ExitCode {
+        let error = escape_line(&error.to_string()).into_owned();
         crate::print_error(&format!(
             "ferrovia: {error}\nCheck that Ferrovia is running with this configuration ({}) and \
              that dataDir exists.",
-            self.source
+            escape_line(&self.source.to_string())
         ))
     }
 }
@@ -318,12 +320,12 @@ pub(crate) fn format_node_table(nodes: &[NodeInfo]) -> String {
     let table = format_table(head, nodes.iter().map(row));
     let drift = nodes.iter().filter_map(|node| {
         let drift = node.drift.as_ref()?;
-        Some(format!("\n{} differs from {}: {}", node.name, drift.from, drift.summary(usize::MAX)))
+        Some(format!("{} differs from {}: {}", node.name, drift.from, drift.summary(usize::MAX)))
     });
     let rejections = nodes.iter().filter(|it| !it.config.rejections.is_empty());
     let rejections =
-        rejections.map(|it| format!("\n{} rejects: {}", it.name, it.config.rejections.join("; ")));
-    std::iter::once(table).chain(drift).chain(rejections).collect::<Vec<_>>().join("\n")
+        rejections.map(|it| format!("{} rejects: {}", it.name, it.config.rejections.join("; ")));
+    drift.chain(rejections).fold(table, |text, line| text + "\n\n" + &escape_line(&line))
 }
 
 #[cfg(test)]

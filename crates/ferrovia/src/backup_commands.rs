@@ -11,6 +11,7 @@ use config::parse::{self, FileFormat};
 use config_check::diagnostic_output::pluralize;
 use config_check::{container_proxy_args, load_config};
 use serde_json::json;
+use util::terminal::escape_line;
 
 use crate::cli_options::{extract_options, report_usage_error};
 use crate::help;
@@ -31,6 +32,7 @@ pub(crate) fn back_up(args: &[String]) -> ExitCode {
             let count = pluralize(report.file_count, "file");
             let json =
                 json!({"file": file, "fileCount": report.file_count, "warnings": report.warnings});
+            let file = escape_line(file);
             format.print(&format!("saved {count} in {file}; keep it secret"), &json);
         }
         Ok(())
@@ -52,8 +54,9 @@ pub(crate) fn restore(args: &[String]) -> ExitCode {
         let created = util::rfc3339::format(report.created.cast_signed());
         let (user, previous) = (&report.user, report.replaced.display().to_string());
         let text = format!(
-            "restored {} of {created} for the user {user}\nthe previous state is in {previous}",
+            "restored {} of {created} for the user {user}\nthe previous state is in {}",
             pluralize(report.file_count, "file"),
+            escape_line(&previous),
         );
         let json = json!({
             "fileCount": report.file_count, "created": created, "user": user, "previous": previous,
@@ -66,7 +69,7 @@ pub(crate) fn restore(args: &[String]) -> ExitCode {
 
 fn print_warnings(warnings: &[String]) {
     for warning in warnings {
-        crate::print_error(&format!("warning: {warning}"));
+        crate::print_error(&format!("warning: {}", escape_line(warning)));
     }
 }
 
@@ -91,7 +94,9 @@ fn run(
     let layout = NodeLayout::new(&configuration, config_file.as_deref());
     match layout.and_then(|layout| action(&layout, &file)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => crate::print_error(&format!("ferrovia {command} {file}: {error:#}")),
+        Err(error) => {
+            crate::print_error(&escape_line(&format!("ferrovia {command} {file}: {error:#}")))
+        }
     }
 }
 

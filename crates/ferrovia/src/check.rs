@@ -38,11 +38,11 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         );
     }
     let report = CheckReport::new(named, rest);
-    crate::print_output(&match options.format {
-        Format::Text => report.render_text(),
-        Format::Json => report.render_json(),
-        Format::Sarif => report.render_sarif(&version::semver()),
-    });
+    match options.format {
+        Format::Text => crate::print_output(&report.render_text()),
+        Format::Json => crate::print_json(&report.render_json()),
+        Format::Sarif => crate::print_json(&report.render_sarif(&version::semver())),
+    };
     if report.diagnostics.iter().any(|diagnostic| diagnostic.is_error() || options.is_strict) {
         return ExitCode::FAILURE;
     }

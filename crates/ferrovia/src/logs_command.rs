@@ -11,6 +11,7 @@ use monitoring::log_reader::filter::{self, AccessLogFilter};
 use monitoring::log_reader::follow::{self, FileFollower};
 use monitoring::log_reader::render;
 use telemetry::log_file::decompressing_reader;
+use util::terminal::escape_json;
 
 use crate::output::OutputFormat;
 use crate::unknown_flag::UnknownFlag;
@@ -147,7 +148,7 @@ impl<'a> Printer<'a> {
         let text = text.trim_end();
         match AccessLogEntry::parse(text) {
             Some(entry) if self.is_json && self.filter.matches(&entry) => {
-                writeln!(self.out, "{}", entry.to_json())
+                writeln!(self.out, "{}", escape_json(&entry.to_json().to_string()))
             }
             _ if self.is_json => Ok(()),
             Some(entry) if self.filter.matches(&entry) => {

@@ -51,6 +51,7 @@ use config::static_config::StaticConfiguration;
 use config_check::diagnostic_output;
 use lifecycle::{supervisor, upgrade_features};
 use monitoring::logging::journal;
+use util::terminal;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -72,14 +73,26 @@ fn should_use_colors() -> bool {
     std::io::stdout().is_terminal() && !no_color
 }
 
-/// Writes to standard output. Ignores a closed pipe, as left by `head`.
+/// Writes lines to standard output, with other control characters escaped.
 fn print_output(text: &str) -> ExitCode {
+    print_verbatim(&terminal::escape_lines(text))
+}
+
+/// Writes serialized JSON to standard output.
+fn print_json(json: &str) -> ExitCode {
+    print_verbatim(&terminal::escape_json(json))
+}
+
+/// Writes text that is already escaped, and may have colors. Ignores a closed pipe, as left by
+/// `head`.
+fn print_verbatim(text: &str) -> ExitCode {
     let _ = writeln!(std::io::stdout(), "{text}");
     ExitCode::SUCCESS
 }
 
-/// Writes to standard error, ignoring write errors.
+/// Writes lines to standard error, with other control characters escaped. Ignores write errors.
 fn print_error(text: &str) -> ExitCode {
+    let text = &*terminal::escape_lines(text);
     let _ = match journal::is_connected(std::io::stderr()) {
         true => writeln!(std::io::stderr(), "{}", journal::prefix_error_priority(text)),
         false => writeln!(std::io::stderr(), "{text}"),

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use serde_json::Value;
+use util::terminal::escape_line;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum OutputFormat {
@@ -31,7 +32,7 @@ impl OutputFormat {
     pub(crate) fn print(self, text: &str, json: &Value) -> ExitCode {
         match self {
             Self::Text => crate::print_output(text),
-            Self::Json => crate::print_output(&format!("{json:#}")),
+            Self::Json => crate::print_json(&format!("{json:#}")),
         }
     }
 }
@@ -41,7 +42,7 @@ pub(crate) fn format_table<const N: usize>(
     head: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> String {
-    let rows = rows.map(|row| row.map(|cell| cell.replace(char::is_control, " ")));
+    let rows = rows.map(|row| row.map(|cell| escape_line(&cell).into_owned()));
     let rows: Vec<_> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
     // Rust panics on a width above 65,535.

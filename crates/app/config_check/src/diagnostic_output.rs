@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use config::{Diagnostic, Severity, diagnostic_codes};
 use config_edit::excerpt::SourceExcerpts;
+use util::terminal::push_line;
 
 /// Renders diagnostics with source excerpts, sorted by location. Each starts on a new line with
 /// `error: ` or `warning: `.
@@ -36,7 +37,7 @@ fn render_sorted(
     let mut excerpts = SourceExcerpts::default();
     let mut text = String::new();
     for diagnostic in diagnostics {
-        let _ = writeln!(text, "{diagnostic}");
+        push_line(&mut text, format_args!("{diagnostic}"));
         if let Some(place) = &diagnostic.place
             && let Some(excerpt) = excerpts.render_excerpt(place)
         {

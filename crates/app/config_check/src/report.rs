@@ -11,6 +11,7 @@ use control::group_diagnostics;
 use proxy::entry_point_config;
 use routing::compile::RuntimeStatus;
 use serde::Serialize;
+use util::terminal::escape_line;
 
 use crate::config_under_check::CheckTarget;
 use crate::input_files::InputFiles;
@@ -96,7 +97,7 @@ impl CheckReport {
         format!(
             "{}{}: {}{}{}",
             diagnostic_output::render_with_links(&diagnostics),
-            self.target.source_name,
+            escape_line(&self.target.source_name),
             diagnostic_output::format_counts(&diagnostics),
             self.object_counts,
             scope_note(&self.target, &self.assumed_objects, self.systemd_unit.as_ref())
@@ -139,7 +140,7 @@ fn scope_note(target: &CheckTarget, assumed: &[String], service: Option<&Systemd
         true => "\nto check these too, pass the proxy's configuration: --configFile=<path>",
         false => "",
     };
-    format!("\nnot checked (defined elsewhere): {}{hint}", assumed.join(", "))
+    format!("\nnot checked (defined elsewhere): {}{hint}", escape_line(&assumed.join(", ")))
 }
 
 /// The JSON report.

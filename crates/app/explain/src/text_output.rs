@@ -17,38 +17,41 @@ pub fn render(explanation: &Explanation, style: OutputStyle) -> String {
     let mut page = TextOutput { text: String::new(), style };
     let Explanation { request, entry_point, tls, answer, sent, hints, .. } = explanation;
     let asked = format!("{} {}", request.method, request.url);
-    page.write_line("request", &format!("{} from {}", page.bold(&asked), request.from));
+    page.write_styled("request", BOLD, &asked, &format!(" from {}", request.from));
     if let Some(entry_point) = entry_point {
-        let (name, address) = (page.bold(&entry_point.name), &entry_point.address);
-        page.write_line("entry point", &format!("{name} at {address}: {}", entry_point.why));
+        let rest = format!(" at {}: {}", entry_point.address, entry_point.why);
+        page.write_styled("entry point", BOLD, &entry_point.name, &rest);
     }
     if let Some(tls) = tls {
-        let options = tls.options.as_ref().map(|name| format!("options {name}, "));
-        let until = tls.certificate.as_ref().map(|it| match &it.trouble {
-            Some(trouble) => format!(", but {}", page.colorize(RED, trouble)),
-            None => format!(" (valid until {})", it.not_after),
-        });
-        let (options, until) = (options.unwrap_or_default(), until.unwrap_or_default());
-        page.write_line("TLS", &format!("{options}{}{until}", tls.why));
+        page.write_label("TLS", PLAIN);
+        if let Some(name) = &tls.options {
+            page.write(PLAIN, &format!("options {name}, "));
+        }
+        page.write(PLAIN, &tls.why);
+        if let Some(certificate) = &tls.certificate {
+            match &certificate.trouble {
+                Some(trouble) => {
+                    page.write(PLAIN, ", but ");
+                    page.write(RED, trouble);
+                }
+                None => page.write(PLAIN, &format!(" (valid until {})", certificate.not_after)),
+            }
+        }
     }
     page.write_routers(explanation);
     for middleware in &explanation.middlewares {
-        let name = page.bold(&middleware.name);
-        page.write_line(
-            "middleware",
-            &format!("{name} ({}): {}", middleware.kind, middleware.effect),
-        );
+        let rest = format!(" ({}): {}", middleware.kind, middleware.effect);
+        page.write_styled("middleware", BOLD, &middleware.name, &rest);
     }
     for service in &explanation.services {
-        let name = page.bold(&service.name);
-        page.write_line("service", &format!("{name} ({}): {}", service.kind, service.why));
+        let rest = format!(" ({}): {}", service.kind, service.why);
+        page.write_styled("service", BOLD, &service.name, &rest);
         service.steps.iter().for_each(|step| page.write_line("", step));
     }
     for server in &explanation.servers {
         let colour = if server.status == "UP" { GREEN } else { RED };
-        let status = page.colorize(colour, &server.status);
-        let line = format!("{status} {}, {}", server.url, describe_state(server));
-        page.write_line("server", &line);
+        let rest = format!(" {}, {}", server.url, describe_state(server));
+        page.write_styled("server", colour, &server.status, &rest);
     }
     if let Some(sent) = sent {
         let line = format!("{} {}, Host: {}", sent.method, sent.target, sent.host);
@@ -56,14 +59,15 @@ pub fn render(explanation: &Explanation, style: OutputStyle) -> String {
     }
     if let Some(answer) = answer {
         let reason = answer.reason.as_ref().map(|reason| format!(" ({reason})"));
-        let text = page.colorize(RED, &answer.text);
-        page.write_line("response", &format!("{text}{}", reason.unwrap_or_default()));
+        page.write_styled("response", RED, &answer.text, &reason.unwrap_or_default());
     }
     for hint in hints {
         let place = hint.place.as_ref().map(|place| format!("{place}: ")).unwrap_or_default();
-        page.write_line(&page.colorize(YELLOW, "hint"), &format!("{place}{}", hint.text));
+        page.write_label("hint", YELLOW);
+        page.write(PLAIN, &format!("{place}{}", hint.text));
     }
-    let _ = write!(page.text, "\n{}", page.bold(&explanation.summary));
+    page.text.push_str("\n\n");
+    page.write(BOLD, &explanation.summary);
     page.text
 }
 
@@ -75,14 +79,16 @@ struct TextOutput {
 impl TextOutput {
     fn write_routers(&mut self, explanation: &Explanation) {
         for router in &explanation.routers {
-            let name = match router.matches {
-                true => self.colorize(GREEN, &router.name),
-                false => router.name.clone(),
-            };
+            let color = if router.matches { GREEN } else { PLAIN };
             let place = router.place.as_ref().map(|place| format!(" [{place}]"));
-            let head = format!("{name}, priority {}{}", router.priority, place.unwrap_or_default());
+            let head = format!(", priority {}{}", router.priority, place.unwrap_or_default());
             let rule = if router.matches { format!("{} ", router.rule) } else { String::new() };
-            self.write_line("router", &format!("{head}: {rule}{}", router.why));
+            self.write_styled(
+                "router",
+                color,
+                &router.name,
+                &format!("{head}: {rule}{}", router.why),
+            );
         }
         if explanation.routers_left_out > 0 {
             let text = format!("and {} more, for other hosts", explanation.routers_left_out);
@@ -92,30 +98,41 @@ impl TextOutput {
 
     /// Writes a line with its label in the first column.
     fn write_line(&mut self, label: &str, text: &str) {
-        // ANSI escape sequences have no width.
-        let shown =
-            label.chars().count() - if label.starts_with('\x1b') { ANSI_ESCAPE_LENGTH } else { 0 };
-        let space = " ".repeat(LABEL_WIDTH.saturating_sub(shown));
-        let _ = writeln!(self.text, "{label}{space}{text}");
+        self.write_styled(label, PLAIN, text, "");
     }
 
-    fn bold(&self, text: &str) -> String {
-        self.colorize(BOLD, text)
+    /// Writes a line whose subject has a color.
+    fn write_styled(&mut self, label: &str, color: Color, subject: &str, rest: &str) {
+        self.write_label(label, PLAIN);
+        self.write(color, subject);
+        self.write(PLAIN, rest);
     }
 
-    fn colorize(&self, color: &str, text: &str) -> String {
-        match self.style {
-            OutputStyle::Plain => text.to_owned(),
-            OutputStyle::Colour => format!("\x1b[{color}m{text}\x1b[0m"),
+    /// Starts a line.
+    fn write_label(&mut self, label: &str, color: Color) {
+        if !self.text.is_empty() {
+            self.text.push('\n');
+        }
+        self.write(color, label);
+        self.text.push_str(&" ".repeat(LABEL_WIDTH.saturating_sub(label.len())));
+    }
+
+    /// Continues the line. All text passes through here, so that none can bring its own colors.
+    fn write(&mut self, color: Color, text: &str) {
+        let text = util::terminal::escape_line(text);
+        match color.filter(|_| self.style == OutputStyle::Colour) {
+            Some(code) => _ = write!(self.text, "\x1b[{code}m{text}\x1b[0m"),
+            None => self.text.push_str(&text),
         }
     }
 }
 
+/// An ANSI color code.
+type Color = Option<&'static str>;
+
 const LABEL_WIDTH: usize = 13;
-/// All color codes have two digits.
-const BOLD: &str = "01";
-const RED: &str = "31";
-const GREEN: &str = "32";
-const YELLOW: &str = "33";
-/// The number of characters that the escape sequences add.
-const ANSI_ESCAPE_LENGTH: usize = 9;
+const PLAIN: Color = None;
+const BOLD: Color = Some("01");
+const RED: Color = Some("31");
+const GREEN: Color = Some("32");
+const YELLOW: Color = Some("33");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
+use util::terminal::push_line;
 
 /// The result of the comparison.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -109,8 +110,8 @@ impl ResponseDifference {
 
     fn write(&self, text: &mut String) {
         let place = self.reported.as_ref().map_or(String::new(), |place| format!("  ({place})"));
-        let _ = writeln!(text, "     {}{place}", self.request);
-        self.what.iter().for_each(|what| text.push_str(&format!("       {what}\n")));
+        push_line(text, format_args!("     {}{place}", self.request));
+        self.what.iter().for_each(|what| push_line(text, format_args!("       {what}")));
     }
 }
 

@@ -13,6 +13,7 @@ use config_check::{diagnostic_output, load_config, offline_evaluation};
 use control::EvaluatedConfig;
 use explain::ExplainableConfig;
 use explain::diff::{ConfigDiff, DiffInput, compare};
+use util::terminal::escape_line;
 
 use crate::help;
 use crate::output::OutputFormat;
@@ -40,11 +41,10 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         }
         (Err(problem), _) | (_, Err(problem)) => return report_failure(&problem),
     };
-    crate::print_output(&if is_json {
-        render_json(&comparison)
-    } else {
-        render::render_text(&comparison)
-    });
+    match is_json {
+        true => crate::print_json(&render_json(&comparison)),
+        false => crate::print_output(&render::render_text(&comparison)),
+    };
     // A changed router may have an effect even if no example was found.
     let is_alike = comparison.changes.is_empty() && comparison.no_effect_routers.is_empty();
     if is_alike { ExitCode::SUCCESS } else { ExitCode::from(1) }
@@ -96,6 +96,7 @@ impl LoadedSide {
     /// directory, so that two copies of a project each use their own files.
     fn load_static(file: &str) -> Result<Self, String> {
         let path = Path::new(file);
+        let file = &*escape_line(file);
         if path.is_dir() {
             return Err(format!(
                 "{file} is a directory: to compare dynamic configurations, also pass the static \
@@ -116,8 +117,9 @@ impl LoadedSide {
     /// configuration.
     fn load_dynamic(flags: &[String], file: &str) -> Result<Self, String> {
         let mut configuration = load_static_config(flags)?;
-        let metadata = Path::new(file).metadata().map_err(|error| format!("{file}: {error}"))?;
         let text = file.to_owned();
+        let file = &*escape_line(file);
+        let metadata = Path::new(&text).metadata().map_err(|error| format!("{file}: {error}"))?;
         let provider = configuration.providers.file.take().unwrap_or_default();
         let (directory, filename) =
             if metadata.is_dir() { (text, String::new()) } else { (String::new(), text) };

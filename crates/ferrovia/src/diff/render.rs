@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use config_check::diagnostic_output::pluralize;
 use explain::diff::{ChangeKind, ConfigDiff, RoutingChange};
+use util::terminal::{escape_line, push_line};
 
 /// Renders the comparison, without a trailing newline.
 pub(super) fn render_text(comparison: &ConfigDiff) -> String {
@@ -20,7 +21,8 @@ pub(super) fn render_text(comparison: &ConfigDiff) -> String {
         let names: Vec<&str> =
             no_effect_routers.iter().take(NAMES_MAX).map(String::as_str).collect();
         let names = names.join(", ");
-        let _ = write!(text, "\nchanged, but no affected request was found: {names}");
+        let _ =
+            write!(text, "\nchanged, but no affected request was found: {}", escape_line(&names));
         if let Some(more) = no_effect_routers.len().checked_sub(NAMES_MAX).filter(|more| *more > 0)
         {
             let _ = write!(text, " and {more} more");
@@ -47,7 +49,7 @@ fn write_change_group(text: &mut String, changes: &[RoutingChange]) {
         let causes = group[0].causes.join("; ");
         if !causes.is_empty() {
             let number = if group.len() > 1 { format!(": {}", group.len()) } else { String::new() };
-            let _ = writeln!(text, "  {causes}{number}");
+            push_line(text, format_args!("  {causes}{number}"));
         }
         // With many causes one example of each is enough.
         let shown = if groups.len() > EXAMPLES_MAX { 1 } else { EXAMPLES_MAX };
@@ -75,14 +77,14 @@ fn write_example(text: &mut String, change: &RoutingChange) {
         let _ = write!(text, " --from {from}");
     }
     if !also_on.is_empty() {
-        let _ = write!(text, " (also on {})", also_on.join(", "));
+        let _ = write!(text, " (also on {})", escape_line(&also_on.join(", ")));
     }
     if let Some(middleware) = behind {
-        let _ = write!(text, " (if {middleware} allows it)");
+        let _ = write!(text, " (if {} allows it)", escape_line(middleware));
     }
     let _ = match was == is {
-        true => writeln!(text, "\n      {is}"),
-        false => writeln!(text, "\n      was {was}\n      is  {is}"),
+        true => writeln!(text, "\n      {}", escape_line(is)),
+        false => writeln!(text, "\n      was {}\n      is  {}", escape_line(was), escape_line(is)),
     };
 }
 

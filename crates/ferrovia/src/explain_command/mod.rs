@@ -12,6 +12,7 @@ use config::static_config::effective::INTERNAL_ENTRY_POINT;
 use config_check::{container_proxy_args, load_config, offline_evaluation, run_as_service};
 use control::protected_files;
 use explain::{ExplainRequest, Explanation, OutputStyle};
+use util::terminal::escape_line;
 
 use self::api_client::{ApiClientCredentials, ApiClientOptions};
 use crate::unknown_flag::{check_config_flags, reject_misspelled_flags};
@@ -60,7 +61,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
             protected_files::protect_config_file(&loaded.source);
             let warnings = loaded.diagnostics.iter().filter(|_| loaded.configuration.is_some());
             for ignored in warnings.filter(|it| it.code == "ignored-source") {
-                crate::print_error(&ignored.to_string());
+                crate::print_error(&escape_line(&ignored.to_string()));
             }
             let configuration = match crate::require_config(loaded) {
                 Ok(configuration) => configuration,
@@ -80,8 +81,8 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         }
     };
     match answered {
-        Ok(explanation) => crate::print_output(&format_explanation(&explanation, parsed.is_json)),
-        Err(problem) => crate::print_error(&format!("ferrovia explain: {problem}")),
+        Ok(explanation) => print_explanation(&explanation, parsed.is_json),
+        Err(problem) => crate::print_error(&escape_line(&format!("ferrovia explain: {problem}"))),
     }
 }
 
@@ -113,12 +114,12 @@ fn explain_offline(
     Ok(explanation)
 }
 
-fn format_explanation(explanation: &Explanation, is_json: bool) -> String {
+fn print_explanation(explanation: &Explanation, is_json: bool) -> ExitCode {
     if is_json {
-        return serde_json::to_string_pretty(explanation).unwrap_or_default();
+        return crate::print_json(&serde_json::to_string_pretty(explanation).unwrap_or_default());
     }
     let style = if crate::should_use_colors() { OutputStyle::Colour } else { OutputStyle::Plain };
-    explain::render(explanation, style)
+    crate::print_verbatim(&explain::render(explanation, style))
 }
 
 /// Loads the configuration of the running instance, which in a container is the first process.

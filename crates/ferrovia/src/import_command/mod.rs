@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use import::{GeneratedFile, ImportOptions, ImportResult, LineOutcome, SourceFiles, SourceFormat};
 use import_verify::VerificationReport;
 use serde_json::json;
+use util::terminal::escape_line;
 
 use crate::help;
 use crate::unknown_flag::UnknownFlag;
@@ -172,13 +173,14 @@ impl ImportOutput {
             return report_failure(&format!("failed to compare the responses: {problem}"));
         }
         let verification = verification.and_then(Result::ok);
-        crate::print_output(&match options.is_json {
-            true => self.render_json(verification.as_ref()),
-            false => render::render_text(self, &options.main_file, verification.as_ref()),
-        });
+        let report = verification.as_ref();
+        match options.is_json {
+            true => crate::print_json(&self.render_json(report)),
+            false => crate::print_output(&render::render_text(self, &options.main_file, report)),
+        };
         let broken = validate::find_errors(&self.import.files);
         if !broken.is_empty() {
-            let lines = broken.iter().map(|line| format!("error: {line}\n"));
+            let lines = broken.iter().map(|line| format!("error: {}\n", escape_line(line)));
             let advice = "fix these errors before using this configuration: other routers would \
                           receive these requests";
             return report_failure(&format!("{}{advice}", lines.collect::<String>()));

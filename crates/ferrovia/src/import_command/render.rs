@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use config_check::diagnostic_output::pluralize;
 use import::{ImportReport, LineOutcome, ReportLine, Verdict};
 use import_verify::VerificationReport;
+use util::terminal::{escape_line, push_line};
 
 use super::{ImportOutput, validate};
 
@@ -23,7 +24,7 @@ pub(super) fn render_text(
         0 => String::new(),
         _ => format!(" and {} more", pluralize(others, "file")),
     };
-    let mut text = format!("{}\n\n", verdict(translated, verification).1);
+    let mut text = format!("{}\n\n", escape_line(&verdict(translated, verification).1));
     for (is_closed, title) in [
         (false, "Requests fail, lose protection or reach other servers because of these lines:"),
         (true, "Access is denied here until you write an equivalent rule:"),
@@ -38,7 +39,7 @@ pub(super) fn render_text(
     }
     let of = |outcome| lines.iter().filter(|line| line.outcome == outcome).count();
     let (same, unneeded) = (of(LineOutcome::Same), of(LineOutcome::Unneeded));
-    let _ = writeln!(text, "{main}{more}: {}", pluralize(lines.len(), "line"));
+    push_line(&mut text, format_args!("{main}{more}: {}", pluralize(lines.len(), "line")));
     let _ = writeln!(text, "{same:4} equivalent, {unneeded} not needed");
     for (outcome, words) in
         [(LineOutcome::Close, "approximated"), (LineOutcome::Missing, "not supported")]
@@ -54,10 +55,13 @@ pub(super) fn render_text(
         lines.iter().filter(|line| line.outcome == LineOutcome::Same && line.hint.is_some());
     for line in hints {
         let hint = line.hint.as_deref().unwrap_or_default();
-        let _ = writeln!(text, "Review {}:{}: {hint}", relative_path(&line.file, main), line.line);
+        push_line(
+            &mut text,
+            format_args!("Review {}:{}: {hint}", relative_path(&line.file, main), line.line),
+        );
     }
     for hint in &import.report.hints {
-        let _ = writeln!(text, "Review {hint}");
+        push_line(&mut text, format_args!("Review {hint}"));
     }
     if let Some(verification) = verification {
         let requests = config_check::diagnostic_output::pluralize(verification.asked, "request");
@@ -67,7 +71,7 @@ pub(super) fn render_text(
         text.push_str("No files were written. To write them, add --to /etc/ferrovia");
         return text;
     }
-    let _ = writeln!(text, "Written: {}", format_file_list(written_files, output_dir));
+    push_line(&mut text, format_args!("Written: {}", format_file_list(written_files, output_dir)));
     let file = output_dir.join("ferrovia.yml");
     let _ = match file == Path::new(SERVICE_CONFIG_PATH) && Path::new(SERVICE_UNIT_PATH).exists() {
         // The service user may lack access to a key that the original server read as root.
@@ -173,7 +177,7 @@ fn write_report_lines(
         };
         let place = format!("{}:{}", relative_path(&first.file, main), first.line);
         let words = truncate_line(translated.files.line(&first.file, first.line));
-        let _ = writeln!(text, "     {place}  {words:SOURCE_CHARS_MAX$}  {}", key.1);
+        push_line(text, format_args!("     {place}  {words:SOURCE_CHARS_MAX$}  {}", key.1));
         if !others.is_empty() {
             let shown = others.iter().take(LINE_NUMBERS_MAX).map(|line| line.line.to_string());
             let mut numbers = shown.collect::<Vec<String>>().join(", ");
@@ -183,7 +187,7 @@ fn write_report_lines(
             let _ = writeln!(text, "       also on line {numbers}");
         }
         if let Some(hint) = &first.hint {
-            let _ = writeln!(text, "       {hint}");
+            push_line(text, format_args!("       {hint}"));
         }
     }
 }
@@ -196,9 +200,11 @@ fn relative_path<'a>(file: &'a str, main: &str) -> &'a str {
 }
 
 fn truncate_line(line: &str) -> String {
+    // Tabs commonly separate the words of a directive.
+    let line = line.replace('\t', " ");
     match line.char_indices().nth(SOURCE_CHARS_MAX) {
         Some((end, _)) => format!("{}…", line[..end].trim_end()),
-        None => line.to_owned(),
+        None => line,
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use util::terminal::escape_line;
+
 use super::entry::AccessLogEntry;
-use crate::logging::escape_control_chars;
 
 /// Formats an entry: time, status, request, duration, route and client.
 pub fn format_entry(entry: &AccessLogEntry, has_colors: bool) -> String {
@@ -19,30 +20,30 @@ pub fn format_entry(entry: &AccessLogEntry, has_colors: bool) -> String {
     };
     let target = format!("{}{}", entry.host, entry.path);
     let mut parts = vec![
-        paint("90", &escape_control_chars(&truncate_to_millis(&entry.time))),
+        paint("90", &escape_line(&truncate_to_millis(&entry.time))),
         paint(status, &entry.status.to_string()),
-        paint("1", &escape_control_chars(&entry.method)),
-        escape_control_chars(&target),
+        paint("1", &escape_line(&entry.method)),
+        escape_line(&target).into_owned(),
         paint(latency_color(entry.duration), &format_duration(entry.duration)),
         format!("{} B", entry.response_bytes),
     ];
     let who = [entry.router.as_str(), entry.service.as_str(), entry.server.as_str()];
     let who: Vec<&str> = who.into_iter().filter(|part| !part.is_empty()).collect();
-    parts.push(paint("34", &escape_control_chars(&who.join(" > "))));
+    parts.push(paint("34", &escape_line(&who.join(" > "))));
     let client = match entry.user.is_empty() {
         true => entry.client.clone(),
         false => format!("{}@{}", entry.user, entry.client),
     };
-    parts.push(paint("90", &escape_control_chars(&client)));
-    parts.push(paint("35", &escape_control_chars(&entry.reason)));
-    parts.push(paint("90", &escape_control_chars(&entry.failed_attempts)));
+    parts.push(paint("90", &escape_line(&client)));
+    parts.push(paint("35", &escape_line(&entry.reason)));
+    parts.push(paint("90", &escape_line(&entry.failed_attempts)));
     parts.retain(|part| !part.is_empty());
     parts.join(" ")
 }
 
 /// Formats a line that is not an access log entry.
 pub fn format_unparsed_line(text: &str, has_colors: bool) -> String {
-    let text = escape_control_chars(text);
+    let text = escape_line(text).into_owned();
     if has_colors { format!("\x1b[90m{text}\x1b[0m") } else { text }
 }
 

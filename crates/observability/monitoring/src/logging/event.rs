@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use exporters::LogLine;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level};
+use util::terminal::{escape_json, escape_line, needs_escape};
 
 use super::journal;
 use crate::timestamp;
@@ -118,7 +119,7 @@ impl LogEvent {
         text.push(' ');
         let is_diagnostic = self.field(CODE_FIELD).is_some();
         let message = if is_diagnostic { self.render_diagnostic() } else { self.message.clone() };
-        let message = escape_control_chars(&message);
+        let message = escape_line(&message).into_owned();
         text.push_str(&if self.level <= Level::INFO { paint("1", &message) } else { message });
         // zerolog's console writer puts the error first and the others in order.
         let mut fields: Vec<_> = self.fields.iter().collect();
@@ -223,18 +224,6 @@ impl Visit for LogEvent {
     }
 }
 
-/// Escapes control characters, because messages may quote untrusted input.
-pub(crate) fn escape_control_chars(text: &str) -> String {
-    let mut clean = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            control if control.is_control() => clean.extend(control.escape_default()),
-            other => clean.push(other),
-        }
-    }
-    clean
-}
-
 /// zerolog's rule: anything but printable ASCII without spaces, quotes and backslashes.
 fn needs_quotes(text: &str) -> bool {
     text.bytes().any(|byte| !byte.is_ascii_graphic() || byte == b'"' || byte == b'\\')
@@ -246,7 +235,7 @@ fn quote_string(text: &str) -> String {
     for character in text.chars() {
         match character {
             '"' | '\\' => quoted.extend(['\\', character]),
-            control if control.is_control() => quoted.extend(control.escape_default()),
+            control if needs_escape(control) => quoted.extend(control.escape_default()),
             other => quoted.push(other),
         }
     }
@@ -255,7 +244,7 @@ fn quote_string(text: &str) -> String {
 }
 
 fn json_string(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    escape_json(&serde_json::Value::from(text).to_string()).into_owned()
 }
 
 const ERROR_FIELD: &str = "error";

@@ -22,7 +22,6 @@ use tracing_subscriber::registry::Registry;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, reload};
 
-pub(crate) use self::event::escape_control_chars;
 use self::event::{LogEvent, LogLineFormat};
 use self::output::{LogWriter, OutputSettings};
 

@@ -58,7 +58,8 @@ impl LogWriter {
     /// proxy from starting, so standard error stands in for a file that cannot be opened.
     pub(super) fn start(settings: OutputSettings) -> io::Result<Self> {
         let destination = settings.open().unwrap_or_else(|error| {
-            let _ = writeln!(io::stderr(), "ferrovia: {error}; logging to standard error");
+            let message = format!("ferrovia: {error}; logging to standard error");
+            let _ = writeln!(io::stderr(), "{}", util::terminal::escape_line(&message));
             let is_journal = journal::is_connected(io::stderr());
             Destination {
                 format: settings.format,
