@@ -10,6 +10,7 @@ use config_check::{container_proxy_args, load_config};
 use http::Request;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
+use util::shell;
 use util::terminal::escape_line;
 
 use crate::cli_options::{report_unknown_subcommand, report_usage_error};
@@ -35,7 +36,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
 /// Lists nodes.
 pub(crate) fn list_nodes(args: &[String]) -> ExitCode {
     if let Some(order) = args.first().filter(|word| is_drain_command(word)) {
-        let line = args.join(" ");
+        let line = args.iter().map(|word| shell::quote(word)).collect::<Vec<_>>().join(" ");
         return crate::print_error(&format!(
             "ferrovia: to {order} a node, run: ferrovia cluster {line}"
         ));

@@ -19,7 +19,8 @@ pub(crate) fn unknown_command_message(name: &str, suggestion: Option<&str>) -> S
     match is_file {
         true => format!(
             "ferrovia: {name:?} is not a command; to start with this file, run: \
-             ferrovia --configFile={name}"
+             ferrovia --configFile={}",
+            util::shell::quote_path(name)
         ),
         false => format!(
             "ferrovia: command not found: {name}{hint}\nRun 'ferrovia help' for a list of commands."

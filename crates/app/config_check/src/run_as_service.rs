@@ -14,6 +14,7 @@ use config::static_config::StaticConfiguration;
 use lifecycle::systemd::{SystemdPort, UNUSED_PORT_HINT};
 use lifecycle::systemd_environment;
 use rustix::fs::{Access, access};
+use util::shell;
 
 use crate::load_config;
 
@@ -181,7 +182,11 @@ impl SystemdUnit {
         let own = self.writable_dirs.iter().flatten().find(|dir| dir.starts_with(kind));
         match own.filter(|own| !path.starts_with(own)) {
             Some(own) => format!("use {}/{name}", own.display()),
-            None => format!("run as root: chown {} {}", self.user, path.display()),
+            None => format!(
+                "run as root: chown {} {}",
+                shell::quote(&self.user),
+                shell::quote_path(path)
+            ),
         }
     }
 }

@@ -272,8 +272,8 @@ impl ConnectionWalker<'_> {
         self.explanation.summary =
             "no TCP router matches: the connection goes to the HTTP routers".to_owned();
         let host = &self.explanation.request.host;
-        let mut hints =
-            vec![format!("run ferrovia explain {scheme}://{host}/ to trace an HTTP request")];
+        let url = util::shell::quote(&format!("{scheme}://{host}/"));
+        let mut hints = vec![format!("run ferrovia explain {url} to trace an HTTP request")];
         if others {
             let (has, scheme) = if is_tls { ("no", "tcp") } else { ("", "tls") };
             let has = if has.is_empty() { "TLS" } else { "no TLS" };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use config::FileError;
 use rustls::{CertificateError, OtherError};
+use util::shell;
 
 use crate::RsaSizeError;
 
@@ -20,10 +21,14 @@ pub enum Error {
     #[error("{label}: no private key found{hint}")]
     NoKey { label: String, hint: &'static str },
     #[error(
-        "{0}: the private key is encrypted; decrypt it with openssl pkey -in {0} -out plain.key"
+        "{0}: the private key is encrypted; decrypt it with openssl pkey -in {file} -out plain.key",
+        file = shell::quote_path(.0)
     )]
     EncryptedKey(String),
-    #[error("{0} is a PKCS#12 store; convert it with openssl pkcs12 -in {0} -nodes -out both.pem")]
+    #[error(
+        "{0} is a PKCS#12 store; convert it with openssl pkcs12 -in {file} -nodes -out both.pem",
+        file = shell::quote_path(.0)
+    )]
     Pkcs12(String),
     #[error("{label}: unable to parse certificate: {reason}")]
     Certificate { label: String, reason: String },

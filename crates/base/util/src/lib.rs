@@ -12,6 +12,7 @@ pub mod pcre;
 pub mod percent;
 pub mod rfc3339;
 mod set_associative;
+pub mod shell;
 pub mod terminal;
 mod unix_time;
 pub mod url;

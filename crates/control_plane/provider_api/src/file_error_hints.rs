@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use config::{Cause, Diagnostic, SourceLocation};
+use util::shell;
 
 /// Adds a hint to a diagnostic about a file that this process cannot read.
 pub fn add_fix_hint(diagnostic: &mut Diagnostic) {
@@ -37,29 +38,20 @@ fn permission_hint(path: &Path) -> Option<String> {
     // Root is denied for other reasons. Where users have no names, as in containers, these commands
     // are not available.
     let user = lookup_name_by_id("/etc/passwd", user).filter(|_| user != 0)?;
-    let group = lookup_name_by_id("/etc/group", group)?;
+    let group = shell::quote(&lookup_name_by_id("/etc/group", group)?);
     let closed = first_inaccessible(&std::path::absolute(path).ok()?, SYMLINKS_MAX);
     let command = match certbot_dir(&closed) {
         // Certbot links from `live` to `archive`, and new files inherit the group.
         Some(folder) => {
-            let both = format!("{0}/live {0}/archive", shell_quote(folder));
+            let both = format!("{0}/live {0}/archive", shell::quote_path(folder));
             format!("chgrp -R {group} {both} && chmod -R g+rX {both}")
         }
         None => {
             let right = if closed.is_dir() { "g+rx" } else { "g+r" };
-            format!("chgrp {group} {0} && chmod {right} {0}", shell_quote(&closed))
+            format!("chgrp {group} {0} && chmod {right} {0}", shell::quote_path(&closed))
         }
     };
     Some(format!("Ferrovia runs as the user {user}; as root: {command}"))
-}
-
-/// Quotes a path for a shell, if necessary. Labels can name any path, and root runs the command.
-fn shell_quote(path: &Path) -> String {
-    let text = path.display().to_string();
-    match text.chars().all(|it| it.is_alphanumeric() || "/._-+@".contains(it)) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
 }
 
 /// Returns the first directory on the path that this process cannot access, or the file itself.

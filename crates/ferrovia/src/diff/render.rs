@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use config_check::diagnostic_output::pluralize;
 use explain::diff::{ChangeKind, ConfigDiff, RoutingChange};
+use util::shell;
 use util::terminal::{escape_line, push_line};
 
 /// Renders the comparison, without a trailing newline.
@@ -67,11 +68,11 @@ fn write_example(text: &mut String, change: &RoutingChange) {
         return;
     }
     // Connections and datagrams have no method.
-    let method = request.method.as_deref().unwrap_or("GET");
+    let method = shell::quote(request.method.as_deref().unwrap_or("GET"));
     let method = if request.url.starts_with("http") { format!("{method} ") } else { String::new() };
-    let _ = write!(text, "    {method}{}", request.url);
+    let _ = write!(text, "    {method}{}", shell::quote(&request.url));
     for (name, value) in &request.headers {
-        let _ = write!(text, " -H '{name}: {value}'");
+        let _ = write!(text, " -H {}", shell::quote(&format!("{name}: {value}")));
     }
     if let Some(from) = &request.from {
         let _ = write!(text, " --from {from}");

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use config_check::diagnostic_output::pluralize;
 use import::{ImportReport, LineOutcome, ReportLine, Verdict};
 use import_verify::VerificationReport;
+use util::shell;
 use util::terminal::{escape_line, push_line};
 
 use super::{ImportOutput, validate};
@@ -80,7 +81,7 @@ pub(super) fn render_text(
             "Stop and disable the old server, then run:  ferrovia check && \
              systemctl enable ferrovia.socket ferrovia && systemctl restart ferrovia"
         ),
-        false => write!(text, "Try it:  ferrovia --configFile={}", file.display()),
+        false => write!(text, "Try it:  ferrovia --configFile={}", shell::quote_path(&file)),
     };
     text
 }

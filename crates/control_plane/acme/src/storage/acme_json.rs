@@ -52,7 +52,7 @@ impl AcmeJson {
                 "other users can read the private keys in this file (mode {:o})",
                 mode & 0o777
             );
-            find(message, format!("chmod 600 {shown}"), None);
+            find(message, format!("chmod 600 {}", util::shell::quote_path(path)), None);
         }
         let mut has_interrupted_write = false;
         let mut resolvers: BTreeMap<String, Value> = match safe_write::read(path) {

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 use std::path::Path;
 
 use config::Diagnostic;
+use util::shell;
 
 use super::container::{Container, NetworkMode};
 use crate::label_routes::{AddressResolver, PortProtocol};
@@ -95,10 +96,11 @@ fn select_container_ip(
         &NetworkHints {
             all_addresses: &|| all.iter().flat_map(Container::addresses).collect(),
             proxy_connect_command: &|network| {
-                format!("docker network connect {network} NAME-OF-THE-PROXY")
+                format!("docker network connect {} NAME-OF-THE-PROXY", shell::quote(network))
             },
             server_connect_command: &|network| {
-                format!("docker network connect {network} {}", container.name())
+                let network = shell::quote(network);
+                format!("docker network connect {network} {}", shell::quote(container.name()))
             },
         },
     )

@@ -24,6 +24,7 @@ use provider_api::{
 use serde::Deserialize;
 use template::TemplateData;
 use tokio::time::Instant;
+use util::shell;
 
 use self::service::{ListedNetwork, Node, Service, Task};
 use crate::constraints::{ConstraintTarget, Constraints};
@@ -310,7 +311,8 @@ impl<'a> SwarmTranslator<'a> {
             findings.push(Diagnostic::warning("invalid-value", message).with_location(place()));
         }
         let join = |network: &str, name: &str| {
-            format!("docker service update --network-add {network} {name}")
+            let network = shell::quote(network);
+            format!("docker service update --network-add {network} {}", shell::quote(name))
         };
         let joining = NetworkHints {
             all_addresses: &|| cluster.tasks.iter().flat_map(Task::addresses).collect(),
