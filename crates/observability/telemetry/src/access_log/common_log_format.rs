@@ -3,6 +3,7 @@
 //! Traefik's Common Log Format, and the generic variant that ends with the user agent.
 
 use http::header::{HeaderName, REFERER, USER_AGENT};
+use util::terminal::needs_escape;
 
 use super::headers::REDACTED;
 use super::json_primitives;
@@ -24,6 +25,10 @@ pub(super) fn write_line(
         let value = if keeps(field) && !value.is_empty() { value } else { "-" };
         write_escaped(out, value.as_bytes());
     };
+    // The syntax of methods and versions allows nothing that needs escaping.
+    let kept_verbatim = |field, value: &str, out: &mut Vec<u8>| {
+        out.extend_from_slice(if keeps(field) { value.as_bytes() } else { b"-" });
+    };
     let request = &record.request;
     match request.forwarded_for.as_ref().filter(|value| !value.is_empty()) {
         _ if !keeps(Field::ClientHost) => out.push(b'-'),
@@ -32,7 +37,7 @@ pub(super) fn write_line(
     }
     out.extend_from_slice(b" - ");
     match record.user.as_deref().filter(|user| keeps(Field::ClientUsername) && !user.is_empty()) {
-        Some(user) => json_primitives::write_clf_token(out, user),
+        Some(user) => write_token(out, user),
         None => out.push(b'-'),
     }
     out.extend_from_slice(b" [");
@@ -44,11 +49,11 @@ pub(super) fn write_line(
         out.push(b'-');
     }
     out.extend_from_slice(b"] \"");
-    kept(Field::RequestMethod, request.method.as_str(), out);
+    kept_verbatim(Field::RequestMethod, request.method.as_str(), out);
     out.push(b' ');
     kept(Field::RequestPath, request.path(settings.logs_query), out);
     out.push(b' ');
-    kept(Field::RequestProtocol, util::version_text(request.version), out);
+    kept_verbatim(Field::RequestProtocol, util::version_text(request.version), out);
     out.extend_from_slice(b"\" ");
     let kept_number = |field, sequence_number: u64, out: &mut Vec<u8>| match keeps(field) {
         true => json_primitives::write_number(out, sequence_number),
@@ -110,16 +115,46 @@ fn write_header(
     out.push(b'"');
 }
 
-/// Escapes quotes and backslashes, as Apache does, so that a value cannot end its field.
+/// Escapes a value, as Apache does, so that it can end neither its field nor its line.
 fn write_escaped(out: &mut Vec<u8>, value: &[u8]) {
-    let is_special = |byte: &u8| matches!(byte, b'"' | b'\\');
+    let is_special = |byte: u8| !(b' '..=b'~').contains(&byte) | (byte == b'"') | (byte == b'\\');
     // Without an early exit, the compiler vectorizes this scan.
-    if !value.iter().fold(false, |found, byte| found | is_special(byte)) {
-        return out.extend_from_slice(value);
+    match value.iter().fold(false, |found, byte| found | is_special(*byte)) {
+        true => write_special(out, value),
+        false => out.extend_from_slice(value),
     }
-    for byte in value {
-        out.extend(is_special(byte).then_some(b'\\'));
-        out.push(*byte);
+}
+
+#[cold]
+fn write_special(out: &mut Vec<u8>, value: &[u8]) {
+    for chunk in value.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            out.extend(matches!(character, '"' | '\\').then_some(b'\\'));
+            write_character(out, character, needs_escape(character));
+        }
+        out.extend_from_slice(chunk.invalid());
+    }
+}
+
+/// Writes an untrusted value, escaped so that it remains a single token.
+pub(super) fn write_token(out: &mut Vec<u8>, value: &str) {
+    if value.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\')) {
+        return out.extend_from_slice(value.as_bytes());
+    }
+    for character in value.chars() {
+        let is_delimiter = matches!(character, ' ' | '"' | '\\');
+        write_character(out, character, is_delimiter || needs_escape(character));
+    }
+}
+
+fn write_character(out: &mut Vec<u8>, character: char, is_escaped: bool) {
+    for byte in character.encode_utf8(&mut [0; 4]).bytes() {
+        if is_escaped {
+            out.extend_from_slice(b"\\x");
+            out.extend(json_primitives::hex_digits(byte));
+        } else {
+            out.push(byte);
+        }
     }
 }
 
@@ -132,5 +167,16 @@ mod tests {
         let mut out = Vec::new();
         write_escaped(&mut out, br#"a\" b\"#);
         assert_eq!(out, br#"a\\\" b\\"#);
+    }
+
+    #[test]
+    fn a_value_cannot_end_its_line() {
+        for write in
+            [write_token, |out: &mut Vec<u8>, text: &str| write_escaped(out, text.as_bytes())]
+        {
+            let mut out = Vec::new();
+            write(&mut out, "é\r\n\x1b\x7f\u{85}\u{2028}");
+            assert_eq!(out, r"é\x0d\x0a\x1b\x7f\xc2\x85\xe2\x80\xa8".as_bytes());
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use super::common_log_format::write_token;
 use super::field_format::{self, authority};
 use super::json_fields::JsonFieldWriter;
 use super::json_primitives;
@@ -113,7 +114,7 @@ impl AccessLogOptions {
         let keeps = |field| self.fields.contains(field);
         let kept = |field, value: Option<&str>, out: &mut Vec<u8>| {
             // The client's server name is not validated.
-            json_primitives::write_clf_token(out, value.filter(|_| keeps(field)).unwrap_or("-"));
+            write_token(out, value.filter(|_| keeps(field)).unwrap_or("-"));
         };
         let kept_number = |field, number: u64, out: &mut Vec<u8>| match keeps(field) {
             true => json_primitives::write_number(out, number),

@@ -46,10 +46,8 @@ fn escape_ascii(out: &mut Vec<u8>, byte: u8) {
         8 => b"\\b",
         12 => b"\\f",
         _ => {
-            const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
             out.extend_from_slice(b"\\u00");
-            out.push(HEX_DIGITS[usize::from(byte >> 4)]);
-            out.push(HEX_DIGITS[usize::from(byte & 15)]);
+            out.extend(hex_digits(byte));
             return;
         }
     };
@@ -62,8 +60,11 @@ fn escape_non_ascii(out: &mut Vec<u8>, bytes: &[u8]) -> usize {
     for chunk in bytes[..length].utf8_chunks() {
         for character in chunk.valid().chars() {
             match character {
-                '\u{2028}' => out.extend_from_slice(b"\\u2028"),
-                '\u{2029}' => out.extend_from_slice(b"\\u2029"),
+                _ if util::terminal::needs_escape(character) => {
+                    let [.., high, low] = u32::from(character).to_be_bytes();
+                    out.extend_from_slice(b"\\u");
+                    out.extend_from_slice([high, low].map(hex_digits).as_flattened());
+                }
                 other => out.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes()),
             }
         }
@@ -90,17 +91,8 @@ const NEEDS_ESCAPE: [bool; 256] = {
     table
 };
 
-/// Writes an untrusted value in the Common Log Format, escaped so that it remains a single token.
-pub(super) fn write_clf_token(out: &mut Vec<u8>, name: &str) {
-    const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
-    for byte in name.bytes() {
-        if matches!(byte, 0..=b' ' | b'"' | b'\\' | 0x7f) {
-            out.extend_from_slice(b"\\x");
-            out.extend([byte >> 4, byte & 15].map(|digit| HEX_DIGITS[usize::from(digit)]));
-        } else {
-            out.push(byte);
-        }
-    }
+pub(super) fn hex_digits(byte: u8) -> [u8; 2] {
+    [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)])
 }
 
 /// Writes an unsigned integer.
