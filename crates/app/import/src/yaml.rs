@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use util::terminal::needs_escape;
+
 use crate::invalid_utf8::has_invalid_bytes;
 
 /// A value in the generated configuration.
@@ -182,8 +184,7 @@ impl<T: Into<YamlValue>> From<Vec<T>> for YamlValue {
 
 /// Returns `true` for several lines that a literal block scalar reproduces exactly.
 fn fits_block_scalar(text: &str) -> bool {
-    let is_plain =
-        |c: char| c == '\n' || !c.is_control() && !"\u{feff}\u{2028}\u{2029}".contains(c);
+    let is_plain = |c: char| c == '\n' || !needs_escape(c);
     let lines = text.strip_suffix('\n').unwrap_or_default();
     lines.contains('\n') && lines == lines.trim() && lines.chars().all(is_plain)
 }
@@ -198,7 +199,7 @@ pub(crate) fn quote_if_needed(text: &str, is_in_list: bool) -> String {
     let has_marks = text.contains(": ")
         || text.contains(" #")
         || text.ends_with([':', ' '])
-        || text.chars().any(|c| c.is_control() || c == '\u{feff}' || c == '\u{fffd}')
+        || text.chars().any(|c| needs_escape(c) || c == '\u{fffd}')
         || has_invalid_bytes(text)
         || is_in_list && text.contains([',', '[', ']', '{', '}', ':']);
     // `5s` is a string, but `5` is not.
@@ -210,7 +211,7 @@ pub(crate) fn quote_if_needed(text: &str, is_in_list: bool) -> String {
     if starts_well && !is_word && !is_number && !has_marks {
         return text.to_owned();
     }
-    let is_plain = |c: char| !c.is_control() && c != '\u{feff}';
+    let is_plain = |c: char| !needs_escape(c);
     if text.contains(['\\', '"']) && text.chars().all(is_plain) {
         return format!("'{}'", text.replace('\'', "''"));
     }

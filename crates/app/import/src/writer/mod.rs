@@ -10,6 +10,7 @@ use std::fmt::Write;
 use config::dynamic::{
     CertificateAndStores, Middleware, Router, TlsCertificate, TlsConfiguration, TlsStore,
 };
+use util::terminal::push_line;
 
 use self::static_file::render_static_file;
 use crate::condition::RuleProtocol;
@@ -235,7 +236,7 @@ impl<'a> DynamicFileWriter<'a> {
     /// Writes a comment with the source line of an object.
     fn write_source_comment(&self, text: &mut String, span: &SourceSpan) {
         if !self.model.is_simple {
-            let _ = writeln!(text, "    # {}", span.display_relative(self.base_dir));
+            push_line(text, format_args!("    # {}", span.display_relative(self.base_dir)));
         }
     }
 

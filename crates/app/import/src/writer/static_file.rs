@@ -9,6 +9,7 @@ use config::static_config::{
     Api, EntryPoint, EntryPointHttp, FileProvider, Http3, Ping, RedirectEntryPoint, Redirections,
     StaticConfiguration,
 };
+use util::terminal::{escape_line, push_line};
 
 use crate::condition::RuleProtocol;
 use crate::ip_family::IpFamily;
@@ -24,10 +25,13 @@ pub(super) fn render_static_file(
     timeouts: &BTreeMap<RuleProtocol, YamlValue>,
     redirected: &BTreeMap<usize, (usize, bool)>,
 ) -> String {
-    let mut text = format!("# Imported from {main}\nentryPoints:\n");
+    let mut text = format!("# Imported from {}\nentryPoints:\n", escape_line(main));
     for (number, listener) in model.listeners.iter().enumerate() {
         if !model.is_simple {
-            let _ = writeln!(text, "  # {}", listener.span.display_relative(parent_dir(main)));
+            push_line(
+                &mut text,
+                format_args!("  # {}", listener.span.display_relative(parent_dir(main))),
+            );
         }
         let _ = write!(text, "  {}:", quote_if_needed(&listener.name, false));
         YamlValue::from_config(&build_entry_point(model, listener, redirected.get(&number)))
