@@ -221,6 +221,8 @@ impl Reader<'_> {
                     report_unneeded(&mut self.report, option.lines());
                 }
                 "order" => {}
+                "default_sni" => self
+                    .report_approximate(option, "clients without SNI get the default certificate"),
                 "admin"
                 | "debug"
                 | "log"
@@ -233,7 +235,6 @@ impl Reader<'_> {
                 | "renew_interval"
                 | "ocsp_interval"
                 | "storage"
-                | "default_sni"
                 | "key_type"
                 | "preferred_chains"
                 | "ocsp_stapling"

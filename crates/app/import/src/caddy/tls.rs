@@ -58,6 +58,9 @@ impl Reader<'_> {
                 self.report_translated(inner, "certificatesResolvers");
             }
         }
+        if !is_on_demand {
+            self.report.add_hint(UNKNOWN_NAME_HINT);
+        }
         let options = self.register_tls_options(site, listener_index, &options);
         let settings = |resolver: Option<String>| {
             Some(YamlValue::from_config(&RouterTls {
@@ -276,6 +279,10 @@ impl Reader<'_> {
         name
     }
 }
+
+/// The import does not set `sniStrict`, which would close the sites that use the default certificate.
+const UNKNOWN_NAME_HINT: &str = "hostnames without a certificate: Caddy refuses their TLS \
+    handshake, but Ferrovia serves its default certificate; to refuse it, set sniStrict in tls.options";
 
 /// The TLS 1.2 cipher suites that Ferrovia supports.
 const CIPHERS: &[&str] = &[

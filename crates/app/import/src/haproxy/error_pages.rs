@@ -110,7 +110,11 @@ impl Reader<'_> {
                 ..Default::default()
             };
             steps.push(MiddlewareStep::new(&format!("page-{status}"), options, span));
-            self.report.mark_approximate(span, "also replaces upstream responses with this status");
+            let mut reason = "also replaces upstream responses with this status".to_owned();
+            if status == 503 {
+                reason.push_str(UNREACHABLE_SERVER_NOTE);
+            }
+            self.report.mark_approximate(span, &reason);
         }
         steps
     }
@@ -143,6 +147,9 @@ fn parse_response(text: &str) -> Option<Respond> {
     Some(response)
 }
 
+/// HAProxy responds with 503 whenever it cannot connect.
+const UNREACHABLE_SERVER_NOTE: &str = "; a refused connection gets 502 and a connect timeout 504, \
+    without this page: add them to the middleware's status, or add a health check";
 const STOCK_PAGE_BYTES_MAX: usize = 300;
 
 #[cfg(test)]

@@ -327,3 +327,12 @@ fn a_root_that_is_a_file_serves_only_that_file() {
         .expect("a translation")
         .has(&["status: 404", "root: /srv\n", "tryFiles: [/a.txt]"]);
 }
+
+#[test]
+fn the_handshake_for_unknown_names_is_reported() {
+    let is_reported = |text| translated(text).import.report.hints.concat().contains("sniStrict");
+    assert!(is_reported("a.org {\n respond a\n}\n"));
+    assert!(is_reported("a.org {\n tls a.pem a.key\n respond a\n}\n"));
+    assert!(!is_reported("http://a.org {\n respond a\n}\n"));
+    translated("{\n default_sni a.org\n}\na.org {\n respond a\n}\n").line(2, LineOutcome::Close);
+}

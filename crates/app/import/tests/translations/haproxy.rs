@@ -744,3 +744,14 @@ fn nobody_gets_another_path_who_may_be_let_off() {
     .is_closed_by(5)
     .lacks("/staff");
 }
+
+#[test]
+fn a_page_for_503_reports_that_refused_connections_get_502() {
+    for page in ["errorfile 503 /page", "http-error status 503 errorfile /page"] {
+        let text = format!("listen web\n {page}\n mode http\n bind :80\n server a 10.0.0.1:80\n");
+        let files = [("/haproxy.cfg", &*text), ("/page", "HTTP/1.0 503 Down\n\nback soon")];
+        let report = Translation::of("/haproxy.cfg", &files).expect("a translation").import.report;
+        let line = report.lines().find(|line| line.line == 2).expect("the page's line");
+        assert!(line.reason.as_ref().is_some_and(|reason| reason.contains("502")), "{line:?}");
+    }
+}
