@@ -1,6 +1,6 @@
 //! `ferrovia backup` and `ferrovia restore`.
 
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -44,11 +44,10 @@ pub(crate) fn restore(args: &[String]) -> ExitCode {
     let (mut own, args) = extract_options(&args, &["owner"]);
     let owner = own.pop().map(|(_, user)| user.unwrap_or_default().parse());
     run("restore", &args, check_config_flags, |layout, file| {
-        let mut bytes = Vec::new();
-        match file {
-            "-" => _ = io::stdin().read_to_end(&mut bytes)?,
-            _ => bytes = std::fs::read(file)?,
-        }
+        let bytes = match file {
+            "-" => backup::load_backup(io::stdin())?,
+            _ => backup::load_backup(std::fs::File::open(file)?)?,
+        };
         let report = backup::restore(layout, &bytes, owner.transpose()?)?;
         print_warnings(&report.warnings);
         let created = util::rfc3339::format(report.created.cast_signed());

@@ -82,6 +82,43 @@ impl<W: Write> ArchiveWriter<W> {
     }
 }
 
+/// Reads a backup into memory.
+///
+/// # Errors
+/// Fails without reading the rest if the input does not start like a backup.
+pub fn load_backup(mut input: impl Read) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let prefix =
+        RecordingReader { input: input.by_ref().take(PREFIX_BYTES_MAX), bytes: &mut bytes };
+    match starts_with_manifest(prefix) {
+        Ok(true) => {}
+        Err(error) if error.raw_os_error().is_some() => return Err(error.into()),
+        Ok(false) | Err(_) => bail!(NO_BACKUP),
+    }
+    input.read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn starts_with_manifest(input: impl Read) -> io::Result<bool> {
+    let mut archive = tar::Archive::new(MultiGzDecoder::new(input).take(PREFIX_BYTES_MAX));
+    let first = archive.entries()?.next().transpose()?;
+    Ok(first.is_some_and(|entry| entry.path_bytes() == MANIFEST_NAME.as_bytes()))
+}
+
+/// A reader that keeps a copy of its bytes, because a pipe cannot be rewound.
+struct RecordingReader<'a, R> {
+    input: R,
+    bytes: &'a mut Vec<u8>,
+}
+
+impl<R: Read> Read for RecordingReader<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.input.read(buffer)?;
+        self.bytes.extend_from_slice(&buffer[..length]);
+        Ok(length)
+    }
+}
+
 /// Visits the files of an archive. Their contents are only known to be intact once it returns.
 pub(crate) fn read(
     input: &[u8],
@@ -90,7 +127,7 @@ pub(crate) fn read(
     let mut archive = tar::Archive::new(MultiGzDecoder::new(input));
     let mut entries = archive.entries()?.map(|entry| read_entry(entry?));
     let first = entries.next().and_then(Result::ok).filter(|(name, _)| name == MANIFEST_NAME);
-    let (name, content) = first.context("the file is not a Ferrovia backup, or is damaged")?;
+    let (name, content) = first.context(NO_BACKUP)?;
     let manifest = parse_manifest(&content.bytes)?;
     let mut checksums = checksum_line(&name, &content.bytes);
     loop {
@@ -144,4 +181,37 @@ pub(crate) const FORMAT: u64 = 1;
 pub(crate) const MANIFEST_NAME: &str = "ferrovia-backup.json";
 const CHECKSUMS_NAME: &str = "SHA256SUMS";
 const FILE_BYTES_MAX: u64 = 1 << 30;
+/// The manifest's tar header is within this many bytes, both compressed and decompressed.
+const PREFIX_BYTES_MAX: u64 = 128 << 10;
+const NO_BACKUP: &str = "the file is not a Ferrovia backup, or is damaged";
 const DAMAGED: &str = "the backup is damaged or truncated";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_files_are_rejected_from_their_first_bytes() {
+        let mut header = tar::Header::new_gnu();
+        header.set_path("disk.img").expect("a name");
+        header.set_size(FILE_BYTES_MAX);
+        header.set_cksum();
+        let mut other_archive = GzEncoder::new(Vec::new(), Compression::default());
+        other_archive.write_all(header.as_bytes()).expect("a header");
+        for start in [Vec::new(), other_archive.finish().expect("an archive")] {
+            let mut rest = io::repeat(0).take(2 * PREFIX_BYTES_MAX);
+            let error = load_backup(start.chain(&mut rest)).expect_err("no backup");
+            assert_eq!(error.to_string(), NO_BACKUP);
+            assert!(rest.limit() >= PREFIX_BYTES_MAX);
+        }
+    }
+
+    #[test]
+    fn a_backup_is_loaded_whole() {
+        let mut bytes = Vec::new();
+        let writer = ArchiveWriter::new(&mut bytes, &Manifest::default()).expect("a writer");
+        writer.finish().expect("a backup");
+        bytes.resize(2 * PREFIX_BYTES_MAX as usize, 7);
+        assert!(load_backup(&*bytes).expect("a backup") == bytes);
+    }
+}

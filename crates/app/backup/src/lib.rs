@@ -24,6 +24,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
+pub use self::archive::load_backup;
 pub use self::data_dir_lock::DataDirLock;
 pub use self::layout::NodeLayout;
 pub use self::owner::FileOwner;
