@@ -1,7 +1,7 @@
 //! The provider trait and its output. CONTRIBUTING.md, "Add a provider", has an example.
 
 use std::any::Any;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -67,6 +67,11 @@ pub struct UnmergedProviderConfig {
     /// The service that a source is an instance of, by source name. Any other source is a service of
     /// its own.
     pub service_names: HashMap<Arc<str>, String>,
+    /// Sources that a catalog lists, even if they are unhealthy or not exposed. If `sources` lacks
+    /// one, it is not retained as lost.
+    pub listed_sources: HashSet<String>,
+    /// Services that a catalog lists without exposing any instance.
+    pub unexposed_services: HashSet<String>,
 }
 
 impl UnmergedProviderConfig {

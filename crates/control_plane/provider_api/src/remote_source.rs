@@ -1,6 +1,6 @@
 //! The watch loop for remote sources, which may be unreachable, recover, or lose their state.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,6 +89,7 @@ pub async fn watch_source(mut feed: impl RemoteSource, mut context: ProviderCont
 #[derive(Default)]
 struct RetainedSources {
     last_sources: Vec<ConfigFragment>,
+    last_service_names: HashMap<Arc<str>, String>,
     /// When the source lost its state, and the services that have not re-registered.
     missing_sources: Option<(Instant, Vec<ConfigFragment>)>,
 }
@@ -102,10 +103,15 @@ impl RetainedSources {
     ) {
         let names: HashSet<Arc<str>> =
             delivery.sources.iter().map(|source| Arc::clone(&source.name)).collect();
-        let is_missing = |source: &&ConfigFragment| !names.contains(&source.name);
+        let is_missing = |source: &&ConfigFragment| {
+            let service = self.last_service_names.get(&source.name);
+            !names.contains(&source.name)
+                && !delivery.listed_sources.contains(&*source.name)
+                && service.is_none_or(|service| !delivery.unexposed_services.contains(service))
+        };
         let missing = self.last_sources.iter().filter(is_missing).count();
         // One service disappearing is normal. Several at once, with none left, suggests lost state.
-        let is_emptied = names.is_empty() && self.last_sources.len() > 1;
+        let is_emptied = names.is_empty() && missing > 1;
         if is_emptied && self.missing_sources.is_none() || has_lost_state && missing > 0 {
             self.missing_sources = Some((now, std::mem::take(&mut self.last_sources)));
         }
@@ -116,9 +122,13 @@ impl RetainedSources {
                 delivery.diagnostics.push(missing_services_warning(lost.len()));
             }
             delivery.sources.extend(lost.iter().cloned());
+            let services =
+                lost.iter().filter_map(|source| self.last_service_names.remove_entry(&source.name));
+            delivery.service_names.extend(services);
         }
         self.missing_sources.take_if(|(_, lost)| lost.is_empty());
         self.last_sources = delivery.sources.clone();
+        self.last_service_names = delivery.service_names.clone();
     }
 
     /// Waits until the grace period for missing services expires.
@@ -206,5 +216,23 @@ mod tests {
         check(&mut memory, &[], false, now, &[]);
         check(&mut memory, &["a"], false, now, &["a"]);
         check(&mut memory, &[], true, now, &["a"]);
+    }
+
+    #[test]
+    fn only_instances_that_the_catalog_does_not_list_are_retained() {
+        let mut memory = RetainedSources::default();
+        let now = Instant::now();
+        let mut before = delivery(&[]);
+        for (name, service) in [("critical", "shop"), ("lost", "shop"), ("untagged", "blog")] {
+            before.add_instance(name, service, Arc::default());
+        }
+        memory.retain_missing(&mut before, false, now);
+        check(&mut memory, &[], true, now, &["critical", "lost", "untagged"]);
+        let mut after = delivery(&[]);
+        after.listed_sources.insert("critical".to_owned());
+        after.unexposed_services.insert("blog".to_owned());
+        memory.retain_missing(&mut after, false, now);
+        assert_eq!(after.service_names, [("lost".into(), "shop".to_owned())].into());
+        check(&mut memory, &[], false, now, &["lost"]);
     }
 }

@@ -100,6 +100,7 @@ impl<'a> CatalogTranslator<'a> {
             let origin = format!("{} {}, tag", self.settings.instance_label, instance.service);
             let labels = tags_to_labels(&instance.tags, self.settings.prefix);
             if !self.should_expose(instance, &labels, &origin, &mut delivery.diagnostics) {
+                delivery.listed_sources.insert(instance.id.clone());
                 continue;
             }
             let content = kept.get_or_decode(&instance.id, instance.clone(), |instance| {

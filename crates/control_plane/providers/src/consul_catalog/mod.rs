@@ -278,6 +278,9 @@ impl RemoteSource for CatalogWatcher<'_> {
         entries.sort_by(|one, two| one.sort_key().cmp(&two.sort_key()));
         let instances: Vec<ServiceInstance> = entries.iter().map(Entry::to_instance).collect();
         let mut delivery = self.translator.translate(&instances);
+        delivery.listed_sources.extend(self.instances.values().flatten().map(Entry::id));
+        delivery.unexposed_services =
+            services.into_keys().filter(|name| !self.instances.contains_key(name)).collect();
         self.has_connect_identity = entries.iter().any(|entry| entry.is_connect);
         if self.has_connect_identity {
             let identity =
@@ -375,11 +378,15 @@ impl Entry {
         }
     }
 
+    fn id(&self) -> String {
+        format!("{}/{}", self.node.node, self.service.id)
+    }
+
     fn to_instance(&self) -> ServiceInstance {
-        let Service { id, tags, address, port, .. } = &self.service;
+        let Service { tags, address, port, .. } = &self.service;
         let host = if address.is_empty() { &self.node.address } else { address };
         ServiceInstance {
-            id: format!("{}/{id}", self.node.node),
+            id: self.id(),
             service: self.name().to_owned(),
             tags: tags.clone(),
             server: Some(HostAndPort { host: host.clone(), port: *port }),

@@ -148,6 +148,15 @@ async fn a_check_that_fails_costs_no_question_for_each_service() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn critical_instances_are_not_retained_as_lost() {
+    let services = json!({"consul": [], "a": [], "b": []});
+    let (_agent, health, mut running) = Agent::follow(services, Settings::default()).await;
+    assert_eq!(next(&mut running).await, "a b");
+    health.send_replace((2, json!([{"Node": "n", "CheckID": "disk", "Status": "critical"}])));
+    assert_eq!(next(&mut running).await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cached_answers_are_taken_where_that_is_wanted() {
     let settings = Settings { cache: true, ..Settings::default() };
     let (agent, _health, mut running) = Agent::follow(json!({"a": []}), settings).await;

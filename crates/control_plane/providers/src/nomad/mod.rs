@@ -190,14 +190,14 @@ impl<'a> NomadWatcher<'a> {
         Ok(instances)
     }
 
-    async fn fetch_instances(&self) -> Result<Vec<ServiceInstance>, clients::HttpRequestError> {
-        let listed: Vec<Namespace> = self.get(SERVICES_PATH).await?;
-        let services = listed.into_iter().flat_map(|namespace| namespace.services);
-        let asked =
-            services.filter(|service| self.translator.may_expose(&service.tags)).map(|service| {
-                let path = format!("/v1/service/{}", form_encode(&service.service_name));
-                async move { self.get::<Vec<Registration>>(&path).await }
-            });
+    async fn fetch_instances(
+        &self,
+        services: Vec<Summary>,
+    ) -> Result<Vec<ServiceInstance>, clients::HttpRequestError> {
+        let asked = services.into_iter().map(|service| {
+            let path = format!("/v1/service/{}", form_encode(&service.service_name));
+            async move { self.get::<Vec<Registration>>(&path).await }
+        });
         let asked: Vec<_> = asked.collect();
         let found = stream::iter(asked).buffered(CONCURRENT_MAX).try_collect::<Vec<_>>().await?;
         let mut found: Vec<Registration> = found.into_iter().flatten().collect();
@@ -223,11 +223,18 @@ impl RemoteSource for NomadWatcher<'_> {
         let away = |error: clients::HttpRequestError| unreachable_diagnostic(&error, "");
         // Read the index first, so that no change in between is missed.
         let now = self.send(&self.clients.0, SERVICES_PATH).await.map_err(away)?;
-        let instances = self.fetch_instances().await.map_err(away)?;
+        let listed: Vec<Namespace> = self.get(SERVICES_PATH).await.map_err(away)?;
+        let services = listed.into_iter().flat_map(|namespace| namespace.services);
+        let (exposed, unexposed): (Vec<_>, Vec<_>) =
+            services.partition(|service| self.translator.may_expose(&service.tags));
+        let instances = self.fetch_instances(exposed).await.map_err(away)?;
         let seen = response_index(&now);
         self.has_lost_state = seen < self.last_index.0;
         self.last_index = (seen, Instant::now());
-        Ok(self.translator.translate(&instances))
+        let mut delivery = self.translator.translate(&instances);
+        delivery.unexposed_services =
+            unexposed.into_iter().map(|service| service.service_name).collect();
+        Ok(delivery)
     }
 
     async fn changed(&mut self) -> Result<(), Diagnostic> {

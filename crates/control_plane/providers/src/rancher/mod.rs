@@ -172,6 +172,7 @@ impl<'a> StackTranslator<'a> {
                 let full_name = format!("{}/{}", stack.name, service.name);
                 let origin = format!("service {full_name}, label");
                 if !self.should_expose(service, &origin, &mut delivery.diagnostics) {
+                    delivery.listed_sources.insert(full_name);
                     continue;
                 }
                 let content = cache.get_or_decode(&full_name, service.clone(), |service| {
