@@ -14,7 +14,9 @@ use config::{Cause, Diagnostic, SourceLocation};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::acme_json_schema::{self, ACCOUNT, CERTIFICATES, StoredCertificate};
+use super::acme_json_schema::{
+    self, ACCOUNT, CERTIFICATES, StoredCertificate, find_corrupt_entries,
+};
 use super::{IssuedCertificate, StoredAccount, safe_write};
 use crate::account_key::base64_decode;
 
@@ -30,6 +32,8 @@ pub(crate) struct AcmeJson {
     /// Whether the file is invalid, or may have content that an interrupted write lacks. It is then
     /// backed up before the first write.
     needs_backup: Cell<bool>,
+    /// Whether single entries were corrupt. The file is backed up before one of them is replaced.
+    has_corrupt_entries: bool,
     /// The I/O error from reading the file. If set, the file is never written.
     read_error: Option<String>,
     /// Whether the last write was interrupted.
@@ -84,12 +88,16 @@ impl AcmeJson {
             }
         };
         resolvers.values_mut().for_each(acme_json_schema::normalize_key_case);
+        let corrupt = resolvers.iter().flat_map(|(name, entry)| find_corrupt_entries(name, entry));
+        let corrupt: Vec<_> = corrupt.collect();
+        diagnostics.extend(corrupt.iter().map(|entry| corrupt_entry_warning(path, entry)));
         Self {
             path: path.to_owned(),
             resolvers: RefCell::new(resolvers),
             parsed_certificates: RefCell::default(),
             diagnostics,
             needs_backup: Cell::new(is_broken),
+            has_corrupt_entries: !corrupt.is_empty(),
             read_error,
             has_interrupted_write,
         }
@@ -223,10 +231,17 @@ impl AcmeJson {
         {
             let mut resolvers = self.resolvers.borrow_mut();
             let known = resolvers.entry(name.to_owned()).or_insert(Value::Null);
+            let count_corrupt = |entry: &Value| {
+                self.has_corrupt_entries.then(|| find_corrupt_entries(name, entry).len())
+            };
+            let corrupt_before = count_corrupt(known);
             if !known.is_object() {
                 *known = json!({ACCOUNT: null, CERTIFICATES: null});
             }
             change(known);
+            if count_corrupt(known) < corrupt_before {
+                self.needs_backup.set(true);
+            }
             self.parsed_certificates.borrow_mut().remove(name);
         }
         self.write()
@@ -247,6 +262,12 @@ impl AcmeJson {
         }
         safe_write::write(&self.path, text.as_bytes())
     }
+}
+
+fn corrupt_entry_warning(path: &Path, entry: &str) -> Diagnostic {
+    Diagnostic::warning("acme-storage", format!("the entry {entry} is corrupt, and is not used"))
+        .with_location(Some(SourceLocation::without_line(path.display().to_string())))
+        .with_hint("restore a backup or remove the entry; Ferrovia keeps a copy if it replaces it")
 }
 
 fn parse_content(bytes: Vec<u8>) -> Result<BTreeMap<String, Value>, String> {
@@ -339,6 +360,33 @@ mod tests {
         storage.put_certificate("le", &[], &issued("a"), None).expect("a written file");
         let copy = fs::read_to_string(directory.0.join("acme.json.broken-1"));
         assert_eq!(copy.expect("a copy"), "{\"le\": {");
+    }
+
+    #[test]
+    fn a_corrupt_entry_is_reported_and_copied_before_it_is_replaced() {
+        let certificate = json!({"domain": {"main": "a"}, "certificate": "?"});
+        for (entry, name) in [
+            (json!([{"Account": null}]), "le"),
+            (json!({"account": []}), "le.Account"),
+            (json!({"Account": {"PrivateKey": "?"}}), "le.Account"),
+            (json!({"Certificates": certificate}), "le.Certificates"),
+            (json!({"Certificates": [certificate]}), "le.Certificates[0]"),
+        ] {
+            let directory = TempDir::new("acme-entry");
+            let path = directory.write("acme.json", json!({"le": entry, "new": null}).to_string());
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("a mode");
+            let storage = AcmeJson::open(Path::new(&path));
+            assert_eq!(storage.diagnostics, [corrupt_entry_warning(Path::new(&path), name)]);
+            let copy = directory.0.join("acme.json.broken-1");
+            storage.put_account("new", StoredAccount::default()).expect("a written file");
+            assert!(!copy.exists(), "{name} is still in the file");
+            storage.put_account("le", StoredAccount::default()).expect("a written file");
+            storage
+                .put_certificate("le", &["a".to_owned()], &issued("a"), None)
+                .expect("a written file");
+            assert_eq!(AcmeJson::open(&copy).diagnostics, [corrupt_entry_warning(&copy, name)]);
+            assert_eq!(AcmeJson::open(Path::new(&path)).diagnostics, []);
+        }
     }
 
     #[test]

@@ -151,6 +151,36 @@ pub(super) fn certificates_mut(resolver: &mut Value) -> impl Iterator<Item = &mu
     resolver.get_mut(CERTIFICATES).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
+/// Returns the key paths of the unusable entries of a resolver whose keys are normalized.
+pub(super) fn find_corrupt_entries(name: &str, resolver: &Value) -> Vec<String> {
+    if !resolver.is_object() && !resolver.is_null() {
+        return vec![name.to_owned()];
+    }
+    let mut paths = Vec::new();
+    if !resolver[ACCOUNT].is_null() && !is_valid_account(&resolver[ACCOUNT]) {
+        paths.push(format!("{name}.{ACCOUNT}"));
+    }
+    match &resolver[CERTIFICATES] {
+        Value::Null => {}
+        Value::Array(certificates) => {
+            for (index, certificate) in certificates.iter().enumerate() {
+                let stored = StoredCertificate::deserialize(certificate).ok();
+                if stored.and_then(|stored| stored.decode(None)).is_none() {
+                    paths.push(format!("{name}.{CERTIFICATES}[{index}]"));
+                }
+            }
+        }
+        _ => paths.push(format!("{name}.{CERTIFICATES}")),
+    }
+    paths
+}
+
+fn is_valid_account(account: &Value) -> bool {
+    account.is_object()
+        && StoredAccount::deserialize(account)
+            .is_ok_and(|account| account.private_key.is_empty() || account.key().is_some())
+}
+
 /// Renames keys to the capitalization in `names`. Null values are treated as missing.
 fn rename_keys(value: &mut Value, names: &[&str]) {
     let Value::Object(fields) = value else { return };
