@@ -19,6 +19,8 @@ const WILDCARD: HeaderValue = HeaderValue::from_static("*");
 const EMPTY: HeaderValue = HeaderValue::from_static("");
 
 pub(super) struct Cors {
+    /// Whether any option other than `addVaryHeader` is set.
+    has_policy: bool,
     allows_credentials: bool,
     allowed_headers: PreflightList,
     allowed_methods: PreflightList,
@@ -71,15 +73,14 @@ impl PreflightList {
 impl Cors {
     /// Returns `None` if no CORS option is set.
     pub(super) fn new(settings: &Settings) -> Result<Option<Self>, String> {
-        let is_used = settings.access_control_allow_credentials
+        let has_policy = settings.access_control_allow_credentials
             || !settings.access_control_allow_headers.is_empty()
             || !settings.access_control_allow_methods.is_empty()
             || !settings.access_control_allow_origin_list.is_empty()
             || !settings.access_control_allow_origin_list_regex.is_empty()
             || !settings.access_control_expose_headers.is_empty()
-            || settings.access_control_max_age.is_some()
-            || settings.add_vary_header;
-        if !is_used {
+            || settings.access_control_max_age.is_some();
+        if !has_policy && !settings.add_vary_header {
             return Ok(None);
         }
         let allows_credentials = settings.access_control_allow_credentials;
@@ -96,6 +97,7 @@ impl Cors {
         let origins = origins.collect::<Result<Vec<_>, _>>()?;
         let expressions = settings.access_control_allow_origin_list_regex.iter();
         let mut cors = Self {
+            has_policy,
             allows_credentials,
             allowed_headers: PreflightList::new(
                 "accessControlAllowHeaders",
@@ -128,7 +130,8 @@ impl Cors {
 
     /// Responds to a preflight request, even from a disallowed origin.
     pub(super) fn preflight_response(&self, request: &Request) -> Option<Response> {
-        if request.method != Method::OPTIONS {
+        // Traefik: also responds without a policy, which hides that of a later middleware.
+        if request.method != Method::OPTIONS || !self.has_policy {
             return None;
         }
         let present = |name| request.headers.get(name).filter(|value| !value.is_empty());

@@ -418,3 +418,12 @@ fn variables_without_a_meaning_are_refused() {
     error(r#"{"addRequestHeaders": {"Host": "a"}}"#);
     error(r#"{"onSuccessOnly": true}"#);
 }
+
+#[test]
+fn add_vary_header_alone_passes_preflights_on() {
+    let settings = Settings { add_vary_header: true, ..Settings::default() };
+    let request = [("Origin", "http://o"), ("Access-Control-Request-Method", "PUT")];
+    let policy = [("Access-Control-Allow-Origin", "http://o")];
+    let (_, response) = run(&settings, "OPTIONS", "http://h/", &request, &policy);
+    assert_eq!(response, "200\naccess-control-allow-origin: http://o\nvary: Origin\nok");
+}
