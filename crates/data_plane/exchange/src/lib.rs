@@ -70,7 +70,7 @@ pub use self::middleware::{
     StageState, ready,
 };
 pub use self::middleware_factory::{
-    BuiltMiddleware, DedicatedUpstream, MakeReloadableSource, MakeSharedState,
+    BuiltMiddleware, ChainOwner, DedicatedUpstream, MakeReloadableSource, MakeSharedState,
     MiddlewareBuildContext, MiddlewareDiagnostic, MiddlewareFactory, PluginSettings,
     StageConstructor,
 };

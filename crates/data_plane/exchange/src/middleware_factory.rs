@@ -272,7 +272,22 @@ pub enum BuiltMiddleware {
 }
 
 /// Creates a stage with fresh state.
-pub type StageConstructor = Arc<dyn Fn() -> Stage + Send + Sync>;
+pub type StageConstructor = Arc<dyn Fn(ChainOwner<'_>) -> Stage + Send + Sync>;
+
+/// The router or service that owns a middleware chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ChainOwner<'n> {
+    Router(&'n str),
+    Service(&'n str),
+}
+
+impl<'n> ChainOwner<'n> {
+    pub fn name(self) -> &'n str {
+        match self {
+            Self::Router(name) | Self::Service(name) => name,
+        }
+    }
+}
 
 impl BuiltMiddleware {
     /// Sets the kind that traces show for the stages.
@@ -281,7 +296,7 @@ impl BuiltMiddleware {
         match self {
             Self::Stage(stage) => Self::Stage(stage.with_kind(kind)),
             Self::PerOwner(constructor) => {
-                Self::PerOwner(Arc::new(move || constructor().with_kind(kind)))
+                Self::PerOwner(Arc::new(move |owner| constructor(owner).with_kind(kind)))
             }
             Self::Chain(names) => Self::Chain(names),
         }

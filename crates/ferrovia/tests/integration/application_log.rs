@@ -158,3 +158,24 @@ fn an_entry_point_without_access_log_has_no_lines_of_connections() {
     let text = fs::read_to_string(&log).expect("the access log");
     assert_eq!(text.lines().count(), 1, "{text}");
 }
+
+#[test]
+fn a_circuit_breaker_names_its_router_or_service() {
+    let routes = "
+http:
+  routers:
+    r: {rule: 'Host(`router`)', service: empty, middlewares: [shared]}
+    other: {rule: 'Host(`service`)', service: guarded}
+  services:
+    empty: {loadBalancer: {servers: []}}
+    guarded: {loadBalancer: {servers: []}, middlewares: [shared]}
+  middlewares:
+    shared: {circuitBreaker: {expression: 'ResponseCodeRatio(500, 600, 0, 600) > 0.5'}}
+";
+    let proxy = crate::binary::start_proxy(routes);
+    for (kind, name) in [("router", "r"), ("service", "guarded")] {
+        let line = format!("circuit breaker opened middleware=shared@file {kind}={name}@file\n");
+        proxy.get(kind, "/");
+        eventually(&line, || proxy.log().contains(&line));
+    }
+}

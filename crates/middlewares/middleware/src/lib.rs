@@ -128,11 +128,7 @@ pub fn build(
             |name, limit| Stage::new(name, in_flight_req::InFlightLimiter::new(Arc::clone(limit))),
         ),
         buffering(it) "Buffer" => Stage::new_async(name, buffering::Buffering::new(it)?),
-        circuit_breaker(it) "CircuitBreaker" => build_per_chain(
-            name,
-            circuit_breaker::CircuitBreaker::new(it)?,
-            |name, it| Stage::new(name, circuit_breaker::Circuit::new(name, Arc::clone(it))),
-        ),
+        circuit_breaker(it) "CircuitBreaker" => circuit_breaker::CircuitBreaker::new(it)?.build(name),
         compress(it) "Compress" => Stage::new(name, compress::Compress::new(it)?),
         pass_tls_client_cert(it) "PassClientTLSCert" =>
             Stage::new(name, pass_tls_client_cert::PassTlsClientCert::new(it)),
@@ -184,7 +180,7 @@ pub(crate) fn build_per_chain<T: Send + Sync + 'static>(
     make: impl Fn(&Arc<str>, &Arc<T>) -> Stage + Send + Sync + 'static,
 ) -> BuiltMiddleware {
     let (name, settings) = (Arc::clone(name), Arc::new(settings));
-    BuiltMiddleware::PerOwner(Arc::new(move || make(&name, &settings)))
+    BuiltMiddleware::PerOwner(Arc::new(move |_| make(&name, &settings)))
 }
 
 #[cfg(test)]
@@ -198,7 +194,7 @@ mod tests {
         let told = match &built {
             Ok(Some(BuiltMiddleware::Stage(stage))) => Ok(format!("stage {}", stage.name())),
             Ok(Some(BuiltMiddleware::PerOwner(maker))) => {
-                Ok(format!("own stage {}", maker().name()))
+                Ok(format!("own stage {}", maker(exchange::ChainOwner::Router("r@file")).name()))
             }
             Ok(Some(BuiltMiddleware::Chain(names))) => Ok(format!("chain {}", names.join(","))),
             Ok(None) => Ok("nothing".to_owned()),

@@ -15,7 +15,7 @@ fn build_stage(settings: &str) -> Stage {
     let name: Arc<str> = "m@file".into();
     match build(&name, &settings, &mut FakeBuildContext::default()) {
         Ok(Some(BuiltMiddleware::Stage(stage))) => stage,
-        Ok(Some(BuiltMiddleware::PerOwner(maker))) => maker(),
+        Ok(Some(BuiltMiddleware::PerOwner(maker))) => maker(exchange::ChainOwner::Router("r@file")),
         Ok(_) => panic!("no stage"),
         Err(finding) => panic!("{finding:?}"),
     }

@@ -9,8 +9,8 @@ use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Middleware;
 use config::static_config::Experimental;
 use exchange::{
-    BuiltMiddleware, HandoverState, MiddlewareDiagnostic, PluginSettings, ReloadableSource,
-    SharedMiddlewareState, Stage, StageConstructor,
+    BuiltMiddleware, ChainOwner, HandoverState, MiddlewareDiagnostic, PluginSettings,
+    ReloadableSource, SharedMiddlewareState, Stage, StageConstructor,
 };
 
 use super::error::CompileError;
@@ -118,13 +118,6 @@ impl MiddlewareCache {
 /// Stateful stage instances and their factories. An owner may use a middleware several times.
 type Instances = HashMap<InstanceKey, (StageConstructor, Stage)>;
 
-/// The router or service that owns a middleware chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum ChainOwner<'n> {
-    Router(&'n str),
-    Service(&'n str),
-}
-
 /// Identifies one instance of a middleware.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct InstanceKey {
@@ -136,29 +129,16 @@ struct InstanceKey {
 }
 
 impl InstanceKey {
+    fn new(owner: ChainOwner<'_>, name: &str, occurrence: usize) -> Self {
+        let owner_is_router = matches!(owner, ChainOwner::Router(_));
+        Self { owner_is_router, owner: owner.name().to_owned(), name: name.to_owned(), occurrence }
+    }
+
     /// Returns a name that is the same in all processes and releases.
     fn stable_name(&self) -> String {
         let Self { owner_is_router, owner, name, occurrence } = self;
         let kind = if *owner_is_router { "router" } else { "service" };
         format!("{kind} {owner} {name} {occurrence}")
-    }
-}
-
-impl ChainOwner<'_> {
-    fn name(&self) -> &str {
-        match self {
-            Self::Router(name) | Self::Service(name) => name,
-        }
-    }
-
-    fn instance_key(&self, name: &str, occurrence: usize) -> InstanceKey {
-        let owner_is_router = matches!(self, Self::Router(_));
-        InstanceKey {
-            owner_is_router,
-            owner: self.name().to_owned(),
-            name: name.to_owned(),
-            occurrence,
-        }
     }
 }
 
@@ -231,7 +211,8 @@ impl<'a> MiddlewareBuilder<'a> {
                 ChainElement::PerOwner(constructor) => {
                     let occurrence = occurrences.entry(name.clone()).or_default();
                     *occurrence += 1;
-                    self.get_or_create_instance(owner.instance_key(&name, *occurrence), constructor)
+                    let key = InstanceKey::new(owner, &name, *occurrence);
+                    self.get_or_create_instance(owner, key, constructor)
                 }
             })
             .collect())
@@ -239,7 +220,12 @@ impl<'a> MiddlewareBuilder<'a> {
 
     /// Returns the stage for one position, reusing the previous instance if its settings are
     /// unchanged.
-    fn get_or_create_instance(&mut self, key: InstanceKey, constructor: StageConstructor) -> Stage {
+    fn get_or_create_instance(
+        &mut self,
+        owner: ChainOwner<'_>,
+        key: InstanceKey,
+        constructor: StageConstructor,
+    ) -> Stage {
         let find_reusable = |instances: &Instances| {
             let (cached_constructor, stage) = instances.get(&key)?;
             Arc::ptr_eq(cached_constructor, &constructor).then(|| stage.clone())
@@ -247,7 +233,7 @@ impl<'a> MiddlewareBuilder<'a> {
         // A router is built once per entry point.
         let cached = find_reusable(&self.instances)
             .or_else(|| find_reusable(&self.previous_cache.instances));
-        let stage = cached.unwrap_or_else(|| constructor());
+        let stage = cached.unwrap_or_else(|| constructor(owner));
         self.instances.insert(key, (constructor, stage.clone()));
         stage
     }

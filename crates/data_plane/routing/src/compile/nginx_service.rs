@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use config::dynamic::NginxServer;
+use exchange::ChainOwner;
 use static_files::FileSystem;
 
 use super::error::CompileError;
-use super::middlewares::{ChainOwner, MiddlewareBuilder};
+use super::middlewares::MiddlewareBuilder;
 use super::services::{ServiceBuilder, invalid_service};
 use crate::{NginxService, Service, ServiceKind, qualify};
 

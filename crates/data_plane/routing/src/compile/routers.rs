@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use config::dynamic::{Router, TraceVerbosity};
-use exchange::CapacityLimitedService;
+use exchange::{CapacityLimitedService, ChainOwner};
 use foldhash::HashMap;
 use telemetry::EnabledObservers;
 
@@ -12,7 +12,7 @@ use super::CompileInput;
 use super::effective_settings::effective_priority;
 use super::error::CompileError;
 use super::fail_closed::{self, ProtectedRouters};
-use super::middlewares::{ChainOwner, MiddlewareBuilder};
+use super::middlewares::MiddlewareBuilder;
 use super::router_plan::RouterPlan;
 use super::router_tree::{NO_TARGET_MESSAGE, RouterTree, invalid_router};
 use super::runtime_status::{ObjectStatus, RouterInfo, RuntimeStatus};

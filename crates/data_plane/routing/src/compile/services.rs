@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{ObjectMap, ServersLoadBalancer, Service as ServiceSettings};
-use exchange::{ServiceHandle, Stage};
+use exchange::{ChainOwner, ServiceHandle, Stage};
 use foldhash::{HashMap, HashMapExt};
 use smallvec::SmallVec;
 
 use super::error::CompileError;
 use super::fixed_response::FixedResponseService;
-use super::middlewares::{ChainOwner, MiddlewareBuilder};
+use super::middlewares::MiddlewareBuilder;
 use super::runtime_status::{CompiledService, RuntimeStatus, ServiceInfo};
 use super::transports::TransportBuilder;
 use super::{CompileInput, composite_services, is_same, load_balancers, nesting_limits};

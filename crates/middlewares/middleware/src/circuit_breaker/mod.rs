@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use exchange::{
-    Exchange, HandoverState, Middleware, MiddlewareFlow, Preview, Response, StageState,
-    to_final_status,
+    BuiltMiddleware, ChainOwner, Exchange, HandoverState, Middleware, MiddlewareFlow, Preview,
+    Response, Stage, StageState, to_final_status,
 };
 use http::StatusCode;
 
@@ -37,6 +37,9 @@ pub(crate) struct CircuitBreaker {
 /// The circuit of one chain.
 pub(crate) struct Circuit {
     name: Arc<str>,
+    /// The owner of the chain, for the log. One of the two is set.
+    router: Option<String>,
+    service: Option<String>,
     settings: Arc<CircuitBreaker>,
     started_at: Instant,
     metrics: Metrics,
@@ -67,15 +70,30 @@ impl CircuitBreaker {
             response_code,
         })
     }
+
+    /// Returns the constructor of each chain's circuit.
+    pub(crate) fn build(self, name: &Arc<str>) -> BuiltMiddleware {
+        let name = Arc::clone(name);
+        let settings = Arc::new(self);
+        BuiltMiddleware::PerOwner(Arc::new(move |owner| {
+            Stage::new(&name, Circuit::new(&name, owner, Arc::clone(&settings)))
+        }))
+    }
 }
 
 impl Circuit {
-    pub(crate) fn new(name: &Arc<str>, settings: Arc<CircuitBreaker>) -> Self {
+    pub(crate) fn new(
+        name: &Arc<str>,
+        owner: ChainOwner<'_>,
+        settings: Arc<CircuitBreaker>,
+    ) -> Self {
         let with_latencies = settings
             .condition
             .uses_function(|measure| matches!(measure, CircuitMetric::LatencyAtQuantileMs(_)));
         Self {
             name: Arc::clone(name),
+            router: matches!(owner, ChainOwner::Router(_)).then(|| owner.name().to_owned()),
+            service: matches!(owner, ChainOwner::Service(_)).then(|| owner.name().to_owned()),
             settings,
             started_at: Instant::now(),
             metrics: Metrics::new(with_latencies),
@@ -96,7 +114,12 @@ impl Circuit {
                 CircuitState::Tripped { .. } => {
                     let deadline = now.saturating_add(duration);
                     if self.state.transition(state, CircuitState::Recovering { deadline }) {
-                        tracing::info!(middleware = &*self.name, "circuit breaker is recovering");
+                        tracing::info!(
+                            middleware = &*self.name,
+                            router = self.router,
+                            service = self.service,
+                            "circuit breaker is recovering"
+                        );
                     }
                 }
                 CircuitState::Recovering { deadline } if now <= deadline => {
@@ -105,7 +128,12 @@ impl Circuit {
                 }
                 CircuitState::Recovering { .. } => {
                     if self.state.transition(state, CircuitState::Standby) {
-                        tracing::info!(middleware = &*self.name, "circuit breaker closed");
+                        tracing::info!(
+                            middleware = &*self.name,
+                            router = self.router,
+                            service = self.service,
+                            "circuit breaker closed"
+                        );
                     }
                 }
             }
@@ -152,7 +180,12 @@ impl Circuit {
         let until = now.saturating_add(self.settings.fallback_duration);
         self.recovery.reset();
         if self.state.trip(until) {
-            tracing::warn!(middleware = &*self.name, "circuit breaker opened");
+            tracing::warn!(
+                middleware = &*self.name,
+                router = self.router,
+                service = self.service,
+                "circuit breaker opened"
+            );
             self.metrics.reset();
         }
     }

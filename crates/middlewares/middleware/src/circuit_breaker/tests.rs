@@ -13,7 +13,7 @@ fn settings(expression: &str) -> Settings {
 
 fn circuit(settings: &Settings) -> Circuit {
     let breaker = CircuitBreaker::new(settings).expect("valid settings");
-    Circuit::new(&"m@file".into(), Arc::new(breaker))
+    Circuit::new(&"m@file".into(), ChainOwner::Router("r@file"), Arc::new(breaker))
 }
 
 const SECOND: Duration = Duration::from_secs(1);
