@@ -1,31 +1,38 @@
 //! The number of routers, services and middlewares, as text.
 
+use config::dynamic::ObjectMap;
 use routing::compile::{ObjectStatus, RuntimeStatus};
 
 use crate::diagnostic_output::pluralize;
 
-/// Summarizes the user-defined objects:
+/// Summarizes the user-defined HTTP, TCP and UDP objects:
 /// `2 routers, 1 service, no middlewares (1 of them disabled)`.
 pub fn summarize_objects(runtime: &RuntimeStatus) -> String {
-    let is_users = |name: &String| !name.ends_with("@internal");
-    let routers = runtime.routers.iter().filter(|(name, _)| is_users(name));
-    let services = runtime.services.iter().filter(|(name, _)| is_users(name));
-    let middlewares = runtime.middlewares.iter().filter(|(name, _)| is_users(name));
-    let statuses: Vec<ObjectStatus> = (routers.clone().map(|(_, info)| info.status))
-        .chain(services.clone().map(|(_, info)| info.status))
-        .chain(middlewares.clone().map(|(_, info)| info.status))
-        .collect();
-    let disabled = statuses.iter().filter(|status| **status == ObjectStatus::Disabled).count();
+    let mut routers = user_statuses(&runtime.routers, |info| info.status);
+    routers.extend(user_statuses(&runtime.tcp_routers, |info| info.status));
+    routers.extend(user_statuses(&runtime.udp_routers, |info| info.status));
+    let mut services = user_statuses(&runtime.services, |info| info.status);
+    services.extend(user_statuses(&runtime.tcp_services, |info| info.status));
+    services.extend(user_statuses(&runtime.udp_services, |info| info.status));
+    let mut middlewares = user_statuses(&runtime.middlewares, |info| info.status);
+    middlewares.extend(user_statuses(&runtime.tcp_middlewares, |info| info.status));
+    let statuses = routers.iter().chain(&services).chain(&middlewares);
+    let disabled = statuses.filter(|status| **status == ObjectStatus::Disabled).count();
     let mut text = format!(
         "{}, {}, {}",
-        pluralize(routers.count(), "router"),
-        pluralize(services.count(), "service"),
-        pluralize(middlewares.count(), "middleware"),
+        pluralize(routers.len(), "router"),
+        pluralize(services.len(), "service"),
+        pluralize(middlewares.len(), "middleware"),
     );
     if disabled > 0 {
         text.push_str(&format!(" ({disabled} of them disabled)"));
     }
     text
+}
+
+fn user_statuses<T>(objects: &ObjectMap<T>, status: fn(&T) -> ObjectStatus) -> Vec<ObjectStatus> {
+    let user_defined = objects.iter().filter(|(name, _)| !name.ends_with("@internal"));
+    user_defined.map(|(_, info)| status(info)).collect()
 }
 
 #[cfg(test)]

@@ -68,6 +68,11 @@ impl CheckReport {
             };
             runtime.services.retain(|name, _| is_here(ConfigObjectKind::Service, name));
             runtime.middlewares.retain(|name, _| is_here(ConfigObjectKind::Middleware, name));
+            runtime.tcp_services.retain(|name, _| is_here(ConfigObjectKind::TcpService, name));
+            runtime
+                .tcp_middlewares
+                .retain(|name, _| is_here(ConfigObjectKind::TcpMiddleware, name));
+            runtime.udp_services.retain(|name, _| is_here(ConfigObjectKind::UdpService, name));
             object_counts = format!("; {object_counts}{}", summarize_objects(&runtime));
             let given: Vec<_> = updates.iter().collect();
             let advice = evaluated.lint(&configuration, &given, SystemTime::now());

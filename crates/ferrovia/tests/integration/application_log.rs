@@ -179,3 +179,20 @@ http:
         eventually(&line, || proxy.log().contains(&line));
     }
 }
+
+#[test]
+fn the_startup_summary_counts_tcp_and_udp_objects() {
+    let routes = "
+tcp:
+  routers: {r: {rule: 'HostSNI(`*`)', service: s, middlewares: [m]}}
+  services: {s: {loadBalancer: {servers: [{address: '127.0.0.1:9'}]}}}
+  middlewares: {m: {inFlightConn: {amount: 1}}}
+udp:
+  routers: {voice: {service: s}}
+  services: {s: {loadBalancer: {servers: [{address: '127.0.0.1:9'}]}}}
+";
+    let builder = ferrovia().entry_point("voice", json!({"address": "127.0.0.1:0/udp"}));
+    let proxy = builder.settings(json!({"log": {"level": "INFO"}})).routes(routes).start();
+    let line = "serving 2 routers, 2 services, 1 middleware\n";
+    eventually(line, || proxy.log().contains(line));
+}

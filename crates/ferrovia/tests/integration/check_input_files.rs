@@ -53,7 +53,7 @@ services:
 #[test]
 fn an_application_may_name_what_its_proxy_has() {
     let texts = [
-        "compose.yml, without the proxy's static configuration: no errors, no warnings; 1 router, 1 service,",
+        "compose.yml, without the proxy's static configuration: no errors, no warnings; 3 routers, 3 services,",
         "not checked (defined elsewhere): entry point \"dns\", entry point \"smtp\"",
         "certificate resolver \"letsencrypt\"",
         "middleware \"login@docker\"",
