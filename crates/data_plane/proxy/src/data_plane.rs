@@ -253,7 +253,7 @@ impl DataPlane {
         let worker = match transport {
             // One worker accepts for all and distributes the connections, including to itself.
             ListenerProtocol::Tcp => {
-                loop_detection::register_port(address.port(), &listener.entry_point);
+                loop_detection::register_listener(address, &listener.entry_point);
                 0
             }
             // Several entry points are spread over the workers.
@@ -455,7 +455,7 @@ impl Drop for DataPlane {
 fn close_listeners(listeners: &mut Listeners, name: &str) {
     for (listener, open) in listeners.extract_if(|listener, _| *listener.entry_point == *name) {
         if listener.transport == ListenerProtocol::Tcp {
-            loop_detection::unregister_port(open.address.port());
+            loop_detection::unregister_listener(open.address);
         }
     }
 }

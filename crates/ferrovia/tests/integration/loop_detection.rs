@@ -18,7 +18,7 @@ fn check(host: &str, service: &str) {
         "http:\n  routers:\n    \
          r: {{rule: 'Host(`loop.test`)', service: s}}\n    \
          other: {{rule: 'Host(`other.test`)', service: 'noop@internal'}}\n  services:\n    {}",
-        service.replace("OWN", &format!("127.0.0.1:{number}"))
+        service.replace("OWN", "127.0.0.1:PORT").replace("PORT", &number.to_string())
     );
     let _site = ferrovia().entry_point("own", entry_point).routes(&text).start();
     let own = ([127, 0, 0, 1], number).into();
@@ -44,4 +44,16 @@ fn nobody_on_the_way_tries_again() {
     let two = "two: {loadBalancer: {servers: [{url: 'http://OWN/'}]}}";
     let failover = "failover: {service: one, fallback: two, errors: {status: ['500-599']}}";
     check("127.0.0.1", &format!("s: {{{failover}}}\n    {one}\n    {two}"));
+}
+
+#[test]
+fn a_loop_through_other_local_addresses_ends() {
+    let is_local = std::net::UdpSocket::bind("127.0.1.1:0").is_ok();
+    if !testkit::require_condition("Linux", is_local) {
+        return;
+    }
+    for host in ["0.0.0.0", "[::]"] {
+        let servers = "[{url: 'http://127.0.1.1:PORT'}, {url: 'h2c://127.0.2.1:PORT'}]";
+        check(host, &format!("s: {{loadBalancer: {{servers: {servers}}}}}"));
+    }
 }

@@ -5,7 +5,7 @@
 //! descriptors.
 
 use std::collections::{HashMap, VecDeque};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -25,8 +25,8 @@ const LOOP_DETECTED: u32 = u32::MAX;
 /// How long a closed connection is remembered, because it may not have been accepted yet.
 const CLOSED_CONNECTION_TTL: Duration = Duration::from_secs(5);
 
-/// Ports and names of the open entry points.
-static ENTRY_POINT_PORTS: Mutex<Vec<(u16, Arc<str>)>> = Mutex::new(Vec::new());
+/// Listen addresses and names of the open entry points.
+static LISTENERS: Mutex<Vec<(SocketAddr, Arc<str>)>> = Mutex::new(Vec::new());
 static SELF_CONNECTIONS: Mutex<SelfConnections> = Mutex::new(SelfConnections::new());
 static SELF_CONNECTION_COUNT: AtomicUsize = AtomicUsize::new(0);
 /// Destinations of in-progress connections to entry point ports, which are not registered yet.
@@ -70,29 +70,53 @@ fn canonical_address(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// Registers an entry point's port.
-pub(crate) fn register_port(port: u16, name: &Arc<str>) {
-    lock(&ENTRY_POINT_PORTS).push((port, Arc::clone(name)));
+/// Registers an entry point's listen address.
+pub(crate) fn register_listener(address: SocketAddr, name: &Arc<str>) {
+    lock(&LISTENERS).push((address, Arc::clone(name)));
 }
 
-/// Unregisters an entry point's port.
-pub(crate) fn unregister_port(port: u16) {
-    let mut ports = lock(&ENTRY_POINT_PORTS);
-    if let Some(position) = ports.iter().position(|(open, _)| *open == port) {
-        ports.swap_remove(position);
+/// Unregisters an entry point's listen address.
+pub(crate) fn unregister_listener(address: SocketAddr) {
+    let mut listeners = lock(&LISTENERS);
+    if let Some(position) = listeners.iter().position(|(open, _)| *open == address) {
+        listeners.swap_remove(position);
     }
+}
+
+/// Returns `true` if an entry point accepts this connection. Another process may listen on the same
+/// port of another local address.
+fn is_own_listener(source: SocketAddr, destination: SocketAddr) -> bool {
+    let is_covered = lock(&LISTENERS).iter().any(|(open, _)| covers(*open, destination));
+    is_covered && is_local_peer(source.ip(), destination)
+}
+
+/// Returns `true` if a listen address includes this local address.
+fn covers(listener: SocketAddr, local: SocketAddr) -> bool {
+    let ip = listener.ip().to_canonical();
+    let is_wildcard = ip.is_unspecified() && (ip.is_ipv6() || local.is_ipv4());
+    listener.port() == local.port() && (is_wildcard || ip == local.ip())
+}
+
+/// Returns `true` if the peer of a connection is this machine.
+fn is_local_peer(local: IpAddr, peer: SocketAddr) -> bool {
+    if peer.ip() == local || peer.ip().is_loopback() {
+        return true;
+    }
+    // Linux connects to a secondary IPv4 address from the primary one. Only a local address can be
+    // the source of a route, even if `ip_nonlocal_bind` lets any be bound. This sends nothing.
+    peer.is_ipv4() && UdpSocket::bind((peer.ip(), 0)).is_ok_and(|probe| probe.connect(peer).is_ok())
 }
 
 fn may_be_entry_point(endpoint: &Endpoint) -> bool {
     endpoint.uses_client_port
-        || lock(&ENTRY_POINT_PORTS).iter().any(|(open, _)| *open == endpoint.port)
+        || lock(&LISTENERS).iter().any(|(open, _)| open.port() == endpoint.port)
 }
 
 /// Returns the failure for a forwarding loop, naming the entry point that the server resolves to.
 #[cold]
 pub(crate) fn loop_error(endpoint: &Endpoint) -> ProxyError {
-    let ports = lock(&ENTRY_POINT_PORTS);
-    let entry_point = ports.iter().find(|(open, _)| *open == endpoint.port);
+    let ports = lock(&LISTENERS);
+    let entry_point = ports.iter().find(|(open, _)| open.port() == endpoint.port);
     let name = entry_point.map_or("", |(_, name)| &**name);
     let Endpoint { host, port, .. } = endpoint;
     ProxyError::before_sending(ReasonCode::Loop)
@@ -137,7 +161,8 @@ impl PendingConnect {
         PENDING_CONNECT_COUNT.load(Ordering::Relaxed) > 0
             && lock(&PENDING_CONNECTS)
                 .iter()
-                .any(|addresses| addresses.iter().any(|it| it.ip() == destination))
+                .flat_map(|addresses| addresses.iter().map(|address| address.ip().to_canonical()))
+                .any(|ip| ip == destination || ip.is_unspecified())
     }
 }
 
@@ -163,7 +188,7 @@ impl SelfConnection {
             return None;
         }
         let (from, to) = (stream.local_addr().ok()?, stream.peer_addr().ok()?);
-        (from.ip() == to.ip()).then(|| {
+        is_own_listener(canonical_address(from), canonical_address(to)).then(|| {
             let previous_count = previous.map_or(0, |previous| previous.load(Ordering::Relaxed));
             let (from, loop_count) =
                 (canonical_address(from), HopCount::new(previous_count.saturating_add(1).into()));
@@ -259,11 +284,10 @@ pub(crate) fn take_stream_loop_count(peer: SocketAddr, stream: u32) -> Option<Ho
 pub(crate) async fn await_loop_count(peer: SocketAddr, local: SocketAddr) -> Option<HopCount> {
     let (peer, local) = (canonical_address(peer), canonical_address(local));
     for _ in 0..LOOKUP_ATTEMPTS_MAX {
+        // Check this first, because a connection is registered before it stops being pending.
+        let is_pending = PendingConnect::exists_for(local.ip());
         let loop_count = find_loop_count(peer);
-        if loop_count.is_some()
-            || peer.ip() != local.ip()
-            || !PendingConnect::exists_for(local.ip())
-        {
+        if loop_count.is_some() || !is_pending || !is_local_peer(local.ip(), peer) {
             return loop_count;
         }
         tokio::time::sleep(LOOKUP_RETRY_DELAY).await;
@@ -273,3 +297,23 @@ pub(crate) async fn await_loop_count(peer: SocketAddr, local: SocketAddr) -> Opt
 
 const LOOKUP_ATTEMPTS_MAX: u32 = 100;
 const LOOKUP_RETRY_DELAY: Duration = Duration::from_millis(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(listener: &str, local: &str, expected: bool) {
+        let parse = |address: &str| address.parse().expect("an address");
+        assert_eq!(covers(parse(listener), parse(local)), expected, "{listener} {local}");
+    }
+
+    #[test]
+    fn other_addresses_and_ports_belong_to_other_processes() {
+        check("127.0.1.1:80", "127.0.1.1:80", true);
+        check("0.0.0.0:80", "127.0.1.1:80", true);
+        check("[::]:80", "127.0.1.1:80", true);
+        check("127.0.0.1:80", "127.0.1.1:80", false);
+        check("0.0.0.0:80", "[::1]:80", false);
+        check("[::]:80", "127.0.0.1:81", false);
+    }
+}
