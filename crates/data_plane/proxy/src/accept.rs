@@ -10,16 +10,17 @@ use tokio::net::TcpStream;
 
 use crate::http::client_connection_state::NewConnection;
 use crate::http1::Session;
+use crate::http2;
 use crate::listener::EntryPoint;
 use crate::net::{BufferedSocket, Socket};
 use crate::on_demand_tls::{self, OnDemandOutcome};
 use crate::protocol_detection::{CLIENT_HANDSHAKE_TIMEOUT, DetectedProtocol, detect_protocol};
+use crate::proxy_protocol::{HeaderOutcome, HeaderPolicy};
 use crate::tcp::{self, RouteDecision, TcpConnection};
 use crate::tls_handshake::{handshake, reject_handshake};
 use crate::upstream::loop_detection;
 use crate::worker::Worker;
 use crate::worker_pool::LoadGuard;
-use crate::{http2, proxy_protocol};
 
 /// Serves a connection until it closes or moves to its protocol's task.
 #[expect(clippy::too_many_lines, reason = "nested futures would enlarge every connection")]
@@ -38,52 +39,62 @@ pub(crate) async fn serve(
     timer.set(deadline);
     let socket_addresses = (peer, socket_local);
     let (mut peer, mut local) = socket_addresses;
+    let mut decision = RouteDecision::Http;
+    let mut late_header = None;
     if let Some(proxy_settings) = &settings.proxy_protocol {
-        let is_trusted = proxy_settings.trusted_ips.trusts(peer.ip());
-        if proxy_settings.is_required && !is_trusted {
-            return;
-        }
-        let header_future = Box::pin(proxy_protocol::read_header(&mut wire));
-        let Some(Ok(header)) = timer.timeout(header_future).await else { return };
+        let policy =
+            match (proxy_settings.trusted_ips.trusts(peer.ip()), proxy_settings.is_required) {
+                (true, true) => HeaderPolicy::Required,
+                (true, false) => HeaderPolicy::Optional,
+                (false, true) => return,
+                (false, false) => HeaderPolicy::Ignored,
+            };
+        let route = || tcp::route_silent_client(&worker, &settings.name, peer.ip().to_canonical());
+        let header =
+            Box::pin(policy.read_header(&mut wire, &worker.clock, &timer, deadline, route)).await;
         match header {
-            None if proxy_settings.is_required => return,
-            Some(Some(addresses)) if is_trusted => {
+            HeaderOutcome::Received(None) => {}
+            HeaderOutcome::Received(Some(addresses)) => {
                 (peer, local) = (addresses.client, addresses.destination)
             }
-            _ => {}
+            HeaderOutcome::Silent(route) => {
+                decision = RouteDecision::Tcp { route, is_postgres: false, server_name: None };
+                late_header = Some(policy);
+            }
+            HeaderOutcome::Closed => return,
         }
     }
     let snapshot = worker.snapshot();
     if let Some(routes) = snapshot.entry_points.get(&settings.name)
         && !routes.tcp.is_empty()
+        && late_header.is_none()
     {
         // Boxed, because few entry points have TCP routers.
         let client = peer.ip().to_canonical();
-        let decision = tcp::route_connection(&worker, &mut wire, &timer, deadline, client, routes);
-        match Box::pin(decision).await {
-            RouteDecision::Http => {}
-            RouteDecision::Closed => return,
-            RouteDecision::Tcp { route, is_postgres, server_name } => {
-                let client = peer;
-                let connection = TcpConnection {
-                    worker,
-                    socket: wire,
-                    timer,
-                    load_guard,
-                    socket_addresses,
-                    client,
-                    local,
-                    is_postgres,
-                    entry_point: Arc::clone(&settings),
-                    server_name,
-                };
-
-                connection.worker.scheduler.new_share().spawn(tcp::serve(connection, route));
-                return;
-            }
-        }
+        let routing = tcp::route_connection(&worker, &mut wire, &timer, deadline, client, routes);
+        decision = Box::pin(routing).await;
     }
     drop(snapshot);
+    match decision {
+        RouteDecision::Http => {}
+        RouteDecision::Closed => return,
+        RouteDecision::Tcp { route, is_postgres, server_name } => {
+            let connection = TcpConnection {
+                worker,
+                socket: wire,
+                timer,
+                load_guard,
+                socket_addresses,
+                client: peer,
+                local,
+                is_postgres,
+                late_header,
+                entry_point: settings,
+                server_name,
+            };
+            return connection.worker.scheduler.new_share().spawn(tcp::serve(connection, route));
+        }
+    }
     let mut tls = None;
     let mut is_http2 = false;
     let mut allows_http3 = false;

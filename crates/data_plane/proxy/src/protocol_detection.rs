@@ -17,6 +17,11 @@ use crate::worker::Worker;
 /// TLS handshake timeout if `readTimeout` is not set.
 pub(crate) const CLIENT_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long a client may be silent before a non-TLS router gets it, on the assumption that it waits
+/// for the server to speak first. Other clients send their first bytes in little more than a
+/// second, even with one lost packet.
+pub(crate) const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// First-byte timeout for a client that connected shortly before a drain.
 const DRAIN_FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -12,6 +12,7 @@ use bytes::Buf;
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
 use crate::net::{BufferedSocket, Pipe, PipePool, ReadSize};
 use crate::observe::transfer_stats::TransferStats;
+use crate::proxy_protocol::HeaderPolicy;
 use crate::scheduler;
 
 /// One direction's progress.
@@ -48,6 +49,8 @@ struct Direction<'a> {
     pipes: &'a Rc<PipePool>,
     /// Used to splice while throughput is high.
     pipe: Option<Pipe>,
+    /// Set while the source may still send a PROXY header.
+    late_header: Option<HeaderPolicy>,
 }
 
 /// Relays bytes in both directions. A half-close is propagated, and the other direction may
@@ -60,8 +63,10 @@ pub(crate) async fn relay(
     transfer: &TransferStats,
     half_close_timeout: HalfCloseTimeout,
     idle_timeout: Option<Duration>,
+    late_header: Option<HeaderPolicy>,
 ) -> bool {
     let mut up = Direction::new(client, server, &transfer.received_bytes, pipes);
+    up.late_header = late_header;
     let mut down = Direction::new(server, client, &transfer.sent_bytes, pipes);
     let mut half_closed_at = None;
     let mut is_down_first = false;
@@ -138,6 +143,7 @@ impl<'a> Direction<'a> {
             is_bulk_transfer: false,
             pipes,
             pipe: None,
+            late_header: None,
         }
     }
 
@@ -176,6 +182,13 @@ impl<'a> Direction<'a> {
                 return Ok(());
             }
             let mut source = self.source.borrow_mut();
+            if let Some(policy) = self.late_header {
+                if policy.poll_late_header(&mut source, context)?.is_pending() {
+                    source.release_buffers();
+                    return Ok(());
+                }
+                self.late_header = None;
+            }
             if let Some(pipe) = self.acquire_pipe(&source, &sink) {
                 match pipe.poll_fill(context, &source.stream, u64::MAX) {
                     Poll::Ready(Ok(moved)) if moved > 0 => {

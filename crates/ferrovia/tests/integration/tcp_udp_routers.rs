@@ -494,3 +494,60 @@ fn each_address_of_a_name_is_a_server_as_soon_as_it_is_known() {
         eventually("the servers are those of the name", || answers() == expected);
     }
 }
+
+/// Sends each input after the server's greeting, and expects what the server receives.
+fn check_after_greeting(trusted: &str, read_timeout: &str, cases: &[(&[u8], &str)]) {
+    let (sender, receiver) = mpsc::channel();
+    let server = serve(move |mut stream| {
+        stream.write_all(b"220")?;
+        let mut received = Vec::new();
+        let _ = stream.read_to_end(&mut received);
+        sender.send(received).map_err(io::Error::other)
+    });
+    let options = json!({
+        "proxyProtocol": {"trustedIPs": [trusted]},
+        "transport": {"respondingTimeouts": {"readTimeout": read_timeout}},
+    });
+    let site = ferrovia().web(options).routes(&file(ALL, &servers(&[server]), "")).start();
+    let clients: Vec<_> = cases.iter().map(|_| connect(site.web()).expect("a client")).collect();
+    for (mut client, (input, expected)) in clients.into_iter().zip(cases) {
+        client.read_exact(&mut [0; 3]).expect("a greeting");
+        client.set_nodelay(true).expect("an open socket");
+        // The proxy may reset the connection.
+        let _ = input.chunks(1).try_for_each(|byte| client.write_all(byte));
+        let _ = client.shutdown(Shutdown::Write);
+        let received = receiver.recv_timeout(TIMEOUT).expect("a closed connection");
+        assert_eq!(String::from_utf8_lossy(&received), *expected);
+    }
+}
+
+#[test]
+fn silent_clients_are_greeted_and_late_proxy_headers_are_not_forwarded() {
+    // An untrusted header is discarded. A trusted one comes too late for allowlists.
+    for (trusted, timeout, after_header) in
+        [("192.0.2.1", "0s", "EHLO"), ("192.0.2.1", "200ms", "EHLO"), ("127.0.0.1", "200ms", "")]
+    {
+        let cases: [(&[u8], &str); 7] = [
+            (b"", ""),
+            (b"PROT P\r\n", "PROT P\r\n"),
+            (b"PROXY UNKNOWN\r\nEHLO", "EHLO"),
+            (b"PROXY TCP4 192.0.2.7 192.0.2.8 1 25\r\nEHLO", after_header),
+            (b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0cAAAABBBBCCDDEHLO", after_header),
+            (b"PROXY TCP4 malformed\r\nEHLO", ""),
+            (b"PROXY TCP4 192.0", ""),
+        ];
+        check_after_greeting(trusted, timeout, &cases);
+    }
+}
+
+#[test]
+fn a_silent_client_is_not_greeted_if_the_proxy_header_is_required() {
+    let server = serve(|mut stream| stream.write_all(b"220"));
+    let options = json!({
+        "proxyProtocol": {"insecure": true, "required": true},
+        "transport": {"respondingTimeouts": {"readTimeout": "200ms"}},
+    });
+    let site = ferrovia().web(options).routes(&file(ALL, &servers(&[server]), "")).start();
+    let mut client = connect(site.web()).expect("a client");
+    assert_eq!(client.read(&mut [0; 3]).expect("a closed connection"), 0);
+}

@@ -175,8 +175,15 @@ impl Responder for Reply<'_> {
             let (server, worker) = (&lease.connection.socket, &self.session.worker);
             let common = (&*worker.clock, &**timer, &worker.pipes);
             let watch = worker.server_watches.watch(&lease.server.endpoint);
-            let relaying =
-                pin!(relay(socket, server, common, transfer_stats, HalfCloseTimeout::Any, None));
+            let relaying = pin!(relay(
+                socket,
+                server,
+                common,
+                transfer_stats,
+                HalfCloseTimeout::Any,
+                None,
+                None
+            ));
             if watch.cancel_on_down(relaying).await.is_none() {
                 transfer_stats.record_body_error(BodyError::ServerDown);
                 server.borrow().stream.reset_on_close();

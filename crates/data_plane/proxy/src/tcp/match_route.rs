@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use codec::client_hello::{ClientHello, ClientHelloReader};
 use routing::EntryPointRoutes;
@@ -14,7 +14,8 @@ use super::postgres;
 use crate::coarse_clock::DeadlineTimer;
 use crate::net::{BufferedSocket, ReadSize};
 use crate::protocol_detection::{
-    CLIENT_HANDSHAKE_TIMEOUT, DetectedProtocol, TLS_HANDSHAKE_RECORD, peek_first_byte,
+    CLIENT_HANDSHAKE_TIMEOUT, DetectedProtocol, FIRST_BYTE_TIMEOUT, TLS_HANDSHAKE_RECORD,
+    peek_first_byte,
 };
 use crate::worker::Worker;
 
@@ -32,10 +33,6 @@ pub(crate) enum RouteDecision {
     Closed,
 }
 
-/// How long a client may be silent before a non-TLS router gets it, on the assumption that it waits
-/// for the server to speak first. Other clients send their first bytes in little more than a
-/// second, even with one lost packet.
-const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The ALPN protocol of TLS-ALPN-01 challenges (RFC 8737).
 const ACME_TLS_ALPN: &[u8] = b"acme-tls/1";
 
@@ -99,6 +96,19 @@ pub(crate) async fn route_connection(
         // Leave it to TLS termination to send the alert.
         Some(None) => RouteDecision::Http,
         None => RouteDecision::Closed,
+    }
+}
+
+/// Returns the non-TLS route for a client that has sent nothing.
+pub(crate) fn route_silent_client(
+    worker: &Worker,
+    entry_point: &str,
+    client: IpAddr,
+) -> Option<Arc<TcpRoute>> {
+    let view = TcpConnectionView { client, server_name: "", alpn_protocols: Vec::new() };
+    match worker.snapshot().entry_points.get(entry_point)?.tcp.match_plain(&view) {
+        ConnectionRouteMatch::Tcp(route) => Some(Arc::clone(route)),
+        ConnectionRouteMatch::Http | ConnectionRouteMatch::NoMatch => None,
     }
 }
 

@@ -16,13 +16,14 @@ use rustls::ServerConfig;
 use telemetry::ReasonCode;
 use tls::ServerConfigSelection;
 
-pub(crate) use self::match_route::{RouteDecision, route_connection};
+pub(crate) use self::match_route::{RouteDecision, route_connection, route_silent_client};
 use crate::coarse_clock::DeadlineTimer;
 use crate::connection_log::ConnectionLog;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::net::{BufferedSocket, Socket};
 use crate::observe::transfer_stats::TransferStats;
 use crate::protocol_detection::read_client_hello;
+use crate::proxy_protocol::HeaderPolicy;
 use crate::relay::{HalfCloseTimeout, relay};
 use crate::tls_handshake;
 use crate::upstream::connect::ClientAddresses;
@@ -45,6 +46,8 @@ pub(crate) struct TcpConnection {
     pub(crate) local: SocketAddr,
     /// The client sent a PostgreSQL SSLRequest, and it was accepted.
     pub(crate) is_postgres: bool,
+    /// Set if the client may still send a PROXY header.
+    pub(crate) late_header: Option<HeaderPolicy>,
     /// The entry point's settings.
     pub(crate) entry_point: Arc<EntryPointSettings>,
     /// The SNI hostname.
@@ -114,7 +117,8 @@ async fn proxy_connection(
         common,
         transfer,
         half_close_timeout,
-        server.idle_timeout
+        server.idle_timeout,
+        connection.late_header
     ));
     let is_idle = tokio::select! {
         biased;
