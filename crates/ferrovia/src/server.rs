@@ -271,24 +271,22 @@ impl ProxyServer {
 
     /// Shuts down gracefully. Ping fails immediately, new requests are accepted for
     /// `requestAcceptGraceTimeout`, and in-flight requests are completed. Returns the number of
-    /// connections still open at the deadline.
+    /// connections still open at their deadline.
     pub(crate) async fn shut_down(mut self) -> usize {
         self.process.shutdown.begin();
         let deliveries = self.process.alerts.stop();
         let hooks = self.configuration.hooks.clone();
         self.hooks.shut_down(hooks.as_ref()).await;
         self.process.cluster.announce_shutdown();
-        let GracePeriod { accept_timeout, drain_timeout } = GracePeriod::new(&self.configuration);
+        let GracePeriod { accept_timeout, drain_timeout, entry_point_timeouts } =
+            GracePeriod::new(&self.configuration);
         if !accept_timeout.is_zero() {
             tracing::info!("accepting new requests for another {accept_timeout:?}");
             tokio::time::sleep(accept_timeout).await;
         }
         // Event streams never end on their own.
         self.process.journal.close();
-        let left = self.data_plane.drain(drain_timeout).await;
-        if left > 0 {
-            self.data_plane.abort_all().await;
-        }
+        let left = self.data_plane.shut_down(drain_timeout, &entry_point_timeouts).await;
         self.process.traffic_store.flush(&self.data_plane).await;
         self.process.durable_state.flush().await;
         self.control_plane.shutdown().await;

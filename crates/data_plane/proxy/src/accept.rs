@@ -33,7 +33,7 @@ pub(crate) async fn serve(
 ) {
     let mut settings = entry_point.settings.load_full();
     let Ok(socket_local) = stream.local_addr() else { return };
-    let timer = worker.clock.new_timer();
+    let timer = worker.clock.new_connection_timer(&settings.name);
     let mut wire = BufferedSocket::new(Socket::Plain(stream), BytesMut::new());
     let deadline = settings.read_timeout.map(|timeout| worker.clock.now() + timeout);
     timer.set(deadline);

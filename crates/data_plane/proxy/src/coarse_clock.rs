@@ -8,10 +8,12 @@
 //! The clock pauses after each tick, and its next reader resumes it. So an idle worker sleeps until
 //! its earliest deadline.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -36,6 +38,8 @@ pub(crate) struct CoarseClock {
     wake_cursor: Cell<usize>,
     /// In-flight work is being aborted for shutdown.
     is_aborting: Cell<bool>,
+    /// The entry points whose work is aborted before that.
+    aborted_entry_points: RefCell<BTreeSet<Arc<str>>>,
     /// Free list of timers. They also remain in `timers`.
     free_timers: RefCell<Vec<Rc<DeadlineTimer>>>,
 }
@@ -54,6 +58,8 @@ pub(crate) struct DeadlineTimer {
     is_expired: Cell<bool>,
     is_aborted: Cell<bool>,
     activity: Cell<Activity>,
+    /// Set if the task serves a client connection.
+    entry_point: OnceCell<Arc<str>>,
 }
 
 /// Whether a task's client connection may be closed to free its file descriptor.
@@ -86,6 +92,7 @@ impl CoarseClock {
             timers: RefCell::default(),
             wake_cursor: Cell::new(0),
             is_aborting: Cell::default(),
+            aborted_entry_points: RefCell::default(),
             free_timers: RefCell::default(),
         };
         clock.tick();
@@ -127,6 +134,13 @@ impl CoarseClock {
         }
         let timer = Rc::new(DeadlineTimer::default());
         self.timers.borrow_mut().push(Rc::clone(&timer));
+        timer
+    }
+
+    /// Creates the alarm of a client connection or UDP session. It must not be recycled.
+    pub(crate) fn new_connection_timer(&self, entry_point: &Arc<str>) -> Rc<DeadlineTimer> {
+        let timer = self.new_timer();
+        timer.entry_point.get_or_init(|| Arc::clone(entry_point));
         timer
     }
 
@@ -221,16 +235,22 @@ impl CoarseClock {
     /// Aborts every task that has an alarm, because the process is exiting.
     pub(crate) fn abort_all(&self) {
         self.is_aborting.set(true);
-        for timer in self.timers.borrow().iter() {
-            timer.is_aborted.set(true);
-            timer.is_expired.set(true);
-            timer.wake();
-        }
+        self.timers.borrow().iter().for_each(|timer| timer.abort());
     }
 
-    /// Returns `true` if tasks are being aborted for shutdown.
-    pub(crate) fn is_aborting(&self) -> bool {
-        self.is_aborting.get()
+    /// Aborts the client connections of one entry point.
+    pub(crate) fn abort_entry_point(&self, name: Arc<str>) {
+        for timer in self.timers.borrow().iter() {
+            if timer.entry_point.get() == Some(&name) {
+                timer.abort();
+            }
+        }
+        self.aborted_entry_points.borrow_mut().insert(name);
+    }
+
+    /// Returns `true` if the tasks of an entry point are being aborted for shutdown.
+    pub(crate) fn is_aborting(&self, entry_point: &str) -> bool {
+        self.is_aborting.get() || self.aborted_entry_points.borrow().contains(entry_point)
     }
 
     /// Tells the connections that have been idle the longest to close.
@@ -313,6 +333,12 @@ impl DeadlineTimer {
             Poll::Pending => Poll::Pending,
         })
         .await
+    }
+
+    fn abort(&self) {
+        self.is_aborted.set(true);
+        self.is_expired.set(true);
+        self.wake();
     }
 
     fn wake(&self) {

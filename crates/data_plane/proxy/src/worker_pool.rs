@@ -164,6 +164,8 @@ pub(crate) enum WorkerCommand {
     EvictIdle,
     /// Abort all connections, including in-flight requests.
     Cut,
+    /// Like `Cut`, for the TCP connections and UDP sessions of one entry point.
+    CutEntryPoint(Arc<str>),
     /// Flush the observers and acknowledge.
     Flush(oneshot::Sender<()>),
     /// Replace the observers and acknowledge.

@@ -87,6 +87,7 @@ async fn run(
             WorkerCommand::Drain => worker.clock.wake_all(),
             WorkerCommand::EvictIdle => worker.clock.evict_idle(),
             WorkerCommand::Cut => worker.clock.abort_all(),
+            WorkerCommand::CutEntryPoint(name) => worker.clock.abort_entry_point(name),
             WorkerCommand::Flush(flushed) => {
                 worker.observers.flush();
                 let _ = flushed.send(());

@@ -36,6 +36,7 @@ mod editor_page;
 mod explain;
 mod floating_ip;
 mod gateway_tenant_isolation;
+mod grace_timeout;
 mod http3;
 mod idle_usage;
 mod import;

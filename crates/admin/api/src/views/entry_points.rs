@@ -251,6 +251,7 @@ pub(crate) fn list(configuration: &StaticConfiguration) -> Vec<EntryPointView<'_
 impl From<&Transport> for TransportView {
     fn from(transport: &Transport) -> Self {
         let LifeCycle { request_accept_grace_timeout, grace_time_out } = transport.life_cycle;
+        let grace_time_out = grace_time_out.unwrap_or(LifeCycle::DEFAULT_GRACE_TIME_OUT);
         let RespondingTimeouts { read_timeout, write_timeout, idle_timeout } =
             transport.responding_timeouts;
         Self {

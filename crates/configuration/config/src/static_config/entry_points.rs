@@ -1,5 +1,7 @@
 //! Entry points: listen addresses and the settings for all their requests.
 
+use serde::{Serialize, Serializer};
+
 use crate::Duration;
 
 section! {
@@ -62,10 +64,24 @@ section! {
     pub struct LifeCycle {
         /// Time to keep accepting new requests. Default: 0. Example: `10s`.
         pub request_accept_grace_timeout: Duration,
-        /// Time for in-flight requests to finish after that. Default: 10s.
-        #[serde(rename = "graceTimeOut")]
-        pub grace_time_out: Duration = Duration::from_secs(10),
+        /// Time for in-flight requests to finish after that. Default: 10s, or the longest of any
+        /// entry point if that is more. Example: `30s`.
+        #[serde(rename = "graceTimeOut", serialize_with = "serialize_grace_time_out")]
+        pub grace_time_out: Option<Duration>,
     }
+}
+
+impl LifeCycle {
+    /// The least time that an entry point without `graceTimeOut` gets.
+    pub const DEFAULT_GRACE_TIME_OUT: Duration = Duration::from_secs(10);
+}
+
+/// Always writes a duration, as Traefik and earlier releases do.
+fn serialize_grace_time_out<S: Serializer>(
+    timeout: &Option<Duration>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    timeout.unwrap_or(LifeCycle::DEFAULT_GRACE_TIME_OUT).serialize(serializer)
 }
 
 section! {

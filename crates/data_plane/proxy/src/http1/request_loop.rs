@@ -229,6 +229,8 @@ impl Session {
         let mut reader = HeadReader::new(self.head_limits());
         let runners = self.worker.runners.for_job::<RequestJob>();
         let mut requests = 0;
+        // Checking registers this task, so that an abort wakes it whatever it waits for.
+        poll_fn(|context| Poll::Ready(self.client.timer.poll_expired(context))).await;
         loop {
             let head = match self.await_head(&mut reader, requests > 0).await {
                 HeadOutcome::Request(head) => head,

@@ -249,7 +249,7 @@ impl ConnectionTask {
         let partial_frame =
             partial_frame.and_then(|timeout| Some(transport.partial_frame_since()? + timeout));
         let deadline = [self.close_deadline, blocked, partial_frame].into_iter().flatten().min();
-        if deadline.is_some_and(|deadline| deadline <= now) {
+        if timer.is_aborted() || deadline.is_some_and(|deadline| deadline <= now) {
             if transport.blocked_since().is_some() {
                 transport.reset_on_close();
             }

@@ -211,7 +211,7 @@ impl Observers {
         }
         let mut abort_reason = transfer.abort_reason.get();
         let is_aborted = abort_reason.is_some() || record.reason == Some(ReasonCode::ClientGone);
-        if is_aborted && self.clock.is_aborting() {
+        if is_aborted && self.clock.is_aborting(&connection.entry_point) {
             // Otherwise it would be attributed to the client.
             (record.reason, abort_reason) = (None, Some(ReasonCode::Shutdown));
         }

@@ -72,6 +72,13 @@ impl GroupRegistry {
         Ok(OpenedGroup { group, jobs, stop_signal })
     }
 
+    /// Aborts the connections of one entry point.
+    pub(crate) fn abort_entry_point(&self, name: &str) {
+        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = entries.iter().filter(|entry| *entry.entry_point.settings.load().name == *name);
+        own.filter_map(|entry| entry.group.upgrade()).for_each(|group| group.abort_connections());
+    }
+
     /// Aborts all remaining connections and waits for clients to be notified. Otherwise they would
     /// wait until they time out.
     pub(crate) async fn abort_all(&self) {

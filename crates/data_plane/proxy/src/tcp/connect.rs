@@ -215,7 +215,7 @@ impl ServerSelector<'_> {
         let PickedServer { mut service, mut balancer, .. } = picked;
         let (pool, failed) = (Arc::clone(&balancer.pool), self.failed.clone());
         let waiting = pool.wait_for_slot(&failed, || {
-            if origin.has_left() || self.worker.clock.is_aborting() {
+            if origin.has_left() {
                 return Err(QueueError::ClientGone);
             }
             let snapshot = self.worker.snapshot();

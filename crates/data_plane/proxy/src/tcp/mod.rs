@@ -105,7 +105,11 @@ async fn proxy_connection(
     };
     // Boxed, because the connection outlives this future.
     let connecting = Box::pin(connect::connect(&worker, route, &origin, log));
-    let Some(server) = connecting.await else { return };
+    // The timer has no deadline, so only a shutdown ends this wait.
+    let Some(connected) = timer.timeout(connecting).await else {
+        return log.record_rejection(ReasonCode::Shutdown);
+    };
+    let Some(server) = connected else { return };
     let half_close_timeout =
         server.termination_delay.map_or(HalfCloseTimeout::Any, HalfCloseTimeout::Within);
     let client = RefCell::new(socket);

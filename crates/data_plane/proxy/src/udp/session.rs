@@ -271,7 +271,8 @@ async fn relay_replies(
     server: &UdpSocket,
     timeout: Duration,
 ) -> io::Result<()> {
-    let timer = listener.worker.clock.new_timer();
+    let timer =
+        listener.worker.clock.new_connection_timer(&listener.entry_point.settings.load().name);
     loop {
         // A refusal does not make a socket readable.
         let ready = tokio::select! {

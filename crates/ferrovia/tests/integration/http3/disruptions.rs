@@ -78,10 +78,15 @@ fn downloads_are_finished_before_the_end() {
 
 #[test]
 fn clients_hear_of_an_end_that_cuts_them() {
+    check_requests_are_canceled("100ms");
+    check_requests_are_canceled("1h");
+}
+
+fn check_requests_are_canceled(other_timeout: &str) {
     let grace = json!({"transport": {"lifeCycle": {"graceTimeOut": "100ms"}}});
-    let Some(mut shop) = Shop::start(grace.clone()) else { return };
-    // The longest counts.
-    shop.site.reload_with(json!({"entryPoints": {"traefik": grace}}));
+    let Some(mut shop) = Shop::start(grace) else { return };
+    let other = json!({"transport": {"lifeCycle": {"graceTimeOut": other_timeout}}});
+    shop.site.reload_with(json!({"entryPoints": {"traefik": other}}));
     let mut asked = downloading(&[json!({"rest": true})]);
     asked["until_over"] = true.into();
     let mut client = shop.begin(asked);
