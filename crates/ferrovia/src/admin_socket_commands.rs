@@ -81,7 +81,7 @@ pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     if running.source == StaticConfigSource::Defaults {
-        return crate::print_error(NO_CONFIG_MESSAGE);
+        return crate::print_error_lines(NO_CONFIG_MESSAGE);
     }
     match running.fetch_text(Request::post(path)) {
         Ok(who) => {
@@ -97,7 +97,7 @@ pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
                 None => who,
             };
             let what = if order == "drain" { "is drained" } else { "is back in service" };
-            format.print(&format!("{who} {what}"), &json)
+            format.print(&escape_line(&format!("{who} {what}")), &json)
         }
         Err(code) => code,
     }
@@ -107,7 +107,7 @@ pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
 fn publish(args: &[String]) -> ExitCode {
     let (format, args) = OutputFormat::extract(args);
     let published = find_cluster_node(&args).and_then(|node| match node.source {
-        StaticConfigSource::Defaults => Err(crate::print_error(NO_CONFIG_MESSAGE)),
+        StaticConfigSource::Defaults => Err(crate::print_error_lines(NO_CONFIG_MESSAGE)),
         _ => node.fetch_text(Request::post("/publish")),
     });
     published.map_or_else(
@@ -124,7 +124,7 @@ fn remove_node(args: &[String]) -> ExitCode {
         );
     };
     let removed = find_cluster_node(flags).and_then(|running| match running.source {
-        StaticConfigSource::Defaults => Err(crate::print_error(NO_CONFIG_MESSAGE)),
+        StaticConfigSource::Defaults => Err(crate::print_error_lines(NO_CONFIG_MESSAGE)),
         _ => running.fetch_text(Request::post(format!("/nodes/{}/remove", form_encode(name)))),
     });
     removed.map_or_else(
@@ -145,7 +145,7 @@ pub(crate) fn reload(args: &[String]) -> ExitCode {
     }
     // Otherwise the running process rejects an invalid configuration itself, and also logs why.
     if loaded.source == StaticConfigSource::Defaults {
-        return crate::print_error(NO_CONFIG_MESSAGE);
+        return crate::print_error_lines(NO_CONFIG_MESSAGE);
     }
     let configuration = loaded.configuration.clone().unwrap_or_default();
     let running = LocalNode::from_config(&configuration, loaded.source.clone());
@@ -174,9 +174,9 @@ pub(crate) fn reload(args: &[String]) -> ExitCode {
         false => String::from_utf8_lossy(&answer.body).trim_end().to_owned(),
     };
     if !is_applied && format == OutputFormat::Text {
-        return crate::print_error(&message);
+        return crate::print_error_lines(&message);
     }
-    format.print(&message, &json!({"reloaded": is_applied, "message": message}));
+    format.print(&escape_line(&message), &json!({"reloaded": is_applied, "message": message}));
     ExitCode::from(u8::from(!is_applied))
 }
 
@@ -193,7 +193,7 @@ fn check_cluster_flags(flags: &[String]) -> Result<(), ExitCode> {
 pub(crate) fn socket_path(args: &[String]) -> Result<String, ExitCode> {
     let running = LocalNode::find(args)?;
     match running.source {
-        StaticConfigSource::Defaults => Err(crate::print_error(NO_CONFIG_MESSAGE)),
+        StaticConfigSource::Defaults => Err(crate::print_error_lines(NO_CONFIG_MESSAGE)),
         _ => Ok(running.socket_path),
     }
 }
@@ -284,7 +284,7 @@ impl LocalNode {
 
     pub(crate) fn report_error(&self, error: &anyhow::Error) -> ExitCode {
         let error = escape_line(&error.to_string()).into_owned();
-        crate::print_error(&format!(
+        crate::print_error_lines(&format!(
             "ferrovia: {error}\nCheck that Ferrovia is running with this configuration ({}) and \
              that dataDir exists.",
             escape_line(&self.source.to_string())

@@ -68,7 +68,7 @@ pub(crate) fn restore(args: &[String]) -> ExitCode {
 
 fn print_warnings(warnings: &[String]) {
     for warning in warnings {
-        crate::print_error(&format!("warning: {}", escape_line(warning)));
+        crate::print_error(&format!("warning: {warning}"));
     }
 }
 
@@ -93,9 +93,7 @@ fn run(
     let layout = NodeLayout::new(&configuration, config_file.as_deref());
     match layout.and_then(|layout| action(&layout, &file)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            crate::print_error(&escape_line(&format!("ferrovia {command} {file}: {error:#}")))
-        }
+        Err(error) => crate::print_error(&format!("ferrovia {command} {file}: {error:#}")),
     }
 }
 

@@ -57,7 +57,8 @@ pub(crate) fn extract_options(args: &[String], names: &[&'static str]) -> SplitA
 
 /// Prints a usage error.
 pub(crate) fn report_usage_error(command: &str, message: &str) -> ExitCode {
-    crate::print_error(&format!(
+    let message = util::terminal::escape_line(message);
+    crate::print_error_lines(&format!(
         "ferrovia {command}: {message}\nRun 'ferrovia {command} --help' for usage."
     ))
 }

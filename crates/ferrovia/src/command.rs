@@ -130,7 +130,7 @@ fn report_unknown(name: &str, topics: &[&str]) -> ExitCode {
         "reverse-proxy" => Some("proxy"),
         _ => nearest_word(name, COMMANDS.iter().map(|it| it.name).chain(topics.iter().copied())),
     };
-    crate::print_error(&help::unknown_command_message(name, suggestion))
+    crate::print_error_lines(&help::unknown_command_message(name, suggestion))
 }
 
 #[cfg(test)]

@@ -25,7 +25,10 @@ use crate::{cli_options, help};
 pub(crate) fn run(args: &[String]) -> ExitCode {
     let (format, args) = OutputFormat::extract(args);
     let report = |is_healthy: bool, message: &str| {
-        format.print(message, &json!({"healthy": is_healthy, "message": message}));
+        format.print(
+            &util::terminal::escape_line(message),
+            &json!({"healthy": is_healthy, "message": message}),
+        );
         ExitCode::from(u8::from(!is_healthy))
     };
     let (own, args) = cli_options::extract_options(&args, &["condition"]);

@@ -23,7 +23,8 @@ pub(crate) fn unknown_command_message(name: &str, suggestion: Option<&str>) -> S
             util::shell::quote_path(name)
         ),
         false => format!(
-            "ferrovia: command not found: {name}{hint}\nRun 'ferrovia help' for a list of commands."
+            "ferrovia: command not found: {}{hint}\nRun 'ferrovia help' for a list of commands.",
+            util::terminal::escape_line(name)
         ),
     }
 }

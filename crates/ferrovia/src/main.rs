@@ -90,8 +90,13 @@ fn print_verbatim(text: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Writes lines to standard error, with other control characters escaped. Ignores write errors.
+/// Writes one line to standard error, whatever names and paths it has.
 fn print_error(text: &str) -> ExitCode {
+    print_error_lines(&terminal::escape_line(text))
+}
+
+/// Writes lines to standard error, with other control characters escaped. Ignores write errors.
+fn print_error_lines(text: &str) -> ExitCode {
     let text = &*terminal::escape_lines(text);
     let _ = match journal::is_connected(std::io::stderr()) {
         true => writeln!(std::io::stderr(), "{}", journal::prefix_error_priority(text)),
@@ -103,5 +108,6 @@ fn print_error(text: &str) -> ExitCode {
 /// Returns the loaded configuration, or prints the errors to standard error.
 fn require_config(loaded: LoadedStaticConfig) -> Result<StaticConfiguration, ExitCode> {
     let LoadedStaticConfig { configuration, diagnostics, .. } = loaded;
-    configuration.ok_or_else(|| print_error(diagnostic_output::render(&diagnostics).trim_end()))
+    configuration
+        .ok_or_else(|| print_error_lines(diagnostic_output::render(&diagnostics).trim_end()))
 }

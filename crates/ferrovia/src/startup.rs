@@ -109,7 +109,9 @@ pub(crate) fn run(plan: StartupPlan) -> ExitCode {
             diagnostic_output::format_counts(&diagnostics),
         );
         takeover::report_failure(&format!("invalid static configuration:\n{findings}{summary}"));
-        return crate::print_error(&format!("{findings}ferrovia: failed to start: {summary}"));
+        return crate::print_error_lines(&format!(
+            "{findings}ferrovia: failed to start: {summary}"
+        ));
     };
     let (logging, collected) = match LogHandle::start(configuration.log.as_ref(), VERSION) {
         Ok(started) => started,
@@ -173,7 +175,7 @@ pub(crate) fn run(plan: StartupPlan) -> ExitCode {
 
 fn report_startup_failure(cause: &str) -> ExitCode {
     takeover::report_failure(cause);
-    crate::print_error(&format!("ferrovia: failed to start: {cause}"))
+    crate::print_error_lines(&format!("ferrovia: failed to start: {cause}"))
 }
 
 /// Serves until shutdown. After a binary upgrade, may return the supervisor command to exec.
@@ -333,7 +335,8 @@ async fn reload(
     }
     refused.extend(server.reload(configuration).await);
     tracing::info!("configuration reloaded: {source}");
-    if refused.is_empty() { Ok(()) } else { Err(refused.join("\n")) }
+    let lines: Vec<_> = refused.iter().map(|line| util::terminal::escape_line(line)).collect();
+    if lines.is_empty() { Ok(()) } else { Err(lines.join("\n")) }
 }
 
 const CONTROL_THREADS: usize = 2;

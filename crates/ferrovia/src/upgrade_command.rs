@@ -30,7 +30,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         Ok(pid) => {
             format.print(&format!("upgraded: process {pid} serves now"), &json!({"pid": pid}))
         }
-        Err(error) => crate::print_error(&format!("ferrovia: {error:#}")),
+        Err(error) => crate::print_error_lines(&format!("ferrovia: {error:#}")),
     }
 }
 

@@ -136,6 +136,7 @@ impl Predecessor {
             let more = losses.split_off(LISTED_LOST_OBJECTS_MAX).len();
             losses.push(format!("and {more} more"));
         }
+        let losses: Vec<_> = losses.iter().map(|loss| util::terminal::escape_line(loss)).collect();
         ensure!(losses.is_empty(), "{summary}:\n  {}", losses.join("\n  "));
         Ok(())
     }

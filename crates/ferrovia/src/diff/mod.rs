@@ -25,9 +25,8 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     let Options { is_json, flags, old_path: old, new_path: new } = match Options::parse(args) {
         Ok(options) => options,
         Err(problem) => {
-            return report_failure(&format!(
-                "ferrovia diff: {problem}\nRun 'ferrovia diff --help' for usage."
-            ));
+            crate::cli_options::report_usage_error("diff", &problem);
+            return ExitCode::from(2);
         }
     };
     let read = |file: &str| match flags.is_empty() {
@@ -141,7 +140,7 @@ impl LoadedSide {
         }
         if !errors.is_empty() {
             let count = diagnostic_output::pluralize(errors.len(), "error");
-            crate::print_error(&format!(
+            crate::print_error_lines(&format!(
                 "{}{file}: {count}; invalid objects are ignored",
                 diagnostic_output::render(&errors)
             ));
@@ -179,7 +178,7 @@ fn render_json(comparison: &ConfigDiff) -> String {
 }
 
 fn report_failure(message: &str) -> ExitCode {
-    crate::print_error(message);
+    crate::print_error_lines(message);
     ExitCode::from(2)
 }
 

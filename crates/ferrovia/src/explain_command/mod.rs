@@ -12,7 +12,6 @@ use config::static_config::effective::INTERNAL_ENTRY_POINT;
 use config_check::{container_proxy_args, load_config, offline_evaluation, run_as_service};
 use control::protected_files;
 use explain::{ExplainRequest, Explanation, OutputStyle};
-use util::terminal::escape_line;
 
 use self::api_client::{ApiClientCredentials, ApiClientOptions};
 use crate::unknown_flag::{check_config_flags, reject_misspelled_flags};
@@ -61,7 +60,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
             protected_files::protect_config_file(&loaded.source);
             let warnings = loaded.diagnostics.iter().filter(|_| loaded.configuration.is_some());
             for ignored in warnings.filter(|it| it.code == "ignored-source") {
-                crate::print_error(&escape_line(&ignored.to_string()));
+                crate::print_error(&ignored.to_string());
             }
             let configuration = match crate::require_config(loaded) {
                 Ok(configuration) => configuration,
@@ -82,7 +81,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     };
     match answered {
         Ok(explanation) => print_explanation(&explanation, parsed.is_json),
-        Err(problem) => crate::print_error(&escape_line(&format!("ferrovia explain: {problem}"))),
+        Err(problem) => crate::print_error(&format!("ferrovia explain: {problem}")),
     }
 }
 
@@ -154,7 +153,7 @@ fn api_url(configuration: &StaticConfiguration) -> Result<String, String> {
     let api = configuration.api.as_ref().filter(|api| api.insecure);
     let entry_point = configuration.entry_points.get(INTERNAL_ENTRY_POINT);
     let (Some(api), Some(entry_point)) = (api, entry_point) else {
-        return Err("specify the API with --url https://host:port -u name:password\n\
+        return Err("specify the API with --url https://host:port -u name:password \
                     (api.insecure is not set, so the API has no dedicated entry point)"
             .to_owned());
     };

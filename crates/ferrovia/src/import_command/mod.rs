@@ -30,9 +30,8 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     let options = match Options::parse(args) {
         Ok(options) => options,
         Err(problem) => {
-            return report_failure(&format!(
-                "ferrovia import: {problem}\nRun 'ferrovia import --help' for usage."
-            ));
+            crate::cli_options::report_usage_error("import", &problem);
+            return ExitCode::from(2);
         }
     };
     match options.translate() {
@@ -135,11 +134,14 @@ impl Options {
             generate_password: auth::random_id,
         };
         let import = import::import(&settings, &files).map_err(|parse_errors| {
-            let lines = parse_errors.iter().map(|parse_error| format!("error: {parse_error}"));
+            let lines = parse_errors
+                .iter()
+                .map(|parse_error| format!("error: {}", escape_line(&parse_error.to_string())));
             lines.collect::<Vec<_>>().join("\n")
         })?;
         let written_files = match &self.output_dir {
-            Some(_) => write_files(&folder, &import.files)?,
+            Some(_) => write_files(&folder, &import.files)
+                .map_err(|problem| escape_line(&problem).into_owned())?,
             None => Vec::new(),
         };
         let files = files.into_inner();
@@ -259,7 +261,7 @@ fn is_packaged_default(path: &Path) -> bool {
 }
 
 fn report_failure(message: &str) -> ExitCode {
-    crate::print_error(message);
+    crate::print_error_lines(message);
     ExitCode::from(2)
 }
 
