@@ -14,6 +14,7 @@ mod pebble;
 mod acme;
 mod alerts;
 mod application_log;
+mod awkward_text;
 mod binary_upgrade;
 mod broken_objects;
 mod browser_check;
