@@ -33,6 +33,20 @@ fn damaged_objects_admit_no_denied_request_after_a_reload_or_a_cold_start() {
     check(&sites, &port, "after a cold start");
 }
 
+#[test]
+fn a_users_file_that_arrives_after_its_reference_ends_the_rollback() {
+    let routes = |login: Value| {
+        let router =
+            json!({"rule": "Host(`a`)", "service": "noop@internal", "middlewares": ["login"]});
+        json!({"http": {"routers": {"r": router}, "middlewares": {"login": login}}}).to_string()
+    };
+    let mut proxy = ferrovia().files(&[(FILE, &routes(json!({"compress": {}})))]).start();
+    proxy.replace_file(FILE, &routes(json!({"basicAuth": {"usersFile": "users"}})));
+    proxy.wait_for_config(&["usersFile"], &[]);
+    proxy.directory().replace("users", "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=");
+    proxy.wait_for_response("a", "401");
+}
+
 fn start(configuration: &str) -> (RunningProxy, ReservedPort) {
     let port = ReservedPort::reserve().expect("a free port");
     let builder = ferrovia().entry_point("secure", json!({"address": port.address()}));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::ObjectMap;
-use routing::compile::{Layer4ObjectInfo, ObjectStatus, RuntimeStatus};
+use routing::compile::{CompileOutput, Layer4ObjectInfo, ObjectStatus, RuntimeStatus};
 
 use super::references::references;
 use crate::aggregate::{MergedConfig, ObjectId, PreviousConfig};
@@ -73,6 +73,23 @@ pub(super) fn plan_rollback(
         below.extend(transitive_dependencies(id, merged).into_iter().filter(can_go_back));
     }
     below.into_iter().filter(|id| !merged.contains(id) || has_no_status(id)).collect()
+}
+
+/// Lets a rollback end when a file that the broken version needs appears or changes.
+pub(super) fn keep_watching(
+    failed: &CompileOutput,
+    broken: &BTreeSet<ObjectId>,
+    rollback: &mut CompileOutput,
+) {
+    let files = &mut rollback.certificate_files;
+    files.extend_from_slice(&failed.certificate_files);
+    for (name, source) in &failed.watched_sources {
+        if broken.contains(&ObjectId::new(ConfigObjectKind::Middleware, name)) {
+            files.extend(source.location.paths_to_watch());
+        }
+    }
+    files.sort_unstable();
+    files.dedup();
 }
 
 /// Returns `true` for TLS options with `crlFiles`. They fail closed, because an earlier version may

@@ -169,7 +169,8 @@ pub(crate) fn evaluate_with_policy(
             }
             merged.apply_models(&inputs, Some(good.merged));
             expandable_hosts = set_addresses(&mut merged);
-            let next = compile(&merged);
+            let mut next = compile(&merged);
+            last_good::keep_watching(&compiled, &broken, &mut next);
             configured_status.get_or_insert(std::mem::replace(&mut compiled, next).runtime_status);
             broken = last_good::broken_objects(&compiled.runtime_status, &merged);
         }
