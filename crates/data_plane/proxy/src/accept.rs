@@ -49,7 +49,9 @@ pub(crate) async fn serve(
                 (false, true) => return,
                 (false, false) => HeaderPolicy::Ignored,
             };
-        let route = || tcp::route_silent_client(&worker, &settings.name, peer.ip().to_canonical());
+        let route = |period| {
+            tcp::route_silent_client(&worker, &settings.name, peer.ip().to_canonical(), period)
+        };
         let header =
             Box::pin(policy.read_header(&mut wire, &worker.clock, &timer, deadline, route)).await;
         match header {

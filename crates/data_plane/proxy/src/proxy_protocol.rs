@@ -32,6 +32,13 @@ pub(crate) enum HeaderOutcome<R> {
     Closed,
 }
 
+/// How long a peer has sent nothing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SilencePeriod {
+    Short,
+    ReadTimeout,
+}
+
 impl HeaderPolicy {
     /// Waits for a header or other data. `silent_route` finds the route for a peer that sends nothing.
     pub(crate) async fn read_header<R>(
@@ -40,12 +47,13 @@ impl HeaderPolicy {
         clock: &CoarseClock,
         timer: &DeadlineTimer,
         deadline: Option<Instant>,
-        silent_route: impl Fn() -> Option<R>,
+        silent_route: impl Fn(SilencePeriod) -> Option<R>,
     ) -> HeaderOutcome<R> {
         // A trusted header decides routing and access, so it gets the whole `readTimeout`.
         let early = (self == Self::Ignored).then(|| clock.now() + FIRST_BYTE_TIMEOUT);
         let early = early.filter(|early| deadline.is_none_or(|deadline| *early < deadline));
-        for limit in early.map(Some).into_iter().chain([deadline]) {
+        let early = early.map(|early| (SilencePeriod::Short, Some(early)));
+        for (period, limit) in early.into_iter().chain([(SilencePeriod::ReadTimeout, deadline)]) {
             timer.set(limit);
             let header = timer.timeout(poll_fn(|context| self.poll_header(socket, context))).await;
             timer.set(deadline);
@@ -57,7 +65,7 @@ impl HeaderPolicy {
                 None => {}
             }
             if socket.read_buffer.is_empty()
-                && let Some(route) = silent_route()
+                && let Some(route) = silent_route(period)
             {
                 return HeaderOutcome::Silent(route);
             }

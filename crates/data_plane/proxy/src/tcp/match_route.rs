@@ -17,6 +17,7 @@ use crate::protocol_detection::{
     CLIENT_HANDSHAKE_TIMEOUT, DetectedProtocol, FIRST_BYTE_TIMEOUT, TLS_HANDSHAKE_RECORD,
     peek_first_byte,
 };
+use crate::proxy_protocol::SilencePeriod;
 use crate::worker::Worker;
 
 /// The routing decision for a connection.
@@ -104,9 +105,16 @@ pub(crate) fn route_silent_client(
     worker: &Worker,
     entry_point: &str,
     client: IpAddr,
+    period: SilencePeriod,
 ) -> Option<Arc<TcpRoute>> {
+    let snapshot = worker.snapshot();
+    let routes = snapshot.entry_points.get(entry_point)?;
+    // It may be a TLS client that has connected in advance.
+    if period == SilencePeriod::Short && !routes.skips_tls_sniffing() {
+        return None;
+    }
     let view = TcpConnectionView { client, server_name: "", alpn_protocols: Vec::new() };
-    match worker.snapshot().entry_points.get(entry_point)?.tcp.match_plain(&view) {
+    match routes.tcp.match_plain(&view) {
         ConnectionRouteMatch::Tcp(route) => Some(Arc::clone(route)),
         ConnectionRouteMatch::Http | ConnectionRouteMatch::NoMatch => None,
     }
