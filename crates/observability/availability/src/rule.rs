@@ -11,7 +11,7 @@ pub struct Signals {
     /// The option `alerts.delay`. Failures of visitors must last as long, from 2 to 30 seconds.
     pub delay_ms: u64,
     pub samples: Vec<Sample>,
-    /// A page has worked for a visitor, however long ago.
+    /// A page, or several assets, have worked for a visitor, however long ago.
     pub has_served: bool,
     pub check: Option<CheckHistory>,
     pub passes_health_check: bool,

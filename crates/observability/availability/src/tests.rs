@@ -52,6 +52,29 @@ fn assets_neither_hide_nor_end_an_outage() {
 }
 
 #[test]
+fn three_assets_show_content_until_a_navigation_fails() {
+    let mut log = VisitorLog::default();
+    let shown = [(1, 200), (1, 200), (2, 200), (3, 200), (0, 500)].map(|(url, status)| {
+        let request = VisitRequest {
+            url,
+            is_auxiliary: url > 0,
+            is_navigation: url == 0,
+            ..VisitRequest::default()
+        };
+        let outcome = Outcome::Status(status);
+        log.record(&SampledRequest {
+            request,
+            outcome,
+            started_ms: 0,
+            ended_ms: 0,
+            is_counterexample: false,
+        });
+        log.shows_content()
+    });
+    assert_eq!(shown, [false, false, false, true, false]);
+}
+
+#[test]
 fn one_client_or_url_is_discounted_only_if_it_stops_or_others_succeed() {
     assert!(is_down(&[WORKING, (40, "1a500 1b500")]));
     assert!(is_down(&[WORKING, (40, "1a500 2a500")]));

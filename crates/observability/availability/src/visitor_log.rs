@@ -64,6 +64,8 @@ pub struct VisitorLog {
     samples: VecDeque<Sample>,
     /// The pages that have worked, least recently used first.
     pages: Vec<KnownPage>,
+    /// Up to [`ASSETS_MIN`] URLs of assets that have worked since a navigation last failed.
+    assets: Vec<u32>,
 }
 
 #[derive(Clone, Copy)]
@@ -93,6 +95,14 @@ impl VisitorLog {
             }
             self.learn(visit, sample.class == Class::Success);
         }
+        if visit.request.is_navigation && sample.class >= Class::Suspect {
+            self.assets.clear();
+        } else if matches!(visit.outcome, Outcome::Status(..400))
+            && !self.shows_content()
+            && !self.assets.contains(&visit.request.url)
+        {
+            self.assets.push(visit.request.url);
+        }
         self.samples.push_back(sample);
         self.evict(visit.ended_ms);
         sample.class >= Class::Suspect
@@ -113,6 +123,11 @@ impl VisitorLog {
     /// Returns `true` if a page has ever worked.
     pub fn has_served(&self) -> bool {
         !self.pages.is_empty()
+    }
+
+    /// Like [`Self::has_served`], but also for a site without pages, such as an image host.
+    pub fn shows_content(&self) -> bool {
+        self.has_served() || self.assets.len() == ASSETS_MIN
     }
 
     /// Returns the samples of one host or all, together with the overdue ones among `waiting`.
@@ -226,6 +241,8 @@ pub(crate) fn is_widespread<'a>(samples: impl Iterator<Item = &'a Sample>) -> bo
 const LATE_FACTOR: u64 = 4;
 /// The first responses of a long poll may be quick by chance.
 const USUAL_RESPONSES_MIN: u8 = 3;
+/// More than a favicon and `robots.txt`.
+const ASSETS_MIN: usize = 3;
 const OVERDUE_MS: u64 = 10_000;
 /// A client that leaves sooner has only moved on.
 const ABANDONED_MS: u64 = 900;

@@ -96,7 +96,7 @@ impl Visitors {
     }
 
     pub(crate) fn has_served(&self, subject: &VisitSubject) -> bool {
-        lock(&self.table).subjects.get(subject).is_some_and(|state| state.log.has_served())
+        lock(&self.table).subjects.get(subject).is_some_and(|state| state.log.shows_content())
     }
 
     /// Applies the rule to these signals and the visitors. `host` selects those of one hostname.

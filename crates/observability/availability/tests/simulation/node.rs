@@ -113,7 +113,7 @@ impl<'a> Node<'a> {
                 now_ms,
                 delay_ms: 30_000,
                 samples: self.log.samples(self.in_flight.iter().map(as_waiting), None),
-                has_served: self.log.has_served(),
+                has_served: self.log.shows_content(),
                 check: self.check,
                 passes_health_check: false,
                 is_unreachable: self.is_unreachable,
