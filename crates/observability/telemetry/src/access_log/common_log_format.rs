@@ -117,7 +117,7 @@ fn write_header(
 
 /// Escapes a value, as Apache does, so that it can end neither its field nor its line.
 fn write_escaped(out: &mut Vec<u8>, value: &[u8]) {
-    let is_special = |byte: u8| !(b' '..=b'~').contains(&byte) | (byte == b'"') | (byte == b'\\');
+    let is_special = |byte: u8| !matches!(byte, b' '..=b'~') | (byte == b'"') | (byte == b'\\');
     // Without an early exit, the compiler vectorizes this scan.
     match value.iter().fold(false, |found, byte| found | is_special(*byte)) {
         true => write_special(out, value),
