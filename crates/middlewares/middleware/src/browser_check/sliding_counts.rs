@@ -103,9 +103,9 @@ mod tests {
     fn keys_do_not_count_for_each_other() {
         let counts = SlidingCounts::new(Duration::from_secs(60));
         let now = Duration::from_secs(1);
-        let crowd = (0..8000).flat_map(|key| [key; 20]);
-        let counted = crowd.filter(|key| counts.add(key, 1, now) > 100).count();
-        assert!(counted < 20, "{counted} requests counted for others");
+        let overcounted = (0..8000).filter(|key| counts.add(key, 20, now) > 100).count();
+        // The hasher is random, and one key in 400,000 meets five others in both rows.
+        assert!(overcounted < 8, "{overcounted} keys were charged for others");
     }
 
     #[test]
