@@ -4,10 +4,12 @@
 //! belongs in `header_list`, and file writes in `system`.
 
 mod backoff;
+mod byte_size;
 pub mod hex;
 pub mod html;
 mod http_syntax;
 mod ip_range;
+pub mod memory_pressure;
 pub mod pcre;
 pub mod percent;
 pub mod rfc3339;
@@ -19,6 +21,7 @@ pub mod url;
 pub mod url_path;
 
 pub use backoff::{Backoff, with_jitter};
+pub use byte_size::parse_byte_size;
 pub use http_syntax::{is_loopback_host, is_token_byte, join_host_port, version_text};
 pub use ip_range::{IpRange, IpRangeError};
 pub use set_associative::SetAssociativeTable;
