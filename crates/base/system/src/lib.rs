@@ -6,9 +6,11 @@
 //!
 //! - Linux: `linux/`; fallbacks for other operating systems: `portable/`
 //! - Atomic and private file writes: `private_files.rs`
+//! - Memory limits and cgroups: `memory_meter.rs`
 //! - Socket options and UDP I/O: `sockets.rs`, `datagrams/`
 
 mod datagrams;
+mod memory_meter;
 mod private_files;
 mod sockets;
 
@@ -23,6 +25,7 @@ mod own;
 pub use datagrams::{
     ReceivedDatagram, enable_destination_reporting, receive_datagram, send_datagram,
 };
+pub use memory_meter::{MemoryMeter, MemoryReading};
 pub use own::files::{
     HAS_FILE_EVENTS, OPEN_FOR_STAT, has_exact_name, is_mount_point, open_beneath, open_file_path,
     read_from_page_cache,

@@ -1,0 +1,241 @@
+//! Measures memory against its limits: those of cgroups (v1 and v2), an option's, and the machine's.
+//!
+//! Without Linux's `/proc` there is no measurement.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+/// Keeps its files open, so that it works without free descriptors.
+pub struct MemoryMeter {
+    statm: File,
+    /// The limit on this process alone.
+    process_limit_bytes: u64,
+    groups: Vec<LimitedGroup>,
+}
+
+/// One measurement.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemoryReading {
+    /// The lowest limit.
+    pub limit_bytes: u64,
+    /// The least room under any limit. Memory that the kernel can reclaim is free.
+    pub free_bytes: u64,
+    /// The anonymous resident memory of this process.
+    pub process_bytes: u64,
+}
+
+/// This process's cgroup or an ancestor.
+struct LimitedGroup {
+    is_v2: bool,
+    limit_bytes: u64,
+    stat: File,
+    /// In v2, all charged memory. In v1, the kernel's own, which may not be accounted.
+    counter: Option<File>,
+}
+
+impl MemoryMeter {
+    /// Finds the limits that apply now.
+    pub fn open(configured_limit: Option<u64>) -> io::Result<Self> {
+        Self::open_beneath(Path::new("/"), configured_limit)
+    }
+
+    fn open_beneath(root: &Path, configured_limit: Option<u64>) -> io::Result<Self> {
+        let machine = field(&read_optional(&root.join("proc/meminfo"))?, "MemTotal:");
+        let machine_bytes = machine.map_or(UNLIMITED_BYTES, |kib| kib << 10);
+        let mut groups = Vec::new();
+        if let Some((mount, group, is_v2)) = find_group(root)? {
+            for ancestor in group.ancestors() {
+                groups.extend(LimitedGroup::open(&mount.join(ancestor), is_v2, machine_bytes)?);
+            }
+        }
+        Ok(Self {
+            statm: File::open(root.join("proc/self/statm"))?,
+            process_limit_bytes: configured_limit.unwrap_or(u64::MAX).min(machine_bytes),
+            groups,
+        })
+    }
+
+    /// Measures. cgroup v1 does not say how much kernel memory is reclaimable, so at most
+    /// `kernel_bytes_max` of it count.
+    pub fn read(&self, kernel_bytes_max: u64) -> Option<MemoryReading> {
+        let mut buffer = [0; FILE_BYTES_MAX];
+        let mut pages = reread(&self.statm, &mut buffer)?.split(' ').skip(1).map(parse_number);
+        let anonymous_pages = pages.next()??.saturating_sub(pages.next()??);
+        let process_bytes = anonymous_pages * rustix::param::page_size() as u64;
+        let mut limit_bytes = self.process_limit_bytes;
+        let mut free_bytes = limit_bytes.saturating_sub(process_bytes);
+        for group in &self.groups {
+            let used_bytes = group.used_bytes(kernel_bytes_max).unwrap_or(process_bytes);
+            limit_bytes = limit_bytes.min(group.limit_bytes);
+            free_bytes = free_bytes.min(group.limit_bytes.saturating_sub(used_bytes));
+        }
+        Some(MemoryReading { limit_bytes, free_bytes, process_bytes })
+    }
+}
+
+impl LimitedGroup {
+    fn open(directory: &Path, is_v2: bool, machine_bytes: u64) -> io::Result<Option<Self>> {
+        let read = |name| read_optional(&directory.join(name));
+        let limits = match is_v2 {
+            // Above `memory.high`, the kernel all but stops a process that it cannot swap.
+            true => [parse_number(&read("memory.max")?), parse_number(&read("memory.high")?)],
+            // The second covers the ancestors that a container cannot see.
+            false => [
+                parse_number(&read("memory.limit_in_bytes")?),
+                field(&read("memory.stat")?, "hierarchical_memory_limit"),
+            ],
+        };
+        let lowest = limits.into_iter().flatten().min().filter(|limit| *limit < machine_bytes);
+        let Some(limit_bytes) = lowest else { return Ok(None) };
+        let counter = if is_v2 { "memory.current" } else { "memory.kmem.usage_in_bytes" };
+        let counter = File::open(directory.join(counter)).ok();
+        let stat = File::open(directory.join("memory.stat"))?;
+        Ok(Some(Self { is_v2, limit_bytes, stat, counter }))
+    }
+
+    /// Includes tmpfs. Only v2 charges socket buffers against the limit.
+    fn used_bytes(&self, kernel_bytes_max: u64) -> Option<u64> {
+        let mut buffer = [0; FILE_BYTES_MAX];
+        let counter = self.counter.as_ref();
+        let counted = counter.and_then(|file| parse_number(reread(file, &mut buffer)?));
+        let stat = reread(&self.stat, &mut buffer)?;
+        if self.is_v2 {
+            let cache = field(stat, "active_file")? + field(stat, "inactive_file")?;
+            let slab = field(stat, "slab_reclaimable").unwrap_or(0);
+            return Some(counted?.saturating_sub(cache + slab));
+        }
+        let kernel = counted.unwrap_or(0).min(kernel_bytes_max);
+        Some(field(stat, "total_rss")? + field(stat, "total_shmem").unwrap_or(0) + kernel)
+    }
+}
+
+/// Returns the mount point of the memory controller, the cgroup's path below it, and whether it is v2.
+fn find_group(root: &Path) -> io::Result<Option<(PathBuf, PathBuf, bool)>> {
+    let memberships = read_optional(&root.join("proc/self/cgroup"))?;
+    let path_of = |controller: &str| {
+        memberships.lines().find_map(|line| {
+            let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+            controllers.split(',').any(|name| name == controller).then_some(Path::new(path))
+        })
+    };
+    let is_v2 = path_of("memory").is_none();
+    let Some(path) = path_of("memory").or(path_of("")) else { return Ok(None) };
+    let mounts = read_optional(&root.join("proc/self/mountinfo"))?;
+    Ok(mounts.lines().find_map(|line| {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let mut words = file_system.split([' ', ',']);
+        let has_controller = match words.next()? {
+            "cgroup2" => is_v2,
+            "cgroup" => !is_v2 && words.any(|option| option == "memory"),
+            _ => false,
+        };
+        let unescape = |text: &str| text.replace(r"\040", " ").replace(r"\134", r"\");
+        let mut paths = has_controller.then_some(mount)?.split(' ').skip(3).map(unescape);
+        let group = path.strip_prefix(paths.next()?).ok()?.to_owned();
+        Some((root.join(paths.next()?.trim_start_matches('/')), group, is_v2))
+    }))
+}
+
+/// Reads a file. One that is missing or hidden from this process is empty.
+fn read_optional(path: &Path) -> io::Result<String> {
+    use io::ErrorKind::{NotFound, PermissionDenied};
+    match fs::read(path) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => Ok(String::new()),
+        Err(error) => Err(error),
+    }
+}
+
+fn reread<'a>(file: &File, buffer: &'a mut [u8]) -> Option<&'a str> {
+    let length = file.read_at(buffer, 0).ok()?;
+    str::from_utf8(&buffer[..length]).ok()
+}
+
+fn field(text: &str, name: &str) -> Option<u64> {
+    parse_number(text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?)
+}
+
+fn parse_number(text: &str) -> Option<u64> {
+    text.split_whitespace().next()?.parse().ok()
+}
+
+const FILE_BYTES_MAX: usize = 4096;
+/// Stands in for the machine's memory where systemd's `ProcSubset` hides it.
+const UNLIMITED_BYTES: u64 = 1 << 50;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const V2_MOUNT: (&str, &str) = ("proc/self/mountinfo", "9 1 0:4 / /cg rw - cgroup2 none rw\n");
+
+    /// Returns the limit and the free bytes on a machine with these files.
+    fn measure(name: &str, configured: Option<u64>, files: &[(&str, &str)]) -> (u64, u64) {
+        let root = std::env::temp_dir().join(format!("meter-{name}-{}", std::process::id()));
+        let common = [("proc/meminfo", "MemTotal:  10 kB\n"), ("proc/self/statm", "9 4 4 1\n")];
+        for (path, text) in common.iter().chain(files) {
+            let path = root.join(path);
+            fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+            fs::write(path, text).expect("a file");
+        }
+        let reading = MemoryMeter::open_beneath(&root, configured).expect("a meter").read(30);
+        fs::remove_dir_all(root).expect("a cleanup");
+        reading.map(|reading| (reading.limit_bytes, reading.free_bytes)).expect("a reading")
+    }
+
+    #[test]
+    fn the_option_or_the_machine_applies_without_a_cgroup_limit() {
+        let files = [V2_MOUNT, ("proc/self/cgroup", "0::/\n"), ("cg/memory.max", "max\n")];
+        assert_eq!(measure("none", None, &files), (10240, 10240));
+        assert_eq!(measure("none", Some(500), &[]), (500, 500));
+    }
+
+    #[test]
+    fn v2_counts_sockets_and_tmpfs_but_no_page_cache() {
+        let stat = "anon 100\nfile 650\nsock 200\nshmem 50\ninactive_file 400\nactive_file 200\n\
+                    slab_reclaimable 40\n";
+        let files = [
+            V2_MOUNT,
+            ("proc/self/cgroup", "0::/\n"),
+            ("cg/memory.max", "1000\n"),
+            ("cg/memory.current", "990\n"),
+            ("cg/memory.stat", stat),
+        ];
+        assert_eq!(measure("v2", Some(5000), &files), (1000, 650));
+    }
+
+    #[test]
+    fn the_fullest_ancestor_decides_the_free_memory() {
+        let stat = "inactive_file 0\nactive_file 0\n";
+        let files = [
+            V2_MOUNT,
+            ("proc/self/cgroup", "0::/pod/proxy\n"),
+            ("cg/pod/proxy/memory.high", "1000\n"),
+            ("cg/pod/proxy/memory.current", "100\n"),
+            ("cg/pod/proxy/memory.stat", stat),
+            ("cg/pod/memory.max", "2000\n"),
+            ("cg/pod/memory.current", "1700\n"),
+            ("cg/pod/memory.stat", stat),
+        ];
+        assert_eq!(measure("ancestor", None, &files), (1000, 300));
+    }
+
+    #[test]
+    fn v1_is_found_below_the_root_of_a_container_mount() {
+        let mounts = "8 1 0:3 / /unified rw - cgroup2 none rw\n\
+                      9 1 0:4 /docker/a\\134x2d /cg ro master:1 - cgroup cgroup rw,memory\n";
+        let files = [
+            ("proc/self/mountinfo", mounts),
+            ("proc/self/cgroup", "4:memory:/docker/a\\x2d\n0::/\n"),
+            ("cg/memory.limit_in_bytes", "1000\n"),
+            ("cg/memory.kmem.usage_in_bytes", "400\n"),
+            (
+                "cg/memory.stat",
+                "total_cache 500\ntotal_rss 100\ntotal_rss_huge 7\ntotal_shmem 50\n",
+            ),
+        ];
+        assert_eq!(measure("v1", None, &files), (1000, 820));
+    }
+}
