@@ -130,6 +130,9 @@ impl ProxyError {
             | ReasonCode::ClientMalformed
             | ReasonCode::RequestBodyTooLarge => FailureSide::Client,
             ReasonCode::DescriptorsExhausted
+            | ReasonCode::PortsExhausted
+            | ReasonCode::MemoryShort
+            | ReasonCode::DescriptorsShort
             | ReasonCode::UnsupportedScheme
             // A slow client or middleware can cause it, so it must not count against a server.
             | ReasonCode::RouterTimeout
@@ -142,13 +145,17 @@ impl ProxyError {
     /// cancellation, 504 for timeouts, 502 for other network errors, and 500 otherwise.
     pub fn status(&self) -> StatusCode {
         let code = match self.reason {
-            ReasonCode::NoHealthyServer | ReasonCode::ServersBusy => 503,
+            ReasonCode::NoHealthyServer
+            | ReasonCode::ServersBusy
+            | ReasonCode::MemoryShort
+            | ReasonCode::DescriptorsShort => 503,
             ReasonCode::Loop => 508,
             ReasonCode::DnsFailed
             | ReasonCode::ConnectRefused
             | ReasonCode::ConnectFailed
             | ReasonCode::AccelRedirectFailed
             | ReasonCode::DescriptorsExhausted
+            | ReasonCode::PortsExhausted
             | ReasonCode::ServerMarkedDown
             | ReasonCode::TlsHandshakeFailed
             | ReasonCode::UpstreamClosedBeforeHeaders

@@ -12,6 +12,7 @@
 //! - Log rotation: `log_file/mod.rs` locks and rotates, `log_file/backups.rs` names,
 //!   `log_file/cleanup.rs` deletes and compresses
 //! - The sample of requests behind the status of sites: `visits/`
+//! - Work in flight and shed work: `saturation.rs`
 //! - Traffic history: `traffic/archive.rs`; `crates/clustering/node/src/traffic_store.rs` stores
 //!   it, and `crates/admin/api/dashboard/traffic-charts.js` draws it
 
@@ -23,6 +24,7 @@ mod observer;
 mod observer_interest;
 mod reason_codes;
 mod request_id;
+pub mod saturation;
 pub mod traces;
 pub mod traffic;
 mod url_redaction;

@@ -34,6 +34,10 @@ pub enum ReasonCode {
     NoHealthyServer,
     /// All servers were at `maxConnections` for longer than `queueTimeout` (503).
     ServersBusy,
+    /// Memory is short, and the service holds the most (503).
+    MemoryShort,
+    /// File descriptors are short, and the service holds the most (503).
+    DescriptorsShort,
     /// The server was marked down, and its service closes connections then (502).
     ServerMarkedDown,
     /// The request is in a forwarding loop through Ferrovia (508).
@@ -48,6 +52,8 @@ pub enum ReasonCode {
     ConnectFailed,
     /// No file descriptor is available for a connection to the server (502).
     DescriptorsExhausted,
+    /// No local port is available for a connection to the server (502).
+    PortsExhausted,
     /// The TLS handshake with the server failed (502).
     TlsHandshakeFailed,
     /// The server's certificate failed verification (500).
@@ -96,7 +102,7 @@ pub enum ReasonCode {
 
 impl ReasonCode {
     /// All reasons.
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 47] = [
         Self::NoRouterMatched,
         Self::RouterClosed,
         Self::DeniedCharacter,
@@ -112,6 +118,8 @@ impl ReasonCode {
         Self::RequestBodyTooLarge,
         Self::NoHealthyServer,
         Self::ServersBusy,
+        Self::MemoryShort,
+        Self::DescriptorsShort,
         Self::ServerMarkedDown,
         Self::Loop,
         Self::DnsFailed,
@@ -119,6 +127,7 @@ impl ReasonCode {
         Self::ConnectTimeout,
         Self::ConnectFailed,
         Self::DescriptorsExhausted,
+        Self::PortsExhausted,
         Self::TlsHandshakeFailed,
         Self::TlsVerifyFailed,
         Self::ResponseHeaderTimeout,
@@ -162,6 +171,8 @@ impl ReasonCode {
             Self::RequestBodyTooLarge => "request_body_too_large",
             Self::NoHealthyServer => "no_healthy_server",
             Self::ServersBusy => "servers_busy",
+            Self::MemoryShort => "memory_short",
+            Self::DescriptorsShort => "descriptors_short",
             Self::ServerMarkedDown => "server_marked_down",
             Self::Loop => "loop",
             Self::DnsFailed => "dns_failed",
@@ -169,6 +180,7 @@ impl ReasonCode {
             Self::ConnectTimeout => "connect_timeout",
             Self::ConnectFailed => "connect_failed",
             Self::DescriptorsExhausted => "descriptors_exhausted",
+            Self::PortsExhausted => "ports_exhausted",
             Self::TlsHandshakeFailed => "tls_handshake_failed",
             Self::TlsVerifyFailed => "tls_verify_failed",
             Self::ResponseHeaderTimeout => "response_header_timeout",

@@ -56,6 +56,9 @@ section! {
         pub keep_alive_max_time: Duration,
         /// Maximum requests per keep-alive connection. 0 (default): no limit. Example: `10000`.
         pub keep_alive_max_requests: i64,
+        /// Maximum open client connections. 0 (default): no limit. Example: `20000`. Not in
+        /// Traefik.
+        pub max_connections: u32,
     }
 }
 

@@ -331,6 +331,17 @@ section! {
         /// the process may use. A change needs a restart or a binary upgrade. Example: `8`. Not in
         /// Traefik.
         pub workers: i32,
+        /// Memory that Ferrovia stays within, by shedding load. A lower limit of its cgroup or of
+        /// the machine applies too. Default: none. Example: `512Mi`. Not in Traefik.
+        #[serde(skip_serializing_if = "String::is_empty")]
+        pub memory_limit: String,
+    }
+}
+
+impl Core {
+    /// Returns `memoryLimit` if it is valid. A tiny size is taken for one without its unit.
+    pub fn memory_limit_bytes(&self) -> Option<u64> {
+        util::parse_byte_size(&self.memory_limit).filter(|bytes| *bytes >= 32 << 20)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Semantic validation of the static configuration.
 
+mod core_section;
+
 use std::collections::HashMap;
 
 use super::address::ListenProtocol;
@@ -19,6 +21,7 @@ pub fn validate(configuration: &StaticConfiguration, node: &ConfigTreeNode) -> V
     let mut findings = Findings { node, diagnostics: Vec::new() };
     check_entry_points(configuration, &mut findings);
     check_api_and_ping(configuration, &mut findings);
+    core_section::check(configuration, &mut findings);
     check_site_checks(configuration, &mut findings);
     check_certificate_resolvers(configuration, &mut findings);
     check_providers(configuration, &mut findings);
@@ -274,18 +277,6 @@ fn check_api_and_ping(configuration: &StaticConfiguration, findings: &mut Findin
             "ping.entryPoint",
             format!("unknown entry point {:?}", ping.entry_point),
         );
-    }
-    if let Some(core) = &configuration.core
-        && !matches!(core.default_rule_syntax.as_str(), "v2" | "v3")
-    {
-        let message = format!("{:?} is neither v2 nor v3", core.default_rule_syntax);
-        findings.report_error("core.defaultRuleSyntax", message);
-    }
-    if let Some(core) = &configuration.core
-        && !(0..=1024).contains(&core.workers)
-    {
-        findings
-            .report_error("core.workers", format!("{} is not between 0 and 1024", core.workers));
     }
 }
 

@@ -1,6 +1,6 @@
 //! A compiled HTTP router. It is an entry of an index, and may have an index of child routers.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use exchange::Stage;
 use telemetry::EnabledObservers;
@@ -34,6 +34,8 @@ pub struct Route {
     /// The router's own timeouts. No parent or child router has any then.
     pub timeouts: Option<Box<RouterTimeouts>>,
     pub sampler: Arc<VisitSampler>,
+    /// Set by the first client.
+    pub load: OnceLock<Arc<telemetry::saturation::ServiceLoad>>,
 }
 
 /// The destination of a route.

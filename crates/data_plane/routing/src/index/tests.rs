@@ -21,6 +21,7 @@ pub(super) fn entry(name: &str, rule: &str, priority: Option<i64>) -> IndexedRou
             tls_options: None,
             has_gateway_listener: false,
             sampler: Arc::default(),
+            load: Default::default(),
             cert_resolver: None,
             denied_characters: DeniedEncodedPathCharacters::default(),
             service_name: name.into(),

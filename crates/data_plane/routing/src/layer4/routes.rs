@@ -1,6 +1,6 @@
 //! Router selection for TCP connections.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use exchange::TcpMiddlewareInstance;
 use tls::ServerSettings;
@@ -47,6 +47,8 @@ pub struct TcpRoute {
     pub service: Arc<Layer4Service>,
     pub tls_mode: TcpTlsMode,
     pub sampler: Arc<telemetry::visits::VisitSampler>,
+    /// Set by the first client.
+    pub load: OnceLock<Arc<telemetry::saturation::ServiceLoad>>,
 }
 
 /// How a router handles client TLS.

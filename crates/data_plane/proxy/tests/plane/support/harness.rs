@@ -162,6 +162,7 @@ impl Setup {
             tls_options: None,
             has_gateway_listener: false,
             sampler: Arc::default(),
+            load: Default::default(),
             cert_resolver: None,
             denied_characters: Default::default(),
             service_name: Arc::clone(&compiled_route.service_name),

@@ -179,6 +179,7 @@ impl Builder<'_, '_, '_, '_> {
             service: built,
             tls_mode,
             sampler: Arc::default(),
+            load: Default::default(),
         }))
     }
 
