@@ -102,6 +102,12 @@ impl Browser {
         self.call("Emulation.setEmulatedMedia", json!({"features": [feature]}));
     }
 
+    /// Clicks an element once it exists. The page cannot replace it between the two steps.
+    pub fn click_when_present(&mut self, selector: &str) {
+        let element = format!("document.querySelector({})", json!(selector));
+        self.wait_for(&format!("{element} && ({element}.click(), true)"));
+    }
+
     /// Presses a key by its name in the DOM, such as `Enter`, `Tab`, or a character.
     pub fn press_key(&mut self, key: &str) {
         let code = match key {

@@ -11,9 +11,7 @@ const TUNED: &str = include_str!("tuned.yml");
 
 impl Desk {
     pub(super) fn click_on(&mut self, selector: &str) {
-        let element = format!("document.querySelector({})", json!(selector));
-        self.browser.wait_for(&format!("Boolean({element})"));
-        self.browser.evaluate(&format!("{element}.click()"));
+        self.browser.click_when_present(selector);
     }
 
     pub(super) fn reopen_site(&mut self, name: &str) {

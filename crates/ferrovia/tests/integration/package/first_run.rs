@@ -82,7 +82,8 @@ fn first_run() {
 }
 
 fn check_waf_switch(browser: &mut Browser, directory: &TempDir) {
-    browser.navigate("http://127.0.0.1:8080/dashboard/#/sites");
+    // The query loads a new document. The current page has such a link too, until it is replaced.
+    browser.navigate("http://127.0.0.1:8080/dashboard/?list#/sites");
     click(browser, "a[href*='editor/sites/']");
     click(browser, "[name=waf]");
     browser.evaluate("document.querySelector('[name=waf-mode]').focus()");
@@ -103,8 +104,8 @@ fn check_waf_switch(browser: &mut Browser, directory: &TempDir) {
 
 fn click(browser: &mut Browser, selector: &str) {
     let element = format!("document.querySelector({})", json!(format!("main {selector}")));
-    browser.wait_for(&format!("{element}?.checkVisibility() && !{element}.disabled"));
-    browser.evaluate(&format!("{element}.focus(), {element}.click()"));
+    let is_ready = format!("{element}?.checkVisibility() && !{element}.disabled");
+    browser.wait_for(&format!("{is_ready} && ({element}.focus(), {element}.click(), true)"));
 }
 
 fn install(directory: &TempDir) {

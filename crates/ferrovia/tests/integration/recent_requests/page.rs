@@ -4,11 +4,6 @@ use testkit::browser::Browser;
 
 use super::Fixture;
 
-fn click(browser: &mut Browser, selector: &str) {
-    browser.wait_for(&format!("document.querySelector({selector:?})"));
-    browser.evaluate(&format!("document.querySelector({selector:?}).click()"));
-}
-
 fn wait_for_rows(browser: &mut Browser, rows: usize) {
     browser.wait_for(&format!(
         "document.querySelectorAll('.request-table tbody tr').length === {rows}"
@@ -22,8 +17,8 @@ fn a_chart_leads_to_requests_and_a_request_to_its_cause() {
     proxy.send(1, "a.test", "/");
     proxy.send(1, "down.test", "/");
     browser.navigate(&format!("http://{}/dashboard/", proxy.site.api()));
-    click(&mut browser, "[name=range][value='24']");
-    click(&mut browser, "[aria-label=Errors] summary");
+    browser.click_when_present("[name=range][value='24']");
+    browser.click_when_present("[aria-label=Errors] summary");
     browser.wait_for(r"/Errors: \d h/.test(document.body.innerText)");
     browser.evaluate(
         "document.querySelector('[aria-label=Errors] svg')
@@ -31,21 +26,21 @@ fn a_chart_leads_to_requests_and_a_request_to_its_cause() {
     );
     wait_for_rows(&mut browser, 1);
     browser.wait_for_text("Only editors and owners see client addresses.");
-    click(&mut browser, ".request-table button");
+    browser.click_when_present(".request-table button");
     browser.wait_for_text("connect_refused: ");
     browser.wait_for_text("Before upstream");
-    click(&mut browser, ".request-head button");
+    browser.click_when_present(".request-head button");
 
     // The tail shows a new request, which its ID finds.
-    click(&mut browser, ".filter-chips > :last-child");
+    browser.click_when_present(".filter-chips > :last-child");
     wait_for_rows(&mut browser, 2);
     let id = proxy.send(1, "a.test", "/?q=attack");
     wait_for_rows(&mut browser, 3);
     browser.evaluate("document.querySelector('[name=id]').focus()");
     browser.type_text(&id);
     wait_for_rows(&mut browser, 1);
-    click(&mut browser, ".request-table button");
-    click(&mut browser, ".request-reason a[href*=search]");
+    browser.click_when_present(".request-table button");
+    browser.click_when_present(".request-reason a[href*=search]");
     browser.wait_for_text("ARGS:q");
     assert_eq!(browser.take_page_errors(), Vec::<String>::new());
 }
