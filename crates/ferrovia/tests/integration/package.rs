@@ -86,6 +86,8 @@ fn package(directory: &TempDir) -> PathBuf {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/package");
     let mut command = Command::new(script);
     command.arg("deb").env("BINARY", BINARY).env("CORE_RULE_SET", core_rule_set());
+    // Compressing a debug binary takes half a minute. The release test covers the default.
+    command.env("DEB_COMPRESSION", "none");
     let built = command.env("CARGO_TARGET_DIR", &directory.0).output().expect("the script runs");
     let log = String::from_utf8_lossy(&built.stderr);
     assert!(built.status.success(), "{log}");
