@@ -16,7 +16,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -138,7 +138,7 @@ impl OutboundHttpClient {
             / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
         let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
         for address in addresses {
-            match timeout(limit, TcpStream::connect(address)).await {
+            match timeout(limit, crate::local_shortage::connect_first(&[address])).await {
                 Ok(Ok(mut stream)) => {
                     let _ = stream.set_nodelay(true);
                     // TCP keepalive detects a dead server on an idle stream.

@@ -41,6 +41,7 @@ mod grpc;
 mod http_client;
 mod http_connection_pool;
 pub mod kubernetes;
+mod local_shortage;
 mod response;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,7 @@ pub use self::http_client::{
     HttpClientOptions, HttpVersionPolicy, OutboundHttpClient, send_on_stream,
 };
 pub use self::http_connection_pool::AsyncStream;
+pub use self::local_shortage::{connect_first, unless_local_shortage};
 pub use self::response::{BufferedHttpResponse, ResponseStream, parse_retry_after};
 pub use self::tls_variables::{TlsVariables, env_variable};
 pub use self::token_bucket::TokenBucket;

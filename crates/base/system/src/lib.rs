@@ -6,12 +6,13 @@
 //!
 //! - Linux: `linux/`; fallbacks for other operating systems: `portable/`
 //! - Atomic and private file writes: `private_files.rs`
-//! - Memory limits and cgroups: `memory_meter.rs`
+//! - Memory limits and cgroups: `memory_meter.rs`; errors of local shortages: `shortage.rs`
 //! - Socket options and UDP I/O: `sockets.rs`, `datagrams/`
 
 mod datagrams;
 mod memory_meter;
 mod private_files;
+mod shortage;
 mod sockets;
 
 #[cfg(all(target_os = "linux", not(portable)))]
@@ -44,6 +45,7 @@ pub use own::streams::{
 pub use private_files::{
     create_private_directory, private_file_options, replace_file, sync_directory, write_synced,
 };
+pub use shortage::{identify_port_shortage, is_resource_exhaustion};
 pub use sockets::{
     HAS_DUAL_STACK, SHARES_PORTS_SAFELY, TcpDelivery, allow_large_datagrams, enable_dual_stack,
     enlarge_receive_buffer, enlarge_send_buffer, interface_index, is_per_connection_error,

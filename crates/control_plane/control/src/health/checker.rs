@@ -1,6 +1,5 @@
 //! The health check task of one server.
 
-use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,19 +58,23 @@ impl Checker {
 
     /// Probes the server and records the result. Returns `true` if the probe timed out.
     async fn probe(&self, schedule: &ProbeSchedule, is_hanging: bool) -> bool {
-        let start = || async { (Instant::now(), self.target.probe(schedule.timeout).await) };
+        let start = || async {
+            (
+                Instant::now(),
+                clients::unless_local_shortage(self.target.probe(schedule.timeout)).await,
+            )
+        };
         let (started_at, result) = self.limiter.run(is_hanging, start).await;
         match result {
-            Err(error) if is_out_of_fds() => {
+            None => {
                 let (service, server) = (&*self.service, &*self.target.name());
                 tracing::debug!(
                     service,
                     server,
-                    error,
-                    "health check skipped: out of file descriptors"
+                    "health check skipped: out of file descriptors or local ports"
                 );
             }
-            result => self.update_health(result),
+            Some(result) => self.update_health(result),
         }
         started_at.elapsed() >= schedule.timeout
     }
@@ -115,10 +118,4 @@ impl Checker {
             }
         }
     }
-}
-
-/// Returns `true` if this process is out of file descriptors, which must not count against a
-/// server.
-fn is_out_of_fds() -> bool {
-    std::fs::File::open("/dev/null").is_err_and(|error| error.kind() != io::ErrorKind::NotFound)
 }

@@ -134,7 +134,11 @@ impl ProbeConnector {
                 (Box::new(UnixStream::connect(path).await?), loopback, loopback)
             } else {
                 let stream = match &self.address {
-                    Some(host) => TcpStream::connect((&**host, self.port)).await?,
+                    Some(host) => {
+                        let addresses =
+                            Vec::from_iter(tokio::net::lookup_host((&**host, self.port)).await?);
+                        clients::connect_first(&addresses).await?
+                    }
                     None => connect_tcp(&self.endpoint, self.port).await?,
                 };
                 let _ = stream.set_nodelay(true);
@@ -154,9 +158,6 @@ impl ProbeConnector {
 pub(super) async fn connect_tcp(endpoint: &Endpoint, port: u16) -> io::Result<TcpStream> {
     endpoint.resolve(false).await;
     let mut addresses = endpoint.rotate_addresses()?;
-    if addresses.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::NotFound, "the hostname resolves to no address"));
-    }
     addresses.iter_mut().for_each(|address| address.set_port(port));
-    TcpStream::connect(&*addresses).await
+    clients::connect_first(&addresses).await
 }

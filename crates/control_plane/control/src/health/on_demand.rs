@@ -40,7 +40,8 @@ impl ConnectProbe {
 
     /// Shows the server as unreachable unless it accepts a connection.
     pub async fn check(self) {
-        if let Err(why) = self.run(Instant::now() + TIMEOUT).await {
+        let attempt = self.run(Instant::now() + TIMEOUT);
+        if let Some(Err(why)) = clients::unless_local_shortage(attempt).await {
             self.endpoint.record_failure(FailureStage::Connect, SystemTime::now(), || why);
         }
     }
