@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::descriptor_shortage::DescriptorShortage;
+use crate::accept_pause::AcceptPause;
 use crate::listener::{EntryPoint, ListenerJob};
 use crate::listener_id::ListenerProtocol;
 use crate::worker::Worker;
@@ -33,7 +33,7 @@ async fn accept_until_stopped(job: ListenerJob, worker: &Rc<Worker>) -> io::Resu
     let ListenerJob { socket, entry_point, mut stop_signal, .. } = job;
     let dispatch = |stream, peer| assign_to_worker(worker, stream, peer, &entry_point);
     let listener = TcpListener::from_std(socket.into())?;
-    let mut shortage = DescriptorShortage::new(&worker.workers, &entry_point);
+    let mut shortage = AcceptPause::new(&worker.workers, &entry_point);
     loop {
         // Check for a stop first, because connections may arrive faster than they are accepted.
         let accepted = tokio::select! {
@@ -45,7 +45,8 @@ async fn accept_until_stopped(job: ListenerJob, worker: &Rc<Worker>) -> io::Resu
             Ok((stream, peer)) => {
                 let is_low_on_descriptors = net::is_reserved_descriptor(&stream);
                 dispatch(stream, peer);
-                is_low_on_descriptors && shortage.must_pause_accepting()
+                (is_low_on_descriptors || shortage.is_short_of_memory())
+                    && shortage.must_pause_accepting()
             }
             Err(error) if system::is_per_connection_error(&error) => false,
             Err(error)

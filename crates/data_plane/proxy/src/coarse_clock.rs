@@ -19,7 +19,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use balance::CoarseInstant;
 use http::HeaderValue;
+use telemetry::saturation::ShedCause;
 use tokio::sync::Notify;
+use util::memory_pressure::MemoryPressure;
+
+use crate::work::Work;
 
 /// The tick interval, which is also how late a deadline may fire.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
@@ -60,14 +64,31 @@ pub(crate) struct DeadlineTimer {
     activity: Cell<Activity>,
     /// Set if the task serves a client connection.
     entry_point: OnceCell<Arc<str>>,
+    /// The request or TCP connection that the task serves, within a [`WorkScope`].
+    pub(crate) work: RefCell<Option<Box<Work>>>,
 }
 
-/// Whether a task's client connection may be closed to free its file descriptor.
+/// Ends the work of a timer on drop.
+pub(crate) struct WorkScope<'a>(pub(crate) &'a DeadlineTimer);
+
+impl Drop for WorkScope<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        // The timer serves another request next.
+        if self.0.work.take().is_some_and(|work| work.is_aborted) {
+            self.0.clear_abort();
+        }
+    }
+}
+
+/// Whether a task's client connection may be closed to free its file descriptor and memory.
 #[derive(Clone, Copy, Default)]
 enum Activity {
     #[default]
     Busy,
     IdleSince(Instant),
+    /// It has sent a part of a request head. Only a lack of memory evicts it.
+    IncompleteSince(Instant),
     Evicted,
 }
 
@@ -257,11 +278,14 @@ impl CoarseClock {
     pub(crate) fn evict_idle(&self) {
         let now = self.now();
         let timers = self.timers.borrow();
+        let evicts_incomplete = MemoryPressure::RefuseRequests.is_reached();
         let evictable = timers.iter().filter_map(|timer| match timer.activity.get() {
-            Activity::IdleSince(since) if since + EVICTION_IDLE_MIN <= now => Some((since, timer)),
+            Activity::IdleSince(since) => Some((since, timer)),
+            Activity::IncompleteSince(since) if evicts_incomplete => Some((since, timer)),
             _ => None,
         });
-        let mut idle: Vec<_> = evictable.collect();
+        let mut idle: Vec<_> =
+            evictable.filter(|(since, _)| *since + EVICTION_IDLE_MIN <= now).collect();
         let count = idle.len().div_ceil(EVICTION_DIVISOR).min(EVICTION_BATCH_MAX);
         if count < idle.len() {
             idle.select_nth_unstable_by_key(count, |(since, _)| *since);
@@ -269,6 +293,15 @@ impl CoarseClock {
         for (_, timer) in &idle[..count] {
             timer.activity.set(Activity::Evicted);
             timer.wake();
+            ShedCause::IdleConnectionClosed.record();
+        }
+    }
+
+    pub(crate) fn for_each_work(&self, mut visit: impl FnMut(&Rc<DeadlineTimer>, &Work)) {
+        for timer in self.timers.borrow().iter() {
+            if let Some(work) = &*timer.work.borrow() {
+                visit(timer, work);
+            }
         }
     }
 
@@ -298,11 +331,17 @@ impl DeadlineTimer {
         self.activity.set(Activity::IdleSince(since));
     }
 
+    pub(crate) fn mark_incomplete(&self, now: Instant) {
+        if matches!(self.activity.get(), Activity::Busy) {
+            self.activity.set(Activity::IncompleteSince(now));
+        }
+    }
+
     pub(crate) fn mark_busy(&self) {
         self.activity.set(Activity::Busy);
     }
 
-    /// Returns `true` if the idle connection must close, because file descriptors are short.
+    /// Returns `true` if the idle connection must close, because a resource is short.
     pub(crate) fn is_evicted(&self) -> bool {
         matches!(self.activity.get(), Activity::Evicted)
     }
@@ -319,7 +358,7 @@ impl DeadlineTimer {
         false
     }
 
-    /// Returns `true` if the task must abort for shutdown.
+    /// Returns `true` if the task must abort, for shutdown or to free memory.
     pub(crate) fn is_aborted(&self) -> bool {
         self.is_aborted.get()
     }
@@ -335,10 +374,26 @@ impl DeadlineTimer {
         .await
     }
 
-    fn abort(&self) {
-        self.is_aborted.set(true);
+    /// Returns `true` if its work was aborted to free memory.
+    #[inline]
+    pub(crate) fn is_shed(&self) -> bool {
+        self.is_aborted() && self.work.borrow().as_ref().is_some_and(|work| work.is_aborted)
+    }
+
+    pub(crate) fn abort(&self) {
         self.is_expired.set(true);
+        self.interrupt();
+    }
+
+    /// Ends the waits that a disconnect of the client would end.
+    pub(crate) fn interrupt(&self) {
+        self.is_aborted.set(true);
         self.wake();
+    }
+
+    pub(crate) fn clear_abort(&self) {
+        self.is_aborted.set(false);
+        self.is_expired.set(false);
     }
 
     fn wake(&self) {

@@ -1,5 +1,6 @@
 //! The public interface of the data plane: start, publish, open, close and drain.
 
+mod saturation;
 mod shutdown;
 mod site_checks;
 

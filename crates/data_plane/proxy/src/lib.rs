@@ -21,8 +21,8 @@
 //!   bytes, also for WebSockets; `tcp/dead_peer.rs` ends connections to a host without power
 //! - UDP: `udp/`
 //! - Zero-copy with `splice`: `net/pipe_pool.rs`; `http1/splice.rs` for responses
-//! - Running out of file descriptors: `descriptor_shortage.rs`; `coarse_clock.rs` picks the idle
-//!   clients to close
+//! - Running short of memory or file descriptors: `overload/`; `work.rs` counts what each service
+//!   holds, `accept_pause.rs` pauses listeners, and `coarse_clock.rs` picks the idle clients to close
 //!
 //! # Requests
 //!
@@ -74,11 +74,11 @@
 
 mod accept;
 mod accept_loop;
+mod accept_pause;
 mod coarse_clock;
 mod connection_log;
 mod data_plane;
 mod deadline;
-mod descriptor_shortage;
 pub mod dry_run;
 pub mod entry_point_config;
 mod entry_point_settings;
@@ -95,6 +95,7 @@ mod multiplexed;
 mod net;
 mod observe;
 mod on_demand_tls;
+mod overload;
 mod protocol_detection;
 mod proxy_protocol;
 mod quic;
@@ -107,6 +108,7 @@ mod tls_handshake;
 mod udp;
 mod upstream;
 mod visits;
+mod work;
 mod worker;
 mod worker_pool;
 mod worker_thread;
@@ -119,4 +121,5 @@ pub use self::entry_point_settings::{
 };
 pub use self::listener_id::{ListenerId, ListenerProtocol};
 pub use self::multiplexed::AbuseCounts;
+pub use self::overload::state::MemoryStatus;
 pub use self::quic::Http3SocketHandover;

@@ -118,8 +118,9 @@ pub(crate) async fn relay(
         }
         let is_idle = idle_timeout.is_some_and(|timeout| active_at + timeout <= clock.now());
         for direction in [&up, &down] {
-            // A FIN would make a stalled transfer look complete.
-            if is_idle && (direction.pipe.is_some() || !direction.sink.borrow().is_drained()) {
+            // A FIN would make a stalled or aborted transfer look complete.
+            let is_stalled = direction.pipe.is_some() || !direction.sink.borrow().is_drained();
+            if is_idle && is_stalled || timer.is_shed() {
                 direction.sink.borrow().stream.reset_on_close();
             }
         }

@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::{sleep_until, timeout_at};
+use util::memory_pressure::MemoryPressure;
 
 use crate::coarse_clock::TICK;
-use crate::net;
+use crate::net::{self, DescriptorUse};
 use crate::worker::Worker;
 
 /// Advances a worker's clock and runs periodic maintenance. Never returns.
@@ -22,6 +23,9 @@ pub(crate) async fn run(worker: &Worker) {
         }
         worker.server_watches.notify_down(worker.clock.coarse_now());
         worker.observers.flush();
+        if net::were_descriptors_short() && DescriptorUse::measure() >= DescriptorUse::CloseIdle {
+            worker.clock.evict_idle();
+        }
         // Releases an old configuration and its servers.
         drop(worker.snapshot());
         let now = worker.clock.now();
@@ -37,7 +41,7 @@ pub(crate) async fn run(worker: &Worker) {
             }
             worker.connection_pool.sweep(now);
             worker.pipes.close_idle();
-            if net::is_short_of_descriptors() {
+            if net::recheck_descriptors() || MemoryPressure::CloseIdle.is_reached() {
                 worker.connection_pool.close_idle();
             }
         } else if worker.connection_pool.next_sweep_at().is_some_and(|next| next <= now) {
@@ -63,6 +67,7 @@ async fn wait_for_tick(worker: &Worker, swept_at: Instant, is_busy: bool) {
     ];
     let due_at = deadlines.into_iter().flatten().fold(sweep_at, Instant::min).max(earliest);
     if timeout_at(due_at.into(), worker.clock.wait_until_resumed()).await.is_ok() {
+        worker.workers.overload.record_activity();
         sleep_until(due_at.min(worker.clock.now() + TICK).into()).await;
     }
 }

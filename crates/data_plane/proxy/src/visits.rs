@@ -98,6 +98,12 @@ pub(crate) fn record_attempt(exchange: &mut Exchange, responder: Responder<'_>) 
         (None, Responder::Middleware(name)) => VisitResult::Middleware(Arc::clone(name), status),
         (None, Responder::Upstream) => grpc_failure(response.headers.get("grpc-status"))
             .unwrap_or(VisitResult::Upstream(status)),
+        (None, Responder::Local)
+            if let Some(reason @ (ReasonCode::MemoryShort | ReasonCode::DescriptorsShort)) =
+                record.reason =>
+        {
+            VisitResult::ProxyError(reason)
+        }
         // An `nginx` service passes on its upstream's response.
         (None, Responder::Local) if active.result == VisitResult::Upstream(status) => return,
         (None, Responder::Local) => VisitResult::Local(status),

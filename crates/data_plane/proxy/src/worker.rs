@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use arc_swap::cache::Cache;
@@ -18,6 +19,7 @@ use crate::listener::EntryPoint;
 use crate::multiplexed::flood::AbuseCounters;
 use crate::net::PipePool;
 use crate::observe::{FailureLog, Observers};
+use crate::overload::census::Census;
 use crate::scheduler::{Scheduler, TimeShare};
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::server_watch::ServerWatches;
@@ -42,6 +44,8 @@ pub(crate) struct Worker {
     pub(crate) background_request_count: Rc<Cell<usize>>,
     /// The state of the generator that samples visits.
     pub(crate) visit_random: Cell<u64>,
+    /// The latest census, and the tick in which it was taken.
+    pub(crate) census: Cell<Option<(Instant, Census)>>,
     pub(crate) workers: Arc<WorkerPool>,
     snapshot: RefCell<Cache<Arc<ArcSwap<RoutingSnapshot>>, Arc<RoutingSnapshot>>>,
     subrequest_client: Rc<dyn SubrequestClient>,
@@ -77,6 +81,7 @@ impl Worker {
                 observers: Rc::new(observers),
                 background_request_count: Rc::default(),
                 visit_random: Cell::new(fastrand::u64(..) | 1),
+                census: Cell::new(None),
                 workers,
                 snapshot,
                 subrequest_client: client(false),

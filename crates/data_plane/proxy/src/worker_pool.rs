@@ -10,12 +10,14 @@ use arc_swap::ArcSwap;
 use routing::RoutingSnapshot;
 use telemetry::RequestObserver;
 use telemetry::metrics::{GaugeGuard, LiveGauge};
+use telemetry::saturation::{InFlightRequest, ServiceLoad};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
 use crate::listener::{EntryPoint, ListenerJob, SiteCheckJob};
 use crate::multiplexed::flood::AbuseCounters;
 use crate::observe::FailureLog;
+use crate::overload::state::OverloadState;
 use crate::quic::socket_group::SocketJob;
 use crate::upstream::idle_list::IdleDirectory;
 
@@ -28,8 +30,9 @@ pub(crate) struct WorkerPool {
     pub(crate) visit_feed: std::sync::OnceLock<Arc<telemetry::visits::VisitFeed>>,
     /// `None` with a single worker.
     pub(crate) idle_directory: Option<Arc<IdleDirectory>>,
-    /// The listeners that have stopped accepting for lack of file descriptors.
+    /// The listeners that have stopped accepting for lack of file descriptors or memory.
     pub(crate) stalled_listeners: LiveGauge,
+    pub(crate) overload: OverloadState,
     is_draining: AtomicBool,
     handles: Vec<Handle>,
 }
@@ -65,6 +68,7 @@ impl WorkerPool {
             visit_feed: Default::default(),
             idle_directory: (count.get() > 1).then(Arc::default),
             stalled_listeners: LiveGauge::default(),
+            overload: OverloadState::default(),
             is_draining: AtomicBool::new(false),
             handles,
         });
@@ -93,8 +97,12 @@ impl WorkerPool {
 
     /// Returns the utilization of the busiest worker.
     pub(crate) fn max_utilization(&self) -> f32 {
+        self.utilizations().fold(0.0, f64::max) as f32
+    }
+
+    pub(crate) fn utilizations(&self) -> impl Iterator<Item = f64> {
         let usages = self.handles.iter().map(|worker| worker.cpu_permille.load(Ordering::Relaxed));
-        usages.max().unwrap_or_default() as f32 / 1000.0
+        usages.map(|permille| f64::from(permille) / 1000.0)
     }
 
     /// Returns `true` if connections must close after their current request.
@@ -160,8 +168,12 @@ pub(crate) enum WorkerCommand {
     Tick,
     /// Wake all connections, so that they notice the drain.
     Drain,
-    /// Close some idle client connections, to free file descriptors.
+    /// Close some idle client connections, to free file descriptors or memory.
     EvictIdle,
+    /// Abort a share of the work of these services, to free memory.
+    AbortNewest(Vec<(Arc<ServiceLoad>, f64)>),
+    /// Reply with the oldest requests in flight.
+    ListOldest(std::sync::mpsc::Sender<Vec<InFlightRequest>>),
     /// Abort all connections, including in-flight requests.
     Cut,
     /// Like `Cut`, for the TCP connections and UDP sessions of one entry point.

@@ -11,6 +11,7 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::http::{Subrequests, site_check};
+use crate::overload::in_flight;
 use crate::worker::Worker;
 use crate::worker_pool::{WorkerCommand, WorkerPool};
 use crate::{accept_loop, quic, tick_loop};
@@ -86,6 +87,10 @@ async fn run(
             WorkerCommand::Tick => worker.clock.resume(),
             WorkerCommand::Drain => worker.clock.wake_all(),
             WorkerCommand::EvictIdle => worker.clock.evict_idle(),
+            WorkerCommand::AbortNewest(shares) => in_flight::abort_newest(&worker.clock, &shares),
+            WorkerCommand::ListOldest(reply) => {
+                let _ = reply.send(in_flight::oldest_requests(&worker.clock));
+            }
             WorkerCommand::Cut => worker.clock.abort_all(),
             WorkerCommand::CutEntryPoint(name) => worker.clock.abort_entry_point(name),
             WorkerCommand::Flush(flushed) => {

@@ -39,7 +39,11 @@ pub(crate) fn to_outcome(
         VisitResult::DependencyFailed(_) => Outcome::Undelivered,
         VisitResult::Abandoned => Outcome::Abandoned,
         VisitResult::ProxyError(reason) => match reason {
-            ReasonCode::NoHealthyServer | ReasonCode::ServersBusy => Outcome::Undelivered,
+            ReasonCode::NoHealthyServer
+            | ReasonCode::ServersBusy
+            | ReasonCode::MemoryShort
+            | ReasonCode::DescriptorsShort
+            | ReasonCode::PortsExhausted => Outcome::Undelivered,
             _ if ProxyError::before_sending(*reason).is_unreachable() => Outcome::Undelivered,
             _ if ProxyError::before_sending(*reason).status() == 504 => Outcome::TimedOut,
             _ => Outcome::Cut,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -57,7 +57,6 @@ impl ShedCause {
 pub enum ServiceProtocol {
     Http,
     Tcp,
-    Udp,
 }
 
 /// The work in flight for one service. All its routers share it, also across reloads.
@@ -65,17 +64,19 @@ pub enum ServiceProtocol {
 pub struct ServiceLoad {
     pub protocol: ServiceProtocol,
     pub name: Arc<str>,
-    /// Requests, TCP connections or UDP sessions.
+    /// Requests or TCP connections.
     pub in_flight: AtomicUsize,
     /// Those of them with a large body, which hold more buffers.
     pub transfers: AtomicUsize,
     /// When work was last refused or aborted, in Unix seconds; 0 for never.
     pub shed_at: AtomicU64,
+    /// Whether any of its routers has had metrics enabled.
+    pub has_metrics: AtomicBool,
 }
 
 impl ServiceLoad {
     /// Returns the load of a service. It takes a lock, so a router keeps the result.
-    pub fn for_service(protocol: ServiceProtocol, name: &Arc<str>) -> Arc<Self> {
+    pub fn for_service(protocol: ServiceProtocol, name: &Arc<str>, has_metrics: bool) -> Arc<Self> {
         let mut loads = LOADS.lock().unwrap_or_else(PoisonError::into_inner);
         let load = loads.entry((protocol, Arc::clone(name))).or_insert_with(|| {
             Arc::new(Self {
@@ -84,9 +85,22 @@ impl ServiceLoad {
                 in_flight: AtomicUsize::new(0),
                 transfers: AtomicUsize::new(0),
                 shed_at: AtomicU64::new(0),
+                has_metrics: AtomicBool::new(false),
             })
         });
+        load.has_metrics.fetch_or(has_metrics, Ordering::Relaxed);
         Arc::clone(load)
+    }
+
+    /// Returns the name of the largest among the services that were shed last.
+    pub fn last_shed() -> Arc<str> {
+        let mut latest = None;
+        Self::for_each(|load| {
+            let in_flight = load.in_flight.load(Ordering::Relaxed);
+            let rank = (load.shed_at.load(Ordering::Relaxed), in_flight);
+            latest = latest.take().max(Some((rank, Arc::clone(&load.name))));
+        });
+        latest.map(|(_, name)| name).unwrap_or_default()
     }
 
     /// Visits the services that have had traffic, and forgets those that were removed.

@@ -30,6 +30,7 @@ use crate::http::subrequest::Subrequests;
 use crate::http::{failover_and_mirroring, local_responses};
 use crate::observe::{self, SERVICE_PREFIX, ServiceCall, spans};
 use crate::on_demand_tls;
+use crate::overload::admission::{admit_request, try_admit_request};
 use crate::upstream::attempt::{AttemptHistory, ParentService};
 use crate::visits::{self, Responder};
 use crate::worker::Worker;
@@ -74,6 +75,11 @@ pub(crate) async fn run(
         record_original_path(&mut exchange.request);
     }
     visits::sample_request(worker, route, exchange);
+    if !try_admit_request(worker, client.timer(), route, exchange)
+        && !Box::pin(admit_request(worker, client.timer(), route, exchange)).await
+    {
+        return;
+    }
     let downstream = Downstream { connection, client: Some(client), settings: Some(settings) };
     run_from(worker, downstream, exchange, RouteHop::Route(route)).await;
     if exchange.response.is_interstitial {
@@ -282,6 +288,12 @@ impl<'s> ExchangeDriver<'s> {
                     if let RouteHop::Route(child) = hop {
                         observe::record_child_route(&mut exchange.record, child);
                         visits::sample_request(self.worker, child, exchange);
+                        if let Some(timer) = self.downstream.client.map(ClientSide::timer)
+                            && !try_admit_request(self.worker, timer, child, exchange)
+                            && !Box::pin(admit_request(self.worker, timer, child, exchange)).await
+                        {
+                            return;
+                        }
                     }
                     self.enter_hop(hop, exchange);
                     continue;

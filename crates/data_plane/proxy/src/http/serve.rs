@@ -13,6 +13,7 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use telemetry::{AccessRecord, ReasonCode, RequestId};
 
+use crate::coarse_clock::WorkScope;
 use crate::deadline::Deadline;
 use crate::http::admission::{self, AdmissionContext, AdmissionError};
 use crate::http::client_connection_state::ClientContext;
@@ -22,8 +23,8 @@ use crate::http::{client_address, exchange_loop, request_id};
 use crate::observe::transfer_stats::TransferStats;
 use crate::observe::{parse_error_reason, set_reason_header};
 use crate::upstream::pool::ConnectionLease;
-use crate::visits;
 use crate::worker::Worker;
+use crate::{overload, visits};
 
 /// Writes the response to one request in one HTTP version.
 pub(crate) trait Responder {
@@ -113,8 +114,12 @@ pub(crate) fn serve<R: Responder>(
                 .await;
             }
         };
+        let work = WorkScope(responder.client().timer());
         exchange_loop::run(client, responder.client(), &mut exchange, &snapshot).await;
         drop(snapshot);
+        if overload::admission::record_response(work.0, &mut exchange) {
+            responder.transfer_stats().is_refused.set(true);
+        }
         let Exchange { response, record, .. } = &mut exchange;
         let visit =
             record.visit.take().and_then(|visit| visits::record_head(worker, visit, response));
@@ -149,6 +154,9 @@ pub(crate) fn serve<R: Responder>(
             && let Some(reason) = responder.client().deadlines().expiry_reason()
         {
             responder.transfer_stats().record_timeout(reason);
+        }
+        if work.0.is_shed() {
+            responder.transfer_stats().abort_reason.set(Some(ReasonCode::MemoryShort));
         }
         if let Some(visit) = visit {
             visits::record_body(worker, &visit, responder.transfer_stats());

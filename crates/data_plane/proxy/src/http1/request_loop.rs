@@ -14,6 +14,7 @@ use bytes::Bytes;
 use codec::{BodyLength, ConnectionHeader, HeadError, HeadReader, ParseLimits, RequestHead};
 use header_list::HeaderList;
 use http::{StatusCode, Version};
+use util::memory_pressure::MemoryPressure;
 
 use crate::entry_point_settings::EntryPointSettings;
 use crate::future_pool::Job;
@@ -46,6 +47,8 @@ const DISCARD_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an idle connection stays open after a drain starts, because its next request may
 /// already be in the kernel.
 const DRAIN_IDLE_WAIT: Duration = Duration::from_millis(100);
+/// While memory is short, a larger head must arrive without a pause.
+const SMALL_HEAD_BYTES_MAX: usize = 32 << 10;
 
 fn deadline_after(worker: &Worker, timeout: Option<Duration>) -> Option<Instant> {
     timeout.map(|timeout| worker.clock.now() + timeout)
@@ -329,8 +332,11 @@ impl Session {
                 }
                 if has_started {
                     socket.shrink_read_buffer();
+                    client.timer.mark_incomplete(self.worker.clock.now());
+                    let is_too_large = socket.read_buffer.len() > SMALL_HEAD_BYTES_MAX
+                        && MemoryPressure::RefuseRequests.is_reached();
                     let is_expired = client.timer.poll_expired(context);
-                    return if is_expired {
+                    return if is_expired || is_too_large || client.timer.is_evicted() {
                         Poll::Ready(HeadOutcome::Closed)
                     } else {
                         Poll::Pending
@@ -391,6 +397,7 @@ impl Session {
     fn may_keep_alive(&self, number: u64) -> bool {
         let settings = &self.settings;
         !self.worker.is_draining()
+            && !self.client.transfer_stats.is_refused.get()
             && settings.http.keep_alive_requests_max.is_none_or(|max| number < max)
             && settings
                 .http

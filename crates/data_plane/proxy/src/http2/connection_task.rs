@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use ::exchange::ClientConnectionInfo;
 use codec::ParseLimits;
 use codec::http2::{Http2AdvertisedSettings, Http2ErrorCode, Http2FrameEvent, Http2RequestHead};
+use util::memory_pressure::MemoryPressure;
 
 use crate::coarse_clock::DeadlineTimer;
 use crate::entry_point_settings::EntryPointSettings;
@@ -249,7 +250,11 @@ impl ConnectionTask {
         let partial_frame =
             partial_frame.and_then(|timeout| Some(transport.partial_frame_since()? + timeout));
         let deadline = [self.close_deadline, blocked, partial_frame].into_iter().flatten().min();
-        if timer.is_aborted() || deadline.is_some_and(|deadline| deadline <= now) {
+        // An incomplete header block can be large, and belongs to no service yet.
+        let is_shed = MemoryPressure::AbortRequests.is_reached()
+            && session.open_streams.is_idle()
+            && transport.partial_frame_since().is_some();
+        if is_shed || timer.is_aborted() || deadline.is_some_and(|deadline| deadline <= now) {
             if transport.blocked_since().is_some() {
                 transport.reset_on_close();
             }

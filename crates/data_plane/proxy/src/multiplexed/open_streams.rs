@@ -30,6 +30,8 @@ pub(crate) struct OpenStreams {
     head_bytes: Cell<usize>,
     aborted_stream_bucket: RefCell<LeakyBucket>,
     is_flooded: Cell<bool>,
+    /// Whether the request that ended last was shed.
+    pub(super) was_last_refused: Cell<bool>,
     /// When GOAWAY was sent.
     goaway_sent_at: Cell<Option<Instant>>,
 }
@@ -45,6 +47,7 @@ impl OpenStreams {
             head_bytes: Cell::new(0),
             aborted_stream_bucket: RefCell::new(LeakyBucket::for_aborted_streams(now)),
             is_flooded: Cell::new(false),
+            was_last_refused: Cell::new(false),
             goaway_sent_at: Cell::new(None),
         }
     }
@@ -147,7 +150,7 @@ impl OpenStreams {
         Some(self.goaway_sent_at.get().filter(|_| is_drained)? + GOAWAY_GRACE_PERIOD)
     }
 
-    /// Returns `true` if a keep-alive limit or the idle timeout requires a graceful shutdown.
+    /// Returns `true` if a keep-alive limit, the idle timeout or overload requires a graceful shutdown.
     pub(crate) fn should_shut_down(
         &self,
         settings: &HttpSettings,
@@ -155,6 +158,7 @@ impl OpenStreams {
         now: Instant,
     ) -> bool {
         settings.keep_alive_requests_max.is_some_and(|max| self.request_count.get() >= max)
+            || self.was_last_refused.get() && self.is_idle()
             || self.max_age_deadline(settings).is_some_and(|max_age_at| max_age_at <= now)
             || self.idle_deadline(settings, blocked_since).is_some_and(|deadline| deadline <= now)
     }

@@ -276,8 +276,11 @@ pub(crate) async fn serve<C: StreamProtocol>(
     let StreamHead { request: head, is_tunnel, .. } = head;
     let stream = Rc::new(Stream::new(session, id, timer, head.expects_continue));
     // Do not forward a request whose stream was already reset.
-    let is_disconnected =
-        poll_fn(|context| Poll::Ready(stream.poll_disconnected(context).is_ready()));
+    let is_disconnected = poll_fn(|context| {
+        // Checking registers this task, so that an abort wakes it whatever it waits for.
+        stream.timer.poll_expired(context);
+        Poll::Ready(stream.poll_disconnected(context).is_ready())
+    });
     if is_disconnected.await {
         return StreamOutcome::Broken;
     }
@@ -293,6 +296,7 @@ pub(crate) async fn serve<C: StreamProtocol>(
         stream.flush_response(&context).await;
         stream.drain_request_body(context.worker).await;
     }
+    session.open_streams().was_last_refused.set(stream.transfer_stats.is_refused.get());
     if stream.suspends_connection_timeout.get() {
         session.open_streams().resume_write_timeout();
         session.wake();

@@ -2,37 +2,63 @@
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
-use rustix::io::Errno;
-use rustix::process::{Resource, getrlimit};
+use system::is_resource_exhaustion;
 
-/// `1 / RESERVED_SHARE` of the descriptors are reserved for upstream connections.
-const RESERVE_DIVISOR: u64 = 4;
-
-/// Returns `true` if the error is local resource exhaustion: no file descriptors or memory.
-pub(crate) fn is_resource_exhaustion(error: &io::Error) -> bool {
-    let errno = Errno::from_io_error(error);
-    errno.is_some_and(|errno| {
-        [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM].contains(&errno)
-    })
+/// The steps of a shortage. Each includes the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DescriptorUse {
+    Normal,
+    CloseIdle,
+    RefuseRequests,
+    /// The rest is for upstream connections, cluster links, ping and metrics.
+    PauseAccepting,
+    Exhausted,
 }
 
-/// Returns `true` if no descriptor remains.
-pub(crate) fn is_out_of_descriptors() -> bool {
-    io::stderr().as_fd().try_clone_to_owned().is_err_and(|error| is_resource_exhaustion(&error))
-}
+impl DescriptorUse {
+    pub(crate) fn measure() -> Self {
+        match io::stderr().as_fd().try_clone_to_owned() {
+            Ok(next) => Self::from_newest(&next),
+            Err(error) if is_resource_exhaustion(&error) => Self::Exhausted.publish(),
+            Err(_) => Self::Normal,
+        }
+    }
 
-/// Returns `true` if only reserved descriptors remain; an accepted client also needs an upstream
-/// connection. Relies on the kernel assigning the lowest free number.
-pub(crate) fn is_short_of_descriptors() -> bool {
-    match io::stderr().as_fd().try_clone_to_owned() {
-        Ok(next) => is_reserved_descriptor(&next),
-        Err(error) => is_resource_exhaustion(&error),
+    /// Relies on the kernel assigning the lowest free number.
+    pub(crate) fn from_newest(newest: &impl AsRawFd) -> Self {
+        match 16 * newest.as_raw_fd() as u64 / system::open_file_limit().max(1) as u64 {
+            ..12 => Self::Normal,
+            12 => Self::CloseIdle.publish(),
+            13 => Self::RefuseRequests.publish(),
+            14.. => Self::PauseAccepting.publish(),
+        }
+    }
+
+    fn publish(self) -> Self {
+        WERE_SHORT.store(true, Relaxed);
+        self
     }
 }
 
-/// The same check, given the most recently opened descriptor.
-pub(crate) fn is_reserved_descriptor(newest: &impl AsRawFd) -> bool {
-    let Some(limit) = getrlimit(Resource::Nofile).current else { return false };
-    newest.as_raw_fd() as u64 >= limit - limit / RESERVE_DIVISOR
+/// Returns `true` if a shortage was seen in about the last second. It needs no system call.
+#[inline]
+pub(crate) fn were_descriptors_short() -> bool {
+    WERE_SHORT.load(Relaxed)
 }
+
+/// Returns `true` if descriptors are short now, and otherwise forgets an earlier shortage.
+pub(crate) fn recheck_descriptors() -> bool {
+    let is_short = DescriptorUse::measure() > DescriptorUse::Normal;
+    WERE_SHORT.store(is_short, Relaxed);
+    is_short
+}
+
+/// Returns `true` if descriptors are short, given the most recently opened one.
+pub(crate) fn is_reserved_descriptor(newest: &impl AsRawFd) -> bool {
+    DescriptorUse::from_newest(newest) > DescriptorUse::Normal
+}
+
+static WERE_SHORT: AtomicBool = AtomicBool::new(false);

@@ -24,13 +24,14 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use socket2::{Domain, Type};
+pub(crate) use system::is_resource_exhaustion;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
 pub(crate) use self::buffered_socket::{BufferedSocket, ReadSize};
 pub(crate) use self::chunk_sizer::{CHUNK_BULK, CHUNK_DEFAULT};
 pub(crate) use self::fd_limit::{
-    is_out_of_descriptors, is_reserved_descriptor, is_resource_exhaustion, is_short_of_descriptors,
+    DescriptorUse, is_reserved_descriptor, recheck_descriptors, were_descriptors_short,
 };
 pub(crate) use self::maybe_tls_socket::Socket;
 pub(crate) use self::outbound_sockets::sockets_connected_to;
@@ -159,10 +160,15 @@ pub(crate) async fn connect(addresses: &[SocketAddr], mode: ConnectMode) -> io::
 
 async fn connect_to(address: SocketAddr, mode: ConnectMode) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // Streams open upstream connections without an accept, which would notice the shortage.
+    DescriptorUse::from_newest(&socket);
     if mode == ConnectMode::Bytes {
         system::defer_handshake_ack(&socket2::SockRef::from(&socket))?;
     }
-    let stream = socket.connect(address).await?;
+    let stream = socket
+        .connect(address)
+        .await
+        .map_err(|error| system::identify_port_shortage(error, address))?;
     outbound_sockets::register(&stream, address);
     Ok(stream)
 }
@@ -199,6 +205,8 @@ async fn connect_staggered(addresses: &[SocketAddr], mode: ConnectMode) -> io::R
                 configure_stream(&stream)?;
                 return Ok(stream);
             }
+            // The server may well listen at the address that could not be tried.
+            Err(_) if last_error.kind() == io::ErrorKind::AddrInUse => {}
             Err(error) => last_error = error,
         }
     }
@@ -226,6 +234,7 @@ pub(crate) async fn connect_unix(path: &Path) -> io::Result<TcpStream> {
     loop {
         let connecting =
             socket2::Socket::new(Domain::UNIX, Type::STREAM, None).and_then(|socket| {
+                DescriptorUse::from_newest(&socket);
                 socket.set_nonblocking(true)?;
                 socket.connect(&address).map(|()| socket)
             });

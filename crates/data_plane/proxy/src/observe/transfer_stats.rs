@@ -20,6 +20,8 @@ pub(crate) struct TransferStats {
     pub(crate) sent_bytes: Cell<u64>,
     /// Why the response was aborted.
     pub(crate) abort_reason: Cell<Option<ReasonCode>>,
+    /// The request was shed, so its connection should not stay open for nothing.
+    pub(crate) is_refused: Cell<bool>,
     /// The gRPC status from the response trailers.
     pub(crate) grpc_status: RefCell<Option<HeaderValue>>,
 }

@@ -248,6 +248,9 @@ impl ServerSelector<'_> {
     fn record_failure(&mut self, picked: &PickedServer, failure: &ProxyError) {
         let (endpoint, clock) = (&picked.server().endpoint, &self.worker.clock);
         self.failed.push(endpoint.id);
+        if failure.side() == exchange::FailureSide::Internal {
+            return;
+        }
         endpoint.totals.failures.fetch_add(1, Ordering::Relaxed);
         endpoint.back_off(clock.coarse_now(), failure.reason);
         endpoint.record_failure(FailureStage::Connect, clock.to_wall_time(clock.now()), || {

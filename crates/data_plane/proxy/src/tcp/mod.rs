@@ -17,11 +17,12 @@ use telemetry::ReasonCode;
 use tls::ServerConfigSelection;
 
 pub(crate) use self::match_route::{RouteDecision, route_connection, route_silent_client};
-use crate::coarse_clock::DeadlineTimer;
+use crate::coarse_clock::{DeadlineTimer, WorkScope};
 use crate::connection_log::ConnectionLog;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::net::{BufferedSocket, Socket};
 use crate::observe::transfer_stats::TransferStats;
+use crate::overload::admission;
 use crate::protocol_detection::read_client_hello;
 use crate::proxy_protocol::HeaderPolicy;
 use crate::relay::{HalfCloseTimeout, relay};
@@ -84,6 +85,11 @@ async fn proxy_connection(
         };
         permits.extend(Some(permit).filter(|permit| permit.is_counted()));
     }
+    let _work = WorkScope(&timer);
+    if let Err(reason) = admission::admit_connection(&worker, &timer, route).await {
+        socket.stream.reset_on_close();
+        return log.record_rejection(reason);
+    }
     if let TcpTlsMode::Ended(termination) = &route.tls_mode {
         // Connect to the upstream only afterward, so that a client without a valid certificate
         // never reaches it.
@@ -105,9 +111,10 @@ async fn proxy_connection(
     };
     // Boxed, because the connection outlives this future.
     let connecting = Box::pin(connect::connect(&worker, route, &origin, log));
-    // The timer has no deadline, so only a shutdown ends this wait.
+    // The timer has no deadline, so only an abort ends this wait.
     let Some(connected) = timer.timeout(connecting).await else {
-        return log.record_rejection(ReasonCode::Shutdown);
+        let reason = if timer.is_shed() { ReasonCode::MemoryShort } else { ReasonCode::Shutdown };
+        return log.record_rejection(reason);
     };
     let Some(server) = connected else { return };
     let half_close_timeout =
@@ -131,6 +138,9 @@ async fn proxy_connection(
     };
     if is_idle == Some(true) {
         log.record_abort(ReasonCode::IdleTimeout);
+    }
+    if timer.is_shed() {
+        log.record_abort(ReasonCode::MemoryShort);
     }
     if is_idle.is_none() {
         log.record_abort(ReasonCode::ServerMarkedDown);

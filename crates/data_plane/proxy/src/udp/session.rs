@@ -213,9 +213,11 @@ async fn proxy_session(
         session.server_address.set(None);
         let Err(error) = result else { break };
         stats.should_record = false;
-        endpoint.totals.failures.fetch_add(1, Ordering::Relaxed);
         let failure = connect_failure(&error);
-        endpoint.back_off(worker.clock.coarse_now(), failure.reason);
+        if failure.side() != exchange::FailureSide::Internal {
+            endpoint.totals.failures.fetch_add(1, Ordering::Relaxed);
+            endpoint.back_off(worker.clock.coarse_now(), failure.reason);
+        }
         log.record_failure(worker, Some(&pick), &failure);
         if session.has_reply.get() {
             break;

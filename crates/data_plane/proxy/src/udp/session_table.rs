@@ -7,6 +7,7 @@ use std::rc::Rc;
 use foldhash::{HashMap, HashMapExt};
 use rustix::process::{Resource, getrlimit};
 use tokio::task::AbortHandle;
+use util::memory_pressure::MemoryPressure;
 
 use super::session::Session;
 
@@ -20,6 +21,8 @@ pub(super) struct SessionTable {
 
 /// The number of ports of one address.
 const SESSIONS_MAX: usize = 65_536;
+/// A larger table stops growing while memory is short.
+const SESSIONS_GUARANTEED: usize = 256;
 
 impl Default for SessionTable {
     /// Leaves half of the process's file descriptors for other uses.
@@ -42,7 +45,9 @@ impl SessionTable {
 
     /// Adds a session and its task. Returns `true` if another session was evicted.
     pub(super) fn insert(&mut self, session: &Rc<Session>, task: AbortHandle) -> bool {
-        let is_full = self.by_client.len() >= self.capacity;
+        let length = self.by_client.len();
+        let is_full = length >= self.capacity
+            || length >= SESSIONS_GUARANTEED && MemoryPressure::CloseIdle.is_reached();
         if is_full {
             self.evict_idle();
         }

@@ -142,7 +142,10 @@ impl Attempt<'_> {
     pub(crate) fn plan_retry(&self, failure: &ProxyError, method: &Method) {
         let (history, pool) = (self.history, &self.balancer.pool);
         let is_resend = failure.allows_resend(method) && history.may_resend;
-        if history.reroute.get().is_some() || !(failure.is_unreachable() || is_resend) {
+        // Each server has its own supply of local ports.
+        let is_unsent =
+            failure.is_unreachable() || failure.reason == telemetry::ReasonCode::PortsExhausted;
+        if history.reroute.get().is_some() || !(is_unsent || is_resend) {
             return;
         }
         let failed = [&history.failed[..], &[self.server.endpoint.id]].concat();

@@ -200,6 +200,7 @@ pub(crate) fn connect_failure(error: &io::Error) -> ProxyError {
     let reason = match error.kind() {
         io::ErrorKind::ConnectionRefused => ReasonCode::ConnectRefused,
         io::ErrorKind::TimedOut => ReasonCode::ConnectTimeout,
+        io::ErrorKind::AddrInUse => ReasonCode::PortsExhausted,
         _ if net::is_resource_exhaustion(error) => ReasonCode::DescriptorsExhausted,
         _ => ReasonCode::ConnectFailed,
     };

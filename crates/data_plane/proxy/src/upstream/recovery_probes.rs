@@ -187,7 +187,10 @@ impl Prober {
                 .map_err(|failure| failure.reason);
         if matches!(
             result,
-            Ok(_) | Err(ReasonCode::ConnectRefused | ReasonCode::DescriptorsExhausted)
+            Ok(_)
+                | Err(ReasonCode::ConnectRefused
+                    | ReasonCode::DescriptorsExhausted
+                    | ReasonCode::PortsExhausted)
         ) {
             self.unanswered_count.set(0);
         }

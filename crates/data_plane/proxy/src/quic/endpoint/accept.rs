@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quinn_proto::{AcceptError, Incoming};
+use util::memory_pressure::MemoryPressure;
 
 use super::{ConnectionEntry, Endpoint, State};
 use crate::on_demand_tls;
@@ -25,7 +26,9 @@ impl Endpoint {
     pub(super) fn accept(&mut self, incoming: Incoming, now: Instant) {
         let snapshot = self.worker.snapshot();
         let settings = self.entry_point.settings.load();
-        let routes = snapshot.entry_points.get(&settings.name).filter(|_| self.is_accepting);
+        // Browsers fall back to TCP, whose connections are smaller and can be evicted.
+        let is_accepting = self.is_accepting && !MemoryPressure::CloseIdle.is_reached();
+        let routes = snapshot.entry_points.get(&settings.name).filter(|_| is_accepting);
         let acceptor = routes.and_then(|routes| {
             let acceptor =
                 tls::quic::QuicAcceptor::new(Arc::clone(&routes.tls), incoming.local_ip());

@@ -1,4 +1,4 @@
-//! What a listener does when file descriptors run low.
+//! What a listener does when file descriptors or memory run low.
 //!
 //! It stops accepting, so that accepted clients can still reach their upstreams, and has the
 //! workers close idle client connections, as nginx does. If that frees nothing, it reports that it
@@ -6,20 +6,18 @@
 
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, getrlimit};
-
 use crate::listener::EntryPoint;
-use crate::net;
+use crate::net::DescriptorUse;
 use crate::worker_pool::{WorkerCommand, WorkerPool};
 
-/// One listener's handling of descriptor shortages.
-pub(crate) struct DescriptorShortage<'a> {
+/// One listener's handling of shortages.
+pub(crate) struct AcceptPause<'a> {
     workers: &'a WorkerPool,
     entry_point: &'a EntryPoint,
     warned_at: Option<Instant>,
 }
 
-impl<'a> DescriptorShortage<'a> {
+impl<'a> AcceptPause<'a> {
     pub(crate) fn new(workers: &'a WorkerPool, entry_point: &'a EntryPoint) -> Self {
         Self { workers, entry_point, warned_at: None }
     }
@@ -27,14 +25,24 @@ impl<'a> DescriptorShortage<'a> {
     /// Evicts idle clients until the listener may accept again.
     pub(crate) async fn evict_until_available(&mut self) {
         let settings = self.entry_point.settings.load_full();
-        let (entry_point, limit) = (&*settings.name, getrlimit(Resource::Nofile).current);
+        let entry_point = &*settings.name;
+        let (resource, limit, fix) = match self.workers.overload.status.load_full() {
+            Some(memory) if self.is_short_of_memory() => {
+                ("memory", memory.limit_bytes, "raise the memory limit")
+            }
+            _ => (
+                "file descriptors",
+                system::open_file_limit() as u64,
+                "raise LimitNOFILE or ulimit -n",
+            ),
+        };
         let started_at = Instant::now();
         if self.warned_at.is_none_or(|warned| started_at - warned >= WARNING_INTERVAL) {
             self.warned_at = Some(started_at);
             tracing::warn!(
                 entry_point,
                 limit,
-                "few file descriptors left: closing idle client connections; raise LimitNOFILE or ulimit -n"
+                "short of {resource}: closing idle client connections; {fix}"
             );
         }
         let mut backoff = BACKOFF_MIN;
@@ -45,7 +53,7 @@ impl<'a> DescriptorShortage<'a> {
                 tracing::error!(
                     entry_point,
                     limit,
-                    "out of file descriptors: not accepting connections, and /ping fails; raise LimitNOFILE or ulimit -n"
+                    "out of {resource}: not accepting connections, and /ping fails; {fix}"
                 );
             }
             self.workers.broadcast(|_| WorkerCommand::EvictIdle);
@@ -60,13 +68,20 @@ impl<'a> DescriptorShortage<'a> {
     /// Returns `true` if the listener must not accept now.
     pub(crate) fn must_pause_accepting(&self) -> bool {
         match self.entry_point.connections.value() < CONNECTIONS_GUARANTEED {
-            true => net::is_out_of_descriptors(),
-            false => net::is_short_of_descriptors(),
+            true => DescriptorUse::measure() == DescriptorUse::Exhausted,
+            false => {
+                self.is_short_of_memory()
+                    || DescriptorUse::measure() >= DescriptorUse::PauseAccepting
+            }
         }
+    }
+
+    pub(crate) fn is_short_of_memory(&self) -> bool {
+        self.workers.overload.limits_connections_at(|| self.workers.connection_count())
     }
 }
 
-/// Each entry point may take this many connections from the reserved descriptors, so that ping,
+/// Each entry point may take this many connections from the reserves, so that ping,
 /// metrics and the API stay reachable.
 const CONNECTIONS_GUARANTEED: usize = 8;
 /// The backoff between evictions.

@@ -1,0 +1,126 @@
+//! Decides how to degrade from measurements of memory. It has no I/O, and takes the time as input.
+//!
+//! All thresholds are shares of the *room*: the limit, less what is in use without traffic. So a
+//! large configuration or another process in the cgroup causes no shedding by itself.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::{Duration, Instant};
+
+use util::memory_pressure::MemoryPressure;
+
+use super::census::Census;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sample {
+    pub(super) limit_bytes: u64,
+    pub(super) free_bytes: u64,
+    pub(super) connections: usize,
+    pub(super) census: Census,
+    pub(super) now: Instant,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Decision {
+    pub(super) pressure: MemoryPressure,
+    pub(super) weight_ceiling: Option<usize>,
+    pub(super) connection_ceiling: Option<usize>,
+    /// Services above this weight lose their newest requests now.
+    pub(super) abort_above: Option<usize>,
+    pub(super) resting_bytes: u64,
+    /// How much more memory can be used before refusals, and before aborts.
+    pub(super) bytes_until_refusal: u64,
+    pub(super) bytes_until_abort: u64,
+}
+
+#[derive(Default)]
+pub(super) struct MemoryPolicy {
+    resting_bytes: u64,
+    /// The weight of the largest service when refusals began. It may replace requests that end,
+    /// because those reuse memory that the allocator has not returned.
+    weight_at_refusal: Option<usize>,
+    connection_ceiling: Option<usize>,
+    last_abort: Option<Sample>,
+}
+
+impl MemoryPolicy {
+    pub(super) fn decide(&mut self, sample: Sample) -> Decision {
+        let Sample { limit_bytes, free_bytes, connections, census, .. } = sample;
+        let traffic_bytes = self.attribute_to_traffic(&sample);
+        let room = traffic_bytes + free_bytes;
+        // A reload builds the new configuration beside the old one.
+        let refusal_mark = (self.resting_bytes / 2).clamp(room / 5, room / 3);
+        let abort_mark = room / 10;
+        let middle_mark = refusal_mark.midpoint(abort_mark);
+        let pressure = match 100 * traffic_bytes / (room - refusal_mark).max(1) {
+            _ if free_bytes < abort_mark => MemoryPressure::AbortRequests,
+            100.. => MemoryPressure::RefuseRequests,
+            90.. => MemoryPressure::CloseIdle,
+            80.. => MemoryPressure::SkipCompression,
+            70.. => MemoryPressure::LimitCredit,
+            60.. => MemoryPressure::ShrinkCaches,
+            _ if free_bytes < limit_bytes / 8 => MemoryPressure::ShrinkCaches,
+            _ => MemoryPressure::None,
+        };
+        self.weight_at_refusal = (pressure >= MemoryPressure::RefuseRequests)
+            .then(|| self.weight_at_refusal.unwrap_or(census.largest_weight.max(WEIGHT_MIN)));
+        self.connection_ceiling = (free_bytes < middle_mark)
+            .then(|| self.connection_ceiling.unwrap_or(connections + SPARE_CONNECTIONS));
+        let bytes_until_abort = free_bytes.saturating_sub(abort_mark);
+        // Below the middle, the ceiling sinks, and so reaches the next largest services.
+        let share = bytes_until_abort as f64 / (middle_mark - abort_mark).max(1) as f64;
+        let share = share.clamp(CEILING_SHARE_MIN, 1.0);
+        Decision {
+            pressure,
+            weight_ceiling: self.weight_at_refusal.map(|weight| (weight as f64 * share) as usize),
+            connection_ceiling: self.connection_ceiling,
+            abort_above: self.plan_abort(sample, abort_mark),
+            resting_bytes: self.resting_bytes,
+            bytes_until_refusal: free_bytes.saturating_sub(refusal_mark),
+            bytes_until_abort,
+        }
+    }
+
+    /// Returns the memory that traffic holds: all growth, as far as the open work can explain it.
+    fn attribute_to_traffic(&mut self, sample: &Sample) -> u64 {
+        let used_bytes = sample.limit_bytes - sample.free_bytes;
+        let count = (sample.connections + sample.census.in_flight) as u64;
+        let most = count * WORK_BYTES_MAX + sample.census.transfers as u64 * TRANSFER_BYTES_MAX;
+        let growth = used_bytes.saturating_sub(self.resting_bytes);
+        let traffic_bytes = growth.clamp(count * WORK_BYTES_MIN, most).min(used_bytes);
+        self.resting_bytes = used_bytes - traffic_bytes;
+        traffic_bytes
+    }
+
+    fn plan_abort(&mut self, sample: Sample, abort_mark: u64) -> Option<usize> {
+        let Sample { free_bytes, connections, census, now, .. } = sample;
+        let deficit = abort_mark.checked_sub(free_bytes).filter(|deficit| *deficit > 0)?;
+        // Freed memory shows late, so only further growth brings the next round forward.
+        let is_due = self.last_abort.is_none_or(|last| {
+            now >= last.now + ABORT_INTERVAL || free_bytes + abort_mark / 8 <= last.free_bytes
+        });
+        // Closing idle connections comes first, while there is time.
+        let are_most_idle = census.in_flight < connections / 8 && deficit < abort_mark / 2;
+        if !is_due || are_most_idle {
+            return None;
+        }
+        self.last_abort = Some(sample);
+        let depth = deficit as f64 / abort_mark as f64;
+        let kept_share = (1.0 - ABORT_SHARE_MIN) * (1.0 - depth * depth);
+        Some((census.largest_weight as f64 * kept_share) as usize)
+    }
+}
+
+/// The range of what a connection or a request plausibly holds.
+const WORK_BYTES_MIN: u64 = 2 << 10;
+const WORK_BYTES_MAX: u64 = 1 << 20;
+/// A grown window, socket buffers, or a file in tmpfs.
+const TRANSFER_BYTES_MAX: u64 = 32 << 20;
+/// A smaller service is not the cause of a shortage.
+const WEIGHT_MIN: usize = 64;
+const CEILING_SHARE_MIN: f64 = 0.125;
+/// Lets the clients of other sites in, and those of the largest get their 503.
+const SPARE_CONNECTIONS: usize = 64;
+const ABORT_INTERVAL: Duration = Duration::from_millis(500);
+const ABORT_SHARE_MIN: f64 = 0.04;
