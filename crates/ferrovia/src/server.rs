@@ -29,6 +29,7 @@ use lifecycle::systemd::SystemdPort;
 use lifecycle::takeover::InheritedState;
 use lifecycle::{lifecycle_hooks, socket_passing, systemd};
 use monitoring::observers::RequestObservers;
+use monitoring::saturation;
 use node::handover;
 use provider_api::{EntryPointsByName, Provider};
 use providers::RestProvider;
@@ -102,6 +103,7 @@ impl ProxyServer {
         let data_plane = DataPlane::start_with_observers(workers, |_| observers.for_worker())
             .context("failed to start the data plane")?;
         let data_plane = Arc::new(data_plane);
+        saturation::configure(&configuration, &data_plane, process.request_log.as_deref());
         process.start_site_monitor(&data_plane);
         process.cluster.start_rate_limit_sync(Arc::new(node::ActiveRateLimitCounters(
             Arc::downgrade(&data_plane),
@@ -216,6 +218,8 @@ impl ProxyServer {
             .reload_entry_points(&with_entry_points(&configuration, &self.requested_entry_points))
             .await;
         self.process.reconcile_recording(&configuration);
+        let request_log = self.process.request_log.as_deref();
+        saturation::configure(&configuration, &self.data_plane, request_log);
         self.observers
             .reconfigure(&configuration, &self.process.monitoring_handles(), &self.data_plane)
             .await;
@@ -323,6 +327,10 @@ impl UpgradableServer for ProxyServer {
 
     fn last_good_store(&self) -> Arc<control::LastGoodStore> {
         Arc::clone(&self.process.last_good_store)
+    }
+
+    fn check_memory(&self) -> Result<(), String> {
+        saturation::check_room_for_upgrade(&self.data_plane, &self.state())
     }
 
     fn state_exporter(&self) -> Box<dyn FnOnce() -> Handover + Send> {

@@ -1,4 +1,4 @@
-//! The problems of this node that raise alerts: failing sites, and error findings.
+//! The problems of this node that raise alerts: failing sites, error findings and overload.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,6 +13,7 @@ use site_status::{SiteHealth, SiteHealthMap, StatusProbes};
 use tokio::sync::watch;
 
 use crate::EventJournal;
+use crate::overload_alert::OverloadWatch;
 use crate::service::own_findings;
 
 /// Works without the `api` section.
@@ -24,6 +25,7 @@ pub struct NodeAlertSource {
     /// Sites are evaluated only while it is set.
     sites: Mutex<Option<watch::Receiver<Option<Arc<SiteHealthMap>>>>>,
     watched_sites: Mutex<Vec<String>>,
+    overload: Mutex<OverloadWatch>,
 }
 
 impl NodeAlertSource {
@@ -34,7 +36,7 @@ impl NodeAlertSource {
         journal: EventJournal,
     ) -> Self {
         let (sites, watched_sites) = Default::default();
-        Self { state, orders, probes, journal, sites, watched_sites }
+        Self { state, orders, probes, journal, sites, watched_sites, overload: Mutex::default() }
     }
 
     fn site_health(&self) -> Option<Arc<SiteHealthMap>> {
@@ -49,6 +51,7 @@ impl AlertSource for NodeAlertSource {
         for (key, problem) in own_findings(&state).filter_map(finding_problem) {
             problems.entry(key).or_insert(problem);
         }
+        problems.extend(self.overload.lock().unwrap_or_else(PoisonError::into_inner).problem());
         for (hostname, health) in sites.iter().flat_map(|it| it.iter()) {
             if let SiteHealth::Down { cause, fix, since, .. } = health {
                 let problem = Problem::new(cause, fix.as_deref().unwrap_or_default())

@@ -39,6 +39,7 @@ mod endpoints;
 mod events;
 mod list_query;
 mod node_drain;
+mod overload_alert;
 mod ping;
 mod prometheus;
 mod requests;

@@ -41,6 +41,9 @@ pub trait UpgradableServer {
 
     fn last_good_store(&self) -> Arc<LastGoodStore>;
 
+    /// Fails if a second process would not fit into memory.
+    fn check_memory(&self) -> Result<(), String>;
+
     /// Returns a blocking function that exports the runtime state as it is when called.
     fn state_exporter(&self) -> Box<dyn FnOnce() -> Handover + Send>;
 
@@ -179,6 +182,7 @@ async fn start_successor(
     request: &UpgradeRequest,
 ) -> anyhow::Result<NewProcess> {
     ensure!(system::HAS_SUBREAPER, UNSUPPORTED_MESSAGE);
+    request.enforce_unless_forced(server.check_memory().map_err(anyhow::Error::msg))?;
     let last_good = store_last_good(executable, server).await.map_err(|reason| {
         anyhow!(
             "the configuration has errors, and the new process would lose the last known good \

@@ -54,6 +54,7 @@ mod nginx_service;
 mod ntlm_upstreams;
 mod on_demand_tls;
 mod openid;
+mod overload;
 mod package;
 mod php;
 mod plugins;

@@ -100,7 +100,8 @@ fn every_query_of_the_dashboard_finds_its_series() {
         .flat_map(|query| names(query))
         .filter(|name| !elsewhere.contains(&name.as_str()) && !page.has_sample(name))
         .filter(|name| {
-            system::resource_usage().open_files.is_some() || !name.starts_with("process_")
+            let needs_linux = name.starts_with("process_") || name.starts_with("ferrovia_memory_");
+            system::resource_usage().open_files.is_some() || !needs_linux
         })
         .collect();
     assert_eq!(missing, [""; 0]);

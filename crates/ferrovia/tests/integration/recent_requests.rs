@@ -1,6 +1,7 @@
 //! Recent requests and traffic history, as the API's readers see them.
 
 mod history;
+mod in_flight;
 mod page;
 
 use serde_json::{Value, json};

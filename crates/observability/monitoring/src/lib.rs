@@ -13,6 +13,7 @@ pub mod metrics_collection;
 mod monitored_process;
 pub mod observers;
 mod permission_hint;
+pub mod saturation;
 pub mod timestamp;
 
 pub use self::monitored_process::MonitoredProcess;

@@ -8,11 +8,12 @@
 //! Start at `recorder.rs`.
 //!
 //! - Retention: `redaction.rs` decides what is kept, `tier.rs` for how long
-//! - Queries: `search.rs`, `top_lists.rs`
+//! - Queries: `search.rs`, `top_lists.rs`; of unfinished requests: `in_flight.rs`
 //! - Which requests a user sees: `crates/admin/api/src/requests/reader.rs`
 //! - The page: `crates/admin/api/dashboard/pages/requests/`
 
 mod batch;
+mod in_flight;
 mod log;
 mod recorder;
 mod redaction;

@@ -3,9 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 use std::{io, thread};
+
+use telemetry::saturation::InFlightRequest;
 
 use crate::batch::{Batch, Entry, LoggedRequest};
 use crate::recorder::{BatchQueue, RequestRecorder};
@@ -16,7 +18,10 @@ pub struct RequestLog {
     started_at: SystemTime,
     queue: Arc<BatchQueue>,
     state: Mutex<State>,
+    pub(crate) in_flight_source: OnceLock<InFlightSource>,
 }
+
+type InFlightSource = Box<dyn Fn() -> Vec<InFlightRequest> + Send + Sync>;
 
 /// The content of the log at one moment. Searching it blocks no worker.
 pub struct LogSnapshot {
@@ -62,7 +67,12 @@ impl RequestLog {
         };
         let state =
             Mutex::new(State { receiver, rings: Default::default(), next_sequence_number: 0 });
-        let log = Arc::new(Self { started_at: SystemTime::now(), queue: Arc::new(queue), state });
+        let log = Arc::new(Self {
+            started_at: SystemTime::now(),
+            queue: Arc::new(queue),
+            state,
+            in_flight_source: OnceLock::new(),
+        });
         let _ = announce.send(Arc::downgrade(&log));
         Ok(log)
     }
@@ -70,6 +80,11 @@ impl RequestLog {
     /// Creates the observer for one worker.
     pub fn new_recorder(&self) -> RequestRecorder {
         RequestRecorder::new(Arc::clone(&self.queue))
+    }
+
+    /// Sets the function that asks the workers for their oldest requests. Only the first counts.
+    pub fn set_in_flight_source(&self, source: InFlightSource) {
+        let _ = self.in_flight_source.set(source);
     }
 
     pub fn snapshot(&self) -> LogSnapshot {

@@ -103,10 +103,7 @@ impl RequestFilter {
             route.router.as_deref() == Some(name)
                 || notes().any(|note| matches!(note, Note::ChildRouter(it) if **it == *name))
         };
-        let has_site = |site: &str| match site.strip_prefix('*') {
-            Some(suffix) => request.hostname().ends_with(suffix),
-            None => request.hostname() == site,
-        };
+        let has_site = |site: &str| matches_site(&request.hostname(), site);
         let has_status = |status: &StatusFilter| match status {
             StatusFilter::Range(range) => range.contains(&entry.status),
             StatusFilter::Errors => request.is_error(),
@@ -125,4 +122,8 @@ impl RequestFilter {
             && self.request_id.as_deref().is_none_or(has_id)
             && self.hostname.as_deref().is_none_or(has_site)
     }
+}
+
+pub(crate) fn matches_site(hostname: &str, site: &str) -> bool {
+    site.strip_prefix('*').map_or(hostname == site, |suffix| hostname.ends_with(suffix))
 }

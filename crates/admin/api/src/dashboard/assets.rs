@@ -101,7 +101,7 @@ const SOURCES: &[(&str, &str)] = &sources![
     "api.js" "browse.js" "dom.js" "format.js" "line.js" "objects.js" "parts.js" "plot.js" "search.js"
     "series.js" "actions.js" "confirm-dialog.js" "status.js" "pages/certificates.js"
     "traffic-charts.js" "loading.js" "requests.css" "node-bar.js"
-    "pages/site-traffic.js" "pages/requests/export.js"
+    "pages/site-traffic.js" "pages/requests/export.js" "pages/requests/in-flight.js"
     "pages/requests/details.js" "pages/requests/filters.js" "pages/requests/page.js"
     "pages/requests/table.js" "pages/requests/top-lists.js" "pages/requests/types.js"
     "pages/attention.js" "pages/changes.js" "pages/explain.js" "pages/finding.js" "pages/lists.js"

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::in_flight;
 use super::reader::Reader;
 use super::view::{RequestView, SearchSummary, TopItem, TopListView};
 use crate::cluster_view::{MissingReason, NodeReplies, time_to_millis};
@@ -15,6 +16,7 @@ pub(super) fn merge(
     limit: usize,
 ) -> (SearchSummary, Vec<RequestView>) {
     let (mut summary, local) = local.unwrap_or_else(|| (SearchSummary::empty(reader), Vec::new()));
+    in_flight::prepare(&mut summary.in_flight, replies.local_name.as_deref(), reader);
     let ended_at = |it: &RequestView| time_to_millis(&it.time).unwrap_or_default();
     let (mut requests, mut truncated) = (Vec::new(), Vec::new());
     for mut request in local {
@@ -22,10 +24,11 @@ pub(super) fn merge(
         requests.push((ended_at(&request), request));
     }
     for (node, report) in replies.reports::<Option<SearchSummary>, RequestView>() {
-        let Some(head) = report.head else {
+        let Some(mut head) = report.head else {
             replies.mark_missing(node, MissingReason::Disabled);
             continue;
         };
+        in_flight::prepare(&mut head.in_flight, Some(node), reader);
         summary.add(head);
         truncated.extend(report.is_truncated.then_some((node, report.items.len())));
         for request in report.items.into_iter().take(limit) {
@@ -52,6 +55,8 @@ impl SearchSummary {
         self.started = std::mem::take(&mut self.started).min(other.started);
         self.dropped = self.dropped.saturating_add(other.dropped);
         self.matched = self.matched.saturating_add(other.matched);
+        self.in_flight.extend(other.in_flight);
+        in_flight::keep_oldest(&mut self.in_flight);
         self.top_errors.add(other.top_errors);
         self.top_paths.iter_mut().zip(other.top_paths).for_each(|(list, it)| list.add(it));
         self.top_clients.iter_mut().zip(other.top_clients).for_each(|(list, it)| list.add(it));
@@ -97,11 +102,12 @@ mod tests {
         }
         let item = json!({
             "count": u64::MAX, "site": "", "status": 500, "path": "/private", "client": "192.0.2.1",
+            "age": 1, "method": "GET", "router": "r", "service": "s",
         });
         let list = json!({"counted": u64::MAX, "since": time, "items": [item, item]});
         let head = json!({
             "started": time, "dropped": u64::MAX, "matched": u64::MAX,
-            "topErrors": list, "topPaths": list, "topClients": list,
+            "topErrors": list, "topPaths": list, "topClients": list, "inFlight": [item],
         });
         json!({"head": head, "items": [request], "isTruncated": false, "time": u64::MAX})
     }

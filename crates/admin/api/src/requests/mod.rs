@@ -1,5 +1,6 @@
 //! `/api/requests`: searches the recent requests, and hides what the reader may not see.
 
+mod in_flight;
 mod merge;
 mod query;
 mod reader;
@@ -12,6 +13,7 @@ use http::StatusCode;
 use http::header::CACHE_CONTROL;
 use request_log::{RequestLog, Search};
 
+use self::in_flight::InFlightView;
 use self::query::RequestQuery;
 pub(crate) use self::reader::Reader;
 use self::view::{RequestView, SearchSummary, SearchView};
@@ -56,7 +58,11 @@ impl RequestSearch {
         let search = Search::new(&snapshot, &query.filter, &sees_clients_of);
         let requests = search.requests().take(query.limit);
         let requests = requests.map(|it| RequestView::new(it, &search, reader)).collect();
-        (SearchSummary::new(&snapshot, &search, reader), requests)
+        let mut summary = SearchSummary::new(&snapshot, &search, reader);
+        let unfinished = log.search_in_flight(&query.filter, &sees_clients_of);
+        summary.in_flight.extend(unfinished.into_iter().map(InFlightView::new));
+        in_flight::prepare(&mut summary.in_flight, None, reader);
+        (summary, requests)
     }
 }
 

@@ -8,6 +8,7 @@ use request_log::{LogSnapshot, LoggedRequest, Note, Search, TopList};
 use serde::{Deserialize, Serialize};
 use telemetry::{ReasonCode, redact_url};
 
+use super::in_flight::InFlightView;
 use super::reader::Reader;
 use crate::cluster_view::{MissingNode, parse_optional_time, parse_time};
 
@@ -36,6 +37,9 @@ pub(super) struct SearchSummary {
     /// `null` if the reader may not see clients.
     pub(super) top_clients: Option<TopListView<ClientKey>>,
     pub(super) top_errors: TopListView<ErrorKey>,
+    /// The ten oldest requests that wait for a response, then the ten oldest that stream one.
+    #[serde(default)]
+    pub(super) in_flight: Vec<InFlightView>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -150,6 +154,7 @@ impl SearchSummary {
         Self {
             started: format_time(snapshot.started_at),
             dropped: snapshot.dropped_count,
+            in_flight: Vec::new(),
             matched: search.requests().len(),
             top_paths: reader.can_view_paths.then(paths),
             top_clients: reader.can_view_client_ips().then(clients),
@@ -165,6 +170,7 @@ impl SearchSummary {
         Self {
             started: format_time(SystemTime::now()),
             dropped: 0,
+            in_flight: Vec::new(),
             matched: 0,
             top_paths: reader.can_view_paths.then(TopListView::empty),
             top_clients: reader.can_view_client_ips().then(TopListView::empty),

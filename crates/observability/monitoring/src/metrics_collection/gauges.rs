@@ -14,6 +14,7 @@ use telemetry::metrics::{MetricFamilySnapshot, MetricKind, MetricSelection};
 use telemetry::redact_url;
 
 use crate::metrics_collection::{MetricsHub, layer4};
+use crate::saturation;
 
 /// Adds all metrics that are not recorded per request.
 pub(super) fn append_families(
@@ -43,12 +44,14 @@ pub(super) fn append_families(
     if selection.includes_services {
         families.push(servers_up(state));
         families.extend(queue_lengths(state));
+        families.extend(saturation::in_flight_family());
     }
     if selection.includes_servers {
         families.push(server_connections(state));
         families.extend(layer4::collect_families(state));
     }
     if let Some(data_plane) = hub.data_plane.get().and_then(std::sync::Weak::upgrade) {
+        families.extend(saturation::process_families(&data_plane));
         families.push(open_connections(&data_plane));
         families.push(evicted_udp_sessions(&data_plane));
         let help = "HTTP/2 abuse mitigations, by kind.";

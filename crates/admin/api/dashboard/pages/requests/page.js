@@ -10,6 +10,7 @@ import { trafficCharts } from "../../traffic-charts.js";
 import { openDetails } from "./details.js";
 import { downloadCsv } from "./export.js";
 import { filterForm } from "./filters.js";
+import { inFlightTable } from "./in-flight.js";
 import { requestTable } from "./table.js";
 import { topLists } from "./top-lists.js";
 
@@ -92,13 +93,14 @@ function resultView(main, signal, showMore) {
   const table = requestTable((request) => openDetails(main, request, reasons, signal));
   const [summary, message] = [h("p", { class: "muted" }), h("div")];
   const more = h("button", { type: "button", class: "button", click: showMore }, "Show more");
+  const inFlight = inFlightTable();
   const top = h("div", { class: "top-lists" });
   const list = h("section", { "aria-label": "Recent requests" }, summary, table.node, more);
   const columns = h("div", { class: "request-columns", hidden: true }, list, top);
   for (const event of ["pointermove", "pointerdown", "keyup"])
     columns.addEventListener(event, () => (lastUse = Date.now()));
   return {
-    node: h("div", {}, message, columns),
+    node: h("div", {}, inFlight.node, message, columns),
     /** Rows must not move away from under the pointer or the keyboard focus. */
     isInUse: () => Date.now() - lastUse < HOLD_MS || Boolean(main.querySelector("dialog[open]")),
     /**
@@ -116,10 +118,12 @@ function resultView(main, signal, showMore) {
       renew(message, [!matched, filter], () => (matched ? null : emptyState(found, filter)));
       renew(top, [topPaths, topClients, topErrors, filter], () => topLists(found, filter));
       table.update(found);
+      inFlight.update(found.inFlight ?? []);
     },
     /** @param {Problem} problem */
     fail({ status, message: text }) {
       columns.hidden = true;
+      inFlight.node.hidden = true;
       const title = status === 404 ? "Request recording is off." : "Cannot run this search.";
       renew(message, text, () => h("div", { role: "alert" }, nothing(title, text)));
     },

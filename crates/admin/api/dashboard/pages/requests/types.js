@@ -13,12 +13,16 @@
  *   responseBytes: number, wafRules: number[], wafFinding: boolean, node?: string,
  * }} LoggedRequest
  * @typedef {{
+ *   age: number, client: ?string, method: string, site: string, path: ?string, router: string,
+ *   service: string, status: ?number, node?: string,
+ * }} InFlightRequest
+ * @typedef {{
  *   count: number, site?: string, path?: string, client?: string, status?: number, reason?: ?string,
  * }} TopItem Its fields other than `count` are also filters.
  * @typedef {{ counted: number, since: ?string, items: TopItem[] }} TopList
  * @typedef {{
  *   started: string, dropped: number, matched: number, requests: LoggedRequest[],
- *   topPaths: ?TopList, topClients: ?TopList, topErrors: TopList,
+ *   topPaths: ?TopList, topClients: ?TopList, topErrors: TopList, inFlight?: InFlightRequest[],
  *   reasons: Record<string, { cause: string, fix: string }>,
  * }} SearchResult
  */

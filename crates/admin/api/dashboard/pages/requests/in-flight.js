@@ -1,0 +1,48 @@
+// @ts-check
+// The table of the oldest requests in flight.
+
+import { h, renew, write } from "../../dom.js";
+import { duration } from "../../format.js";
+import { statusCode } from "./table.js";
+
+/** @typedef {import("./types.js").InFlightRequest} InFlightRequest */
+
+export function inFlightTable() {
+  const head = [
+    h("th", { scope: "col", class: "of-age" }, "Age"),
+    h("th", { scope: "col", class: "of-age" }, "Status"),
+    h("th", { scope: "col" }, "Request"),
+  ];
+  const title = h("summary");
+  const body = h("tbody");
+  const table = h("table", {}, h("thead", {}, h("tr", {}, head)), body);
+  const node = h("details", { class: "in-flight", hidden: true }, title, table);
+  return {
+    node,
+    /** @param {InFlightRequest[]} requests Those that wait come first, and the oldest leads. */
+    update(requests) {
+      const [oldest] = requests;
+      const verb = oldest?.status ? "streamed" : "waited";
+      const summary = oldest
+        ? `one for ${oldest.site} has ${verb} for ${duration(oldest.age)}`
+        : "none is older than a second";
+      write(title, `Oldest requests in flight: ${summary}`);
+      // It stays once shown, so that the list below does not jump.
+      node.hidden &&= !oldest;
+      table.hidden = !oldest;
+      renew(body, requests, () => requests.map(row));
+    },
+  };
+}
+
+/** @param {InFlightRequest} request */
+function row({ age, status, method, site, path, service, client, node }) {
+  const remarks = [service, client && `from ${client}`, node && `on ${node}`].filter(Boolean);
+  return h(
+    "tr",
+    {},
+    h("td", {}, duration(age)),
+    h("td", {}, status ? statusCode({ status, error: status >= 400 }) : "Waiting"),
+    h("td", {}, `${method} ${site}${path ?? ""}`, h("div", { class: "below" }, remarks.join(" · "))),
+  );
+}

@@ -1,0 +1,197 @@
+//! Load shedding when memory, file descriptors or local ports run short.
+//! `cargo xtask faults --only overload` does the same in cgroups, with far more clients.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::mpsc::{Receiver, channel};
+
+use serde_json::{Value, json};
+use testkit::client::RawClientConnection;
+use testkit::running_proxy::{RunningProxy, get};
+use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
+use testkit::wait::{eventually, eventually_within};
+
+use crate::binary::ferrovia;
+
+/// A proxy with a site whose upstream never responds, and a healthy one.
+struct Sites {
+    proxy: RunningProxy,
+    hung_connections: Receiver<TcpStream>,
+    _quiet: MockUpstream,
+}
+
+impl Sites {
+    fn start(settings: Value, health_check: Value) -> Self {
+        let hung = TcpListener::bind("127.0.0.1:0").expect("a listener");
+        let quiet = MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default())
+            .expect("an upstream");
+        let servers = |address| json!([{"url": format!("http://{address}")}]);
+        let hung_servers = servers(hung.local_addr().expect("an address"));
+        let mut routes = json!({"http": {
+            "routers": {
+                "r": {"rule": "Host(`quiet.test`)", "service": "quiet"},
+                "hung": {"rule": "Host(`hung.test`)", "service": "hung"},
+            },
+            "services": {
+                "quiet": {"loadBalancer": {"servers": servers(quiet.address())}},
+                "hung": {"loadBalancer": {"servers": hung_servers}},
+            },
+        }});
+        if !health_check.is_null() {
+            routes["http"]["services"]["hung"]["loadBalancer"]["healthCheck"] = health_check;
+        }
+        let (sender, hung_connections) = channel();
+        std::thread::spawn(move || hung.incoming().flatten().try_for_each(|one| sender.send(one)));
+        let proxy = ferrovia()
+            .settings(json!({"core": {"workers": 2}, "metrics": {"prometheus": {}}}))
+            .settings(settings)
+            .routes(&routes.to_string())
+            .start();
+        Self { proxy, hung_connections, _quiet: quiet }
+    }
+
+    /// Adds requests one by one, until one gets a response. Returns it, and the open connections.
+    fn hang_until_response(&self, padding_bytes: usize) -> (String, Vec<TcpStream>) {
+        let padding = "x".repeat(padding_bytes);
+        let request = format!("GET / HTTP/1.1\r\nHost: hung.test\r\nX-Padding: {padding}\r\n\r\n");
+        let mut held = Vec::new();
+        for _ in 0..CLIENTS_MAX {
+            let mut client = TcpStream::connect(self.proxy.web()).expect("a connection");
+            client.write_all(request.as_bytes()).expect("a request");
+            client.set_nonblocking(true).expect("a socket option");
+            let mut response = [0; 1024];
+            let mut length = None;
+            eventually("the request is forwarded or refused", || {
+                let forwarded = self.hung_connections.recv_timeout(FORWARD_WAIT);
+                length = client.read(&mut response).ok();
+                forwarded.map(|upstream| held.push(upstream)).is_ok() || length.is_some()
+            });
+            if let Some(length) = length {
+                return (String::from_utf8_lossy(&response[..length]).to_lowercase(), held);
+            }
+            held.push(client);
+        }
+        panic!("no request was refused");
+    }
+
+    fn metric(&self, series: &str) -> u64 {
+        let text = get(self.proxy.api(), "localhost", "/metrics").1;
+        let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        value.and_then(|value| value.parse::<f64>().ok()).expect(series) as u64
+    }
+
+    fn assert_others_are_served(&self) {
+        assert_eq!(self.proxy.get("quiet.test", "/").0, "200");
+        eventually("ping passes", || get(self.proxy.api(), "localhost", "/ping").0 == "200");
+    }
+
+    fn assert_recovery(&self) {
+        eventually("all requests have ended", || self.metric(HUNG_IN_FLIGHT) == 0);
+        let mut client = self.proxy.connect();
+        client.send(b"GET / HTTP/1.1\r\nHost: hung.test\r\n\r\n");
+        eventually("the site is admitted again", || self.metric(HUNG_IN_FLIGHT) == 1);
+    }
+}
+
+fn is_linux() -> bool {
+    testkit::require_condition("Linux", std::fs::exists("/proc/self/statm").unwrap_or(false))
+}
+
+#[test]
+fn a_hung_site_is_refused_before_it_takes_all_descriptors() {
+    if testkit::require_program("prlimit").is_none() {
+        return;
+    }
+    let sites = Sites::start(json!({}), Value::Null);
+    let pid = format!("--pid={}", sites.proxy.id());
+    assert!(
+        Command::new("prlimit").args([&pid, "--nofile=256:"]).status().expect("prlimit").success()
+    );
+    let (response, held) = sites.hang_until_response(1);
+    for part in [" 503 ", "retry-after: ", "connection: close", "short of file descriptors"] {
+        assert!(response.contains(part), "{response}");
+    }
+    assert!(sites.metric(HUNG_IN_FLIGHT) > 50);
+    assert_eq!(sites.metric(r#"ferrovia_shed_total{cause="refused_for_descriptors"}"#), 1);
+    sites.assert_others_are_served();
+    eventually_within("an alert", ALERT_WAIT, || {
+        sites.metric(r#"ferrovia_alerts{kind="system"}"#) == 1
+    });
+    drop(held);
+    sites.assert_recovery();
+}
+
+#[test]
+fn a_hung_site_is_refused_below_the_memory_limit_and_so_is_an_upgrade() {
+    if !is_linux() {
+        return;
+    }
+    system::raise_open_file_limit();
+    let sites = Sites::start(json!({"core": {"memoryLimit": "64Mi"}}), Value::Null);
+    let (response, held) = sites.hang_until_response(30_000);
+    for part in [" 503 ", "retry-after: ", "short of memory"] {
+        assert!(response.contains(part), "{response}");
+    }
+    assert_eq!(sites.metric("ferrovia_memory_limit_bytes"), 64 << 20);
+    assert!((40 << 20..64 << 20).contains(&sites.metric("ferrovia_memory_used_bytes")));
+    sites.assert_others_are_served();
+    if system::HAS_SUBREAPER {
+        sites.proxy.signal("USR2");
+        eventually("the upgrade is refused", || sites.proxy.log().contains("memory are spare"));
+    }
+    drop(held);
+    sites.assert_recovery();
+}
+
+#[test]
+fn a_lowered_limit_aborts_requests_without_blaming_their_upstream() {
+    if !is_linux() {
+        return;
+    }
+    let sites = Sites::start(json!({"core": {"memoryLimit": "1Gi"}}), Value::Null);
+    let padding = "x".repeat(500_000);
+    let send = |_| {
+        let mut client = sites.proxy.connect();
+        client
+            .send(format!("GET / HTTP/1.1\r\nHost: hung.test\r\nX: {padding}\r\n\r\n").as_bytes());
+        client
+    };
+    let mut clients: Vec<RawClientConnection> = (0..80).map(send).collect();
+    let _upstreams: Vec<_> = sites.hung_connections.iter().take(clients.len()).collect();
+    sites.proxy.reload_with(json!({"core": {"memoryLimit": "32Mi"}}));
+    let response = clients.last_mut().expect("a client").read_response().expect("a response");
+    assert!(response.body.contains("short of memory"), "{}", response.body);
+    assert!(sites.metric(r#"ferrovia_shed_total{cause="aborted_for_memory"}"#) > 0);
+    assert!(!sites.proxy.log().contains("response_header_timeout"));
+}
+
+#[test]
+fn a_lack_of_local_ports_marks_no_server_down() {
+    if testkit::require_program("ip").is_some() {
+        crate::namespaces::run_test(module_path!(), "without_local_ports");
+    }
+}
+
+#[test]
+#[ignore = "needs namespaces, which another test makes"]
+fn without_local_ports() {
+    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().expect("ip").success());
+    let check = json!({"mode": "tcp", "interval": "50ms", "timeout": "10s"});
+    let sites = Sites::start(json!({"log": {"level": "DEBUG"}}), check);
+    let probe = sites.hung_connections.recv().expect("a health check");
+    // Each destination has its own ports. Closed probes keep theirs, as the upstream never closes.
+    std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "20000 20019").expect("a sysctl");
+    let upstream = probe.local_addr().expect("an address");
+    let _held: Vec<_> = std::iter::from_fn(|| TcpStream::connect(upstream).ok()).collect();
+    eventually("checks lack ports", || sites.proxy.log().matches("check skipped").count() > 3);
+    assert_eq!(sites.proxy.get("hung.test", "/").0, "502");
+    eventually("the cause is named", || sites.proxy.log().contains("ports_exhausted"));
+    assert!(!sites.proxy.log().contains("server is down"));
+}
+
+const HUNG_IN_FLIGHT: &str =
+    r#"ferrovia_service_requests_in_flight{protocol="http",service="hung@file"}"#;
+const CLIENTS_MAX: usize = 3000;
+const FORWARD_WAIT: std::time::Duration = std::time::Duration::from_millis(100);
+const ALERT_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
