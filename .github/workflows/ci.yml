@@ -1,0 +1,43 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    # The tests install Debian packages, create namespaces and start container engines. Those
+    # engines cannot keep their data on the container's overlay file system, so /tmp is a volume.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --shm-size=1g --volume /tmp
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The version and the release notes come from tags and history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Trust the checkout, which belongs to the runner's user
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
+      - name: Install the linters and the test runner
+        run: |
+          rustup component add clippy rustfmt
+          micromamba create -q -y -p /opt/nextest -c conda-forge cargo-nextest
+          ln -s /opt/nextest/bin/cargo-nextest /usr/local/bin/
+      - run: .ci/run
