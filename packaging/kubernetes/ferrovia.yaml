@@ -8,7 +8,9 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: ferrovia, app.kubernetes.io/instance: ferrovia}
+    matchLabels:
+      app.kubernetes.io/instance: ferrovia
+      app.kubernetes.io/name: ferrovia
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -61,78 +63,121 @@ metadata:
   name: ferrovia
   namespace: ferrovia
 spec:
-  type: LoadBalancer
   externalTrafficPolicy: Local
+  type: LoadBalancer
   selector: {app.kubernetes.io/name: ferrovia, app.kubernetes.io/instance: ferrovia}
   ports:
-    - {name: web, port: 80, targetPort: web}
-    - {name: websecure, port: 443, targetPort: websecure}
+    - name: web
+      port: 80
+      protocol: TCP
+      targetPort: web
+    - name: websecure
+      port: 443
+      protocol: TCP
+      targetPort: websecure
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: ferrovia
   namespace: ferrovia
-  labels: {app.kubernetes.io/name: ferrovia, app.kubernetes.io/instance: ferrovia}
+  labels:
+    app.kubernetes.io/instance: ferrovia
+    app.kubernetes.io/name: ferrovia
 spec:
   replicas: 2
   selector:
-    matchLabels: {app.kubernetes.io/name: ferrovia, app.kubernetes.io/instance: ferrovia}
+    matchLabels:
+      app.kubernetes.io/instance: ferrovia
+      app.kubernetes.io/name: ferrovia
   strategy:
-    rollingUpdate: {maxUnavailable: 0}
+    rollingUpdate:
+      maxSurge: 25%
+      maxUnavailable: 0
+    type: RollingUpdate
   template:
     metadata:
-      labels: {app.kubernetes.io/name: ferrovia, app.kubernetes.io/instance: ferrovia}
+      labels:
+        app.kubernetes.io/instance: ferrovia
+        app.kubernetes.io/name: ferrovia
     spec:
       serviceAccountName: ferrovia
-      # Must be longer than the sum of the two graceful shutdown timeouts below.
+      securityContext:
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
       terminationGracePeriodSeconds: 60
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {app.kubernetes.io/name: ferrovia, app.kubernetes.io/instance: ferrovia}
+      - labelSelector:
+          matchLabels:
+            app.kubernetes.io/instance: ferrovia
+            app.kubernetes.io/name: ferrovia
+        maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: ferrovia
           image: ferrovia:0.2.0
           imagePullPolicy: IfNotPresent
           args:
-            - --entryPoints.web.address=:8000
-            - --entryPoints.websecure.address=:8443
-            - --entryPoints.websecure.http.tls=true
-            - --entryPoints.traefik.address=:8080
-            # New requests keep arriving until every node knows that this pod is terminating.
-            - --entryPoints.web.transport.lifeCycle.requestAcceptGraceTimeout=10s
-            - --entryPoints.web.transport.lifeCycle.graceTimeOut=40s
-            - --entryPoints.websecure.transport.lifeCycle.requestAcceptGraceTimeout=10s
-            - --entryPoints.websecure.transport.lifeCycle.graceTimeOut=40s
+            - "--entryPoints.traefik.address=:8080"
+            - "--entryPoints.web.address=:8000"
+            - "--entryPoints.web.transport.lifeCycle.graceTimeOut=40s"
+            - "--entryPoints.web.transport.lifeCycle.requestAcceptGraceTimeout=10s"
+            - "--entryPoints.websecure.address=:8443"
+            - "--entryPoints.websecure.transport.lifeCycle.graceTimeOut=40s"
+            - "--entryPoints.websecure.transport.lifeCycle.requestAcceptGraceTimeout=10s"
+            - "--entryPoints.websecure.http.tls=true"
             - --ping=true
             - --api.dashboard=true
             - --providers.kubernetesIngress=true
             - --providers.kubernetesIngress.ingressEndpoint.publishedService=ferrovia/ferrovia
             - --providers.kubernetesCRD=true
+          livenessProbe:
+            failureThreshold: 3
+            periodSeconds: 10
+            tcpSocket:
+              port: traefik
+            timeoutSeconds: 5
+          readinessProbe:
+            failureThreshold: 3
+            httpGet:
+              path: /ping
+              port: traefik
+            periodSeconds: 5
+            timeoutSeconds: 5
           ports:
-            - {name: web, containerPort: 8000}
-            - {name: websecure, containerPort: 8443}
-            - {name: traefik, containerPort: 8080}
-          # /ping returns 503 until the routes are loaded, and as soon as the pod is terminating.
-          readinessProbe: {httpGet: {path: /ping, port: traefik}, periodSeconds: 5, failureThreshold: 1}
-          livenessProbe: {tcpSocket: {port: traefik}, periodSeconds: 10, failureThreshold: 3}
-          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          - containerPort: 8000
+            name: web
+            protocol: TCP
+          - containerPort: 8443
+            name: websecure
+            protocol: TCP
+          - containerPort: 8080
+            name: traefik
+            protocol: TCP
           resources:
             limits:
               memory: 512Mi
             requests:
               cpu: 100m
               memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           volumeMounts:
-            - {name: tmp, mountPath: /tmp}
-            - {name: state, mountPath: /var/lib/ferrovia}
+          - mountPath: /tmp
+            name: tmp
+          - mountPath: /var/lib/ferrovia
+            name: state
       volumes:
-        - {name: tmp, emptyDir: {}}
-        - {name: state, emptyDir: {}}
+        - {"emptyDir":{},"name":"state"}
+        - {"emptyDir":{},"name":"tmp"}
 ---
 apiVersion: networking.k8s.io/v1
 kind: IngressClass

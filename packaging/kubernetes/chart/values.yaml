@@ -1,5 +1,10 @@
+# docs/reference/helm-values.md has the details. Unknown and mistyped values get a warning in the install notes.
+
 # The container image. `scripts/image` builds it. Quote a tag such as "1.10", which YAML would read as 1.1.
 image: {repository: ferrovia, tag: "", pullPolicy: IfNotPresent}
+
+# Secrets for a private registry: [{name: registry}]
+imagePullSecrets: []
 
 # The pods that serve requests.
 replicas: 2
@@ -63,22 +68,112 @@ ingressClass: {name: ferrovia, isDefault: false}
 # Redirects HTTP to HTTPS, on port 443 of the Service.
 redirectToHttps: false
 
+# Entry points, by name. Yours are merged into these, and `web: null` removes one:
+#   web: {port: 8000, exposedPort: 80, expose: {default: true}}
+#   websecure: {port: 8443, exposedPort: 443, expose: {default: true}, http: {tls: {enabled: true}}}
+#   traefik: {port: 8080}
+# A port also takes protocol, hostPort, hostIP, nodePort, http3.enabled, and entry point options such as proxyProtocol.
+# ports: {}
+
+# The Service for clients. It also takes enabled, labels, single and additionalServices.
 service:
   type: LoadBalancer
   annotations: {}
   # Local always preserves the client IP address; Cluster does so only with the PROXY protocol.
   externalTrafficPolicy: Local
+  # The client networks that the load balancer admits. Empty admits all.
+  loadBalancerSourceRanges: []
+  # Other fields of the Service, such as loadBalancerIP, loadBalancerClass, externalIPs and ipFamilyPolicy.
+  spec: {}
 
 # Additional options, as flags: `--accessLog=true`. Data nodes do not get those for providers, certificate resolvers,
 # the cluster, the editor and the API token.
 arguments: []
 
-# Environment variables from Secrets, such as DNS provider credentials: {CF_DNS_API_TOKEN: {secret: cloudflare, key: token}}
+# Environment variables, plain or from Secrets: {TZ: UTC, CF_DNS_API_TOKEN: {secret: cloudflare, key: token}}
 environment: {}
 # The same for data nodes, which do not get `environment`.
 dataEnvironment: {}
+# Environment variables as Kubernetes writes them. Data nodes do not get them.
+env: []
+# Secrets and ConfigMaps whose keys become environment variables. Data nodes do not get them.
+envFrom: []
 
 # The container's resources. `limits: null` removes the limit.
 resources:
   requests: {cpu: 100m, memory: 64Mi}
   limits: {memory: 512Mi}
+
+# The workload. It also takes annotations, labels, minReadySeconds, revisionHistoryLimit, lifecycle, dnsPolicy, dnsConfig,
+# hostAliases, hostUsers, runtimeClassName and shareProcessNamespace.
+deployment:
+  # Deployment or DaemonSet.
+  kind: Deployment
+  # A terminating pod accepts requests for 10 s, and finishes them until 10 s before this deadline.
+  terminationGracePeriodSeconds: 60
+  podAnnotations: {}
+  podLabels: {}
+  initContainers: []
+  additionalContainers: []
+  # Volumes of any type, for `additionalVolumeMounts` and the other containers.
+  additionalVolumes: []
+
+# Listens on the node's own addresses, with all ports. Prefer `ports.<name>.hostPort`.
+hostNetwork: false
+
+# By default, a new pod is ready before an old one stops. With host ports, one pod at a time stops first.
+updateStrategy: {}
+
+# Takes enabled, and maxUnavailable or minAvailable. Default: {maxUnavailable: 1}
+podDisruptionBudget: {}
+
+# A HorizontalPodAutoscaler. It needs maxReplicas, and takes minReplicas (default: `replicas`), metrics and behavior.
+autoscaling: {enabled: false}
+
+# Placement, as in a pod's spec.
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+# By default, pods prefer different nodes. A constraint without labelSelector selects the workload's own pods.
+topologySpreadConstraints: []
+
+# Merged into {periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 3}. It requests /ping.
+readinessProbe: {}
+# Merged into {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 3}. It opens a connection.
+livenessProbe: {}
+# Merged into {periodSeconds: 1, failureThreshold: 600}. By default, only clusters have it.
+startupProbe: {}
+
+# Merged into {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}.
+# `runAsUser: null` removes that field.
+# podSecurityContext: {}
+
+# Merged into {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}.
+# securityContext: {}
+
+# An existing account to use instead of the chart's.
+serviceAccount: {name: ""}
+# Annotations of the chart's account, as for a cloud's workload identity.
+serviceAccountAnnotations: {}
+# Creates the roles and their bindings.
+rbac: {enabled: true}
+
+# Secrets and ConfigMaps to mount: [{name: geoip, type: configMap, mountPath: /geoip}]
+volumes: []
+# Mounts of `deployment.additionalVolumes`.
+additionalVolumeMounts: []
+# A PersistentVolumeClaim at /data. A cluster with a store needs none for its certificates.
+persistence: {enabled: false}
+
+metrics:
+  # Serves /metrics on port 9100, with `enabled: true` or one of these.
+  prometheus:
+    service: {enabled: false}
+    serviceMonitor: {enabled: false}
+
+# Labels for the chart's objects and pods.
+commonLabels: {}
+
+# More objects for the release, such as a TLSStore or a Gateway. The chart does not expand templates in them.
+extraObjects: []

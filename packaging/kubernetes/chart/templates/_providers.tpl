@@ -1,7 +1,8 @@
-{{/* The flags of the Kubernetes providers. */}}
+{{/* The flags of the Kubernetes providers. Takes what ferrovia.pod takes. */}}
 {{- define "ferrovia.providerFlags" }}
 {{- $root := . }}
 {{- $names := list }}
+{{- $publishesAddress := and .Values.publishAddress (hasKey .settings.services .Release.Name) }}
 {{- if .Values.providers.ingress }}
 {{- $names = append $names "kubernetesIngress" }}
 {{- if .Values.namespaces }}
@@ -12,7 +13,7 @@
 {{- fail "reportNodeInternalIPs needs to list nodes, which a Role per namespace cannot allow: remove namespaces" }}
 {{- else if .Values.reportNodeInternalIPs }}
 - --providers.kubernetesIngress.reportNodeInternalIPs=true
-{{- else if .Values.publishAddress }}
+{{- else if $publishesAddress }}
 - --providers.kubernetesIngress.ingressEndpoint.publishedService={{ .Release.Namespace }}/{{ .Release.Name }}
 {{- end }}
 {{- end }}
@@ -26,7 +27,7 @@
 {{- if .Values.servicePerGateway }}
 - --providers.kubernetesGateway.servicePerGateway=true
 {{- end }}
-{{- if .Values.publishAddress }}
+{{- if $publishesAddress }}
 - --providers.kubernetesGateway.statusAddress.service.name={{ .Release.Name }}
 - --providers.kubernetesGateway.statusAddress.service.namespace={{ .Release.Namespace }}
 {{- end }}
@@ -39,7 +40,7 @@
 {{- range .Values.namespaces }}
 - --providers.kubernetesIngressNGINX.watchNamespace={{ . }}
 {{- end }}
-{{- if .Values.publishAddress }}
+{{- if $publishesAddress }}
 - --providers.kubernetesIngressNGINX.publishService={{ .Release.Namespace }}/{{ .Release.Name }}
 {{- end }}
 {{- end }}

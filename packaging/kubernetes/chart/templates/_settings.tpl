@@ -1,8 +1,16 @@
+{{/* Returns the settings as JSON. The first template resolves them for all. */}}
+{{- define "ferrovia.settings" }}
+{{- if not .ferroviaSettings }}
+  {{- $_ := set . "ferroviaSettings" (include "ferrovia.resolveSettings" .) }}
+{{- end }}
+{{- .ferroviaSettings }}
+{{- end }}
+
 {{/*
-Resolves the values `auto`, rejects invalid combinations, and returns the result as JSON.
+Checks the values, resolves `auto`, rejects invalid combinations, and returns the result as JSON, with its `warnings`.
 Any section may be missing: `helm upgrade --reuse-values` ignores this chart's defaults.
 */}}
-{{- define "ferrovia.settings" }}
+{{- define "ferrovia.resolveSettings" }}
 {{- $name := .Release.Name }}
 {{- $cluster := .Values.cluster | default dict }}
 {{- $dashboard := .Values.dashboard | default dict }}
@@ -11,11 +19,13 @@ Any section may be missing: `helm upgrade --reuse-values` ignores this chart's d
 
 {{- /* Empty under `helm template`, which can neither keep a generated secret nor recognize an upgrade. */}}
 {{- $accounts := lookup "v1" "ServiceAccount" .Release.Namespace "" }}
+{{- $installed := dict }}
 {{- $installedMode := "" }}
 {{- $storeOwner := "" }}
 {{- range $accounts.items }}
   {{- $mode := dig "metadata" "annotations" "ferrovia/cluster" "" . }}
   {{- if eq .metadata.name $name }}
+    {{- $installed = .metadata }}
     {{- $installedMode = $mode }}
   {{- else if eq $mode "store" }}
     {{- $storeOwner = .metadata.name }}
@@ -65,7 +75,7 @@ Any section may be missing: `helm upgrade --reuse-values` ignores this chart's d
 {{- end }}
 
 {{- $host := $cluster.serviceIP | default (printf "%s-cluster.%s.svc" $name .Release.Namespace) }}
-{{- dict
+{{- $settings := dict
   "isCluster" (not (empty $isCluster))
   "hasStore" (not (empty $hasStore))
   "hasDashboard" (not (empty $hasDashboard))
@@ -75,7 +85,21 @@ Any section may be missing: `helm upgrade --reuse-values` ignores this chart's d
   "clusterSecret" ($cluster.existingSecret | default (print $name "-cluster"))
   "tokenSecret" ($cluster.existingTokenSecret | default (print $name "-data"))
   "dashboardSecret" ($dashboard.existingSecret | default (print $name "-dashboard"))
-  | toJson }}
+  "isOffline" (empty $accounts)
+  "warnings" list }}
+{{- include "ferrovia.resolveValues" (list . $settings) }}
+{{- include "ferrovia.resolveMetrics" (list . $settings) }}
+{{- include "ferrovia.resolvePorts" $settings }}
+{{- include "ferrovia.resolveServices" (list . $settings) }}
+{{- include "ferrovia.resolveDualPorts" (list $settings $installed) }}
+{{- include "ferrovia.resolveWorkloads" (list . $settings) }}
+{{- $admin := $settings.values.ports.traefik }}
+{{- $isAdminPublished := or $settings.values.hostNetwork $admin.hostPort (values $admin.expose | compact) }}
+{{- if and $isAdminPublished (regexMatch `--api\.insecure(=true| |$)` $flags) }}
+  {{- include "ferrovia.warn" (list $settings "ports.traefik is published, and api.insecure serves the API there without a password") }}
+{{- end }}
+{{- $_ := set $settings "account" ($settings.values.serviceAccount.name | default $name) }}
+{{- toJson $settings }}
 {{- end }}
 
 {{/* Takes a value's name, the value, and the meaning of `auto`. Returns "on" or nothing. */}}

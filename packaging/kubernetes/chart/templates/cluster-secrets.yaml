@@ -25,6 +25,7 @@ kind: Secret
 metadata:
   name: {{ $settings.clusterSecret }}
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
   # The store outlives the release, and only this secret decrypts it.
   annotations: {helm.sh/resource-policy: keep}
 data: {{ toJson $data }}
@@ -35,6 +36,7 @@ kind: Secret
 metadata:
   name: {{ $settings.tokenSecret }}
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 data:
   token: {{ required "the cluster's Secret has no token: set cluster.existingTokenSecret" $data.token }}
 {{- end }}

@@ -7,6 +7,7 @@ kind: Service
 metadata:
   name: {{ .Release.Name }}-cluster
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 spec:
   clusterIP: None
   # Without a store, starting pods find each other here.
@@ -15,8 +16,11 @@ spec:
   ports:
     - {name: cluster, port: 4242, targetPort: cluster}
     # A separate control node maps the ports of Gateway listeners to entry points by these.
-    - {name: web, port: 80, targetPort: web}
-    - {name: websecure, port: 443, targetPort: websecure}
+    {{- range dig .Release.Name "ports" list $settings.services }}
+    {{- if and (kindIs "string" .targetPort) (ne (int .port) 4242) }}
+    - {{ pick . "name" "port" "targetPort" "protocol" | toJson }}
+    {{- end }}
+    {{- end }}
 {{- with (.Values.cluster | default dict).serviceIP }}
 ---
 apiVersion: v1
@@ -24,6 +28,7 @@ kind: Service
 metadata:
   name: {{ $.Release.Name }}-control
   namespace: {{ $.Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 spec:
   clusterIP: {{ quote . }}
   # All connections of a data node must reach the same control node.
@@ -32,13 +37,14 @@ spec:
   ports: [{name: cluster, port: 4242, targetPort: cluster}]
 {{- end }}
 {{- end }}
-{{- if $settings.hasStore }}
+{{- if and $settings.hasStore $settings.values.rbac.enabled }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ .Release.Name }}-store
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 rules:
   - apiGroups: [""]
     resources: [configmaps]
@@ -49,9 +55,10 @@ kind: RoleBinding
 metadata:
   name: {{ .Release.Name }}-store
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Release.Name }}-store}
 subjects:
-  - {kind: ServiceAccount, name: {{ .Release.Name }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $settings.account }}, namespace: {{ .Release.Namespace }}}
 {{- end }}
 {{- if $settings.hasDataNodes }}
 ---
@@ -61,5 +68,6 @@ kind: ServiceAccount
 metadata:
   name: {{ .Release.Name }}-data
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 automountServiceAccountToken: false
 {{- end }}

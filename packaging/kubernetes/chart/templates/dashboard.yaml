@@ -5,6 +5,7 @@ kind: Service
 metadata:
   name: {{ .Release.Name }}-dashboard
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 spec:
   selector:
     app.kubernetes.io/name: ferrovia{{ if $settings.hasDataNodes }}-control{{ end }}
@@ -17,6 +18,7 @@ kind: ConfigMap
 metadata:
   name: {{ .Release.Name }}-dashboard
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 data:
   dashboard.yml: |
     http:
@@ -42,6 +44,7 @@ kind: Secret
 metadata:
   name: {{ $settings.dashboardSecret }}
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 data: {{ toJson $data }}
 {{- end }}
 {{- end }}

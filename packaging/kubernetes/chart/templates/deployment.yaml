@@ -1,163 +1,69 @@
 {{- $settings := include "ferrovia.settings" . | fromJson }}
-{{- /* The Service always selects the first Deployment, so adding or removing data nodes is a rolling update. */}}
-{{- $deployments := list (dict "suffix" "" "replicas" .Values.replicas "isData" $settings.hasDataNodes) }}
-{{- if $settings.hasDataNodes }}
-{{- $deployments = append $deployments (dict "suffix" "-control" "replicas" .Values.cluster.controlReplicas "isData" false) }}
+{{- $values := $settings.values }}
+{{- $annotations := $values.deployment.annotations }}
+{{- with $settings.warnings }}
+  {{- /* Argo CD and `helm template` show no install notes. */}}
+  {{- $_ := set $annotations "ferrovia/warnings" (join "\n" .) }}
 {{- end }}
-{{- range $deployment := $deployments }}
-{{- with $ }}
-{{- $isData := $deployment.isData }}
-{{- $labels := printf "app.kubernetes.io/name: ferrovia%s, app.kubernetes.io/instance: %s" $deployment.suffix .Release.Name }}
-{{- $acme := .Values.acme | default dict }}
-{{- /* The Secret and its key, by directory in /etc/ferrovia. */}}
-{{- $volumes := dict }}
+{{- range $settings.workloads }}
+{{- $isDeployment := eq .kind "Deployment" }}
+{{- $role := $settings.isCluster | ternary (dict "ferrovia/role" (ternary "data" "control" .isData)) dict }}
 ---
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ .kind }}
 metadata:
-  name: {{ .Release.Name }}{{ $deployment.suffix }}
-  namespace: {{ .Release.Namespace }}
-  labels: { {{- $labels -}} }
+  name: {{ .name }}
+  namespace: {{ $.Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings $values.deployment.labels .selector) }}
+  {{- with $annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
-  replicas: {{ $deployment.replicas }}
+  {{- if and $isDeployment (not .isAutoscaled) }}
+  replicas: {{ .replicas }}
+  {{- end }}
   selector:
-    matchLabels: { {{- $labels -}} }
-  strategy:
-    rollingUpdate: {maxUnavailable: 0}
+    matchLabels: {{- toYaml .selector | nindent 6 }}
+  {{ $isDeployment | ternary "strategy" "updateStrategy" }}: {{- toYaml .strategy | nindent 4 }}
+  {{- with pick $values.deployment "minReadySeconds" "revisionHistoryLimit" }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
   template:
     metadata:
-      labels: { {{- $labels }}{{ if $settings.isCluster }}, ferrovia/role: {{ ternary "data" "control" $isData }}{{ end -}} }
-    spec:
-      {{- if $isData }}
-      serviceAccountName: {{ .Release.Name }}-data
-      automountServiceAccountToken: false
-      {{- else }}
-      serviceAccountName: {{ .Release.Name }}
+      {{- include "ferrovia.labels" (list $settings $values.deployment.podLabels .selector $role) | replace "\n" "\n    " }}
+      {{- with $values.deployment.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      # Must be longer than the sum of the two graceful shutdown timeouts below.
-      terminationGracePeriodSeconds: 60
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: { {{- $labels -}} }
-          {{- if semverCompare ">=1.27-0" .Capabilities.KubeVersion.Version }}
-          # If the old pods counted, a rollout could put all new ones on one machine.
-          matchLabelKeys: [pod-template-hash]
-          {{- end }}
-      containers:
-        - name: ferrovia
-          {{- /* Without toJson, the number 20260101 would print as 2.0260101e+07. */}}
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args:
-            - --entryPoints.web.address=:8000
-            - --entryPoints.websecure.address=:8443
-            - --entryPoints.websecure.http.tls=true
-            {{- if .Values.redirectToHttps }}
-            # The Service port, not the container port.
-            - --entryPoints.web.http.redirections.entryPoint.to=:443
-            {{- end }}
-            - --entryPoints.traefik.address=:8080
-            # New requests keep arriving until every node knows that this pod is terminating.
-            - --entryPoints.web.transport.lifeCycle.requestAcceptGraceTimeout=10s
-            - --entryPoints.web.transport.lifeCycle.graceTimeOut=40s
-            - --entryPoints.websecure.transport.lifeCycle.requestAcceptGraceTimeout=10s
-            - --entryPoints.websecure.transport.lifeCycle.graceTimeOut=40s
-            - --ping=true
-            - --api.dashboard=true
-            {{- if $isData }}
-            {{- $_ := set $volumes "cluster" (list $settings.tokenSecret "token") }}
-            - --cluster.role=data
-            - --cluster.peers={{ $settings.controlAddress }}
-            - --cluster.secretFile=/etc/ferrovia/cluster/token
-            {{- else }}
-            {{- include "ferrovia.providerFlags" . | trim | nindent 12 }}
-            {{- if $settings.isCluster }}
-            {{- $_ := set $volumes "cluster" (list $settings.clusterSecret "secret") }}
-            - --cluster.secretFile=/etc/ferrovia/cluster/secret
-            {{- if $settings.hasStore }}
-            - --cluster.store=kubernetes
-            - --cluster.requireStore=true
-            {{- else }}
-            - --cluster.peers={{ $settings.controlAddress }}
-            {{- end }}
-            {{- end }}
-            {{- if $settings.hasDashboard }}
-            {{- $_ := set $volumes "dashboard" (list $settings.dashboardSecret "users") }}
-            - --providers.file.directory=/etc/ferrovia/routes
-            {{- end }}
-            {{- if $acme.email }}
-            - --certificatesResolvers.acme.acme.email={{ $acme.email }}
-            - --certificatesResolvers.acme.acme.storage=/var/lib/ferrovia/acme.json
-            - --certificatesResolvers.acme.acme.keyType=EC256
-            - --certificatesResolvers.acme.acme.httpChallenge.entryPoint=web
-            {{- with $acme.caServer }}
-            - --certificatesResolvers.acme.acme.caServer={{ . }}
-            {{- end }}
-            {{- with $acme.caSecret }}
-            {{- $_ := set $volumes "acme" (list . "ca.crt") }}
-            - --certificatesResolvers.acme.acme.caCertificates=/etc/ferrovia/acme/ca.crt
-            {{- end }}
-            {{- end }}
-            {{- end }}
-            {{- range $isData | ternary $settings.dataArguments .Values.arguments }}
-            - {{ . | quote }}
-            {{- end }}
-          {{- with $isData | ternary .Values.dataEnvironment .Values.environment }}
-          env:
-            {{- range $name, $from := . }}
-            - name: {{ $name }}
-              valueFrom: {secretKeyRef: {name: {{ $from.secret }}, key: {{ $from.key }}}}
-            {{- end }}
-          {{- end }}
-          ports:
-            - {name: web, containerPort: 8000}
-            - {name: websecure, containerPort: 8443}
-            - {name: traefik, containerPort: 8080}
-            {{- if and $settings.isCluster (not $isData) }}
-            - {name: cluster, containerPort: 4242}
-            {{- end }}
-          # /ping returns 503 until the routes are loaded, and as soon as the pod is terminating.
-          readinessProbe: {httpGet: {path: /ping, port: traefik}, periodSeconds: 5, failureThreshold: 1}
-          livenessProbe: {tcpSocket: {port: traefik}, periodSeconds: 10, failureThreshold: 3}
-          {{- if $settings.isCluster }}
-          # A new node opens no port until it has reached the store or a control node.
-          startupProbe: {tcpSocket: {port: traefik}, periodSeconds: 1, failureThreshold: 600}
-          {{- end }}
-          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-          resources:
-            {{- .Values.resources | default dict | toYaml | nindent 12 }}
-          {{- $hasRoutes := hasKey $volumes "dashboard" }}
-          volumeMounts:
-            - {name: tmp, mountPath: /tmp}
-            - {name: state, mountPath: /var/lib/ferrovia}
-            {{- range $name, $_ := $volumes }}
-            - {name: {{ $name }}, mountPath: /etc/ferrovia/{{ $name }}, readOnly: true}
-            {{- end }}
-            {{- if $hasRoutes }}
-            - {name: routes, mountPath: /etc/ferrovia/routes, readOnly: true}
-            {{- end }}
-      volumes:
-        - {name: tmp, emptyDir: {}}
-        - {name: state, emptyDir: {}}
-        {{- range $name, $from := $volumes }}
-        - {name: {{ $name }}, secret: {secretName: {{ first $from | quote }}, items: [{key: {{ last $from }}, path: {{ last $from }}}]}}
-        {{- end }}
-        {{- if $hasRoutes }}
-        - {name: routes, configMap: {name: {{ .Release.Name }}-dashboard}}
-        {{- end }}
+    spec:
+      {{- $context := dict "Values" $.Values "Release" $.Release "Chart" $.Chart "Capabilities" $.Capabilities
+        "settings" $settings "workload" . "secrets" dict }}
+      {{- include "ferrovia.pod" $context | trim | nindent 6 }}
+{{- /* A drain does not evict the pods of a DaemonSet. */}}
+{{- if and $isDeployment $values.podDisruptionBudget.enabled }}
+{{- $budget := empty .suffix | ternary $values.podDisruptionBudget dict }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}{{ $deployment.suffix }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ .name }}
+  namespace: {{ $.Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 spec:
-  maxUnavailable: 1
+  {{ coalesce (pick $budget "maxUnavailable") (pick $budget "minAvailable") (dict "maxUnavailable" 1) | toYaml }}
   selector:
-    matchLabels: { {{- $labels -}} }
+    matchLabels: {{- toYaml .selector | nindent 6 }}
+{{- end }}
+{{- if .isAutoscaled }}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata:
+  name: {{ .name }}
+  namespace: {{ $.Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ .name }}}
+  minReplicas: {{ $values.autoscaling.minReplicas | default (min .replicas $values.autoscaling.maxReplicas | max 1) }}
+  {{- include "ferrovia.fields" (pick $values.autoscaling "maxReplicas" "metrics" "behavior") | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -1,13 +1,22 @@
+{{- $settings := include "ferrovia.settings" . | fromJson }}
+{{- $annotations := $settings.values.serviceAccountAnnotations }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ .Release.Name }}
   namespace: {{ .Release.Namespace }}
-  {{- $settings := include "ferrovia.settings" . | fromJson }}
+  {{- include "ferrovia.labels" (list $settings) }}
   {{- if $settings.isCluster }}
-  # Upgrades read this, to keep what `auto` has chosen.
-  annotations: {ferrovia/cluster: {{ ternary "store" "peers" $settings.hasStore }}}
+  {{- /* Upgrades read this, to keep what `auto` has chosen. So the account exists even if the pods use another. */}}
+  {{- $_ := set $annotations "ferrovia/cluster" (ternary "store" "peers" $settings.hasStore) }}
   {{- end }}
+  {{- with $settings.dualPorts }}
+  {{- $_ := set $annotations "ferrovia/dual-ports" . }}
+  {{- end }}
+  {{- with $annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+{{- if $settings.values.rbac.enabled }}
 {{- $root := . }}
 {{- $namespaces := .Values.namespaces }}
 {{- $kind := "Role" }}
@@ -21,6 +30,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}
 metadata:
   name: {{ $root.Release.Name }}
+  {{- include "ferrovia.labels" (list $settings) }}
   {{- if . }}
   namespace: {{ . }}
   {{- end }}
@@ -94,12 +104,13 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}Binding
 metadata:
   name: {{ $root.Release.Name }}
+  {{- include "ferrovia.labels" (list $settings) }}
   {{- if . }}
   namespace: {{ . }}
   {{- end }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ $root.Release.Name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ $root.Release.Name }}, namespace: {{ $root.Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $settings.account }}, namespace: {{ $root.Release.Namespace }}}
 {{- end }}
 {{- if and .Values.providers.gateway .Values.servicePerGateway }}
 ---
@@ -109,6 +120,7 @@ kind: Role
 metadata:
   name: {{ .Release.Name }}-pods
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -119,9 +131,10 @@ kind: RoleBinding
 metadata:
   name: {{ .Release.Name }}-pods
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Release.Name }}-pods}
 subjects:
-  - {kind: ServiceAccount, name: {{ .Release.Name }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $settings.account }}, namespace: {{ .Release.Namespace }}}
 {{- end }}
 {{- if and .Values.publishAddress .Values.namespaces (not (has .Release.Namespace .Values.namespaces)) }}
 ---
@@ -131,6 +144,7 @@ kind: Role
 metadata:
   name: {{ .Release.Name }}
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 rules:
   - apiGroups: [""]
     resources: [services]
@@ -144,7 +158,9 @@ kind: RoleBinding
 metadata:
   name: {{ .Release.Name }}
   namespace: {{ .Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings) }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Release.Name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ .Release.Name }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $settings.account }}, namespace: {{ .Release.Namespace }}}
+{{- end }}
 {{- end }}

@@ -1,41 +1,23 @@
+{{- $settings := include "ferrovia.settings" . | fromJson }}
+{{- range $name, $service := $settings.services }}
+---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
-  namespace: {{ .Release.Namespace }}
-  {{- if .Values.service.annotations }}
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace }}
+  {{- include "ferrovia.labels" (list $settings .labels) }}
+  {{- with .annotations }}
   annotations:
-    {{- range $name, $value := .Values.service.annotations }}
-    {{ $name }}: {{ $value | quote }}
+    {{- range $key, $value := . }}
+    {{ quote $key }}: {{ include "ferrovia.text" $value | quote }}
     {{- end }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
-  {{- if ne .Values.service.type "ClusterIP" }}
-  externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
-  {{- end }}
-  selector: {app.kubernetes.io/name: ferrovia, app.kubernetes.io/instance: {{ .Release.Name }}}
+  {{- toYaml .spec | nindent 2 }}
+  selector: {app.kubernetes.io/name: ferrovia, app.kubernetes.io/instance: {{ $.Release.Name }}}
   ports:
-    - {name: web, port: 80, targetPort: web}
-    - {name: websecure, port: 443, targetPort: websecure}
-{{- if .Values.providers.ingress }}
-{{- if not .Values.namespaces }}
----
-apiVersion: networking.k8s.io/v1
-kind: IngressClass
-metadata:
-  name: {{ .Values.ingressClass.name }}
-  annotations: {ingressclass.kubernetes.io/is-default-class: "{{ .Values.ingressClass.isDefault }}"}
-spec:
-  controller: traefik.io/ingress-controller
-{{- end }}
-{{- end }}
-{{- if .Values.providers.gateway }}
----
-apiVersion: gateway.networking.k8s.io/v1
-kind: GatewayClass
-metadata:
-  name: {{ .Release.Name }}
-spec:
-  controllerName: traefik.io/gateway-controller
+    {{- range .ports }}
+    - {{ include "ferrovia.fields" . | indent 6 | trim }}
+    {{- end }}
 {{- end }}

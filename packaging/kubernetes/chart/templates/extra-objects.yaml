@@ -1,0 +1,4 @@
+{{- range (include "ferrovia.settings" . | fromJson).values.extraObjects }}
+---
+{{ toYaml . }}
+{{- end }}
