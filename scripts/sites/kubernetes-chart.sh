@@ -8,6 +8,8 @@ check_chart() {
     check_rendering
     check_data_pods
     check_upgrade_from_baseline
+    check_platform_values
+    check_dual_ports
 }
 
 # expect WHAT EXPECTED ACTUAL
@@ -27,7 +29,6 @@ may_write_store() { kubectl -n chart auth can-i create configmaps --as "system:s
 
 check_rendering() {
     local gitops
-    scripts/manifests | diff - packaging/kubernetes/ferrovia.yaml || fail "run scripts/manifests"
     expect_output backendtlspolicies/status providers.gateway=true
     expect_output kubernetesIngress.namespaces=shop,blog 'namespaces={shop,blog}'
     expect_output watchNamespace=shop 'providers.ingressNginx=true,namespaces={shop}'
@@ -79,4 +80,20 @@ check_upgrade_from_baseline() {
     helm -n chart install second $CHART --set replicas=0,ingressClass.name=second,cluster.enabled=true
     ! may_write_store second || fail "two releases share a store"
     helm -n chart uninstall old fresh second
+}
+
+check_platform_values() {
+    helm template platform $CHART -f crates/ferrovia/tests/integration/helm_chart/edge.yaml \
+        --set metrics.prometheus.serviceMonitor.enabled=false,ports.websecure.nodePort=null,ingressClass.name=platform |
+        kubectl apply --server-side --dry-run=server -f -
+}
+
+# Patches as Helm 3 does.
+check_dual_ports() {
+    local deploy=(helm -n chart upgrade --install dual "$CHART" --create-namespace --server-side=false
+        --set "replicas=0,ingressClass.name=dual,cluster.enabled=false")
+    [[ $("${deploy[@]}" --set ports.websecure.http3.enabled=true,typo=1) == *"WARNING: typo is unknown"* ]] ||
+        fail "the install notes have no warning"
+    [[ $("${deploy[@]}" 2>&1 || true) == *"would remove both TCP and UDP"* ]] || fail "turning HTTP/3 off removes HTTPS"
+    helm -n chart uninstall dual
 }

@@ -38,6 +38,7 @@ mod explain;
 mod floating_ip;
 mod gateway_tenant_isolation;
 mod grace_timeout;
+mod helm_chart;
 mod http3;
 mod idle_usage;
 mod import;
