@@ -53,6 +53,7 @@ resources: {requests: object legacy, limits: object legacy, claims: any}
 
 ports:
   "*":
+    enabled: boolean restricts
     port: port
     exposedPort: port
     targetPort: any

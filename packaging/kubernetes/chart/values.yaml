@@ -68,7 +68,7 @@ ingressClass: {name: ferrovia, isDefault: false}
 # Redirects HTTP to HTTPS, on port 443 of the Service.
 redirectToHttps: false
 
-# Entry points, by name. Yours are merged into these, and `web: null` removes one:
+# Entry points, by name. Yours are merged into these, and `web: {enabled: false}` removes one:
 #   web: {port: 8000, exposedPort: 80, expose: {default: true}}
 #   websecure: {port: 8443, exposedPort: 443, expose: {default: true}, http: {tls: {enabled: true}}}
 #   traefik: {port: 8080}
@@ -146,7 +146,7 @@ livenessProbe: {}
 startupProbe: {}
 
 # Merged into {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}.
-# `runAsUser: null` removes that field.
+# `runAsUser: ""` removes that field.
 # podSecurityContext: {}
 
 # Merged into {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}.

@@ -7,7 +7,7 @@
 {{- $name := $prometheus.entryPoint | default "metrics" }}
 {{- $isImplied := or $prometheus.service.enabled $monitor.enabled (hasKey $ports "metrics") (omit $prometheus "service" "serviceMonitor") }}
 {{- $isEnabled := dig "enabled" $isImplied $prometheus }}
-{{- if or (hasKey $ports "metrics") (and $isEnabled (eq $name "metrics")) }}
+{{- if or (hasKey $ports "metrics") (and $isEnabled (eq $name "metrics") (not $settings.isMetricsPortRemoved)) }}
   {{- include "ferrovia.merge" (list $ports (dict "metrics" (dict "port" (dig "metrics" "port" 9100 $ports)))) }}
 {{- end }}
 {{- if not $isEnabled }}

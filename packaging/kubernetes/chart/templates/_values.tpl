@@ -40,15 +40,29 @@ metrics: {prometheus: {service: {}, serviceMonitor: {apiVersion: monitoring.core
 {{- include "ferrovia.check" $checked }}
 {{- $values := include "ferrovia.defaults" . | fromYaml }}
 {{- include "ferrovia.merge" (list $values $checked.result) }}
-{{- range $section := list "ports" "securityContext" "podSecurityContext" }}
-  {{- range $key, $value := get $checked.result $section | default dict }}
-    {{- if not (kindIs "invalid" $value) }}
-    {{- else if eq $key "traefik" }}
-      {{- include "ferrovia.warn" (list $settings "ports.traefik stays, because the probes need it") }}
-    {{- else }}
+
+{{- /* Helm can lose a null, in a subchart or with --reuse-values. So each removal has another spelling. */}}
+{{- range $name, $port := $checked.result.ports }}
+  {{- $isNull := kindIs "invalid" $port }}
+  {{- if and (not $isNull) (dig $name "enabled" true $values.ports) }}
+  {{- else if eq $name "traefik" }}
+    {{- include "ferrovia.warn" (list $settings "ports.traefik stays, because the probes need it") }}
+  {{- else if hasKey $values.ports $name }}
+    {{- $_ := unset $values.ports $name }}
+    {{- if $isNull }}
+      {{- include "ferrovia.warn" (list $settings (printf "ports.%s is removed, but Helm can lose a null and open it again: set its enabled to false" $name)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- range $section, $fields := pick $given "securityContext" "podSecurityContext" }}
+  {{- range $key, $value := kindIs "map" $fields | ternary $fields dict }}
+    {{- if has (toJson $value) (list "null" "\"\"") }}
       {{- $_ := unset (get $values $section) $key }}
     {{- end }}
   {{- end }}
+{{- end }}
+{{- if and (hasKey ($checked.result.ports | default dict) "metrics") (not (hasKey $values.ports "metrics")) }}
+  {{- $_ := set $settings "isMetricsPortRemoved" true }}
 {{- end }}
 {{- $_ := set $settings "values" $values }}
 {{- end }}

@@ -18,7 +18,7 @@ tolerations: [{key: edge, operator: Exists}]
 environment: {TZ: UTC, TOKEN: {secret: credentials, key: token}}
 env: [{name: LIMIT, value: 20000000}]
 envFrom: [{secretRef: {name: credentials}}]
-podSecurityContext: {runAsUser: null}
+podSecurityContext: {runAsUser: ""}
 securityContext: {readOnlyRootFilesystem: false}
 livenessProbe: {httpGet: {path: "/ping?condition=serving"}}
 serviceAccountAnnotations: {example.org/role: dns}

@@ -113,7 +113,7 @@ class Manifests(unittest.TestCase):
         self.assertEqual(release.spec("HorizontalPodAutoscaler/edge")["minReplicas"], 3)
 
     def test_udp_can_have_its_own_service(self):
-        release = Release("{service: {single: false}, ports: {web: null, websecure: {http3: true}}}")
+        release = Release("{service: {single: false}, ports: {web: {enabled: false}, websecure: {http3: true}}}")
         self.assertEqual((release.ports("edge"), release.ports("edge-udp")), (["443/TCP"], ["443/UDP"]))
 
     def test_reused_values_get_the_same_defaults(self):
@@ -194,10 +194,11 @@ class Mistakes(unittest.TestCase):
     def test_unprotected_ports_warn(self):
         release = Release("""
             arguments: [--api.insecure]
-            ports: {traefik: {expose: true}}
+            ports: {traefik: {expose: true}, web: null}
             service: {type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}
         """)
         self.assertEqual(release.warnings, [
+            "ports.web is removed, but Helm can lose a null and open it again: set its enabled to false",
             "service.loadBalancerSourceRanges is ignored: it needs the type LoadBalancer",
             "ports.traefik is published, and api.insecure serves the API there without a password",
         ])
