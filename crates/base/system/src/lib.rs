@@ -28,8 +28,8 @@ pub use datagrams::{
 };
 pub use memory_meter::{MemoryMeter, MemoryReading};
 pub use own::files::{
-    HAS_FILE_EVENTS, OPEN_FOR_STAT, has_exact_name, is_mount_point, open_beneath, open_file_path,
-    read_from_page_cache,
+    HAS_FILE_EVENTS, OPEN_FOR_STAT, has_exact_name, is_memory_backed, is_mount_point, open_beneath,
+    open_file_path, read_from_page_cache,
 };
 pub use own::packets::{HAS_PACKET_STEERING, steer_packets};
 pub use own::processes::{

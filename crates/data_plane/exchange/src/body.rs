@@ -39,6 +39,11 @@ pub trait BodyStream {
         None
     }
 
+    /// Returns a copy of the remaining body, if all of it is buffered.
+    fn try_clone(&self) -> Option<Body> {
+        None
+    }
+
     /// Hints that the consumer can pass on `size` bytes at once, so the next read may be that large.
     /// Wrapping streams that hold no data should delegate this.
     fn hint_read_size(&mut self, _size: usize) {}
@@ -128,13 +133,20 @@ impl Body {
         std::mem::take(self)
     }
 
-    /// Clones a buffered body. A streaming body yields an empty one.
+    /// Clones a body that is buffered, in memory or in a file.
+    #[inline]
+    pub fn try_clone(&self) -> Option<Self> {
+        match self {
+            Self::Empty => Some(Self::Empty),
+            Self::Full(bytes) => Some(Self::Full(bytes.clone())),
+            Self::Stream(stream) => stream.try_clone(),
+        }
+    }
+
+    /// Clones a buffered body. Any other yields an empty one.
     #[must_use]
     pub fn clone_buffered(&self) -> Self {
-        match self {
-            Self::Full(bytes) => Self::Full(bytes.clone()),
-            Self::Empty | Self::Stream(_) => Self::Empty,
-        }
+        self.try_clone().unwrap_or_default()
     }
 
     /// Returns the next frame, or `None` at the end.

@@ -10,7 +10,10 @@ use bytes::Bytes;
 use exchange::{Body, BodyError, BodyFrame, BodyStream, BufferOutcome};
 use tokio::time::{Sleep, sleep};
 
-use super::{MemoryPool, PooledBuffer, SpoolError, SpoolLimits, SpooledBody, spool};
+use super::{
+    MemoryPool, PooledBuffer, SpoolError, SpoolLimits, SpoolPurpose, SpoolWriter, SpooledBody,
+    spool,
+};
 
 /// Reads up to `limit` bytes of a body. Returns them and the complete body from its first byte.
 /// Data that does not fit in memory goes to a temporary file.
@@ -74,6 +77,48 @@ pub async fn buffer_pooled(
         }
     }
     Ok(BufferOutcome::Whole(buffer.into_bytes()))
+}
+
+/// Whether [`buffer_for_replay`] has buffered a body. Otherwise it can be sent once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplayOutcome {
+    Buffered,
+    TooLarge,
+    /// Neither the memory nor the disk has room.
+    NoRoom,
+}
+
+/// Buffers a body of up to `limit` bytes, so that [`Body::clone_buffered`] copies it. That drops its
+/// trailers. Any other body stays intact.
+pub async fn buffer_for_replay(body: &mut Body, limit: u64) -> Result<ReplayOutcome, BodyError> {
+    let length = body.length();
+    match length {
+        Some(length) if length > limit => return Ok(ReplayOutcome::TooLarge),
+        Some(_) if body.try_clone().is_some() => return Ok(ReplayOutcome::Buffered),
+        _ => {}
+    }
+    let limits = SpoolLimits {
+        memory_bytes_max: limit,
+        bytes_max: Some(limit),
+        purpose: SpoolPurpose::Replayed,
+    };
+    let mut writer = SpoolWriter::new(limits, length);
+    let outcome = match writer.read_from(body).await {
+        Ok(()) => ReplayOutcome::Buffered,
+        Err(SpoolError::TooLarge) => ReplayOutcome::TooLarge,
+        Err(SpoolError::NoRoom | SpoolError::Disk(_)) => ReplayOutcome::NoRoom,
+        Err(SpoolError::Body(error)) => return Err(error),
+    };
+    let start = writer.finish().without_trailers().replay();
+    *body = match outcome {
+        ReplayOutcome::Buffered => start,
+        ReplayOutcome::TooLarge | ReplayOutcome::NoRoom => Body::Stream(Box::new(ChainedBody {
+            buffered_parts: [start, Body::Empty],
+            body: body.take(),
+            remaining_length: length,
+        })),
+    };
+    Ok(outcome)
 }
 
 /// Prepends the bytes already read to the rest of a body.

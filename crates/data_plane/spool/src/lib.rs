@@ -4,7 +4,7 @@
 //! File I/O runs on tokio's blocking threads, so a slow disk does not block other requests. The
 //! total size of all files is bounded.
 //!
-//! Start at [`SpooledBody`].
+//! Start at [`SpooledBody`], which `writer.rs` fills.
 //!
 //! - Requests: `upload.rs`, `body_prefix.rs`
 //! - Responses: `read_ahead.rs`, `page.rs`
@@ -18,8 +18,10 @@ mod page;
 mod read_ahead;
 mod temp_file;
 mod upload;
+mod writer;
 
 use std::any::Any;
+use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -27,20 +29,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
 use header_list::HeaderList;
 use tokio::task::JoinHandle;
 
 pub use self::body_prefix::{
-    buffer_pooled, prepend_bytes, read_body_prefix, read_body_prefix_timeout,
+    ReplayOutcome, buffer_for_replay, buffer_pooled, prepend_bytes, read_body_prefix,
+    read_body_prefix_timeout,
 };
 pub use self::disk_queue::DiskQueue;
-pub use self::memory_pool::{MemoryPool, PooledBuffer};
+pub use self::memory_pool::{MemoryPool, PoolReservation, PooledBuffer};
 pub use self::page::PageSpool;
 pub use self::read_ahead::read_ahead;
 use self::temp_file::{DiskQuota, SpoolFile, append};
 pub use self::upload::spool_upload;
+use self::writer::SpoolWriter;
 
 /// Memory and total size limits for a spooled body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +58,10 @@ pub struct SpoolLimits {
 /// Selects the limits that a body shares with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SpoolPurpose {
+    Buffered,
+    /// The operator has raised the memory per body, so the shared pool does not apply.
     Configured,
+    Replayed,
     Inspected,
     Upload,
 }
@@ -64,18 +71,22 @@ enum SpoolPurpose {
 pub enum SpoolError {
     #[error("the body exceeds the size limit")]
     TooLarge,
-    #[error("the total size limit for temporary files is reached")]
+    #[error("the limit on memory or temporary files is reached")]
     NoRoom,
     #[error(transparent)]
     Body(BodyError),
     #[error("temporary file: {0}")]
-    Disk(io::Error),
+    Disk(#[from] io::Error),
 }
 
 /// A fully read body that can be replayed any number of times.
+#[derive(Clone, Default)]
 pub struct SpooledBody {
     in_memory_prefix: Bytes,
     file: Option<Arc<SpoolFile>>,
+    file_length: u64,
+    /// The chunks after the file, which it did not take.
+    overflow_chunks: VecDeque<Bytes>,
     length: u64,
     trailers: Option<HeaderList>,
 }
@@ -84,13 +95,6 @@ pub struct SpooledBody {
 const MEMORY_BYTES_DEFAULT: u64 = 1 << 20;
 /// Bytes per file read or write.
 const CHUNK_BYTES: usize = 64 << 10;
-
-/// Memory for all bodies that middlewares inspect. Beyond it, they go to files early.
-static INSPECTION_POOL: MemoryPool = MemoryPool::new(16 << 20);
-/// The other bodies have only the limit that their middleware configures.
-static UNLIMITED_POOL: MemoryPool = MemoryPool::new(usize::MAX);
-/// The files of all bodies that middlewares buffer or inspect.
-static MIDDLEWARE_DISK_QUOTA: DiskQuota = DiskQuota::new(8 << 30, 0);
 
 impl SpoolLimits {
     /// Creates limits from the settings. Zero means the default for `memory` and no limit for
@@ -106,7 +110,9 @@ impl SpoolLimits {
         let bytes_max = (total > 0).then_some(total);
         let memory = if memory == 0 { MEMORY_BYTES_DEFAULT } else { memory };
         let memory_bytes_max = memory.min(bytes_max.unwrap_or(memory));
-        Ok(Self { memory_bytes_max, bytes_max, purpose: SpoolPurpose::Configured })
+        let is_raised = memory > MEMORY_BYTES_DEFAULT;
+        let purpose = if is_raised { SpoolPurpose::Configured } else { SpoolPurpose::Buffered };
+        Ok(Self { memory_bytes_max, bytes_max, purpose })
     }
 
     /// Changes the maximum size of a body.
@@ -120,48 +126,17 @@ impl SpoolLimits {
 
 /// Reads a body to its end.
 pub async fn spool(mut body: Body, limits: SpoolLimits) -> Result<SpooledBody, SpoolError> {
-    let is_over = |length| limits.bytes_max.is_some_and(|max| length > max);
     if let Body::Full(bytes) = &body
         && bytes.len() as u64 <= limits.memory_bytes_max
     {
         return Ok(SpooledBody::from_bytes(bytes.clone(), None));
     }
-    if body.length().is_some_and(is_over) {
+    if body.length().is_some_and(|length| limits.is_exceeded_by(length)) {
         return Err(SpoolError::TooLarge);
     }
-    let (pool, quota) = match limits.purpose {
-        SpoolPurpose::Configured => (&UNLIMITED_POOL, &MIDDLEWARE_DISK_QUOTA),
-        SpoolPurpose::Inspected => (&INSPECTION_POOL, &MIDDLEWARE_DISK_QUOTA),
-        SpoolPurpose::Upload => (&upload::MEMORY_POOL, &upload::DISK_QUOTA),
-    };
-    let memory_bytes_max = limits.memory_bytes_max.min(body.length().unwrap_or(u64::MAX));
-    let mut memory =
-        PooledBuffer::new(pool, usize::try_from(memory_bytes_max).unwrap_or(usize::MAX));
-    let mut file: Option<Arc<SpoolFile>> = None;
-    let mut pending = BytesMut::new();
-    let mut length = 0;
-    let mut trailers = None;
-    while let Some(frame) = body.next_frame().await {
-        let data = match frame.map_err(SpoolError::Body)? {
-            BodyFrame::Data(data) => data,
-            BodyFrame::Trailers(fields) => {
-                trailers = Some(fields);
-                break;
-            }
-        };
-        length += data.len() as u64;
-        if is_over(length) {
-            return Err(SpoolError::TooLarge);
-        }
-        pending.extend_from_slice(&data[memory.append(&data)..]);
-        if pending.len() >= CHUNK_BYTES {
-            file = Some(write_chunk(file, quota, std::mem::take(&mut pending).freeze()).await?);
-        }
-    }
-    if !pending.is_empty() {
-        file = Some(write_chunk(file, quota, pending.freeze()).await?);
-    }
-    Ok(SpooledBody { in_memory_prefix: memory.into_bytes(), file, length, trailers })
+    let mut writer = SpoolWriter::new(limits, body.length());
+    writer.read_from(&mut body).await?;
+    Ok(writer.finish())
 }
 
 async fn write_chunk(
@@ -176,7 +151,7 @@ impl SpoolLimits {
     /// Creates limits with the default memory limit and a total of `bytes_max`.
     pub fn with_max_bytes(bytes_max: Option<u64>) -> Self {
         let memory_bytes_max = MEMORY_BYTES_DEFAULT.min(bytes_max.unwrap_or(u64::MAX));
-        Self { memory_bytes_max, bytes_max, purpose: SpoolPurpose::Configured }
+        Self { memory_bytes_max, bytes_max, purpose: SpoolPurpose::Buffered }
     }
 
     /// Creates the limits for a body that a middleware inspects.
@@ -193,7 +168,12 @@ impl SpoolLimits {
 impl SpooledBody {
     /// Wraps a body that is already in memory.
     pub fn from_bytes(in_memory_prefix: Bytes, trailers: Option<HeaderList>) -> Self {
-        Self { length: in_memory_prefix.len() as u64, in_memory_prefix, file: None, trailers }
+        Self {
+            length: in_memory_prefix.len() as u64,
+            in_memory_prefix,
+            trailers,
+            ..Self::default()
+        }
     }
 
     pub fn length(&self) -> u64 {
@@ -213,14 +193,19 @@ impl SpooledBody {
     /// is in memory.
     pub fn read_blocking(&self, bytes_max: usize) -> io::Result<Bytes> {
         let length = usize::try_from(self.length).unwrap_or(usize::MAX).min(bytes_max);
-        let Some(spooled) = self.file.as_ref().filter(|_| length > self.in_memory_prefix.len())
-        else {
-            return Ok(self.in_memory_prefix.slice(..length));
-        };
-        let mut bytes = vec![0; length];
-        let (start, rest) = bytes.split_at_mut(self.in_memory_prefix.len());
-        start.copy_from_slice(&self.in_memory_prefix);
-        spooled.file.read_exact_at(rest, 0)?;
+        let prefix = &self.in_memory_prefix;
+        if length <= prefix.len() {
+            return Ok(prefix.slice(..length));
+        }
+        let mut bytes = Vec::with_capacity(length);
+        bytes.extend_from_slice(prefix);
+        if let Some(spooled) = &self.file {
+            bytes.resize((prefix.len() as u64 + self.file_length).min(length as u64) as usize, 0);
+            spooled.file.read_exact_at(&mut bytes[prefix.len()..], 0)?;
+        }
+        for chunk in &self.overflow_chunks {
+            bytes.extend_from_slice(&chunk[..chunk.len().min(length - bytes.len())]);
+        }
         Ok(bytes.into())
     }
 
@@ -231,32 +216,26 @@ impl SpooledBody {
 
     /// Returns the complete body.
     pub fn replay(&self) -> Body {
-        if self.file.is_none() && self.trailers.is_none() {
+        if self.in_memory_prefix.len() as u64 == self.length && self.trailers.is_none() {
             return Body::Full(self.in_memory_prefix.clone());
         }
         Body::Stream(Box::new(ReplayBody {
-            in_memory_prefix: self.in_memory_prefix.clone(),
-            file: self.file.clone(),
-            offset: 0,
-            remaining: self.length,
+            rest: self.clone(),
+            file_offset: 0,
             read_task: None,
             // Trailers require chunked framing, which has no announced length.
             announces_length: self.trailers.is_none(),
-            trailers: self.trailers.clone(),
         }))
     }
 }
 
 /// A stream that replays a spooled body.
 struct ReplayBody {
-    in_memory_prefix: Bytes,
-    file: Option<Arc<SpoolFile>>,
-    /// Offset in the file.
-    offset: u64,
-    remaining: u64,
+    /// The parts that have not been replayed, and their length.
+    rest: SpooledBody,
+    file_offset: u64,
     read_task: Option<JoinHandle<io::Result<Bytes>>>,
     announces_length: bool,
-    trailers: Option<HeaderList>,
 }
 
 impl BodyStream for ReplayBody {
@@ -264,28 +243,36 @@ impl BodyStream for ReplayBody {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<BodyFrame, BodyError>>> {
-        if !self.in_memory_prefix.is_empty() {
-            let memory = std::mem::take(&mut self.in_memory_prefix);
-            self.remaining -= memory.len() as u64;
-            return Poll::Ready(Some(Ok(BodyFrame::Data(memory))));
-        }
-        let Some(file) = self.file.as_ref().filter(|_| self.remaining > 0) else {
-            return Poll::Ready(self.trailers.take().map(|fields| Ok(BodyFrame::Trailers(fields))));
+        let rest = &mut self.rest;
+        let file_bytes = rest.file_length - self.file_offset;
+        let piece = if !rest.in_memory_prefix.is_empty() {
+            std::mem::take(&mut rest.in_memory_prefix)
+        } else if let Some(file) = rest.file.as_ref().filter(|_| file_bytes > 0) {
+            let reading =
+                self.read_task.get_or_insert_with(|| file.read(self.file_offset, file_bytes));
+            let read = ready!(Pin::new(reading).poll(context));
+            self.read_task = None;
+            let Ok(Ok(piece)) = read else {
+                tracing::error!("failed to read a temporary file");
+                return Poll::Ready(Some(Err(BodyError::Cut)));
+            };
+            self.file_offset += piece.len() as u64;
+            piece
+        } else if let Some(chunk) = rest.overflow_chunks.pop_front() {
+            chunk
+        } else {
+            return Poll::Ready(rest.trailers.take().map(|fields| Ok(BodyFrame::Trailers(fields))));
         };
-        let reading = self.read_task.get_or_insert_with(|| file.read(self.offset, self.remaining));
-        let read = ready!(Pin::new(reading).poll(context));
-        self.read_task = None;
-        let Ok(Ok(piece)) = read else {
-            tracing::error!("failed to read a temporary file");
-            return Poll::Ready(Some(Err(BodyError::Cut)));
-        };
-        self.offset += piece.len() as u64;
-        self.remaining -= piece.len() as u64;
+        rest.length -= piece.len() as u64;
         Poll::Ready(Some(Ok(BodyFrame::Data(piece))))
     }
 
     fn remaining(&self) -> Option<u64> {
-        self.announces_length.then_some(self.remaining)
+        self.announces_length.then_some(self.rest.length)
+    }
+
+    fn try_clone(&self) -> Option<Body> {
+        Some(Body::Stream(Box::new(Self { rest: self.rest.clone(), read_task: None, ..*self })))
     }
 
     fn zero_copy_source(&mut self) -> Option<&mut dyn Any> {
@@ -303,12 +290,12 @@ mod tests {
 
     use super::*;
 
-    fn block_on<T>(future: impl Future<Output = T>) -> T {
+    pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.expect("a runtime").block_on(future)
     }
 
-    async fn read(mut body: Body) -> Vec<u8> {
+    pub(crate) async fn read(mut body: Body) -> Vec<u8> {
         let mut read = Vec::new();
         while let Some(BodyFrame::Data(data)) =
             body.next_frame().await.transpose().expect("a whole body")
@@ -339,7 +326,7 @@ mod tests {
 
     #[test]
     fn a_body_without_room_in_its_pool_stays_intact() {
-        static POOL: MemoryPool = MemoryPool::new(100_000);
+        static POOL: MemoryPool = MemoryPool::new(1, 100_000);
         let text = Bytes::from("0123456789".repeat(10_000));
         let buffer = || {
             let body = prepend_bytes(text.slice(..7), text.slice(7..).into(), Some(100_000));

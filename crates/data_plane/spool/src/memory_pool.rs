@@ -3,11 +3,23 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use util::memory_pressure::{MemoryPressure, pool_bytes};
 
 /// The memory that a set of buffers may use together.
 #[derive(Debug)]
 pub struct MemoryPool {
-    free_bytes: AtomicUsize,
+    used_bytes: AtomicUsize,
+    limit_divisor: u64,
+    bytes_max: usize,
+    /// From this step on, the pool grants nothing.
+    closing_step: MemoryPressure,
+}
+
+/// A part of a pool, which returns on drop.
+#[derive(Debug)]
+pub struct PoolReservation {
+    pool: &'static MemoryPool,
+    bytes: usize,
 }
 
 /// A buffer that grows while its pool has room, and returns the room when its bytes are dropped.
@@ -15,19 +27,69 @@ pub struct MemoryPool {
 pub struct PooledBuffer {
     bytes: Vec<u8>,
     bytes_max: usize,
-    pool: &'static MemoryPool,
-    reserved_bytes: usize,
+    reservation: PoolReservation,
 }
 
 impl MemoryPool {
-    pub const fn new(bytes: usize) -> Self {
-        Self { free_bytes: AtomicUsize::new(bytes) }
+    /// Creates a pool of `1 / limit_divisor` of the memory limit, for users that can do without it.
+    pub const fn new(limit_divisor: u64, bytes_max: usize) -> Self {
+        let closing_step = MemoryPressure::LimitCredit;
+        Self { used_bytes: AtomicUsize::new(0), limit_divisor, bytes_max, closing_step }
+    }
+
+    /// Creates a pool without which requests fail. It may take any memory that is free.
+    pub const fn last_resort(bytes_max: usize) -> Self {
+        Self::new(1, bytes_max).open_until(MemoryPressure::RefuseRequests)
+    }
+
+    #[must_use]
+    pub const fn open_until(self, closing_step: MemoryPressure) -> Self {
+        Self { closing_step, ..self }
+    }
+
+    pub fn try_reserve(&'static self, bytes: usize) -> Option<PoolReservation> {
+        let mut reservation = PoolReservation { pool: self, bytes: 0 };
+        reservation.grow(bytes).then_some(reservation)
+    }
+
+    pub fn is_half_free(&self) -> bool {
+        self.used_bytes.load(Ordering::Relaxed) < self.capacity() / 2
+    }
+
+    fn capacity(&self) -> usize {
+        if self.closing_step.is_reached() {
+            0
+        } else {
+            pool_bytes(self.limit_divisor, self.bytes_max)
+        }
+    }
+}
+
+impl PoolReservation {
+    /// Returns `false` if the pool has no room for `more`.
+    fn grow(&mut self, more: usize) -> bool {
+        let pool = self.pool;
+        let add = |used: usize| used.checked_add(more).filter(|sum| *sum <= pool.capacity());
+        let has_room = more == 0
+            || pool.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
+        if has_room {
+            self.bytes += more;
+        }
+        has_room
+    }
+}
+
+impl Drop for PoolReservation {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            self.pool.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
     }
 }
 
 impl PooledBuffer {
     pub fn new(pool: &'static MemoryPool, bytes_max: usize) -> Self {
-        Self { bytes: Vec::new(), bytes_max, pool, reserved_bytes: 0 }
+        Self { bytes: Vec::new(), bytes_max, reservation: PoolReservation { pool, bytes: 0 } }
     }
 
     /// Appends as much as fits, and returns that number of bytes. After a short count, the buffer
@@ -50,18 +112,10 @@ impl PooledBuffer {
     }
 
     fn grow(&mut self, capacity: usize) -> bool {
-        let more = capacity.saturating_sub(UNPOOLED_BYTES + self.reserved_bytes);
-        let take = |free: usize| free.checked_sub(more);
-        if more > 0
-            && self
-                .pool
-                .free_bytes
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
-                .is_err()
-        {
+        let more = capacity.saturating_sub(UNPOOLED_BYTES + self.reservation.bytes);
+        if !self.reservation.grow(more) {
             return false;
         }
-        self.reserved_bytes += more;
         self.bytes.reserve_exact(capacity - self.bytes.len());
         true
     }
@@ -70,14 +124,6 @@ impl PooledBuffer {
 impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
-    }
-}
-
-impl Drop for PooledBuffer {
-    fn drop(&mut self) {
-        if self.reserved_bytes > 0 {
-            self.pool.free_bytes.fetch_add(self.reserved_bytes, Ordering::Relaxed);
-        }
     }
 }
 
@@ -90,7 +136,7 @@ mod tests {
 
     #[test]
     fn buffers_share_the_pool_until_their_bytes_are_dropped() {
-        static POOL: MemoryPool = MemoryPool::new(UNPOOLED_BYTES);
+        static POOL: MemoryPool = MemoryPool::new(1, UNPOOLED_BYTES);
         let data = vec![7; 2 * UNPOOLED_BYTES];
         let buffer = || PooledBuffer::new(&POOL, usize::MAX);
         let (mut first, mut second) = (buffer(), buffer());
@@ -101,5 +147,12 @@ mod tests {
         assert_eq!(second.append(&data), 0);
         assert_eq!(buffer().append(&data), data.len());
         assert_eq!(PooledBuffer::new(&POOL, 3).append(&data), 3);
+    }
+
+    #[test]
+    fn a_closed_pool_leaves_only_the_unpooled_bytes() {
+        static POOL: MemoryPool = MemoryPool::new(1, usize::MAX).open_until(MemoryPressure::None);
+        assert!(POOL.try_reserve(1).is_none() && !POOL.is_half_free());
+        assert_eq!(PooledBuffer::new(&POOL, usize::MAX).append(&[0; 99_000]), UNPOOLED_BYTES);
     }
 }

@@ -7,7 +7,6 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
-use tokio::sync::Semaphore;
 
 use super::temp_file::{DiskQuota, SpoolFile};
 use super::{CHUNK_BYTES, MemoryPool, PooledBuffer, SpoolError, write_chunk};
@@ -58,7 +57,6 @@ impl PageSpool {
         let next = PooledBuffer::new(&MEMORY_POOL, BUFFER_BYTES);
         let chunk = std::mem::replace(&mut self.buffer, next).into_bytes();
         if self.overflow_chunks.is_empty() {
-            let _permit = WRITE_PERMITS.acquire().await;
             match write_chunk(self.file.clone(), &DISK_QUOTA, chunk.clone()).await {
                 Ok(file) => {
                     self.file = Some(file);
@@ -112,11 +110,9 @@ impl BodyStream for PageBody {
 }
 
 const BUFFER_BYTES: usize = 256 << 10;
-static MEMORY_POOL: MemoryPool = MemoryPool::new(16 << 20);
+static MEMORY_POOL: MemoryPool = MemoryPool::new(128, 16 << 20);
 /// Holds 48 MiB, because an eighth of each buffer is not charged.
-static OVERFLOW_MEMORY: MemoryPool = MemoryPool::new(42 << 20);
+static OVERFLOW_MEMORY: MemoryPool = MemoryPool::last_resort(42 << 20);
 /// Pages leave more space free than uploads.
 static DISK_QUOTA: DiskQuota = DiskQuota::new(8 << 30, 2);
-/// Each write in flight needs a thread, and each thread needs memory.
-static WRITE_PERMITS: Semaphore = Semaphore::const_new(4);
 static WARN_ONCE: Once = Once::new();

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_blocking};
+use util::memory_pressure::MemoryPressure;
 
 use super::{CHUNK_BYTES, SpoolError};
 
@@ -39,7 +41,7 @@ pub(super) fn append(
     quota: &'static DiskQuota,
     chunk: Bytes,
 ) -> JoinHandle<Result<Arc<SpoolFile>, SpoolError>> {
-    spawn_blocking(move || {
+    spawn_file_io(move || {
         let file = match file {
             Some(file) => file,
             None => Arc::new(SpoolFile::create(quota).map_err(SpoolError::Disk)?),
@@ -47,6 +49,17 @@ pub(super) fn append(
         let offset = file.reserve(chunk.len() as u64)?;
         file.file.write_all_at(&chunk, offset).map_err(SpoolError::Disk)?;
         Ok(file)
+    })
+}
+
+/// Runs file I/O on a blocking thread, once it has a permit.
+pub(super) fn spawn_file_io<T: Send + 'static, E: From<io::Error> + Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> JoinHandle<Result<T, E>> {
+    let permits = IO_PERMITS.with(Arc::clone);
+    tokio::spawn(async move {
+        let _permit = permits.acquire().await;
+        spawn_blocking(work).await.map_err(io::Error::other)?
     })
 }
 
@@ -71,7 +84,7 @@ impl SpoolFile {
         remaining: u64,
     ) -> JoinHandle<io::Result<Bytes>> {
         let spooled = Arc::clone(self);
-        spawn_blocking(move || {
+        spawn_file_io(move || {
             let length = usize::try_from(remaining).unwrap_or(usize::MAX).min(CHUNK_BYTES);
             let mut piece = vec![0; length];
             spooled.file.read_exact_at(&mut piece, offset)?;
@@ -97,6 +110,9 @@ impl SpoolFile {
 
     /// Reserves `bytes` more bytes and returns their offset.
     fn reserve(&self, bytes: u64) -> Result<u64, SpoolError> {
+        if MemoryPressure::RefuseRequests.is_reached() && system::is_memory_backed(&self.file) {
+            return Err(SpoolError::NoRoom);
+        }
         self.check_space(bytes).map_err(SpoolError::Disk)?;
         let add = |used: u64| used.checked_add(bytes).filter(|used| *used <= self.quota.bytes_max);
         if self.quota.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
@@ -110,6 +126,11 @@ impl Drop for SpoolFile {
     fn drop(&mut self) {
         self.quota.used_bytes.fetch_sub(*self.length.get_mut(), Ordering::Relaxed);
     }
+}
+
+thread_local! {
+    /// Each operation in flight needs a thread, and each thread needs memory.
+    static IO_PERMITS: Arc<Semaphore> = Arc::new(Semaphore::new(4));
 }
 
 const MARGIN_BYTES_MAX: u64 = 1 << 30;

@@ -3,9 +3,8 @@
 use std::io;
 
 use exchange::Body;
-use tokio::task::spawn_blocking;
 
-use super::temp_file::{DiskQuota, SpoolFile};
+use super::temp_file::{DiskQuota, SpoolFile, spawn_file_io};
 use super::{MemoryPool, ReplayBody, SpoolError, SpoolLimits, SpoolPurpose, spool};
 
 /// Receives a body completely, and returns it with a known length and without trailers. Without a
@@ -32,12 +31,14 @@ pub async fn spool_upload(mut body: Body) -> Result<Body, SpoolError> {
 
 /// Fails if the temporary directory cannot take a file of this length now.
 async fn check_disk(length: u64) -> io::Result<()> {
-    let checked = spawn_blocking(move || SpoolFile::create(&DISK_QUOTA)?.check_space(length));
+    let checked = spawn_file_io(move || SpoolFile::create(&DISK_QUOTA)?.check_space(length));
     checked.await.map_err(io::Error::other)?
 }
 
 const MEMORY_BYTES: usize = 64 << 20;
 /// Memory for all uploads. Beyond it, they go to files early.
-pub(super) static MEMORY_POOL: MemoryPool = MemoryPool::new(MEMORY_BYTES);
+pub(super) static MEMORY_POOL: MemoryPool = MemoryPool::new(64, MEMORY_BYTES);
+/// Memory for the uploads that no file takes.
+pub(super) static OVERFLOW_POOL: MemoryPool = MemoryPool::last_resort(MEMORY_BYTES);
 /// Uploads may have any size, so only the free space limits them.
 pub(super) static DISK_QUOTA: DiskQuota = DiskQuota::new(u64::MAX, 1);

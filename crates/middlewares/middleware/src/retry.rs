@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use exchange::{
-    AsyncMiddleware, Body, BufferOutcome, Exchange, FailureSide, LocalFuture, MiddlewareFlow,
-    Preview, ProxyError, Request, Response, StageState, StatusRanges, ready,
+    AsyncMiddleware, Body, Exchange, FailureSide, LocalFuture, MiddlewareFlow, Preview, ProxyError,
+    Request, Response, StageState, StatusRanges, ready,
 };
 use http::Method;
+use spool::{ReplayOutcome, buffer_for_replay};
 use telemetry::ReasonCode;
 
 use crate::buffering::body_error_status;
@@ -41,7 +41,7 @@ struct Attempts {
 
 enum RetryBody {
     /// The body is fully buffered, so the request can be retried on a status.
-    Whole(Option<Bytes>),
+    Whole(Body),
     /// The body is still in the exchange, so only attempts that sent nothing can be retried.
     InExchange,
 }
@@ -103,21 +103,15 @@ impl Retry {
     }
 
     async fn buffer_body(&self, exchange: &mut Exchange) -> Result<RetryBody, Response> {
-        let body = match exchange.request.body.take() {
-            Body::Empty => return Ok(RetryBody::Whole(None)),
-            body => body,
-        };
+        let body = &mut exchange.request.body;
+        if matches!(body, Body::Empty) {
+            return Ok(RetryBody::Whole(Body::Empty));
+        }
         // Reading the body sends `100 Continue` to the client.
         exchange.request.expects_continue = false;
-        match body.buffer(self.body_bytes_max).await {
-            Ok(BufferOutcome::Whole(bytes)) => {
-                exchange.request.body = Body::Full(bytes.clone());
-                Ok(RetryBody::Whole(Some(bytes)))
-            }
-            Ok(BufferOutcome::TooLarge(body)) => {
-                exchange.request.body = body;
-                Ok(RetryBody::InExchange)
-            }
+        match Box::pin(buffer_for_replay(body, self.body_bytes_max)).await {
+            Ok(ReplayOutcome::Buffered) => Ok(RetryBody::Whole(body.clone_buffered())),
+            Ok(ReplayOutcome::TooLarge | ReplayOutcome::NoRoom) => Ok(RetryBody::InExchange),
             Err(error) => {
                 tracing::debug!(%error, "failed to buffer request body for retries");
                 let status = body_error_status(error);
@@ -222,8 +216,7 @@ impl AsyncMiddleware for Retry {
             return ready(MiddlewareFlow::Continue);
         }
         let body = match &attempts.body {
-            RetryBody::Whole(None) => Body::Empty,
-            RetryBody::Whole(Some(bytes)) => Body::Full(bytes.clone()),
+            RetryBody::Whole(body) => body.clone_buffered(),
             RetryBody::InExchange => exchange.request.body.take(),
         };
         exchange.request = attempts.head.clone_head();

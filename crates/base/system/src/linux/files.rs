@@ -16,6 +16,14 @@ pub const HAS_FILE_EVENTS: bool = true;
 /// Flags for opening a file only to inspect it. It need not be readable.
 pub const OPEN_FOR_STAT: OFlags = OFlags::PATH;
 
+/// Returns `true` if the file is on a tmpfs or ramfs, so that the kernel cannot reclaim its pages.
+pub fn is_memory_backed(file: &File) -> bool {
+    const TMPFS_MAGIC: u32 = 0x0102_1994;
+    const RAMFS_MAGIC: u32 = 0x8584_58f6;
+    rustix::fs::fstatfs(file)
+        .is_ok_and(|stats| matches!(stats.f_type as u32, TMPFS_MAGIC | RAMFS_MAGIC))
+}
+
 /// Returns `true` if the opened file has exactly this name, which is always so: names are
 /// case-sensitive.
 pub fn has_exact_name(_: impl AsFd, _: &str) -> bool {

@@ -53,3 +53,8 @@ pub fn is_mount_point(path: &Path) -> bool {
     let device = |path: &Path| path.symlink_metadata().ok().map(|found| found.dev());
     path.parent().is_some_and(|parent| device(path) != device(parent))
 }
+
+/// Always returns `false`: there is no portable way to tell the type of a file system.
+pub fn is_memory_backed(_: &File) -> bool {
+    false
+}

@@ -6,11 +6,10 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ::exchange::{
-    Body, BufferOutcome, Exchange, FailureSide, ProxyError, Request, Response, status_text,
-};
+use ::exchange::{Body, Exchange, FailureSide, ProxyError, Request, Response, status_text};
 use http::{HeaderValue, StatusCode};
 use routing::{Failover, Mirroring, PickContext, Service, ServiceKind};
+use spool::{ReplayOutcome, buffer_for_replay};
 use telemetry::ReasonCode;
 
 use crate::http::background_requests;
@@ -64,17 +63,24 @@ pub(crate) async fn enter_failover<'s>(
     if failover.fallback_statuses.is_empty() {
         return Ok((&failover.service, None));
     }
-    let replay = match primary_ignores_body(failover) {
-        true => Some(exchange.request.clone_head()),
-        false => buffer_and_clone(&mut exchange.request, failover.body_bytes_max).await?,
+    let request = &mut exchange.request;
+    let outcome = match primary_ignores_body(failover) {
+        true => ReplayOutcome::Buffered,
+        false => buffer_body(request, failover.body_bytes_max).await?,
     };
-    match replay {
-        Some(request) => {
+    match outcome {
+        ReplayOutcome::Buffered => {
+            let request = clone_request(request);
             let kind = Kind::Failover { failover, sticky_cookies: cookies.to_vec() };
             Ok((&failover.service, Some(Interceptor { chain_depth, kind, request })))
         }
-        None if !failover.rejects_oversized_body => Ok((&failover.service, None)),
-        None => {
+        _ if !failover.rejects_oversized_body => Ok((&failover.service, None)),
+        // A body of unknown length may still exceed the limit.
+        ReplayOutcome::NoRoom if request.body.length().is_none() => {
+            Err(failure_response(ReasonCode::MemoryShort))
+        }
+        ReplayOutcome::NoRoom => Ok((&failover.service, None)),
+        ReplayOutcome::TooLarge => {
             let status = StatusCode::PAYLOAD_TOO_LARGE;
             let response = Response::error(status, "Request body too large");
             Err((Box::new(response), ReasonCode::RequestBodyTooLarge))
@@ -102,7 +108,8 @@ pub(crate) async fn enter_mirroring<'s>(
         return Ok((&mirroring.service, None));
     }
     let request = if mirroring.mirrors_body {
-        buffer_and_clone(&mut exchange.request, mirroring.body_bytes_max).await?
+        let outcome = buffer_body(&mut exchange.request, mirroring.body_bytes_max).await?;
+        (outcome == ReplayOutcome::Buffered).then(|| clone_request(&exchange.request))
     } else {
         // Traefik still announces the body and then aborts.
         let mut copy = exchange.request.clone_head();
@@ -117,38 +124,29 @@ pub(crate) async fn enter_mirroring<'s>(
     Ok((&mirroring.service, request.map(|request| Interceptor { chain_depth, kind, request })))
 }
 
-/// Buffers the body and clones the request. Returns `None` if the body is too large; it then keeps
-/// streaming.
-async fn buffer_and_clone(
+async fn buffer_body(
     request: &mut Request,
     limit: u64,
-) -> Result<Option<Request>, (Box<Response>, ReasonCode)> {
-    let mut copy;
-    match request.body.take() {
-        Body::Empty => copy = request.clone_head(),
-        body => {
-            // Reading the body sends `100 Continue`.
-            request.expects_continue = false;
-            match body.buffer(limit).await {
-                Ok(BufferOutcome::Whole(bytes)) => {
-                    copy = request.clone_head();
-                    copy.body = Body::Full(bytes.clone());
-                    request.body = Body::Full(bytes);
-                }
-                Ok(BufferOutcome::TooLarge(body)) => {
-                    request.body = body;
-                    return Ok(None);
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "failed to buffer the request body for replay");
-                    let reason = error.request_failure_reason();
-                    let status = ProxyError::before_sending(reason).status();
-                    return Err((Box::new(Response::error(status, status_text(status))), reason));
-                }
-            }
-        }
+) -> Result<ReplayOutcome, (Box<Response>, ReasonCode)> {
+    if matches!(request.body, Body::Empty) {
+        return Ok(ReplayOutcome::Buffered);
     }
-    Ok(Some(copy))
+    // Reading the body sends `100 Continue`.
+    request.expects_continue = false;
+    // Boxed, so that it does not enlarge every exchange future.
+    Box::pin(buffer_for_replay(&mut request.body, limit)).await.map_err(|error| {
+        tracing::debug!(%error, "failed to buffer the request body for replay");
+        failure_response(error.request_failure_reason())
+    })
+}
+
+fn clone_request(request: &Request) -> Request {
+    Request { body: request.body.clone_buffered(), ..request.clone_head() }
+}
+
+fn failure_response(reason: ReasonCode) -> (Box<Response>, ReasonCode) {
+    let status = ProxyError::before_sending(reason).status();
+    (Box::new(Response::error(status, status_text(status))), reason)
 }
 
 fn healthy_fallback<'s>(worker: &Worker, failover: &'s Failover) -> Option<&'s Arc<Service>> {
@@ -156,8 +154,7 @@ fn healthy_fallback<'s>(worker: &Worker, failover: &'s Failover) -> Option<&'s A
 }
 
 fn unavailable_response() -> (Box<Response>, ReasonCode) {
-    let status = StatusCode::SERVICE_UNAVAILABLE;
-    (Box::new(Response::error(status, status_text(status))), ReasonCode::NoHealthyServer)
+    failure_response(ReasonCode::NoHealthyServer)
 }
 
 impl<'s> Interceptor<'s> {
@@ -200,8 +197,7 @@ impl<'s> Interceptor<'s> {
                 // Traefik: a client disconnect also cancels the mirrored requests.
                 if failed_side != Some(FailureSide::Client) {
                     for service in mirrors {
-                        let mut request = self.request.clone_head();
-                        request.body = self.request.body.clone_buffered();
+                        let request = clone_request(&self.request);
                         background_requests::spawn_mirror_request(
                             worker,
                             downstream.settings,

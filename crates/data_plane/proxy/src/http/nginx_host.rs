@@ -171,7 +171,7 @@ impl Host for NginxHost<'_> {
     }
 
     async fn buffer_request(&self, body: Body, limit: u64) -> Result<BufferOutcome, BodyError> {
-        static REQUEST_BODY_MEMORY: MemoryPool = MemoryPool::new(64 << 20);
+        static REQUEST_BODY_MEMORY: MemoryPool = MemoryPool::last_resort(64 << 20);
         buffer_pooled(body, limit, &REQUEST_BODY_MEMORY).await
     }
 

@@ -30,7 +30,8 @@ pub(crate) async fn forward(
     {
         return Box::pin(forward_pinned(attempt, request)).await;
     }
-    let is_replayable = request.method.is_idempotent() && !matches!(request.body, Body::Stream(_));
+    let is_replayable = request.method.is_idempotent()
+        && (!matches!(request.body, Body::Stream(_)) || request.body.try_clone().is_some());
     // A request that cannot be replayed justifies a system call to check the connection.
     if let Some(lease) = attempt.connections.checkout(
         attempt.server,

@@ -8,7 +8,7 @@ use exchange::{
     AsyncMiddleware, Body, BodyError, Exchange, LocalFuture, MiddlewareFlow, Preview, ProxyError,
     Request, Response, StageState,
 };
-use http::header::{CONTENT_LENGTH, HeaderName};
+use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Method, StatusCode};
 use spool::{SpoolError, SpoolLimits, SpooledBody, spool};
 
@@ -202,13 +202,17 @@ fn should_forward_body(method: &Method, response: &Response) -> bool {
 
 pub(crate) fn spool_error_response(fault: &SpoolError) -> Response {
     tracing::debug!(%fault, "failed to buffer request body");
-    Response::with_status_text(match fault {
+    let mut response = Response::with_status_text(match fault {
         SpoolError::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         // Buffer space is exhausted; this body itself is not too large.
         SpoolError::NoRoom => StatusCode::SERVICE_UNAVAILABLE,
         SpoolError::Body(error) => body_error_status(*error),
         SpoolError::Disk(_) => StatusCode::INTERNAL_SERVER_ERROR,
-    })
+    });
+    if matches!(fault, SpoolError::NoRoom) {
+        response.headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    response
 }
 
 /// Returns the status for an incomplete request body. This is a client error, which circuit

@@ -312,6 +312,7 @@ impl ForwardAuth {
                     SpoolError::TooLarge | SpoolError::Body(BodyError::TooLarge) => {
                         StatusCode::UNAUTHORIZED
                     }
+                    SpoolError::NoRoom => StatusCode::SERVICE_UNAVAILABLE,
                     _ => StatusCode::INTERNAL_SERVER_ERROR,
                 })
             })?;

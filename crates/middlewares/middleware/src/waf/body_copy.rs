@@ -8,6 +8,7 @@ use exchange::{Body, BodyError, BodyFrame, BodyStream};
 use header_list::HeaderList;
 use spool::{MemoryPool, PooledBuffer};
 use tokio::sync::oneshot;
+use util::memory_pressure::MemoryPressure;
 
 /// The start of a body that has passed.
 pub(super) struct BodyCopy {
@@ -36,7 +37,8 @@ struct CopyingBody {
 }
 
 /// Memory for all copies that wait for their inspection.
-static COPY_POOL: MemoryPool = MemoryPool::new(32 << 20);
+static COPY_POOL: MemoryPool =
+    MemoryPool::new(32, 32 << 20).open_until(MemoryPressure::RefuseRequests);
 
 /// Makes `body` deliver a copy of its first `bytes_max` bytes once they have passed.
 pub(super) fn tee_body(body: &mut Body, bytes_max: usize) -> oneshot::Receiver<BodyCopy> {
