@@ -8,6 +8,7 @@ mod encoded_body;
 mod encoder;
 mod media_type;
 mod one_pass;
+mod stream_encoder;
 
 use config::dynamic::Compress as Settings;
 use exchange::{
@@ -20,6 +21,8 @@ use http::header::{
     CONTENT_TYPE, HeaderName, HeaderValue, TRAILER, VARY,
 };
 use http::{Method, StatusCode};
+use telemetry::saturation::ShedCause;
+use util::memory_pressure::MemoryPressure;
 
 use self::accept_encoding::Negotiation;
 use self::encoded_body::{EncodedBody, FlushPolicy};
@@ -201,7 +204,10 @@ impl Middleware for Compress {
             && self.is_large_enough(response, encoding)
             && self.is_compressible(&response.headers, encoding)
         {
-            encode(response, encoding);
+            match MemoryPressure::SkipCompression.is_reached() {
+                true => ShedCause::CompressionSkipped.record(),
+                false => encode(response, encoding),
+            }
         }
         response.headers.remove(NO_GZIP);
         MiddlewareFlow::Continue

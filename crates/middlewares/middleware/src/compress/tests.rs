@@ -4,6 +4,7 @@ use std::task::{Context, Poll};
 
 use exchange::{BodyError, BodyFrame, BodyStream};
 
+use super::stream_encoder::StreamEncoder;
 use super::*;
 use crate::fixture::{self, ScriptedBody, ScriptedBodyStep};
 
@@ -34,18 +35,17 @@ fn accept(response: Response, accept: &str) -> Response {
     run(&settings(), "GET", &[("Accept-Encoding", accept)], response)
 }
 
-fn decode(encoding: &str, bytes: &[u8]) -> String {
-    let mut text = String::new();
+fn decoder<'a>(encoding: &str, bytes: &'a [u8]) -> Box<dyn Read + 'a> {
     match encoding {
-        "gzip" => flate2::read::GzDecoder::new(bytes).read_to_string(&mut text),
-        "br" => brotli::Decompressor::new(bytes, 4096).read_to_string(&mut text),
-        "zstd" => {
-            zstd::stream::read::Decoder::new(bytes).expect("a decoder").read_to_string(&mut text)
-        }
+        "gzip" => Box::new(flate2::read::GzDecoder::new(bytes)),
+        "br" => Box::new(brotli::Decompressor::new(bytes, 4096)),
+        "zstd" => Box::new(zstd::stream::read::Decoder::new(bytes).expect("a decoder")),
         other => panic!("no encoding {other}"),
     }
-    .expect("a whole encoded text");
-    text
+}
+
+fn decode(encoding: &str, bytes: &[u8]) -> String {
+    std::io::read_to_string(decoder(encoding, bytes)).expect("a whole encoded text")
 }
 
 #[track_caller]
@@ -110,14 +110,7 @@ fn events_are_sent_on_when_their_source_pauses() {
             panic!("the first event is there at once");
         };
         let mut text = [0; 9];
-        let read = match encoding {
-            "gzip" => flate2::read::GzDecoder::new(&first[..]).read_exact(&mut text),
-            "br" => brotli::Decompressor::new(&first[..], 4096).read_exact(&mut text),
-            _ => zstd::stream::read::Decoder::new(&first[..])
-                .expect("a decoder")
-                .read_exact(&mut text),
-        };
-        read.expect("a whole event");
+        decoder(encoding, &first).read_exact(&mut text).expect("a whole event");
         assert_eq!(&text, b"data: 1\n\n", "{encoding}");
     }
 }
@@ -407,4 +400,54 @@ fn a_304_has_the_tag_that_the_client_stored() {
             run(&settings(), "GET", &request, fixture::response(304, &[("ETag", "\"a\"")], ""));
         assert_eq!(sent.headers["etag"], tag);
     }
+}
+
+#[test]
+fn a_stream_can_be_suspended_at_any_point() {
+    let mut random = fastrand::Rng::with_seed(1);
+    let noise: String = (0..40_000).map(|_| random.alphanumeric()).collect();
+    let source = [BIG, &" ".repeat(9000), &noise, &"abcd".repeat(3000), BIG].concat();
+    for encoding in [Encoding::Gzip, Encoding::Brotli, Encoding::Zstd].repeat(60) {
+        let mut encoder = StreamEncoder::new(encoding).expect("an encoder");
+        let mut text = String::new();
+        let mut output = Vec::new();
+        for _ in 0..random.usize(1..40) {
+            let length_max = [3, 300, 60_000][random.usize(..3)];
+            let length = random.usize(1..=length_max);
+            let piece = &source[random.usize(..source.len() - length)..][..length];
+            text.push_str(piece);
+            encoder.write(piece.as_bytes()).expect("a write");
+            match random.u8(..4) {
+                0 => encoder.flush().expect("a flush"),
+                1 => output.extend(encoder.take_output()),
+                _ => encoder.suspend().expect("a flush"),
+            }
+        }
+        encoder.flush().expect("a flush");
+        output.extend(encoder.take_output());
+        let mut flushed = vec![0; text.len()];
+        decoder(encoding.name(), &output).read_exact(&mut flushed).expect("all input so far");
+        output.extend(encoder.finish().expect("an end"));
+        assert!(decode(encoding.name(), &output) == text, "{encoding:?}");
+    }
+}
+
+fn encode_suspended_events(encoding: Encoding) -> Vec<u8> {
+    let mut encoder = StreamEncoder::new(encoding).expect("an encoder");
+    for number in 0..100 {
+        encoder.write(format!("id: {number}\n{}", &BIG[..500]).as_bytes()).expect("a write");
+        encoder.suspend().expect("a flush");
+    }
+    encoder.finish().expect("an end")
+}
+
+#[test]
+fn suspended_gzip_refers_to_earlier_events() {
+    assert!(encode_suspended_events(Encoding::Gzip).len() < 3000);
+}
+
+#[test]
+fn suspended_zstd_keeps_short_events_in_one_frame() {
+    let output = encode_suspended_events(Encoding::Zstd);
+    assert_eq!(zstd::zstd_safe::find_frame_compressed_size(&output), Ok(output.len()));
 }
