@@ -6,9 +6,10 @@
 //! the caller.
 //!
 //! Upstream connections use the `h2` crate. An edge proxy has thousands of mostly idle clients, and
-//! each would cost 16 KiB of that crate's buffers.
+//! each would cost 16 KiB of that crate's buffers. [`Http2CreditFilter`] adds a window per stream.
 
 mod connection;
+mod credit_filter;
 mod frame;
 mod hpack;
 mod stream;
@@ -19,4 +20,5 @@ mod tests;
 pub use self::connection::{
     Http2AdvertisedSettings, Http2FrameEvent, Http2RequestHead, Http2ServerConnection,
 };
+pub use self::credit_filter::{Http2CreditFilter, Http2FilterVerdict};
 pub use self::frame::{Http2ErrorCode, PAYLOAD_MAX as FRAME_PAYLOAD_MAX};

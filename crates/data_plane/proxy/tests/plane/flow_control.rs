@@ -85,24 +85,21 @@ fn a_distant_upstream_gets_a_larger_window_for_one_response() {
     assert!(client.is_silent_for(ROUND_TRIP), "a response before the upstream's SETTINGS");
     let mut upstream = raw_http2_server::Frames::accept(&server, &[]);
     let stream = upstream.request();
+    let next_credit = |upstream: &mut raw_http2_server::Frames| loop {
+        let update = upstream.next(&[WINDOW_UPDATE]);
+        if update.stream == stream {
+            return update.code() as usize;
+        }
+    };
+    let mut credit = (128 << 10) + next_credit(&mut upstream);
+    assert_eq!(credit, 1 << 20, "the head start");
     let reader = thread::spawn(move || client.answer().text().len());
     upstream.head(stream, 200, &[], false);
     (0..64).for_each(|_| upstream.data(stream, &[b'x'; FRAME], false));
-    let next_window = |upstream: &mut raw_http2_server::Frames| loop {
-        if let [0, 4, a, b, c, d] = upstream.next(&[SETTINGS]).payload[..] {
-            return u32::from_be_bytes([a, b, c, d]);
-        }
-    };
-    assert!(next_window(&mut upstream) >= 2 << 20);
-
-    // Another request does not inherit that window.
-    let mut other = rig.client_sending(get("/"));
-    let mut second = raw_http2_server::Frames::accept(&server, &[]);
-    let other_stream = second.request();
-    second.answer(other_stream, "other");
-    assert_eq!(other.answer().text(), "other");
-
+    credit -= 64 * FRAME;
+    while credit <= 1 << 20 {
+        credit += next_credit(&mut upstream);
+    }
     upstream.data(stream, b"", true);
     assert_eq!(reader.join().expect("a response"), 1 << 20);
-    while next_window(&mut upstream) != 1 << 20 {}
 }

@@ -13,19 +13,19 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use exchange::ProxyError;
-use h2::SendStream;
 use h2::client::{Builder, ResponseFuture, SendRequest};
+use h2::{SendStream, StreamId};
 use http::Request;
 use routing::{HttpServersTransport, Server};
 use telemetry::ReasonCode;
 
 use crate::coarse_clock::CoarseClock;
-use crate::flow_control::WindowEstimator;
+use crate::flow_control::WINDOW_MAX;
 use crate::net::Socket;
 use crate::upstream::http2::driver::{CloseReason, Driver};
 use crate::upstream::http2::ping_monitor::PingMonitor;
 use crate::upstream::http2::socket_io::{MonitoredSocket, ReadStats, SocketState, WeakSocket};
-use crate::upstream::http2::stream_windows::{INITIAL_STREAM_WINDOW, StreamWindows};
+use crate::upstream::http2::stream_window::ServerPath;
 use crate::upstream::http2::takeover::{Offer, Offers, TakeoverListener};
 use crate::upstream::idle_expiry::IdleExpiry;
 use crate::upstream::loop_detection::SelfConnection;
@@ -33,7 +33,10 @@ use crate::upstream::loop_detection::SelfConnection;
 /// Receive window of the connection. As in Go's transport, it is so large that a stalled client
 /// never blocks others; each stream has its own limit.
 const CONNECTION_WINDOW: u32 = 1 << 30;
-/// The windows of this many streams fit into it with any growth that the budget allows.
+/// The stream window that `h2` assumes. It refills it when a third is used, so the real windows
+/// always end first.
+const NOMINAL_STREAM_WINDOW: u32 = 2 * WINDOW_MAX;
+/// The windows of this many streams fit into the connection's, with any growth.
 const STREAMS_MAX: usize = 768;
 /// Budget for unread small DATA frames. `h2` derives one from the connection window, which is too
 /// much at that size. See RFC 9113, 10.5.
@@ -65,7 +68,7 @@ pub(super) struct Connection {
     /// When it expires, while it has no in-flight requests.
     expiry: Cell<IdleExpiry>,
     read_stats: Rc<ReadStats>,
-    windows: Rc<StreamWindows>,
+    pub(super) path: ServerPath,
     /// Why the connection closed; `None` while it is open.
     close_reason: Rc<RefCell<Option<CloseReason>>>,
     /// Set if the connection loops back to this process.
@@ -77,7 +80,7 @@ pub(super) struct Connection {
 pub(super) struct DetachedConnection {
     driver: Box<Driver>,
     sender: SendRequest<Bytes>,
-    round_trip: Duration,
+    path: ServerPath,
     expiry: IdleExpiry,
 }
 
@@ -129,12 +132,11 @@ impl Connection {
             takeover: offers.filter(|_| self_connection.is_none()).map(Offers::register),
             _gauge_guard: server.endpoint.open_connections.increment_scoped(),
         });
-        // The kernel sees only the next hop, and SETTINGS may arrive with the TLS handshake.
-        let round_trip = tcp_round_trip.max(started_at.elapsed());
+        let path = ServerPath::new(tcp_round_trip, started_at.elapsed());
         let idle_timeout = transport.idle_timeout.map(|timeout| timeout.max(FIRST_REQUEST_GRACE));
         let expiry = IdleExpiry::from_timeout(idle_timeout, clock.now());
         Ok(Self::attach(
-            DetachedConnection { driver, sender, round_trip, expiry },
+            DetachedConnection { driver, sender, path, expiry },
             self_connection,
             clock,
         ))
@@ -156,41 +158,40 @@ impl Connection {
         self_connection: Option<Box<SelfConnection>>,
         clock: &Rc<CoarseClock>,
     ) -> Rc<Self> {
-        let DetachedConnection { driver, sender, round_trip, expiry } = detached;
+        let DetachedConnection { driver, sender, path, expiry } = detached;
         let connection = Rc::new(Self {
             sender: RefCell::new(sender),
             socket: driver.socket.downgrade(),
             in_flight_count: Cell::new(0),
             was_used: Cell::new(false),
             expiry: Cell::new(expiry),
-            windows: Rc::new(StreamWindows::new(round_trip)),
+            path,
             read_stats: Rc::new(ReadStats::new(clock)),
             close_reason: Rc::default(),
             self_connection,
             offer: driver.takeover.as_ref().map(TakeoverListener::offer),
         });
-        connection.spawn_driver(driver, round_trip);
+        connection.spawn_driver(driver);
         connection
     }
 
     /// The task holds no sender, so that `h2` closes the connection when the last user drops it.
-    fn spawn_driver(self: &Rc<Self>, mut driver: Box<Driver>, round_trip: Duration) {
-        let (windows, read_stats) = (Rc::clone(&self.windows), Rc::clone(&self.read_stats));
+    fn spawn_driver(self: &Rc<Self>, mut driver: Box<Driver>) {
+        let read_stats = Rc::clone(&self.read_stats);
         let (close_reason, this) = (Rc::clone(&self.close_reason), Rc::downgrade(self));
         tokio::task::spawn_local(async move {
             loop {
-                let request =
-                    match poll_fn(|context| driver.poll(&windows, &read_stats, context)).await {
-                        Ok(request) => request,
-                        Err(reason) => {
-                            // Streams see the failure when the driver is dropped, and then read this.
-                            *close_reason.borrow_mut() = Some(reason);
-                            return;
-                        }
-                    };
+                let request = match poll_fn(|context| driver.poll(&read_stats, context)).await {
+                    Ok(request) => request,
+                    Err(reason) => {
+                        // Streams see the failure when the driver is dropped, and then read this.
+                        *close_reason.borrow_mut() = Some(reason);
+                        return;
+                    }
+                };
                 let Some(this) = this.upgrade().filter(|it| it.can_move()) else { continue };
                 let (sender, expiry) = (this.sender.borrow().clone(), this.expiry.get());
-                match request.send(DetachedConnection { driver, sender, round_trip, expiry }) {
+                match request.send(DetachedConnection { driver, sender, path: this.path, expiry }) {
                     Ok(()) => return this.retire(),
                     Err(unwanted) => driver = unwanted.driver,
                 }
@@ -220,7 +221,6 @@ impl Connection {
     pub(super) fn has_capacity(&self) -> bool {
         self.in_flight_count.get()
             < self.sender.borrow().current_max_send_streams().min(STREAMS_MAX)
-            && !self.windows.is_grown()
     }
 
     /// Increments the in-flight count. Returns `true` if the connection was used before.
@@ -234,7 +234,6 @@ impl Connection {
     pub(super) fn release_stream(&self, expiry: IdleExpiry) {
         self.in_flight_count.set(self.in_flight_count.get().saturating_sub(1));
         self.expiry.set(expiry);
-        self.windows.shrink_to(self.in_flight_count.get() as u32);
         if self.in_flight_count.get() == 0 {
             self.offer.iter().for_each(|offer| offer.set_idle(true));
         }
@@ -243,11 +242,10 @@ impl Connection {
         }
     }
 
-    /// Grows the windows if a response is consumed faster than they allow.
-    pub(super) fn record_consumed(&self, estimator: &mut WindowEstimator, bytes: usize) {
-        if let Some(round_trip) = self.windows.round_trip {
-            let wanted = estimator.record(bytes, Instant::now(), round_trip);
-            self.windows.grow(wanted, self.in_flight_count.get().max(1) as u32);
+    /// Lets the server send `bytes` more on a stream.
+    pub(super) fn grant_credit(&self, stream: StreamId, bytes: u32) {
+        if let Some(socket) = self.socket.upgrade() {
+            socket.lock().grant_credit(stream.as_u32(), bytes);
         }
     }
 
@@ -302,7 +300,7 @@ fn new_client_builder() -> Builder {
     let mut builder = Builder::new();
     builder
         .enable_push(false)
-        .initial_window_size(INITIAL_STREAM_WINDOW)
+        .initial_window_size(NOMINAL_STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .data_frame_budget(DATA_FRAME_BUDGET)
         .max_header_list_size(HEAD_BYTES_MAX);

@@ -10,7 +10,6 @@ use telemetry::metrics::GaugeGuard;
 use crate::net;
 use crate::upstream::http2::ping_monitor::PingMonitor;
 use crate::upstream::http2::socket_io::{MonitoredSocket, ReadStats};
-use crate::upstream::http2::stream_windows::StreamWindows;
 use crate::upstream::http2::takeover::{TakeoverListener, TakeoverRequest};
 
 pub(super) struct Driver {
@@ -47,7 +46,6 @@ impl Driver {
     /// Resolves when another worker asks for the connection, or with the reason why it closed.
     pub(super) fn poll(
         &mut self,
-        windows: &StreamWindows,
         read_stats: &ReadStats,
         context: &mut Context<'_>,
     ) -> Poll<Result<TakeoverRequest, CloseReason>> {
@@ -57,36 +55,21 @@ impl Driver {
             let text = "the server did not respond to a ping".into();
             return Poll::Ready(Err(CloseReason { text, is_silence: true }));
         }
-        match poll_frames(&mut self.connection, windows, context) {
+        match Pin::new(&mut self.connection).poll(context) {
             Poll::Ready(Ok(())) => {
                 return Poll::Ready(Err(CloseReason::new("the connection was closed")));
             }
             Poll::Ready(Err(error)) => return Poll::Ready(Err(CloseReason::from(&error))),
             Poll::Pending => {}
         }
-        if std::mem::take(&mut self.socket.lock().has_read) {
+        let mut socket = self.socket.lock();
+        socket.driver.clone_from(context.waker());
+        if std::mem::take(&mut socket.has_read) {
             read_stats.record_read();
         }
         match self.takeover.as_mut().map(|listener| listener.poll_request(context)) {
             Some(Poll::Ready(Some(request))) => Poll::Ready(Ok(request)),
             _ => Poll::Pending,
-        }
-    }
-}
-
-fn poll_frames(
-    connection: &mut h2::client::Connection<MonitoredSocket>,
-    windows: &StreamWindows,
-    context: &mut Context<'_>,
-) -> Poll<Result<(), h2::Error>> {
-    // Before new requests are written, and again once an acknowledgment may have been read.
-    windows.advertise(context, |size| connection.set_initial_window_size(size).is_ok());
-    loop {
-        let polled = Pin::new(&mut *connection).poll(context);
-        if polled.is_ready()
-            || !windows.advertise(context, |size| connection.set_initial_window_size(size).is_ok())
-        {
-            return polled;
         }
     }
 }

@@ -13,7 +13,7 @@ mod request_body;
 mod response_body;
 mod send;
 mod socket_io;
-mod stream_windows;
+mod stream_window;
 pub(super) mod takeover;
 
 pub(crate) use self::send::forward;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use balance::CoarseInstant;
 use exchange::ProxyError;
 use routing::{HttpServersTransport, Server, ServerUrlScheme};
+use spool::PoolReservation;
 use telemetry::ReasonCode;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -74,6 +75,8 @@ pub(crate) struct StreamSlot {
     pool: Rc<Http2Pool>,
     /// The connection carried requests before this one.
     pub(super) is_reused: bool,
+    /// Covers the extra credit of a stream on a long path.
+    pub(super) head_start: Option<PoolReservation>,
 }
 
 impl Drop for StreamSlot {
@@ -173,7 +176,13 @@ impl Http2Pool {
         let responsive = usable().find(|connection| !connection.is_stalled());
         let connection = responsive.or_else(|| usable().nth(STALLED_MAX - 1))?;
         let is_reused = connection.acquire_stream();
-        Some(StreamSlot { connection: Rc::clone(connection), pool: Rc::clone(self), is_reused })
+        let head_start = connection.path.reserve_head_start();
+        Some(StreamSlot {
+            connection: Rc::clone(connection),
+            pool: Rc::clone(self),
+            is_reused,
+            head_start,
+        })
     }
 
     fn add(&self, connection: Rc<Connection>) {

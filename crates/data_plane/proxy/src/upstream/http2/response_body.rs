@@ -3,17 +3,18 @@
 //! The response body of an upstream HTTP/2 stream.
 
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use bytes::Bytes;
 use exchange::{BodyError, BodyFrame, BodyStream};
 use h2::RecvStream;
 use header_list::HeaderList;
 
-use crate::flow_control::WindowEstimator;
 use crate::http::hop_by_hop;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
 use crate::upstream::http2::pool::StreamSlot;
 use crate::upstream::http2::request_body::{Http2Upload, Http2UploadError};
+use crate::upstream::http2::stream_window::StreamWindow;
 
 /// Reads a response body while it continues to send the request body. Dropping it early resets the
 /// stream.
@@ -24,7 +25,7 @@ pub(super) struct Http2ResponseBody {
     /// A chunk that arrived with the head.
     first_chunk: Bytes,
     has_more_data: bool,
-    estimator: WindowEstimator,
+    window: StreamWindow,
     upload: Option<Http2Upload>,
     deadlines: Option<Box<AttemptDeadlines>>,
     /// A failure that occurred while the body was not being read.
@@ -47,7 +48,7 @@ impl Http2ResponseBody {
             remaining_length,
             first_chunk,
             has_more_data: true,
-            estimator: WindowEstimator::default(),
+            window: StreamWindow::default(),
             upload,
             deadlines,
             error: None,
@@ -72,7 +73,13 @@ impl Http2ResponseBody {
             .map(BodyError::UpstreamTimedOut)
     }
 
-    fn deduct_remaining(&mut self, data: Bytes) -> Bytes {
+    fn record_consumed(&mut self, data: Bytes) -> Bytes {
+        if let Some(StreamSlot { connection, .. }) = &self.slot
+            && let Some(credit) =
+                self.window.record_consumed(data.len(), connection.path, Instant::now())
+        {
+            connection.grant_credit(self.stream.stream_id(), credit);
+        }
         if let Some(rest) = &mut self.remaining_length {
             *rest = rest.saturating_sub(data.len() as u64);
         }
@@ -85,17 +92,14 @@ impl Http2ResponseBody {
     ) -> Poll<Option<Result<BodyFrame, h2::Error>>> {
         if !self.first_chunk.is_empty() {
             let data = std::mem::take(&mut self.first_chunk);
-            return Poll::Ready(Some(Ok(BodyFrame::Data(self.deduct_remaining(data)))));
+            return Poll::Ready(Some(Ok(BodyFrame::Data(self.record_consumed(data)))));
         }
         if self.has_more_data {
             if let Some(data) = ready!(self.stream.poll_data(context)) {
                 let data = data?;
-                // The caller consumes the data, so release its window capacity.
+                // The caller consumes the data, so release the connection's capacity.
                 self.stream.flow_control().release_capacity(data.len())?;
-                if let Some(slot) = &self.slot {
-                    slot.connection.record_consumed(&mut self.estimator, data.len());
-                }
-                return Poll::Ready(Some(Ok(BodyFrame::Data(self.deduct_remaining(data)))));
+                return Poll::Ready(Some(Ok(BodyFrame::Data(self.record_consumed(data)))));
             }
             self.has_more_data = false;
         }

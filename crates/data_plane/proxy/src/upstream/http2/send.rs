@@ -29,6 +29,7 @@ use crate::upstream::http2::driver::CloseReason;
 use crate::upstream::http2::pool::{Checkout, StreamSlot, connect_http1};
 use crate::upstream::http2::request_body::{Http2Upload, Http2UploadError};
 use crate::upstream::http2::response_body::Http2ResponseBody;
+use crate::upstream::http2::stream_window::HEAD_START_BYTES;
 use crate::upstream::loop_detection::{self, HopCount};
 use crate::upstream::non_multiplexed;
 use crate::upstream::prepare_request::{
@@ -165,6 +166,9 @@ async fn send_attempt(
     if let (Some(loop_count), Some(self_connection)) = (&loop_count, connection.self_connection()) {
         // Nothing is sent until the connection task runs.
         self_connection.set_stream_loop_count(stream.stream_id().as_u32(), loop_count);
+    }
+    if slot.head_start.is_some() {
+        connection.grant_credit(stream.stream_id(), HEAD_START_BYTES);
     }
     let mut upload = match body {
         _ if is_bodiless => None,

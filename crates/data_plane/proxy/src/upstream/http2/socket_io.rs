@@ -1,18 +1,22 @@
 //! hot path
 //!
-//! The I/O adapter for `h2`. It records the first frame header and the time of the last read.
+//! The I/O adapter for `h2`. It records the first frame header and the time of the last read,
+//! and passes all bytes through the filter that gives each stream its own window.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
+use bytes::Buf;
+use codec::http2::{Http2CreditFilter, Http2FilterVerdict};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::coarse_clock::CoarseClock;
+use crate::flow_control::INITIAL_WINDOW;
 use crate::net::Socket;
 
 /// Length of a frame header (RFC 9113, 4.1).
@@ -33,6 +37,8 @@ pub(super) struct SocketState {
     byte_count: usize,
     /// The driver resets this.
     pub(super) has_read: bool,
+    credit_filter: Http2CreditFilter,
+    pub(super) driver: Waker,
 }
 
 /// When the server was last heard, by the worker's clock.
@@ -50,6 +56,8 @@ impl MonitoredSocket {
             first_frame_header: [0; FRAME_HEADER_LENGTH],
             byte_count: 0,
             has_read: false,
+            credit_filter: Http2CreditFilter::new(INITIAL_WINDOW),
+            driver: Waker::noop().clone(),
         })))
     }
 
@@ -114,6 +122,43 @@ impl SocketState {
         self.first_frame_header.starts_with(b"HTTP/1.")
     }
 
+    pub(super) fn grant_credit(&mut self, stream: u32, bytes: u32) {
+        self.credit_filter.grant(stream, bytes);
+        self.driver.wake_by_ref();
+    }
+
+    /// Writes the frames of `h2`. A second slice is the payload of the first one's last frame.
+    fn poll_write(
+        &mut self,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_write_filter_output(context))?;
+        let Some(first) = slices.first() else { return Poll::Ready(Ok(0)) };
+        let written = ready!(match self.credit_filter.handle_outgoing(first) {
+            Http2FilterVerdict::Drop(count) => return Poll::Ready(Ok(count)),
+            Http2FilterVerdict::Pass(count)
+                if count < slices.iter().map(|slice| slice.len()).sum() =>
+            {
+                self.socket.poll_write(context, &[IoSlice::new(&first[..count.min(first.len())])])
+            }
+            Http2FilterVerdict::Pass(_) => self.socket.poll_write(context, slices),
+        })?;
+        self.credit_filter.record_written(written);
+        Poll::Ready(Ok(written))
+    }
+
+    fn poll_write_filter_output(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let output = &mut self.credit_filter.output;
+        while !output.is_empty() {
+            match ready!(self.socket.poll_write(context, &[IoSlice::new(output)]))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => output.advance(count),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
     fn record_read(&mut self, bytes: &[u8]) {
         for (to, from) in self.first_frame_header.iter_mut().skip(self.byte_count).zip(bytes) {
             *to = *from;
@@ -132,8 +177,10 @@ impl AsyncRead for MonitoredSocket {
         let before = buffer.filled().len();
         let mut state = self.lock();
         ready!(state.socket.poll_read_into(context, buffer))?;
-        state.record_read(&buffer.filled()[before..]);
-        Poll::Ready(Ok(()))
+        let bytes = &buffer.filled()[before..];
+        state.record_read(bytes);
+        let checked = state.credit_filter.handle_incoming(bytes);
+        Poll::Ready(checked.map_err(|_| io::Error::other("the server ignores HTTP/2 flow control")))
     }
 }
 
@@ -143,7 +190,7 @@ impl AsyncWrite for MonitoredSocket {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.lock().socket.poll_write(context, &[IoSlice::new(bytes)])
+        self.lock().poll_write(context, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -151,7 +198,7 @@ impl AsyncWrite for MonitoredSocket {
         context: &mut Context<'_>,
         bytes: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.lock().socket.poll_write(context, bytes)
+        self.lock().poll_write(context, bytes)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -159,7 +206,13 @@ impl AsyncWrite for MonitoredSocket {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.lock().socket.poll_flush(context)
+        let mut state = self.lock();
+        // Grants add up while the socket is full.
+        ready!(state.poll_write_filter_output(context))?;
+        // `h2` flushes in each poll, and only after whole frames and header blocks.
+        state.credit_filter.flush_grants();
+        ready!(state.poll_write_filter_output(context))?;
+        state.socket.poll_flush(context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -148,7 +148,7 @@ fn a_client_that_reads_nothing_stops_its_stream_alone() {
     frames.head(stream, 200, &[], false);
     // The stream's window as announced is filled, and reopened as far as the client's socket goes.
     let piece = [b'x'; 16 * 1024];
-    let mut window = 1_i64 << 20;
+    let mut window = 128_i64 << 10;
     let mut sent = 0_u64;
     let mut neighbour = None;
     while neighbour.is_none() {

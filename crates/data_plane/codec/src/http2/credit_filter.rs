@@ -1,0 +1,271 @@
+//! hot path
+//!
+//! Takes over the receive windows of a client's streams, between the `h2` crate and its socket.
+//!
+//! `h2` has one window size for all streams, so one fast reader would raise what each slow one
+//! buffers. It is therefore given a window that never limits. This filter announces a small one
+//! instead, drops the crate's WINDOW_UPDATE frames for streams, and sends its own. It can go once
+//! `h2` can size the window of one stream.
+
+use std::collections::VecDeque;
+
+use bytes::BytesMut;
+
+use super::frame::{
+    ACK, DATA, END_STREAM, FrameHead, HEAD_LENGTH, HEADERS, Http2ErrorCode, PADDED, RST_STREAM,
+    SETTINGS, WINDOW_UPDATE, put_window_update,
+};
+
+/// Follows the frame headers of one connection in both directions.
+pub struct Http2CreditFilter {
+    initial_window: u32,
+    /// The filter's own frames, which must be written before any further bytes of the client.
+    pub output: BytesMut,
+    /// Outgoing bytes that are inspected, but not yet written.
+    passed_bytes: usize,
+    last_opened_stream: u32,
+    /// The streams on which the server may send, in order.
+    streams: VecDeque<StreamCredit>,
+    /// Streams and their increments, not yet in `output`.
+    grants: Vec<(u32, u32)>,
+    /// The start of the incoming frame: its header, and its pad length if it has one.
+    incoming_start: [u8; HEAD_LENGTH + 1],
+    incoming_start_length: usize,
+    /// The rest of the incoming frame.
+    skipped_bytes: usize,
+}
+
+/// What to do with the next outgoing bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Http2FilterVerdict {
+    /// Write at most this many, and call [`Http2CreditFilter::record_written`].
+    Pass(usize),
+    /// Skip this many.
+    Drop(usize),
+}
+
+struct StreamCredit {
+    id: u32,
+    bytes: u32,
+}
+
+impl Http2CreditFilter {
+    pub fn new(initial_window: u32) -> Self {
+        Self {
+            initial_window,
+            output: BytesMut::new(),
+            passed_bytes: PREFACE_LENGTH,
+            last_opened_stream: 0,
+            streams: VecDeque::new(),
+            grants: Vec::new(),
+            incoming_start: [0; _],
+            incoming_start_length: 0,
+            skipped_bytes: 0,
+        }
+    }
+
+    /// Lets the server send `bytes` more on a stream, which need not be open yet.
+    pub fn grant(&mut self, stream: u32, bytes: u32) {
+        match self.grants.iter_mut().find(|(id, _)| *id == stream) {
+            Some((_, sum)) => *sum += bytes,
+            None => self.grants.push((stream, bytes)),
+        }
+    }
+
+    /// Moves the grants to the output. The client must not be inside a frame or a header block.
+    pub fn flush_grants(&mut self) {
+        debug_assert_eq!(self.passed_bytes, 0, "a frame is partly written");
+        // Credit for an idle stream is an error, and for a closed one it can be (RFC 9113, 5.1).
+        self.grants.retain(|&(id, bytes)| {
+            if let Ok(index) = self.streams.binary_search_by_key(&id, |stream| stream.id) {
+                self.streams[index].bytes += bytes;
+                put_window_update(&mut self.output, id, bytes);
+            }
+            id > self.last_opened_stream
+        });
+    }
+
+    /// Inspects the client's unwritten bytes. They may end early only in the payload of DATA.
+    pub fn handle_outgoing(&mut self, bytes: &[u8]) -> Http2FilterVerdict {
+        while let Some(head) = bytes.get(self.passed_bytes..).and_then(FrameHead::parse) {
+            let length = HEAD_LENGTH + head.length;
+            let is_settings = head.kind == SETTINGS && !head.has_flag(ACK);
+            if is_settings || head.kind == WINDOW_UPDATE && head.stream != 0 {
+                if self.passed_bytes > 0 || bytes.len() < length {
+                    break;
+                }
+                if is_settings {
+                    self.replace_settings(head, &bytes[HEAD_LENGTH..length]);
+                }
+                return Http2FilterVerdict::Drop(length);
+            }
+            if head.kind == HEADERS && head.stream > self.last_opened_stream {
+                self.last_opened_stream = head.stream;
+                let bytes = self.initial_window + TOLERATED_EXCESS_BYTES;
+                self.streams.push_back(StreamCredit { id: head.stream, bytes });
+            } else if head.kind == RST_STREAM
+                && let Some(index) = self.find(head.stream)
+            {
+                self.streams.remove(index);
+            }
+            self.passed_bytes += length;
+        }
+        Http2FilterVerdict::Pass(self.passed_bytes)
+    }
+
+    pub fn record_written(&mut self, count: usize) {
+        self.passed_bytes -= count;
+    }
+
+    /// Inspects the server's bytes. The client validates the frames.
+    ///
+    /// # Errors
+    /// If the server ignores the window of a stream.
+    pub fn handle_incoming(&mut self, mut bytes: &[u8]) -> Result<(), Http2ErrorCode> {
+        while bytes.len() > self.skipped_bytes {
+            bytes = &bytes[std::mem::take(&mut self.skipped_bytes)..];
+            let known = self.incoming_start_length;
+            let count = (HEAD_LENGTH - known).max(1).min(bytes.len());
+            self.incoming_start[known..known + count].copy_from_slice(&bytes[..count]);
+            self.incoming_start_length += count;
+            bytes = &bytes[count..];
+            let start = &self.incoming_start[..self.incoming_start_length];
+            let Some(head) = FrameHead::parse(start) else { continue };
+            let pad_length = start.get(HEAD_LENGTH).copied();
+            if pad_length.is_some()
+                || head.kind != DATA
+                || !head.has_flag(PADDED)
+                || head.length == 0
+            {
+                self.skipped_bytes = HEAD_LENGTH + head.length - start.len();
+                self.incoming_start_length = 0;
+                self.record_incoming(head, pad_length)?;
+            }
+        }
+        self.skipped_bytes -= bytes.len();
+        Ok(())
+    }
+
+    fn record_incoming(
+        &mut self,
+        head: FrameHead,
+        pad_length: Option<u8>,
+    ) -> Result<(), Http2ErrorCode> {
+        let Some(index) = self.find(head.stream) else { return Ok(()) };
+        if head.kind == RST_STREAM
+            || matches!(head.kind, DATA | HEADERS) && head.has_flag(END_STREAM)
+        {
+            self.streams.remove(index);
+        } else if head.kind == DATA {
+            let credit = &mut self.streams[index].bytes;
+            *credit =
+                credit.checked_sub(head.length as u32).ok_or(Http2ErrorCode::FlowControlError)?;
+            // Padding takes credit, and no reader consumes it.
+            if let Some(pad_length) = pad_length {
+                self.grant(head.stream, 1 + u32::from(pad_length));
+            }
+        }
+        Ok(())
+    }
+
+    fn find(&self, id: u32) -> Option<usize> {
+        self.streams.binary_search_by_key(&id, |stream| stream.id).ok()
+    }
+
+    fn replace_settings(&mut self, head: FrameHead, payload: &[u8]) {
+        head.put(&mut self.output);
+        for setting in payload.chunks(6) {
+            if setting.starts_with(&INITIAL_WINDOW_SIZE) {
+                self.output.extend_from_slice(&INITIAL_WINDOW_SIZE);
+                self.output.extend_from_slice(&self.initial_window.to_be_bytes());
+            } else {
+                self.output.extend_from_slice(setting);
+            }
+        }
+    }
+}
+
+const PREFACE_LENGTH: usize = 24;
+const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
+/// Simple servers send a response without counting. That works up to this size.
+const TOLERATED_EXCESS_BYTES: u32 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+        [&FrameHead { length: payload.len(), kind, flags, stream }.to_bytes(), payload].concat()
+    }
+
+    fn update(stream: u32, bytes: u32) -> Vec<u8> {
+        frame(WINDOW_UPDATE, 0, stream, &bytes.to_be_bytes())
+    }
+
+    /// Returns what reaches a socket that takes `step` bytes at a time.
+    fn send(filter: &mut Http2CreditFilter, mut bytes: &[u8], step: usize) -> Vec<u8> {
+        let mut written = Vec::new();
+        while !bytes.is_empty() {
+            written.extend(filter.output.split());
+            match filter.handle_outgoing(bytes) {
+                Http2FilterVerdict::Drop(count) => bytes = &bytes[count..],
+                Http2FilterVerdict::Pass(count) => {
+                    written.extend(bytes.split_off(..count.min(step)).expect("whole frames"));
+                    filter.record_written(count.min(step));
+                }
+            }
+        }
+        filter.flush_grants();
+        written.extend(filter.output.split());
+        written
+    }
+
+    fn with_streams(ids: &[u32]) -> Http2CreditFilter {
+        let mut filter = Http2CreditFilter::new(100);
+        send(&mut filter, &[0; PREFACE_LENGTH], 99);
+        ids.iter().for_each(|id| drop(send(&mut filter, &frame(HEADERS, 0, *id, b"x"), 99)));
+        filter
+    }
+
+    #[test]
+    fn only_stream_windows_change_however_the_writes_are_split() {
+        let settings = |window| frame(SETTINGS, 0, 0, &[0, 2, 0, 0, 0, 0, 0, 4, 0, 0, 0, window]);
+        let others =
+            [update(0, 5), frame(HEADERS, 0, 1, b"x"), frame(DATA, 0, 1, &update(1, 5))].concat();
+        for step in 1..60 {
+            let mut filter = with_streams(&[]);
+            filter.grant(1, 7);
+            assert_eq!(send(&mut filter, &settings(255), step), settings(100));
+            let sent = send(&mut filter, &[&others[..], &update(1, 9), &others].concat(), step);
+            assert_eq!(sent, [&others[..], &others, &update(1, 7)].concat());
+        }
+    }
+
+    #[test]
+    fn padding_returns_and_closed_streams_get_no_credit_however_the_reads_are_split() {
+        let incoming = [
+            frame(DATA, PADDED, 1, &[2, b'x', 0, 0]),
+            frame(DATA, END_STREAM, 3, b""),
+            frame(HEADERS, END_STREAM | PADDED, 5, &[0, b'x']),
+            frame(RST_STREAM, 0, 7, &[0; 4]),
+            frame(DATA, PADDED, 1, &[0]),
+        ];
+        let reset = frame(RST_STREAM, 0, 9, &[0; 4]);
+        for step in 1..60 {
+            let mut filter = with_streams(&[1, 3, 5, 7, 9]);
+            assert!(
+                incoming.concat().chunks(step).all(|read| filter.handle_incoming(read).is_ok())
+            );
+            [3, 5, 7, 9].into_iter().for_each(|id| filter.grant(id, 10));
+            assert_eq!(send(&mut filter, &reset, step), [&reset[..], &update(1, 4)].concat());
+            assert_eq!((filter.streams.len(), filter.grants.len()), (1, 0));
+        }
+    }
+
+    #[test]
+    fn a_server_that_ignores_the_window_fails() {
+        let mut filter = with_streams(&[1]);
+        let data = frame(DATA, 0, 1, &[0; 16 << 10]);
+        assert_eq!((0..99).take_while(|_| filter.handle_incoming(&data).is_ok()).count(), 64);
+    }
+}
