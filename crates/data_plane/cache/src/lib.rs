@@ -7,6 +7,7 @@
 //!
 //! Start at `store.rs`.
 //!
+//! - All caches that release memory under pressure, also of static files: `shrinkable_caches.rs`
 //! - Cacheability and freshness: `cacheability.rs`, `response.rs`
 //! - Keys and variants: `key.rs`, `vary.rs`
 //! - Eviction and removal: `eviction.rs`, `invalidation.rs`, `purge.rs`
@@ -24,6 +25,7 @@ mod key;
 mod memory_budget;
 mod purge;
 mod response;
+pub mod shrinkable_caches;
 mod store;
 mod stored_headers;
 mod structured_fields;

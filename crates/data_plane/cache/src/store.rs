@@ -13,6 +13,7 @@ use bytes::Bytes;
 use foldhash::quality::RandomState;
 use header_list::HeaderList;
 use http::StatusCode;
+use util::memory_pressure::{MemoryPressure, pool_bytes};
 
 use crate::body::CachedBody;
 use crate::cacheability::FreshnessRules;
@@ -55,6 +56,7 @@ const BYTES_PER_SET: u64 = 8192;
 const SETS_MAX: u64 = 1 << 20;
 /// A single response may use at most `1 / PART` of the memory.
 const BODY_LIMIT_DIVISOR: u64 = 8;
+const SHRINK_STEP_BYTES: u64 = 2 << 20;
 
 impl CacheStore {
     #[must_use]
@@ -126,20 +128,49 @@ impl CacheStore {
     /// the memory.
     #[must_use]
     pub fn reserve(&self, bytes: u64) -> Option<MemoryReservation> {
+        if bytes > self.budget.limit() {
+            return None;
+        }
+        // Under pressure, a new response only replaces others.
+        if MemoryPressure::ShrinkCaches.is_reached() {
+            let bytes_max = self.budget.used_bytes().max(shrunk_bytes());
+            if !self.evict_down_to(bytes_max.checked_sub(bytes)?) {
+                return None;
+            }
+        }
         loop {
             if let Some(reservation) = self.budget.try_reserve(bytes) {
                 return Some(reservation);
             }
-            if bytes > self.budget.limit() {
-                return None;
-            }
-            // Dropped after the lock is released.
-            let _forgotten = {
-                let mut order = self.lock_queues();
-                let response = order.pop_victim()?;
-                (self.unlink(&response), response)
-            };
+            self.evict_one()?;
         }
+    }
+
+    /// Evicts some responses because memory is short. Returns `true` if more can follow.
+    pub fn shrink(&self) -> bool {
+        let target = self.budget.used_bytes().saturating_sub(SHRINK_STEP_BYTES);
+        self.evict_down_to(target.max(shrunk_bytes())) && target > shrunk_bytes()
+    }
+
+    /// Returns `false` if in-flight responses hold more than `bytes`.
+    fn evict_down_to(&self, bytes: u64) -> bool {
+        while self.budget.used_bytes() > bytes {
+            if self.evict_one().is_none() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns `None` if the cache is empty.
+    fn evict_one(&self) -> Option<()> {
+        // Dropped after the lock is released.
+        let _evicted = {
+            let mut order = self.lock_queues();
+            let response = order.pop_victim()?;
+            (self.unlink(&response), response)
+        };
+        Some(())
     }
 
     /// Returns the logical time at the start of a fetch, for [`Self::insert`].
@@ -296,6 +327,12 @@ impl CacheStore {
     fn lock_queues(&self) -> MutexGuard<'_, EvictionQueues> {
         self.eviction_queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns the size that a cache keeps under pressure. Without its most popular responses, more
+/// requests would wait for the upstream, and need more memory than they do.
+fn shrunk_bytes() -> u64 {
+    pool_bytes(128, 4 << 20) as u64
 }
 
 impl fmt::Debug for CacheStore {

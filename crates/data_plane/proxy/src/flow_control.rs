@@ -10,15 +10,19 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// The window of a request body before any of it is consumed.
+use util::memory_pressure::{MemoryPressure, pool_bytes};
+
+/// The window of a body before any of it is consumed.
 pub(crate) const INITIAL_WINDOW: u32 = 128 << 10;
 /// Enough for 1 Gbit/s at 100 ms.
 pub(crate) const WINDOW_MAX: u32 = 16 << 20;
-/// The limit on the growth of all windows.
+/// The limit on the growth of all windows, on a large machine.
 const BUDGET_BYTES: u32 = 128 << 20;
-/// This part of the budget is only for growth up to [`SMALL_GROWTH_MAX`], so that a few large
-/// windows cannot leave everyone else with the initial one.
-const SMALL_GROWTH_RESERVE: u32 = BUDGET_BYTES / 4;
+/// The budget's share of the memory limit.
+const SPEED_DIVISOR: u64 = 8;
+const UNBLOCKING_DIVISOR: u64 = 2;
+/// A quarter of the budget is only for growth up to this size, so that a few large windows cannot
+/// leave all others with the initial one.
 const SMALL_GROWTH_MAX: u32 = 384 << 10;
 /// A window holds this many round trips of data. A sender in slow start doubles its rate each round
 /// trip, and a measurement may see only half of a burst.
@@ -28,17 +32,17 @@ const ROUND_TRIPS_PER_WINDOW: u32 = 4;
 const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
-static FREE_BYTES: AtomicU32 = AtomicU32::new(BUDGET_BYTES);
+static USED_BYTES: AtomicU32 = AtomicU32::new(0);
 
 /// A part of the budget, which returns on drop.
 pub(crate) struct Reservation {
-    free_bytes: &'static AtomicU32,
+    used_bytes: &'static AtomicU32,
     bytes: u32,
 }
 
 impl Default for Reservation {
     fn default() -> Self {
-        Self { free_bytes: &FREE_BYTES, bytes: 0 }
+        Self { used_bytes: &USED_BYTES, bytes: 0 }
     }
 }
 
@@ -50,21 +54,30 @@ impl Reservation {
     /// Moves as close to `wanted` as a fair share allows, but not below `committed`, which must
     /// already be reserved. Returns the new size.
     pub(crate) fn resize(&mut self, wanted: u32, committed: u32) -> u32 {
+        self.resize_within(budget_bytes(SPEED_DIVISOR), wanted, committed)
+    }
+
+    fn resize_within(&mut self, budget: u32, wanted: u32, committed: u32) -> u32 {
         let held = self.bytes;
-        let _ = self.free_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
-            self.bytes = wanted.min(fair_share(free + held)).max(committed.min(held));
-            (self.bytes != held).then_some(free + held - self.bytes)
+        let _ = self.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
+            self.bytes = wanted.min(fair_share(budget, used - held)).max(committed.min(held));
+            (self.bytes != held).then_some(used - held + self.bytes)
         });
         self.bytes
     }
 
-    pub(crate) fn can_grow_to(&self, wanted: u32) -> bool {
-        wanted <= fair_share(self.free_bytes.load(Ordering::Relaxed) + self.bytes)
+    /// Grows to all of `needed`, or not at all. Requests would block without it, so it may take more
+    /// of a small memory limit than growth for speed. Returns `true` if it has grown.
+    pub(crate) fn grow_to_unblock(&mut self, needed: u32) -> bool {
+        let held = self.bytes;
+        let budget = budget_bytes(UNBLOCKING_DIVISOR);
+        let share = fair_share(budget, self.used_bytes.load(Ordering::Relaxed) - held);
+        needed <= share && self.resize_within(budget, needed, held) > held
     }
 
     /// Returns `true` if this is a part of a budget that is running low.
     pub(crate) fn is_needed_elsewhere(&self) -> bool {
-        self.bytes > 0 && self.free_bytes.load(Ordering::Relaxed) < BUDGET_BYTES / 2
+        self.bytes > 0 && self.used_bytes.load(Ordering::Relaxed) > budget_bytes(SPEED_DIVISOR) / 2
     }
 
     /// Like [`Self::resize`], but never shrinks.
@@ -73,16 +86,24 @@ impl Reservation {
     }
 }
 
+fn budget_bytes(limit_divisor: u64) -> u32 {
+    match MemoryPressure::LimitCredit.is_reached() {
+        true => 0,
+        false => pool_bytes(limit_divisor, BUDGET_BYTES as usize) as u32,
+    }
+}
+
 /// A reservation is at most half of what the others leave. Many transfers then converge on equal
 /// parts, and some budget remains for the next one.
-fn fair_share(available: u32) -> u32 {
-    (available / 2).min(SMALL_GROWTH_MAX).max(available.saturating_sub(SMALL_GROWTH_RESERVE) / 2)
+fn fair_share(budget: u32, used_by_others: u32) -> u32 {
+    let available = budget.saturating_sub(used_by_others);
+    (available / 2).min(SMALL_GROWTH_MAX).max(available.saturating_sub(budget / 4) / 2)
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
         if self.bytes > 0 {
-            self.free_bytes.fetch_add(self.bytes, Ordering::Relaxed);
+            self.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         }
     }
 }
@@ -134,9 +155,9 @@ mod tests {
 
     #[test]
     fn reservations_stay_within_the_budget_and_converge_on_equal_parts() {
-        static FREE: AtomicU32 = AtomicU32::new(BUDGET_BYTES);
+        static USED: AtomicU32 = AtomicU32::new(0);
         let mut all: Vec<_> =
-            (0..100).map(|_| Reservation { free_bytes: &FREE, bytes: 0 }).collect();
+            (0..100).map(|_| Reservation { used_bytes: &USED, bytes: 0 }).collect();
         assert_eq!(all[0].grow(WINDOW_MAX), WINDOW_MAX);
         assert!(!all[0].is_needed_elsewhere());
         assert!(all[..80].iter_mut().all(|it| it.grow(WINDOW_MAX) >= SMALL_GROWTH_MAX));
@@ -148,6 +169,15 @@ mod tests {
         assert!(all.iter().all(|it| it.bytes() > BUDGET_BYTES / 160));
         assert!(all[0].is_needed_elsewhere());
         drop(all);
-        assert_eq!(FREE.load(Ordering::Relaxed), BUDGET_BYTES);
+        assert_eq!(USED.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn without_a_budget_only_committed_credit_remains() {
+        static USED: AtomicU32 = AtomicU32::new(0);
+        let mut reservation = Reservation { used_bytes: &USED, bytes: 0 };
+        assert_eq!(reservation.resize_within(16 << 20, WINDOW_MAX, 0), 6 << 20);
+        assert_eq!(reservation.resize_within(0, WINDOW_MAX, 1 << 20), 1 << 20);
+        assert_eq!(USED.load(Ordering::Relaxed), 1 << 20);
     }
 }

@@ -34,6 +34,7 @@
 //! - Mirroring and failover: `http/failover_and_mirroring.rs`
 //! - Flow control windows and their memory budget: `flow_control.rs`; stalled HTTP/3 uploads:
 //!   `http3/receive_window.rs`, `http3/spill.rs`
+//! - Shrinking caches, and returning freed memory to the system: `memory_release.rs`
 //! - Response priorities: `crates/data_plane/codec/src/priority.rs`, `http3/send_queue.rs`
 //! - Background requests: `http/background_requests.rs`
 //! - Site checks: `http/site_check.rs`
@@ -57,9 +58,9 @@
 //! - Downstream HTTP/2 is our own code. A proxy has thousands of mostly idle clients, and `h2`
 //!   allocates a fixed 28 KiB of buffers for each. Our code also decodes directly into the header
 //!   list. Upstream connections are few and busy, so `h2` suffices there.
-//! - Upstream HTTP/2 connections have a 1 GiB window, and streams start with 1 MiB. A stalled client
-//!   blocks only its own stream. With a smaller connection window, sixteen such clients could block
-//!   all others.
+//! - Upstream HTTP/2 connections have a 1 GiB window, and streams start with 128 KiB. A stalled
+//!   client blocks only its own stream. With a smaller connection window, a few such clients could
+//!   block all others.
 //! - A new HTTP/2 connection waits for the upstream's SETTINGS. That costs a round trip. In return,
 //!   Ferrovia never exceeds the stream limit, and detects an HTTP/1 upstream before sending a
 //!   request.
@@ -91,6 +92,7 @@ mod http2;
 mod http3;
 mod listener;
 mod listener_id;
+mod memory_release;
 mod multiplexed;
 mod net;
 mod observe;

@@ -26,6 +26,7 @@ pub(crate) async fn run(worker: &Worker) {
         if net::were_descriptors_short() && DescriptorUse::measure() >= DescriptorUse::CloseIdle {
             worker.clock.evict_idle();
         }
+        crate::memory_release::on_tick(thread_cpu_time);
         // Releases an old configuration and its servers.
         drop(worker.snapshot());
         let now = worker.clock.now();

@@ -85,7 +85,7 @@ pub(crate) const SYMLINK_DENIAL_MESSAGE: &str = "the path has a symlink that is 
 const FRONT_CONTROLLER: &str = "/index.php";
 
 impl FileResolver {
-    pub(crate) fn new(settings: &Settings) -> Result<Self, String> {
+    pub(crate) fn new(settings: &Settings) -> Result<Arc<Self>, String> {
         if settings.root.is_empty() {
             return Err("files.root: missing root directory".to_owned());
         }
@@ -105,7 +105,7 @@ impl FileResolver {
         }
         let mut root = RootDir::new(settings.root.as_ref());
         root.follows_symlinks = settings.follow_symlinks;
-        Ok(Self {
+        let resolver = Arc::new(Self {
             root,
             try_files: tries
                 .iter()
@@ -122,7 +122,9 @@ impl FileResolver {
             file_cache: Cache::new(),
             used_bytes: Arc::default(),
             next_warning_at_ms: AtomicU64::new(0),
-        })
+        });
+        ::cache::shrinkable_caches::register(&resolver, Self::shrink);
+        Ok(resolver)
     }
 
     pub(crate) fn root(&self) -> &RootDir {

@@ -27,7 +27,7 @@ use crate::service::{LOOKUP_TTL_MS, THREADS_MAX};
 /// The caches and lookup threads of one service.
 pub struct FileSystem {
     /// Owns the content of small files, within its memory limit.
-    resolver: FileResolver,
+    resolver: Arc<FileResolver>,
     kind_cache: Cache<Timed<FileKind>>,
     real_path_cache: Cache<Timed<Option<String>>>,
     content_cache: Cache<Timed<Weak<CachedFile>>>,

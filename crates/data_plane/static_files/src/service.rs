@@ -41,7 +41,7 @@ impl FileService {
     /// # Errors
     /// If the settings are invalid.
     pub fn new(settings: &Settings) -> Result<Self, String> {
-        let resolver = Arc::new(FileResolver::new(settings)?);
+        let resolver = FileResolver::new(settings)?;
         Ok(Self {
             resolver,
             started_at: Instant::now(),

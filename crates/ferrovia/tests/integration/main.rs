@@ -48,6 +48,7 @@ mod live_traffic_api;
 mod log_files;
 mod loop_detection;
 mod marked_down;
+mod memory_per_client;
 mod metrics;
 mod namespaces;
 mod network_partitions;

@@ -14,6 +14,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use util::Backoff;
+use util::memory_pressure::pool_bytes;
 
 use crate::Error;
 use crate::otlp::{
@@ -49,7 +50,7 @@ impl<T: OtlpRecord> ExportQueue<T> {
         let bytes = records.iter().map(OtlpRecord::estimated_size).sum();
         let count = records.len() as u64;
         let waiting = self.counts.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let has_room = waiting.saturating_add(bytes) <= QUEUE_BYTES_MAX;
+        let has_room = waiting.saturating_add(bytes) <= pool_bytes(64, QUEUE_BYTES_MAX);
         if !has_room || self.sender.send(records).is_err() {
             self.counts.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.counts.dropped_count.fetch_add(count, Ordering::Relaxed);

@@ -4,6 +4,7 @@
 
 use telemetry::metrics::grpc_code;
 use telemetry::{AccessRecord, ReasonCode};
+use util::memory_pressure::pool_bytes;
 
 /// An outcome, and whether the request was among its router's first few of that minute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,10 +35,10 @@ impl Tier {
         (self.0 < OUTCOME_COUNT).then_some(Self(self.0 + OUTCOME_COUNT))
     }
 
-    /// Returns the tier's memory limit. The sum is 16 MiB.
+    /// Returns the tier's memory limit. The sum is 4 to 16 MiB; with less, a batch would not fit.
     pub(crate) fn bytes_max(self) -> usize {
         const LIMITS_KIB: [usize; Tier::COUNT] = [2048, 1024, 1024, 512, 7168, 2048, 2048, 512];
-        LIMITS_KIB[self.0] << 10
+        LIMITS_KIB[self.0] * (pool_bytes(32, 16 << 20).max(4 << 20) / (16 << 10))
     }
 }
 

@@ -169,3 +169,14 @@ fn requests_are_counted_over_all_threads() {
         .map(|it| store.request_count(it));
     assert_eq!(counted, [36, 1, 0]);
 }
+
+#[test]
+fn shrinking_keeps_the_popular_responses() {
+    let store = CacheStore::new(100 << 20);
+    let text = "x".repeat(100_000);
+    (0..100).for_each(|number| put(&store, &format!("/{number}"), &text));
+    assert!(has(&store, "/0") && has(&store, "/0") && has(&store, "/0"));
+    assert_eq!([store.shrink(), store.shrink(), store.shrink()], [true, true, false]);
+    assert!((3 << 20..=4 << 20).contains(&store.stats().bytes));
+    assert!(has(&store, "/0") && !has(&store, "/1"));
+}

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use exchange::{Body, BodyError, BodyFrame};
 use static_files::FileBody;
+use util::memory_pressure::MemoryPressure;
 
 use crate::http1::connection_state::ClientConnection;
 use crate::net::{BULK_CHUNK_MIN, Pipe, PipePool, SPLICE_LENGTH_MIN};
@@ -147,7 +148,10 @@ impl ZeroCopyState {
 /// the limit grows with what the client has received: a stalled client holds at most an eighth of
 /// that, and a fast one causes no wakeups for several MiB.
 fn sendfile_unsent_limit(sent: u64) -> u32 {
-    let allowance = u32::try_from(sent / 8).unwrap_or(u32::MAX);
+    let allowance = match MemoryPressure::LimitCredit.is_reached() {
+        true => 0,
+        false => u32::try_from(sent / 8).unwrap_or(u32::MAX),
+    };
     1 << allowance.clamp(256 << 10, 4 << 20).ilog2()
 }
 

@@ -80,8 +80,8 @@ impl ReceiveWindow {
             .sum();
         // quinn-proto returns credit in steps of an eighth of the window, which must remain free.
         let needed = u32::try_from(held + held / 7).unwrap_or(u32::MAX);
-        if self.growth.can_grow_to(needed) {
-            self.grow(quic, needed);
+        if self.growth.grow_to_unblock(needed) {
+            quic.set_receive_window((INITIAL_WINDOW + self.growth.bytes()).into());
         }
         self.is_overcommitted = self.growth.bytes() < needed;
         self.stalled_bytes = if self.is_overcommitted { 0 } else { needed };

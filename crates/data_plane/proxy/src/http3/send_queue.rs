@@ -11,6 +11,7 @@ use std::time::Duration;
 use codec::{ResponsePriority, SendState, SendTurn};
 use foldhash::HashMap;
 use quinn_proto::{Connection, StreamId};
+use util::memory_pressure::MemoryPressure;
 
 use super::stream::Stream;
 use crate::flow_control::{Reservation, WINDOW_MAX};
@@ -109,7 +110,10 @@ impl SendQueue {
             let needed = (2 * congestion_window).min(WINDOW_MAX);
             self.growth.grow(needed.saturating_sub(UNBUDGETED_WINDOW_MAX));
         }
-        let allowed = UNBUDGETED_WINDOW_MAX + self.growth.bytes();
+        let allowed = match MemoryPressure::LimitCredit.is_reached() {
+            true => self.window,
+            false => UNBUDGETED_WINDOW_MAX + self.growth.bytes(),
+        };
         self.set_window(quic, (3 * congestion_window).clamp(SEND_WINDOW, allowed));
     }
 

@@ -7,6 +7,8 @@
 
 use std::time::{Duration, Instant};
 
+use util::memory_pressure::MemoryPressure;
+
 /// The chunk size for new and slow receivers, and for bodies that a middleware inspects.
 pub(crate) const CHUNK_DEFAULT: usize = 24 * 1024;
 /// The chunk size for fast receivers. Plaintext and ciphertext fit into the L2 cache together.
@@ -38,7 +40,12 @@ impl ChunkSizer {
         if self.blocked_since.take().is_some_and(|since| now() - since > STALL_THRESHOLD) {
             self.written_since_stall = 0;
         }
-        if self.written_since_stall >= FAST_THRESHOLD_BYTES { CHUNK_BULK } else { CHUNK_DEFAULT }
+        let is_fast = self.written_since_stall >= FAST_THRESHOLD_BYTES;
+        if is_fast && !MemoryPressure::LimitCredit.is_reached() {
+            CHUNK_BULK
+        } else {
+            CHUNK_DEFAULT
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::Interest;
+use util::memory_pressure::MemoryPressure;
 
 use super::maybe_tls_socket::consume_coop_budget;
 use super::{Socket, is_reserved_descriptor};
@@ -55,7 +56,7 @@ pub(crate) struct Pipe {
 impl PipePool {
     /// Returns a pipe if one is available.
     pub(crate) fn acquire(self: &Rc<Self>) -> Option<Pipe> {
-        if self.in_use_count.get() >= PIPES_MAX {
+        if self.in_use_count.get() >= PIPES_MAX || MemoryPressure::LimitCredit.is_reached() {
             return None;
         }
         let spare = self.idle.borrow_mut().pop();

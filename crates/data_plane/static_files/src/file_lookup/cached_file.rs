@@ -13,6 +13,7 @@ use header_list::HeaderList;
 use http::header::{
     ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderValue, LAST_MODIFIED, VARY,
 };
+use util::memory_pressure::{MemoryPressure, pool_bytes};
 
 use super::{CACHED_FILE_BYTES_MAX, FileResolver, LookupOutcome};
 use crate::cache::Cache;
@@ -52,8 +53,6 @@ struct MemoryReservation {
     shared_used_bytes: Arc<AtomicU64>,
 }
 
-/// Memory limit for the cached files of one service.
-const MEMORY_MAX: u64 = 64 << 20;
 const RECENT_CHANGE_WINDOW: Duration = Duration::from_secs(2);
 
 impl FileResolver {
@@ -128,7 +127,7 @@ impl FileResolver {
             let before = self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
             let memory =
                 MemoryReservation { bytes, shared_used_bytes: Arc::clone(&self.used_bytes) };
-            if before + bytes <= MEMORY_MAX {
+            if before + bytes <= cache_bytes_max() {
                 return Some(memory);
             }
             drop(memory);
@@ -137,6 +136,18 @@ impl FileResolver {
         }
         None
     }
+
+    /// Evicts files down to the current limit. It takes one call, because the table is small.
+    pub(super) fn shrink(&self) -> bool {
+        drop(self.reserve(0));
+        false
+    }
+}
+
+/// Returns the memory limit for the cached files of one service.
+fn cache_bytes_max() -> u64 {
+    let bytes = pool_bytes(32, 64 << 20) as u64;
+    if MemoryPressure::ShrinkCaches.is_reached() { bytes / 8 } else { bytes }
 }
 
 impl CachedFile {

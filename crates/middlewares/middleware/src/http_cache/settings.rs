@@ -8,6 +8,7 @@ use cache::{CachePolicy, CacheStore};
 use config::dynamic::{HttpCache as Settings, Named};
 use exchange::{BuiltMiddleware, MiddlewareBuildContext, Stage, StatusRanges};
 use http::StatusCode;
+use util::memory_pressure::pool_bytes;
 
 use super::ignored_parameters::IgnoredParameters;
 use super::purge::PurgeHandler;
@@ -24,6 +25,7 @@ pub(crate) fn build(
     context: &mut dyn MiddlewareBuildContext,
 ) -> Result<BuiltMiddleware, String> {
     let shared = SharedCache::new(settings)?;
+    cache::shrinkable_caches::register(&shared.store, CacheStore::shrink);
     context.expose_state(Arc::clone(&shared.store) as Arc<_>);
     Ok(build_per_chain(name, shared, |name, shared| {
         let owner = NEXT_OWNER_ID.fetch_add(1, Ordering::Relaxed);
@@ -53,12 +55,10 @@ impl SharedCache {
                 .map(Duration::from_secs)
                 .map_err(|_| format!("httpCache: {option}: {number} must not be negative"))
         };
-        let memory = store.as_ref().and_then(|store| store.memory.clone()).unwrap_or_default();
-        let bytes_max =
-            util::parse_byte_size(&memory.limit).filter(|bytes| *bytes >= CACHE_BYTES_MIN).ok_or_else(|| {
-                let limit = &memory.limit;
-                format!("httpCache: store.memory.limit: invalid size {limit:?}: expected at least 64Ki, such as \"100Mi\"")
-            })?;
+        let bytes_max = match store.as_ref().and_then(|store| store.memory.as_ref()) {
+            Some(memory) => parse_cache_size(&memory.limit)?,
+            None => pool_bytes(16, 100 << 20) as u64,
+        };
         Ok(Self {
             store: Arc::new(CacheStore::new(bytes_max)),
             policy: CachePolicy {
@@ -92,6 +92,15 @@ impl SharedCache {
             ..self.policy
         }
     }
+}
+
+fn parse_cache_size(limit: &str) -> Result<u64, String> {
+    util::parse_byte_size(limit).filter(|bytes| *bytes >= CACHE_BYTES_MIN).ok_or_else(|| {
+        format!(
+            "httpCache: store.memory.limit: invalid size {limit:?}: expected at least 64Ki, such \
+             as \"100Mi\""
+        )
+    })
 }
 
 /// Parses the per-status TTLs. A single code takes precedence over a range that contains it.

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use spool::SpooledBody;
 use tokio::sync::Semaphore;
+use util::memory_pressure::pool_bytes;
 use waf::{Intervention, Transaction, UNPARSED_BYTES_MAX};
 
 use crate::shared::cpu_work_limit::{BlockingPool, CPU_POOL, threads_max};
@@ -42,11 +43,13 @@ struct Lane {
 /// milliseconds.
 const INLINE_BYTES_MAX: usize = 4 << 10;
 const LARGE_BODY_BYTES_MIN: usize = 64 << 10;
+const LARGE_BODIES_MAX: usize = 4;
 
-static FOREGROUND: Lane = Lane { pool: &CPU_POOL, large_body_permits: Semaphore::const_new(4) };
+static FOREGROUND: Lane =
+    Lane { pool: &CPU_POOL, large_body_permits: Semaphore::const_new(LARGE_BODIES_MAX) };
 /// Detection has its own queue, so that no request ever waits behind it.
 static BACKGROUND: Lane =
-    Lane { pool: &DETECTION_POOL, large_body_permits: Semaphore::const_new(4) };
+    Lane { pool: &DETECTION_POOL, large_body_permits: Semaphore::const_new(LARGE_BODIES_MAX) };
 static DETECTION_POOL: LazyLock<BlockingPool> =
     LazyLock::new(|| BlockingPool::new(threads_max(), 256));
 
@@ -188,7 +191,9 @@ impl Inspection {
             return self.into_outcome(intervention);
         };
         let is_large = bytes >= LARGE_BODY_BYTES_MIN;
-        let turn = if is_large { lane.large_body_permits.acquire().await.ok() } else { None };
+        let permits = permit_count(bytes, pool_bytes(16, 128 << 20));
+        let turn =
+            if is_large { lane.large_body_permits.acquire_many(permits).await.ok() } else { None };
         let job = slot.run(move || {
             let _turn = turn;
             let intervention = phase(&mut self);
@@ -196,6 +201,13 @@ impl Inspection {
         });
         job.await.unwrap_or(Err(Stop::Lost))
     }
+}
+
+/// Returns the permits that an inspection takes, so that concurrent ones fit into `lane_bytes`. One
+/// that does not fit runs alone. A parsed body can take 64 times its size, but rarely 32 MiB.
+fn permit_count(body_bytes: usize, lane_bytes: usize) -> u32 {
+    let needed_bytes = body_bytes.saturating_mul(64).min(32 << 20);
+    (LARGE_BODIES_MAX * needed_bytes).div_ceil(lane_bytes.max(1)).min(LARGE_BODIES_MAX) as u32
 }
 
 /// Reads as much of a body of `length` bytes as the rules inspect.
@@ -206,4 +218,17 @@ fn load_body(body: &SpooledBody, length: usize, transaction: &Transaction) -> io
     }
     drop(start);
     body.read_blocking(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_memory_limit_allows_fewer_large_inspections() {
+        let counts = |lane_bytes| {
+            [64 << 10, 256 << 10, 12 << 20].map(|bytes| permit_count(bytes, lane_bytes))
+        };
+        assert_eq!([128 << 20, 32 << 20, 8 << 20].map(counts), [[1, 1, 1], [1, 2, 4], [2, 4, 4]]);
+    }
 }

@@ -12,6 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use telemetry::log_file::{LogFile, Rotation};
+use util::memory_pressure::pool_bytes;
 
 use super::event::{LogEvent, LogLineFormat};
 use super::journal;
@@ -86,7 +87,7 @@ impl LogWriter {
 
     /// Queues a line, or drops and counts it if the queue is full. Never blocks.
     pub(crate) fn write(&self, line: LogEvent) {
-        if self.queued_bytes.load(Ordering::Relaxed) > QUEUE_BYTES_MAX {
+        if self.queued_bytes.load(Ordering::Relaxed) > pool_bytes(256, QUEUE_BYTES_MAX) {
             self.dropped_count.fetch_add(1, Ordering::Relaxed);
             return;
         }

@@ -9,6 +9,7 @@ use telemetry::access_log::{
     AccessLogFieldSet, AccessLogOptions, HeaderLogMode, HeaderLogPolicy, LineFilters, LineFormat,
     UtcOffsetFn,
 };
+use util::memory_pressure::pool_bytes;
 
 /// Builds the access log settings.
 pub(super) fn build_options(settings: &AccessLog) -> AccessLogOptions {
@@ -30,7 +31,7 @@ pub(super) fn build_options(settings: &AccessLog) -> AccessLogOptions {
             .and_then(|fields| fields.query_parameters.as_ref())
             .is_none_or(|query| !is_drop_mode(&query.default_mode)),
         includes_internals: settings.add_internals,
-        queue_bytes_max: records.saturating_mul(RECORD_BYTES).max(QUEUE_BYTES_MIN),
+        queue_bytes_max: records.saturating_mul(RECORD_BYTES).max(pool_bytes(64, QUEUE_BYTES_MIN)),
         local_offset,
     }
 }
@@ -92,7 +93,7 @@ fn build_header_policy(settings: &AccessLogFields) -> HeaderLogPolicy {
     modes
 }
 
-/// The minimum size of the write queue in bytes, regardless of `bufferingSize`.
+/// The minimum size of the write queue in bytes, if the memory limit allows it.
 const QUEUE_BYTES_MIN: usize = 16 << 20;
 /// The assumed size of one `bufferingSize` record, in bytes.
 const RECORD_BYTES: usize = 1024;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use util::memory_pressure::pool_bytes;
 use util::unix_seconds;
 
 use crate::traffic::archive_block::{ArchiveBlock, BLOCK_SECONDS, BlockPeriod, Counts};
@@ -181,7 +182,7 @@ impl State {
         self.unsaved_blocks.retain(|(start, _)| !period.is_expired(*start, now));
         let mut bytes: usize =
             self.closed_blocks.values().map(|block| block.estimated_size()).sum();
-        while bytes > BYTES_MAX
+        while bytes > pool_bytes(64, BYTES_MAX)
             && let Some((_, oldest)) = self.closed_blocks.pop_first()
         {
             bytes -= oldest.estimated_size();

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use util::memory_pressure::pool_bytes;
+
 use crate::traffic::STEP;
 use crate::traffic::observer::Batch;
 use crate::traffic::time_series::{TimeSeries, TrafficDataPoint, TrafficRates};
@@ -68,7 +70,8 @@ impl TrafficHistory {
             series.trim(minute, minute);
         });
         let mut bytes = self.estimated_size();
-        if bytes <= BYTES_MAX {
+        let bytes_max = pool_bytes(128, BYTES_MAX);
+        if bytes <= bytes_max {
             return;
         }
         let servers = self.series_by_server.values_mut().flat_map(HashMap::values_mut);
@@ -77,7 +80,7 @@ impl TrafficHistory {
         all_series.sort_by_cached_key(|series| series.retained_request_count());
         for oldest in [minute, self.published_step_count] {
             for series in &mut all_series {
-                if bytes <= EVICTION_TARGET_BYTES {
+                if bytes <= bytes_max / 8 * 7 {
                     return;
                 }
                 bytes -= series.estimated_size();
@@ -155,5 +158,3 @@ pub(super) const STEPS_MAX: u64 = 300;
 const STEPS_PER_MINUTE: u64 = 30;
 /// Memory limit for all samples except the total. Fits about 800 continuously busy objects.
 const BYTES_MAX: usize = 16 << 20;
-/// Target size after eviction.
-const EVICTION_TARGET_BYTES: usize = 14 << 20;

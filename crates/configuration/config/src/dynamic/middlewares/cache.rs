@@ -86,7 +86,8 @@ impl Default for HttpCache {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct HttpCacheStore {
-    /// In-memory storage.
+    /// In-memory storage. Without it, the size is `100Mi`, and at most a sixteenth of the memory
+    /// limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory: Option<HttpCacheMemory>,
 }
