@@ -1,6 +1,7 @@
 //! The site of `bench network`, in each proxy's language, with default windows and congestion control.
 //!
 //! `/compressed/` is compressed, `/h2c/` has an HTTP/2 upstream, and `/upload` has its own.
+//! Ferrovia, Traefik and nginx buffer the request bodies of `/upload/buffered`.
 
 use serde_json::json;
 
@@ -10,12 +11,13 @@ use super::{BenchFixture, EverydayPorts, HOST};
 pub(super) fn traefik_config(site: &BenchFixture) -> String {
     let EverydayPorts { h2c, upload, .. } = site.everyday_ports;
     let [files, _] = site.upstream_ports;
-    let mut http = json!({"middlewares": {"compress": {"compress": {}}}});
+    let mut http = json!({"middlewares": {"compress": {"compress": {}}, "buffering": {"buffering": {"maxRequestBodyBytes": 2 << 20}}}});
     for (name, prefix, scheme, port) in [
         ("files", "/", "http", files),
         ("compressed", "/compressed/", "http", files),
         ("h2c", "/h2c/", "h2c", h2c),
         ("upload", "/upload", "http", upload),
+        ("buffered", "/upload/buffered", "http", upload),
     ] {
         let url = format!("{scheme}://127.0.0.1:{port}");
         let rule = format!("PathPrefix(`{prefix}`)");
@@ -23,6 +25,7 @@ pub(super) fn traefik_config(site: &BenchFixture) -> String {
         http["routers"][name] = json!({"rule": rule, "service": name, "tls": {}});
     }
     http["routers"]["compressed"]["middlewares"] = json!(["compress"]);
+    http["routers"]["buffered"]["middlewares"] = json!(["buffering"]);
     http["routers"]["plain"] = json!({"rule": "Path(`/`)", "service": "files"});
     let store = json!({"defaultCertificate": {"certFile": site.certificate, "keyFile": site.key}});
     json!({"http": http, "tls": {"stores": {"default": store}}}).to_string()
@@ -92,6 +95,7 @@ http {{
     location / {{ proxy_pass http://files; }}
     location /compressed/ {{ proxy_pass http://files; gzip on; gzip_comp_level 5; }}
     location /h2c/ {{ grpc_pass 127.0.0.1:{h2c}; }}
+    location /upload/buffered {{ proxy_pass http://127.0.0.1:{upload}; proxy_request_buffering on; }}
     location /upload {{ proxy_pass http://127.0.0.1:{upload}; }}
   }}
 }}

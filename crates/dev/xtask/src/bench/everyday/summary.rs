@@ -19,6 +19,8 @@ pub(in crate::bench) fn render(results: &Results) -> String {
         let titles = CASES.map(|case| case.title).join(" | ");
         let rule = "--:|".repeat(CASES.len());
         let _ = writeln!(text, "| KiB per TLS connection | {titles} |\n|---|{rule}");
+        let goals = CASES.map(|case| case.goal_kib.to_string()).join(" | ");
+        let _ = writeln!(text, "| goal | {goals} |");
         for (proxy, bytes) in &results.tls_memory {
             let cells: Vec<_> = bytes.iter().map(|it| format!("{:.1}", it / 1024.0)).collect();
             let _ = writeln!(text, "| {} | {} |", proxy.name(), cells.join(" | "));

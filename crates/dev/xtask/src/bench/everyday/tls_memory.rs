@@ -12,7 +12,7 @@ use testkit::http2_frames::{
     self, END_HEADERS, END_STREAM, HEADERS, Http2FrameReader, INITIAL_WINDOW_SIZE, RST_STREAM,
 };
 
-use super::rows::{API, DOWNLOAD, EverydayRow};
+use super::rows::{API, DOWNLOAD, EverydayRow, Payload};
 use crate::bench::Bench;
 use crate::bench::memory::SETTLE_TIME;
 use crate::bench::results::Results;
@@ -30,20 +30,51 @@ pub(in crate::bench) fn measure(bench: &Bench, peers: &[InstalledProxy], results
     }
 }
 
-/// Connections that send one request, and read at most [`READ_BYTES_MAX`] of the response.
+/// Connections that send one request, and read at most [`READ_BYTES_MAX`] of the response. An
+/// upload stops before its last byte.
 pub(super) struct MemoryCase {
     pub(super) title: &'static str,
     alpn: &'static str,
     row: EverydayRow,
     connections: usize,
+    site: RoutingTable,
+    pub(super) goal_kib: u32,
 }
 
-pub(super) const CASES: [MemoryCase; 4] = [
-    MemoryCase { title: "idle HTTP/1.1", alpn: "http/1.1", row: API, connections: 4000 },
-    MemoryCase { title: "idle HTTP/2", alpn: "h2", row: API, connections: 4000 },
-    MemoryCase { title: "stalled HTTP/1.1", alpn: "http/1.1", row: DOWNLOAD, connections: 400 },
-    MemoryCase { title: "stalled HTTP/2", alpn: "h2", row: DOWNLOAD, connections: 400 },
+pub(super) const CASES: [MemoryCase; 6] = [
+    IDLE,
+    MemoryCase { title: "idle HTTP/2", alpn: "h2", ..IDLE },
+    STALLED,
+    MemoryCase { title: "stalled HTTP/2", alpn: "h2", ..STALLED },
+    MemoryCase {
+        title: "stalled, HTTP/2 upstream",
+        row: EverydayRow { path: "/h2c/download.bin", ..DOWNLOAD },
+        site: RoutingTable::Network,
+        goal_kib: 256,
+        ..STALLED
+    },
+    MemoryCase {
+        title: "buffered upload",
+        row: EverydayRow {
+            path: "/upload/buffered",
+            payload: Payload::Upload(1 << 20),
+            ..DOWNLOAD
+        },
+        site: RoutingTable::Network,
+        goal_kib: 256,
+        ..STALLED
+    },
 ];
+const IDLE: MemoryCase = MemoryCase {
+    title: "idle HTTP/1.1",
+    alpn: "http/1.1",
+    row: API,
+    connections: 4000,
+    site: RoutingTable::Everyday,
+    goal_kib: 16,
+};
+const STALLED: MemoryCase =
+    MemoryCase { title: "stalled HTTP/1.1", row: DOWNLOAD, connections: 400, goal_kib: 64, ..IDLE };
 
 /// Uses a new process, because freed memory would be reused.
 fn bytes_per_connection(
@@ -51,7 +82,7 @@ fn bytes_per_connection(
     installed: &InstalledProxy,
     case: &MemoryCase,
 ) -> Result<f64> {
-    let serving = bench.start_proxy(installed, RoutingTable::Everyday)?;
+    let serving = bench.start_proxy(installed, case.site)?;
     let mut config = ClientConfig::clone(&bench.tls);
     config.alpn_protocols = vec![case.alpn.into()];
     let config = Arc::new(config);
@@ -73,6 +104,13 @@ fn bytes_per_connection(
 
 fn request_http1(mut stream: ClientStream, row: &EverydayRow) -> Result<ClientStream> {
     let (path, headers) = (row.path, row.headers().join("\r\n"));
+    if let Payload::Upload(length) = row.payload {
+        let head =
+            format!("POST {path} HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: {length}\r\n\r\n");
+        stream.send(head.as_bytes())?;
+        stream.send(&vec![0; length - 1])?;
+        return Ok(stream);
+    }
     stream.send(format!("GET {path} HTTP/1.1\r\nHost: {HOST}\r\n{headers}\r\n\r\n").as_bytes())?;
     let mut reader = Http1MessageReader::new(stream);
     let head = reader.read_head()?.context("no response")?;
