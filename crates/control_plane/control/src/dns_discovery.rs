@@ -254,7 +254,9 @@ mod tests {
         assert!(!names.watch(&wanted, Duration::ZERO).await);
         let mut packet = [0; 512];
         let (length, client) = server.recv_from(&mut packet).await.expect("a question");
-        let mut answer = packet[..length].to_vec();
+        // Without the OPT record.
+        let mut answer = packet[..length - 11].to_vec();
+        answer[11] = 0;
         answer[2] |= 0x80;
         answer[7] = 1;
         // The same name, type A, class IN, no time to live, and four bytes.

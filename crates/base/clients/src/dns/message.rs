@@ -65,6 +65,19 @@ pub(super) fn encode_query(
     is_short.then_some(message)
 }
 
+/// Returns `query` with an OPT record that accepts larger datagrams (EDNS, RFC 6891), and with
+/// another ID, so that the responses to both can be told apart.
+pub(super) fn with_edns(query: &[u8]) -> Vec<u8> {
+    let mut message = query.to_vec();
+    message[0] = !message[0];
+    message[11] = 1;
+    message.push(0);
+    message.extend(OPT_TYPE.to_be_bytes());
+    message.extend(EDNS_PAYLOAD_BYTES.to_be_bytes());
+    message.extend([0; 6]);
+    message
+}
+
 /// Appends a name in wire format. Returns `None` if the name is invalid.
 pub fn put_name(message: &mut Vec<u8>, name: &str) -> Option<()> {
     for label in
@@ -116,6 +129,10 @@ pub fn parse_response(message: &[u8], query: &[u8]) -> Option<DnsResponse> {
         count += usize::from(read_u16(message, 8)?);
     }
     let (records, end) = parse_records(message, end + 4, count)?;
+    // A server without EDNS may append its records to the whole query.
+    if records.iter().any(|record| record.kind == OPT_TYPE) {
+        return None;
+    }
     let additional_addresses = match kind == DnsRecordType::Srv as u16 {
         true => parse_additional_addresses(message, end).unwrap_or_default(),
         false => Vec::new(),
@@ -140,7 +157,7 @@ struct Record {
     data: DnsRecordData,
 }
 
-/// Parses `count` records, and returns those of the class `IN` with the end offset.
+/// Parses `count` records, and returns OPT and those of the class `IN` with the end offset.
 fn parse_records(message: &[u8], mut at: usize, count: usize) -> Option<(Vec<Record>, usize)> {
     let mut records = Vec::new();
     for _ in 0..count {
@@ -150,6 +167,7 @@ fn parse_records(message: &[u8], mut at: usize, count: usize) -> Option<(Vec<Rec
         at = start + usize::from(read_u16(message, after + 8)?);
         let content = message.get(start..at)?;
         let data = match kind {
+            OPT_TYPE => DnsRecordData::Other,
             _ if class != 1 => continue,
             1 => DnsRecordData::Address(Ipv4Addr::from(<[u8; 4]>::try_from(content).ok()?).into()),
             28 => {
@@ -237,6 +255,9 @@ fn parse_txt(mut content: &[u8]) -> Option<String> {
 
 /// Limit on labels and compression pointers, which could form a loop. More than a valid name has.
 const LABELS_MAX: usize = 256;
+/// The largest datagram that no IPv6 path fragments.
+pub(super) const EDNS_PAYLOAD_BYTES: u16 = 1232;
+const OPT_TYPE: u16 = 41;
 const NAME_BYTES_MAX: usize = 255;
 const CNAMES_MAX: usize = 16;
 const HEADER_BYTES: usize = 12;

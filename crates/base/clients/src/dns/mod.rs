@@ -4,13 +4,14 @@
 mod message;
 mod resolv_conf;
 mod reverse_lookup;
+mod udp;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket, lookup_host};
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 pub use self::message::{
@@ -20,6 +21,7 @@ pub use self::resolv_conf::{ResolvConf, system_servers};
 pub use self::reverse_lookup::forward_confirmed_name;
 
 use self::message::encode_query;
+use self::udp::{UdpResponse, exchange_udp};
 
 /// Why a DNS query failed.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +55,7 @@ pub fn with_default_port(server: &str) -> String {
     }
 }
 
-/// Queries one server over UDP, and retries over TCP if the response is truncated.
+/// Queries one server over UDP, and retries over TCP if the response may be incomplete.
 ///
 /// # Errors
 /// Fails if no valid response arrives.
@@ -70,33 +72,36 @@ pub async fn query_server(
     let address = lookup_host(server).await.map_err(failed)?.next();
     let address = address.ok_or_else(|| DnsError::NoAddress(server.to_owned()))?;
     for _ in 0..attempts.max(1) {
-        let Ok(found) = timeout(patience, exchange_udp(address, &question)).await else { continue };
-        let found = found.map_err(failed)?;
-        if !found.is_truncated {
-            return Ok(found);
+        let exchange = exchange_udp(address, &question, patience / 2);
+        let Ok(received) = timeout(patience, exchange).await else { continue };
+        let UdpResponse { response, may_be_trimmed } = received.map_err(failed)?;
+        if response.is_truncated {
+            return query_tcp(server, address, &question, patience).await;
         }
-        let whole = timeout(patience, exchange_tcp(address, &question)).await;
-        let whole = whole.map_err(|_| DnsError::TcpTimeout(server.to_owned()))?;
-        let whole = whole.map_err(failed)?;
-        return parse_response(&whole, &question)
-            .filter(|found| !found.is_truncated)
-            .ok_or_else(|| DnsError::InvalidResponse(server.to_owned()));
+        if may_be_trimmed {
+            match query_tcp(server, address, &question, patience / 2).await {
+                Ok(whole) if whole.records.len() > response.records.len() => return Ok(whole),
+                // A firewall may allow only UDP.
+                _ => {}
+            }
+        }
+        return Ok(response);
     }
     Err(DnsError::Timeout(server.to_owned()))
 }
 
-async fn exchange_udp(address: SocketAddr, query: &[u8]) -> io::Result<DnsResponse> {
-    let any = if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = UdpSocket::bind(any).await?;
-    socket.connect(address).await?;
-    socket.send(query).await?;
-    let mut packet = [0; 4096];
-    loop {
-        let length = socket.recv(&mut packet).await?;
-        if let Some(answer) = parse_response(&packet[..length], query) {
-            return Ok(answer);
-        }
-    }
+async fn query_tcp(
+    server: &str,
+    address: SocketAddr,
+    query: &[u8],
+    limit: Duration,
+) -> Result<DnsResponse, DnsError> {
+    let message = timeout(limit, exchange_tcp(address, query)).await;
+    let message = message.map_err(|_| DnsError::TcpTimeout(server.to_owned()))?;
+    let message = message.map_err(|error| DnsError::Io(server.to_owned(), error))?;
+    parse_response(&message, query)
+        .filter(|response| !response.is_truncated)
+        .ok_or_else(|| DnsError::InvalidResponse(server.to_owned()))
 }
 
 /// Sends a message over TCP and returns the response.
@@ -123,7 +128,12 @@ fn random_query_id() -> u16 {
 
 #[cfg(test)]
 mod tests {
+    use testkit::ports::ReservedPort;
+    use tokio::net::{TcpListener, UdpSocket};
+
     use super::*;
+
+    const OPT_BYTES: usize = 11;
 
     #[test]
     fn servers_have_a_port() {
@@ -171,7 +181,7 @@ mod tests {
         let serve = async {
             let mut query = [0; 512];
             let (length, client) = socket.recv_from(&mut query).await.expect("a query");
-            for datagram in datagrams(&query[..length]) {
+            for datagram in datagrams(&query[..length - OPT_BYTES]) {
                 socket.send_to(&datagram, client).await.expect("a client");
             }
         };
@@ -231,5 +241,61 @@ mod tests {
     async fn an_alias_loop_has_no_addresses() {
         let answers = [alias("a.test", "b.test"), alias("b.test", "a.test"), address("c.test", 1)];
         assert!(resolve(|query| vec![response(query, &answers, &[])]).await.is_empty());
+    }
+
+    /// A server's reaction to a query with EDNS.
+    type EdnsHandler = fn(&[u8]) -> Option<Vec<u8>>;
+
+    fn with_addresses(query: &[u8], count: u8) -> Vec<u8> {
+        let records: Vec<_> = (0..count).map(|last| address("a.test", last)).collect();
+        response(query, &records, &[])
+    }
+
+    /// Returns the number of addresses found at a server that never sets TC. It returns three
+    /// without EDNS. Without a `tcp_count`, it closes connections.
+    async fn count_addresses(on_edns: EdnsHandler, tcp_count: Option<u8>) -> usize {
+        let port = ReservedPort::reserve().expect("a free port");
+        let socket = UdpSocket::bind(port.address()).await.expect("a UDP port");
+        let listener = TcpListener::bind(port.address()).await.expect("a TCP port");
+        tokio::spawn(async move {
+            let mut packet = [0; 512];
+            while let Ok((length, client)) = socket.recv_from(&mut packet).await {
+                let query = &packet[..length];
+                let reply =
+                    if query[11] == 1 { on_edns(query) } else { Some(with_addresses(query, 3)) };
+                if let Some(reply) = reply {
+                    socket.send_to(&reply, client).await.expect("a client");
+                }
+            }
+        });
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.ok()?;
+            let mut query = vec![0; stream.read_u16().await.ok()?.into()];
+            stream.read_exact(&mut query).await.ok()?;
+            let reply = with_addresses(&query, tcp_count?);
+            stream.write_u16(reply.len() as u16).await.ok()?;
+            stream.write_all(&reply).await.ok()
+        });
+        let server = port.address().to_string();
+        let limits = (Duration::from_secs(6), 3);
+        let response = query_server(&server, "a.test", DnsRecordType::A, true, limits).await;
+        response.expect("a response").records.len()
+    }
+
+    #[tokio::test]
+    async fn only_a_large_response_is_repeated_over_tcp() {
+        let small: EdnsHandler = |query| Some(with_addresses(&query[..query.len() - OPT_BYTES], 8));
+        let full: EdnsHandler = |query| Some(with_addresses(&query[..query.len() - OPT_BYTES], 54));
+        assert_eq!(count_addresses(small, Some(200)).await, 8);
+        assert_eq!(count_addresses(full, Some(200)).await, 200);
+        assert_eq!(count_addresses(full, None).await, 54);
+    }
+
+    #[tokio::test]
+    async fn a_server_without_edns_gets_a_plain_query() {
+        let format_error: EdnsHandler = |query| Some([&query[..2], &[0x80, 1], &[0; 8]].concat());
+        assert_eq!(count_addresses(format_error, Some(200)).await, 200);
+        assert_eq!(count_addresses(|query| Some(with_addresses(query, 1)), None).await, 3);
+        assert_eq!(count_addresses(|_| None, None).await, 3);
     }
 }

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::time::Duration;
 
-use clients::dns::{self, DnsRecordData, DnsRecordType, DnsResponse, with_default_port};
+use clients::dns::{
+    self, DnsRecordData, DnsRecordType, DnsResponse, ResolvConf, with_default_port,
+};
 use config::static_config::DnsResolverConfig;
 
 use crate::dns_resolver::is_unknown_hostname;
@@ -26,10 +29,59 @@ impl LookupError {
 
 pub(super) async fn query_system_resolver(name: &str) -> Result<Vec<IpAddr>, LookupError> {
     match tokio::net::lookup_host((name, 0)).await {
-        Ok(found) => Ok(select_preferred_family(found.map(|address| address.ip()).collect())),
+        Ok(found) => {
+            let addresses = select_preferred_family(found.map(|address| address.ip()).collect());
+            Ok(query_superset(name, &addresses).await.unwrap_or(addresses))
+        }
         Err(error) if is_unknown_hostname(&error.to_string()) => Err(LookupError::Gone),
         Err(error) => Err(LookupError::Silent(error.to_string())),
     }
+}
+
+/// Asks the system's nameservers for addresses that the C library, which rarely uses EDNS, has
+/// missed. They must include the `known` ones, which may come from `/etc/hosts` instead.
+async fn query_superset(name: &str, known: &[IpAddr]) -> Option<Vec<IpAddr>> {
+    if known.len() < TRIMMED_RECORDS_MIN {
+        return None;
+    }
+    let kind = if known[0].is_ipv4() { DnsRecordType::A } else { DnsRecordType::Aaaa };
+    let (mut resolver, names) = read_system_settings(name).await.ok()?;
+    let lookup = query_records(&mut resolver, &names, kind);
+    let response = tokio::time::timeout(SUPERSET_TIMEOUT, lookup).await.ok()?.ok()?;
+    let all = sorted_addresses(response);
+    known.iter().all(|address| all.binary_search(address).is_ok()).then_some(all)
+}
+
+/// Returns the system's nameservers, and the names that its search list gives for `name`.
+pub(super) async fn read_system_settings(
+    name: &str,
+) -> Result<(DnsResolverConfig, Vec<String>), LookupError> {
+    let system = tokio::task::spawn_blocking(ResolvConf::read).await;
+    let system = system.map_err(|error| LookupError::Silent(error.to_string()))?;
+    let names = system.search_names(name);
+    Ok((DnsResolverConfig { nameservers: system.nameservers, ..Default::default() }, names))
+}
+
+/// Returns the response for the first name that has records, and moves its nameserver to the front.
+pub(super) async fn query_records(
+    resolver: &mut DnsResolverConfig,
+    names: &[String],
+    kind: DnsRecordType,
+) -> Result<DnsResponse, LookupError> {
+    'names: for name in names {
+        let mut last = LookupError::no_nameservers();
+        for _ in 0..resolver.nameservers.len() {
+            match query(resolver, &resolver.nameservers[0], name, kind).await {
+                Ok(response) => return Ok(response),
+                Err(LookupError::Gone) => continue 'names,
+                Err(error) => last = error,
+            }
+            resolver.nameservers.rotate_left(1);
+        }
+        // A later name of the search list may belong to another service.
+        return Err(last);
+    }
+    Err(LookupError::Gone)
 }
 
 /// Queries the resolver's nameservers in turn until one returns a definite result.
@@ -37,20 +89,13 @@ pub(super) async fn query_nameservers(
     resolver: &DnsResolverConfig,
     name: &str,
 ) -> Result<Vec<IpAddr>, LookupError> {
-    let address = |(_, data)| match data {
-        DnsRecordData::Address(ip) => Some(ip),
-        _ => None,
-    };
     let mut last = LookupError::no_nameservers();
     for server in &resolver.nameservers {
         // The name is gone only if both queries say so.
         last = LookupError::Gone;
         for kind in [DnsRecordType::A, DnsRecordType::Aaaa] {
             match query(resolver, server, name, kind).await {
-                Ok(response) => {
-                    let addresses = response.records.into_iter().filter_map(address);
-                    return Ok(select_preferred_family(addresses.collect()));
-                }
+                Ok(response) => return Ok(sorted_addresses(response)),
                 Err(LookupError::Gone) => {}
                 Err(error) => last = error,
             }
@@ -63,7 +108,7 @@ pub(super) async fn query_nameservers(
 }
 
 /// Returns one nameserver's response, which has at least one record.
-pub(super) async fn query(
+async fn query(
     resolver: &DnsResolverConfig,
     server: &str,
     name: &str,
@@ -80,6 +125,14 @@ pub(super) async fn query(
     }
 }
 
+fn sorted_addresses(response: DnsResponse) -> Vec<IpAddr> {
+    let addresses = response.records.into_iter().filter_map(|(_, data)| match data {
+        DnsRecordData::Address(ip) => Some(ip),
+        _ => None,
+    });
+    select_preferred_family(addresses.collect())
+}
+
 /// Returns the sorted, deduplicated addresses of the preferred family, so that a dual-stack host
 /// counts as one server.
 fn select_preferred_family(addresses: Vec<IpAddr>) -> Vec<IpAddr> {
@@ -88,6 +141,10 @@ fn select_preferred_family(addresses: Vec<IpAddr>) -> Vec<IpAddr> {
         addresses.into_iter().filter(|address| address.is_ipv4() == is_ipv4).collect();
     same.into_iter().collect()
 }
+
+/// Consul's default `udp_answer_limit`.
+const TRIMMED_RECORDS_MIN: usize = 3;
+const SUPERSET_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

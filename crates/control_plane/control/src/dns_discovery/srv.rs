@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use clients::dns::{DnsRecordData, DnsRecordType, DnsResponse, ResolvConf, SrvRecord};
+use clients::dns::{DnsRecordData, DnsRecordType, SrvRecord};
 use config::dynamic::DiscoveredServer;
 use config::static_config::DnsResolverConfig;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::lookup::{LookupError, query, query_nameservers};
+use super::lookup::{LookupError, query_nameservers, query_records, read_system_settings};
 
 /// The last known addresses of each target.
 pub(super) type TargetAddresses = BTreeMap<String, Vec<IpAddr>>;
@@ -24,14 +24,9 @@ pub(super) async fn discover(
 ) -> Result<Vec<DiscoveredServer>, LookupError> {
     let (mut resolver, names) = match resolver {
         Some(resolver) => (resolver.clone(), vec![name.to_owned()]),
-        None => {
-            let system = tokio::task::spawn_blocking(ResolvConf::read).await;
-            let system = system.map_err(|error| LookupError::Silent(error.to_string()))?;
-            let names = system.search_names(name);
-            (DnsResolverConfig { nameservers: system.nameservers, ..Default::default() }, names)
-        }
+        None => read_system_settings(name).await?,
     };
-    let response = query_records(&mut resolver, &names).await?;
+    let response = query_records(&mut resolver, &names, DnsRecordType::Srv).await?;
     let records = response.records.into_iter().filter_map(|(_, data)| match data {
         DnsRecordData::Srv(record) if !record.target.is_empty() && record.port != 0 => Some(record),
         _ => None,
@@ -61,27 +56,6 @@ pub(super) async fn discover(
         })
     });
     Ok(servers.take(SERVERS_MAX).collect())
-}
-
-/// Returns the response for the first name that has records, and moves its nameserver to the front.
-async fn query_records(
-    resolver: &mut DnsResolverConfig,
-    names: &[String],
-) -> Result<DnsResponse, LookupError> {
-    'names: for name in names {
-        let mut last = LookupError::no_nameservers();
-        for _ in 0..resolver.nameservers.len() {
-            match query(resolver, &resolver.nameservers[0], name, DnsRecordType::Srv).await {
-                Ok(response) => return Ok(response),
-                Err(LookupError::Gone) => continue 'names,
-                Err(error) => last = error,
-            }
-            resolver.nameservers.rotate_left(1);
-        }
-        // A later name of the search list may belong to another service.
-        return Err(last);
-    }
-    Err(LookupError::Gone)
 }
 
 /// Looks up targets concurrently. One whose lookup fails keeps its addresses.
@@ -132,6 +106,8 @@ mod tests {
     async fn serve(socket: UdpSocket) {
         let mut packet = [0; 512];
         while let Ok((length, client)) = socket.recv_from(&mut packet).await {
+            // Without the OPT record.
+            let length = length - 11 * usize::from(std::mem::take(&mut packet[11]));
             let mut message = packet[..length].to_vec();
             message[2] |= 0x80;
             match (message[13], message[length - 3]) {
