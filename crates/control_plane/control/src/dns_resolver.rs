@@ -14,6 +14,8 @@ use storage::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
+use crate::system_resolver::resolve_hostname;
+
 /// Tracks the addresses of hostnames and the endpoints that use them.
 #[derive(Default)]
 pub(crate) struct UpstreamResolver {
@@ -162,14 +164,13 @@ impl UpstreamResolver {
     }
 
     async fn resolve(&self, host: &str) {
-        let answer = tokio::net::lookup_host((host, 0)).await;
-        let answer = answer.map(|found| {
-            let mut seen = BTreeSet::new();
-            found.map(|address| address.ip()).filter(|ip| seen.insert(*ip)).collect::<Vec<_>>()
-        });
-        match answer {
-            Ok(addresses) if !addresses.is_empty() => self.record_success(host, addresses),
-            Ok(_) => self.record_failure(host, "no addresses".to_owned()),
+        match resolve_hostname(host).await {
+            Ok(addresses) if addresses.is_empty() => self.record_unknown_hostname(host),
+            Ok(mut addresses) => {
+                let mut seen = BTreeSet::new();
+                addresses.retain(|address| seen.insert(*address));
+                self.record_success(host, addresses);
+            }
             Err(error) => self.record_failure(host, error.to_string()),
         }
     }
@@ -199,15 +200,19 @@ impl UpstreamResolver {
         host.addresses = addresses;
     }
 
-    fn record_failure(&self, name: &str, error: String) {
-        let mut hosts = self.lock();
-        let Some(host) = hosts.get_mut(name) else { return };
-        host.last_lookup_at = Some(Instant::now());
-        if is_unknown_hostname(&error) && !host.addresses.is_empty() {
+    fn record_unknown_hostname(&self, name: &str) {
+        if let Some(host) = self.lock().get_mut(name).filter(|host| !host.addresses.is_empty()) {
             // The addresses may have been reassigned.
             host.addresses.clear();
             host.endpoints.iter().for_each(|endpoint| endpoint.set_addresses(&[]));
         }
+        self.record_failure(name, "unknown hostname".to_owned());
+    }
+
+    fn record_failure(&self, name: &str, error: String) {
+        let mut hosts = self.lock();
+        let Some(host) = hosts.get_mut(name) else { return };
+        host.last_lookup_at = Some(Instant::now());
         if host.last_error.is_none() {
             let kept = host.addresses.len();
             tracing::warn!(host = name, error, kept, "failed to resolve hostname");
@@ -219,12 +224,6 @@ impl UpstreamResolver {
         // No code that can panic runs while the lock is held.
         self.hosts.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Returns `true` if the system's error message means that the hostname does not exist, rather than
-/// a temporary failure.
-pub fn is_unknown_hostname(error: &str) -> bool {
-    ["not known", "No address", "does not resolve"].iter().any(|words| error.contains(words))
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
@@ -283,7 +282,7 @@ mod tests {
         check(&first, &["10.0.0.2:80", "10.0.0.1:80"]);
         resolver.record_failure("app", "no answer".to_owned());
         check(&first, &["10.0.0.2:80", "10.0.0.1:80"]);
-        resolver.record_failure("app", "Name or service not known".to_owned());
+        resolver.record_unknown_hostname("app");
         check(&first, &[]);
         resolver.record_success("app", ips(&["10.0.0.3"]));
         check(&first, &["10.0.0.3:80"]);

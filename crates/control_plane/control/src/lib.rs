@@ -13,7 +13,8 @@
 //! - Last known good versions across restarts: `last_good_store/`, `evaluate/stored_objects.rs`
 //! - Objects that pass from one container to another: `evaluate/reassigned.rs`
 //! - Warnings: `evaluate/lint/`; `evaluate/lint/api_routes.rs` finds routes that publish the API
-//! - Upstream DNS resolution: `dns_resolver.rs`, `crates/data_plane/routing/src/endpoint.rs`
+//! - Upstream DNS resolution: `dns_resolver.rs`, `system_resolver.rs`,
+//!   `crates/data_plane/routing/src/endpoint.rs`
 //! - DNS service discovery: `dns_discovery.rs`, `aggregate/dns_expansion.rs`
 //! - Health checks: `health/`
 //! - Readiness for `/ping` and the hooks: `readiness.rs`, `control_loop/borrowing.rs`
@@ -52,12 +53,12 @@ mod router_summary;
 mod served_inventory;
 mod snapshot_publisher;
 mod state;
+mod system_resolver;
 #[cfg(test)]
 mod testing;
 
 pub use self::built_in_services::BuiltInServices;
 pub use self::control_loop::{ControlPlane, ControlPlaneSettings, PeerCatalogs};
-pub use self::dns_resolver::is_unknown_hostname;
 pub use self::evaluate::{ApiRoute, EvaluatedConfig, evaluate};
 pub use self::grouped_findings::group_diagnostics;
 pub use self::health::ConnectProbe;
@@ -82,3 +83,4 @@ pub use self::served_inventory::ServedInventory;
 pub use self::snapshot_publisher::SnapshotPublisher;
 pub use self::state::ControlPlaneState;
 pub use self::state::ExportableEvaluation;
+pub use self::system_resolver::resolve_hostname;

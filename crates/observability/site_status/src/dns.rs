@@ -21,10 +21,9 @@ async fn resolve(hostname: &str) -> Result<Vec<IpAddr>, String> {
         Some("invalid") => return Ok(Vec::new()),
         _ => {}
     }
-    let lookup = tokio::net::lookup_host((hostname.trim_matches(['[', ']']), 0));
+    let lookup = control::resolve_hostname(hostname.trim_matches(['[', ']']));
     match tokio::time::timeout(TIMEOUT, lookup).await {
-        Ok(Ok(found)) => Ok(found.map(|address| address.ip()).take(ADDRESSES_MAX).collect()),
-        Ok(Err(error)) if control::is_unknown_hostname(&error.to_string()) => Ok(Vec::new()),
+        Ok(Ok(found)) => Ok(found.into_iter().take(ADDRESSES_MAX).collect()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no response within {TIMEOUT:?}")),
     }

@@ -9,7 +9,7 @@ use clients::dns::{
 };
 use config::static_config::DnsResolverConfig;
 
-use crate::dns_resolver::is_unknown_hostname;
+use crate::system_resolver::resolve_hostname;
 
 /// Why a lookup returned no records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,12 +28,12 @@ impl LookupError {
 }
 
 pub(super) async fn query_system_resolver(name: &str) -> Result<Vec<IpAddr>, LookupError> {
-    match tokio::net::lookup_host((name, 0)).await {
+    match resolve_hostname(name).await {
+        Ok(found) if found.is_empty() => Err(LookupError::Gone),
         Ok(found) => {
-            let addresses = select_preferred_family(found.map(|address| address.ip()).collect());
+            let addresses = select_preferred_family(found);
             Ok(query_superset(name, &addresses).await.unwrap_or(addresses))
         }
-        Err(error) if is_unknown_hostname(&error.to_string()) => Err(LookupError::Gone),
         Err(error) => Err(LookupError::Silent(error.to_string())),
     }
 }
