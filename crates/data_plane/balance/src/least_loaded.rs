@@ -22,6 +22,10 @@ impl LeastConnections {
         Self(LeastLoaded::new(weights, start))
     }
 
+    pub(crate) fn position(&self) -> usize {
+        self.0.tie_breaker.position()
+    }
+
     /// Picks a usable member.
     pub fn pick(&self, members: &impl PoolMembers) -> Option<usize> {
         self.0.pick(members, |index| members.effective_load(index))
@@ -33,6 +37,10 @@ impl LeastTime {
     /// initial position.
     pub fn new(weights: &[i64], start: usize) -> Self {
         Self(LeastLoaded::new(weights, start))
+    }
+
+    pub(crate) fn position(&self) -> usize {
+        self.0.tie_breaker.position()
     }
 
     /// Picks a usable member.

@@ -21,8 +21,12 @@ impl RoundRobin {
     /// the initial position in the cycle.
     pub fn new(weights: &[i64], start: usize) -> Self {
         let cycle = build_cycle(&scale_weights(weights));
-        let position = AtomicUsize::new(if cycle.is_empty() { 0 } else { start % cycle.len() });
-        Self { cycle, position }
+        Self { cycle, position: AtomicUsize::new(start) }
+    }
+
+    /// Returns the `start` with which a successor continues this rotation.
+    pub fn position(&self) -> usize {
+        self.position.load(Ordering::Relaxed)
     }
 
     /// Picks the next usable index. Skipped picks are consumed, so their share is spread over all

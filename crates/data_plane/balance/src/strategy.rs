@@ -111,6 +111,19 @@ impl BalancingStrategy {
         }
     }
 
+    /// Returns the `start` with which a successor continues the rotation, if there is one.
+    pub fn position(&self) -> Option<usize> {
+        match self {
+            Self::RoundRobin(strategy) | Self::Hash(_, strategy) => Some(strategy.position()),
+            Self::LeastTime(strategy) => Some(strategy.position()),
+            Self::LeastConnections(strategy) => Some(strategy.position()),
+            Self::PowerOfTwo(_)
+            | Self::HighestRandomWeight(_)
+            | Self::Source(_)
+            | Self::First(_) => None,
+        }
+    }
+
     /// Returns the hash that maps this key to a member, if the strategy uses one.
     #[inline]
     pub fn hash_for(&self, key: &[u8]) -> Option<&RendezvousHash> {

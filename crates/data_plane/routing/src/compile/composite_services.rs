@@ -4,7 +4,7 @@
 //! Traefik, it is an error if a parent needs the health of a child that does not report it.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use balance::{MirrorShare, RendezvousHash, RoundRobin, StickyCookies};
 use config::dynamic::{
@@ -168,11 +168,13 @@ fn strategy_name(strategy: &str) -> &'static str {
     }
 }
 
-/// Assembles a service from the children that [`ServiceBuilder::build_children`] returned.
+/// Assembles a service from the children that [`ServiceBuilder::build_children`] returned. It
+/// continues the rotation of its `previous` version.
 pub(super) fn compile(
     name: &str,
     settings: &ServiceSettings,
     children: Vec<Arc<Service>>,
+    previous: Option<&ServiceKind>,
 ) -> Result<ServiceKind, CompileError> {
     if let Some(weighted) = &settings.weighted {
         let cookie = weighted.sticky.as_ref().and_then(|sticky| sticky.cookie.as_ref());
@@ -180,11 +182,12 @@ pub(super) fn compile(
         let cookie =
             cookie.filter(|cookie| CookieMode::from_word(&cookie.mode) != Some(CookieMode::Prefix));
         let members = Members::new(&weighted.services, children);
+        let start = match previous {
+            Some(ServiceKind::Weighted(previous)) => previous.strategy.position(),
+            _ => first_pick_index(name, members.services.len()),
+        };
         return Ok(ServiceKind::Weighted(WeightedServices {
-            strategy: RoundRobin::new(
-                &members.weights,
-                first_pick_index(name, members.services.len()),
-            ),
+            strategy: RoundRobin::new(&members.weights, start),
             sticky: cookie.map(|cookie| {
                 StickyCookies::new(cookie, name, &members.names, |_| None)
                     .with_lifetime(session_lifetime(cookie))
@@ -205,7 +208,14 @@ pub(super) fn compile(
     if let Some(mirroring) = &settings.mirroring
         && let Some(service) = children.next()
     {
-        return compile_mirroring(mirroring, service, children).map(ServiceKind::Mirroring);
+        let request_count = match previous {
+            Some(ServiceKind::Mirroring(previous)) => {
+                previous.request_count.load(Ordering::Relaxed)
+            }
+            _ => 0,
+        };
+        return compile_mirroring(mirroring, service, children, request_count)
+            .map(ServiceKind::Mirroring);
     }
     if let Some(failover) = &settings.failover
         && let (Some(service), Some(fallback)) = (children.next(), children.next())
@@ -242,6 +252,7 @@ fn compile_mirroring(
     settings: &MirroringSettings,
     service: Arc<Service>,
     mirrors: impl Iterator<Item = Arc<Service>>,
+    request_count: u64,
 ) -> Result<Mirroring, CompileError> {
     let mirrors =
         settings.mirrors.iter().zip(mirrors).map(|(settings, service)| {
@@ -252,7 +263,7 @@ fn compile_mirroring(
         mirrors: mirrors.collect::<Result<_, CompileError>>()?,
         mirrors_body: settings.mirror_body.unwrap_or(true),
         body_bytes_max: body_limit(settings.max_body_size),
-        request_count: AtomicU64::new(0),
+        request_count: AtomicU64::new(request_count),
     })
 }
 

@@ -142,7 +142,7 @@ pub(super) fn build(
         tier,
         is_backup: backup_position.is_some(),
     };
-    ServerPool::new(policy, members.into_iter().zip(tiers).map(member).collect())
+    ServerPool::new(policy, members.into_iter().zip(tiers).map(member).collect(), previous)
 }
 
 /// Numbers the tiers from 0, without gaps.

@@ -293,7 +293,8 @@ impl<'a> ServiceBuilder<'a> {
             if let Some(cached) = self.find_reusable(name, settings, &dependency_ids) {
                 return Ok(cached);
             }
-            composite_services::compile(name, settings, children)?
+            let previous = self.previous_cache.get(name).map(|cached| &cached.service.kind);
+            composite_services::compile(name, settings, children, previous)?
         };
         let service = Service { name: name.into(), stages: stages.into(), kind };
         Ok(CachedService::new(Arc::clone(settings), dependency_ids, service))

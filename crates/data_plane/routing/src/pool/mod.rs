@@ -1,7 +1,7 @@
 //! The server pool of an HTTP, TCP or UDP load balancer. hot path
 //!
 //! A pool belongs to one version of a service. Its live state outlasts it: a reload passes the
-//! endpoints, the queue, the stick table and the retry budget on to the next version.
+//! endpoints, the rotation, the queue, the stick table and the retry budget on to the next version.
 
 mod feedback;
 mod queue;
@@ -84,8 +84,12 @@ pub(crate) struct PoolPolicy {
 }
 
 impl ServerPool {
-    pub(crate) fn new(policy: PoolPolicy, members: Box<[Member]>) -> Arc<Self> {
-        let state = policy.build_state(&members);
+    pub(crate) fn new(
+        policy: PoolPolicy,
+        members: Box<[Member]>,
+        previous: Option<&Self>,
+    ) -> Arc<Self> {
+        let state = policy.build_state(&members, previous);
         let needs_load = state.strategy.needs_load() || policy.has_limits;
         Arc::new(Self {
             needs_load,
@@ -108,7 +112,7 @@ impl ServerPool {
             tier: 0,
             is_backup: false,
         };
-        Self::new(PoolPolicy::default(), endpoints.into_iter().map(member).collect())
+        Self::new(PoolPolicy::default(), endpoints.into_iter().map(member).collect(), None)
     }
 
     /// Returns a server's endpoint.
@@ -141,7 +145,7 @@ impl ServerPool {
     pub fn apply_weight_overrides(&self) {
         let weights = self.members.iter().map(Member::effective_weight);
         if !weights.eq(self.state.load().weights.iter().copied()) {
-            self.state.store(Arc::new(self.policy.build_state(&self.members)));
+            self.state.store(Arc::new(self.policy.build_state(&self.members, Some(self))));
         }
     }
 
@@ -201,7 +205,8 @@ impl Member {
 }
 
 impl PoolPolicy {
-    fn build_state(&self, members: &[Member]) -> BalancerState {
+    fn build_state(&self, members: &[Member], previous: Option<&ServerPool>) -> BalancerState {
+        let previous = previous.map(ServerPool::state);
         let weights: Vec<i64> = members.iter().map(Member::effective_weight).collect();
         let names: Vec<Arc<str>> = members.iter().map(|it| Arc::clone(&it.name)).collect();
         let strategy = self.strategy.unwrap_or(BalancerStrategy::Wrr);
@@ -210,7 +215,11 @@ impl PoolPolicy {
                 if (member.tier > 0) == is_standby { *weight } else { 0 }
             };
             let weights: Vec<i64> = members.iter().zip(&weights).map(weight).collect();
-            BalancingStrategy::new(strategy, &names, &weights, self.start_index)
+            let position = previous.as_ref().and_then(|state| match is_standby {
+                true => state.standby_strategy.as_ref()?.position(),
+                false => state.strategy.position(),
+            });
+            BalancingStrategy::new(strategy, &names, &weights, position.unwrap_or(self.start_index))
         };
         let standby_strategy = members.iter().any(|it| it.tier > 0).then(|| Box::new(build(true)));
         let strategy = build(false);

@@ -159,7 +159,12 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
                 let (members, drained): (Vec<_>, Vec<_>) =
                     services.into_iter().zip(weights).partition(|(_, weight)| *weight > 0);
                 let (services, weights): (Vec<_>, Vec<i64>) = members.into_iter().unzip();
-                let strategy = RoundRobin::new(&weights, first_pick_index(name, weights.len()));
+                let start =
+                    match self.previous_services.get(name).map(|cached| &cached.service.kind) {
+                        Some(Layer4ServiceKind::Weighted(previous)) => previous.strategy.position(),
+                        _ => first_pick_index(name, weights.len()),
+                    };
+                let strategy = RoundRobin::new(&weights, start);
                 let is_health_aware = weighted.health_check.is_some();
                 let services = services.into();
                 (
