@@ -32,8 +32,9 @@ pub enum ConnectionHeader {
 ///
 /// `Host` comes first; Host, Content-Length and Transfer-Encoding in `headers` are skipped. Like
 /// Traefik, it sends `Content-Length: 0` for POST, PUT and PATCH without a body, since some
-/// upstreams respond with 411 otherwise, and omits it for GET and HEAD. `BodyLength::UntilClose`
-/// does not exist in requests and is written as chunked.
+/// upstreams respond with 411 otherwise. Unlike Traefik, it keeps an explicit one with any method,
+/// since clients sign it. `BodyLength::UntilClose` does not exist in requests and is written as
+/// chunked.
 ///
 /// Neither `request_target` nor `host` can inject a line: invalid bytes in the request-target are
 /// percent-encoded, and the host is truncated at its first invalid byte.
@@ -54,7 +55,6 @@ pub fn encode_request(
     out.extend_from_slice(b"\r\n");
     match body {
         BodyLength::None if expects_content_length(method) => put_content_length(out, 0),
-        BodyLength::Fixed(0) if matches!(*method, Method::GET | Method::HEAD) => {}
         BodyLength::None => {}
         BodyLength::Fixed(length) => put_content_length(out, length),
         BodyLength::Chunked | BodyLength::UntilClose => put_chunked_header(out),

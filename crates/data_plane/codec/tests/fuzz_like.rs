@@ -226,9 +226,6 @@ proptest! {
             BodyLength::None if [Method::POST, Method::PUT, Method::PATCH].contains(&method) => {
                 BodyLength::Fixed(0)
             }
-            BodyLength::Fixed(0) if [Method::GET, Method::HEAD].contains(&method) => {
-                BodyLength::None
-            }
             other => other,
         };
         prop_assert!(wire.is_empty());

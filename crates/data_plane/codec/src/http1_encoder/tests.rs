@@ -68,7 +68,7 @@ const V10: Version = Version::HTTP_10;
 #[test]
 fn requests_are_framed_by_their_body_alone() {
     check_request(Method::GET, BodyLength::None, "");
-    check_request(Method::GET, BodyLength::Fixed(0), "");
+    check_request(Method::GET, BodyLength::Fixed(0), "Content-Length: 0\r\n");
     check_request(Method::DELETE, BodyLength::None, "");
     check_request(Method::DELETE, BodyLength::Fixed(0), "Content-Length: 0\r\n");
     check_request(Method::POST, BodyLength::None, "Content-Length: 0\r\n");

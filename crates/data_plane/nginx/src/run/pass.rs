@@ -127,6 +127,7 @@ impl<'a> Run<'a> {
         }
         let mut pages = settings.error_pages.iter();
         if upstream.intercepts_errors
+            && !matches!(body, Body::Empty)
             && pages.any(|it| it.target.literal_prefix().starts_with(b"@"))
             || self.server.may_resend(self.state.current.block, body)
         {

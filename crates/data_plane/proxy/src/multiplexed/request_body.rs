@@ -7,7 +7,6 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use codec::StreamError;
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
 
@@ -49,7 +48,8 @@ impl<C: StreamProtocol> RequestBody<C> {
         }
         let peeked = match poll_fn(|context| Poll::Ready(self.poll_frame(context))).await {
             Poll::Pending => None,
-            Poll::Ready(None) => return Body::Full(Bytes::new()),
+            // The client has declared no length, so the upstream must not get one.
+            Poll::Ready(None) => return Body::Empty,
             Poll::Ready(Some(Ok(BodyFrame::Data(data))))
                 if data.len() <= SMALL_BODY_MAX && self.stream.is_request_consumed() =>
             {

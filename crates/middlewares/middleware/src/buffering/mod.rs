@@ -3,7 +3,6 @@
 
 mod retry_expression;
 
-use bytes::Bytes;
 use exchange::{
     AsyncMiddleware, Body, BodyError, Exchange, LocalFuture, MiddlewareFlow, Preview, ProxyError,
     Request, Response, StageState,
@@ -70,7 +69,7 @@ impl Buffering {
                 }
             }
         };
-        request.body = body_to_forward(body.as_ref(), &request.method);
+        request.body = body.as_ref().map_or(Body::Empty, SpooledBody::replay);
         // Traefik: requests without a body are not retried.
         let body = body.filter(|body| self.retry_condition.is_some() && body.length() > 0);
         *state = Some(Box::new(RetryState { head: request.clone_head(), body, attempt_count: 1 }));
@@ -112,7 +111,7 @@ impl Buffering {
         {
             tries.attempt_count += 1;
             exchange.request = tries.head.clone_head();
-            exchange.request.body = body_to_forward(tries.body.as_ref(), &tries.head.method);
+            exchange.request.body = tries.body.as_ref().map_or(Body::Empty, SpooledBody::replay);
             exchange.failure = None;
             exchange.record.retry_count += 1;
             tracing::debug!(attempt = tries.attempt_count, "retrying request");
@@ -171,17 +170,6 @@ impl AsyncMiddleware for Buffering {
             return Preview::pass("does not buffer upgraded connections");
         }
         Preview::pass("buffers the complete request and response bodies")
-    }
-}
-
-/// Returns the body to forward. Only POST, PUT and PATCH declare a zero-length body.
-pub(crate) fn body_to_forward(spooled: Option<&SpooledBody>, method: &Method) -> Body {
-    match spooled {
-        Some(spooled) if spooled.length() > 0 => spooled.replay(),
-        Some(_) if [Method::POST, Method::PUT, Method::PATCH].contains(method) => {
-            Body::Full(Bytes::new())
-        }
-        _ => Body::Empty,
     }
 }
 

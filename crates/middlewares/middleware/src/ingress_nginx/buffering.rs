@@ -8,7 +8,7 @@ use exchange::{
 use http::StatusCode;
 use spool::{SpoolLimits, spool};
 
-use crate::buffering::{body_to_forward, spool_error_response};
+use crate::buffering::spool_error_response;
 
 pub(super) struct Buffering {
     request_limits: Option<SpoolLimits>,
@@ -43,7 +43,7 @@ impl AsyncMiddleware for Buffering {
             // Reading the body sends `100 Continue` to the client.
             request.expects_continue = false;
             match spool(request.body.take(), limits).await {
-                Ok(spooled) => request.body = body_to_forward(Some(&spooled), &request.method),
+                Ok(spooled) => request.body = spooled.replay(),
                 Err(fault) => return MiddlewareFlow::respond(spool_error_response(&fault)),
             }
             MiddlewareFlow::Continue

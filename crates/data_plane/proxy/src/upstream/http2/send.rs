@@ -317,7 +317,6 @@ fn content_length(request: &Request) -> Option<u64> {
         (Body::Empty, _) => {
             matches!(*method, Method::POST | Method::PUT | Method::PATCH).then_some(0)
         }
-        (_, Some(0)) if matches!(*method, Method::GET | Method::HEAD) => None,
         (_, length) => length,
     }
 }
