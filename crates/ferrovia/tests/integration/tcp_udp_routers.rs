@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use socket2::SockRef;
 use testkit::browser::Browser;
-use testkit::client::{ClientStream, TlsOptions, client_config, connect};
+use testkit::client::{ClientStream, RawClientConnection, TlsOptions, client_config, connect};
 use testkit::ports::ReservedPort;
 use testkit::proxy_process::ProxyProcess;
 use testkit::running_proxy::get;
@@ -195,6 +195,28 @@ fn postgresql_asks_for_tls_in_clear_text() {
     let mut received = [0; 8];
     secured.read_exact(&mut received).expect("an answer");
     assert_eq!(&received, b"select 1");
+}
+
+#[test]
+fn the_alpn_list_decides_about_unlisted_protocols() {
+    let offers: [&[&str]; 3] = [&["postgresql"], &["mqtt", "imap"], &["h2", "http/1.1"]];
+    for (listed, expected) in [
+        ("", [Some("postgresql"), Some(""), Some("h2")]),
+        ("imap", [None, Some("imap"), None]),
+        ("imap, '*'", [Some(""), Some("imap"), Some("")]),
+        ("'*'", [Some(""); 3]),
+    ] {
+        let options = format!("tls: {{options: {{own: {{alpnProtocols: [{listed}]}}}}}}");
+        let router = format!("{ALL}, tls: {{options: own}}");
+        let site = start_proxy(&file(&router, &servers(&[serve(answer_at_end)]), &options));
+        let selected = offers.map(|offer| {
+            let alpn = offer.iter().map(ToString::to_string).collect();
+            let options = TlsOptions { alpn, ..TlsOptions::default() };
+            let connection = RawClientConnection::connect_tls(site.web(), &options);
+            Some(connection.expect("a connection")?.tls?.alpn)
+        });
+        assert_eq!(selected.each_ref().map(Option::as_deref), expected, "{listed}");
+    }
 }
 
 /// CVE-2026-22045, CVE-2026-25949 and CVE-2026-26999 of Traefik: whoever began a handshake could stay for ever.

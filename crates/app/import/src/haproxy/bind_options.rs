@@ -70,10 +70,10 @@ impl Reader<'_> {
             sni_strict: line.consume_flag("strict-sni"),
             ..TlsOptions::default()
         };
-        // The default options offer HTTP/2, which TCP upstreams may not support.
+        // HAProxy selects only a listed protocol, and rejects no client for its offer.
         if proxy.is_tcp() {
-            options.alpn_protocols =
-                to_strings(line.consume_option("alpn").unwrap_or("http/1.1").split(','));
+            let listed = line.consume_option("alpn").into_iter().flat_map(|list| list.split(','));
+            options.alpn_protocols = to_strings(listed.chain(["*"]));
         }
         let options = YamlValue::from_config(&options);
         let known = &mut self.model.tls_options;

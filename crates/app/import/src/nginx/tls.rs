@@ -140,6 +140,10 @@ impl Reader<'_> {
         {
             "NoClientCert".clone_into(&mut own.client_auth.client_auth_type);
         }
+        // By default, nginx selects no protocol. Ferrovia would select HTTP/2.
+        if scope.get("ssl_alpn").is_none() {
+            own.alpn_protocols = vec!["*".to_owned()];
+        }
         let options = (own != TlsOptions::default()).then(|| self.register_tls_options(&own, site));
         TcpRouterTls { options: options.unwrap_or_default(), ..TcpRouterTls::default() }
     }

@@ -253,7 +253,7 @@ fn names_of_tls_that_ends_here_choose_backends() {
         "HostSNI(`a.org`)",
         "options: in-tls",
         "HostSNI(`*`)",
-        "alpnProtocols: [http/1.1]",
+        "alpnProtocols: [\"*\"]",
     ]);
 }
 

@@ -248,7 +248,9 @@ fn streams_have_weights_and_backups() {
         "idleTimeout: 10m",
     ]);
     stream("server a:1 weight=3; server b:1;", "5432").has(&["a:1", "weight: 3", "b:1"]);
-    stream("server a:1;", "5432 ssl").has(&["service: db\n      tls: {}", "certFile: /n/c.pem"]);
+    stream("server a:1;", "5432 ssl")
+        .has(&["service: db", "options: port-5432-clients", "certFile: /n/c.pem"])
+        .mentions("alpnProtocols: [\"*\"]");
 }
 
 #[test]

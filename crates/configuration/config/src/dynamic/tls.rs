@@ -77,7 +77,8 @@ pub struct TlsOptions {
     /// Rejects SNI names without a matching certificate. Default: false.
     #[serde(skip_serializing_if = "is_false")]
     pub sni_strict: bool,
-    /// ALPN protocols, in order of preference. Example: `[http/1.1]`.
+    /// ALPN protocols, in order of preference. With `*` among them, a TCP router accepts other
+    /// offers and selects no protocol. Example: `[http/1.1]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub alpn_protocols: Vec<String>,
     /// Disables session tickets. Default: false.

@@ -174,20 +174,13 @@ async fn terminate_tls(
     Some(BufferedSocket::new(Socket::Accepted(Box::new(stream)), bytes::BytesMut::new()))
 }
 
-/// Returns the TLS configuration with the negotiated ALPN protocol. The default options list only
-/// HTTP, so with them a client that offers something else is accepted without a protocol.
+/// Returns the TLS configuration with the negotiated ALPN protocol.
 fn negotiate_alpn(
     config: &Arc<ServerConfig>,
     termination: &TlsTermination,
     offered: &[&[u8]],
 ) -> Arc<ServerConfig> {
-    let protocols = &termination.alpn_protocols;
-    let negotiated = protocols.iter().find(|protocol| offered.contains(&protocol.as_slice()));
     let mut config = ServerConfig::clone(config);
-    config.alpn_protocols = match negotiated {
-        Some(negotiated) => vec![negotiated.clone()],
-        None if termination.has_default_protocols => Vec::new(),
-        None => protocols.to_vec(),
-    };
+    config.alpn_protocols = termination.protocols_for(offered);
     Arc::new(config)
 }

@@ -7,8 +7,8 @@ mod tests;
 
 pub(crate) use self::routes::TcpRouterEntry;
 pub use self::routes::{
-    ConnectionRouteMatch, TcpRoute, TcpRouterSummary, TcpRoutes, TcpTlsMode, TlsTermination,
-    UdpRoute,
+    AlpnFallback, ConnectionRouteMatch, TcpRoute, TcpRouterSummary, TcpRoutes, TcpTlsMode,
+    TlsTermination, UdpRoute,
 };
 pub use self::service::{
     Layer4Client, Layer4LoadBalancer, Layer4Server, Layer4Service, Layer4ServiceKind, PickedServer,

@@ -64,9 +64,33 @@ pub struct TlsTermination {
     pub settings: Arc<ServerSettings>,
     /// The ALPN protocols, in order of preference.
     pub alpn_protocols: Box<[Vec<u8>]>,
-    /// Whether the protocols are the defaults. Clients that offer only others are then accepted
-    /// without ALPN.
-    pub has_default_protocols: bool,
+    pub alpn_fallback: AlpnFallback,
+}
+
+/// The treatment of a client that offers none of a router's ALPN protocols.
+#[derive(Clone, Copy)]
+pub enum AlpnFallback {
+    Reject,
+    /// Selects no protocol: the list has `*`.
+    Ignore,
+    /// Selects the client's protocol if it offers only one, as PostgreSQL's direct TLS requires.
+    /// This applies to the default list, which has only HTTP.
+    ConfirmSingle,
+}
+
+impl TlsTermination {
+    /// Returns the server's ALPN list for one handshake. An empty list disables ALPN.
+    pub fn protocols_for(&self, offered: &[&[u8]]) -> Vec<Vec<u8>> {
+        let is_offered = |protocol: &&Vec<u8>| offered.contains(&protocol.as_slice());
+        if let Some(common) = self.alpn_protocols.iter().find(is_offered) {
+            return vec![common.clone()];
+        }
+        match (self.alpn_fallback, offered) {
+            (AlpnFallback::Reject, _) => self.alpn_protocols.to_vec(),
+            (AlpnFallback::ConfirmSingle, [protocol]) => vec![protocol.to_vec()],
+            (AlpnFallback::ConfirmSingle | AlpnFallback::Ignore, _) => Vec::new(),
+        }
+    }
 }
 
 /// A compiled UDP router.

@@ -17,7 +17,7 @@ use crate::compile::routers::{
 };
 use crate::compile::runtime_status::{Layer4ObjectInfo, ObjectStatus, RuntimeStatus};
 use crate::compile::tls_options::{self, CompiledTls};
-use crate::layer4::{TcpRoute, TcpRouterEntry, TcpTlsMode, TlsTermination};
+use crate::layer4::{AlpnFallback, TcpRoute, TcpRouterEntry, TcpTlsMode, TlsTermination};
 use crate::qualify;
 use crate::rule::{ConnectionRule, TcpRuleError};
 
@@ -187,10 +187,17 @@ impl Builder<'_, '_, '_, '_> {
         let default = TlsOptions::default().alpn_protocols;
         let configured = self.input.configuration.tls.options.get(options);
         let protocols = configured.map_or(&default, |options| &options.alpn_protocols);
+        let alpn_fallback = if *protocols == default {
+            AlpnFallback::ConfirmSingle
+        } else if protocols.iter().any(|protocol| protocol == "*") {
+            AlpnFallback::Ignore
+        } else {
+            AlpnFallback::Reject
+        };
         TlsTermination {
             settings: self.tls.catch_all_settings(options),
             alpn_protocols: protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect(),
-            has_default_protocols: *protocols == default,
+            alpn_fallback,
         }
     }
 }
