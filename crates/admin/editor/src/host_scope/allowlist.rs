@@ -252,7 +252,7 @@ const SERVICE_OPTIONS: Table = &[
         "loadBalancer",
         "strategy passHostHeader slowStart queueTimeout closeConnectionsWhenDown responseForwarding.flushInterval \
          allBackups closeConnectionsOnFailback maxQueueLength hash.by hash.name retryBudget.percent \
-         retryBudget.minRetries",
+         retryBudget.minRetries connectRetries",
     ),
     (
         "loadBalancer.outlierDetection",

@@ -126,6 +126,10 @@ pub struct ServersLoadBalancer {
     /// in Traefik. Example: `500`.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_queue_length: u32,
+    /// Repeats connecting this many times after all servers were unreachable, a second apart, so
+    /// that clients outwait a restart. Default: 0. Not in Traefik. Example: `3`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub connect_retries: u32,
     /// Settings for `fastcgi://` servers, such as PHP-FPM. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fastcgi: Option<FastCgi>,
@@ -170,6 +174,7 @@ impl Default for ServersLoadBalancer {
             outlier_detection: None,
             retry_budget: None,
             max_queue_length: 0,
+            connect_retries: 0,
             slow_start: Duration::default(),
             queue_timeout: Duration::default(),
             fastcgi: None,

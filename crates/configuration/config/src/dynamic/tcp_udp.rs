@@ -145,6 +145,10 @@ pub struct TcpServersLoadBalancer {
     /// Traefik. Example: `500`.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_queue_length: u32,
+    /// Repeats connecting this many times after all servers were unreachable, a second apart, so
+    /// that clients outwait a restart. Default: 0. Not in Traefik. Example: `3`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub connect_retries: u32,
     /// Closes a connection that carries no data in either direction for this long. 0 (default):
     /// never. Not in Traefik. Example: `1h`.
     #[serde(skip_serializing_if = "Duration::is_zero")]

@@ -147,6 +147,8 @@ pub(super) struct ExchangeDriver<'s> {
     /// That server responded, and a middleware is retrying because of the status.
     pub(super) is_status_retry: bool,
     pub(super) attempt_count: u32,
+    /// Spans all attempts, so that a `retry` middleware does not multiply `connectRetries`.
+    pub(super) connect_retry_count: u32,
 }
 
 /// The action that follows the stages of a router or service.
@@ -178,6 +180,7 @@ impl<'s> ExchangeDriver<'s> {
             last_server_id: None,
             is_status_retry: false,
             attempt_count: 0,
+            connect_retry_count: 0,
         }
     }
 

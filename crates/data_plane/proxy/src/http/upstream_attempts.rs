@@ -60,13 +60,42 @@ impl<'s> ExchangeDriver<'s> {
             if balancer.denies_accel_redirect {
                 self.deny_accel_redirect(exchange);
             }
-            let Some(reroute) = self.attempts.reroute.get() else { return true };
-            self.discard_failure(exchange);
+            let reroute = self.attempts.reroute.get();
+            if reroute.is_some() {
+                self.discard_failure(exchange);
+            } else if exchange.failure.is_none()
+                // Allocates: only after a failure.
+                || !Box::pin(self.await_connect_retry(balancer, exchange)).await
+            {
+                return true;
+            }
             self.chain.sticky_cookies.truncate(cookie_count);
-            if reroute == Reroute::Parent {
+            if reroute == Some(Reroute::Parent) {
                 return false;
             }
         }
+    }
+
+    /// Waits for the next round of `connectRetries`. Returns `false` if there is none.
+    async fn await_connect_retry(
+        &mut self,
+        balancer: &LoadBalancer,
+        exchange: &mut Exchange,
+    ) -> bool {
+        let Some(failure) = &exchange.failure else { return false };
+        let Some(delay) = balancer.pool.connect_retry_delay(failure, self.connect_retry_count)
+        else {
+            return false;
+        };
+        self.connect_retry_count += 1;
+        self.discard_failure(exchange);
+        self.attempts.failed.clear();
+        let backoff = Box::pin(tokio::time::sleep(delay));
+        if let Err(failure) = self.downstream.cancel_on_disconnect(backoff).await {
+            self.store_result(Err(failure), None, exchange);
+            return false;
+        }
+        true
     }
 
     /// Fails a response that leaves its content to the web server. The client would get an empty

@@ -77,6 +77,8 @@ pub(super) async fn connect(
         client: Layer4Client::new(source.ip(), Some(destination.ip())),
         dialed: Vec::new(),
         failed: Vec::new(),
+        retry_count: 0,
+        retry_delay: None,
     };
     let loop_count =
         loop_detection::await_loop_count(origin.socket_addresses.0, origin.socket_addresses.1)
@@ -141,6 +143,9 @@ struct ServerSelector<'a> {
     /// The endpoint IDs of all attempts, and of those that have failed.
     dialed: Vec<u64>,
     failed: Vec<u64>,
+    /// The rounds of `connectRetries` so far, and the delay before the next, if there is one.
+    retry_count: u32,
+    retry_delay: Option<Duration>,
 }
 
 impl ServerSelector<'_> {
@@ -168,7 +173,21 @@ impl ServerSelector<'_> {
         origin: &ClientOrigin<'_>,
         log: &mut ConnectionLog,
     ) -> Option<Admitted> {
-        let Some(pick) = self.pick().filter(|pick| self.is_untried(pick)) else {
+        let mut pick = self.pick().filter(|pick| self.is_untried(pick));
+        if pick.is_none()
+            && let Some(delay) = self.retry_delay.take()
+        {
+            tokio::time::sleep(delay).await;
+            if origin.has_left() {
+                log.record_rejection(ReasonCode::ClientGone);
+                return None;
+            }
+            self.retry_count += 1;
+            self.dialed.clear();
+            self.failed.clear();
+            pick = self.pick();
+        }
+        let Some(pick) = pick else {
             if self.dialed.is_empty() {
                 let failure = ProxyError::before_sending(ReasonCode::NoHealthyServer)
                     .with_detail(format_args!("{}: no healthy server", self.service.name));
@@ -248,6 +267,7 @@ impl ServerSelector<'_> {
     fn record_failure(&mut self, picked: &PickedServer, failure: &ProxyError) {
         let (endpoint, clock) = (&picked.server().endpoint, &self.worker.clock);
         self.failed.push(endpoint.id);
+        self.retry_delay = picked.balancer.pool.connect_retry_delay(failure, self.retry_count);
         if failure.side() == exchange::FailureSide::Internal {
             return;
         }

@@ -228,6 +228,7 @@ fn pool_settings(settings: &ServersLoadBalancer) -> Result<PoolSettings<'_>, Com
         closes_on_failback: settings.close_connections_on_failback,
         queue_timeout: settings.queue_timeout.as_std(),
         queue_length_max: settings.max_queue_length,
+        connect_retries: settings.connect_retries,
         passive_check: settings.passive_health_check.as_ref(),
         outlier_detection: settings.outlier_detection.as_ref(),
         retry_budget: settings.retry_budget.as_ref(),

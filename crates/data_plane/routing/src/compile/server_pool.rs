@@ -26,6 +26,7 @@ pub(super) struct PoolSettings<'a> {
     /// Zero selects the default.
     pub(super) queue_timeout: Duration,
     pub(super) queue_length_max: u32,
+    pub(super) connect_retries: u32,
     pub(super) passive_check: Option<&'a PassiveServerHealthCheck>,
     pub(super) outlier_detection: Option<&'a OutlierDetection>,
     pub(super) retry_budget: Option<&'a config::dynamic::RetryBudget>,
@@ -122,6 +123,7 @@ pub(super) fn build(
             .filter(|it| !it.is_zero())
             .unwrap_or(QUEUE_TIMEOUT),
         queue_length_max: settings.queue_length_max as usize,
+        connect_retries: settings.connect_retries,
         health_checks: PoolHealthChecks::new(
             members.iter().filter_map(|it| Some((it.endpoint.id, it.check.clone()?))),
         ),

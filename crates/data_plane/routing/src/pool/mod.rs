@@ -17,6 +17,7 @@ use arc_swap::{ArcSwap, Guard};
 use balance::{BalancingStrategy, SessionLifetime, StickTable, StickyCookies};
 use config::dynamic::{OutlierDetection, StickyCookie};
 use config::keyword_enums::BalancerStrategy;
+use exchange::ProxyError;
 
 pub use self::feedback::{Ejection, PassiveHealthCheck, RetryBudget};
 pub use self::queue::QueueError;
@@ -77,6 +78,7 @@ pub(crate) struct PoolPolicy {
     pub(crate) queue_timeout: Duration,
     /// 0 for no limit.
     pub(crate) queue_length_max: usize,
+    pub(crate) connect_retries: u32,
     pub(crate) passive_check: Option<PassiveHealthCheck>,
     pub(crate) health_checks: PoolHealthChecks,
     pub(crate) outlier_detection: Option<OutlierDetection>,
@@ -157,6 +159,15 @@ impl ServerPool {
     /// Returns a server's configured weight.
     pub fn configured_weight(&self, index: usize) -> i64 {
         self.members.get(index).map_or(0, |member| member.weight)
+    }
+
+    /// Returns the delay before a client tries the servers again, if `connectRetries` allows that
+    /// after its last `failure`.
+    pub fn connect_retry_delay(&self, failure: &ProxyError, retry_count: u32) -> Option<Duration> {
+        // A timeout has already given the server time.
+        let delay =
+            if failure.is_upstream_timeout() { Duration::ZERO } else { CONNECT_RETRY_DELAY };
+        (failure.is_unreachable() && retry_count < self.policy.connect_retries).then_some(delay)
     }
 
     /// Returns the balancing strategy.
@@ -244,3 +255,5 @@ impl PoolPolicy {
 pub(crate) fn session_lifetime(cookie: &StickyCookie) -> Option<SessionLifetime> {
     SessionLifetime::new(cookie.max_life.as_std(), Instant::now(), SystemTime::now())
 }
+
+const CONNECT_RETRY_DELAY: Duration = Duration::from_secs(1);

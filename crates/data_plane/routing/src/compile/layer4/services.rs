@@ -396,6 +396,7 @@ fn pool_settings(settings: &TcpServersLoadBalancer) -> Result<PoolSettings<'_>, 
         closes_on_failback: settings.close_connections_on_failback,
         queue_timeout: settings.queue_timeout.as_std(),
         queue_length_max: settings.max_queue_length,
+        connect_retries: settings.connect_retries,
         ..PoolSettings::default()
     })
 }
