@@ -228,12 +228,11 @@ const BIND_TUNING: &str = "
 
 const HARMLESS_ACTIONS: &str = "
     capture do-log set-log-level set-nice set-priority-class set-priority-offset set-tos set-mark set-fc-mark
-    set-fc-tos set-bc-mark set-bc-tos set-timeout set-retries unset-var wait-for-body wait-for-handshake
+    set-fc-tos set-bc-mark set-bc-tos set-timeout unset-var wait-for-body wait-for-handshake
     inspect-delay sc-inc-gpc0 sc-inc-gpc1 sc-inc-gpc sc-add-gpc sc-set-gpt0 sc-set-gpt disable-l7-retry
     set-bandwidth-limit strict-mode";
 
-const OMITTED_ACTIONS: &str =
-    "cache-use cache-store early-hint send-spoe-group set-src-port do-resolve pause ot-group";
+const OMITTED_ACTIONS: &str = "cache-use cache-store early-hint send-spoe-group set-src-port do-resolve pause ot-group set-retries";
 
 /// Keywords that cannot affect access. `selection_audit.rs` covers those that select servers.
 const HARMLESS_KEYWORDS: &str = "

@@ -34,6 +34,7 @@ mod proxy_section;
 mod report_unused_lines;
 mod resolvers;
 mod response_rules;
+mod retries;
 mod return_and_redirect;
 mod sample;
 mod selection_audit;

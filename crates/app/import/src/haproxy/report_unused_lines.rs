@@ -120,12 +120,6 @@ impl Reader<'_> {
             ("option", "prefer-last-server") => {
                 self.report.mark_approximate(span, "each request of a connection is balanced anew");
             }
-            ("retry-on", _)
-                if line.peek_rest(1).iter().any(|it| !["none", "conn-failure"].contains(it)) =>
-            {
-                let reason = "a request that a server received is not retried";
-                self.report.mark_missing(span, reason, "see the retry middleware");
-            }
             ("rsprep" | "rspirep" | "rspidel" | "rspdel", _) => {
                 let reason = "responses are not rewritten";
                 let hint = "HAProxy removed this keyword in 2.1; see replacePathRegex and headers";

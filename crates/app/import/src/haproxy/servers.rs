@@ -214,6 +214,7 @@ impl Reader<'_> {
         let queue_timeout =
             queue.filter(|it| has_limit && *it != DEFAULT_TIMEOUT).unwrap_or_default();
         let span = &proxy.section.header.span;
+        let connect_retries = self.translate_connect_retries(proxy);
         let checks = self.translate_checks(proxy, servers);
         let tls = checks.tls.clone().unwrap_or_else(|| self.translate_upstream_tls(first));
         if protocol == RuleProtocol::Tcp {
@@ -238,6 +239,7 @@ impl Reader<'_> {
                 close_connections_on_failback: has_backups && on_up.is_some(),
                 slow_start,
                 queue_timeout,
+                connect_retries,
                 idle_timeout: proxy.idle_timeout().unwrap_or_default(),
                 ..Default::default()
             };
@@ -266,10 +268,12 @@ impl Reader<'_> {
             outlier_detection: servers.iter().find_map(translate_observe),
             slow_start,
             queue_timeout,
+            connect_retries,
             ..Default::default()
         };
         let transport = build_http_transport(proxy, first, tls);
-        Some(self.model.add_balancer(&[name], balancer, &transport, span))
+        let retry = self.translate_status_retries(proxy, servers);
+        Some(self.model.add_retrying_balancer(&[name], balancer, retry, &transport, span))
     }
 
     /// Returns the first value of an option that Ferrovia sets per load balancer.

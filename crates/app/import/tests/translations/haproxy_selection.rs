@@ -281,3 +281,30 @@ fn strict_sni_keeps_the_certificate_and_is_reported_on_other_binds() {
     let translation = translate("http", &format!("{binds}; {PAIR}"));
     translation.has(&["certificates:", "/a.pem", "sniStrict: true"]).line(6, LineOutcome::Missing);
 }
+
+#[test]
+fn connections_are_retried_as_by_haproxy() {
+    for mode in ["http", "tcp"] {
+        works(mode, PAIR).mentions("connectRetries: 3");
+        works(mode, &format!("retries 7; {PAIR}")).mentions("connectRetries: 7");
+        works(mode, &format!("retries 0; {PAIR}")).lacks("connectRetries");
+    }
+    works("http", &format!("retry-on none; {PAIR}")).lacks("connectRetries");
+}
+
+#[test]
+fn statuses_are_retried_but_no_write_that_haproxy_sends_once() {
+    let backend = |lines: &str| translate("http", &format!("{lines}; {PAIR}"));
+    backend("retry-on 503 404; retries 2")
+        .line(5, LineOutcome::Same)
+        .has(&["attempts: 3", "503", "404", "retryNonIdempotentMethod: true"])
+        .lacks("connectRetries");
+    for lines in ["retry-on 504", "retry-on 503; http-request disable-l7-retry if METH_POST"] {
+        backend(lines).line(5, LineOutcome::Close).mentions("attempts: 4").lacks("NonIdempotent");
+    }
+    for lines in
+        ["retry-on junk-response", "retry-on 503; http-request disable-l7-retry if { path /a }"]
+    {
+        backend(lines).line(5, LineOutcome::Missing).lacks("attempts");
+    }
+}
