@@ -45,3 +45,10 @@ pub(super) const ROUTING_ACTIONS: &[&str] = &[
 /// Actions that stop the evaluation of their rule set.
 pub(super) const ALLOW_ACTIONS: [&str; 6] =
     ["allow", "accept", "reqallow", "reqiallow", "reqpass", "reqipass"];
+
+/// Returns the variable that an action such as `set-var(txn.a)` changes.
+pub(super) fn target_variable(action: &str) -> Option<&str> {
+    let (name, arguments) = action.split_once('(')?;
+    let is_change = ["set-var", "set-var-fmt", "unset-var"].contains(&name);
+    arguments.split([',', ')']).next().filter(|_| is_change)
+}

@@ -9,7 +9,7 @@ use crate::haproxy::Reader;
 use crate::haproxy::access_heuristics::{denies_access, marks_for_denial, reads_health};
 use crate::haproxy::acl::{AclContext, AclFacts, TRUST_HINT};
 use crate::haproxy::action_classes::{
-    ALLOW_ACTIONS, DENY_ACTIONS, HEADER_ACTIONS, ROUTING_ACTIONS,
+    ALLOW_ACTIONS, DENY_ACTIONS, HEADER_ACTIONS, ROUTING_ACTIONS, target_variable,
 };
 use crate::haproxy::client_address::is_set_src;
 use crate::haproxy::keyword_allowlist::{action_rejection_cause, is_harmless_action, rule_action};
@@ -75,7 +75,8 @@ impl Reader<'_> {
             }
             return None;
         }
-        let protects = DENY_ACTIONS.contains(&keyword) || denies_access(line, keyword, at);
+        let protects = DENY_ACTIONS.contains(&keyword)
+            || !is_response_rule(line) && denies_access(line, keyword, at);
         conditions.is_deny_rule = protects;
         if keyword == "auth" {
             conditions.auth_condition = Condition::Never;
@@ -181,7 +182,13 @@ impl Reader<'_> {
         let effect = match is_response_rule(line) {
             true => self.translate_response_action(line, keyword, owner, conditions.bind),
             false => self.translate_request_action(line, (keyword, at), owner, conditions, &facts),
-        }?;
+        };
+        let Some(effect) = effect else {
+            // A denial that the report announces must happen, even if the action is skipped.
+            let denial = FlowEffect::Answer(vec![MiddlewareStep::respond(403, &line.span)]);
+            let is_announced = self.report.fails_closed(&line.span);
+            return is_announced.then(|| build_item(line, condition.over_approximate(), denial));
+        };
         // A line has one reason, and that of its action matters more.
         if facts.compares_port {
             self.report.mark_approximate(&line.span, HOST_PORT_REASON);
@@ -450,13 +457,6 @@ impl Reader<'_> {
         }
         conditions.variables.clone_from(&self.scope.variables);
     }
-}
-
-/// Returns the variable that an action such as `set-var(txn.a)` changes.
-pub(super) fn target_variable(action: &str) -> Option<&str> {
-    let (name, arguments) = action.split_once('(')?;
-    let is_change = ["set-var", "set-var-fmt", "unset-var"].contains(&name);
-    arguments.split([',', ')']).next().filter(|_| is_change)
 }
 
 fn is_response_rule(line: &Line) -> bool {

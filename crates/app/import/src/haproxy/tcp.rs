@@ -5,7 +5,7 @@ use config::dynamic::TcpRouterTls;
 use crate::condition::{Condition, RuleProtocol};
 use crate::haproxy::access_heuristics::reads_health;
 use crate::haproxy::acl::TLS_MATCHER;
-use crate::haproxy::actions::target_variable;
+use crate::haproxy::action_classes::target_variable;
 use crate::haproxy::availability::split_availability;
 use crate::haproxy::backend_selection::Target;
 use crate::haproxy::bind::BindAddress;

@@ -308,3 +308,19 @@ fn statuses_are_retried_but_no_write_that_haproxy_sends_once() {
         backend(lines).line(5, LineOutcome::Missing).lacks("attempts");
     }
 }
+
+#[test]
+fn the_report_announces_only_denials_that_happen() {
+    for rule in [
+        "http-response return status 404 if { status 404 }",
+        "http-response redirect location /login if { status 401 }",
+        "http-response return status 404 if { status 200 }",
+        "http-response deny if { status 404 }",
+        "http-request set-uri %[rand] if { req.body a }",
+    ] {
+        let translation = translate("http", &format!("{rule}; {PAIR}"));
+        let is_announced = translation.import.report.lines().any(|line| line.closed);
+        assert_eq!(translation.text.contains("status: 403"), is_announced, "{rule}");
+        translation.line(5, LineOutcome::Missing);
+    }
+}
