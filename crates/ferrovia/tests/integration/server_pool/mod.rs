@@ -1,5 +1,6 @@
 //! Server selection, seen from outside.
 
+mod changes;
 mod host;
 mod options;
 mod silence;
