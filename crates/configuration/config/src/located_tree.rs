@@ -114,6 +114,16 @@ impl ConfigTreeNode {
         })
     }
 
+    /// Returns `true` for `{}`, `[]` and `""`.
+    pub(crate) fn is_empty_value(&self) -> bool {
+        match &self.value {
+            ConfigTreeValue::Null => false,
+            ConfigTreeValue::Scalar(scalar) => scalar.text.is_empty(),
+            ConfigTreeValue::Sequence(items) => items.is_empty(),
+            ConfigTreeValue::Mapping(entries) => entries.is_empty(),
+        }
+    }
+
     /// Returns the entries of a mapping, or an empty slice for other values.
     pub fn entries(&self) -> &[(MappingKey, ConfigTreeNode)] {
         match &self.value {

@@ -3,19 +3,21 @@
 //! Keys match field names case-insensitively. An unknown key is reported with its location and the
 //! closest field name, then skipped, so that one typo does not hide the next. Scalars are parsed
 //! from their source text, as in Traefik. The decoder is independent of the configuration schema,
-//! except for the sections that may be empty ([`allow_empty`]).
+//! except for the sections that may be empty ([`allow_empty`]) or mistyped (`leniency.rs`).
 
 pub mod allow_empty;
 mod deserializer;
 mod dotted_keys;
 mod error;
 pub mod json;
+mod leniency;
 pub(crate) mod option_tree;
 pub(crate) mod scalar;
 pub mod schema;
 mod tree;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::DeserializeOwned;
@@ -59,7 +61,7 @@ pub fn decode<T: DeserializeOwned>(
     decode_with_sink(
         node,
         path,
-        DiagnosticSink { object, allows_empty: false, diagnostics: RefCell::default() },
+        DiagnosticSink { object, allows_empty: false, ..DiagnosticSink::default() },
     )
 }
 
@@ -68,7 +70,7 @@ pub fn decode_object<T: DeserializeOwned>(node: &ConfigTreeNode) -> DecodeOutput
     decode_with_sink(
         node,
         "",
-        DiagnosticSink { object: None, allows_empty: true, diagnostics: RefCell::default() },
+        DiagnosticSink { object: None, allows_empty: true, ..DiagnosticSink::default() },
     )
 }
 
@@ -77,7 +79,7 @@ pub fn decode_options<T: DeserializeOwned>(node: &ConfigTreeNode, path: &str) ->
     decode_with_sink(
         node,
         path,
-        DiagnosticSink { object: None, allows_empty: true, diagnostics: RefCell::default() },
+        DiagnosticSink { object: None, allows_empty: true, ..DiagnosticSink::default() },
     )
 }
 
@@ -87,23 +89,34 @@ fn decode_with_sink<T: DeserializeOwned>(
     sink: DiagnosticSink<'_>,
 ) -> DecodeOutput<T> {
     let root = Path::Root(path);
-    let mut result = deserialize(&TreeSource::new(node, root, &sink));
+    let read = |node: &ConfigTreeNode| loop {
+        sink.diagnostics.borrow_mut().clear();
+        let known_count = sink.unset_paths.borrow().len();
+        let result = deserialize::<T>(&TreeSource::new(node, root, &sink));
+        if sink.unset_paths.borrow().len() == known_count {
+            break result;
+        }
+    };
+    let mut result = read(node);
     // Deriving the schema is expensive, so keys are joined only after a mapping was unexpected.
     if result.as_ref().is_err_and(Error::is_unexpected_mapping) && !sink.allows_empty {
         let mut joined = node.clone();
         dotted_keys::join(&mut joined, &schema::OptionTree::new(&schema::list_options::<T>()));
-        sink.diagnostics.borrow_mut().clear();
-        result = deserialize(&TreeSource::new(&joined, root, &sink));
+        result = read(&joined);
     }
     let value = result.map_err(|error| sink.push_error(error, node)).ok();
     DecodeOutput { value, diagnostics: sink.diagnostics.into_inner() }
 }
 
 /// Collects diagnostics while a tree is decoded.
+#[derive(Default)]
 struct DiagnosticSink<'a> {
     object: Option<&'a DiagnosticObject>,
     /// Whether `{}` is accepted for every section.
     allows_empty: bool,
+    /// Fields whose empty value keeps their default. Only a field's type tells, and serde can no
+    /// longer skip the field then, so a second pass does.
+    unset_paths: RefCell<BTreeSet<String>>,
     diagnostics: RefCell<Vec<Diagnostic>>,
 }
 

@@ -4,9 +4,11 @@ use std::borrow::Cow;
 
 use crate::decode::deserializer::{AnyValue, Children, Names, Source};
 use crate::decode::error::{Error, ErrorKind};
+use crate::decode::leniency::Leniency;
 use crate::decode::scalar::{parse_bool, parse_integer};
 use crate::decode::{
-    CODE_DUPLICATE_KEY, CODE_EMPTY_KEY, CODE_UNKNOWN_KEY, DiagnosticSink, Path, allow_empty,
+    CODE_DUPLICATE_KEY, CODE_EMPTY_KEY, CODE_INVALID_VALUE, CODE_UNKNOWN_KEY, DiagnosticSink, Path,
+    allow_empty,
 };
 use crate::diagnostic::Diagnostic;
 use crate::diagnostic_cause::Cause;
@@ -21,6 +23,9 @@ pub(super) struct TreeSource<'a> {
     /// Whether a struct may be written as `{}` or `true`. List items and map entries always may,
     /// fields only if they are switches.
     may_be_empty: bool,
+    /// Whether this is a field of a struct, and not an object, list item or map entry.
+    is_field: bool,
+    leniency: Leniency,
 }
 
 impl<'a> TreeSource<'a> {
@@ -29,7 +34,16 @@ impl<'a> TreeSource<'a> {
         path: Path<'a>,
         sink: &'a DiagnosticSink<'a>,
     ) -> Self {
-        Self { node: Cow::Borrowed(node), path, sink, may_be_empty: true }
+        // Traefik reads custom resources and plugin options with other decoders.
+        let leniency = if sink.allows_empty { Leniency::Strict } else { Leniency::EmptyValues };
+        Self {
+            node: Cow::Borrowed(node),
+            path,
+            sink,
+            may_be_empty: true,
+            is_field: false,
+            leniency,
+        }
     }
 
     fn error(&self, message: impl Into<String>) -> Error {
@@ -37,10 +51,62 @@ impl<'a> TreeSource<'a> {
     }
 
     fn children(&'a self, fields: Vec<Field<'a>>) -> Children<'a> {
-        Children::new(fields.into_iter().map(|Field { name, node, may_be_empty, .. }| {
-            let child = Self::new(node, Path::Key(&self.path, name), self.sink);
-            Ok((name, Self { may_be_empty, ..child }))
-        }))
+        Children::new(fields.into_iter().map(
+            |Field { name, node, may_be_empty, leniency, .. }| {
+                let child = Self::new(node, Path::Key(&self.path, name), self.sink);
+                let is_field = leniency.is_some();
+                let leniency = leniency.unwrap_or(self.leniency);
+                Ok((name, Self { may_be_empty, is_field, leniency, ..child }))
+            },
+        ))
+    }
+
+    /// Returns `true` for a field with an empty value, whose type then does not matter.
+    fn is_empty_field(&self) -> bool {
+        self.is_field && self.leniency != Leniency::Strict && self.node.is_empty_value()
+    }
+
+    fn mark_unset(&self) {
+        self.sink.unset_paths.borrow_mut().insert(self.path.to_string());
+    }
+
+    /// Traefik: an empty list keeps the default.
+    fn keeps_default(&self, field: &str, node: &ConfigTreeNode) -> bool {
+        match (field, &node.value) {
+            _ if !node.is_empty_value() => false,
+            // An empty list disables directory index files.
+            ("index", _) => false,
+            // `""` clears a list, as labels and flags need, but `encodings` cannot be empty.
+            (_, ConfigTreeValue::Sequence(_)) | ("encodings", _) => true,
+            _ => {
+                let paths = self.sink.unset_paths.borrow();
+                !paths.is_empty() && paths.contains(&Path::Key(&self.path, field).to_string())
+            }
+        }
+    }
+
+    /// Returns the mappings in a list, and warns about everything else.
+    fn optional_items(&self) -> Vec<Cow<'_, ConfigTreeNode>> {
+        let warn = |node: &ConfigTreeNode, expected: &str| {
+            let message =
+                format!("expected {expected}, found {}, which is ignored", node.kind_name());
+            let hint = "write a list of mappings".to_owned();
+            self.sink.warn(
+                CODE_INVALID_VALUE,
+                &self.path.to_string(),
+                &node.location,
+                &message,
+                hint,
+            );
+        };
+        let Some(items) = self.node.items() else {
+            warn(&self.node, "a list");
+            return Vec::new();
+        };
+        let (mappings, others): (Vec<_>, Vec<_>) =
+            items.into_iter().partition(|item| matches!(item.value, ConfigTreeValue::Mapping(_)));
+        others.into_iter().for_each(|item| warn(item, "a mapping"));
+        mappings.into_iter().map(Cow::Borrowed).collect()
     }
 
     fn scalar(&self, expected: &str) -> Result<&Scalar, Error> {
@@ -73,14 +139,12 @@ impl<'a> TreeSource<'a> {
                 self.report_unknown_key(key, node, known);
                 continue;
             };
-            // Traefik: an empty list keeps the default. `index` is exempt, so that directory index
-            // files can be disabled.
-            if matches!(&node.value, ConfigTreeValue::Sequence(items) if items.is_empty())
-                && *name != "index"
-            {
+            let is_switch = allow_empty::is_switch(structure, name);
+            let leniency = self.leniency.for_field(structure, name);
+            let is_enabled_by_empty = is_switch && leniency != Leniency::Strict;
+            if !is_enabled_by_empty && self.keeps_default(name, node) {
                 continue;
             }
-            let is_switch = allow_empty::is_switch(structure, name);
             if matches!(node.value, ConfigTreeValue::Null) {
                 let field_path = Path::Key(&self.path, name).to_string();
                 // Traefik: a key without a value is absent, which is surprising for `tls:`.
@@ -95,7 +159,8 @@ impl<'a> TreeSource<'a> {
             if is_switch && is_false(node) {
                 continue;
             }
-            let field = Field { name, key, node, may_be_empty: is_switch };
+            let field =
+                Field { name, key, node, may_be_empty: is_switch, leniency: Some(leniency) };
             match fields.iter_mut().find(|other| other.name == *name) {
                 None => fields.push(field),
                 Some(other) => {
@@ -169,7 +234,9 @@ impl Source for TreeSource<'_> {
 
     fn boolean(&self) -> Result<bool, Error> {
         let scalar = self.scalar("true or false")?;
-        parse_bool(&scalar.text)
+        // Traefik: `1.0` is `1`.
+        let is_float = scalar.kind == ScalarKind::Float && self.leniency != Leniency::Strict;
+        parse_bool(scalar.text.strip_suffix(".0").filter(|_| is_float).unwrap_or(&scalar.text))
             .ok_or_else(|| self.error(format!("expected true or false, found {:?}", scalar.text)))
     }
 
@@ -197,6 +264,10 @@ impl Source for TreeSource<'_> {
     }
 
     fn string(&self) -> Result<Cow<'_, str>, Error> {
+        // Static strings are exempt: `constraints: {}` must not expose all containers.
+        if self.is_empty_field() && self.sink.object.is_some() {
+            return Ok(Cow::Borrowed(""));
+        }
         if let ConfigTreeValue::Sequence(items) = &self.node.value
             && let Some(texts) = items.iter().map(scalar_text).collect::<Option<Vec<_>>>()
         {
@@ -210,6 +281,11 @@ impl Source for TreeSource<'_> {
         let nodes: Vec<Cow<'_, ConfigTreeNode>> = match &self.node.value {
             ConfigTreeValue::Null => Vec::new(),
             ConfigTreeValue::Scalar(scalar) if scalar.text.is_empty() => Vec::new(),
+            _ if self.is_empty_field() => {
+                self.mark_unset();
+                Vec::new()
+            }
+            _ if self.leniency == Leniency::OptionalItems => self.optional_items(),
             // Traefik: a string is a comma-separated list, also in files.
             ConfigTreeValue::Scalar(scalar) => {
                 let item =
@@ -226,7 +302,14 @@ impl Source for TreeSource<'_> {
         };
         Ok(Children::new(nodes.into_iter().enumerate().map(|(index, node)| {
             let path = Path::Index(&self.path, index);
-            let item = TreeSource { node, path, sink: self.sink, may_be_empty: true };
+            let item = TreeSource {
+                node,
+                path,
+                sink: self.sink,
+                may_be_empty: true,
+                is_field: false,
+                leniency: self.leniency,
+            };
             if item.is_null() {
                 return Err(item.error("a list item cannot be empty").caused_by(Cause::Empty));
             }
@@ -249,7 +332,7 @@ impl Source for TreeSource<'_> {
                 self.sink.warn(CODE_EMPTY_KEY, &path, &key.location, message, hint);
                 continue;
             }
-            fields.push(Field { name: &key.text, key, node, may_be_empty: true });
+            fields.push(Field { name: &key.text, key, node, may_be_empty: true, leniency: None });
         }
         Ok(self.children(fields))
     }
@@ -262,6 +345,12 @@ impl Source for TreeSource<'_> {
         let entries = match &self.node.value {
             ConfigTreeValue::Mapping(entries) => entries.as_slice(),
             ConfigTreeValue::Null => &[],
+            _ if self.may_be_empty && self.is_empty_field() => &[],
+            ConfigTreeValue::Sequence(items)
+                if items.is_empty() && self.leniency != Leniency::Strict =>
+            {
+                &[]
+            }
             // `--api=true` and `compress: true` enable a section with its defaults.
             ConfigTreeValue::Scalar(scalar)
                 if self.may_be_empty && parse_bool(&scalar.text) == Some(true) =>
@@ -279,6 +368,10 @@ impl Source for TreeSource<'_> {
     }
 
     fn variant(&self, variants: Names) -> Result<Option<&str>, Error> {
+        if self.is_empty_field() && !variants.contains(&"") {
+            self.mark_unset();
+            return Ok(variants.first().copied());
+        }
         let text = self.scalar("a single value")?.text.as_str();
         let variant = variants.iter().find(|variant| variant.eq_ignore_ascii_case(text));
         Ok(Some(variant.copied().unwrap_or(text)))
@@ -298,6 +391,8 @@ struct Field<'a> {
     key: &'a MappingKey,
     node: &'a ConfigTreeNode,
     may_be_empty: bool,
+    /// `None` for a map entry.
+    leniency: Option<Leniency>,
 }
 
 /// Returns the trimmed scalar, or `None` if there is nothing to trim.

@@ -229,11 +229,7 @@ impl DecodedConfig {
         node: &ConfigTreeNode,
         certificates: &mut Vec<T>,
     ) {
-        let is_empty = match &node.value {
-            ConfigTreeValue::Null => true,
-            ConfigTreeValue::Mapping(entries) => entries.is_empty(),
-            _ => false,
-        };
+        let is_empty = node.value == ConfigTreeValue::Null || node.is_empty_value();
         let Some(nodes) = node.items().or(is_empty.then(Vec::new)) else {
             let message = format!("tls.certificates: expected a list, found {}", node.kind_name());
             self.report_section_error(Diagnostic::error("invalid-value", message), &node.location);

@@ -1,0 +1,81 @@
+//! Values that generators write. `cargo xtask mutations` shows how Traefik reads them.
+
+use crate::decode::decode;
+use crate::decode_dynamic::{DecodedConfig, decode_dynamic};
+use crate::parse::{FileFormat, parse};
+use crate::static_config::StaticConfiguration;
+
+/// Decodes a file with `value` at a dotted path.
+fn decode_at(path: &str, value: &str) -> DecodedConfig {
+    let text = path.rsplit('.').fold(value.to_owned(), |inner, key| format!("{{{key}: {inner}}}"));
+    decode_dynamic(parse(&text, "f", FileFormat::Yaml).expect("YAML"))
+}
+
+fn check(path: &str, written: &[&str], meaning: &str) {
+    let expected = decode_at(path, meaning).configuration;
+    for value in written {
+        let decoded = decode_at(path, value);
+        assert_eq!(decoded.diagnostics, [], "{path}: {value}");
+        assert_eq!(decoded.configuration, expected, "{path}: {value}");
+    }
+}
+
+const EMPTY: &[&str] = &["{}", "[]", "''"];
+
+#[test]
+fn an_empty_value_of_any_type_keeps_the_default() {
+    check("http.services.a.loadBalancer.servers", EMPTY, "null");
+    check("http.services.a.loadBalancer.serversTransport", EMPTY, "null");
+    check("http.routers.a.middlewares", EMPTY, "null");
+    check("http.routers.a.observability.traceVerbosity", EMPTY, "null");
+    check("http.middlewares.a.compress.encodings", EMPTY, "null");
+    check("udp.services.a.loadBalancer.servers", EMPTY, "null");
+    check("tls.certificates", EMPTY, "null");
+    check("tls.options.a.alpnProtocols", &["{}", "[]"], "null");
+}
+
+#[test]
+fn an_empty_value_of_any_type_enables_a_switch() {
+    check("http.routers.a.tls", EMPTY, "true");
+    check("tcp.routers.a.tls", EMPTY, "true");
+    check("http.middlewares.a.compress", EMPTY, "true");
+    check("http.services.a.loadBalancer.sticky.cookie", EMPTY, "true");
+    check("http.serversTransports.a", &["[]"], "{}");
+}
+
+#[test]
+fn whole_floats_are_booleans() {
+    check("http.services.a.loadBalancer.passHostHeader", &["0.0"], "false");
+}
+
+#[test]
+fn mistyped_domains_only_warn() {
+    for value in ["a.test", "[a.test]", "{main: a.test}"] {
+        let decoded = decode_at("http.routers.a.tls.domains", value);
+        assert_eq!(decoded.configuration, decode_at("http.routers.a.tls", "{}").configuration);
+        assert_eq!(decoded.diagnostics.len(), 1, "{value}");
+    }
+}
+
+#[test]
+fn mistyped_access_control_is_rejected() {
+    for (path, value) in [
+        ("http.routers.a.middlewares", "{login}"),
+        ("http.routers.a.middlewares", "[{}]"),
+        ("http.routers.a.tls.options", "{}"),
+        ("http.middlewares.a.ipAllowList.ipStrategy", "''"),
+        ("http.middlewares.a.ipAllowList.ipStrategy.excludedIPs", "{}"),
+        ("http.middlewares.a.jwt.claims", "{}"),
+        ("http.middlewares.a.waf", "''"),
+        ("tls.options.a", "''"),
+        ("tls.options.a.clientAuth.caFiles", "{}"),
+        ("tls.options.a.clientAuth.clientAuthType", "{}"),
+    ] {
+        assert_eq!(decode_at(path, value).rejected.len(), 1, "{path}: {value}");
+    }
+    for text in ["api: {token: {}}", "api: {editor: ''}", "providers: {docker: {constraints: {}}}"]
+    {
+        let root = parse(text, "f", FileFormat::Yaml).expect("YAML");
+        assert!(decode::<StaticConfiguration>(&root, None, "").has_errors(), "{text}");
+    }
+}
