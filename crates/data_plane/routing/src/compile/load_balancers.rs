@@ -11,7 +11,7 @@ use util::url::split_scheme;
 
 use super::error::CompileError;
 use super::server_pool::{self, MemberSettings, PoolSettings};
-use super::server_url::ServerUrl;
+use super::server_url::{ServerUrl, is_placeholder};
 use super::services::{CachedService, DependencyIds, ServiceBuilder, invalid_service};
 use super::srv_expansion::{ExpandedServer, expand_srv};
 use super::transports::DEFAULT_TRANSPORT;
@@ -55,6 +55,9 @@ impl<'a> ServiceBuilder<'a> {
         let checks = HealthCheck::for_http_servers(settings)?;
         for ExpandedServer { index, settings, priority } in expand_srv(&settings.servers)? {
             let settings = &*settings;
+            if is_placeholder(&settings.url) {
+                continue;
+            }
             let url_error = |message| {
                 let field = format!("loadBalancer.servers[{index}].url");
                 CompileError::new("invalid-server-url", message).at_field(field)
@@ -159,6 +162,17 @@ impl<'a> ServiceBuilder<'a> {
         let service = Service { name: name.into(), stages: Box::default(), kind };
         Ok(self.cache_service(CachedService::new(settings, dependency_ids, service)))
     }
+}
+
+/// Returns a warning for each server that the load balancer leaves out.
+pub(super) fn placeholder_warnings(
+    settings: &ServersLoadBalancer,
+) -> impl Iterator<Item = CompileError> {
+    let servers = settings.servers.iter().enumerate();
+    servers.filter(|(_, server)| is_placeholder(&server.url)).map(|(index, _)| {
+        CompileError::new("invalid-server-url", "the URL has no host, and its server is left out")
+            .at_field(format!("loadBalancer.servers[{index}].url"))
+    })
 }
 
 fn validate_sticky_cookie(

@@ -192,6 +192,10 @@ impl ServiceInfo {
     pub(crate) fn disable(&mut self, error: CompileError) {
         record_error(&mut self.status, &mut self.errors, error, ObjectStatus::Disabled);
     }
+
+    pub(crate) fn warn(&mut self, error: CompileError) {
+        record_error(&mut self.status, &mut self.errors, error, ObjectStatus::Warning);
+    }
 }
 
 impl MiddlewareInfo {

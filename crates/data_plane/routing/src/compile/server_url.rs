@@ -83,6 +83,12 @@ impl ServerUrl {
     }
 }
 
+/// Returns `true` for a URL that is empty, apart from its scheme. Generators write one for routers
+/// that only redirect.
+pub(super) fn is_placeholder(url: &str) -> bool {
+    ["", "http://", "https://"].contains(&url)
+}
+
 /// The kernel's limit.
 const SOCKET_PATH_MAX: usize = 107;
 

@@ -367,12 +367,18 @@ impl<'a> ServiceBuilder<'a> {
         for name in names.collect::<BTreeSet<_>>() {
             let compiled =
                 self.services.get(name).map(|it| CompiledService(Arc::clone(&it.service)));
-            let status = settings.get(name).map(|service| ServiceInfo {
+            let mut status = settings.get(name).map(|service| ServiceInfo {
                 service: Arc::clone(service),
                 is_build_attempted: compiled.is_some(),
                 compiled,
                 ..ServiceInfo::default()
             });
+            if let Some(info) = status.as_mut().filter(|info| info.is_build_attempted)
+                && let Some(balancer) = &Arc::clone(&info.service).load_balancer
+            {
+                load_balancers::placeholder_warnings(balancer)
+                    .for_each(|warning| info.warn(warning));
+            }
             statuses.set(name, status);
         }
         statuses
