@@ -53,6 +53,11 @@ impl ProxyFixture {
         SocketAddr::from(([127, 0, 0, 1], self.tls_port.number()))
     }
 
+    /// Returns the address of the entry point for the API and `/ping`.
+    pub(crate) fn api_address(&self) -> SocketAddr {
+        self.api_port.address()
+    }
+
     pub(crate) fn directory(&self) -> &Path {
         &self.directory.0
     }
@@ -79,7 +84,7 @@ impl ProxyFixture {
         Ok(RawClientConnection::connect(self.web_address())?.get(HOST, path)?.status)
     }
 
-    fn static_file(&self) -> PathBuf {
+    pub(crate) fn static_file(&self) -> PathBuf {
         self.directory.0.join("static.yml")
     }
 
@@ -90,4 +95,4 @@ impl ProxyFixture {
     }
 }
 
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(60);

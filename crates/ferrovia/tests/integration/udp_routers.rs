@@ -127,3 +127,20 @@ fn neither_of_two_datagrams_is_lost_with_a_server() {
         assert_eq!(answers, [b"a1", b"a2"]);
     }
 }
+
+#[test]
+fn the_connection_limit_drops_new_clients_and_keeps_sessions() {
+    let (proxy, _port, address) = udp_site(&[datagrams("a")], "5m");
+    let set_limit = |limit: u32| {
+        proxy
+            .reload_with(json!({"entryPoints": {"dns": {"transport": {"maxConnections": limit}}}}));
+    };
+    set_limit(1);
+    let first = client(address);
+    let second = client(address);
+    assert_eq!(ask(&first, b"1"), b"a1");
+    second.send(b"dropped").expect("an entry point");
+    assert_eq!(ask(&first, b"2"), b"a2");
+    set_limit(2);
+    assert_eq!(ask(&second, b"3"), b"a3");
+}

@@ -1,12 +1,11 @@
 //! Clients request far more data than a cgroup memory limit allows. Checks that unread data is not
 //! buffered, so the process survives and serves other clients.
 
-use std::fs;
 use std::io::Write;
-use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::memory_cgroup::MemoryCgroup;
 use super::mock_upstream::{AppServer, LARGE_RESPONSE_PATH};
 use super::slow_client::connect_with_small_buffer;
 use super::{Outcome, Report, Run, config_fixtures};
@@ -14,7 +13,7 @@ use crate::load_generator::LoadGenerator;
 use crate::proxy_fixture::HOST;
 
 pub(super) fn run(run: &Run) -> anyhow::Result<Outcome> {
-    let group = match MemoryCgroup::create() {
+    let group = match MemoryCgroup::create(LIMIT_BYTES) {
         Ok(group) => group,
         Err(error) => {
             return Ok(Outcome::Skipped(format!("no cgroup with a memory limit: {error}")));
@@ -59,41 +58,6 @@ pub(super) fn run(run: &Run) -> anyhow::Result<Outcome> {
     report.check_probe(&seen);
     report.expect(proxy.check_running().is_ok(), || "the proxy exited".to_owned());
     Ok(Outcome::Ran(report))
-}
-
-/// A cgroup (v1 or v2) with a memory limit, removed on drop.
-struct MemoryCgroup(PathBuf);
-
-impl MemoryCgroup {
-    fn create() -> std::io::Result<Self> {
-        let root = Path::new("/sys/fs/cgroup");
-        let (parent, file) = if root.join("memory").is_dir() {
-            (root.join("memory"), "memory.limit_in_bytes")
-        } else {
-            (root.to_owned(), "memory.max")
-        };
-        let path = parent.join(format!("ferrovia-faults-{}", std::process::id()));
-        fs::create_dir(&path)?;
-        let group = Self(path);
-        fs::write(group.0.join(file), LIMIT_BYTES.to_string())?;
-        Ok(group)
-    }
-
-    fn add_process(&self, pid: u32) -> std::io::Result<()> {
-        fs::write(self.0.join("cgroup.procs"), pid.to_string())
-    }
-}
-
-impl Drop for MemoryCgroup {
-    fn drop(&mut self) {
-        // Only an empty cgroup can be removed, and the process has only just exited.
-        for _ in 0..100 {
-            if fs::remove_dir(&self.0).is_ok() {
-                return;
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
-    }
 }
 
 const LIMIT_BYTES: u64 = 256 << 20;

@@ -10,10 +10,12 @@ mod disk_full;
 mod fd_exhaustion;
 mod http2_floods;
 mod leak_check;
+mod memory_cgroup;
 mod memory_limit;
 mod mixed;
 mod mock_upstream;
 mod options;
+mod overload;
 mod slow_client;
 mod slowloris;
 mod truncated_responses;
@@ -60,6 +62,8 @@ enum Scenario {
     Leaks,
     /// Generated workloads on a healthy site.
     Mixed,
+    /// Generated workloads with ten times the clients that fit in memory.
+    Overload,
 }
 
 /// The result of a scenario.
@@ -86,7 +90,10 @@ struct Run {
 pub(crate) fn run(mut args: crate::cli_args::Options) -> Result<()> {
     if let Some(case) = args.take_value("--isolated-case")? {
         let binary = args.take_path("--ferrovia")?.context("option --ferrovia is missing")?;
-        return mixed::run_isolated(&binary, &case);
+        return match args.take_path("--cgroup")? {
+            Some(cgroup) => overload::run_isolated(&binary, &case, &cgroup),
+            None => mixed::run_isolated(&binary, &case),
+        };
     }
     let options = Options::parse(args)?;
     // Each slow client needs one file descriptor here, and its upstream connection two.
@@ -140,7 +147,7 @@ impl Scenario {
         }
         all.extend(Attack::ALL.into_iter().map(Self::Attack));
         all.extend([Self::Descriptors, Self::LogLimit, Self::LogDisk, Self::Memory]);
-        all.extend([Self::Leaks, Self::Mixed]);
+        all.extend([Self::Overload, Self::Leaks, Self::Mixed]);
         all
     }
 
@@ -155,7 +162,9 @@ impl Scenario {
             Self::CutOff => "responses",
             Self::Slow(..) => "clients",
             Self::Attack(_) => "attacks",
-            Self::Descriptors | Self::LogLimit | Self::LogDisk | Self::Memory => "resources",
+            Self::Descriptors | Self::LogLimit | Self::LogDisk | Self::Memory | Self::Overload => {
+                "resources"
+            }
             Self::Leaks | Self::Mixed => "time",
         }
     }
@@ -172,6 +181,7 @@ impl Scenario {
             Self::Memory => "memory",
             Self::Leaks => "leaks",
             Self::Mixed => "mixed",
+            Self::Overload => "overload",
         }
     }
 
@@ -187,6 +197,7 @@ impl Scenario {
             Self::Memory => return memory_limit::run(run),
             Self::Leaks => leak_check::run(run)?,
             Self::Mixed => return mixed::run(run),
+            Self::Overload => return overload::run(run),
         };
         Ok(Outcome::Ran(report))
     }

@@ -13,7 +13,7 @@ pub(crate) const USAGE: &str = "\
 usage: cargo xtask faults [--ferrovia PATH] [--only name,name] [--seconds N] [--rounds N]
                           [--clients N] [--leak-seconds N] [--reload-seconds N] [--wide]
                           [--seed N] [--seeds N] [--mixed-seconds N] [--case JSON] [--jobs N]
-                          [--shrink-seconds N] [--no-shrink] [--print]
+                          [--shrink-seconds N] [--no-shrink] [--print] [--surge-seconds N]
 
   --ferrovia        the binary to run; default: built here with the profile `release`
   --only            scenarios to run, or groups of them; default: all of
@@ -24,7 +24,7 @@ usage: cargo xtask faults [--ferrovia PATH] [--only name,name] [--seconds N] [--
                     attacks    rapid-reset, made-you-reset, continuation, header-blocks, settings,
                                ping, empty-data, priority, unknown-frames, hpack-bomb, zero-window,
                                unread
-                    resources  descriptors, log-limit, log-disk, memory
+                    resources  descriptors, log-limit, log-disk, memory, overload
                     time       leaks, mixed
   --seconds         how long a fault lasts; default 2
   --rounds          how often each server fault is injected; default 2
@@ -34,7 +34,8 @@ usage: cargo xtask faults [--ferrovia PATH] [--only name,name] [--seconds N] [--
   --wide            --seconds 10 --rounds 10 --leak-seconds 1800 --mixed-seconds 1800, unless set
                     explicitly
 
-`mixed` generates a case from each seed. It needs root.
+`mixed` and `overload` generate a case from each seed. They need root. `overload` runs one case at
+a time, and does not reduce it.
 
   --seed            the first seed; default: random. Alone, it runs only that seed
   --seeds           how many seeds to run
@@ -44,6 +45,7 @@ usage: cargo xtask faults [--ferrovia PATH] [--only name,name] [--seconds N] [--
   --shrink-seconds  time to reduce a case, for each violated guarantee; default 90
   --no-shrink       print only the seeds
   --print           print the case of --seed, and do not run it
+  --surge-seconds   the longest time for the clients of an `overload` case to arrive; default 20
 ";
 
 #[derive(Debug, PartialEq)]
@@ -55,6 +57,7 @@ pub(super) struct Options {
     pub(super) clients: usize,
     pub(super) leak_check_duration: Duration,
     pub(super) reload_interval: Duration,
+    pub(super) surge_seconds: u64,
     pub(super) search: Search,
 }
 
@@ -79,6 +82,7 @@ impl Options {
                 1_000_000,
             )?),
             reload_interval: Duration::from_secs(args.take_number("--reload-seconds", 10, 3600)?),
+            surge_seconds: args.take_number("--surge-seconds", 20, 3600)?,
             search: Search::parse(&mut args, long_seconds)?,
         };
         args.finish()?;

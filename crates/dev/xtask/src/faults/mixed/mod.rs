@@ -28,6 +28,7 @@ use testkit::temp_dir::TempDir;
 
 use self::case::Case;
 use self::oracles::{Guarantee, Verdict};
+pub(super) use self::run::payload;
 use super::{Outcome, Report, Run};
 use crate::external_programs::{capture_output, require};
 use crate::{cli_args, namespaces};
@@ -35,12 +36,12 @@ use crate::{cli_args, namespaces};
 /// Which cases to run, and how.
 #[derive(Debug, PartialEq)]
 pub(super) struct Search {
-    first_seed: Option<u64>,
+    pub(super) first_seed: Option<u64>,
     seed_count: u64,
     /// No case starts after this time.
     pub(super) duration: Duration,
     /// A case to run instead of seeds.
-    case: Option<Case>,
+    pub(super) case: Option<String>,
     pub(super) only_prints: bool,
     jobs: usize,
     shrink_time: Option<Duration>,
@@ -63,7 +64,8 @@ pub(super) fn run(run: &Run) -> Result<Outcome> {
     }
     let mut report = Report::default();
     if let Some(case) = &search.case {
-        let verdict = run_in_child(&run.binary, case)?;
+        let verdict =
+            run_in_child(&run.binary, &serde_json::from_str(case).context("option --case")?)?;
         report.add_measurement(format!("{} requests", verdict.requests));
         for (guarantee, problem) in verdict.violations {
             report.problems.push(format!("violates \"{guarantee}\": {problem}"));
@@ -107,29 +109,35 @@ impl Search {
             (count, 0) => (count, u64::MAX),
             both => both,
         };
-        let case = args.take_value("--case")?.map(|json| serde_json::from_str(&json));
         let shrink_time = Duration::from_secs(args.take_number("--shrink-seconds", 90, 3600)?);
         Ok(Self {
             first_seed,
             seed_count,
             duration: Duration::from_secs(seconds),
-            case: case.transpose().context("option --case")?,
+            case: args.take_value("--case")?,
             only_prints: args.take_flag("--print"),
             jobs: args.take_number("--jobs", 4, 64)? as usize,
             shrink_time: (!args.take_flag("--no-shrink")).then_some(shrink_time),
         })
     }
 
-    /// Prints each violation as it is found. Returns the seeds that violate each guarantee.
-    fn run_seeds(&self, binary: &Path, report: &mut Report) -> BTreeMap<Guarantee, Vec<u64>> {
+    /// Returns the first seed, and a function that returns seeds until the search ends.
+    pub(super) fn seed_source(&self) -> (u64, impl Fn() -> Option<u64> + Sync) {
         let first_seed = self.first_seed.unwrap_or_else(|| fastrand::u64(..1_000_000_000));
         let started_at = Instant::now();
         let next_index = AtomicU64::new(0);
-        let next_seed = || {
+        let next_seed = move || {
             let index = next_index.fetch_add(1, Ordering::Relaxed);
             let is_due = index < self.seed_count && started_at.elapsed() < self.duration;
             is_due.then_some(first_seed.wrapping_add(index))
         };
+        (first_seed, next_seed)
+    }
+
+    /// Prints each violation as it is found. Returns the seeds that violate each guarantee.
+    fn run_seeds(&self, binary: &Path, report: &mut Report) -> BTreeMap<Guarantee, Vec<u64>> {
+        let (first_seed, next_seed) = self.seed_source();
+        let next_seed = &next_seed;
         let mut failures: BTreeMap<Guarantee, Vec<u64>> = BTreeMap::new();
         let mut cases = 0;
         let mut requests = 0;

@@ -6,7 +6,7 @@
 mod configuration;
 mod connection;
 mod http3;
-mod payload;
+pub(crate) mod payload;
 mod qpack;
 mod recorder;
 mod server;

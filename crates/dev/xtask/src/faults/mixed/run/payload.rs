@@ -88,7 +88,7 @@ pub(super) fn slow_delay(chunk_bytes: usize, total_bytes: usize) -> Duration {
 }
 
 /// Returns the next data of a body, or `None` at its end.
-pub(super) async fn next_chunk<B: Body<Data = Bytes> + Unpin>(
+pub(crate) async fn next_chunk<B: Body<Data = Bytes> + Unpin>(
     body: &mut B,
 ) -> Result<Option<Bytes>, B::Error> {
     let frame = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await.transpose()?;
@@ -96,7 +96,7 @@ pub(super) async fn next_chunk<B: Body<Data = Bytes> + Unpin>(
 }
 
 /// Returns up to `length` bytes of a body.
-fn text_at(key: usize, offset: usize, length: usize) -> &'static [u8] {
+pub(crate) fn text_at(key: usize, offset: usize, length: usize) -> &'static [u8] {
     let rest = &TEXT[(key * 7919 + offset) % TEXT.len()..];
     &rest[..length.min(rest.len())]
 }
