@@ -77,6 +77,10 @@ pub(crate) async fn serve(
         decision = Box::pin(routing).await;
     }
     drop(snapshot);
+    if decision.terminates_tls() {
+        let turn = Box::pin(worker.handshake_queue.wait_for_turn(&mut wire));
+        let Some(true) = timer.timeout(turn).await else { return };
+    }
     match decision {
         RouteDecision::Http => {}
         RouteDecision::Closed => return,

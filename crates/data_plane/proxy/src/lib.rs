@@ -15,6 +15,7 @@
 //! - Connections: `accept.rs`, then `http1/request_loop.rs` or `http2/connection_task.rs`; for QUIC
 //!   `quic/endpoint.rs`, then `http3/connection_task.rs`
 //! - Fairness between a worker's connections: `scheduler.rs`
+//! - The order of TLS handshakes in a reconnect storm: `handshake_queue.rs`
 //! - QUIC packet steering to workers and processes: `quic/socket_group.rs`,
 //!   `quic/upgrade_forwarding.rs`
 //! - TCP: `tcp/match_route.rs` picks the router, `tcp/connect.rs` the server; `relay.rs` copies
@@ -85,6 +86,7 @@ pub mod entry_point_config;
 mod entry_point_settings;
 mod flow_control;
 mod future_pool;
+mod handshake_queue;
 mod header_pool;
 mod http;
 mod http1;

@@ -63,9 +63,26 @@ pub(crate) async fn detect_protocol(
     let timeout = read_timeout.unwrap_or(CLIENT_HANDSHAKE_TIMEOUT);
     timer.set(Some(worker.clock.now() + timeout));
     // Boxed, because the connection outlives this future.
-    match timer.timeout(Box::pin(read_client_hello(socket))).await.flatten() {
-        Some(hello) => DetectedProtocol::ClientHello(Box::new(hello)),
+    match timer.timeout(Box::pin(read_client_hello_in_turn(worker, socket))).await.flatten() {
+        Some(hello) => DetectedProtocol::ClientHello(hello),
         None => DetectedProtocol::Closed,
+    }
+}
+
+/// Reads a ClientHello, and waits until the worker has time for its handshake.
+async fn read_client_hello_in_turn(
+    worker: &Worker,
+    socket: &mut BufferedSocket,
+) -> Option<Box<ClientHello>> {
+    let hello = Box::pin(read_client_hello(socket)).await.map(Box::new)?;
+    // A waiting client holds only its bytes, and none of the parser's buffers.
+    let hello = (!worker.handshake_queue.is_congested()).then_some(hello);
+    if !worker.handshake_queue.wait_for_turn(socket).await {
+        return None;
+    }
+    match hello {
+        Some(hello) => Some(hello),
+        None => Box::pin(read_client_hello(socket)).await.map(Box::new),
     }
 }
 

@@ -161,6 +161,11 @@ impl TimeShare {
         tokio::task::spawn_local(Scheduled { future, share: self, ticket: None });
     }
 
+    /// Counts the tasks that are ready, but wait for credit.
+    pub(crate) fn waiter_count(&self) -> usize {
+        self.waiters.borrow().len()
+    }
+
     /// Returns a task's turn, or queues the task.
     fn acquire<'a>(
         self: &'a Rc<Self>,

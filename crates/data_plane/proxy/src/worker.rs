@@ -14,6 +14,7 @@ use telemetry::RequestObserver;
 
 use crate::coarse_clock::CoarseClock;
 use crate::future_pool::RunnerPools;
+use crate::handshake_queue::HandshakeQueue;
 use crate::header_pool::HeaderListPool;
 use crate::listener::EntryPoint;
 use crate::multiplexed::flood::AbuseCounters;
@@ -33,6 +34,7 @@ pub(crate) struct Worker {
     pub(crate) scheduler: Rc<Scheduler>,
     /// Shared by all connections until their handshakes end, so that a burst cannot delay requests.
     pub(crate) handshake_share: Rc<TimeShare>,
+    pub(crate) handshake_queue: HandshakeQueue,
     pub(crate) connection_pool: Rc<ConnectionPool>,
     pub(crate) server_watches: ServerWatches,
     pub(crate) header_pool: Rc<HeaderListPool>,
@@ -66,9 +68,14 @@ impl Worker {
         Rc::new_cyclic(|this: &Weak<Self>| {
             let client = |is_unobserved| new_client(Weak::clone(this), is_unobserved);
             let scheduler = Scheduler::new(Rc::clone(&clock));
+            let handshake_share = scheduler.new_infrastructure_share();
             Self {
                 index,
-                handshake_share: scheduler.new_infrastructure_share(),
+                handshake_queue: HandshakeQueue::new(
+                    Rc::clone(&handshake_share),
+                    workers.worker_count(),
+                ),
+                handshake_share,
                 scheduler,
                 clock,
 

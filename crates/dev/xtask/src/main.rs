@@ -44,7 +44,7 @@ usage: cargo xtask <command>; each has a --help
   differences   list Ferrovia's intentional differences from Traefik, as Markdown
   reference     generate docs/reference.md and its subpages from the configuration types
   bench         benchmark against other proxies; also `bench instructions`, `middlewares`, `waf`,
-                `reload`, `outage`, `network`, `workers`, `data-nodes`
+                `reload`, `outage`, `network`, `workers`, `data-nodes`, `storm`
   soak          check that reloads and shutdowns under load lose no requests
   rest          measure the resource usage of an idle proxy
   ingresses     compare Ingress access control with the real nginx
@@ -61,7 +61,7 @@ usage: cargo xtask <command>; each has a --help
 /// A command's name, `--help` text and entry point.
 type Command = (&'static str, &'static str, fn(Options) -> Result<()>);
 
-const COMMANDS: [Command; 27] = [
+const COMMANDS: [Command; 28] = [
     ("record", record_replay::USAGE, record_replay::record),
     ("replay", record_replay::USAGE, record_replay::replay),
     ("differences", "usage: cargo xtask differences\n", list_traefik_differences::run),
@@ -73,6 +73,7 @@ const COMMANDS: [Command; 27] = [
     ("bench outage", bench::outage::USAGE, bench::outage::run),
     ("bench data-nodes", bench::data_nodes::USAGE, bench::data_nodes::run),
     ("bench reload", bench::reload::USAGE, bench::reload::run),
+    ("bench storm", bench::storm::USAGE, bench::storm::run),
     ("bench tcp", bench::tcp::USAGE, bench::tcp::run),
     ("bench waf", bench::waf::USAGE, bench::waf::run),
     ("bench h3", bench::USAGE, bench::run_http3),

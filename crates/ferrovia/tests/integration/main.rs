@@ -64,6 +64,7 @@ mod protected_files;
 mod query_semicolons;
 mod real_clients;
 mod recent_requests;
+mod reconnect_storm;
 mod redis_failover;
 mod reload;
 mod request_id;

@@ -34,6 +34,13 @@ pub(crate) enum RouteDecision {
     Closed,
 }
 
+impl RouteDecision {
+    /// Returns `true` for a TCP router that terminates TLS.
+    pub(crate) fn terminates_tls(&self) -> bool {
+        matches!(self, Self::Tcp { route, .. } if matches!(route.tls_mode, TcpTlsMode::Ended(_)))
+    }
+}
+
 /// The ALPN protocol of TLS-ALPN-01 challenges (RFC 8737).
 const ACME_TLS_ALPN: &[u8] = b"acme-tls/1";
 

@@ -27,6 +27,7 @@ pub(crate) mod reload;
 mod report;
 mod results;
 mod sanity_check;
+pub(crate) mod storm;
 pub(crate) mod tcp;
 mod upstream;
 pub(crate) mod waf;
