@@ -39,7 +39,7 @@ async fn accept_until_stopped(job: ListenerJob, worker: &Rc<Worker>) -> io::Resu
         let accepted = tokio::select! {
             biased;
             _ = stop_signal.changed() => break,
-            accepted = net::accept(&listener) => accepted,
+            accepted = entry_point.limit.accept(&listener) => accepted,
         };
         let must_wait = match accepted {
             Ok((stream, peer)) => {
@@ -71,7 +71,7 @@ async fn accept_until_stopped(job: ListenerJob, worker: &Rc<Worker>) -> io::Resu
     // Drain the backlog without tokio, which reports an empty queue before it has polled or once
     // this task's budget is exhausted.
     let listener = listener.into_std()?;
-    for _ in 0..=net::LISTEN_BACKLOG {
+    for _ in (0..=net::LISTEN_BACKLOG).take_while(|_| entry_point.limit.admits_connection()) {
         let (stream, peer) = match listener.accept() {
             Ok(accepted) => accepted,
             Err(error) if system::is_per_connection_error(&error) => continue,

@@ -19,6 +19,7 @@ use telemetry::RequestObserver;
 use telemetry::metrics::LiveGauge;
 use tokio::sync::watch;
 
+use crate::connection_limit::ConnectionLimit;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::listener::{EntryPoint, ListenerJob};
 use crate::listener_id::{ListenerId, ListenerProtocol};
@@ -246,9 +247,11 @@ impl DataPlane {
         };
         let opened = opened.and_then(|it| Ok((local_address(&it)?, it.try_clone()?, it)));
         let (address, handle, socket) = opened.map_err(listen_error(transport))?;
-        let http3 = settings.http3.map(|_| self.open_http3_group(&settings, address)).transpose();
+        let limit = ConnectionLimit::new(&settings);
+        let http3 =
+            settings.http3.map(|_| self.open_http3_group(&settings, address, &limit)).transpose();
         let http3 = http3.map_err(listen_error(ListenerProtocol::Udp))?;
-        let entry_point = EntryPoint::new(with_alt_svc(settings, http3.is_some(), address));
+        let entry_point = EntryPoint::new(with_alt_svc(settings, http3.is_some(), address), limit);
         let (stop_signal, stopped) = watch::channel(());
         let served = Arc::clone(&entry_point);
         let job = ListenerJob { transport, socket, entry_point: served, stop_signal: stopped };
@@ -274,13 +277,14 @@ impl DataPlane {
         &self,
         settings: &EntryPointSettings,
         address: SocketAddr,
+        limit: &Arc<ConnectionLimit>,
     ) -> io::Result<OpenGroup> {
         let mut inherited = self.inherited_http3.lock().unwrap_or_else(PoisonError::into_inner);
         let inherited = inherited.remove(&settings.name).filter(|previous| {
             previous.sockets.first().and_then(|it| local_address(it).ok()) == Some(address)
         });
         let (entry_point, workers) =
-            (EntryPoint::new(settings.clone()), self.workers.worker_count());
+            (EntryPoint::new(settings.clone(), Arc::clone(limit)), self.workers.worker_count());
         let opened = self.socket_groups.open(address, workers, &entry_point, inherited)?;
         let OpenedGroup { group: sockets, jobs, stop_signal } = opened;
         for (worker, job) in jobs.into_iter().enumerate() {
@@ -296,11 +300,13 @@ impl DataPlane {
     pub fn reconfigure_entry_point(&self, settings: EntryPointSettings) -> Result<(), ListenError> {
         let mut listeners = self.lock_listeners();
         let Some(open) = listeners.get_mut(&settings.listener_id()) else { return Ok(()) };
+        let limit = &open.entry_point.limit;
+        limit.reconfigure(&settings);
         let mut result = Ok(());
         match (&open.http3, settings.http3) {
             (_, None) => open.http3 = None,
             (Some(group), Some(_)) => group.entry_point.settings.store(Arc::new(settings.clone())),
-            (None, Some(_)) => match self.open_http3_group(&settings, open.address) {
+            (None, Some(_)) => match self.open_http3_group(&settings, open.address, limit) {
                 Ok(group) => open.http3 = Some(group),
                 Err(source) => {
                     let (name, transport) = (Arc::clone(&settings.name), ListenerProtocol::Udp);

@@ -36,6 +36,8 @@ pub fn build_settings(
         name: name.into(),
         address: resolve_address(entry_point)?,
         reuse_port: entry_point.reuse_port,
+        connections_max: Some(entry_point.transport.max_connections as usize)
+            .filter(|limit| *limit > 0),
         read_timeout: nonzero_timeout(entry_point.transport.responding_timeouts.read_timeout),
         proxy_protocol: entry_point
             .proxy_protocol

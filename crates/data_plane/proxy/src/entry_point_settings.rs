@@ -21,6 +21,8 @@ pub struct EntryPointSettings {
     pub address: SocketAddr,
     /// Lets other processes listen on the same address.
     pub reuse_port: bool,
+    /// Maximum open connections or UDP sessions.
+    pub connections_max: Option<usize>,
     /// Timeout for a client's first bytes and for a whole request, including its body. `None` means
     /// no limit. Traefik's default: 60 s.
     pub read_timeout: Option<Duration>,
@@ -186,6 +188,7 @@ impl EntryPointSettings {
             name: name.into(),
             address,
             reuse_port: false,
+            connections_max: None,
             read_timeout: Some(Duration::from_secs(60)),
             protocol: EntryPointProtocol::Tcp,
             http3: None,

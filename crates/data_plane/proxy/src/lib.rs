@@ -14,6 +14,7 @@
 //!   `worker_pool.rs`, `worker_thread.rs`
 //! - Connections: `accept.rs`, then `http1/request_loop.rs` or `http2/connection_task.rs`; for QUIC
 //!   `quic/endpoint.rs`, then `http3/connection_task.rs`
+//! - `transport.maxConnections`: `connection_limit.rs`
 //! - Fairness between a worker's connections: `scheduler.rs`
 //! - The order of TLS handshakes in a reconnect storm: `handshake_queue.rs`
 //! - QUIC packet steering to workers and processes: `quic/socket_group.rs`,
@@ -78,6 +79,7 @@ mod accept;
 mod accept_loop;
 mod accept_pause;
 mod coarse_clock;
+mod connection_limit;
 mod connection_log;
 mod data_plane;
 mod deadline;

@@ -11,6 +11,7 @@ use routing::site_check::{SiteCheck, SiteCheckReport};
 use telemetry::metrics::LiveGauge;
 use tokio::sync::{oneshot, watch};
 
+use crate::connection_limit::ConnectionLimit;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::listener_id::ListenerProtocol;
 
@@ -18,15 +19,18 @@ use crate::listener_id::ListenerProtocol;
 pub(crate) struct EntryPoint {
     /// Its open connections.
     pub(crate) connections: LiveGauge,
+    /// Shared by the TCP and HTTP/3 listeners.
+    pub(crate) limit: Arc<ConnectionLimit>,
     pub(crate) settings: ArcSwap<EntryPointSettings>,
     /// Number of UDP sessions evicted for new ones.
     evicted_sessions: AtomicU64,
 }
 
 impl EntryPoint {
-    pub(crate) fn new(settings: EntryPointSettings) -> Arc<Self> {
+    pub(crate) fn new(settings: EntryPointSettings, limit: Arc<ConnectionLimit>) -> Arc<Self> {
         Arc::new(Self {
             connections: LiveGauge::default(),
+            limit,
             settings: ArcSwap::from_pointee(settings),
             evicted_sessions: AtomicU64::new(0),
         })

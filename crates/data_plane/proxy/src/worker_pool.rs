@@ -14,6 +14,7 @@ use telemetry::saturation::{InFlightRequest, ServiceLoad};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
+use crate::connection_limit::ConnectionSlot;
 use crate::listener::{EntryPoint, ListenerJob, SiteCheckJob};
 use crate::multiplexed::flood::AbuseCounters;
 use crate::observe::FailureLog;
@@ -147,7 +148,7 @@ impl WorkerPool {
 
     /// Counts a connection of an entry point as one of a worker's.
     pub(crate) fn track_connection(&self, index: usize, entry_point: &EntryPoint) -> LoadGuard {
-        LoadGuard::new(Arc::clone(&self.handles[index].connection_count), &entry_point.connections)
+        LoadGuard::new(Arc::clone(&self.handles[index].connection_count), entry_point)
     }
 }
 
@@ -192,12 +193,17 @@ pub(crate) enum WorkerCommand {
 pub(crate) struct LoadGuard {
     connection_count: Arc<AtomicUsize>,
     _entry_point_guard: GaugeGuard,
+    _slot: ConnectionSlot,
 }
 
 impl LoadGuard {
-    pub(crate) fn new(connection_count: Arc<AtomicUsize>, entry_point: &LiveGauge) -> Self {
+    pub(crate) fn new(connection_count: Arc<AtomicUsize>, entry_point: &EntryPoint) -> Self {
         connection_count.fetch_add(1, Ordering::Relaxed);
-        Self { connection_count, _entry_point_guard: entry_point.increment_scoped() }
+        Self {
+            connection_count,
+            _entry_point_guard: entry_point.connections.increment_scoped(),
+            _slot: entry_point.limit.occupy(),
+        }
     }
 }
 

@@ -109,6 +109,21 @@ fn bodies_trailers_and_websockets_pass() {
 }
 
 #[test]
+fn the_connection_limit_counts_tcp_and_quic_together() {
+    let Some(shop) = Shop::start(json!({"transport": {"maxConnections": 2}})) else { return };
+    let mut over_tcp = shop.site.connect();
+    assert_eq!(over_tcp.get("shop.test", "/hello").expect("a response").status, 200);
+    let hello = json!({"path": "/hello"});
+    let mut over_quic = shop.begin(json!({"steps": [hello, {"pause": true}, hello]}));
+    over_quic.wait_for_pause();
+    let refused = shop.ask(json!([hello]));
+    assert!(refused["error"].is_string(), "{refused}");
+    over_quic.go_on();
+    assert_eq!(over_quic.end()["answers"][2]["status"], 200);
+    assert_eq!(shop.site.get("shop.test", "/hello").0, "200");
+}
+
+#[test]
 fn a_stalled_upload_does_not_block_its_connection() {
     let Some(shop) = Shop::start(json!({})) else { return };
     // The upload exhausts the initial window, and the client sends its streams in turns.

@@ -26,6 +26,7 @@ mod cli;
 mod cluster;
 mod cluster_store;
 mod cluster_store_faults;
+mod connection_limit;
 mod dashboard;
 mod data_nodes;
 mod diff;

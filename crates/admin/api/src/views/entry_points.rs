@@ -43,6 +43,8 @@ struct TransportView {
     keep_alive_max_time: Duration,
     #[serde(skip_serializing_if = "is_zero")]
     keep_alive_max_requests: i64,
+    #[serde(skip_serializing_if = "is_zero")]
+    max_connections: u32,
 }
 
 #[derive(Serialize)]
@@ -259,6 +261,7 @@ impl From<&Transport> for TransportView {
             responding_timeouts: TimeoutsView { read_timeout, write_timeout, idle_timeout },
             keep_alive_max_time: transport.keep_alive_max_time,
             keep_alive_max_requests: transport.keep_alive_max_requests,
+            max_connections: transport.max_connections,
         }
     }
 }

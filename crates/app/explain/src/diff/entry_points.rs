@@ -111,6 +111,7 @@ fn changed_options(old: &EntryPointSettings, new: &EntryPointSettings) -> Vec<&'
         name: _,
         address: _,
         reuse_port: _,
+        connections_max,
         read_timeout,
         protocol,
         http3,
@@ -142,6 +143,7 @@ fn changed_options(old: &EntryPointSettings, new: &EntryPointSettings) -> Vec<&'
     let http = &new.http;
     let differences = [
         ("readTimeout", *read_timeout != new.read_timeout),
+        ("maxConnections", *connections_max != new.connections_max),
         ("udp.timeout", *protocol != new.protocol),
         ("http3", *http3 != new.http3),
         ("proxyProtocol", *proxy_protocol != new.proxy_protocol),

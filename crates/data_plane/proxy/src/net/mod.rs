@@ -25,7 +25,7 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use socket2::{Domain, Type};
 pub(crate) use system::is_resource_exhaustion;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
 pub(crate) use self::buffered_socket::{BufferedSocket, ReadSize};
@@ -107,11 +107,6 @@ fn limit_unsent_bytes(listener: &socket2::Socket) {
     if let Err(error) = system::set_unsent_limit(listener, UNSENT_MAX) {
         tracing::debug!(%error, "failed to limit unsent bytes on the listener");
     }
-}
-
-/// Accepts one connection.
-pub(crate) async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
-    listener.accept().await
 }
 
 /// Enables `TCP_NODELAY` and keep-alive on a connected socket.

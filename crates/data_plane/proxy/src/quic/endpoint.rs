@@ -16,6 +16,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
+use codec::http3::Http3ErrorCode;
 use foldhash::{HashMap, HashMapExt};
 use quinn_proto::{
     Connection, ConnectionHandle, DatagramEvent, EcnCodepoint, Endpoint as Protocol, Event,
@@ -329,6 +330,13 @@ impl Endpoint {
                 None => break,
                 Some(Event::Connected) if matches!(entry.state, State::Handshake(_)) => {
                     self.handshake_count -= 1;
+                    // A handshake takes no slot, because its address may be forged.
+                    if !self.entry_point.limit.admits_connection() {
+                        let code = VarInt::from_u32(Http3ErrorCode::ExcessiveLoad as u32);
+                        transport.with_quic(|quic| quic.close(now, code, Bytes::new()));
+                        entry.state = State::Closed;
+                        continue;
+                    }
                     let guard = self.worker.track_connection(&self.entry_point);
                     let (worker, entry_point) = (&self.worker, &self.entry_point);
                     let session =

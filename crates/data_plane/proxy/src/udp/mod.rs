@@ -109,13 +109,17 @@ impl UdpListener {
         self.worker.snapshot().udp_routes.get(name).cloned()
     }
 
-    /// Starts a session. Returns `None` if the entry point has no router.
+    /// Starts a session. Returns `None` if the entry point has no router, or is full.
     fn start_session(
         self: &Rc<Self>,
         client: SocketAddr,
         local: Option<std::net::IpAddr>,
     ) -> Option<Rc<Session>> {
         let route = self.route()?;
+        // A session takes its slot only when its task starts.
+        if !self.entry_point.limit.admits_beside(self.sessions.borrow().len()) {
+            return None;
+        }
         let session = Rc::new(Session::new(client, local, self.worker.clock.now()));
         let running = session::run(Rc::clone(self), Rc::clone(&session), route);
         let task = tokio::task::spawn_local(running).abort_handle();

@@ -39,6 +39,10 @@ impl SessionTable {
         Self { by_client: HashMap::new(), eviction_queue: VecDeque::new(), capacity }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.by_client.len()
+    }
+
     pub(super) fn find(&self, client: SocketAddr) -> Option<Rc<Session>> {
         self.by_client.get(&client).map(|(session, _)| Rc::clone(session))
     }

@@ -29,6 +29,7 @@ impl Endpoint {
         // Browsers fall back to TCP, whose connections are smaller and can be evicted.
         let is_accepting = self.is_accepting && !MemoryPressure::CloseIdle.is_reached();
         let routes = snapshot.entry_points.get(&settings.name).filter(|_| is_accepting);
+        let routes = routes.filter(|_| self.entry_point.limit.admits_connection());
         let acceptor = routes.and_then(|routes| {
             let acceptor =
                 tls::quic::QuicAcceptor::new(Arc::clone(&routes.tls), incoming.local_ip());
