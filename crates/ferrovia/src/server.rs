@@ -178,6 +178,10 @@ impl ProxyServer {
         })
     }
 
+    pub(crate) fn worker_liveness(&self) -> proxy::WorkerLiveness {
+        self.data_plane.worker_liveness()
+    }
+
     /// Returns the bound address of each entry point, sorted by name.
     pub(crate) fn addresses(&self) -> Vec<(String, SocketAddr)> {
         let addresses = self.data_plane.addresses();

@@ -17,6 +17,7 @@ use lifecycle::binary_upgrade::Executable;
 use lifecycle::signals::{SignalEvent, SignalListener};
 use lifecycle::supervisor::SupervisorChannel;
 use lifecycle::takeover::InheritedState;
+use lifecycle::watchdog::Watchdog;
 use lifecycle::{binary_upgrade, systemd, takeover};
 use monitoring::logging::LogHandle;
 use provider_api::Provider;
@@ -214,13 +215,13 @@ async fn serve(
         }
         None => server.log_summary(),
     }
+    let watchdog = Watchdog::for_workers(server.worker_liveness());
     if !is_first {
         supervisor_channel.publish_sockets(server.sockets());
         takeover::report_serving().await;
     }
     server.start_hooks().await;
     systemd::notify_ready();
-    tokio::spawn(systemd::run_watchdog());
     let (mut wishes, mut settings_changes) = (server.reload_requests(), server.settings_changes());
     loop {
         // `ferrovia reload` waits on this channel for the result.
@@ -257,6 +258,7 @@ async fn serve(
                             server,
                             next,
                             &mut events,
+                            watchdog,
                             is_first,
                         )
                         .await;

@@ -33,6 +33,7 @@ use crate::supervisor::{
 };
 use crate::upgrade_features;
 use crate::upgrade_request::UpgradeRequest;
+use crate::watchdog::Watchdog;
 
 /// What a binary upgrade needs from the running server.
 pub trait UpgradableServer {
@@ -228,13 +229,14 @@ pub async fn retire(
     server: impl UpgradableServer,
     mut next: NewProcess,
     events: &mut SignalListener,
+    watchdog: Watchdog,
     is_first: bool,
 ) -> anyhow::Result<Option<Command>> {
     tracing::info!(
         "process {} serves now; draining in-flight requests in this one",
         next.child.id()
     );
-    let mut successor = ServingProcess::new(Pid::from_child(&next.child));
+    let mut successor = ServingProcess::new(Pid::from_child(&next.child), watchdog);
     let ended = drain(server, &mut successor, &mut next.socket_queue, events).await;
     let ended = match ended {
         None if is_first && !successor.is_shutting_down => {

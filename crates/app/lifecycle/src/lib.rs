@@ -13,6 +13,7 @@
 //! - What an upgrade would lose: `crates/control_plane/control/src/served_inventory.rs`
 //! - Passing sockets and state: `socket_passing.rs`, `state_channel.rs`
 //! - Signals and hooks: `signals.rs`, `lifecycle_hooks.rs`
+//! - Detecting a hung process: `watchdog.rs`
 //! - systemd: `systemd.rs`; `systemd_environment.rs` reads a unit's environment variables
 
 pub mod binary_upgrade;
@@ -28,3 +29,4 @@ pub mod systemd_environment;
 pub mod takeover;
 pub mod upgrade_features;
 pub mod upgrade_request;
+pub mod watchdog;

@@ -22,7 +22,7 @@ use crate::binary_upgrade::Executable;
 use crate::pending_signals::PendingSignals;
 use crate::signals::{SignalEvent, SignalListener};
 use crate::socket_passing::{self, NamedSocket};
-use crate::systemd;
+use crate::watchdog::Watchdog;
 
 /// The channel to the supervisor, if there is one.
 pub struct SupervisorChannel(pub Option<OwnedFd>);
@@ -132,11 +132,11 @@ async fn supervise_child(
     held_sockets: HeldSockets,
     executable: Option<Executable>,
 ) -> std::io::Result<ExitCode> {
-    let mut successor = ServingProcess::new(child);
+    let watchdog = Watchdog::for_successor(child);
+    let mut successor = ServingProcess::new(child, watchdog.clone());
     let mut events = SignalListener::listen()?;
     let _ = system::control_signals().thread_unblock();
     let mut ended = signal(SignalKind::child())?;
-    tokio::spawn(systemd::run_watchdog());
     let mut restarted: Option<Instant> = None;
     loop {
         match successor.try_wait() {
@@ -155,7 +155,7 @@ async fn supervise_child(
                     "ferrovia: process {number} has crashed, process {} replaces it",
                     child.id()
                 );
-                successor = ServingProcess::new(Pid::from_child(&child));
+                successor = ServingProcess::new(Pid::from_child(&child), watchdog.clone());
                 restarted = Some(Instant::now());
             }
             None => {}
@@ -226,11 +226,13 @@ pub(crate) struct ServingProcess {
     is_aborted: bool,
     /// The last signal sent while the process may already have handed over, and when.
     unconfirmed_signal: Option<(SignalEvent, Instant)>,
+    watchdog: Watchdog,
 }
 
 impl ServingProcess {
-    pub(crate) fn new(pid: Pid) -> Self {
-        Self { pid, is_shutting_down: false, is_aborted: false, unconfirmed_signal: None }
+    pub(crate) fn new(pid: Pid, watchdog: Watchdog) -> Self {
+        watchdog.follow(pid);
+        Self { pid, is_shutting_down: false, is_aborted: false, unconfirmed_signal: None, watchdog }
     }
 
     pub(crate) fn send_signal(&mut self, event: SignalEvent) {
@@ -271,6 +273,7 @@ impl ServingProcess {
                 return Some(status.exit_status() == Some(0));
             };
             self.pid = next;
+            self.watchdog.follow(next);
             // The previous process may have exited without forwarding the signal.
             if let Some(event) = self.unconfirmed_signal() {
                 self.send_signal(event);

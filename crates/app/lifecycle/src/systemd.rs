@@ -1,7 +1,6 @@
 //! systemd integration: readiness notification (`Type=notify`) and socket activation.
 
 use std::os::fd::OwnedFd;
-use std::time::Duration;
 
 use sd_notify::NotifyState;
 
@@ -57,14 +56,9 @@ pub fn notify_stopping() {
     send_notification(&[NotifyState::Stopping]);
 }
 
-/// Pings the systemd watchdog at half its interval while the control runtime is alive.
-pub async fn run_watchdog() {
-    let Some(interval) = sd_notify::watchdog_enabled() else { return };
-    let mut ticks = tokio::time::interval((interval / 2).max(Duration::from_millis(1)));
-    loop {
-        ticks.tick().await;
-        send_notification(&[NotifyState::Watchdog]);
-    }
+/// Notifies systemd that the service is alive.
+pub(crate) fn notify_watchdog() {
+    send_notification(&[NotifyState::Watchdog]);
 }
 
 /// Takes the sockets passed by socket activation, named by `FileDescriptorName=`.

@@ -27,6 +27,7 @@ use crate::multiplexed::AbuseCounts;
 use crate::quic::socket_group::SocketGroup;
 use crate::quic::{GroupRegistry, Http3SocketHandover, OpenedGroup};
 use crate::upstream::loop_detection;
+use crate::worker_liveness::WorkerLiveness;
 use crate::worker_pool::{WorkerCommand, WorkerPool};
 use crate::{net, worker_thread};
 
@@ -344,6 +345,11 @@ impl DataPlane {
             .collect();
         settings.sort_by(|one, other| one.name.cmp(&other.name));
         settings
+    }
+
+    /// Returns a handle for checking that the workers run.
+    pub fn worker_liveness(&self) -> WorkerLiveness {
+        WorkerLiveness(Arc::clone(&self.workers))
     }
 
     /// Returns the active snapshot.

@@ -11,7 +11,7 @@
 //!
 //! - The sample of requests for the status of sites: `visits.rs`
 //! - Listeners, transports and worker assignment: `data_plane.rs`, `accept_loop.rs`,
-//!   `worker_pool.rs`, `worker_thread.rs`
+//!   `worker_pool.rs`, `worker_thread.rs`; hung workers: `worker_liveness.rs`
 //! - Connections: `accept.rs`, then `http1/request_loop.rs` or `http2/connection_task.rs`; for QUIC
 //!   `quic/endpoint.rs`, then `http3/connection_task.rs`
 //! - `transport.maxConnections`: `connection_limit.rs`
@@ -116,6 +116,7 @@ mod upstream;
 mod visits;
 mod work;
 mod worker;
+mod worker_liveness;
 mod worker_pool;
 mod worker_thread;
 
@@ -129,3 +130,4 @@ pub use self::listener_id::{ListenerId, ListenerProtocol};
 pub use self::multiplexed::AbuseCounts;
 pub use self::overload::state::MemoryStatus;
 pub use self::quic::Http3SocketHandover;
+pub use self::worker_liveness::WorkerLiveness;

@@ -36,6 +36,8 @@ pub(crate) struct WorkerPool {
     pub(crate) overload: OverloadState,
     is_draining: AtomicBool,
     handles: Vec<Handle>,
+    /// Each worker sets its own when it starts.
+    pub(crate) runtimes: Vec<std::sync::OnceLock<tokio::runtime::RuntimeMetrics>>,
 }
 
 /// A handle to one worker.
@@ -72,6 +74,7 @@ impl WorkerPool {
             overload: OverloadState::default(),
             is_draining: AtomicBool::new(false),
             handles,
+            runtimes: vec![Default::default(); count.get()],
         });
         (workers, receiver)
     }

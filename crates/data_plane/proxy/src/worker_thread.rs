@@ -52,6 +52,7 @@ async fn run(
     mut commands: UnboundedReceiver<WorkerCommand>,
     observers: Vec<Box<dyn RequestObserver + Send>>,
 ) {
+    let _ = workers.runtimes[number].set(tokio::runtime::Handle::current().metrics());
     let worker = Worker::new(number, workers, observers, |worker, is_unobserved| {
         Rc::new(Subrequests { worker, is_unobserved, parent_span: None })
     });

@@ -5,6 +5,7 @@ mod readiness;
 mod refusal;
 mod runtime_state;
 mod shutdown;
+mod watchdog;
 
 use std::fs;
 use std::io::{Read, Write};
