@@ -13,6 +13,15 @@ use telemetry::metrics::MetricFamilySnapshot;
 use telemetry::metrics::MetricKind::{Counter, Gauge};
 use telemetry::saturation::{ServiceLoad, ServiceProtocol, ShedCause};
 
+/// Publishes the memory limit for the pools that are created before the data plane.
+pub fn publish_initial_limit(configuration: &StaticConfiguration) {
+    let configured = configuration.core.as_ref().and_then(Core::memory_limit_bytes);
+    let reading = system::MemoryMeter::open(configured).ok().and_then(|meter| meter.read(0));
+    if let Some(limit) = reading.map(|reading| reading.limit_bytes).or(configured) {
+        util::memory_pressure::publish_limit(limit);
+    }
+}
+
 /// Applies the static configuration, at startup and at each reload.
 pub fn configure(
     configuration: &StaticConfiguration,

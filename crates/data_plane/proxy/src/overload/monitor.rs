@@ -117,7 +117,12 @@ impl Monitor {
 
     fn apply(&mut self, decision: &Decision, workers: &WorkerPool) {
         let state = &workers.overload;
+        let has_risen = !decision.pressure.is_reached();
         decision.pressure.publish();
+        if has_risen {
+            // Workers shrink the caches in their ticks.
+            workers.broadcast(|_| WorkerCommand::Tick);
+        }
         state.weight_ceiling.store(decision.weight_ceiling.unwrap_or(usize::MAX), Relaxed);
         state.connection_ceiling.store(decision.connection_ceiling.unwrap_or(usize::MAX), Relaxed);
         if decision.pressure >= MemoryPressure::CloseIdle && is_due(&mut self.evicted_at, TICK) {
