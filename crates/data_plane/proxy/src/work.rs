@@ -22,7 +22,7 @@ pub(crate) struct Work {
     /// Set once the response has started.
     pub(crate) status: Option<StatusCode>,
     pub(crate) is_aborted: bool,
-    is_transfer: bool,
+    pub(crate) is_transfer: bool,
     /// `None` for TCP, and for routers whose requests are not recorded.
     description: Option<Description>,
 }

@@ -117,7 +117,7 @@ pub(crate) fn serve<R: Responder>(
         let work = WorkScope(responder.client().timer());
         exchange_loop::run(client, responder.client(), &mut exchange, &snapshot).await;
         drop(snapshot);
-        if overload::admission::record_response(work.0, &mut exchange) {
+        if overload::admission::record_response(worker, work.0, &mut exchange) {
             responder.transfer_stats().is_refused.set(true);
         }
         let Exchange { response, record, .. } = &mut exchange;

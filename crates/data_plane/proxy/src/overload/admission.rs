@@ -15,6 +15,7 @@ use routing::layer4::TcpRoute;
 use telemetry::ReasonCode;
 use telemetry::saturation::{ServiceLoad, ServiceProtocol, ShedCause};
 use telemetry::visits::VisitResult;
+use util::memory_pressure::MemoryPressure;
 
 use super::census::{Census, memory_weight};
 use crate::coarse_clock::DeadlineTimer;
@@ -72,7 +73,11 @@ pub(crate) async fn admit_connection(
 
 /// Notes the response. Returns `true` if the request was refused, or aborted before it had one.
 #[inline]
-pub(crate) fn record_response(timer: &DeadlineTimer, exchange: &mut Exchange) -> bool {
+pub(crate) fn record_response(
+    worker: &Worker,
+    timer: &DeadlineTimer,
+    exchange: &mut Exchange,
+) -> bool {
     if let Some(work) = &mut *timer.work.borrow_mut() {
         if std::mem::take(&mut work.is_aborted) {
             timer.clear_abort();
@@ -82,8 +87,23 @@ pub(crate) fn record_response(timer: &DeadlineTimer, exchange: &mut Exchange) ->
         }
         work.status = Some(exchange.response.status);
         work.record_body(&exchange.response.body, &exchange.response.headers);
+        if work.is_transfer && MemoryPressure::RefuseRequests.is_reached() {
+            refuse_excess_download(worker, &work.load, exchange);
+        }
     }
     matches!(exchange.record.reason, Some(ReasonCode::MemoryShort | ReasonCode::DescriptorsShort))
+}
+
+/// A burst is admitted before any response shows its size. A 503 is better than a later reset.
+#[cold]
+fn refuse_excess_download(worker: &Worker, load: &ServiceLoad, exchange: &mut Exchange) {
+    let ceiling = worker.workers.overload.weight_ceiling.load(Relaxed);
+    if exchange.request.method.is_safe()
+        && memory_weight(load) > ceiling.saturating_add(ceiling / 8)
+    {
+        record_shed(load, ShedCause::RefusedForMemory);
+        refuse(exchange, ReasonCode::MemoryShort);
+    }
 }
 
 #[inline]

@@ -30,7 +30,10 @@ impl Census {
 /// Estimates the memory that a service holds, in small requests.
 #[inline]
 pub(crate) fn memory_weight(load: &ServiceLoad) -> usize {
-    load.in_flight.load(Relaxed) + (TRANSFER_WEIGHT - 1) * load.transfers.load(Relaxed)
+    let in_flight = load.in_flight.load(Relaxed);
+    // Where transfers are common, the requests that still wait are likely to become more.
+    let expected_transfers = in_flight.min(2 * load.transfers.load(Relaxed));
+    in_flight + (TRANSFER_WEIGHT - 1) * expected_transfers
 }
 
 const TRANSFER_WEIGHT: usize = 4;

@@ -60,6 +60,7 @@ impl Monitor {
             if state.has_activity.swap(false, SeqCst)
                 || distance.abs_diff(steady_bytes) > 1 << 20
                 || MemoryPressure::CloseIdle.is_reached()
+                || decision.is_some_and(|decision| decision.weight_ceiling.is_some())
             {
                 active_at = Instant::now();
                 steady_bytes = distance;

@@ -37,20 +37,29 @@ pub(super) struct Decision {
 #[derive(Default)]
 pub(super) struct MemoryPolicy {
     resting_bytes: u64,
-    /// The weight of the largest service when refusals began. It may replace requests that end,
-    /// because those reuse memory that the allocator has not returned.
-    weight_at_refusal: Option<usize>,
+    ceiling: Option<Ceiling>,
     connection_ceiling: Option<usize>,
     last_abort: Option<Sample>,
 }
 
+/// The weight that a service may have. It may replace requests that end, because those reuse
+/// memory that the allocator has not returned.
+#[derive(Clone, Copy)]
+struct Ceiling {
+    weight: f64,
+    is_rising: bool,
+    updated_at: Instant,
+    /// When a service was last near it.
+    needed_at: Instant,
+}
+
 impl MemoryPolicy {
     pub(super) fn decide(&mut self, sample: Sample) -> Decision {
-        let Sample { limit_bytes, free_bytes, connections, census, .. } = sample;
+        let Sample { limit_bytes, free_bytes, connections, .. } = sample;
         let traffic_bytes = self.attribute_to_traffic(&sample);
         let room = traffic_bytes + free_bytes;
         // A reload builds the new configuration beside the old one.
-        let refusal_mark = (self.resting_bytes / 2).clamp(room / 5, room / 3);
+        let refusal_mark = (self.resting_bytes / 2).clamp(room / 5, room / 4);
         let abort_mark = room / 10;
         let middle_mark = refusal_mark.midpoint(abort_mark);
         let pressure = match 100 * traffic_bytes / (room - refusal_mark).max(1) {
@@ -63,8 +72,13 @@ impl MemoryPolicy {
             _ if free_bytes < limit_bytes / 8 => MemoryPressure::ShrinkCaches,
             _ => MemoryPressure::None,
         };
-        self.weight_at_refusal = (pressure >= MemoryPressure::RefuseRequests)
-            .then(|| self.weight_at_refusal.unwrap_or(census.largest_weight.max(WEIGHT_MIN)));
+        let bytes_until_refusal = free_bytes.saturating_sub(refusal_mark);
+        let abort_above = self.plan_abort(sample, abort_mark);
+        if pressure >= MemoryPressure::RefuseRequests {
+            self.hold_ceiling(&sample, abort_above);
+        } else {
+            self.raise_ceiling(&sample, traffic_bytes, bytes_until_refusal);
+        }
         self.connection_ceiling = (free_bytes < middle_mark)
             .then(|| self.connection_ceiling.unwrap_or(connections + SPARE_CONNECTIONS));
         let bytes_until_abort = free_bytes.saturating_sub(abort_mark);
@@ -73,11 +87,11 @@ impl MemoryPolicy {
         let share = share.clamp(CEILING_SHARE_MIN, 1.0);
         Decision {
             pressure,
-            weight_ceiling: self.weight_at_refusal.map(|weight| (weight as f64 * share) as usize),
+            weight_ceiling: self.ceiling.map(|ceiling| (ceiling.weight * share) as usize),
             connection_ceiling: self.connection_ceiling,
-            abort_above: self.plan_abort(sample, abort_mark),
+            abort_above,
             resting_bytes: self.resting_bytes,
-            bytes_until_refusal: free_bytes.saturating_sub(refusal_mark),
+            bytes_until_refusal,
             bytes_until_abort,
         }
     }
@@ -93,13 +107,40 @@ impl MemoryPolicy {
         traffic_bytes
     }
 
+    fn hold_ceiling(&mut self, sample: &Sample, abort_above: Option<usize>) {
+        let held = self.ceiling.filter(|ceiling| !ceiling.is_rising);
+        let weight = held.map_or(sample.census.largest_weight, |ceiling| ceiling.weight as usize);
+        self.ceiling = Some(Ceiling {
+            weight: weight.min(abort_above.unwrap_or(weight)).max(WEIGHT_MIN) as f64,
+            is_rising: false,
+            updated_at: sample.now,
+            needed_at: sample.now,
+        });
+    }
+
+    /// Rises gradually, because requests take their memory only some time after their admission.
+    fn raise_ceiling(&mut self, sample: &Sample, traffic_bytes: u64, spare_bytes: u64) {
+        let Some(ceiling) = &mut self.ceiling else { return };
+        let largest = sample.census.largest_weight as f64;
+        let unit_bytes = (traffic_bytes as f64 / largest.max(1.0)).clamp(1.0, UNIT_BYTES_MAX);
+        let fitting = largest + spare_bytes as f64 / unit_bytes;
+        if largest >= 0.9 * ceiling.weight {
+            ceiling.needed_at = sample.now;
+        }
+        let progress = (sample.now - ceiling.updated_at).div_duration_f64(RISE_TIME).min(1.0);
+        ceiling.weight += (fitting - ceiling.weight).max(0.0) * progress;
+        ceiling.is_rising = true;
+        ceiling.updated_at = sample.now;
+        self.ceiling.take_if(|ceiling| sample.now >= ceiling.needed_at + CEILING_LIFETIME);
+    }
+
     fn plan_abort(&mut self, sample: Sample, abort_mark: u64) -> Option<usize> {
         let Sample { free_bytes, connections, census, now, .. } = sample;
         let deficit = abort_mark.checked_sub(free_bytes).filter(|deficit| *deficit > 0)?;
-        // Freed memory shows late, so only further growth brings the next round forward.
-        let is_due = self.last_abort.is_none_or(|last| {
-            now >= last.now + ABORT_INTERVAL || free_bytes + abort_mark / 8 <= last.free_bytes
-        });
+        // The allocator reuses freed memory that it cannot return, so only growth is urgent.
+        let last = self.last_abort.filter(|last| now < last.now + 2 * ABORT_INTERVAL);
+        let has_grown = last.is_none_or(|last| free_bytes + abort_mark / 8 <= last.free_bytes);
+        let is_due = has_grown || last.is_some_and(|last| now >= last.now + ABORT_INTERVAL);
         // Closing idle connections comes first, while there is time.
         let are_most_idle = census.in_flight < connections / 8 && deficit < abort_mark / 2;
         if !is_due || are_most_idle {
@@ -107,7 +148,8 @@ impl MemoryPolicy {
         }
         self.last_abort = Some(sample);
         let depth = deficit as f64 / abort_mark as f64;
-        let kept_share = (1.0 - ABORT_SHARE_MIN) * (1.0 - depth * depth);
+        let urgency = if has_grown || depth > 0.75 { depth * depth } else { 0.0 };
+        let kept_share = (1.0 - ABORT_SHARE_MIN) * (1.0 - urgency);
         Some((census.largest_weight as f64 * kept_share) as usize)
     }
 }
@@ -119,8 +161,12 @@ const WORK_BYTES_MAX: u64 = 1 << 20;
 const TRANSFER_BYTES_MAX: u64 = 32 << 20;
 /// A smaller service is not the cause of a shortage.
 const WEIGHT_MIN: usize = 64;
+/// The most that one unit of weight is expected to take.
+const UNIT_BYTES_MAX: f64 = (64 << 10) as f64;
+const RISE_TIME: Duration = Duration::from_secs(1);
+const CEILING_LIFETIME: Duration = Duration::from_secs(5);
 const CEILING_SHARE_MIN: f64 = 0.125;
 /// Lets the clients of other sites in, and those of the largest get their 503.
 const SPARE_CONNECTIONS: usize = 64;
-const ABORT_INTERVAL: Duration = Duration::from_millis(500);
-const ABORT_SHARE_MIN: f64 = 0.04;
+const ABORT_INTERVAL: Duration = Duration::from_secs(1);
+const ABORT_SHARE_MIN: f64 = 0.02;
