@@ -7,6 +7,7 @@ mod client;
 mod code_maps;
 mod compared_proxies;
 mod conformance;
+mod decoder_diff;
 mod doc_links;
 mod external_programs;
 mod faults;
@@ -47,6 +48,7 @@ usage: cargo xtask <command>; each has a --help
                 `reload`, `outage`, `network`, `workers`, `data-nodes`, `storm`
   soak          check that reloads and shutdowns under load lose no requests
   rest          measure the resource usage of an idle proxy
+  mutations     compare with Traefik on files with empty and mistyped values
   ingresses     compare Ingress access control with the real nginx
   closed        fuzz imported configurations for access control bypasses
   seclang       compare the WAF with ModSecurity on generated rule sets
@@ -61,7 +63,7 @@ usage: cargo xtask <command>; each has a --help
 /// A command's name, `--help` text and entry point.
 type Command = (&'static str, &'static str, fn(Options) -> Result<()>);
 
-const COMMANDS: [Command; 28] = [
+const COMMANDS: [Command; 29] = [
     ("record", record_replay::USAGE, record_replay::record),
     ("replay", record_replay::USAGE, record_replay::replay),
     ("differences", "usage: cargo xtask differences\n", list_traefik_differences::run),
@@ -83,6 +85,7 @@ const COMMANDS: [Command; 28] = [
     ("ingresses", ingress_nginx_diff::USAGE, ingress_nginx_diff::run),
     ("closed", import_fuzz::USAGE, import_fuzz::run),
     ("seclang", seclang_diff::USAGE, seclang_diff::run),
+    ("mutations", decoder_diff::USAGE, decoder_diff::run),
     ("faults", faults::USAGE, faults::run),
     ("chaos", chaos::USAGE, chaos::run),
     ("sites app", sites::app::USAGE, sites::app::run),
