@@ -213,7 +213,7 @@ podSecurityContext:
   supplementalGroups: [integer]
   supplementalGroupsPolicy: string
   sysctls: [{_required: name, name: string, value: string}]
-serviceAccount: {name: string, annotations: use serviceAccountAnnotations}
+serviceAccount: {create: boolean, name: string, annotations: use serviceAccountAnnotations}
 serviceAccountAnnotations: *labels
 rbac: {enabled: boolean, namespaced: use namespaces}
 
@@ -292,6 +292,4 @@ tlsStore: use a TLSStore in extraObjects
 fullnameOverride: use the release's name
 nameOverride: use the release's name
 namespaceOverride: use --namespace
-podAnnotations: use deployment.podAnnotations
-podLabels: use deployment.podLabels
 replicaCount: use replicas

@@ -62,8 +62,11 @@ reportNodeInternalIPs: false
 # Watches only these namespaces, with a Role in each instead of a ClusterRole.
 namespaces: []
 
-# The IngressClass that new Ingresses select with `ingressClassName`.
+# The IngressClass that new Ingresses select with `ingressClassName`. `enabled: false` omits it.
 ingressClass: {name: ferrovia, isDefault: false}
+
+# The GatewayClass of `providers.gateway`. Takes enabled, labels and name, which defaults to the release's.
+gatewayClass: {}
 
 # Redirects HTTP to HTTPS, on port 443 of the Service.
 redirectToHttps: false

@@ -51,6 +51,7 @@ Sets `result` in that dict to the converted value, unless the value is ignored. 
         {{- $key = $similar }}
         {{- $type = get $types $similar }}
       {{- else }}
+        {{- $similar = $similar | default (include "ferrovia.nestedKeys" (list $key $types)) }}
         {{- $advice := empty $similar | ternary "" (printf ": did you mean %s?" $similar) }}
         {{- include "ferrovia.warn" (list $.settings (print $path " is unknown, and is ignored" $advice)) }}
       {{- end }}
@@ -161,6 +162,18 @@ Sets `result` in that dict to the converted value, unless the value is ignored. 
   {{- $_ := set $keysByStem (lower $key | trimSuffix "s") $key }}
 {{- end }}
 {{- get $keysByStem $stem }}
+{{- end }}
+
+{{/* Takes a key and a mapping of types. Returns the places one level down that have this key. */}}
+{{- define "ferrovia.nestedKeys" }}
+{{- $key := first . }}
+{{- $paths := list }}
+{{- range $section, $type := last . }}
+  {{- if hasKey (kindIs "map" $type | ternary $type dict) $key }}
+    {{- $paths = append $paths (print $section "." $key) }}
+  {{- end }}
+{{- end }}
+{{- if le (len $paths) 2 }}{{ join " or " $paths }}{{ end }}
 {{- end }}
 
 {{/* Takes a type. Returns "yes" or nothing. */}}

@@ -98,7 +98,17 @@ Any section may be missing: `helm upgrade --reuse-values` ignores this chart's d
 {{- if and $isAdminPublished (regexMatch `--api\.insecure(=true| |$)` $flags) }}
   {{- include "ferrovia.warn" (list $settings "ports.traefik is published, and api.insecure serves the API there without a password") }}
 {{- end }}
-{{- $_ := set $settings "account" ($settings.values.serviceAccount.name | default $name) }}
+{{- if and .Values.gatewayClass $settings.values.gatewayClass.enabled (not .Values.providers.gateway) }}
+  {{- include "ferrovia.warn" (list $settings "gatewayClass is ignored: set providers.gateway") }}
+{{- end }}
+{{- $account := $settings.values.serviceAccount }}
+{{- $_ := set $settings "account" ($account.name | default $name) }}
+{{- if and $account.create (ne $settings.account $name) }}
+  {{- include "ferrovia.warn" (list $settings "serviceAccount.name is ignored with create: the chart's account has the release's name") }}
+  {{- $_ := set $settings "account" $name }}
+{{- else if and (eq (toString $account.create) "false") (not $account.name) }}
+  {{- include "ferrovia.warn" (list $settings "serviceAccount.create is ignored: name an existing account") }}
+{{- end }}
 {{- toJson $settings }}
 {{- end }}
 

@@ -139,7 +139,10 @@ class Mistakes(unittest.TestCase):
             affinity: {podAntiAffinity: {name: '{{ template "traefik.name" . }}'}}
             deployment: {kind: StatefulSet}
             ports: {web: {hostPort: http}, ssh: {expose: true}}
+            rollingUpdate: {maxSurge: 3}
             tolerations: all
+            gatewayClass: {name: shared}
+            serviceAccount: {create: true, name: other}
         """)
         self.assertEqual(release.workload, Release("").workload)
         self.assertEqual(release.warnings, [
@@ -148,8 +151,11 @@ class Mistakes(unittest.TestCase):
             "affinity.podAntiAffinity must be written without Helm templates, and is ignored",
             "deployment.kind must be Deployment or DaemonSet, and is ignored",
             "ports.web.hostPort must be a port from 1 to 65535, and is ignored",
+            "rollingUpdate is unknown, and is ignored: did you mean updateStrategy.rollingUpdate?",
             "tolerations must be a list, and is ignored",
             "ports.ssh is ignored: set its port",
+            "gatewayClass is ignored: set providers.gateway",
+            "serviceAccount.name is ignored with create: the chart's account has the release's name",
         ])
 
     def test_old_values_keep_their_meaning(self):
