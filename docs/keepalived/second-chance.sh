@@ -1,6 +1,6 @@
 #!/bin/sh
 # Keeps connections open when a floating IP moves between two machines. Run it as root on both machines, once after
-# every boot:
+# every boot, as second-chance.service does:
 #
 #     second-chance.sh ADDRESS OTHER DEVICE
 #
