@@ -17,6 +17,7 @@ services:
       # The router of /ping is in rules/sites.yml, so a proxy without its sites is never healthy.
       - --ping.entryPoint=ping
       - --ping.manualRouting=true
+      - --metrics.prometheus.manualRouting=true
       - --api.dashboard=true
       - --providers.file.directory=/etc/galaxy/rules
       - --providers.swarm.exposedByDefault=false

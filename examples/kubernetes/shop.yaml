@@ -24,6 +24,14 @@ spec:
           # Keeps serving until every proxy knows that the pod is terminating.
           lifecycle: {preStop: {sleep: {seconds: 5}}}
 ---
+# A node drain evicts one pod at a time.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: shop}
+spec:
+  maxUnavailable: 1
+  selector: {matchLabels: {app: shop}}
+---
 apiVersion: v1
 kind: Service
 metadata: {name: shop}

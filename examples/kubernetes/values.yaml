@@ -1,4 +1,8 @@
 image: {repository: registry.example.org/ferrovia, tag: 0.2.0}
+deployment: {imagePullSecrets: [{name: registry}]}
+
+redirectToHttps: true
 
 # Orders certificates from Let's Encrypt, for Ingresses that name the resolver `acme`.
-acme: {email: admin@example.org}
+acme:
+  email: admin@example.org

@@ -12,6 +12,7 @@ entryPoints:
   internal: {address: ":8080"}
 
 ping: {entryPoint: internal}
+api: {dashboard: true}
 
 providers:
   consulCatalog:
@@ -25,6 +26,7 @@ certificatesResolvers:
       email: admin@example.org
       # Outside the allocation directory, which is deleted with the allocation.
       storage: /etc/ferrovia/acme.json
+      keyType: EC256
       dnsChallenge: {provider: rfc2136}
 
 dataDir: /var/lib/ferrovia

@@ -13,10 +13,10 @@ x-application: &application
 services:
   portal:
     <<: *application
-    image: portal:${VERSION:-1}
+    image: registry.example.org/portal:${VERSION:-1}
   notebooks:
     <<: *application
-    image: notebooks:${VERSION:-1}
+    image: registry.example.org/notebooks:${VERSION:-1}
 
 networks:
   public: {external: true}

@@ -38,8 +38,21 @@ EOF
 
 start_api_server() {
     create_credentials
+    mount --mkdir -t tmpfs tmpfs "$SITE_DIR/etcd"
     machine control $CONTROL
-    daemon control etcd etcd --data-dir /run/etcd
+    boot_api_server
+}
+
+# Starts the control plane again after a power loss.
+boot_control() {
+    boot_api_server
+    start_controllers
+}
+
+boot_api_server() {
+    local node
+    for node in "${NODES[@]}"; do on control ip route add "10.244.${node#node}.0/24" via "192.0.2.1${node#node}"; done
+    daemon control etcd etcd --data-dir "$SITE_DIR/etcd"
     daemon control api kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $CONTROL \
         --tls-cert-file "$PKI/control.crt" --tls-private-key-file "$PKI/control.key" --client-ca-file "$PKI/ca.crt" \
         --kubelet-client-certificate "$PKI/control.crt" --kubelet-client-key "$PKI/control.key" \
@@ -96,7 +109,6 @@ create_nodes() {
         machine "$node" "192.0.2.1${node#node}"
         configure_node "$node"
         ip route add "10.244.${node#node}.0/24" via "$(address_of "$node")"
-        on control ip route add "10.244.${node#node}.0/24" via "$(address_of "$node")"
         boot_node "$node"
     done
     for node in "${NODES[@]}"; do wait_for 300 is_node_ready "$node"; done

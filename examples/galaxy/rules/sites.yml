@@ -22,7 +22,15 @@ http:
       loadBalancer:
         servers: [{url: "http://staging.example.org:8080"}]
 
+  middlewares:
+    prometheus-only: {ipAllowList: {sourceRange: [192.0.2.30]}}
+
   routers:
+    metrics:
+      entryPoints: [ping]
+      rule: Path(`/metrics`)
+      middlewares: [prometheus-only]
+      service: prometheus@internal
     ping:
       entryPoints: [ping]
       rule: Path(`/ping`)

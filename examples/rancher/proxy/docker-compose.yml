@@ -1,7 +1,7 @@
 version: "2"
 services:
   ferrovia:
-    image: registry.example.org/ferrovia:latest
+    image: registry.example.org/ferrovia:0.2.0
     command:
       - --entryPoints.web.address=:8000
       - --entryPoints.web.asDefault=true
@@ -11,7 +11,11 @@ services:
       - --entryPoints.ping.address=:8080
       - --ping.entryPoint=ping
       - --providers.rancher.exposedByDefault=false
-    ports: ["80:8000", "8080:8080"]
+      - --entryPoints.admin.address=:8443
+      - --api.dashboard=true
+      - --providers.file.filename=/etc/ferrovia/dashboard.yml
+    ports: ["80:8000", "8080:8080", "8443:8443"]
+    volumes: ["/etc/ferrovia:/etc/ferrovia:ro"]
     labels:
       # One container on each host that has the label.
       io.rancher.scheduler.global: "true"

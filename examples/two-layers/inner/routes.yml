@@ -1,9 +1,10 @@
 http:
   routers:
-    portal: {entryPoints: [https], rule: "Host(`portal.example.org`)", service: portal}
+    portal: {entryPoints: [https], rule: "Host(`portal.example.org`) || Host(`portal.example.net`)", service: portal}
     notebooks: {entryPoints: [https], rule: "Host(`notebooks.example.org`)", service: notebooks}
   middlewares:
     hsts: {headers: {stsSeconds: 63072000}}
+    per-client: {rateLimit: {average: 20, period: 1s, burst: 200}}
   services:
     portal:
       loadBalancer:
@@ -17,5 +18,3 @@ http:
         servers: [{url: "http://apps_notebooks:8080", resolve: {}}]
         healthCheck: *check
         sticky: {source: {size: 2097152, expire: 180m}}
-tls:
-  certificates: [{certFile: /run/secrets/certificates}]

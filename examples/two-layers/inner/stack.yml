@@ -7,9 +7,12 @@ services:
     configs:
       - {source: static, target: /etc/ferrovia/ferrovia.yml}
       - {source: routes, target: /etc/ferrovia/routes.yml}
+    environment:
+      RFC2136_NAMESERVER: ns.example.org
+      RFC2136_TSIG_FILE: /run/secrets/dns-key
     secrets:
       - {source: cluster-secret, uid: "65532", mode: 0400}
-      - {source: example.org.pem, target: certificates/example.org.pem, uid: "65532", mode: 0400}
+      - {source: dns-key, uid: "65532", mode: 0400}
     # Host mode keeps the outer machine's IP, which trustedIPs checks.
     ports:
       - {target: 443, published: 443, mode: host}
@@ -21,7 +24,7 @@ services:
     deploy:
       mode: global
       endpoint_mode: dnsrr
-      placement: {constraints: [node.role == manager]}
+      placement: {constraints: [node.labels.proxy == true]}
       restart_policy: {delay: 1s}
       update_config: {parallelism: 1, delay: 3s, failure_action: rollback}
       rollback_config: {parallelism: 1, delay: 3s}
@@ -39,4 +42,4 @@ configs:
 
 secrets:
   cluster-secret: {external: true}
-  example.org.pem: {external: true}
+  dns-key: {external: true}

@@ -109,6 +109,11 @@ fn serve_echo(mut stream: TcpStream) -> io::Result<()> {
     let Some((_, key)) = key else {
         return stream.write_all(b"HTTP/1.1 426 Upgrade Required\r\nContent-Length: 0\r\n\r\n");
     };
+    accept_and_echo(stream, key)
+}
+
+/// Accepts a handshake with this `Sec-WebSocket-Key`, and then behaves like [`start_echo`].
+pub fn accept_and_echo(mut stream: TcpStream, key: &str) -> io::Result<()> {
     write!(
         stream,
         "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\

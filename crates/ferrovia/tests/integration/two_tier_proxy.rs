@@ -25,10 +25,12 @@ use crate::binary::ferrovia;
 const HOST: &str = "portal.example.org";
 const CLIENTS: u8 = 120;
 
-/// Returns a file of the example, without its cluster.
+/// Returns a file of the example, without the cluster and the certificate resolver at its end.
 fn example(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/two-layers").join(name);
-    fs::read_to_string(path).expect("the example has the file").replace("\ncluster:", "\n#")
+    let mut text = fs::read_to_string(path).expect("the example has the file");
+    text.truncate(text.find("\ncluster:").unwrap_or(text.len()));
+    text
 }
 
 fn replaced(mut text: String, changes: &[(&str, &str)]) -> String {
@@ -94,7 +96,10 @@ impl Layers {
                     ("{url: \"http://apps_portal:8080\", resolve: {}}", &urls.join(", ")),
                     ("{url: \"http://apps_notebooks:8080\", resolve: {}}", &urls.join(", ")),
                     ("interval: 500ms, timeout: 1s", "interval: 1h"),
-                    ("/run/secrets/certificates", &folder.display().to_string()),
+                    (
+                        "http:\n",
+                        &format!("tls: {{certificates: [{{certFile: {folder:?}}}]}}\nhttp:\n"),
+                    ),
                     (
                         "stsSeconds: 63072000",
                         &format!(
@@ -107,6 +112,7 @@ impl Layers {
             let text = replaced(
                 example("inner/ferrovia.yml"),
                 &[
+                    ("certResolver: dns", ""),
                     (":8082", &local(&ping)),
                     ("\":443\"", &format!("\"{}\"", local(&port))),
                     ("192.0.2.11, 192.0.2.12", "127.0.0.0/8"),

@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use socket2::SockRef;
 use testkit::http1_reader::{Http1BodyFraming, Http1MessageReader, MessageHead};
+use testkit::websocket::accept_and_echo;
 
 use crate::cli_args::Options;
 
@@ -22,6 +23,10 @@ Runs the demo application that scripts/sites/README.md describes.
 
 pub(super) const SLOW_PATH: &str = "/slow";
 pub(super) const SLOW_DURATION: Duration = Duration::from_secs(4);
+/// A WebSocket at this path does not delay the shutdown.
+pub(super) const ENDLESS_PATH: &str = "/endless";
+/// A POST that meets the closing of an idle connection fails, because no proxy may resend it.
+const IDLE_GRACE: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
@@ -44,18 +49,18 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
         signal_hook::flag::register(signal, Arc::clone(&app.is_stopping))?;
     }
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).context("failed to listen")?;
-    let (acceptor, shared) = (listener.try_clone()?, Arc::clone(&app));
-    thread::spawn(move || {
-        for stream in acceptor.incoming().map_while(Result::ok) {
-            let app = Arc::clone(&shared);
-            thread::spawn(move || app.serve(stream));
-        }
-    });
+    let acceptor = listener.try_clone()?;
+    let shared = Arc::clone(&app);
+    thread::spawn(move || shared.accept(&acceptor));
     while !app.is_stopping.load(Ordering::Relaxed) {
         thread::sleep(POLL_INTERVAL);
     }
     thread::sleep(linger);
+    // The shutdown would reset the connections in the backlog.
+    listener.set_nonblocking(true)?;
+    app.accept(&listener);
     SockRef::from(&listener).shutdown(Shutdown::Both)?;
+    thread::sleep(IDLE_GRACE);
     loop {
         thread::sleep(POLL_INTERVAL);
         if app.in_flight.load(Ordering::Relaxed) == 0 {
@@ -65,13 +70,21 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
 }
 
 impl DemoApp {
+    fn accept(self: &Arc<Self>, listener: &TcpListener) {
+        for stream in listener.incoming().map_while(Result::ok) {
+            let app = Arc::clone(self);
+            thread::spawn(move || app.serve(stream));
+        }
+    }
+
     fn serve(&self, mut stream: TcpStream) -> io::Result<()> {
         let mut reader = Http1MessageReader::new(stream.try_clone()?);
         while let Some(head) = reader.read_head()? {
-            self.in_flight.fetch_add(1, Ordering::Relaxed);
-            reader.read_body(head.framing(Http1BodyFraming::None));
-            let keeps_alive = self.respond(&head, &mut stream);
-            self.in_flight.fetch_sub(1, Ordering::Relaxed);
+            let count = usize::from(path(&head) != ENDLESS_PATH);
+            self.in_flight.fetch_add(count, Ordering::Relaxed);
+            let body = reader.read_body(head.framing(Http1BodyFraming::None));
+            let keeps_alive = self.respond(&head, body.bytes.len(), &mut stream);
+            self.in_flight.fetch_sub(count, Ordering::Relaxed);
             if !keeps_alive? {
                 break;
             }
@@ -80,8 +93,16 @@ impl DemoApp {
     }
 
     /// Returns `true` if the connection stays open.
-    fn respond(&self, head: &MessageHead, stream: &mut TcpStream) -> io::Result<bool> {
-        let path = head.start_line.split(' ').nth(1).unwrap_or_default();
+    fn respond(
+        &self,
+        head: &MessageHead,
+        received: usize,
+        stream: &mut TcpStream,
+    ) -> io::Result<bool> {
+        if let Some(key) = head.header("Sec-WebSocket-Key") {
+            return accept_and_echo(stream.try_clone()?, key).map(|()| false);
+        }
+        let path = path(head);
         if path == SLOW_PATH {
             thread::sleep(SLOW_DURATION);
         }
@@ -90,7 +111,7 @@ impl DemoApp {
             || head.has_token("Connection", "close")
             || head.start_line.ends_with("HTTP/1.0");
         let client = head.header("X-Forwarded-For").unwrap_or_default();
-        let body = format!("{} client={client}\n", self.identity);
+        let body = format!("{} client={client} received={received}\n", self.identity);
         let response = format!(
             "HTTP/1.1 {}\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n{}{}\r\n{}",
             if is_stopping && path == "/health" { "503 Service Unavailable" } else { "200 OK" },
@@ -101,4 +122,8 @@ impl DemoApp {
         );
         stream.write_all(response.as_bytes()).map(|()| !closes)
     }
+}
+
+fn path(head: &MessageHead) -> &str {
+    head.start_line.split(' ').nth(1).unwrap_or_default()
 }

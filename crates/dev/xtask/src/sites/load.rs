@@ -1,62 +1,69 @@
 //! Open-loop load: requests start on a schedule, so a stalled one does not hide an outage.
 
-use std::net::{SocketAddr, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use rustls::ClientConfig;
-use testkit::client::{ClientStream, CompleteResponse, RawClientConnection, RequestError};
+use anyhow::{Context, Result, ensure};
 
-use super::app::SLOW_PATH;
-use super::outcome::Sample;
-use crate::client::tls_config;
+use super::app::{ENDLESS_PATH, SLOW_DURATION};
+use super::outcome::{Interruptions, Outcome, Sample};
+use super::request::{Pacing, RequestKind};
+use super::target::{LoadTarget, exchange_messages};
 
 const INTERVAL: Duration = Duration::from_millis(50);
-const PATTERN: [RequestKind; 5] = {
-    use RequestKind::{KeepAlive, NewConnection, Slow};
-    [Slow, NewConnection, KeepAlive, NewConnection, KeepAlive]
+/// Its length is prime, so that round robin sends each kind to each server.
+#[rustfmt::skip]
+const PATTERN: [RequestKind; 23] = {
+    use RequestKind::{
+        Http1New, Http1Reused, Http1Slow, Http1Upload, Http2New, Http2Reused, Http2Slow,
+        Http2Upload, WebSocket,
+    };
+    [
+        Http1Slow, Http1New, Http2Reused, Http1Reused,
+        Http2Upload, Http2New, Http2Reused, Http1Reused,
+        WebSocket, Http1New, Http2Reused, Http1Reused,
+        Http2Slow, Http2New, Http2Reused, Http1Reused,
+        Http1Upload, Http1New, Http2Reused, Http1Reused,
+        Http1Slow, Http1New, Http2New,
+    ]
 };
 const LEAD_TIME: Duration = Duration::from_secs(4);
-/// Exceeds the longest allowed gap, so that an outage without an end misses the goal.
-const TAIL_TIME: Duration = Duration::from_secs(5);
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// The Connection Attempt Delay of RFC 8305.
-const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 const READY_STREAK: usize = 20;
 
 pub(super) struct Load {
     targets: Vec<LoadTarget>,
+    transfers: Transfers,
 }
 
-struct LoadTarget {
-    tls: Option<Arc<ClientConfig>>,
-    host: String,
-    addresses: Vec<SocketAddr>,
-    idle_connection: Mutex<Option<RawClientConnection>>,
-}
-
+/// The length of uploads and WebSockets. Every graceful shutdown waits for them.
 #[derive(Clone, Copy, PartialEq)]
-enum RequestKind {
-    NewConnection,
-    KeepAlive,
-    Slow,
+pub(super) enum Transfers {
+    /// As long as a slow request.
+    Short,
+    /// This long. One more WebSocket stays open throughout.
+    Long(Duration),
 }
 
 impl Load {
-    /// Parses lines of the form `http|https HOSTNAME IP:PORT...`.
-    pub(super) fn new(targets: &str) -> Result<Self> {
-        let parse = |line| LoadTarget::parse(line).with_context(|| format!("target {line}"));
-        Ok(Self { targets: targets.lines().map(parse).collect::<Result<_>>()? })
+    /// Parses one target per line.
+    pub(super) fn new(targets: &str, transfers: Transfers) -> Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let parse = |line| {
+            LoadTarget::parse(line, runtime.handle()).with_context(|| format!("target {line}"))
+        };
+        let targets = targets.lines().map(parse).collect::<Result<_>>()?;
+        thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
+        Ok(Self { targets, transfers })
     }
 
     /// Waits until every target responds consistently.
     pub(super) fn await_ready(&self) -> Result<()> {
         let start = Instant::now();
         for target in &self.targets {
-            let probe = |turn| target.fetch(RequestKind::NewConnection, turn).map(drop);
+            let probe = |turn| target.get("/", turn)?.into_version().map(drop);
             while let Err(error) = (0..READY_STREAK).try_for_each(probe) {
                 ensure!(start.elapsed() < READY_TIMEOUT, "{} is not ready: {error:#}", target.host);
                 thread::sleep(Duration::from_millis(500));
@@ -65,105 +72,87 @@ impl Load {
         Ok(())
     }
 
-    /// Sends requests before, during and after an action. Returns them in the order of sending.
+    /// Sends requests before and during an action, and quick ones for `tail_time` after it.
     pub(super) fn run_during(
         &self,
+        tail_time: Duration,
         action: impl FnOnce() -> Result<()> + Send,
-    ) -> Result<Vec<Sample>> {
+    ) -> Result<Outcome> {
         let start = Instant::now();
         let (sender, samples) = std::sync::mpsc::channel();
-        thread::scope(|scope| {
+        let is_stopping = &AtomicBool::new(false);
+        let interruptions = thread::scope(|scope| {
             let action = scope.spawn(|| {
                 thread::sleep(LEAD_TIME);
-                action().map(|()| thread::sleep(TAIL_TIME))
+                action()
             });
-            for number in (0..usize::MAX).take_while(|_| !action.is_finished()) {
+            let endless = (self.transfers != Transfers::Short)
+                .then(|| scope.spawn(|| self.keep_websocket_open(is_stopping)));
+            let start_request = |(target, kind, turn)| {
                 let sender = &sender;
-                scope.spawn(move || sender.send(self.sample(number, start)).is_ok());
+                let sample = move || self.sample(target, kind, turn, start, is_stopping);
+                scope.spawn(move || sender.send(sample()).is_ok());
                 thread::sleep(INTERVAL);
-            }
-            action.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            };
+            self.schedule().take_while(|_| !action.is_finished()).for_each(start_request);
+            // Counted, not timed: a stalled machine must not shorten the tail.
+            let count = tail_time.div_duration_f64(INTERVAL) as usize;
+            self.schedule()
+                .filter(|(_, kind, _)| kind.is_quick())
+                .take(count)
+                .for_each(start_request);
+            is_stopping.store(true, Ordering::Relaxed);
+            join(action).map(|()| endless.map(join).unwrap_or_default())
         })?;
-        for target in &self.targets {
-            target.swap_idle_connection(None);
-        }
+        self.targets.iter().for_each(LoadTarget::close_connections);
         let mut samples: Vec<Sample> = samples.try_iter().collect();
         samples.sort_by_key(|sample| sample.sent_at);
-        Ok(samples)
+        Ok(Outcome { samples, interruptions })
     }
 
-    fn sample(&self, number: usize, start: Instant) -> Sample {
-        let (target, turn) = (number % self.targets.len(), number / self.targets.len());
-        let (kind, sent_at) = (PATTERN[turn % PATTERN.len()], start.elapsed());
-        let version = self.targets[target].fetch(kind, turn).map_err(|error| format!("{error:#}"));
-        Sample { is_slow: kind == RequestKind::Slow, sent_at, ended_at: start.elapsed(), version }
+    /// Yields each request's target, kind, and number within its target.
+    fn schedule(&self) -> impl Iterator<Item = (&LoadTarget, RequestKind, usize)> {
+        let turns = PATTERN.into_iter().cycle().enumerate();
+        turns.flat_map(|(turn, kind)| self.targets.iter().map(move |target| (target, kind, turn)))
+    }
+
+    fn sample(
+        &self,
+        target: &LoadTarget,
+        kind: RequestKind,
+        turn: usize,
+        start: Instant,
+        is_stopping: &AtomicBool,
+    ) -> Sample {
+        let duration = match (kind, self.transfers) {
+            _ if kind.is_quick() => Duration::ZERO,
+            (RequestKind::Http1Slow | RequestKind::Http2Slow, _) | (_, Transfers::Short) => {
+                SLOW_DURATION
+            }
+            (_, Transfers::Long(duration)) => duration,
+        };
+        let sent_at = start.elapsed();
+        let result = target.fetch(kind, turn, Pacing { duration, is_stopping });
+        let version = result.map_err(|error| format!("{error:#}"));
+        Sample { kind, sent_at, due_at: sent_at + duration, ended_at: start.elapsed(), version }
+    }
+
+    /// Holds a WebSocket that outlasts every grace period, and reconnects as a web page would.
+    fn keep_websocket_open(&self, is_stopping: &AtomicBool) -> Interruptions {
+        let pacing = Pacing { duration: Duration::MAX, is_stopping };
+        let mut interruptions = Interruptions::default();
+        for (turn, ()) in pacing.ticks().enumerate() {
+            let Ok(socket) = self.targets[0].open_websocket(ENDLESS_PATH, turn) else { continue };
+            let Err(error) = exchange_messages(socket, pacing) else { break };
+            match error.downcast_ref().map(io::Error::kind) {
+                Some(io::ErrorKind::WouldBlock) => interruptions.timeouts += 1,
+                _ => interruptions.closes += 1,
+            }
+        }
+        interruptions
     }
 }
 
-impl LoadTarget {
-    fn parse(line: &str) -> Result<Self> {
-        let mut words = line.split_whitespace();
-        let tls = match words.next() {
-            Some("http") => None,
-            Some("https") => Some(Arc::new(tls_config("http/1.1")?)),
-            _ => bail!("the scheme must be http or https"),
-        };
-        let host = words.next().context("the hostname is missing")?.to_owned();
-        let addresses = words.map(str::parse).collect::<Result<Vec<SocketAddr>, _>>()?;
-        ensure!(!addresses.is_empty(), "the address is missing");
-        Ok(Self { tls, host, addresses, idle_connection: Mutex::new(None) })
-    }
-
-    /// Returns the version of the application that responded.
-    fn fetch(&self, kind: RequestKind, turn: usize) -> Result<String> {
-        let response = match kind {
-            RequestKind::NewConnection => self.connect(turn)?.get(&self.host, "/")?,
-            RequestKind::Slow => self.connect(turn)?.get(&self.host, SLOW_PATH)?,
-            RequestKind::KeepAlive => self.get_with_keep_alive(turn)?,
-        };
-        ensure!(response.status == 200, "status {}", response.status);
-        let version = response.body.split(' ').find_map(|word| word.strip_prefix("version="));
-        Ok(version.context("the response is not from the application")?.to_owned())
-    }
-
-    /// Like a browser, reconnects if the idle connection turns out closed (RFC 9112 section 9.3.1).
-    fn get_with_keep_alive(&self, turn: usize) -> Result<CompleteResponse> {
-        let get = |mut connection: RawClientConnection| -> Result<_, RequestError> {
-            let response = connection.get(&self.host, "/")?;
-            self.swap_idle_connection((!response.closes_connection).then_some(connection));
-            Ok(response)
-        };
-        match self.swap_idle_connection(None).filter(|idle| !idle.is_closed()).map(get) {
-            None | Some(Err(RequestError::Ended | RequestError::Reset)) => {
-                Ok(get(self.connect(turn)?)?)
-            }
-            Some(result) => Ok(result?),
-        }
-    }
-
-    fn swap_idle_connection(
-        &self,
-        new: Option<RawClientConnection>,
-    ) -> Option<RawClientConnection> {
-        let mut idle = self.idle_connection.lock().unwrap_or_else(PoisonError::into_inner);
-        std::mem::replace(&mut *idle, new)
-    }
-
-    fn connect(&self, turn: usize) -> Result<RawClientConnection> {
-        let count = self.addresses.len();
-        let attempt = |offset: usize, timeout: Duration| {
-            TcpStream::connect_timeout(&self.addresses[(turn + offset) % count], timeout)
-        };
-        let socket = match (1..count).find_map(|offset| attempt(offset, NEXT_ADDRESS_DELAY).ok()) {
-            Some(socket) => socket,
-            None => attempt(0, TIMEOUT).context("failed to connect")?,
-        };
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
-        Ok(RawClientConnection::from_stream(match &self.tls {
-            None => ClientStream::Plain(socket),
-            Some(config) => ClientStream::handshake(socket, config, Some(self.host.as_str()))
-                .context("TLS handshake")?,
-        }))
-    }
+fn join<T>(thread: ScopedJoinHandle<T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -78,3 +78,45 @@ fn checkout() -> PathBuf {
     let root = current.ancestors().find(|directory| directory.join(SCRIPTS).is_dir());
     root.map_or_else(workspace_root, Path::to_owned)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Returns the names of a README's steps. Panics on a code block that could hide a command.
+    fn documented_steps(readme: &str) -> BTreeSet<&str> {
+        let parts: Vec<&str> = readme.split("```").collect();
+        let mut names = BTreeSet::new();
+        for pair in parts.chunks(2) {
+            let prose = pair[0];
+            assert!(!prose.contains("\n\n    "), "an indented code block: {prose}");
+            let Some(block) = pair.get(1).filter(|block| !block.starts_with("text\n")) else {
+                continue;
+            };
+            let marker = prose.lines().last().and_then(|line| line.strip_prefix("<!-- step: "));
+            let name = marker.and_then(|rest| rest.strip_suffix(" -->"));
+            assert!(name.is_some_and(|name| names.insert(name)), "no unique step name: {block}");
+        }
+        names
+    }
+
+    /// Returns each NAME in `step NAME MACHINE`.
+    fn executed_steps(script: &str) -> BTreeSet<&str> {
+        let code = script.lines().filter(|line| !line.trim_start().starts_with('#'));
+        code.filter_map(|line| line.split_once(" step ")?.1.split(' ').next()).collect()
+    }
+
+    #[test]
+    fn each_site_script_executes_every_command_block_of_its_readme() {
+        let read = |path: String| fs::read_to_string(checkout().join(path)).unwrap();
+        for name in site_names().unwrap() {
+            if checkout().join("examples").join(&name).exists() {
+                let readme = read(format!("examples/{name}/README.md"));
+                let script = read(format!("{SCRIPTS}/{name}"));
+                assert_eq!(documented_steps(&readme), executed_steps(&script), "{name}");
+            }
+        }
+    }
+}
