@@ -101,7 +101,10 @@ pub(crate) async fn peek_first_byte(
         Poll::Ready(_) => {
             Poll::Ready(socket.read_buffer.first().copied().ok_or(DetectedProtocol::Closed))
         }
-        Poll::Pending if timer.is_evicted() => Poll::Ready(Err(DetectedProtocol::Closed)),
+        // A busy worker may not have polled for the first bytes yet.
+        Poll::Pending if timer.is_evicted() && !socket.stream.has_unread_bytes() => {
+            Poll::Ready(Err(DetectedProtocol::Closed))
+        }
         Poll::Pending => {
             socket.release_buffers();
             if worker.is_draining() && !is_draining {

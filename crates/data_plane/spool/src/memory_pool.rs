@@ -30,6 +30,9 @@ pub struct PooledBuffer {
     reservation: PoolReservation,
 }
 
+/// The total of all pools.
+pub(super) static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
 impl MemoryPool {
     /// Creates a pool of `1 / limit_divisor` of the memory limit, for users that can do without it.
     pub const fn new(limit_divisor: u64, bytes_max: usize) -> Self {
@@ -72,7 +75,8 @@ impl PoolReservation {
         let add = |used: usize| used.checked_add(more).filter(|sum| *sum <= pool.capacity());
         let has_room = more == 0
             || pool.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
-        if has_room {
+        if has_room && more > 0 {
+            RESERVED_BYTES.fetch_add(more, Ordering::Relaxed);
             self.bytes += more;
         }
         has_room
@@ -82,6 +86,7 @@ impl PoolReservation {
 impl Drop for PoolReservation {
     fn drop(&mut self) {
         if self.bytes > 0 {
+            RESERVED_BYTES.fetch_sub(self.bytes, Ordering::Relaxed);
             self.pool.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         }
     }

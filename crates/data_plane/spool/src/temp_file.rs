@@ -74,7 +74,12 @@ impl SpoolFile {
             File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         // Unlink it now, so that it disappears on close, even after a crash.
         std::fs::remove_file(&path)?;
-        Ok(Self { file: Arc::new(file), length: AtomicU64::new(0), quota })
+        Ok(Self::new(file, quota))
+    }
+
+    fn new(file: File, quota: &'static DiskQuota) -> Self {
+        FILE_COUNT.fetch_add(1, Ordering::Relaxed);
+        Self { file: Arc::new(file), length: AtomicU64::new(0), quota }
     }
 
     /// Reads the next chunk of the `remaining` bytes at `offset` on a blocking thread.
@@ -118,15 +123,27 @@ impl SpoolFile {
         if self.quota.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
             return Err(SpoolError::NoRoom);
         }
+        FILE_BYTES.fetch_add(bytes, Ordering::Relaxed);
         Ok(self.length.fetch_add(bytes, Ordering::Relaxed))
     }
 }
 
 impl Drop for SpoolFile {
     fn drop(&mut self) {
+        FILE_COUNT.fetch_sub(1, Ordering::Relaxed);
+        FILE_BYTES.fetch_sub(*self.length.get_mut(), Ordering::Relaxed);
         self.quota.used_bytes.fetch_sub(*self.length.get_mut(), Ordering::Relaxed);
     }
 }
+
+/// Returns `true` if more files would take descriptors that connections may need.
+pub(super) fn has_many_files() -> bool {
+    FILE_COUNT.load(Ordering::Relaxed) >= system::open_file_limit() as u64 / 16
+}
+
+/// The totals of all quotas.
+pub(super) static FILE_BYTES: AtomicU64 = AtomicU64::new(0);
+static FILE_COUNT: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
     /// Each operation in flight needs a thread, and each thread needs memory.
@@ -167,8 +184,7 @@ mod tests {
             assert!(std::env::var_os("FERROVIA_REQUIRE_TOOLS").is_none(), "missing /dev/full");
             return;
         };
-        let full =
-            Arc::new(SpoolFile { file: file.into(), length: AtomicU64::new(0), quota: &QUOTA });
+        let full = Arc::new(SpoolFile::new(file, &QUOTA));
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let piece = Bytes::from_static(&[0; 1000]);
         let written = runtime.block_on(async { append(Some(full), &QUOTA, piece).await });

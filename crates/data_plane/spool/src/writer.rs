@@ -9,7 +9,7 @@ use exchange::{Body, BodyFrame};
 use header_list::HeaderList;
 use util::memory_pressure::MemoryPressure;
 
-use super::temp_file::{DiskQuota, SpoolFile};
+use super::temp_file::{DiskQuota, SpoolFile, has_many_files};
 use super::{
     CHUNK_BYTES, MemoryPool, PoolReservation, PooledBuffer, SpoolError, SpoolLimits, SpoolPurpose,
     SpooledBody, upload, write_chunk,
@@ -21,6 +21,8 @@ pub(super) struct SpoolWriter {
     quota: &'static DiskQuota,
     overflow_pool: &'static MemoryPool,
     prefix: PooledBuffer,
+    /// Whether the announced length would allow the body to stay in memory.
+    is_file_optional: bool,
     file: Option<Arc<SpoolFile>>,
     /// Why the file takes no more.
     disk_error: Option<SpoolError>,
@@ -50,6 +52,7 @@ impl SpoolWriter {
                 pool,
                 usize::try_from(prefix_bytes_max).unwrap_or(usize::MAX),
             ),
+            is_file_optional: length.is_some_and(|length| length <= limits.memory_bytes_max),
             file: None,
             disk_error: None,
             overflow_chunks: Vec::new(),
@@ -106,6 +109,14 @@ impl SpoolWriter {
         }
     }
 
+    fn prefers_memory(&self) -> bool {
+        self.is_file_optional
+            && self.file.is_none()
+            && matches!(self.limits.purpose, SpoolPurpose::Buffered | SpoolPurpose::Replayed)
+            && !MemoryPressure::ShrinkCaches.is_reached()
+            && has_many_files()
+    }
+
     /// Moves the pending data to the file. Without one, a body may stay in memory up to its own
     /// limit, while the process has memory.
     async fn flush(&mut self) -> Result<(), SpoolError> {
@@ -115,6 +126,7 @@ impl SpoolWriter {
         let chunk = Bytes::from(std::mem::take(&mut self.pending_data));
         let disk_error = match self.disk_error.take() {
             Some(error) => error,
+            None if self.prefers_memory() => SpoolError::NoRoom,
             None => match write_chunk(self.file.clone(), self.quota, chunk.clone()).await {
                 Ok(file) => {
                     self.file = Some(file);

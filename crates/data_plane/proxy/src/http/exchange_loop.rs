@@ -288,15 +288,10 @@ impl<'s> ExchangeDriver<'s> {
             }
             let entered = match self.next_action(exchange) {
                 Action::Enter(hop) => {
-                    if let RouteHop::Route(child) = hop {
-                        observe::record_child_route(&mut exchange.record, child);
-                        visits::sample_request(self.worker, child, exchange);
-                        if let Some(timer) = self.downstream.client.map(ClientSide::timer)
-                            && !try_admit_request(self.worker, timer, child, exchange)
-                            && !Box::pin(admit_request(self.worker, timer, child, exchange)).await
-                        {
-                            return;
-                        }
+                    if let RouteHop::Route(child) = hop
+                        && !Box::pin(self.admit_to_child(child, exchange)).await
+                    {
+                        return;
                     }
                     self.enter_hop(hop, exchange);
                     continue;
@@ -351,6 +346,15 @@ impl<'s> ExchangeDriver<'s> {
                 }
             }
         }
+    }
+
+    /// Returns `false` if the request was refused for overload.
+    async fn admit_to_child(&self, child: &routing::Route, exchange: &mut Exchange) -> bool {
+        observe::record_child_route(&mut exchange.record, child);
+        visits::sample_request(self.worker, child, exchange);
+        let Some(client) = self.downstream.client else { return true };
+        try_admit_request(self.worker, client.timer(), child, exchange)
+            || admit_request(self.worker, client.timer(), child, exchange).await
     }
 
     /// Stores the response with which a middleware ends the request phases.

@@ -94,7 +94,14 @@ impl Monitor {
         memory_pressure::publish_limit(limit_bytes);
         let reading = reading?;
         let free_bytes = reading.free_bytes;
-        let sample = Sample { limit_bytes, free_bytes, connections, census, now: Instant::now() };
+        let sample = Sample {
+            limit_bytes,
+            free_bytes,
+            connections,
+            spooled_bytes: spool::held_bytes(),
+            census,
+            now: Instant::now(),
+        };
         let decision = self.policy.decide(sample);
         state.status.store(Some(Arc::new(MemoryStatus {
             limit_bytes,

@@ -17,6 +17,7 @@ pub(super) struct Sample {
     pub(super) limit_bytes: u64,
     pub(super) free_bytes: u64,
     pub(super) connections: usize,
+    pub(super) spooled_bytes: u64,
     pub(super) census: Census,
     pub(super) now: Instant,
 }
@@ -100,7 +101,9 @@ impl MemoryPolicy {
     fn attribute_to_traffic(&mut self, sample: &Sample) -> u64 {
         let used_bytes = sample.limit_bytes - sample.free_bytes;
         let count = (sample.connections + sample.census.in_flight) as u64;
-        let most = count * WORK_BYTES_MAX + sample.census.transfers as u64 * TRANSFER_BYTES_MAX;
+        let most = count * WORK_BYTES_MAX
+            + sample.census.transfers as u64 * TRANSFER_BYTES_MAX
+            + sample.spooled_bytes;
         let growth = used_bytes.saturating_sub(self.resting_bytes);
         let traffic_bytes = growth.clamp(count * WORK_BYTES_MIN, most).min(used_bytes);
         self.resting_bytes = used_bytes - traffic_bytes;
@@ -157,7 +160,7 @@ impl MemoryPolicy {
 /// The range of what a connection or a request plausibly holds.
 const WORK_BYTES_MIN: u64 = 2 << 10;
 const WORK_BYTES_MAX: u64 = 1 << 20;
-/// A grown window, socket buffers, or a file in tmpfs.
+/// A grown window, socket buffers, or the inspection by a WAF.
 const TRANSFER_BYTES_MAX: u64 = 32 << 20;
 /// A smaller service is not the cause of a shortage.
 const WEIGHT_MIN: usize = 64;

@@ -50,6 +50,7 @@ impl Node {
             limit_bytes: self.limit_bytes,
             free_bytes: self.limit_bytes.checked_sub(*used_bytes).expect("no kill"),
             connections: count,
+            spooled_bytes: 0,
             census: Census { in_flight: count, largest_weight: count, ..Census::default() },
             now: self.now,
         });
@@ -114,4 +115,21 @@ fn growing_traffic_passes_the_steps_in_order() {
     }
     steps.dedup();
     assert_eq!(steps, [0, 1, 2, 3, 4, 5, 6]);
+}
+
+#[test]
+fn one_body_on_a_tmpfs_counts_as_traffic() {
+    let mut policy = MemoryPolicy::default();
+    let first_refusal = (0..100).find(|mebibytes| {
+        let decision = policy.decide(Sample {
+            limit_bytes: 110 * MIB,
+            free_bytes: (100 - mebibytes) * MIB,
+            connections: 1,
+            spooled_bytes: mebibytes * MIB,
+            census: Census::default(),
+            now: Instant::now(),
+        });
+        decision.pressure >= MemoryPressure::RefuseRequests
+    });
+    assert_eq!(first_refusal, Some(80));
 }
