@@ -279,6 +279,10 @@ async fn stream_body(
                     if client.timer.poll_expired(context) {
                         return Poll::Ready(Err(BodyError::TimedOut));
                     }
+                    // Thousands of event streams may wait like this.
+                    if remaining_length.is_none() {
+                        client.socket.borrow_mut().release_buffers();
+                    }
                     return Poll::Pending;
                 }
             }

@@ -97,6 +97,8 @@ struct ConnectionTask {
     wakeup_pings: WakeupPings,
     /// The connection was idle, and closes to free its file descriptor.
     is_evicted: bool,
+    /// The bytes read since a stream was last in flight.
+    idle_read_bytes: usize,
     /// Hard deadline for closing the connection.
     close_deadline: Option<Instant>,
 }
@@ -109,6 +111,7 @@ impl ConnectionTask {
             is_flooded: false,
             wakeup_pings: WakeupPings::default(),
             is_evicted: false,
+            idle_read_bytes: 0,
             close_deadline: None,
         }
     }
@@ -147,7 +150,12 @@ impl ConnectionTask {
             }
             match transport.poll_fill(context) {
                 Poll::Ready(0) => return Poll::Ready(()),
-                Poll::Ready(read) => budget = budget.saturating_sub(read),
+                Poll::Ready(read) => {
+                    budget = budget.saturating_sub(read);
+                    let is_idle = self.session.open_streams.is_idle();
+                    self.idle_read_bytes =
+                        if is_idle { self.idle_read_bytes.saturating_add(read) } else { 0 };
+                }
                 Poll::Pending => return self.poll_deadline(timer, context),
             }
         }
@@ -186,6 +194,7 @@ impl ConnectionTask {
                 self.is_flooded = !self.overhead_frame_bucket.try_add(session.worker.clock.now())
             }
             Http2FrameEvent::Request(Http2RequestHead { stream, fields, end_stream }) => {
+                self.idle_read_bytes = 0;
                 multiplexed::start_stream(session, stream, fields, end_stream);
             }
             Http2FrameEvent::Malformed => {
@@ -251,7 +260,8 @@ impl ConnectionTask {
             partial_frame.and_then(|timeout| Some(transport.partial_frame_since()? + timeout));
         let deadline = [self.close_deadline, blocked, partial_frame].into_iter().flatten().min();
         // An incomplete header block can be large, and belongs to no service yet.
-        let is_shed = MemoryPressure::AbortRequests.is_reached()
+        let is_shed = MemoryPressure::RefuseRequests.is_reached()
+            && self.idle_read_bytes > READ_BUDGET_BYTES
             && session.open_streams.is_idle()
             && transport.partial_frame_since().is_some();
         if is_shed || timer.is_aborted() || deadline.is_some_and(|deadline| deadline <= now) {

@@ -11,6 +11,7 @@ mod outbound_sockets;
 mod pipe_pool;
 mod prefixed_stream;
 mod read_batching;
+mod read_throttle;
 
 use std::future::poll_fn;
 use std::io;
@@ -37,6 +38,7 @@ pub(crate) use self::maybe_tls_socket::Socket;
 pub(crate) use self::outbound_sockets::sockets_connected_to;
 pub(crate) use self::pipe_pool::{BULK_CHUNK_MIN, Pipe, PipePool, SPLICE_LENGTH_MIN};
 pub(crate) use self::prefixed_stream::PrefixedStream;
+pub(crate) use self::read_throttle::ReadThrottle;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::listener_id::ListenerProtocol;
 

@@ -99,6 +99,7 @@ impl Monitor {
             free_bytes,
             connections,
             spooled_bytes: spool::held_bytes(),
+            is_reconfigured: state.is_reconfigured.swap(false, Relaxed),
             census,
             now: Instant::now(),
         };

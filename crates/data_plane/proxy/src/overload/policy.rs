@@ -18,6 +18,8 @@ pub(super) struct Sample {
     pub(super) free_bytes: u64,
     pub(super) connections: usize,
     pub(super) spooled_bytes: u64,
+    /// Whether a configuration was published since the last sample.
+    pub(super) is_reconfigured: bool,
     pub(super) census: Census,
     pub(super) now: Instant,
 }
@@ -101,9 +103,12 @@ impl MemoryPolicy {
     fn attribute_to_traffic(&mut self, sample: &Sample) -> u64 {
         let used_bytes = sample.limit_bytes - sample.free_bytes;
         let count = (sample.connections + sample.census.in_flight) as u64;
-        let most = count * WORK_BYTES_MAX
-            + sample.census.transfers as u64 * TRANSFER_BYTES_MAX
-            + sample.spooled_bytes;
+        let mut most = count * WORK_BYTES_MAX + sample.census.transfers as u64 * TRANSFER_BYTES_MAX;
+        if sample.is_reconfigured {
+            // The new configuration is the likelier cause of unusual growth.
+            most /= TYPICAL_DIVISOR;
+        }
+        most += sample.spooled_bytes;
         let growth = used_bytes.saturating_sub(self.resting_bytes);
         let traffic_bytes = growth.clamp(count * WORK_BYTES_MIN, most).min(used_bytes);
         self.resting_bytes = used_bytes - traffic_bytes;
@@ -162,6 +167,8 @@ const WORK_BYTES_MIN: u64 = 2 << 10;
 const WORK_BYTES_MAX: u64 = 1 << 20;
 /// A grown window, socket buffers, or the inspection by a WAF.
 const TRANSFER_BYTES_MAX: u64 = 32 << 20;
+/// Ordinary work holds less than this fraction of those maxima.
+const TYPICAL_DIVISOR: u64 = 16;
 /// A smaller service is not the cause of a shortage.
 const WEIGHT_MIN: usize = 64;
 /// The most that one unit of weight is expected to take.

@@ -34,6 +34,7 @@ pub(crate) struct OverloadState {
     /// Whether a worker has worked since the monitor last looked.
     pub(crate) has_activity: AtomicBool,
     pub(crate) is_monitor_idle: AtomicBool,
+    pub(crate) is_reconfigured: AtomicBool,
 }
 
 impl Default for OverloadState {
@@ -45,6 +46,7 @@ impl Default for OverloadState {
             configured_limit: AtomicU64::new(u64::MAX),
             monitor: OnceLock::new(),
             has_activity: AtomicBool::new(false),
+            is_reconfigured: AtomicBool::new(false),
             is_monitor_idle: AtomicBool::new(false),
         }
     }

@@ -10,6 +10,8 @@ use exchange::{
 use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Method, StatusCode};
 use spool::{SpoolError, SpoolLimits, SpooledBody, spool};
+use telemetry::saturation::ShedCause;
+use util::memory_pressure::MemoryPressure;
 
 use self::retry_expression::{RetryFunction, evaluate_function};
 use crate::shared::threshold_expression::Predicate;
@@ -93,6 +95,9 @@ impl Buffering {
                         StatusCode::GATEWAY_TIMEOUT
                     }
                     SpoolError::Body(_) => StatusCode::BAD_GATEWAY,
+                    SpoolError::NoRoom if MemoryPressure::RefuseRequests.is_reached() => {
+                        return MiddlewareFlow::respond(spool_error_response(&fault));
+                    }
                     SpoolError::TooLarge | SpoolError::NoRoom | SpoolError::Disk(_) => {
                         StatusCode::INTERNAL_SERVER_ERROR
                     }
@@ -199,6 +204,9 @@ pub(crate) fn spool_error_response(fault: &SpoolError) -> Response {
     });
     if matches!(fault, SpoolError::NoRoom) {
         response.headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        if MemoryPressure::RefuseRequests.is_reached() {
+            ShedCause::RefusedForMemory.record();
+        }
     }
     response
 }

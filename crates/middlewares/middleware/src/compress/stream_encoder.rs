@@ -149,6 +149,10 @@ impl InputHistory {
     /// Keeps a few pieces, so that loading them into an encoder costs about as much as the next.
     fn push(&mut self, input: &[u8]) {
         self.bytes_max = self.bytes_max.max(4 * input.len()).clamp(2 << 10, DEFLATE_WINDOW_BYTES);
+        if util::memory_pressure::MemoryPressure::LimitCredit.is_reached() {
+            // One event to all streams would grow all histories at once.
+            self.bytes_max = self.bytes.capacity().min(self.bytes_max);
+        }
         let input = &input[input.len().saturating_sub(self.bytes_max)..];
         self.bytes.drain(..(self.bytes.len() + input.len()).saturating_sub(self.bytes_max));
         self.bytes.reserve_exact(input.len());

@@ -15,6 +15,7 @@ struct Node {
     resting_bytes: u64,
     request_bytes: u64,
     busy_requests: usize,
+    is_reconfigured: bool,
     recent_usage: VecDeque<u64>,
     now: Instant,
 }
@@ -28,6 +29,7 @@ impl Node {
             resting_bytes: limit_bytes * resting_percent / 100,
             request_bytes: random.u64(16..128) << 10,
             busy_requests: 0,
+            is_reconfigured: false,
             recent_usage: vec![0; random.usize(1..100)].into(),
             now: Instant::now(),
         };
@@ -51,6 +53,7 @@ impl Node {
             free_bytes: self.limit_bytes.checked_sub(*used_bytes).expect("no kill"),
             connections: count,
             spooled_bytes: 0,
+            is_reconfigured: std::mem::take(&mut self.is_reconfigured),
             census: Census { in_flight: count, largest_weight: count, ..Census::default() },
             now: self.now,
         });
@@ -126,10 +129,25 @@ fn one_body_on_a_tmpfs_counts_as_traffic() {
             free_bytes: (100 - mebibytes) * MIB,
             connections: 1,
             spooled_bytes: mebibytes * MIB,
+            is_reconfigured: false,
             census: Census::default(),
             now: Instant::now(),
         });
         decision.pressure >= MemoryPressure::RefuseRequests
     });
     assert_eq!(first_refusal, Some(80));
+}
+
+#[test]
+fn a_large_configuration_that_arrives_under_traffic_causes_no_shedding() {
+    for seed in 0..100 {
+        let mut node = Node::start(&mut fastrand::Rng::with_seed(seed), 10);
+        node.request_bytes = 20 << 10;
+        node.step(100);
+        node.resting_bytes = node.limit_bytes * 85 / 100;
+        node.is_reconfigured = true;
+        for _ in 0..10 {
+            assert!(node.step(0).pressure <= MemoryPressure::ShrinkCaches, "seed {seed}");
+        }
+    }
 }

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::coarse_clock::CoarseClock;
 use crate::flow_control::INITIAL_WINDOW;
-use crate::net::Socket;
+use crate::net::{ReadThrottle, Socket};
 
 /// Length of a frame header (RFC 9113, 4.1).
 const FRAME_HEADER_LENGTH: usize = 9;
@@ -39,6 +39,7 @@ pub(super) struct SocketState {
     pub(super) has_read: bool,
     credit_filter: Http2CreditFilter,
     pub(super) driver: Waker,
+    throttle: ReadThrottle,
 }
 
 /// When the server was last heard, by the worker's clock.
@@ -58,6 +59,7 @@ impl MonitoredSocket {
             has_read: false,
             credit_filter: Http2CreditFilter::new(INITIAL_WINDOW),
             driver: Waker::noop().clone(),
+            throttle: ReadThrottle::default(),
         })))
     }
 
@@ -175,7 +177,8 @@ impl AsyncRead for MonitoredSocket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let mut state = self.lock();
+        let state = &mut *self.lock();
+        ready!(state.throttle.poll_ready(state.byte_count, context));
         ready!(state.socket.poll_read_into(context, buffer))?;
         let bytes = &buffer.filled()[before..];
         state.record_read(bytes);
