@@ -31,6 +31,8 @@ impl DiskQuota {
 /// A temporary file and its reserved size.
 pub(super) struct SpoolFile {
     pub(super) file: Arc<File>,
+    /// Whether it is on a tmpfs.
+    pub(super) is_memory_backed: bool,
     length: AtomicU64,
     quota: &'static DiskQuota,
 }
@@ -79,7 +81,8 @@ impl SpoolFile {
 
     fn new(file: File, quota: &'static DiskQuota) -> Self {
         FILE_COUNT.fetch_add(1, Ordering::Relaxed);
-        Self { file: Arc::new(file), length: AtomicU64::new(0), quota }
+        let is_memory_backed = system::is_memory_backed(&file);
+        Self { file: Arc::new(file), is_memory_backed, length: AtomicU64::new(0), quota }
     }
 
     /// Reads the next chunk of the `remaining` bytes at `offset` on a blocking thread.
@@ -115,7 +118,7 @@ impl SpoolFile {
 
     /// Reserves `bytes` more bytes and returns their offset.
     fn reserve(&self, bytes: u64) -> Result<u64, SpoolError> {
-        if MemoryPressure::RefuseRequests.is_reached() && system::is_memory_backed(&self.file) {
+        if MemoryPressure::RefuseRequests.is_reached() && self.is_memory_backed {
             return Err(SpoolError::NoRoom);
         }
         self.check_space(bytes).map_err(SpoolError::Disk)?;

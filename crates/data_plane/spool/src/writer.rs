@@ -21,8 +21,10 @@ pub(super) struct SpoolWriter {
     quota: &'static DiskQuota,
     overflow_pool: &'static MemoryPool,
     prefix: PooledBuffer,
-    /// Whether the announced length would allow the body to stay in memory.
-    is_file_optional: bool,
+    /// The announced length, if it allows the body to stay in memory.
+    small_length: Option<u64>,
+    /// Set once `pending_data` has the memory for the rest of the body.
+    rest_reservation: Option<PoolReservation>,
     file: Option<Arc<SpoolFile>>,
     /// Why the file takes no more.
     disk_error: Option<SpoolError>,
@@ -52,7 +54,8 @@ impl SpoolWriter {
                 pool,
                 usize::try_from(prefix_bytes_max).unwrap_or(usize::MAX),
             ),
-            is_file_optional: length.is_some_and(|length| length <= limits.memory_bytes_max),
+            small_length: length.filter(|length| *length <= limits.memory_bytes_max),
+            rest_reservation: None,
             file: None,
             disk_error: None,
             overflow_chunks: Vec::new(),
@@ -67,6 +70,7 @@ impl SpoolWriter {
         loop {
             let polled = poll_fn(|context| match body.poll_frame(context) {
                 Poll::Pending if self.pending_data.len() < STALLED_BYTES_MAX => Poll::Pending,
+                Poll::Pending if self.rest_reservation.is_some() => Poll::Pending,
                 polled => Poll::Ready(polled),
             });
             let Poll::Ready(frame) = polled.await else {
@@ -95,7 +99,9 @@ impl SpoolWriter {
 
     pub(super) fn finish(mut self) -> SpooledBody {
         if !self.pending_data.is_empty() {
-            self.overflow_chunks.push(self.pending_data.into());
+            let chunk =
+                OverflowChunk { data: self.pending_data, _reservation: self.rest_reservation };
+            self.overflow_chunks.push(Bytes::from_owner(chunk));
         }
         let in_memory_prefix = self.prefix.into_bytes();
         let overflow_bytes: usize = self.overflow_chunks.iter().map(Bytes::len).sum();
@@ -109,8 +115,24 @@ impl SpoolWriter {
         }
     }
 
+    /// Takes the memory for the rest of a body that has no disk. Otherwise a burst of uploads would
+    /// fill the memory with their beginnings, and none would finish.
+    fn claim_rest(&mut self) -> Option<PoolReservation> {
+        let has_no_disk = self.disk_error.is_some()
+            || self.file.as_ref().is_some_and(|file| file.is_memory_backed);
+        let rest = self.small_length.filter(|_| has_no_disk)?.checked_sub(self.length)?;
+        let pending_bytes = self.pending_data.len();
+        let rest = usize::try_from(rest).ok().filter(|rest| *rest <= CLAIM_BYTES_MAX)?;
+        let reservation = self.overflow_pool.try_reserve(pending_bytes + rest)?;
+        // The monitor sees only pages that were written to.
+        self.pending_data.reserve_exact(rest);
+        self.pending_data.resize(pending_bytes + rest, 1);
+        self.pending_data.truncate(pending_bytes);
+        Some(reservation)
+    }
+
     fn prefers_memory(&self) -> bool {
-        self.is_file_optional
+        self.small_length.is_some()
             && self.file.is_none()
             && matches!(self.limits.purpose, SpoolPurpose::Buffered | SpoolPurpose::Replayed)
             && !MemoryPressure::ShrinkCaches.is_reached()
@@ -120,7 +142,10 @@ impl SpoolWriter {
     /// Moves the pending data to the file. Without one, a body may stay in memory up to its own
     /// limit, while the process has memory.
     async fn flush(&mut self) -> Result<(), SpoolError> {
-        if self.pending_data.is_empty() {
+        if self.rest_reservation.is_none() && MemoryPressure::ShrinkCaches.is_reached() {
+            self.rest_reservation = self.claim_rest();
+        }
+        if self.pending_data.is_empty() || self.rest_reservation.is_some() {
             return Ok(());
         }
         let chunk = Bytes::from(std::mem::take(&mut self.pending_data));
@@ -142,7 +167,7 @@ impl SpoolWriter {
             let is_memory_short = is_allowed && MemoryPressure::RefuseRequests.is_reached();
             return Err(if is_memory_short { SpoolError::NoRoom } else { disk_error });
         };
-        let chunk = OverflowChunk { data: chunk[..].into(), _reservation: reservation };
+        let chunk = OverflowChunk { data: chunk[..].into(), _reservation: Some(reservation) };
         self.overflow_chunks.push(Bytes::from_owner(chunk));
         self.disk_error = Some(disk_error);
         Ok(())
@@ -150,8 +175,8 @@ impl SpoolWriter {
 }
 
 struct OverflowChunk {
-    data: Box<[u8]>,
-    _reservation: PoolReservation,
+    data: Vec<u8>,
+    _reservation: Option<PoolReservation>,
 }
 
 impl AsRef<[u8]> for OverflowChunk {
@@ -160,6 +185,8 @@ impl AsRef<[u8]> for OverflowChunk {
     }
 }
 
+/// A larger claim could pass the memory limit between two measurements.
+const CLAIM_BYTES_MAX: usize = 1 << 20;
 /// Two reads from a socket. A third would double the buffer.
 const WRITE_BYTES_MIN: usize = CHUNK_BYTES / 4 * 3;
 /// A body whose sender pauses keeps less than this outside its pool and its file.

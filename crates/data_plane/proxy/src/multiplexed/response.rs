@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use header_list::HeaderList;
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, DATE, HeaderValue};
+use util::memory_pressure::MemoryPressure;
 
 use crate::http::client_connection_state::ClientContext;
 use crate::http::exchange_client::ClientStream;
@@ -175,7 +176,10 @@ impl<C: StreamProtocol> BodySender<'_, C> {
                 }
             }
             // Read from the upstream only while the client is reading.
-            if self.coalesce_buffer.is_empty() && self.stream.poll_writable(context).is_pending() {
+            if self.coalesce_buffer.is_empty()
+                && (self.stream.poll_writable(context).is_pending()
+                    || self.must_await_window(context))
+            {
                 return self.poll_abort(context);
             }
             self.hint_read_size(context);
@@ -213,9 +217,16 @@ impl<C: StreamProtocol> BodySender<'_, C> {
             }
             // Flush coalesced bytes without waiting for the next chunk.
             if !self.coalesce_buffer.is_empty() {
-                self.pending_data = self.coalesce_buffer.split().freeze();
+                self.pending_data = std::mem::take(&mut self.coalesce_buffer).freeze();
             }
         }
+    }
+
+    /// While memory is short, a stream reads no chunk ahead of its window.
+    fn must_await_window(&self, context: &Context<'_>) -> bool {
+        MemoryPressure::LimitCredit.is_reached()
+            && self.remaining_length > Some(0)
+            && self.stream.poll_capacity(context).is_pending()
     }
 
     /// Lets a long body read as much as the stream can send at once.
@@ -244,7 +255,7 @@ impl<C: StreamProtocol> BodySender<'_, C> {
         }
         self.coalesce_buffer.extend_from_slice(&data);
         if self.coalesce_buffer.len() >= C::DATA_FRAME_MAX {
-            self.pending_data = self.coalesce_buffer.split().freeze();
+            self.pending_data = std::mem::take(&mut self.coalesce_buffer).freeze();
         }
     }
 

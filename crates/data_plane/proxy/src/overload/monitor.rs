@@ -97,6 +97,7 @@ impl Monitor {
         let sample = Sample {
             limit_bytes,
             free_bytes,
+            process_bytes: reading.process_bytes,
             connections,
             spooled_bytes: spool::held_bytes(),
             is_reconfigured: state.is_reconfigured.swap(false, Relaxed),

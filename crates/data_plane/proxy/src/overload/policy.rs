@@ -16,6 +16,7 @@ use super::census::Census;
 pub(super) struct Sample {
     pub(super) limit_bytes: u64,
     pub(super) free_bytes: u64,
+    pub(super) process_bytes: u64,
     pub(super) connections: usize,
     pub(super) spooled_bytes: u64,
     /// Whether a configuration was published since the last sample.
@@ -62,7 +63,8 @@ impl MemoryPolicy {
         let traffic_bytes = self.attribute_to_traffic(&sample);
         let room = traffic_bytes + free_bytes;
         // A reload builds the new configuration beside the old one.
-        let refusal_mark = (self.resting_bytes / 2).clamp(room / 5, room / 4);
+        let configuration_bytes = sample.process_bytes.saturating_sub(traffic_bytes);
+        let refusal_mark = (configuration_bytes / 2).clamp(room / 5, room / 4);
         let abort_mark = room / 10;
         let middle_mark = refusal_mark.midpoint(abort_mark);
         let pressure = match 100 * traffic_bytes / (room - refusal_mark).max(1) {

@@ -51,6 +51,7 @@ impl Node {
         let decision = self.policy.decide(Sample {
             limit_bytes: self.limit_bytes,
             free_bytes: self.limit_bytes.checked_sub(*used_bytes).expect("no kill"),
+            process_bytes: *used_bytes,
             connections: count,
             spooled_bytes: 0,
             is_reconfigured: std::mem::take(&mut self.is_reconfigured),
@@ -127,6 +128,7 @@ fn one_body_on_a_tmpfs_counts_as_traffic() {
         let decision = policy.decide(Sample {
             limit_bytes: 110 * MIB,
             free_bytes: (100 - mebibytes) * MIB,
+            process_bytes: 10 * MIB,
             connections: 1,
             spooled_bytes: mebibytes * MIB,
             is_reconfigured: false,
