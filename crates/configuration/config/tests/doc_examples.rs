@@ -20,6 +20,10 @@ fn examples_are_read_without_a_finding() {
         if path.extension().is_none_or(|it| it != "md") || path.ends_with("reference.md") {
             continue;
         }
+        // The tests of the chart render its values.
+        if path.ends_with("helm.md") || path.ends_with("helm-values.md") {
+            continue;
+        }
         let page = fs::read_to_string(&path).expect("a page is text");
         for example in page.split("```yaml\n").skip(1) {
             let (example, _) = example.split_once("```").expect("an example ends");
