@@ -160,7 +160,8 @@ Usage:
   ferrovia upgrade [--json] [--force] [--pid=<number> | --configFile=<path> | flags]
 
 Flags:
-  --force          Switch even if the new process cannot serve everything that the old one serves
+  --force          Switch even if the new process cannot serve everything that the old one serves,
+                   or may not fit into memory
   --pid=<number>   The process to upgrade, instead of finding it through its dataDir
 
 Exit status:

@@ -40,7 +40,9 @@ pub use self::body_prefix::{
     read_body_prefix_timeout,
 };
 pub use self::disk_queue::DiskQueue;
-pub use self::memory_pool::{MemoryPool, PoolReservation, PooledBuffer};
+pub use self::memory_pool::{
+    MemoryPool, PoolReservation, PooledBuffer, free_memory, publish_free_memory,
+};
 pub use self::page::PageSpool;
 pub use self::read_ahead::read_ahead;
 use self::temp_file::{DiskQuota, SpoolFile, append};

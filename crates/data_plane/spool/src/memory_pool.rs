@@ -30,6 +30,16 @@ pub struct PooledBuffer {
     reservation: PoolReservation,
 }
 
+/// Returns the room under the memory limit, for work that needs much of it at once.
+pub fn free_memory() -> usize {
+    FREE_MEMORY_BYTES.load(Ordering::Relaxed)
+}
+
+pub fn publish_free_memory(bytes: u64) {
+    FREE_MEMORY_BYTES.store(bytes.try_into().unwrap_or(usize::MAX), Ordering::Relaxed);
+}
+
+static FREE_MEMORY_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
 /// The total of all pools.
 pub(super) static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
 

@@ -42,6 +42,13 @@ impl MemoryBudget {
         self.release(more);
     }
 
+    /// Lowers the limit, but takes back nothing that is already unlocked.
+    pub(crate) fn lower_limit(&mut self, limit: usize) {
+        let excess = self.limit.saturating_sub(limit).min(self.unlockable_bytes);
+        self.unlockable_bytes -= excess;
+        self.limit -= excess;
+    }
+
     pub(crate) fn remaining(&self) -> usize {
         self.remaining.get()
     }
@@ -127,6 +134,16 @@ const CAPACITY_MIN: usize = 16;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lowered_limit_caps_what_input_unlocks() {
+        for (limit, expected) in [(0, BASE_BYTES), (20 << 20, 20 << 20), (usize::MAX, 96 << 20)] {
+            let mut budget = MemoryBudget::new(96 << 20);
+            budget.lower_limit(limit);
+            budget.add_input(12 << 20);
+            assert_eq!([budget.remaining(), budget.without_charges().remaining()], [expected; 2]);
+        }
+    }
 
     #[test]
     fn lists_stop_growing_at_the_limit() {

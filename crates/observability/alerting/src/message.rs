@@ -142,6 +142,9 @@ impl AlertChange {
             AlertKind::Site => ("Site", "is down", "has recovered"),
             AlertKind::Certificate => ("Certificate", "needs attention", "is no longer at risk"),
             AlertKind::Configuration => ("Configuration", "was rejected", "is no longer rejected"),
+            AlertKind::System if self.subject == "overload" => {
+                ("Proxy", "is affecting clients", "has ended")
+            }
             AlertKind::System => ("Dependency", "is failing", "has recovered"),
         };
         let noun = self.object().map_or(noun, |(noun, _)| noun);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ::exchange::{Exchange, MiddlewareFlow, Request, ResponseWithBackgroundRequest, StageState};
 use routing::{Route, Service};
+use util::memory_pressure::MemoryPressure;
 
 use crate::entry_point_settings::EntryPointSettings;
 use crate::http::chain::{ChainStage, RouteHop};
@@ -153,9 +154,15 @@ async fn run(
 /// A permit for one in-flight background request.
 struct BackgroundPermit(Rc<Cell<usize>>);
 
+const IN_FLIGHT_IN_SHORTAGE_MAX: usize = 4;
+
 impl BackgroundPermit {
     fn try_acquire(in_flight: &Rc<Cell<usize>>) -> Option<Self> {
-        if in_flight.get() >= IN_FLIGHT_MAX {
+        // They count toward no service, so they must stop before any client is refused.
+        let is_short =
+            MemoryPressure::CloseIdle.is_reached() || crate::net::were_descriptors_short();
+        let in_flight_max = if is_short { IN_FLIGHT_IN_SHORTAGE_MAX } else { IN_FLIGHT_MAX };
+        if in_flight.get() >= in_flight_max {
             return None;
         }
         in_flight.set(in_flight.get() + 1);

@@ -88,12 +88,14 @@ impl Monitor {
         let census = Census::take();
         let connections = workers.connection_count();
         let kernel_bytes_max = (connections + census.in_flight) as u64 * SOCKET_KERNEL_BYTES
-            + census.transfers as u64 * PIPE_KERNEL_BYTES;
+            + census.transfers as u64 * PIPE_KERNEL_BYTES
+            + PROCESS_KERNEL_BYTES;
         let reading = self.meter.as_ref().and_then(|meter| meter.read(kernel_bytes_max));
         let limit_bytes = reading.map_or(self.configured_limit, |reading| reading.limit_bytes);
         memory_pressure::publish_limit(limit_bytes);
         let reading = reading?;
         let free_bytes = reading.free_bytes;
+        spool::publish_free_memory(free_bytes);
         let sample = Sample {
             limit_bytes,
             free_bytes,
@@ -109,7 +111,7 @@ impl Monitor {
             limit_bytes,
             used_bytes: limit_bytes - free_bytes,
             resting_bytes: decision.resting_bytes.min(reading.process_bytes),
-            spare_bytes: decision.bytes_until_abort,
+            spare_bytes: decision.bytes_until_abort.min(free_bytes.saturating_sub(limit_bytes / 8)),
             pressure: decision.pressure,
         })));
         self.apply(&decision, workers);
@@ -187,3 +189,5 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The most that the kernel holds for a socket without its buffers, and for a transfer's pipe.
 const SOCKET_KERNEL_BYTES: u64 = 8 << 10;
 const PIPE_KERNEL_BYTES: u64 = 1 << 20;
+/// Page tables and stacks, also of earlier processes that still drain.
+const PROCESS_KERNEL_BYTES: u64 = 4 << 20;

@@ -17,7 +17,7 @@ pub struct MemoryStatus {
     pub used_bytes: u64,
     /// What this process uses apart from traffic: its configuration and caches.
     pub resting_bytes: u64,
-    /// What another process can take without causing aborts.
+    /// What another process can take and still leave a margin.
     pub spare_bytes: u64,
     pub pressure: MemoryPressure,
 }

@@ -56,7 +56,10 @@ impl SharedCache {
                 .map_err(|_| format!("httpCache: {option}: {number} must not be negative"))
         };
         let bytes_max = match store.as_ref().and_then(|store| store.memory.as_ref()) {
-            Some(memory) => parse_cache_size(&memory.limit)?,
+            // A larger cache could never fill, but would admit a response that does not fit.
+            Some(memory) => {
+                parse_cache_size(&memory.limit)?.min(3 * pool_bytes(4, usize::MAX) as u64)
+            }
             None => pool_bytes(16, 100 << 20) as u64,
         };
         Ok(Self {

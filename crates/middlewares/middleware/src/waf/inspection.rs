@@ -196,6 +196,8 @@ impl Inspection {
             if is_large { lane.large_body_permits.acquire_many(permits).await.ok() } else { None };
         let job = slot.run(move || {
             let _turn = turn;
+            // A running inspection cannot be aborted. The body and growing buffers are extra.
+            self.transaction.limit_memory(spool::free_memory() / 3);
             let intervention = phase(&mut self);
             self.into_outcome(intervention)
         });
@@ -217,6 +219,9 @@ fn load_body(body: &SpooledBody, length: usize, transaction: &Transaction) -> io
         return Ok(start);
     }
     drop(start);
+    if length > spool::free_memory() / 4 {
+        return Err(io::ErrorKind::OutOfMemory.into());
+    }
     body.read_blocking(length)
 }
 

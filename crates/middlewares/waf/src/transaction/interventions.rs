@@ -20,6 +20,11 @@ impl Transaction {
         });
     }
 
+    /// Lowers the memory limit for further input. Exceeding it has the usual effect.
+    pub fn limit_memory(&mut self, bytes: usize) {
+        self.arena.budget.lower_limit(bytes);
+    }
+
     /// Ends a transaction whose next phase cannot run. It fails closed if a rule may block.
     pub fn on_not_inspected(&mut self) -> Option<Intervention> {
         if self.may_block() && !self.is_blocking {
