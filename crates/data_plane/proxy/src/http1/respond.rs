@@ -273,17 +273,11 @@ async fn stream_body(
                             }
                         }
                     }
-                    if client.poll_disconnected(context).is_ready() {
-                        return Poll::Ready(Err(BodyError::Cut));
-                    }
-                    if client.timer.poll_expired(context) {
-                        return Poll::Ready(Err(BodyError::TimedOut));
-                    }
                     // Thousands of event streams may wait like this.
                     if remaining_length.is_none() {
                         client.socket.borrow_mut().release_buffers();
                     }
-                    return Poll::Pending;
+                    return poll_abort(client, context).map(Err);
                 }
             }
         }
@@ -297,6 +291,18 @@ async fn stream_body(
         polled
     })
     .await
+}
+
+/// Resolves when the client is gone, or the deadline has expired.
+fn poll_abort(client: &ClientConnection, context: &mut Context<'_>) -> Poll<BodyError> {
+    if client.poll_disconnected(context).is_ready() {
+        return Poll::Ready(BodyError::Cut);
+    }
+    if client.timer.poll_expired(context) {
+        Poll::Ready(BodyError::TimedOut)
+    } else {
+        Poll::Pending
+    }
 }
 
 /// Queues one frame. Returns `true` if it was the last.

@@ -5,13 +5,12 @@
 //! Its streams have credit that cannot be revoked. At full speed, their data would fill the memory
 //! before the aborted ones have had their turn to end.
 
+use std::cell::Cell;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Duration, Instant, Sleep, sleep_until};
 use util::memory_pressure::MemoryPressure;
-
-use crate::coarse_clock::TICK;
 
 #[derive(Default)]
 pub(crate) struct ReadThrottle {
@@ -24,14 +23,29 @@ impl ReadThrottle {
     /// Resolves when the connection, which has read `total_bytes` so far, may read again.
     #[inline]
     pub(crate) fn poll_ready(&mut self, total_bytes: usize, context: &mut Context<'_>) -> Poll<()> {
-        if MemoryPressure::AbortRequests.is_reached()
-            && total_bytes - self.bytes_at_pause > BYTES_PER_TICK
-        {
-            ready!(self.pause.get_or_insert_with(|| Box::pin(sleep(TICK))).as_mut().poll(context));
+        let read_bytes = total_bytes - self.bytes_at_pause;
+        if MemoryPressure::AbortRequests.is_reached() && read_bytes > TURN_BYTES {
+            ready!(self.pause.get_or_insert_with(|| await_turn(read_bytes)).as_mut().poll(context));
             *self = Self { bytes_at_pause: total_bytes, pause: None };
         }
         Poll::Ready(())
     }
 }
 
-const BYTES_PER_TICK: usize = 32 << 10;
+/// All connections of a worker share one rate.
+#[cold]
+fn await_turn(read_bytes: usize) -> Pin<Box<Sleep>> {
+    let now = Instant::now();
+    let start = LAST_TURN_AT.get().map_or(now, |last| last.max(now));
+    // The first pause also sees all that was read before the shortage.
+    let turn_at = start + TURN_TIME * (read_bytes / TURN_BYTES).min(8) as u32;
+    LAST_TURN_AT.set(Some(turn_at));
+    Box::pin(sleep_until(turn_at))
+}
+
+thread_local! {
+    static LAST_TURN_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+const TURN_BYTES: usize = 4 << 10;
+const TURN_TIME: Duration = Duration::from_millis(2);
