@@ -70,10 +70,7 @@ impl Editor {
         };
         let touched = author.hosts.map(|_| host_scope::check_changed_keys(excerpts)).transpose()?;
         cost_limits::check_regexes(excerpts)?;
-        let updates = [
-            self.validator.decode_with_files(&BTreeMap::new()),
-            self.validator.decode_with_files(&texts),
-        ];
+        let updates = self.validator.decode_with_files(&texts);
         let [mut old, mut new] = updates.each_ref().map(ObjectGraph::new);
         let mut authored = BTreeSet::new();
         if let Some(touched) = &touched {

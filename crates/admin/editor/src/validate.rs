@@ -14,9 +14,13 @@ pub use super::api_request::CallerRoute;
 
 /// Evaluates file contents before they are written.
 pub trait ConfigValidator: Send + Sync {
-    /// Decodes what all providers would deliver if the files had these contents, keyed by canonical
-    /// path. Opens no file that an object references.
-    fn decode_with_files(&self, texts: &BTreeMap<PathBuf, Arc<str>>) -> Vec<MergedProviderConfig>;
+    /// Decodes what all providers deliver now, and what they would if the files had these contents,
+    /// keyed by canonical path. Both have the same state of the other providers. Opens no file that
+    /// an object references.
+    fn decode_with_files(
+        &self,
+        texts: &BTreeMap<PathBuf, Arc<str>>,
+    ) -> [Vec<MergedProviderConfig>; 2];
 
     /// Returns the built-in middleware that implements a plugin section, if any. Opens no file.
     fn builtin_for_plugin(&self, middleware: &Middleware) -> Option<Arc<Middleware>>;

@@ -36,13 +36,18 @@ impl ActiveConfigValidator {
 }
 
 impl ConfigValidator for ActiveConfigValidator {
-    fn decode_with_files(&self, texts: &BTreeMap<PathBuf, Arc<str>>) -> Vec<MergedProviderConfig> {
+    fn decode_with_files(
+        &self,
+        texts: &BTreeMap<PathBuf, Arc<str>>,
+    ) -> [Vec<MergedProviderConfig>; 2] {
         let state = Arc::clone(&self.state.borrow());
         let others = state.updates.iter().filter(|update| *update.provider != *"file");
         let active = state.updates.iter().find(|update| *update.provider == *"file");
         let decoded = active.map(|it| it.locations.sources.as_slice()).unwrap_or_default();
-        let files = self.file_provider().map(|it| it.load_with_overrides(texts, decoded));
-        others.map(|update| MergedProviderConfig::clone(update)).chain(files).collect()
+        [&BTreeMap::new(), texts].map(|texts| {
+            let files = self.file_provider().map(|it| it.load_with_overrides(texts, decoded));
+            others.clone().map(|update| MergedProviderConfig::clone(update)).chain(files).collect()
+        })
     }
 
     fn builtin_for_plugin(&self, middleware: &Middleware) -> Option<Arc<Middleware>> {
