@@ -3,14 +3,15 @@
 //! Slows the reads of a multiplexed upstream connection while memory is nearly gone.
 //!
 //! Its streams have credit that cannot be revoked. At full speed, their data would fill the memory
-//! before the aborted ones have had their turn to end.
+//! before the streams have had their turn to pass it on.
 
 use std::cell::Cell;
 use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use tokio::time::{Duration, Instant, Sleep, sleep_until};
-use util::memory_pressure::MemoryPressure;
 
 #[derive(Default)]
 pub(crate) struct ReadThrottle {
@@ -20,11 +21,15 @@ pub(crate) struct ReadThrottle {
 }
 
 impl ReadThrottle {
+    pub(crate) fn set_active(is_active: bool) {
+        IS_ACTIVE.store(is_active, Relaxed);
+    }
+
     /// Resolves when the connection, which has read `total_bytes` so far, may read again.
     #[inline]
     pub(crate) fn poll_ready(&mut self, total_bytes: usize, context: &mut Context<'_>) -> Poll<()> {
         let read_bytes = total_bytes - self.bytes_at_pause;
-        if MemoryPressure::AbortRequests.is_reached() && read_bytes > TURN_BYTES {
+        if IS_ACTIVE.load(Relaxed) && read_bytes > TURN_BYTES {
             ready!(self.pause.get_or_insert_with(|| await_turn(read_bytes)).as_mut().poll(context));
             *self = Self { bytes_at_pause: total_bytes, pause: None };
         }
@@ -42,6 +47,8 @@ fn await_turn(read_bytes: usize) -> Pin<Box<Sleep>> {
     LAST_TURN_AT.set(Some(turn_at));
     Box::pin(sleep_until(turn_at))
 }
+
+static IS_ACTIVE: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static LAST_TURN_AT: Cell<Option<Instant>> = const { Cell::new(None) };

@@ -15,6 +15,7 @@ use super::census::{Census, memory_weight};
 use super::policy::{Decision, MemoryPolicy, Sample};
 use super::state::MemoryStatus;
 use crate::coarse_clock::TICK;
+use crate::net::ReadThrottle;
 use crate::worker_pool::{WorkerCommand, WorkerPool};
 
 /// Applies `core.memoryLimit`. The first call measures, and starts the thread.
@@ -135,6 +136,7 @@ impl Monitor {
             // Workers shrink the caches in their ticks.
             workers.broadcast(|_| WorkerCommand::Tick);
         }
+        ReadThrottle::set_active(decision.connection_ceiling.is_some());
         state.weight_ceiling.store(decision.weight_ceiling.unwrap_or(usize::MAX), Relaxed);
         state.connection_ceiling.store(decision.connection_ceiling.unwrap_or(usize::MAX), Relaxed);
         if decision.pressure >= MemoryPressure::CloseIdle && is_due(&mut self.evicted_at, TICK) {
