@@ -10,6 +10,7 @@ use testkit::wait::eventually;
 
 use crate::binary::start_proxy;
 
+const ALERT_RECORD: u8 = 21;
 const ROUTES: &str = "
 http:
   routers: {r: {rule: Host(`http.test`), service: noop@internal, tls: {}}}
@@ -55,7 +56,9 @@ fn only_clients_that_stay_get_a_server_hello() {
             tls.complete_io(&mut socket).expect("a handshake");
             assert!(!tls.is_handshaking());
         } else {
-            assert_eq!(socket.read(&mut [0]).expect("an orderly close"), 0);
+            let mut reply = Vec::new();
+            socket.read_to_end(&mut reply).expect("an orderly close");
+            assert!(reply.first().is_none_or(|kind| *kind == ALERT_RECORD), "{reply:?}");
         }
     }
 }

@@ -187,7 +187,10 @@ http:
 
     assert_eq!(fixture.proxy.get("sso.localhost", "/").0, "500");
     eventually("the alert appears", || fixture.code("sso.localhost") == "requests-failing");
-    fixture.proxy.replace_file("more.yml", &routes.replace("[sso]", "[]"));
+    // Any new snapshot ends this alert, so a renamed router shows that the fix is active.
+    let fixed = routes.replace("[sso]", "[]").replace("picky: {rule", "renamed: {rule");
+    fixture.proxy.replace_file("more.yml", &fixed);
+    fixture.proxy.wait_for_config(&["renamed@file"], &[]);
     eventually("the alert ends", || fixture.code("sso.localhost") == "requests-unchecked");
     assert_eq!(fixture.proxy.get("sso.localhost", "/").0, "200");
     eventually("a success counts", || fixture.code("sso.localhost") == "upstream-verified");

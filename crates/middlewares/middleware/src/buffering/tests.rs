@@ -39,7 +39,8 @@ fn requests_are_whole_and_no_larger_than_their_limit() {
     check_request("POST", ScriptedBody::build(None, vec![Data("123"), Data("456")]), too_large);
     check_request("POST", ScriptedBody::build(Some(6), vec![]), too_large);
     check_request("POST", ScriptedBody::build(None, vec![]), Ok((Some(0), "")));
-    check_request("GET", ScriptedBody::build(None, vec![]), Ok((None, "")));
+    check_request("GET", ScriptedBody::build(None, vec![]), Ok((Some(0), "")));
+    check_request("GET", Body::Empty, Ok((None, "")));
     let malformed = ScriptedBody::build(None, vec![Data("1"), Broken(BodyError::Malformed)]);
     check_request("POST", malformed, Err("400\nBad Request"));
     let late = ScriptedBody::build(None, vec![Broken(BodyError::TimedOut)]);
