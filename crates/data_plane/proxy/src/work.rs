@@ -22,7 +22,7 @@ pub(crate) struct Work {
     /// Set once the response has started.
     pub(crate) status: Option<StatusCode>,
     pub(crate) is_aborted: bool,
-    pub(crate) is_transfer: bool,
+    is_transfer: bool,
     /// `None` for TCP, and for routers whose requests are not recorded.
     description: Option<Description>,
 }
@@ -125,7 +125,7 @@ fn truncate(text: &str) -> &[u8] {
     &text.as_bytes()[..text.len().min(TEXT_BYTES_MAX)]
 }
 
-const TRANSFER_BYTES_MIN: u64 = 128 << 10;
+pub(crate) const TRANSFER_BYTES_MIN: u64 = 128 << 10;
 /// More than the request log shows, so that its redaction sees where the text was cut.
 const TEXT_BYTES_MAX: usize = 264;
 const METHOD_LENGTH_MAX: usize = 20;

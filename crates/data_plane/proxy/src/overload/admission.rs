@@ -20,7 +20,7 @@ use util::memory_pressure::MemoryPressure;
 use super::census::{Census, memory_weight};
 use crate::coarse_clock::DeadlineTimer;
 use crate::net::{self, DescriptorUse};
-use crate::work::{Work, record_shed};
+use crate::work::{TRANSFER_BYTES_MIN, Work, record_shed};
 use crate::worker::Worker;
 
 /// Admits a request if nothing is short. Otherwise [`admit_request`] must decide.
@@ -87,7 +87,7 @@ pub(crate) fn record_response(
         }
         work.status = Some(exchange.response.status);
         work.record_body(&exchange.response.body, &exchange.response.headers);
-        if work.is_transfer && MemoryPressure::RefuseRequests.is_reached() {
+        if MemoryPressure::RefuseRequests.is_reached() {
             refuse_excess_download(worker, &work.load, exchange);
         }
     }
@@ -98,7 +98,9 @@ pub(crate) fn record_response(
 #[cold]
 fn refuse_excess_download(worker: &Worker, load: &ServiceLoad, exchange: &mut Exchange) {
     let ceiling = worker.workers.overload.weight_ceiling.load(Relaxed);
+    // A response of unknown length is usually short, and its end frees memory.
     if exchange.request.method.is_safe()
+        && exchange.response.body.length() > Some(TRANSFER_BYTES_MIN)
         && memory_weight(load) > ceiling.saturating_add(ceiling / 8)
     {
         record_shed(load, ShedCause::RefusedForMemory);
