@@ -8,6 +8,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::mem::MaybeUninit;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
@@ -59,7 +60,8 @@ impl HandshakeQueue {
     /// dropped for lack of memory.
     pub(crate) async fn wait_for_turn(&self, socket: &mut BufferedSocket) -> bool {
         if !self.is_congested() {
-            return poll_fn(|context| Poll::Ready(poll_closed(socket, context).is_pending())).await;
+            let is_open = poll_fn(|context| Poll::Ready(poll_closed(socket, context).is_pending()));
+            return is_open.await && !is_at_end(socket);
         }
         socket.read_buffer = BytesMut::from(&socket.read_buffer[..]);
         if MemoryPressure::CloseIdle.is_reached() {
@@ -74,7 +76,11 @@ impl HandshakeQueue {
                 return Poll::Ready(false);
             }
             // Even the first in line yields, so that the others can line up.
-            if is_new { Poll::Pending } else { ticket.poll_turn() }
+            if is_new {
+                Poll::Pending
+            } else {
+                ticket.poll_turn().map(|has_turn| has_turn && !is_at_end(socket))
+            }
         })
         .await
     }
@@ -142,6 +148,12 @@ impl Drop for Ticket<'_> {
             line.call_next();
         }
     }
+}
+
+/// Asks the kernel, because the runtime may not have polled a new socket for its events yet.
+fn is_at_end(socket: &BufferedSocket) -> bool {
+    let peeked = socket2::SockRef::from(socket.stream.tcp()).peek(&mut [MaybeUninit::uninit()]);
+    matches!(peeked, Ok(0))
 }
 
 /// Resolves when the client has closed its side. It buffers what precedes that, such as an alert.

@@ -10,7 +10,6 @@ use testkit::wait::eventually;
 
 use crate::binary::start_proxy;
 
-const ALERT_RECORD: u8 = 21;
 const ROUTES: &str = "
 http:
   routers: {r: {rule: Host(`http.test`), service: noop@internal, tls: {}}}
@@ -56,9 +55,7 @@ fn only_clients_that_stay_get_a_server_hello() {
             tls.complete_io(&mut socket).expect("a handshake");
             assert!(!tls.is_handshaking());
         } else {
-            let mut reply = Vec::new();
-            socket.read_to_end(&mut reply).expect("an orderly close");
-            assert!(reply.first().is_none_or(|kind| *kind == ALERT_RECORD), "{reply:?}");
+            assert_eq!(socket.read(&mut [0]).expect("an orderly close"), 0);
         }
     }
 }

@@ -146,10 +146,15 @@ impl MemoryPolicy {
 
     fn plan_abort(&mut self, sample: Sample, abort_mark: u64) -> Option<usize> {
         let Sample { free_bytes, connections, census, now, .. } = sample;
+        if free_bytes > abort_mark + abort_mark / 2 {
+            self.last_abort = None;
+        }
         let deficit = abort_mark.checked_sub(free_bytes).filter(|deficit| *deficit > 0)?;
         // The allocator reuses freed memory that it cannot return, so only growth is urgent.
         let last = self.last_abort.filter(|last| now < last.now + 2 * ABORT_INTERVAL);
-        let has_grown = last.is_none_or(|last| free_bytes + abort_mark / 8 <= last.free_bytes);
+        let has_grown = last.is_none_or(|last| {
+            free_bytes + abort_mark / 8 <= last.free_bytes.max(abort_mark * 3 / 8)
+        });
         let is_due = has_grown || last.is_some_and(|last| now >= last.now + ABORT_INTERVAL);
         // Closing idle connections comes first, while there is time.
         let are_most_idle = census.in_flight < connections / 8 && deficit < abort_mark / 2;
@@ -158,7 +163,7 @@ impl MemoryPolicy {
         }
         self.last_abort = Some(sample);
         let depth = deficit as f64 / abort_mark as f64;
-        let urgency = if has_grown || depth > 0.75 { depth * depth } else { 0.0 };
+        let urgency = if has_grown { depth * depth } else { 0.0 };
         let kept_share = (1.0 - ABORT_SHARE_MIN) * (1.0 - urgency);
         Some((census.largest_weight as f64 * kept_share) as usize)
     }
