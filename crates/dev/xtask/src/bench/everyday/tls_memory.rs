@@ -82,7 +82,7 @@ fn bytes_per_connection(
     installed: &InstalledProxy,
     case: &MemoryCase,
 ) -> Result<f64> {
-    let serving = bench.start_proxy(installed, case.site)?;
+    let serving = bench.start_unchecked(installed, case.site)?;
     let mut config = ClientConfig::clone(&bench.tls);
     config.alpn_protocols = vec![case.alpn.into()];
     let config = Arc::new(config);
