@@ -42,6 +42,18 @@ impl ServerPath {
         Self { round_trip: tcp_round_trip.max(handshake_time), is_long, proof_bytes }
     }
 
+    /// Returns how far a window may grow after its reader has taken this much without a stall.
+    ///
+    /// A short path needs little, so its growth is gradual: kernels can absorb several MiB for a
+    /// client that has stopped reading.
+    fn growth_max(self, read_bytes: usize) -> usize {
+        match read_bytes.checked_sub(self.proof_bytes) {
+            None => 0,
+            Some(_) if self.is_long => usize::MAX,
+            Some(beyond_proof) => beyond_proof / SHORT_PATH_GROWTH_DIVISOR,
+        }
+    }
+
     /// Reserves [`HEAD_START_BYTES`] for a new stream on a long path.
     pub(super) fn reserve_head_start(self) -> Option<PoolReservation> {
         self.is_long.then(|| HEAD_START_POOL.try_reserve(HEAD_START_BYTES as usize))?
@@ -62,8 +74,8 @@ impl StreamWindow {
         }
         self.read_since_stall = self.read_since_stall.saturating_add(bytes);
         let needed = self.estimator.record(bytes, now, path.round_trip);
-        let is_trusted = self.read_since_stall >= path.proof_bytes;
-        let wanted = if is_trusted { needed.saturating_sub(INITIAL_WINDOW) } else { 0 };
+        let allowed = u32::try_from(path.growth_max(self.read_since_stall)).unwrap_or(u32::MAX);
+        let wanted = needed.saturating_sub(INITIAL_WINDOW).min(allowed);
         // A window shrinks by withholding credit. Half is returned, so that the server never stalls.
         let previous = self.growth.bytes();
         let growth = self.growth.resize(wanted, previous.saturating_sub(bytes as u32 / 2));
@@ -81,6 +93,7 @@ const LONG_ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
 const LONG_HANDSHAKE_MIN: Duration = Duration::from_millis(20);
 /// More than twice what the kernels buffer for a client that never reads.
 const FAST_READER_BYTES_MIN: usize = 1 << 20;
+const SHORT_PATH_GROWTH_DIVISOR: usize = 16;
 const STALL_TIME_MIN: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
@@ -112,8 +125,13 @@ mod tests {
     }
 
     #[test]
+    fn a_short_burst_on_a_short_path_adds_little_credit() {
+        assert!(credit_after(1, &[(16, 1, u32::MAX)]) < 2 * INITIAL_WINDOW);
+    }
+
+    #[test]
     fn a_fast_reader_gets_a_large_window() {
-        assert!(credit_after(1, &[(12, 1, u32::MAX)]) > 1 << 20);
+        assert!(credit_after(1, &[(80, 1, u32::MAX)]) > 1 << 20);
         assert!(credit_after(100, &[(4, 100, u32::MAX)]) > 12 << 20);
     }
 
