@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::config_churn::ConfigChurn;
 use super::cpu_pinning::busy_time;
-use super::everyday::rows::ClientProtocol;
+use super::everyday::rows::{ClientProtocol, Payload};
 use super::everyday::{floor, websocket};
 use super::h2load::{self, H2loadMode};
 use super::load_stats::LoadStats;
@@ -139,8 +139,11 @@ impl Contender {
         // The everyday rows measure Ferrovia's defaults, so a pool that is too small must show.
         let is_default =
             self.routers == RoutingTable::Everyday && self.proxy_kind == ProxyKind::Ferrovia;
+        // Traefik reuses few connections to an authentication server, and has no setting for that.
+        let is_unavoidable = self.proxy_kind == ProxyKind::Traefik
+            && matches!(row, Workload::Everyday(row) if row.payload == Payload::ForwardAuth);
         ensure!(
-            keeps_alive || is_default,
+            keeps_alive || is_default || is_unavoidable,
             "{opened} upstream connections for {} requests",
             load.requests
         );

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::everyday::rows::{ClientProtocol, EverydayRow, Payload};
+use super::everyday::rows::{ClientProtocol, EverydayRow};
 use super::load_stats::LoadStats;
 use super::{Bench, cpu_pinning};
 use crate::compared_proxies::{BenchRequest, RunningProxy};
@@ -119,7 +119,7 @@ fn build_command(
     }
     if let H2loadMode::Everyday(row) = mode {
         command.args(row.headers().iter().map(|header| format!("--header={header}")));
-        if let Payload::Upload(bytes) = row.payload {
+        if let Some(bytes) = row.request_body_bytes() {
             let body = create_work_dir(bench)?.join("upload");
             fs::write(&body, vec![b'u'; bytes]).context("upload")?;
             command.arg(format!("--data={}", body.display()));

@@ -44,22 +44,28 @@ impl Bench {
         Ok(proxy)
     }
 
-    /// Checks the response headers of an everyday row. The upload sink and the WebSocket client
-    /// check their rows themselves.
+    /// Checks the responses of an everyday row. The upstreams check the length of each request
+    /// body, and the WebSocket client checks each echo.
     pub(super) fn check_workload(&self, proxy: &RunningProxy, row: Workload) -> Result<()> {
         let Workload::Everyday(row) = row else { return Ok(()) };
-        if row.protocol == ClientProtocol::WebSocket || matches!(row.payload, Payload::Upload(_)) {
+        if row.protocol == ClientProtocol::WebSocket || row.request_body_bytes().is_some() {
             return Ok(());
         }
-        let request = BenchRequest { host: HOST.to_owned(), path: row.path.to_owned() };
-        let lines = match row.payload {
-            Payload::Compressed(accepted) => format!("Accept-Encoding: {accepted}\r\n"),
-            _ => String::new(),
-        };
-        let head = request.send(&mut self.connect_tls(proxy.tls_address)?, &lines)?.head;
+        if matches!(row.payload, Payload::Token | Payload::ForwardAuth) {
+            let status = self.connect_tls(proxy.tls_address)?.get(HOST, row.path)?.status;
+            ensure!(status == 401, "a request without credentials got status {status}");
+        }
+        let mut connection = self.connect_tls(proxy.tls_address)?;
+        let headers = row.headers().join("\r\n");
+        let request = format!("GET {} HTTP/1.1\r\nHost: {HOST}\r\n{headers}\r\n\r\n", row.path);
+        connection.send(request.as_bytes());
+        let response = connection.read_response()?;
+        ensure!(response.status == 200, "the response's status is {}", response.status);
+        let head = response.head;
         ensure!(head.header("Strict-Transport-Security").is_some(), "the response has no HSTS");
         let encoding = head.header("Content-Encoding");
-        ensure!(encoding.is_none() == lines.is_empty(), "the response's encoding is {encoding:?}");
+        let is_compressed = matches!(row.payload, Payload::Compressed(_));
+        ensure!(encoding.is_some() == is_compressed, "the response's encoding is {encoding:?}");
         if let Payload::Download(bytes) = row.payload {
             let length = head.header("Content-Length").unwrap_or_default();
             ensure!(length.parse() == Ok(bytes), "the response's length is {length:?}");

@@ -15,7 +15,7 @@ use testkit::ports::ReservedPort;
 use testkit::proxy_process::ProxyProcess;
 use testkit::upstream::{BodyFraming, MockReply, MockUpstream, RequestLog, UpstreamSpec};
 
-use super::everyday::content;
+use super::everyday::content::{self, POST_BYTES};
 use crate::compared_proxies::{BODY_PATH, HOST};
 use crate::external_programs::Executable;
 
@@ -95,6 +95,7 @@ fn nginx_conf(
 ) -> String {
     let (certificate, key) = (issued.certificate_path.display(), issued.key_path.display());
     let dir = dir.display();
+    let token = content::token();
     format!(
         r#"daemon off;
 master_process off;
@@ -132,6 +133,19 @@ http {{
     location /sized/ {{ alias "{dir}/"; }}
     location /tls/ {{ alias "{dir}/"; }}
     location /compressed/ {{ alias "{dir}/"; }}
+    location /private/ {{ alias "{dir}/"; }}
+    location = /session {{
+      if ($cookie_sid = "") {{ return 401; }}
+      return 204;
+    }}
+    location /token/ {{
+      if ($http_authorization != "Bearer {token}") {{ return 401; }}
+      alias "{dir}/";
+    }}
+    location = /post {{
+      if ($content_length != {POST_BYTES}) {{ return 400; }}
+      return 200 "ok";
+    }}
     location / {{ return 200 "hello from upstream\n"; }}
   }}
   server {{

@@ -1,8 +1,9 @@
 //! The site of the everyday rows, in each proxy's language.
 //!
 //! Beyond the work of the other rows, every proxy writes an access log and adds HSTS. `/tls/` has a
-//! TLS upstream, `/compressed/` is compressed, and `/upload` and `/websocket` have their own
-//! upstreams. A peer has only the routes of the rows that it runs. Ferrovia has default settings.
+//! TLS upstream, `/compressed/` is compressed, `/private/` has forward authentication, and
+//! `/upload` and `/websocket` have their own upstreams. A peer has only the routes of the rows that
+//! it runs. Ferrovia has default settings.
 
 use super::configuration::nginx_temp_paths;
 use super::{BenchFixture, EverydayPorts, HOST};
@@ -14,6 +15,7 @@ pub(super) fn traefik_config(site: &BenchFixture) -> String {
     let routers = [
         ("site", "/", "site", "hsts"),
         ("compressed", "/compressed/", "site", "hsts, compress"),
+        ("private", "/private/", "site", "hsts, session"),
         ("tls", "/tls/", "tls", "hsts"),
         ("upload", "/upload", "upload", "hsts"),
         ("websocket", "/websocket", "websocket", "hsts"),
@@ -32,6 +34,7 @@ pub(super) fn traefik_config(site: &BenchFixture) -> String {
   middlewares:
     hsts: {{headers: {{stsSeconds: {HSTS_SECONDS}}}}}
     compress: {{compress: {{encodings: [zstd, gzip]}}}}
+    session: {{forwardAuth: {{address: "http://127.0.0.1:{first}/session"}}}}
   serversTransports:
     unverified: {{insecureSkipVerify: true}}
   services:
@@ -142,6 +145,19 @@ http {{
     location / {{ proxy_pass http://site; }}
     location /tls/ {{ proxy_pass https://tls; }}
     location /upload {{ proxy_pass http://upload; }}
+    location = /post {{
+      proxy_pass http://site;
+      proxy_request_buffering on;
+    }}
+    location /private/ {{
+      proxy_pass http://site;
+      auth_request /session;
+    }}
+    location = /session {{
+      internal;
+      proxy_pass http://site;
+      proxy_pass_request_body off;
+    }}
     location /compressed/ {{
       proxy_pass http://site;
       gzip on;

@@ -1,10 +1,11 @@
-//! The files that the upstream serves in the everyday rows. They are the same in every run.
+//! The files and the token of the everyday rows. They are the same in every run.
 
 use fastrand::Rng;
 use serde_json::{Value, json};
 
 pub(super) const IMAGE_BYTES: usize = 100_000;
 pub(super) const DOWNLOAD_BYTES: usize = 10 << 20;
+pub(crate) const POST_BYTES: usize = 3_000;
 
 /// Returns the name and content of each file.
 pub(crate) fn generate_files() -> [(&'static str, Vec<u8>); 4] {
@@ -15,6 +16,12 @@ pub(crate) fn generate_files() -> [(&'static str, Vec<u8>); 4] {
         ("image.jpg", generator.random_bytes(IMAGE_BYTES)),
         ("download.bin", generator.random_bytes(DOWNLOAD_BYTES)),
     ]
+}
+
+/// Returns a bearer token that is as long as a JWT with many claims.
+pub(crate) fn token() -> String {
+    let mut random = Rng::with_seed(1);
+    (0..TOKEN_BYTES).map(|_| random.digit(16)).collect()
 }
 
 struct ContentGenerator {
@@ -70,6 +77,7 @@ impl ContentGenerator {
 }
 
 const VOCABULARY_WORDS: usize = 1500;
+const TOKEN_BYTES: usize = 3_600;
 const PAGE_BYTES: usize = 60_000;
 /// About 3 KB.
 const LISTING_ITEMS: usize = 26;

@@ -1,6 +1,6 @@
 //! The definition and goal of each everyday row.
 
-use super::content::{DOWNLOAD_BYTES, IMAGE_BYTES};
+use super::content::{self, DOWNLOAD_BYTES, IMAGE_BYTES, POST_BYTES};
 use crate::compared_proxies::ProxyKind;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub(crate) struct EverydayRow {
     pub(crate) connections: usize,
     pub(crate) payload: Payload,
     /// The most CPU time that Ferrovia should use, in percent of the best peer's.
-    pub(crate) cpu_goal_percent: Option<u8>,
+    pub(crate) cpu_goal_percent: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,12 @@ pub(crate) enum ClientProtocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Payload {
     Small,
+    /// A small response to a request with a large bearer token.
+    Token,
+    /// A small response to a request that an authentication server must allow first.
+    ForwardAuth,
+    /// A small request body.
+    Post,
     /// A response that the proxy compresses for this `Accept-Encoding`.
     Compressed(&'static str),
     /// A response of this many bytes.
@@ -36,11 +42,13 @@ impl EverydayRow {
     /// Returns `true` if the proxy runs this row. Only those that can be the best peer do.
     pub(crate) fn applies_to(&self, proxy: ProxyKind) -> bool {
         let is_compressed = matches!(self.payload, Payload::Compressed(_));
+        let is_authenticated = self.payload == Payload::ForwardAuth;
         match proxy {
             ProxyKind::Ferrovia | ProxyKind::Nginx => true,
-            // Its gzip is a weaker one, so it would not do the same work.
-            ProxyKind::Haproxy => !is_compressed,
-            ProxyKind::Traefik | ProxyKind::Caddy => is_compressed,
+            // Its gzip is a weaker one, and it has no built-in forward authentication.
+            ProxyKind::Haproxy => !is_compressed && !is_authenticated,
+            ProxyKind::Traefik => is_compressed || is_authenticated,
+            ProxyKind::Caddy => is_compressed,
             ProxyKind::Envoy => false,
         }
     }
@@ -49,40 +57,75 @@ impl EverydayRow {
     pub(crate) fn bulk_bytes(&self) -> Option<usize> {
         match self.payload {
             Payload::Download(bytes) | Payload::Upload(bytes) => Some(bytes),
-            Payload::Small | Payload::Compressed(_) => None,
+            _ => None,
+        }
+    }
+
+    /// Returns the size of the request body, if there is one.
+    pub(crate) fn request_body_bytes(&self) -> Option<usize> {
+        match self.payload {
+            Payload::Post => Some(POST_BYTES),
+            Payload::Upload(bytes) => Some(bytes),
+            _ => None,
         }
     }
 
     /// Returns the request headers, as `name: value`.
     pub(crate) fn headers(&self) -> Vec<String> {
         let mut headers = BROWSER_HEADERS.map(str::to_owned).to_vec();
-        if let Payload::Compressed(accepted) = self.payload {
-            headers.push(format!("accept-encoding: {accepted}"));
+        match self.payload {
+            Payload::Compressed(accepted) => headers.push(format!("accept-encoding: {accepted}")),
+            Payload::Token => headers.push(format!("authorization: Bearer {}", content::token())),
+            _ => {}
         }
         headers
     }
 }
 
-pub(crate) static ROWS: [EverydayRow; 11] = [
+pub(crate) static ROWS: [EverydayRow; 16] = [
     API,
     EverydayRow {
-        name: "api-tls-upstream",
-        path: "/tls/api.json",
-        cpu_goal_percent: Some(60),
+        name: "one-at-a-time",
+        protocol: ClientProtocol::Http2 { streams: 1 },
+        connections: 1,
+        cpu_goal_percent: 75,
         ..API
     },
+    EverydayRow { name: "api-h1", protocol: ClientProtocol::Http1, cpu_goal_percent: 70, ..API },
+    EverydayRow {
+        name: "token",
+        path: "/token/api.json",
+        payload: Payload::Token,
+        cpu_goal_percent: 55,
+        ..API
+    },
+    EverydayRow {
+        name: "forward-auth",
+        path: "/private/api.json",
+        payload: Payload::ForwardAuth,
+        cpu_goal_percent: 65,
+        ..API
+    },
+    EverydayRow {
+        name: "post",
+        path: "/post",
+        payload: Payload::Post,
+        cpu_goal_percent: 65,
+        ..API
+    },
+    EverydayRow { name: "api-tls-upstream", path: "/tls/api.json", cpu_goal_percent: 60, ..API },
     PAGE,
     EverydayRow {
         name: "page-browser",
         payload: Payload::Compressed("gzip, deflate, br, zstd"),
-        cpu_goal_percent: Some(25),
+        cpu_goal_percent: 25,
         ..PAGE
     },
     EverydayRow {
         name: "api-gzip",
         path: "/compressed/api.json",
         payload: Payload::Compressed("gzip"),
-        cpu_goal_percent: Some(60),
+        cpu_goal_percent: 60,
         ..API
     },
     EverydayRow {
@@ -90,7 +133,7 @@ pub(crate) static ROWS: [EverydayRow; 11] = [
         path: "/image.jpg",
         connections: 16,
         payload: Payload::Download(IMAGE_BYTES),
-        cpu_goal_percent: Some(50),
+        cpu_goal_percent: 50,
         ..API
     },
     DOWNLOAD,
@@ -101,7 +144,7 @@ pub(crate) static ROWS: [EverydayRow; 11] = [
         name: "websocket",
         path: "/websocket",
         protocol: ClientProtocol::WebSocket,
-        cpu_goal_percent: None,
+        cpu_goal_percent: 85,
         ..API
     },
 ];
@@ -112,7 +155,7 @@ pub(super) const API: EverydayRow = EverydayRow {
     protocol: ClientProtocol::Http2 { streams: 4 },
     connections: 32,
     payload: Payload::Small,
-    cpu_goal_percent: Some(55),
+    cpu_goal_percent: 55,
 };
 const PAGE: EverydayRow = EverydayRow {
     name: "page-gzip",
@@ -120,7 +163,7 @@ const PAGE: EverydayRow = EverydayRow {
     protocol: ClientProtocol::Http2 { streams: 2 },
     connections: 16,
     payload: Payload::Compressed("gzip"),
-    cpu_goal_percent: Some(45),
+    cpu_goal_percent: 45,
 };
 pub(crate) const DOWNLOAD: EverydayRow = EverydayRow {
     name: "download-h2",
@@ -128,13 +171,13 @@ pub(crate) const DOWNLOAD: EverydayRow = EverydayRow {
     protocol: ClientProtocol::Http2 { streams: 1 },
     connections: 4,
     payload: Payload::Download(DOWNLOAD_BYTES),
-    cpu_goal_percent: Some(50),
+    cpu_goal_percent: 50,
 };
 const UPLOAD: EverydayRow = EverydayRow {
     name: "upload-h2",
     path: "/upload",
     payload: Payload::Upload(1 << 20),
-    cpu_goal_percent: Some(70),
+    cpu_goal_percent: 70,
     ..DOWNLOAD
 };
 

@@ -52,8 +52,7 @@ fn format_speed_row(results: &Results, row: &'static EverydayRow) -> Option<Stri
 }
 
 fn format_verdict(row: &EverydayRow, cpu_ratio: f64, size_ratio: f64) -> String {
-    let Some(percent) = row.cpu_goal_percent else { return "–".to_owned() };
-    let goal = f64::from(percent) / 100.0;
+    let goal = f64::from(row.cpu_goal_percent) / 100.0;
     let outcome = match row.payload {
         _ if cpu_ratio > goal => "missed",
         Payload::Compressed(_) if size_ratio > SIZE_RATIO_MAX => "missed: larger response",
