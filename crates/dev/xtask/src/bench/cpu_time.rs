@@ -137,8 +137,7 @@ impl Contender {
         // The upstream closes the connection after it discards a body.
         let keeps_alive = row.has_uploads() || opened <= most;
         // The everyday rows measure Ferrovia's defaults, so a pool that is too small must show.
-        let is_default =
-            self.routers == RoutingTable::Everyday && self.proxy_kind == ProxyKind::Ferrovia;
+        let is_default = self.routers == RoutingTable::Everyday && self.proxy_kind.is_ferrovia();
         // Traefik reuses few connections to an authentication server, and has no setting for that.
         let is_unavoidable = self.proxy_kind == ProxyKind::Traefik
             && matches!(row, Workload::Everyday(row) if row.payload == Payload::ForwardAuth);

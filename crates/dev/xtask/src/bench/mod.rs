@@ -66,9 +66,13 @@ fn measure(options: Options) -> Result<()> {
     }
     let mut results = Results::default();
     // Find, build and install before pinning, so that builds can use every core.
-    let peers = find_proxies(&options, &mut results.notes);
+    let mut peers = find_proxies(&options, &mut results.notes);
     if peers.is_empty() {
         bail!("failed to find or install any of the selected proxies");
+    }
+    if let Some(path) = options.baseline_binary.as_deref() {
+        let baseline = InstalledProxy::find_or_build_ferrovia(Some(path), "dist")?;
+        peers.insert(0, InstalledProxy { proxy_kind: ProxyKind::Baseline, ..baseline });
     }
     let bench = Bench::prepare()?;
     raise_fd_limit(OPEN_FILES_LIMIT)?;

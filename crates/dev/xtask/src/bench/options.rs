@@ -10,6 +10,7 @@ use crate::compared_proxies::ProxyKind;
 
 pub(crate) const USAGE: &str = "\
 usage: cargo xtask bench [--only row,row] [--peers a,b] [--ferrovia PATH] [--seconds N] [--rounds N]
+                         [--baseline PATH]
        cargo xtask bench h3 [the same options]
        cargo xtask bench instructions [--help]
        cargo xtask bench middlewares [--help]
@@ -24,6 +25,7 @@ usage: cargo xtask bench [--only row,row] [--peers a,b] [--ferrovia PATH] [--sec
               routers10k-path, nginx-service, memory
   --peers     proxies to measure; default: ferrovia,haproxy,nginx,traefik,envoy,caddy
   --ferrovia  the binary to measure; default: built here with the profile `dist`
+  --baseline  a second Ferrovia binary, which runs in the same rounds
   --seconds   duration of one run; default 2
   --rounds    runs per row and proxy, interleaved; the median is reported; default 7
 ";
@@ -33,6 +35,7 @@ pub(super) struct Options {
     pub(super) workloads: Vec<Workload>,
     pub(super) proxies: Vec<ProxyKind>,
     pub(super) ferrovia_binary: Option<PathBuf>,
+    pub(super) baseline_binary: Option<PathBuf>,
     /// Length of one run.
     pub(super) run_seconds: u64,
     /// Runs per row and proxy.
@@ -52,6 +55,7 @@ impl Options {
             proxies: args
                 .take_list("--peers", "proxy", &ProxyKind::ALL, |peer, name| peer.name() == name)?,
             ferrovia_binary: args.take_path("--ferrovia")?,
+            baseline_binary: args.take_path("--baseline")?,
             run_seconds: args.take_number("--seconds", 2, 60)?,
             rounds: args.take_number("--rounds", 7, 100)? as usize,
         };
@@ -70,6 +74,7 @@ mod tests {
             workloads: rows.into(),
             proxies: peers.into(),
             ferrovia_binary: None,
+            baseline_binary: None,
             run_seconds,
             rounds,
         };

@@ -155,9 +155,7 @@ impl Workload {
             (Self::TlsMemory, _) => DOWNLOAD.applies_to(proxy),
             (Self::Memory, _) | (_, RoutingTable::One | RoutingTable::OneWatched) => true,
             (_, RoutingTable::Files) => proxy.serves_files(),
-            (_, RoutingTable::NginxService) => {
-                matches!(proxy, ProxyKind::Ferrovia | ProxyKind::Nginx)
-            }
+            (_, RoutingTable::NginxService) => proxy.is_ferrovia() || proxy == ProxyKind::Nginx,
             (_, RoutingTable::OneCached) => proxy.has_cache(),
             (_, RoutingTable::OneQuic) => proxy.serves_http3(),
             _ => proxy.reads_traefik_files(),

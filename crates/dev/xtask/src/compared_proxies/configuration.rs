@@ -32,9 +32,9 @@ impl ProxyKind {
         // Writes next to the configuration would wake the proxies that watch it.
         fs::create_dir_all(site.dir.join("logs")).context("log directory")?;
         Ok(match self {
-            Self::Ferrovia | Self::Traefik => {
+            Self::Ferrovia | Self::Baseline | Self::Traefik => {
                 write_file(site, "static.yml", &traefik_static(site))?;
-                let is_cached = self == Self::Ferrovia && site.routers == RoutingTable::OneCached;
+                let is_cached = self.is_ferrovia() && site.routers == RoutingTable::OneCached;
                 let routes = match site.routers {
                     RoutingTable::Everyday => everyday_site::traefik_config(site),
                     RoutingTable::Network => network_site::traefik_config(site),

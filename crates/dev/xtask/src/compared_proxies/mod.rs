@@ -18,6 +18,8 @@ pub(crate) use self::routing_tables::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProxyKind {
     Ferrovia,
+    /// A second Ferrovia binary, to compare two builds in one run.
+    Baseline,
     Haproxy,
     Nginx,
     Traefik,
@@ -26,6 +28,7 @@ pub(crate) enum ProxyKind {
 }
 
 impl ProxyKind {
+    /// The proxies that `--peers` can select.
     pub(crate) const ALL: [Self; 6] =
         [Self::Ferrovia, Self::Haproxy, Self::Nginx, Self::Traefik, Self::Envoy, Self::Caddy];
 
@@ -33,6 +36,7 @@ impl ProxyKind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Ferrovia => "ferrovia",
+            Self::Baseline => "baseline",
             Self::Haproxy => "haproxy",
             Self::Nginx => "nginx",
             Self::Traefik => "traefik",
@@ -41,24 +45,29 @@ impl ProxyKind {
         }
     }
 
+    /// Returns `true` for either build of Ferrovia.
+    pub(crate) fn is_ferrovia(self) -> bool {
+        matches!(self, Self::Ferrovia | Self::Baseline)
+    }
+
     /// Returns the arguments that print its version.
     pub(crate) fn version_args(self) -> &'static [&'static str] {
         match self {
             Self::Haproxy | Self::Nginx => &["-v"],
             Self::Envoy => &["--version"],
-            Self::Ferrovia | Self::Traefik | Self::Caddy => &["version"],
+            Self::Ferrovia | Self::Baseline | Self::Traefik | Self::Caddy => &["version"],
         }
     }
 
     /// Returns `true` if the proxy loads Traefik's configuration files, which rows with many
     /// routers require.
     pub(crate) fn reads_traefik_files(self) -> bool {
-        matches!(self, Self::Ferrovia | Self::Traefik)
+        self.is_ferrovia() || self == Self::Traefik
     }
 
     /// Returns `true` if the proxy is configured with a cache here.
     pub(crate) fn has_cache(self) -> bool {
-        matches!(self, Self::Ferrovia | Self::Nginx)
+        self.is_ferrovia() || self == Self::Nginx
     }
 
     /// Returns `true` if the proxy is configured for HTTP/3 here. Envoy would need a separate
@@ -69,6 +78,6 @@ impl ProxyKind {
 
     /// Returns `true` if the proxy can serve static files.
     pub(crate) fn serves_files(self) -> bool {
-        matches!(self, Self::Ferrovia | Self::Nginx | Self::Caddy)
+        self.is_ferrovia() || matches!(self, Self::Nginx | Self::Caddy)
     }
 }

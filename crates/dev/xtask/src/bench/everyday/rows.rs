@@ -44,7 +44,7 @@ impl EverydayRow {
         let is_compressed = matches!(self.payload, Payload::Compressed(_));
         let is_authenticated = self.payload == Payload::ForwardAuth;
         match proxy {
-            ProxyKind::Ferrovia | ProxyKind::Nginx => true,
+            ProxyKind::Ferrovia | ProxyKind::Baseline | ProxyKind::Nginx => true,
             // Its gzip is a weaker one, and it has no built-in forward authentication.
             ProxyKind::Haproxy => !is_compressed && !is_authenticated,
             ProxyKind::Traefik => is_compressed || is_authenticated,

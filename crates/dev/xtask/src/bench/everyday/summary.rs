@@ -36,12 +36,17 @@ fn format_speed_row(results: &Results, row: &'static EverydayRow) -> Option<Stri
     let peers = results
         .speed
         .iter()
-        .filter(|it| it.workload == workload && it.proxy_kind != ours.proxy_kind);
+        .filter(|speed| speed.workload == workload && !speed.proxy_kind.is_ferrovia());
     let best = peers.min_by(|a, b| a.median.cpu_micros.total_cmp(&b.median.cpu_micros))?;
     let ratio = ours.median_ratio(best, |sample| sample.cpu_micros)?;
+    let before = results
+        .find_speed(workload, ProxyKind::Baseline, RoutingTable::Everyday)
+        .and_then(|baseline| baseline.median_ratio(best, |sample| sample.cpu_micros))
+        .map(|ratio| format!(" (baseline {ratio:.2})"))
+        .unwrap_or_default();
     let (our_bytes, their_bytes) = (ours.median.response_bytes, best.median.response_bytes);
     Some(format!(
-        "| {} | {:.1} | {} | {:.1} | {ratio:.2} | {} | {our_bytes:.0} | {their_bytes:.0} | {} |\n",
+        "| {} | {:.1} | {} | {:.1} | {ratio:.2}{before} | {} | {our_bytes:.0} | {their_bytes:.0} | {} |\n",
         row.name,
         ours.median.cpu_micros,
         best.proxy_kind.name(),
@@ -87,6 +92,7 @@ mod tests {
         let row = ROWS.iter().find(|row| row.name == "page-gzip").expect("the row");
         let measured = [
             (ProxyKind::Ferrovia, micros, bytes),
+            (ProxyKind::Baseline, 80.0, 100.0),
             (ProxyKind::Nginx, 200.0, 50.0),
             (ProxyKind::Caddy, 100.0, 100.0),
         ];
@@ -102,8 +108,8 @@ mod tests {
 
     #[test]
     fn a_goal_bounds_time_and_size_against_the_fastest_peer() {
-        check(40.0, 104.0, "| caddy | 100.0 | 0.40 | 0.45 reached |");
-        check(70.0, 100.0, "| 0.70 | 0.45 missed |");
+        check(40.0, 104.0, "| caddy | 100.0 | 0.40 (baseline 0.80) | 0.45 reached |");
+        check(70.0, 100.0, "| 0.70 (baseline 0.80) | 0.45 missed |");
         check(40.0, 106.0, "| 0.45 missed: larger response |");
     }
 }
