@@ -25,7 +25,7 @@ usage: cargo xtask bench storm [--ferrovia PATH] [--peers ferrovia,haproxy,nginx
 
 Each client makes a full TLS handshake and one request, and leaves after 2 s. The command measures a
 proxy's capacity on one core, and then sends twice as many clients. Exits with an error if
-Ferrovia's goodput is below 70% of its capacity. Needs root, nginx and openssl.
+Ferrovia's goodput is below 70% of its capacity. Needs root and openssl.
 
   --rsa-bits   size of the certificate's key; default 4096
   --seconds    duration of each measurement; default 10
@@ -41,7 +41,7 @@ pub(crate) fn run(mut options: Options) -> Result<()> {
     let rsa_bits = options.take_number("--rsa-bits", 4096, 8192)?;
     let duration = Duration::from_secs(options.take_number("--seconds", 10, 600)?);
     require("openssl", "openssl")?;
-    let nginx = InstalledProxy::find_existing(ProxyKind::Nginx).context("nginx")?;
+    let nginx = InstalledProxy::find_or_install(ProxyKind::Nginx).context("nginx")?;
     let kinds = [ProxyKind::Ferrovia, ProxyKind::Haproxy, ProxyKind::Nginx, ProxyKind::Traefik];
     isolation::run(options, &kinds, |proxies| {
         // Clients close first, and would run out of ports.

@@ -48,7 +48,13 @@ impl InstalledProxy {
         };
         match (attempt, find_installed(peer), system) {
             (Ok(()), Some(found), _) => Self::new(peer, found),
-            (_, _, Some(found)) => Ok(found),
+            (attempt, _, Some(found)) => {
+                if let Err(error) = attempt {
+                    eprintln!("failed to install {}: {error:#}", peer.name());
+                }
+                eprintln!("using {} {} from PATH instead", peer.name(), found.version);
+                Ok(found)
+            }
             (Err(error), ..) => Err(error),
             (Ok(()), None, None) => bail!("the installed package has no {} binary", peer.name()),
         }
