@@ -83,12 +83,21 @@ pub(super) fn run_fixed_count(
     mode: (H2loadMode, &BenchRequest),
     (connections, requests): (usize, usize),
 ) -> Result<()> {
+    let is_http1 =
+        matches!(mode.0, H2loadMode::Everyday(row) if row.protocol == ClientProtocol::Http1);
     let output = build_command(bench, proxy, mode, FIXED_COUNT_TIMEOUT_SECONDS)?
         .args([format!("-n{requests}"), format!("-c{connections}"), "-m1".to_owned()])
+        .args(is_http1.then_some("--h1"))
         .output()
         .context("h2load")?;
     let text = String::from_utf8_lossy(&output.stdout);
-    ensure!(text.contains(&format!("{requests} 2xx")), "h2load: {}: {text}", output.status);
+    // A truncated response has a status, but does not succeed.
+    let is_complete = text.contains(&format!("{requests} succeeded"));
+    ensure!(
+        is_complete && text.contains(&format!("{requests} 2xx")),
+        "h2load: {}: {text}",
+        output.status
+    );
     Ok(())
 }
 

@@ -23,6 +23,7 @@ pub(crate) mod middlewares;
 pub(crate) mod network;
 mod options;
 pub(crate) mod outage;
+mod recorded_counts;
 pub(crate) mod reload;
 mod report;
 mod results;
