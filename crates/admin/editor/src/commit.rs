@@ -12,9 +12,10 @@ use config::{Diagnostic, Severity};
 use control::ControlPlaneState;
 use revisions::diff;
 use serde_json::Value;
+use storage::staged_file::StagedFile;
 use storage::store::{Store, WriteCondition};
 
-use crate::config_dir::{ConfigDir, FileReplacement, StagedFile, sha256_hex};
+use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
 use crate::drafts::{FileDrafts, changed_paths, precondition_error, redact_content};
 use crate::edit_response::{build_response, findings_to_json};
 use crate::error::{Durability, EditorError};

@@ -8,8 +8,7 @@ use std::time::Duration;
 use config::validate_editable_name;
 use config_edit::check_editable;
 pub(crate) use revisions::sha256_hex;
-use serde::{Deserialize, Serialize};
-use storage::file_watch;
+use storage::staged_file::StagedFile;
 
 use crate::error::EditorError;
 
@@ -34,14 +33,6 @@ pub(crate) struct FileReplacement {
     pub(crate) old_content: Vec<u8>,
     /// Empty deletes the file.
     pub(crate) new_content: String,
-}
-
-/// New contents staged in a synced temporary file next to the target.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct StagedFile {
-    /// `None` deletes the file.
-    beside: Option<PathBuf>,
-    path: PathBuf,
 }
 
 impl ConfigDir {
@@ -165,42 +156,6 @@ impl FileReplacement {
     }
 }
 
-impl StagedFile {
-    /// Renames all staged files into place. Readers in this process never see a mix of old and new
-    /// files.
-    pub(crate) fn commit_all(files: &[Self]) -> io::Result<()> {
-        {
-            let _others_wait = file_watch::lock_for_replace();
-            files.iter().try_for_each(Self::replace_target)?;
-        }
-        files.iter().try_for_each(|staged| sync_parent_dir(&staged.path))
-    }
-
-    /// Completes a replacement that was interrupted when the process exited. Some files may already
-    /// be in place.
-    pub(crate) fn resume_commit(files: &[Self]) -> io::Result<()> {
-        let is_left = |staged: &&Self| match &staged.beside {
-            Some(temp_path) => temp_path.exists(),
-            None => staged.path.exists(),
-        };
-        files.iter().filter(is_left).try_for_each(Self::replace_target)?;
-        files.iter().try_for_each(|staged| sync_parent_dir(&staged.path))
-    }
-
-    fn replace_target(&self) -> io::Result<()> {
-        match &self.beside {
-            Some(temp_path) => fs::rename(temp_path, &self.path),
-            None => fs::remove_file(&self.path),
-        }
-    }
-
-    pub(crate) fn discard_all(files: &[Self]) {
-        for temp_path in files.iter().filter_map(|staged| staged.beside.as_ref()) {
-            let _ = fs::remove_file(temp_path);
-        }
-    }
-}
-
 /// Removes stale temporary files. Recent ones are kept, because another process may still be using
 /// them.
 pub(crate) fn remove_stale_temp_files(dir: &Path) {
@@ -212,11 +167,6 @@ pub(crate) fn remove_stale_temp_files(dir: &Path) {
             let _ = fs::remove_file(entry.path());
         }
     }
-}
-
-/// Syncs the parent directory to make a rename durable.
-fn sync_parent_dir(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), system::sync_directory)
 }
 
 /// Creates an empty file for `text`, with the owner and mode of `target`.

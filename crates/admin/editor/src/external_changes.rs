@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::static_config::StaticConfiguration;
+use storage::staged_file::StagedFile;
 use storage::store::{Store, WriteCondition};
 
 use crate::active_files::{LoadedFile, loaded_files};
 use crate::cluster::ClusterState;
 use crate::config_dir::{
-    ConfigDir, EditableFile, FileReplacement, StagedFile, remove_stale_temp_files, sha256_hex,
+    ConfigDir, EditableFile, FileReplacement, remove_stale_temp_files, sha256_hex,
 };
 use crate::redaction_cache::RedactionCache;
 use crate::{Editor, PENDING_COMMIT_KEY, editor_settings};

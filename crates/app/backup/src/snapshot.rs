@@ -7,8 +7,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use acme::{DASHBOARD_STORAGE, safe_write};
 use anyhow::{Result, bail, ensure};
-use serde_json::Value;
 use storage::snapshot_lock::{SNAPSHOT_DURATION_MAX, lock_for_snapshot};
+use storage::staged_file::StagedFile;
+use storage::store::DirectoryStore;
 
 use crate::archive::{ArchiveWriter, FORMAT, FileContent, Manifest};
 use crate::data_dir_lock::DataDirLock;
@@ -137,15 +138,15 @@ fn read_edited(layout: &NodeLayout) -> Result<Contents> {
 /// Lists the staged files of an interrupted edit in place of their targets, as the next start would.
 fn complete_pending_edit(pending: &Path, directory: &Path, edited: &mut Listing) -> Result<()> {
     let bytes = files::read(pending)?.map(|it| it.bytes).unwrap_or_default();
-    let object: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-    for staged in object["value"].as_array().into_iter().flatten() {
-        let [target, source] = ["path", "beside"].map(|it| staged[it].as_str().map(Path::new));
-        let name = target.and_then(|it| it.strip_prefix(directory).ok()?.to_str());
+    let staged_files: Vec<StagedFile> = DirectoryStore::parse_value(&bytes).unwrap_or_default();
+    for staged in staged_files {
+        let name = staged.path.strip_prefix(directory).ok().and_then(Path::to_str);
         let Some(name) = name.filter(|it| config::validate_editable_name(it).is_ok()) else {
             continue;
         };
         let target = files::join_beneath(directory, name)?;
-        match source.and_then(Path::file_name).map(|it| target.with_file_name(it)) {
+        match staged.beside.as_deref().and_then(Path::file_name).map(|it| target.with_file_name(it))
+        {
             Some(source) if source.exists() => _ = edited.insert(name.to_owned(), source),
             Some(_) => {}
             None => _ = edited.remove(name),

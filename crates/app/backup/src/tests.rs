@@ -234,7 +234,10 @@ fn writes_that_a_crash_interrupted_are_completed() {
         {"path": root.join("dynamic/b.yml"), "beside": root.write("dynamic/.#b", "b")},
         {"path": root.join("dynamic/sites/a.yml"), "beside": null},
     ]);
-    root.write("data/editor/pending.json", json!({"value": staged}).to_string());
+    root.write(
+        "data/editor/pending.json",
+        json!({"format": 1, "version": 1, "value": staged}).to_string(),
+    );
     root.write("tls/.a.json.next", "{}");
     root.write("tls/a.json", "{");
     expected.write("dynamic/b.yml", "b");

@@ -6,12 +6,14 @@
 //! - Persistent objects: `store/mod.rs`; docs/development/stored-formats.md lists them
 //! - The names in `dataDir`, which are never served: `data_dir.rs`
 //! - The lock between changes and backups: `snapshot_lock.rs`
+//! - Replacing several files together: `staged_file.rs`
 //! - File change detection: `file_watch/`
 
 pub mod acme_contact;
 pub mod data_dir;
 pub mod file_watch;
 pub mod snapshot_lock;
+pub mod staged_file;
 pub mod store;
 
 /// A boxed future that is `Send`.

@@ -10,13 +10,14 @@ use config::static_config::Editor as Settings;
 use config_edit::check_editable;
 use revisions::{FileState, Head, LOG_LENGTH_MAX, PendingEdits, Revision};
 use serde_json::json;
+use storage::staged_file::StagedFile;
 use storage::store::{Store, WriteCondition};
 
 use super::manual_changes::{current_hash, is_replicated};
 use super::status::HoldReason;
 use super::{ClusterState, lock};
 use crate::Editor;
-use crate::config_dir::{ConfigDir, FileReplacement, StagedFile, sha256_hex};
+use crate::config_dir::{ConfigDir, FileReplacement, sha256_hex};
 use crate::drafts::precondition_error;
 use crate::error::{Durability, EditorError};
 

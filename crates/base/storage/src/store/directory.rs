@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -92,6 +93,12 @@ impl DirectoryStore {
             version,
             value,
         }))
+    }
+
+    /// Parses the value in the contents of an object's file, without opening a store.
+    pub fn parse_value<T: DeserializeOwned>(contents: &[u8]) -> serde_json::Result<T> {
+        let file: ObjectFile = serde_json::from_slice(contents)?;
+        serde_json::from_value(file.value)
     }
 
     fn put_blocking(
