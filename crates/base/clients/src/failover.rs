@@ -26,23 +26,6 @@ impl<C> FailoverEndpoints<C> {
     pub fn current(&self) -> usize {
         self.current_index.load(Ordering::Relaxed) % self.clients.len()
     }
-
-    /// Tries each client in turn until one succeeds. Returns the last error otherwise.
-    pub async fn try_each<T, E>(
-        &self,
-        operation: impl AsyncFn(&C) -> Result<T, E>,
-    ) -> Result<T, E> {
-        let mut tries = self.clients.len();
-        loop {
-            let current = self.current_index.load(Ordering::Relaxed);
-            let answer = operation(&self.clients[current % self.clients.len()]).await;
-            tries -= 1;
-            if answer.is_ok() || tries == 0 {
-                return answer;
-            }
-            self.current_index.store(current + 1, Ordering::Relaxed);
-        }
-    }
 }
 
 impl FailoverEndpoints<OutboundHttpClient> {
@@ -132,21 +115,6 @@ const HEDGE_ROUNDS: usize = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn the_next_is_asked_after_a_failure() {
-        let endpoints = FailoverEndpoints::new(vec![1, 2, 3]);
-        let ask = async |good: i32| {
-            let question = async |number: &i32| {
-                if *number == good { Ok(*number) } else { Err(-number) }
-            };
-            endpoints.try_each(question).await
-        };
-        assert_eq!(ask(2).await, Ok(2));
-        assert_eq!(ask(2).await, Ok(2));
-        assert_eq!(ask(1).await, Ok(1));
-        assert_eq!(ask(9).await, Err(-3));
-    }
 
     #[test]
     fn endpoints_may_be_urls() {

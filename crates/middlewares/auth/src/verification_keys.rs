@@ -138,13 +138,6 @@ impl KeySet {
         Err(keys.iter().find_map(Key::size_error).map_or(KeySetError::Empty, KeySetError::RsaSize))
     }
 
-    /// Sets the key ID (`kid`) of a single-key set.
-    #[must_use]
-    pub fn with_key_id(mut self, id: &str) -> Self {
-        self.keys.iter_mut().for_each(|key| key.id = Some(id.to_owned()));
-        self
-    }
-
     /// Appends the keys of another set.
     pub fn append(&mut self, mut others: Self) {
         self.keys.append(&mut others.keys);

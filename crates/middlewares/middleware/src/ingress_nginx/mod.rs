@@ -7,7 +7,6 @@ mod buffering;
 mod client_access_checks;
 mod client_certificates;
 mod error_pages;
-mod http_date;
 mod proxy_annotations;
 mod redirect;
 mod rewrite_target;

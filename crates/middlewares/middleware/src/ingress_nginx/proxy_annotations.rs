@@ -1,6 +1,8 @@
 //! Rules for every request to an Ingress's upstream: `proxy-body-size`, `upstream-hash-by` and
 //! others that need no separate middleware on the router.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use config::dynamic::{NginxIngressPath, NginxProxySettings};
 use exchange::{
     Exchange, Middleware, MiddlewareFlow, MiddlewarePhases, Preview, Response, StageState,
@@ -9,7 +11,6 @@ use exchange::{
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue, SET_COOKIE};
 
-use super::http_date;
 use super::variables::{NginxTemplate, VariableScope, VariableValues};
 use super::{is_forwardable_header, snippet};
 
@@ -87,7 +88,7 @@ impl Middleware for UpstreamRules {
             let cookies: Vec<HeaderValue> = headers.get_all(SET_COOKIE).cloned().collect();
             headers.remove(SET_COOKIE);
             let expires =
-                format!("; Expires={}", http_date::format_from_now(self.cookie_ttl_seconds));
+                format!("; Expires={}", format_expiry(SystemTime::now(), self.cookie_ttl_seconds));
             for cookie in cookies {
                 let whole = [cookie.as_bytes(), expires.as_bytes()].concat();
                 let dated = HeaderValue::from_bytes(&whole).ok().filter(|_| is_it(&cookie));
@@ -109,6 +110,17 @@ impl Middleware for UpstreamRules {
         Preview::from_request_phase(self, scratch)
     }
 }
+
+/// Formats the date `ttl_seconds` after `now`. `httpdate` panics outside the years 1970 to 9999, so
+/// such a date is replaced with `now`.
+fn format_expiry(now: SystemTime, ttl_seconds: i64) -> String {
+    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let expiry =
+        now.checked_add_signed(ttl_seconds).filter(|seconds| *seconds < YEAR_10000_UNIX_SECONDS);
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(expiry.unwrap_or(now)))
+}
+
+const YEAR_10000_UNIX_SECONDS: u64 = 253_402_300_800;
 
 #[cfg(test)]
 mod tests {
@@ -190,6 +202,16 @@ mod tests {
         let mut exchange = fixture::exchange("GET", "http://h/a?b");
         assert!(fixture::run_request_phase(&guard, &mut exchange).is_none());
         assert_eq!(exchange.request.balancing_key(), Some(&b"/a"[..]));
+    }
+
+    #[test]
+    fn cookie_expiry_out_of_range_falls_back_to_now() {
+        let now = UNIX_EPOCH + Duration::from_secs(784_111_777);
+        assert_eq!(format_expiry(now, 60), "Sun, 06 Nov 1994 08:50:37 GMT");
+        assert_eq!(format_expiry(now, 252_618_189_022), "Fri, 31 Dec 9999 23:59:59 GMT");
+        for ttl_seconds in [i64::MIN, 252_618_189_023, i64::MAX] {
+            assert_eq!(format_expiry(now, ttl_seconds), "Sun, 06 Nov 1994 08:49:37 GMT");
+        }
     }
 
     #[test]
