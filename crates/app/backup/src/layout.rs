@@ -48,7 +48,7 @@ impl NodeLayout {
                 None => storages.push(AcmeStorage { path, is_directory, resolvers }),
             }
         }
-        let role = configuration.cluster.as_ref().and_then(|it| ClusterRole::from_word(&it.role));
+        let role = configuration.cluster.as_ref().and_then(|it| it.role.known());
         Ok(Self {
             data_dir: files::resolve(&configured_data_dir(configuration))?,
             is_data_node: matches!(role, Some(ClusterRole::Data)),

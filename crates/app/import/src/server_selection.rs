@@ -15,7 +15,7 @@ pub(crate) const NO_QUEUE: Duration = Duration::from_millis(1);
 pub(crate) const REHASH_HINT: &str = "each key stays on one server, but not on the same as before";
 
 pub(crate) fn hash_key(source: HashSource, name: &str) -> HashKey {
-    HashKey { by: source.word().to_owned(), name: name.to_owned() }
+    HashKey { by: source.into(), name: name.to_owned() }
 }
 
 /// Returns the addresses of `host:8001-8003`, or `None` if there is no range or it is too long.

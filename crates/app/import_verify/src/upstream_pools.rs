@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use config::dynamic::Configuration;
+use config::keyword_enums::BalancerStrategy;
 
 use crate::source_config_scan::ConfigInventory;
 use crate::upstream_scan::{ServerAddress, url_path};
@@ -22,7 +23,9 @@ pub(crate) fn list_pools(
     configuration: &Configuration,
     client_ports: &[u16],
 ) -> Vec<Vec<PoolMember>> {
-    let is_ordered = |strategy: &str| ["", "wrr", "first"].contains(&strategy);
+    let is_ordered = |strategy: Option<BalancerStrategy>| {
+        matches!(strategy, Some(BalancerStrategy::Wrr | BalancerStrategy::First))
+    };
     let members = |text: &str, uses_client_port: bool, is_interchangeable: bool| {
         let Some(server) = ServerAddress::parse(text, 80) else { return Vec::new() };
         let is_interchangeable = is_interchangeable || server.targets().len() > 1;
@@ -33,7 +36,7 @@ pub(crate) fn list_pools(
     };
     let mut pools = Vec::new();
     for pool in configuration.http.services.values().filter_map(|it| it.load_balancer.as_ref()) {
-        let varies = !is_ordered(&pool.strategy)
+        let varies = !is_ordered(pool.strategy.known())
             || pool.sticky.as_ref().is_some_and(|it| it.source.is_some());
         let servers = pool.servers.iter().flat_map(|it| {
             members(&it.url, it.use_client_port, varies && (pool.all_backups || !it.backup))
@@ -41,7 +44,7 @@ pub(crate) fn list_pools(
         pools.push(servers.collect());
     }
     for pool in configuration.tcp.services.values().filter_map(|it| it.load_balancer.as_ref()) {
-        let varies = !is_ordered(&pool.strategy) || pool.sticky.is_some();
+        let varies = !is_ordered(pool.strategy.known()) || pool.sticky.is_some();
         let servers = pool.servers.iter().flat_map(|it| {
             members(&it.address, it.use_client_port, varies && (pool.all_backups || !it.backup))
         });

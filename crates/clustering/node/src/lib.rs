@@ -177,8 +177,9 @@ impl RateLimitCounters for ActiveRateLimitCounters {
 
 /// Returns `true` if this is a data node, which gets its configuration from control nodes.
 pub(crate) fn is_data_node(configuration: &StaticConfiguration) -> anyhow::Result<bool> {
-    let role = configuration.cluster.as_ref().map_or("", |cluster| &cluster.role);
-    match ClusterRole::from_word(role) {
+    let Some(cluster) = &configuration.cluster else { return Ok(false) };
+    let role = &cluster.role;
+    match role.known() {
         Some(ClusterRole::Data) => Ok(true),
         Some(ClusterRole::Control) => Ok(false),
         None if role.is_empty() => Ok(false),

@@ -1,14 +1,28 @@
 //! Enums for options that take one of a few keywords.
 //!
-//! The configuration stores the string as written. Code that acts on it parses it with `from_word`,
-//! so a new keyword fails to compile until every `match` handles it.
+//! The configuration stores each in a [`Keyword`]. The function after an enum's name parses it.
+//! A new keyword fails to compile until every `match` handles it.
+
+use crate::keyword::{Keyword, KeywordSet};
 
 macro_rules! words {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$word_doc:meta])* $variant:ident = $word:literal,)* })*) => {$(
+    ($($(#[$doc:meta])* $name:ident: $parse:ident { $($(#[$word_doc:meta])* $variant:ident = $word:literal,)* })*) => {$(
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum $name {
             $($(#[$word_doc])* $variant,)*
+        }
+
+        impl KeywordSet for $name {
+            fn parse_option(text: &str) -> Option<Self> {
+                Self::$parse(text)
+            }
+        }
+
+        impl From<$name> for Keyword<$name> {
+            fn from(known: $name) -> Self {
+                Self::from(known.word())
+            }
         }
 
         impl $name {
@@ -42,14 +56,14 @@ macro_rules! words {
 
 words! {
     /// The role of a cluster node.
-    ClusterRole {
+    ClusterRole: from_word {
         /// A control node: reads and distributes the configuration.
         Control = "control",
         /// A data node: receives the configuration from control nodes.
         Data = "data",
     }
     /// The type of an alert destination.
-    DestinationKind {
+    DestinationKind: from_any_case {
         Webhook = "webhook",
         Slack = "slack",
         Ntfy = "ntfy",
@@ -57,27 +71,27 @@ words! {
         Heartbeat = "heartbeat",
     }
     /// The encryption of an SMTP connection.
-    SmtpEncryption {
+    SmtpEncryption: from_any_case {
         StartTls = "starttls",
         Tls = "tls",
         None = "none",
     }
     /// The sites that are checked periodically.
-    MonitoredSites {
+    MonitoredSites: from_any_case {
         /// Those that a router's description marks.
         Marked = "marked",
         All = "all",
         None = "none",
     }
     /// The congestion control of QUIC connections.
-    CongestionControl {
+    CongestionControl: from_any_case {
         /// Cubic, which tolerates light packet loss while the path has no queue.
         LossTolerant = "lossTolerant",
         Cubic = "cubic",
         Bbr = "bbr",
     }
     /// A load balancing strategy.
-    BalancerStrategy {
+    BalancerStrategy: parse {
         /// Weighted round robin.
         Wrr = "wrr",
         /// Power of two choices: the less loaded of two random servers.
@@ -96,7 +110,7 @@ words! {
         First = "first",
     }
     /// The part of a request that the `hash` strategy uses.
-    HashSource {
+    HashSource: from_any_case {
         Header = "header",
         Cookie = "cookie",
         Query = "query",
@@ -104,45 +118,45 @@ words! {
         Uri = "uri",
     }
     /// The path that a FastCGI or uwsgi application gets in `REQUEST_URI`.
-    RequestUriSource {
+    RequestUriSource: from_word {
         /// The path before all middlewares.
         Original = "original",
         /// The path after all middlewares.
         Rewritten = "rewritten",
     }
     /// The `SameSite` attribute of a cookie.
-    SameSite {
+    SameSite: from_any_case {
         None = "none",
         Lax = "lax",
         Strict = "strict",
     }
     /// The mode of a sticky cookie.
-    CookieMode {
+    CookieMode: from_word {
         /// The load balancer sets its own cookie.
         Insert = "insert",
         /// The server's name is prepended to the value of the application's cookie.
         Prefix = "prefix",
     }
     /// The protocol of a health check.
-    HealthCheckMode {
+    HealthCheckMode: from_word {
         Http = "http",
         Grpc = "grpc",
         /// Only connects. Not in Traefik.
         Tcp = "tcp",
     }
     /// The protocol of a TCP health check.
-    TcpHealthCheckMode {
+    TcpHealthCheckMode: from_word {
         Tcp = "tcp",
         Tls = "tls",
     }
     /// The handling of header names that upstreams may confuse with others.
-    HeadersStrategy {
+    HeadersStrategy: from_word {
         Keep = "keep",
         Delete = "delete",
         Reject = "reject",
     }
     /// The entry of a forwarded header to use as the client IP.
-    ClientIpSelection {
+    ClientIpSelection: from_word {
         /// The last one that is not a trusted proxy.
         Untrusted = "untrusted",
         /// Like `Untrusted`, but uses the peer address if all are trusted proxies.
@@ -151,7 +165,7 @@ words! {
         First = "first",
     }
     /// The minimum level of the application log.
-    LogLevel {
+    LogLevel: from_any_case {
         Trace = "trace",
         Debug = "debug",
         Info = "info",
@@ -161,18 +175,18 @@ words! {
         Panic = "panic",
     }
     /// The format of the application log.
-    LogFormat {
+    LogFormat: from_any_case {
         Common = "common",
         Json = "json",
     }
     /// The format of the access log.
-    AccessLogFormat {
+    AccessLogFormat: from_word {
         Common = "common",
         GenericClf = "genericCLF",
         Json = "json",
     }
     /// The handling of an access log field.
-    FieldMode {
+    FieldMode: from_word {
         Keep = "keep",
         Drop = "drop",
         /// For headers only.
@@ -190,6 +204,23 @@ impl BalancerStrategy {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keyword_options_serialize_and_format_as_written() {
+        for (text, known) in [("Lax", Some(SameSite::Lax)), ("", None), ("a \"b\"", None)] {
+            let json = serde_json::json!(text);
+            let option: Keyword<SameSite> = serde_json::from_value(json.clone()).expect("a string");
+            assert_eq!(option.known(), known);
+            assert_eq!(serde_json::json!(option), json);
+            assert_eq!(format!("{option} {option:?}"), format!("{text} {text:?}"));
+        }
+    }
+
+    #[test]
+    fn strategy_option_is_case_sensitive_and_defaults_to_wrr() {
+        assert_eq!(Keyword::<BalancerStrategy>::from("WRR").known(), None);
+        assert_eq!(Keyword::<BalancerStrategy>::default().known(), Some(BalancerStrategy::Wrr));
+    }
 
     #[test]
     fn words_are_read_back() {

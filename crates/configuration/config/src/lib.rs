@@ -12,6 +12,7 @@
 //! - The one deserializer for trees, JSON and the option schema: `decode/deserializer.rs`
 //! - Environment variables in the static file: `load_static/expand_env.rs`; a systemd unit's are
 //!   read in `crates/app/lifecycle/src/systemd_environment.rs`
+//! - Options that take keywords: `keyword.rs`, `keyword_enums.rs`
 //! - Diagnostics: `diagnostic.rs`, `diagnostic_codes.rs`, `diagnostic_cause.rs`
 //! - What other crates know about a middleware: `dynamic/middlewares/kinds.rs` has a row per kind,
 //!   `dynamic/middlewares/chain_effects.rs` knows members and paths, `secret_visitor.rs` finds
@@ -36,6 +37,7 @@ pub mod env;
 pub mod flags;
 mod flat_keys;
 mod key_indices;
+mod keyword;
 pub mod keyword_enums;
 pub mod labels;
 pub mod line_nesting;
@@ -60,6 +62,7 @@ pub use diagnostic_cause::{Cause, FileError};
 pub use diagnostic_object::{DiagnosticObject, DiagnosticObjectKind};
 pub use duration::Duration;
 pub use editable_name::validate_editable_name;
+pub use keyword::{Keyword, KeywordSet};
 pub use redact::{is_private_content, is_secret_name, redacted_url};
 pub use unknown_key::UnknownKey;
 

@@ -72,7 +72,7 @@ impl StickyCookies {
                 HeaderValue::from_str(&text).unwrap_or_else(|_| HeaderValue::from_static(""))
             })
             .collect();
-        let is_prefix = CookieMode::from_word(&cookie.mode) == Some(CookieMode::Prefix);
+        let is_prefix = cookie.mode.known() == Some(CookieMode::Prefix);
         Self {
             name,
             set_cookie_values,
@@ -258,7 +258,7 @@ fn format_set_cookie(cookie: &StickyCookie, name: &str, value: &str) -> String {
     if cookie.secure {
         text.push_str("; Secure");
     }
-    text.push_str(match SameSite::from_any_case(&cookie.same_site) {
+    text.push_str(match cookie.same_site.known() {
         Some(SameSite::None) => "; SameSite=None",
         Some(SameSite::Lax) => "; SameSite=Lax",
         Some(SameSite::Strict) => "; SameSite=Strict",
@@ -346,7 +346,7 @@ mod tests {
             name: "se ssion".to_owned(),
             secure: true,
             http_only: true,
-            same_site: "Lax".to_owned(),
+            same_site: "Lax".into(),
             max_age: 60,
             path: Some("/app".to_owned()),
             domain: "example.org".to_owned(),
@@ -434,7 +434,7 @@ mod tests {
     fn an_applications_cookie_carries_the_servers_name() {
         let cookie = StickyCookie {
             name: "JSESSIONID".to_owned(),
-            mode: "prefix".to_owned(),
+            mode: "prefix".into(),
             dynamic_key: "k".to_owned(),
             ..StickyCookie::default()
         };

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddr
 use std::time::Duration;
 
 use config::dynamic::TraceVerbosity;
-use config::keyword_enums::{ClientIpSelection, CongestionControl, HeadersStrategy};
+use config::keyword_enums::{CongestionControl, HeadersStrategy};
 use config::static_config::{
     CertificateResolver, Cluster, EntryPoint, EntryPointHttp, EntryPointObservability, Global,
     Http2, ProxyProtocol, ReasonHeader, RequestId, StaticConfiguration,
@@ -48,7 +48,9 @@ pub fn build_settings(
         http3: entry_point.http3.as_ref().map(|http3| Http3Settings {
             // Zero means the entry point's own port.
             advertised_port: u16::try_from(http3.advertised_port).ok().filter(|port| *port > 0),
-            congestion_control: CongestionControl::from_any_case(&http3.congestion_control)
+            congestion_control: http3
+                .congestion_control
+                .known()
                 .unwrap_or(CongestionControl::LossTolerant),
         }),
         on_demand_tls: None,
@@ -144,8 +146,7 @@ fn enabled_observers(settings: Option<&EntryPointObservability>) -> EnabledObser
         access_logs: settings.access_logs.unwrap_or(default.access_logs),
         metrics: settings.metrics.unwrap_or(default.metrics),
         tracing: settings.tracing.unwrap_or(default.tracing),
-        has_detailed_traces: TraceVerbosity::parse_lenient(&settings.trace_verbosity)
-            == TraceVerbosity::Detailed,
+        has_detailed_traces: settings.trace_verbosity.known() == Some(TraceVerbosity::Detailed),
         is_internal: false,
     }
 }
@@ -196,7 +197,7 @@ fn wildcard_address() -> IpAddr {
 fn header_alias_policy(http: &EntryPointHttp) -> AmbiguousHeaderPolicy {
     use HeadersStrategy::{Delete, Keep, Reject};
     let [all, underscores] = [&http.alias_headers_strategy, &http.underscore_headers_strategy]
-        .map(|strategy| HeadersStrategy::from_word(strategy));
+        .map(|strategy| strategy.known());
     match (all, underscores) {
         (Some(Delete), _) => AmbiguousHeaderPolicy::Delete,
         (Some(Reject), _) => AmbiguousHeaderPolicy::Reject,
@@ -221,7 +222,9 @@ fn build_client_ip_settings(
     Ok(ClientIpSettings {
         trusted_ips: TrustedIps { insecure: settings.insecure, networks },
         headers: names.iter().map(header).collect::<Result<_, _>>()?,
-        selection: ClientIpSelection::from_word(&settings.entry)
+        selection: settings
+            .entry
+            .known()
             .ok_or_else(|| format!("clientAddress.entry: unknown value {:?}", settings.entry))?,
     })
 }

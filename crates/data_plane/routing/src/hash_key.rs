@@ -19,7 +19,8 @@ impl HashKey {
     /// Compiles the settings. An error has the key at fault and a message.
     pub(crate) fn new(settings: &config::dynamic::HashKey) -> Result<Self, (&'static str, String)> {
         let (by, name) = (&settings.by, settings.name.as_str());
-        let source = HashSource::from_any_case(by)
+        let source = by
+            .known()
             .ok_or_else(|| ("by", format!("{by:?} is not one of {}", HashSource::list())))?;
         let invalid_name = || ("name", format!("{name:?} is not a {by} name"));
         let token = HeaderName::try_from(name).map_err(|_| invalid_name());

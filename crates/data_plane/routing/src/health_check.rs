@@ -98,7 +98,7 @@ impl HealthCheck {
             body_text: (!expect.body.is_empty()).then(|| expect.body.into_bytes().into()),
             body_regex,
         };
-        if HealthCheckMode::from_word(&settings.mode) == Some(HealthCheckMode::Tcp)
+        if settings.mode.known() == Some(HealthCheckMode::Tcp)
             && (settings.expect.is_some() || settings.status != 0)
         {
             let reason = "status and expect are not supported in tcp mode, which only connects";
@@ -190,7 +190,7 @@ impl fmt::Display for HealthCheck {
             let path = settings.path.split('?').next().filter(|it| clients::is_relative(it));
             format!("{method} /{}", path.unwrap_or_default().trim_start_matches('/'))
         };
-        let probe = match (&self.steps[..], HealthCheckMode::from_word(&self.settings.mode)) {
+        let probe = match (&self.steps[..], self.settings.mode.known()) {
             ([], Some(HealthCheckMode::Grpc)) => "gRPC".to_owned(),
             ([], Some(HealthCheckMode::Tcp)) => "connect".to_owned(),
             ([], _) => request_line(&self.settings),
@@ -216,7 +216,7 @@ fn has_request_options(settings: &ServerHealthCheck) -> bool {
         || !settings.headers.is_empty()
         || settings.status != 0
         || settings.expect.is_some()
-        || HealthCheckMode::from_word(&settings.mode) == Some(HealthCheckMode::Grpc)
+        || settings.mode.known() == Some(HealthCheckMode::Grpc)
 }
 
 /// Parses a status code, a range or a regex.
@@ -334,7 +334,7 @@ mod tests {
             &settings(&[], "", "["),
             "healthCheck.expect.bodyRegex: invalid regex \"[\": unclosed",
         );
-        let tcp = ServerHealthCheck { mode: "tcp".to_owned(), ..settings(&["200"], "", "") };
+        let tcp = ServerHealthCheck { mode: "tcp".into(), ..settings(&["200"], "", "") };
         check_error(
             &tcp,
             "healthCheck: status and expect are not supported in tcp mode, which only connects",

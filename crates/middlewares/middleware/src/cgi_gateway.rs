@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use config::Keyword;
 use config::dynamic::Named;
 use config::keyword_enums::RequestUriSource;
 use exchange::cgi::{self, CgiScript};
@@ -136,11 +137,11 @@ pub(crate) fn parse_params(
 /// Parses the option `requestUri` of a section.
 pub(crate) fn parse_request_uri_source(
     section: &str,
-    text: &str,
+    option: &Keyword<RequestUriSource>,
 ) -> Result<Option<RequestUriSource>, String> {
-    match RequestUriSource::from_word(text) {
-        None if !text.is_empty() => Err(format!(
-            "{section}.requestUri: invalid value {text:?}: expected one of {}",
+    match option.known() {
+        None if !option.is_empty() => Err(format!(
+            "{section}.requestUri: invalid value {option:?}: expected one of {}",
             RequestUriSource::list()
         )),
         source => Ok(source),

@@ -291,7 +291,7 @@ mod tests {
                 .starts_with("fastcgi.splitPath: the regex must have two capture groups")
         );
         assert_eq!(
-            error(Settings { request_uri: "raw".to_owned(), ..Settings::default() }),
+            error(Settings { request_uri: "raw".into(), ..Settings::default() }),
             "fastcgi.requestUri: invalid value \"raw\": expected one of original, rewritten"
         );
         let params = [(String::new(), "x".to_owned())].into();

@@ -64,12 +64,12 @@ fn to_destination(entry: &Entry) -> Result<AlertDestination, InvalidDestination>
     }
     let recipients = entry.value("to").split([',', ';', ' ']).filter(|it| !it.is_empty());
     let destination = AlertDestination {
-        kind: entry.kind.clone(),
+        kind: entry.kind.as_str().into(),
         url: value("url"),
         token: value("token"),
         host: value("host"),
         port,
-        encryption: value("encryption"),
+        encryption: value("encryption").into(),
         username: value("username"),
         password: value("password"),
         from: value("from"),

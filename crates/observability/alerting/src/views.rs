@@ -130,7 +130,7 @@ impl AlertManager {
         DestinationView {
             name: name.to_owned(),
             source: source.to_owned(),
-            kind: destination.kind.clone(),
+            kind: destination.kind.to_string(),
             pending,
             failures,
             error: invalid.map(|(option, problem)| format!("{option} {problem}")).or(error),

@@ -143,8 +143,7 @@ pub(crate) fn is_monitored(state: &ControlPlaneState, router: &Router) -> bool {
 }
 
 fn monitored_sites(state: &ControlPlaneState) -> MonitoredSites {
-    MonitoredSites::from_any_case(&state.static_configuration.site_checks.sites)
-        .unwrap_or(MonitoredSites::Marked)
+    state.static_configuration.site_checks.sites.known().unwrap_or(MonitoredSites::Marked)
 }
 
 /// Returns the valid part of routers that never parsed. The runtime lists them without a rule, so

@@ -312,9 +312,9 @@ impl<'a> From<&'a EntryPointHttp> for HttpView<'a> {
             sanitize_path: http.sanitize_path,
             match_decoded_path: http.match_decoded_path,
             max_header_bytes: http.max_header_bytes,
-            alias_headers_strategy: &http.alias_headers_strategy,
+            alias_headers_strategy: http.alias_headers_strategy.as_str(),
             join_headers: http.join_headers,
-            underscore_headers_strategy: &http.underscore_headers_strategy,
+            underscore_headers_strategy: http.underscore_headers_strategy.as_str(),
         }
     }
 }
@@ -362,7 +362,12 @@ impl<'a> From<&'a EntryPointObservability> for ObservabilityView<'a> {
     fn from(observability: &'a EntryPointObservability) -> Self {
         let EntryPointObservability { access_logs, metrics, tracing, trace_verbosity } =
             observability;
-        Self { access_logs: *access_logs, metrics: *metrics, tracing: *tracing, trace_verbosity }
+        Self {
+            access_logs: *access_logs,
+            metrics: *metrics,
+            tracing: *tracing,
+            trace_verbosity: trace_verbosity.as_str(),
+        }
     }
 }
 

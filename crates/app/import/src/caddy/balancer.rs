@@ -64,7 +64,7 @@ impl Balancer {
             all_backups: self.dynamic.is_some() && servers.len() > 2,
             servers,
             health_check: self.active_check(),
-            strategy: self.policy.strategy.unwrap_or(BalancerStrategy::Wrr).word().to_owned(),
+            strategy: self.policy.strategy.unwrap_or(BalancerStrategy::Wrr).into(),
             hash: self.policy.hash,
             sticky: self.policy.cookie.map(|it| Sticky { cookie: Some(it), ..Sticky::default() }),
             passive_health_check: non_default(self.fail_duration).map(|failure_window| {

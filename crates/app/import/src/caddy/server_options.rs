@@ -44,7 +44,7 @@ impl ServerOptions {
         Some(YamlValue::from_config(&ClientAddress {
             trusted_ips: self.trusted_proxies.clone(),
             headers: self.client_ip_headers.clone(),
-            entry: entry.to_owned(),
+            entry: entry.into(),
             insecure: false,
         }))
     }

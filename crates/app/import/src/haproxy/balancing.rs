@@ -26,7 +26,7 @@ pub(super) struct Balancing {
 impl Balancing {
     fn hash_by(&mut self, by: HashSource, name: &str) {
         self.strategy = Some(BalancerStrategy::Hash);
-        self.hash = Some(HashKey { by: by.word().to_owned(), name: name.to_owned() });
+        self.hash = Some(HashKey { by: by.into(), name: name.to_owned() });
     }
 
     /// Hashes a sample expression. Returns `None` if it is not supported.
@@ -149,7 +149,7 @@ impl Reader<'_> {
             }
             (("cook", name), RuleProtocol::Http) if has("store-response") => {
                 (!name.contains(',')).then_some(())?;
-                let (name, mode) = (name.to_owned(), "prefix".to_owned());
+                let (name, mode) = (name.to_owned(), "prefix".into());
                 balancing.cookie.get_or_insert(StickyCookie { name, mode, ..Default::default() });
                 Some("the server is stored in a cookie, so each client may switch servers once")
             }
@@ -216,7 +216,7 @@ impl Reader<'_> {
         let seconds = |it: &str| parse_duration(&format!("{it}s")).or_else(|| parse_duration(it));
         let mut cookie = StickyCookie {
             name: line.consume_word(1).to_owned(),
-            mode: if has("prefix") { "prefix" } else { "" }.to_owned(),
+            mode: if has("prefix") { "prefix" } else { "" }.into(),
             secure: has("secure"),
             http_only: has("httponly"),
             domain: values("domain").pop().unwrap_or_default().to_owned(),
@@ -226,7 +226,7 @@ impl Reader<'_> {
         };
         for attribute in values("attr") {
             match attribute.to_lowercase().strip_prefix("samesite=") {
-                Some(value @ ("none" | "lax" | "strict")) => cookie.same_site = value.to_owned(),
+                Some(value @ ("none" | "lax" | "strict")) => cookie.same_site = value.into(),
                 _ => self.report.mark_omitted(span, attribute),
             }
         }

@@ -85,7 +85,7 @@ impl Reader<'_> {
             insecure: claim.trusted_peers.is_none(),
             trusted_ips: claim.trusted_peers.unwrap_or_default(),
             headers: vec![claim.header],
-            entry: claim.selection.to_owned(),
+            entry: claim.selection.into(),
         }));
         for line in lines {
             self.report.mark_equivalent(&line.span, &["entryPoints.*.clientAddress"]);

@@ -89,7 +89,7 @@ impl PoolChecks {
         if let Some(form) = self.short_form.as_ref().filter(|it| it.is_tls || !it.is_server_tls) {
             check.steps.clear();
             check.http.clone_from(&form.request);
-            check.mode = if form.is_tls { "tls" } else { "" }.to_owned();
+            check.mode = if form.is_tls { "tls" } else { "" }.into();
         }
         Some(check)
     }
@@ -123,7 +123,7 @@ impl PoolChecks {
                     ..check
                 }
             }
-            Some(form) if !form.is_tls => ServerHealthCheck { mode: "tcp".to_owned(), ..check },
+            Some(form) if !form.is_tls => ServerHealthCheck { mode: "tcp".into(), ..check },
             _ => ServerHealthCheck { steps: shared.steps.clone(), ..check },
         })
     }

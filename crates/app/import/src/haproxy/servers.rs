@@ -1,6 +1,7 @@
 //! Translates the servers of a backend to a load balancer and its transport.
 
 use config::Duration;
+use config::Keyword;
 use config::dynamic::{
     ForwardingTimeouts, HealthCheck, OutlierDetection, Server, ServersLoadBalancer,
     ServersTransport, Service, Sticky, StickyCookie, TcpServer, TcpServersLoadBalancer,
@@ -153,7 +154,7 @@ impl Reader<'_> {
         } else {
             let sticky = balancing.cookie.map(|it| {
                 let (name, mode, dynamic_key) =
-                    (format!("{}_group", it.name), String::new(), String::new());
+                    (format!("{}_group", it.name), Keyword::default(), String::new());
                 Sticky {
                     cookie: Some(StickyCookie { name, mode, dynamic_key, ..it }),
                     source: None,
@@ -231,7 +232,7 @@ impl Reader<'_> {
             };
             let balancer = TcpServersLoadBalancer {
                 servers: servers.iter().zip(checks.overrides.clone()).map(server).collect(),
-                strategy: strategy.map_or("", BalancerStrategy::word).to_owned(),
+                strategy: strategy.map(Keyword::from).unwrap_or_default(),
                 sticky: non_default(TcpSticky { source, destination }),
                 health_check: checks.for_tcp(),
                 close_connections_when_down: on_down.is_some(),
@@ -259,7 +260,7 @@ impl Reader<'_> {
         let balancer = ServersLoadBalancer {
             sticky: non_default(Sticky { cookie, source }),
             servers: servers.iter().zip(checks.overrides.clone()).map(server).collect(),
-            strategy: strategy.unwrap_or(BalancerStrategy::Wrr).word().to_owned(),
+            strategy: strategy.unwrap_or(BalancerStrategy::Wrr).into(),
             hash,
             health_check: checks.for_http(),
             close_connections_when_down: on_down.is_some(),

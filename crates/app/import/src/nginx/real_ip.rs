@@ -157,7 +157,7 @@ impl DirectiveScope<'_> {
             settings.headers = vec![self.real_ip_header().to_owned()];
         }
         if !self.is_on("real_ip_recursive") {
-            "last".clone_into(&mut settings.entry);
+            settings.entry = "last".into();
         }
         Some(settings)
     }

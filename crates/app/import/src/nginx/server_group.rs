@@ -260,7 +260,7 @@ fn translate_cookie(name: &str, attributes: &[&str]) -> Option<StickyCookie> {
             ("secure", "") => cookie.secure = true,
             ("domain", domain) => domain.clone_into(&mut cookie.domain),
             ("path", path) => cookie.path = Some(path.to_owned()),
-            ("samesite", policy) => cookie.same_site = policy.to_lowercase(),
+            ("samesite", policy) => cookie.same_site = policy.to_lowercase().into(),
             ("expires", time) => {
                 cookie.max_age = parse_duration(time)?.as_std().as_secs().try_into().ok()?
             }

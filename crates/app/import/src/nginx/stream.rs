@@ -256,7 +256,7 @@ impl Reader<'_> {
         TcpServersLoadBalancer {
             servers: servers.collect(),
             all_backups: group.has_several_backups(),
-            strategy: group.strategy.map(|it| it.word().to_owned()).unwrap_or_default(),
+            strategy: group.strategy.map(config::Keyword::from).unwrap_or_default(),
             queue_timeout: group.queue_timeout,
             ..TcpServersLoadBalancer::default()
         }

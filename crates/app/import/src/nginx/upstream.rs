@@ -118,7 +118,7 @@ impl Reader<'_> {
         let balancer = ServersLoadBalancer {
             servers: servers.collect(),
             all_backups: group.has_several_backups(),
-            strategy: group.strategy.unwrap_or(BalancerStrategy::Wrr).word().to_owned(),
+            strategy: group.strategy.unwrap_or(BalancerStrategy::Wrr).into(),
             hash: group.hash,
             sticky: group.cookie.map(|it| Sticky { cookie: Some(it), ..Sticky::default() }),
             queue_timeout: group.queue_timeout,

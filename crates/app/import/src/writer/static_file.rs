@@ -130,7 +130,7 @@ fn build_http_options(model: &ConfigModel, listener: &Listener) -> EntryPointHtt
         encode_query_semicolons: !model.splits_queries_at_semicolons
             && uses(&["Query", "QueryRegexp"]),
         join_headers: model.joins_repeated_headers && uses(&["Header", "HeaderRegexp"]),
-        alias_headers_strategy: aliases.to_owned(),
+        alias_headers_strategy: aliases.into(),
         ..EntryPointHttp::default()
     }
 }

@@ -96,13 +96,13 @@ impl LogHandle {
 fn parse_level(settings: Option<&Log>) -> (LevelFilter, bool) {
     // Traefik: logs only errors by default.
     let Some(log) = settings else { return (LevelFilter::INFO, true) };
-    let filter = match LogLevel::from_any_case(&log.level) {
+    let filter = match log.level.known() {
         Some(LogLevel::Trace) => LevelFilter::TRACE,
         Some(LogLevel::Debug) => LevelFilter::DEBUG,
         Some(LogLevel::Info) => LevelFilter::INFO,
         Some(LogLevel::Warn) => LevelFilter::WARN,
         Some(LogLevel::Error | LogLevel::Fatal | LogLevel::Panic) => LevelFilter::ERROR,
-        None if log.level.eq_ignore_ascii_case("warning") => LevelFilter::WARN,
+        None if log.level.as_str().eq_ignore_ascii_case("warning") => LevelFilter::WARN,
         None => return (LevelFilter::ERROR, false),
     };
     (filter, true)
@@ -110,16 +110,14 @@ fn parse_level(settings: Option<&Log>) -> (LevelFilter, bool) {
 
 fn report_unknown_level(settings: Option<&Log>) {
     if let (Some(log), (_, false)) = (settings, parse_level(settings)) {
-        tracing::error!(logLevel = log.level, "unknown log.level; logging errors only");
+        tracing::error!(logLevel = log.level.as_str(), "unknown log.level; logging errors only");
     }
 }
 
 fn output_settings(settings: Option<&Log>) -> OutputSettings {
     let path = settings.map(|log| log.file_path.as_str()).filter(|path| !path.is_empty());
     let format = match settings {
-        Some(log) if LogFormat::from_any_case(&log.format) == Some(LogFormat::Json) => {
-            LogLineFormat::Json
-        }
+        Some(log) if log.format.known() == Some(LogFormat::Json) => LogLineFormat::Json,
         _ => {
             let wants_colors = settings.is_none_or(|log| !log.no_color) && path.is_none();
             // Traefik: also colors output to files and pipes.
@@ -165,7 +163,7 @@ mod tests {
     use super::*;
 
     fn check(text: &str, expected: LevelFilter, is_known: bool) {
-        let log = Log { level: text.to_owned(), ..Log::default() };
+        let log = Log { level: text.into(), ..Log::default() };
         assert_eq!(parse_level(Some(&log)), (expected, is_known), "level {text}");
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::Keyword;
 use config::keyword_enums::{AccessLogFormat, FieldMode};
 use config::static_config::{AccessLog, AccessLogFields, AccessLogFilters};
 use go_compat::go_time::Zone;
@@ -13,7 +14,7 @@ use util::memory_pressure::pool_bytes;
 
 /// Builds the access log settings.
 pub(super) fn build_options(settings: &AccessLog) -> AccessLogOptions {
-    let format = match AccessLogFormat::from_word(&settings.format) {
+    let format = match settings.format.known() {
         Some(AccessLogFormat::Json) => LineFormat::Json,
         Some(AccessLogFormat::GenericClf) => LineFormat::GenericClf,
         Some(AccessLogFormat::Common) | None => LineFormat::Common,
@@ -61,7 +62,7 @@ fn build_field_set(settings: &AccessLogFields) -> AccessLogFieldSet {
     for (name, mode) in &settings.names {
         fields.set(
             name,
-            match FieldMode::from_word(mode) {
+            match mode.known() {
                 Some(FieldMode::Keep) => true,
                 Some(FieldMode::Drop) => false,
                 Some(FieldMode::Redact) | None => keeps,
@@ -71,12 +72,12 @@ fn build_field_set(settings: &AccessLogFields) -> AccessLogFieldSet {
     fields
 }
 
-fn is_drop_mode(mode: &str) -> bool {
-    FieldMode::from_word(mode) == Some(FieldMode::Drop)
+fn is_drop_mode(mode: &Keyword<FieldMode>) -> bool {
+    mode.known() == Some(FieldMode::Drop)
 }
 
 fn build_header_policy(settings: &AccessLogFields) -> HeaderLogPolicy {
-    let mode = |text: &str, default| match FieldMode::from_word(text) {
+    let mode = |option: &Keyword<FieldMode>, default| match option.known() {
         Some(FieldMode::Keep) => HeaderLogMode::Keep,
         Some(FieldMode::Drop) => HeaderLogMode::Drop,
         Some(FieldMode::Redact) => HeaderLogMode::Redact,
@@ -87,8 +88,8 @@ fn build_header_policy(settings: &AccessLogFields) -> HeaderLogPolicy {
     };
     let default = mode(&settings.default_mode, HeaderLogMode::Keep);
     let mut modes = HeaderLogPolicy::new(default);
-    for (name, text) in &settings.names {
-        modes.set_mode(name, mode(text, default));
+    for (name, option) in &settings.names {
+        modes.set_mode(name, mode(option, default));
     }
     modes
 }
@@ -109,8 +110,8 @@ mod tests {
     #[test]
     fn fields_have_modes_by_name_in_any_case() {
         let settings = AccessLogFields {
-            default_mode: "drop".to_owned(),
-            names: [("requestpath".to_owned(), "keep".to_owned())].into(),
+            default_mode: "drop".into(),
+            names: [("requestpath".to_owned(), "keep".into())].into(),
             ..AccessLogFields::default()
         };
         let fields = build_field_set(&settings);
@@ -123,8 +124,8 @@ mod tests {
         let mut settings = AccessLogFields::default();
         assert!(!build_header_policy(&settings).keeps_any());
         settings.headers = Some(FieldHeaders {
-            default_mode: "redact".to_owned(),
-            names: [("authorization".to_owned(), "drop".to_owned())].into(),
+            default_mode: "redact".into(),
+            names: [("authorization".to_owned(), "drop".into())].into(),
         });
         let modes = build_header_policy(&settings);
         assert_eq!(

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Duration;
+use crate::keyword::Keyword;
+use crate::keyword_enums::HashSource;
 
 /// The part of a request that the `hash` strategy maps to a server. Not in Traefik.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -10,8 +12,8 @@ use crate::Duration;
 pub struct HashKey {
     /// `header`, `cookie`, `query` (one parameter), `path`, or `uri` (path and query). Required.
     /// Not in Traefik. Example: `header`.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub by: String,
+    #[serde(skip_serializing_if = "Keyword::is_empty")]
+    pub by: Keyword<HashSource>,
     /// Name of the header, cookie or query parameter. Requests without it are balanced by round
     /// robin. Not in Traefik. Example: `X-User`.
     #[serde(skip_serializing_if = "String::is_empty")]

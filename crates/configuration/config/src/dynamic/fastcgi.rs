@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Named, is_false};
+use crate::keyword::Keyword;
+use crate::keyword_enums::RequestUriSource;
 use crate::secret_resource_refs::deserialize_secret_map;
 
 /// Settings for `fastcgi://` servers. Not in Traefik.
@@ -38,8 +40,8 @@ pub struct FastCgi {
     /// The path in `REQUEST_URI`: `original`, as in nginx, or `rewritten` by middlewares. Default:
     /// the rewritten path, unless a middleware replaced it with the name of a script. Not in
     /// Traefik. Example: `original`.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub request_uri: String,
+    #[serde(skip_serializing_if = "Keyword::is_empty")]
+    pub request_uri: Keyword<RequestUriSource>,
 }
 
 /// Settings for `uwsgi://` servers. Not in Traefik.
@@ -61,8 +63,8 @@ pub struct Uwsgi {
     pub disable_response_buffering: bool,
     /// The path in `REQUEST_URI`: `original`, as in nginx, or `rewritten` by middlewares. Default:
     /// the rewritten path. Not in Traefik. Example: `original`.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub request_uri: String,
+    #[serde(skip_serializing_if = "Keyword::is_empty")]
+    pub request_uri: Keyword<RequestUriSource>,
     /// Passes paths with `%2F`. The application sees a slash there, but router rules do not, so
     /// they cannot protect a part of it. Default: false. Not in Traefik.
     #[serde(skip_serializing_if = "is_false")]

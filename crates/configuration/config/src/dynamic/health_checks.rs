@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{HealthCheckStep, Named, is_false, is_zero};
 use crate::Duration;
+use crate::keyword::Keyword;
+use crate::keyword_enums::{HealthCheckMode, TcpHealthCheckMode};
 use crate::secret_resource_refs::{Secret, deserialize_secret_map, deserialize_with_role};
 
 /// Active health check.
@@ -14,7 +16,7 @@ pub struct ServerHealthCheck {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub scheme: String,
     /// `http` (default), `grpc`, or `tcp`, which only connects (Ferrovia only). Example: `tcp`.
-    pub mode: String,
+    pub mode: Keyword<HealthCheckMode>,
     /// Request path. Example: `/health`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path: String,
@@ -88,7 +90,7 @@ impl Default for ServerHealthCheck {
     fn default() -> Self {
         Self {
             scheme: String::new(),
-            mode: "http".to_owned(),
+            mode: "http".into(),
             path: String::new(),
             method: String::new(),
             status: 0,
@@ -143,8 +145,8 @@ pub struct TcpServerHealthCheck {
     pub timeout: Duration,
     /// `tcp` (default), or `tls`, which also does a handshake with TLS passthrough servers. Not in
     /// Traefik. Example: `tls`.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub mode: String,
+    #[serde(skip_serializing_if = "Keyword::is_empty")]
+    pub mode: Keyword<TcpHealthCheckMode>,
     /// Consecutive successes that mark a server healthy. Default: 1. Not in Traefik. Example: `2`.
     #[serde(skip_serializing_if = "is_zero")]
     pub rise: u32,
@@ -165,7 +167,7 @@ impl Default for TcpServerHealthCheck {
             transition_interval: None,
             steps: Vec::new(),
             timeout: std::time::Duration::from_secs(5).into(),
-            mode: String::new(),
+            mode: Keyword::default(),
             rise: 0,
             fall: 0,
         }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Middleware, Named, ObjectMap, ServersTransport, Service, is_false, is_zero};
 use crate::Duration;
+use crate::keyword::KeywordSet;
 
 /// The `http` section. Unchanged objects share their `Arc` across reloads.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -158,9 +159,9 @@ pub enum TraceVerbosity {
     Detailed,
 }
 
-impl TraceVerbosity {
+impl KeywordSet for TraceVerbosity {
     /// Parses an entry point's `traceVerbosity`. Traefik: unknown values mean `minimal`.
-    pub fn parse_lenient(keyword: &str) -> Self {
-        if keyword == "detailed" { Self::Detailed } else { Self::Minimal }
+    fn parse_option(text: &str) -> Option<Self> {
+        Some(if text == "detailed" { Self::Detailed } else { Self::Minimal })
     }
 }

@@ -8,7 +8,8 @@ use super::{
     is_false, is_zero,
 };
 use crate::Duration;
-use crate::keyword_enums::RequestUriSource;
+use crate::keyword::Keyword;
+use crate::keyword_enums::{BalancerStrategy, RequestUriSource};
 
 /// A service. Exactly one type must be set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -86,7 +87,7 @@ pub struct ServersLoadBalancer {
     /// `leastconn` (fewest in-flight requests by weight), `source` (even IP hash, independent of
     /// server order), `hash` (the same by the key in `hash`) and `first` (the first server that is
     /// available and below `maxConnections`). Example: `leastconn`.
-    pub strategy: String,
+    pub strategy: Keyword<BalancerStrategy>,
     /// Key of the `hash` strategy. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hash: Option<HashKey>,
@@ -155,7 +156,7 @@ impl ServersLoadBalancer {
     pub fn needs_original_path(&self) -> bool {
         let fastcgi = self.fastcgi.iter().map(|it| &it.request_uri);
         let mut sources = fastcgi.chain(self.uwsgi.iter().map(|it| &it.request_uri));
-        sources.any(|it| RequestUriSource::from_word(it) == Some(RequestUriSource::Original))
+        sources.any(|it| it.known() == Some(RequestUriSource::Original))
     }
 }
 
@@ -164,7 +165,7 @@ impl Default for ServersLoadBalancer {
         Self {
             sticky: None,
             servers: Vec::new(),
-            strategy: "wrr".to_owned(),
+            strategy: "wrr".into(),
             health_check: None,
             passive_health_check: None,
             close_connections_when_down: false,

@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{is_false, is_zero};
 use crate::Duration;
+use crate::keyword::Keyword;
+use crate::keyword_enums::{CookieMode, SameSite};
 use crate::secret_resource_refs::{Secret, deserialize_with_role};
 
 /// Sticky sessions (session affinity).
@@ -49,8 +51,8 @@ pub struct StickyCookie {
     #[serde(skip_serializing_if = "is_false")]
     pub http_only: bool,
     /// Adds `SameSite`: `none`, `lax` or `strict`. Default: none. Example: `lax`.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub same_site: String,
+    #[serde(skip_serializing_if = "Keyword::is_empty")]
+    pub same_site: Keyword<SameSite>,
     /// Cookie lifetime in seconds. 0 (default): session cookie; negative: expires immediately.
     /// Example: `3600`.
     #[serde(skip_serializing_if = "is_zero")]
@@ -67,8 +69,8 @@ pub struct StickyCookie {
     pub domain: String,
     /// `insert` (default), or `prefix`, which prepends the server's name to an application cookie
     /// and strips it from requests. Not in Traefik. Example: `prefix`.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub mode: String,
+    #[serde(skip_serializing_if = "Keyword::is_empty")]
+    pub mode: Keyword<CookieMode>,
     /// Key for deriving cookie values from server addresses, like HAProxy's `dynamic-cookie-key`.
     /// Not in Traefik. Example: `shop`.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -82,12 +84,12 @@ impl Default for StickyCookie {
             name: String::new(),
             secure: false,
             http_only: false,
-            same_site: String::new(),
+            same_site: Keyword::default(),
             max_age: 0,
             max_life: Duration::default(),
             path: Some("/".to_owned()),
             domain: String::new(),
-            mode: String::new(),
+            mode: Keyword::default(),
             dynamic_key: String::new(),
         }
     }

@@ -7,6 +7,8 @@ use super::{
     TcpServerHealthCheck, TlsCertificate, TlsDomain, is_false, is_zero,
 };
 use crate::Duration;
+use crate::keyword::Keyword;
+use crate::keyword_enums::BalancerStrategy;
 
 /// The `tcp` section.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -104,8 +106,8 @@ pub struct TcpServersLoadBalancer {
     /// Load balancing strategy: `wrr` (default), `leastconn` (fewest connections), `source` (even
     /// IP hash, independent of server order) or `first` (the first server that is available and
     /// below `maxConnections`). Not in Traefik. Example: `source`.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub strategy: String,
+    #[serde(skip_serializing_if = "Keyword::is_empty")]
+    pub strategy: Keyword<BalancerStrategy>,
     /// Sticky sessions (session affinity). Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sticky: Option<TcpSticky>,

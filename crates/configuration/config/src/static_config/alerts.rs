@@ -6,6 +6,7 @@ use util::url::{UrlParts, split_host_port};
 
 use super::Named;
 use crate::Duration;
+use crate::keyword::Keyword;
 use crate::keyword_enums::{DestinationKind, SmtpEncryption};
 
 section! {
@@ -25,7 +26,7 @@ section! {
         /// `webhook`, `slack`, `ntfy`, `email`, or `heartbeat` for a URL that gets a request every
         /// minute instead of alerts. Default: `webhook`. Not in Traefik. Example: `slack`.
         #[serde(rename = "type")]
-        pub kind: String = "webhook",
+        pub kind: Keyword<DestinationKind> = "webhook",
         /// URL of the webhook, the ntfy topic or the heartbeat. Not in Traefik. Example:
         /// `https://ntfy.example.org/alerts`.
         pub url: String,
@@ -38,7 +39,7 @@ section! {
         pub port: u16,
         /// SMTP encryption: `starttls` (port 587), `tls` (465) or `none` (25). Default: `starttls`.
         /// Not in Traefik. Example: `tls`.
-        pub encryption: String = "starttls",
+        pub encryption: Keyword<SmtpEncryption> = "starttls",
         /// SMTP username. Not in Traefik. Example: `proxy`.
         pub username: String,
         /// SMTP password. Not in Traefik. Example: `s3cret`.
@@ -59,7 +60,9 @@ pub type InvalidDestination = (&'static str, &'static str);
 impl AlertDestination {
     /// Returns the type of a valid destination.
     pub fn validate(&self) -> Result<DestinationKind, InvalidDestination> {
-        let kind = DestinationKind::from_any_case(&self.kind)
+        let kind = self
+            .kind
+            .known()
             .ok_or(("type", "must be webhook, slack, ntfy, email or heartbeat"))?;
         match kind {
             DestinationKind::Email => self.validate_email()?,
@@ -90,8 +93,8 @@ impl AlertDestination {
         require(self.url.is_empty(), "url", "does not apply to email")?;
         require(self.token.is_empty(), "token", "does not apply to email")?;
         require(is_host(&self.host), "host", "must be a hostname or IP address, without a port")?;
-        let encryption = SmtpEncryption::from_any_case(&self.encryption)
-            .ok_or(("encryption", "must be starttls, tls or none"))?;
+        let encryption =
+            self.encryption.known().ok_or(("encryption", "must be starttls, tls or none"))?;
         let (has_username, has_password) = (!self.username.is_empty(), !self.password.is_empty());
         require(has_password || !has_username, "password", "is required with a username")?;
         require(has_username || !has_password, "username", "is required with a password")?;

@@ -3,6 +3,9 @@
 use serde::{Serialize, Serializer};
 
 use crate::Duration;
+use crate::dynamic::TraceVerbosity;
+use crate::keyword::Keyword;
+use crate::keyword_enums::{ClientIpSelection, CongestionControl, HeadersStrategy};
 
 section! {
     /// A listen address and its settings.
@@ -146,7 +149,7 @@ section! {
         /// IP to use: `untrusted` (the last that is not a trusted proxy), `last` or `first`. If all
         /// are trusted proxies, `untrusted` uses the first and `strict` the peer address. Not in
         /// Traefik. Default: `untrusted`.
-        pub entry: String = "untrusted",
+        pub entry: Keyword<ClientIpSelection> = "untrusted",
     }
 }
 
@@ -178,12 +181,12 @@ section! {
         pub encoded_characters: Option<EncodedCharacters>,
         /// Handling of header names with characters other than letters, digits and `-`: `keep` (as
         /// by default), `delete` or `reject`. Example: `reject`.
-        pub alias_headers_strategy: String,
+        pub alias_headers_strategy: Keyword<HeadersStrategy>,
         /// Joins repeated headers into one line, as nginx does, so that rules see all values. Not
         /// in Traefik. Default: false.
         pub join_headers: bool,
         /// Deprecated: like `aliasHeadersStrategy`, for underscores only. Example: `delete`.
-        pub underscore_headers_strategy: String,
+        pub underscore_headers_strategy: Keyword<HeadersStrategy>,
     }
 }
 
@@ -272,7 +275,7 @@ section! {
         pub advertised_port: i32,
         /// Congestion control: `lossTolerant` (default), `cubic`, or the experimental `bbr`. See
         /// docs/http3.md. Example: `cubic`. Not in Traefik.
-        pub congestion_control: String = "lossTolerant",
+        pub congestion_control: Keyword<CongestionControl> = "lossTolerant",
     }
 }
 
@@ -322,6 +325,6 @@ section! {
         /// Enables tracing. Default: true.
         pub tracing: Option<bool> = true,
         /// Level of detail of traces: `minimal` (default) or `detailed`. Example: `detailed`.
-        pub trace_verbosity: String = "minimal",
+        pub trace_verbosity: Keyword<TraceVerbosity> = "minimal",
     }
 }

@@ -24,7 +24,8 @@ pub mod validate;
 use std::collections::BTreeMap;
 
 use crate::Duration;
-use crate::keyword_enums::ClusterRole;
+use crate::keyword::Keyword;
+use crate::keyword_enums::{ClusterRole, MonitoredSites};
 
 pub use acme::{
     Acme, CertificateResolver, DnsChallenge, DnsPropagation, ExternalAccountBinding, HttpChallenge,
@@ -170,7 +171,7 @@ section! {
         /// The sites to check: `all`, `none`, or `marked` for those with a router whose description
         /// starts with `Monitored site`, as the site form writes it. Default: `marked`. Not in
         /// Traefik.
-        pub sites: String = "marked",
+        pub sites: Keyword<MonitoredSites> = "marked",
         /// Time between two checks of a site, at least one second. Default: `30s`. Not in Traefik.
         pub interval: Duration = Duration::from_secs(30),
         /// Timeout of a check, at least one second. Default: `5s`. Not in Traefik.
@@ -239,7 +240,7 @@ section! {
         pub address: String = ":4242",
         /// `data` makes this a data node, which has no providers and gets its configuration from
         /// `peers`. Default: `control`. Not in Traefik. Example: `data`.
-        pub role: String,
+        pub role: Keyword<ClusterRole>,
         /// etcd, Consul or Kubernetes store for node discovery and shared state. Not in Traefik.
         /// Example: `etcd://10.0.0.5:2379`.
         pub store: String,
@@ -255,7 +256,7 @@ section! {
 impl Cluster {
     /// Returns `true` if this is a data node.
     pub fn is_data_node(&self) -> bool {
-        ClusterRole::from_word(&self.role) == Some(ClusterRole::Data)
+        self.role.known() == Some(ClusterRole::Data)
     }
 }
 

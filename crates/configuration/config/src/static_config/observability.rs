@@ -2,15 +2,17 @@
 
 use super::{ClientTls, Named};
 use crate::Duration;
+use crate::keyword::Keyword;
+use crate::keyword_enums::{AccessLogFormat, FieldMode, LogFormat, LogLevel};
 
 section! {
     /// Ferrovia's application log.
     pub struct Log {
         /// Log level: `TRACE`, `DEBUG`, `INFO` (default; Traefik: `ERROR`), `WARN`, `ERROR`,
         /// `FATAL` or `PANIC`. Example: `DEBUG`.
-        pub level: String = "INFO",
+        pub level: Keyword<LogLevel> = "INFO",
         /// Log format: `common` (default) or `json`. Example: `json`.
-        pub format: String = "common",
+        pub format: Keyword<LogFormat> = "common",
         /// Disables colors in the `common` format. Default: false.
         pub no_color: bool,
         /// Log file path. Default: standard output. Example: `/var/log/ferrovia/ferrovia.log`.
@@ -46,7 +48,7 @@ section! {
         /// Compresses rotated files with gzip. Default: false. Not in Traefik.
         pub compress: bool,
         /// Log format: `common` (default), `genericCLF` or `json`. Example: `json`.
-        pub format: String = "common",
+        pub format: Keyword<AccessLogFormat> = "common",
         /// Logs only requests that match at least one filter. Default: all.
         pub filters: Option<AccessLogFilters>,
         /// Fields to log. The `json` format adds `Reason` (why Ferrovia generated the response; see
@@ -81,9 +83,9 @@ section! {
     /// Fields to log.
     pub struct AccessLogFields {
         /// `keep` (default) or `drop`.
-        pub default_mode: String = "keep",
+        pub default_mode: Keyword<FieldMode> = "keep",
         /// Per-field mode: `keep` or `drop`. Example: `{ClientUsername: drop}`.
-        pub names: Named<String>,
+        pub names: Named<Keyword<FieldMode>>,
         /// Request headers to log.
         pub headers: Option<FieldHeaders>,
         /// Query string logging.
@@ -95,10 +97,10 @@ section! {
     /// Headers to log.
     pub struct FieldHeaders {
         /// `keep`, `drop` (default) or `redact`.
-        pub default_mode: String = "drop",
+        pub default_mode: Keyword<FieldMode> = "drop",
         /// Per-header mode: `keep`, `drop` or `redact`. Example:
         /// `{User-Agent: keep, Authorization: redact}`.
-        pub names: Named<String>,
+        pub names: Named<Keyword<FieldMode>>,
     }
 }
 
@@ -106,7 +108,7 @@ section! {
     /// Query string logging.
     pub struct FieldQueryParameters {
         /// `keep` (default) or `drop`.
-        pub default_mode: String = "keep",
+        pub default_mode: Keyword<FieldMode> = "keep",
     }
 }
 

@@ -171,7 +171,7 @@ fn check_http3(path: &str, entry_point: &EntryPoint, http3: &Http3, findings: &m
         );
     }
     let path = format!("{path}.http3");
-    if CongestionControl::from_any_case(&http3.congestion_control).is_none() {
+    if http3.congestion_control.known().is_none() {
         let (value, known) = (&http3.congestion_control, CongestionControl::list());
         let message = format!("{value:?} is not one of {known}; the default applies");
         findings.report_warning(&format!("{path}.congestionControl"), message);
@@ -212,7 +212,7 @@ fn check_entry_point_http(
         ("underscoreHeadersStrategy", &http.underscore_headers_strategy),
     ];
     for (key, strategy) in strategies {
-        if !strategy.is_empty() && HeadersStrategy::from_word(strategy).is_none() {
+        if !strategy.is_empty() && strategy.known().is_none() {
             let message = format!("{strategy:?} is not one of {}", HeadersStrategy::list());
             findings.report_error(&format!("{path}.http.{key}"), message);
         }
@@ -230,7 +230,7 @@ fn check_entry_point_http(
     ];
     let client = entry_point.client_address.as_ref();
     if let Some(entry) = client.map(|client| &client.entry)
-        && ClientIpSelection::from_word(entry).is_none()
+        && entry.known().is_none()
     {
         let message = format!("{entry:?} is not one of {}", ClientIpSelection::list());
         findings.report_error(&format!("{path}.clientAddress.entry"), message);
@@ -340,7 +340,7 @@ fn check_certificate_resolvers(configuration: &StaticConfiguration, findings: &m
 
 fn check_site_checks(configuration: &StaticConfiguration, findings: &mut Findings<'_>) {
     let checks = &configuration.site_checks;
-    if MonitoredSites::from_any_case(&checks.sites).is_none() {
+    if checks.sites.known().is_none() {
         let message = format!("must be one of {}; using marked", MonitoredSites::list());
         findings.report_warning("siteChecks.sites", message);
     }
@@ -436,13 +436,14 @@ fn check_observability(configuration: &StaticConfiguration, findings: &mut Findi
     let has_otlp_logs =
         configuration.experimental.as_ref().is_some_and(|features| features.otlp_logs);
     if let Some(log) = &configuration.log {
-        if LogLevel::from_any_case(&log.level).is_none() {
+        if log.level.known().is_none() {
             // Traefik: not fatal either.
             let message =
                 format!("{:?} is not one of {}; ERROR is used", log.level, LogLevel::list());
             findings.report_warning("log.level", message);
         }
-        if LogFormat::from_word(&log.format).is_none() {
+        // Only the exact spelling is accepted without a warning.
+        if log.format.known().map(LogFormat::word) != Some(log.format.as_str()) {
             let message = format!("{:?} is neither common nor json; common is used", log.format);
             findings.report_warning("log.format", message);
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::dynamic::{
     Configuration, Router, RouterObservability, RouterTls, ServersTransport, TcpServersTransport,
-    TlsDomain, TraceVerbosity,
+    TlsDomain,
 };
 use config::static_config::{
     EncodedCharacters, EntryPoint, EntryPointObservability, EntryPointTls, StaticConfiguration,
@@ -158,7 +158,7 @@ fn router_observability(settings: &EntryPointObservability) -> RouterObservabili
         access_logs: settings.access_logs,
         metrics: settings.metrics,
         tracing: settings.tracing,
-        trace_verbosity: Some(TraceVerbosity::parse_lenient(&settings.trace_verbosity)),
+        trace_verbosity: settings.trace_verbosity.known(),
     }
 }
 

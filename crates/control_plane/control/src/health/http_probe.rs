@@ -31,7 +31,7 @@ pub(super) struct HttpProbe<'a> {
 impl HttpProbe<'_> {
     /// Runs the probe. The error explains why the server is unhealthy.
     pub(super) async fn run(&self) -> Result<(), String> {
-        match HealthCheckMode::from_word(&self.check.settings.mode) {
+        match self.check.settings.mode.known() {
             Some(HealthCheckMode::Tcp) => return self.connect().await.map(drop),
             Some(HealthCheckMode::Grpc) => return self.run_grpc().await,
             Some(HealthCheckMode::Http) | None => {}

@@ -344,7 +344,7 @@ async fn check_http2(
 }
 
 fn grpc() -> ServerHealthCheck {
-    ServerHealthCheck { mode: "grpc".to_owned(), ..ServerHealthCheck::default() }
+    ServerHealthCheck { mode: "grpc".into(), ..ServerHealthCheck::default() }
 }
 
 #[tokio::test]
@@ -379,7 +379,7 @@ async fn h2c_servers_are_asked_over_http2() {
 
 #[tokio::test]
 async fn a_check_can_only_connect() {
-    let settings = ServerHealthCheck { mode: "tcp".to_owned(), ..ServerHealthCheck::default() };
+    let settings = ServerHealthCheck { mode: "tcp".into(), ..ServerHealthCheck::default() };
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("a bound socket");
     let (server, transport) = (server(&format!("http://{address}/base")), transport());

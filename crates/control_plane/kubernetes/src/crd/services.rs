@@ -200,7 +200,7 @@ impl CrdTranslation<'_> {
             // `RoundRobin` was Traefik's name until 3.4, and is the default in old CRDs.
             strategy: match reference.strategy.as_str() {
                 "" | "RoundRobin" => usual.strategy,
-                _ => reference.strategy,
+                _ => reference.strategy.into(),
             },
             health_check: reference.health_check,
             passive_health_check: reference.passive_health_check,

@@ -137,7 +137,7 @@ pub(super) fn build_service(
     let balancer = ServersLoadBalancer {
         servers: servers.collect(),
         sticky: affinity_cookie(ingress, path, ""),
-        strategy: strategy.to_owned(),
+        strategy: strategy.into(),
         servers_transport: transport,
         ..ServersLoadBalancer::default()
     };
@@ -168,7 +168,7 @@ pub(super) fn affinity_cookie(ingress: &Object, path: &str, suffix: &str) -> Opt
         name: format!("{}{suffix}", cookie_name(ingress)),
         secure: ingress.nginx_flag("session-cookie-secure") == Some(true),
         http_only: true,
-        same_site: text("session-cookie-samesite").to_lowercase(),
+        same_site: text("session-cookie-samesite").to_lowercase().into(),
         max_age: ingress.nginx_number("session-cookie-max-age").unwrap_or_default(),
         path: Some(ingress.nginx_annotation("session-cookie-path").unwrap_or(path).to_owned()),
         domain: text("session-cookie-domain"),

@@ -28,7 +28,7 @@ fn half_answering() -> Answering {
 
 fn check_under_way(strategy: &str) {
     let servers = [half_answering(), half_answering()];
-    let settings = ServersLoadBalancer { strategy: strategy.to_owned(), ..Default::default() };
+    let settings = ServersLoadBalancer { strategy: strategy.into(), ..Default::default() };
     let rig = balanced(&servers.each_ref().map(|server| server.address), settings);
     let mut slow = rig.client_sending(get("/slow"));
     slow.head();
@@ -106,7 +106,7 @@ fn retries_try_every_server_before_they_repeat_one() {
     let servers = [503, 503, 200].map(|status| {
         Answering::start(move |_| format!("HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n"))
     });
-    let settings = ServersLoadBalancer { strategy: "first".to_owned(), ..Default::default() };
+    let settings = ServersLoadBalancer { strategy: "first".into(), ..Default::default() };
     let service = load_balancer(&servers.each_ref().map(|it| it.address), settings);
     let retry = Some(config::dynamic::Retry {
         attempts: 3,
@@ -184,13 +184,10 @@ fn gone() -> SocketAddr {
 fn a_server_that_refuses_connections_costs_no_request() {
     let server = Answering::start(|request| ok(request.text()));
     for strategy in BalancerStrategy::ALL {
-        let key = config::dynamic::HashKey { by: "path".to_owned(), name: String::new() };
+        let key = config::dynamic::HashKey { by: "path".into(), name: String::new() };
         let hash = (*strategy == BalancerStrategy::Hash).then_some(key);
-        let settings = ServersLoadBalancer {
-            strategy: strategy.word().to_owned(),
-            hash,
-            ..Default::default()
-        };
+        let settings =
+            ServersLoadBalancer { strategy: strategy.word().into(), hash, ..Default::default() };
         let balancer = load_balancer(&[gone(), server.address, gone()], settings);
         let rig = Setup::with_services(vec![("app", balancer)]).start();
         let mut client = rig.client();
@@ -206,7 +203,7 @@ fn a_server_that_refuses_connections_costs_no_request() {
 #[test]
 fn a_server_that_refused_connections_does_not_count_as_slow() {
     let server = Answering::start(|_| ok("well"));
-    let settings = ServersLoadBalancer { strategy: "leasttime".to_owned(), ..Default::default() };
+    let settings = ServersLoadBalancer { strategy: "leasttime".into(), ..Default::default() };
     let balancer = load_balancer(&[gone(), server.address], settings);
     let setup = Setup::with_services(vec![("app", balancer)]);
     let snapshot = setup.snapshot();

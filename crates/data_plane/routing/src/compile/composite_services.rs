@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use balance::{MirrorShare, RendezvousHash, RoundRobin, StickyCookies};
+use config::Keyword;
 use config::dynamic::{
     Failover as FailoverSettings, MirrorService, Mirroring as MirroringSettings,
     Service as ServiceSettings, WeightedService,
@@ -155,8 +156,8 @@ enum HealthReporting {
 }
 
 /// Returns Traefik's name for a strategy in these error messages.
-fn strategy_name(strategy: &str) -> &'static str {
-    match BalancerStrategy::parse(strategy).unwrap_or(BalancerStrategy::Wrr) {
+fn strategy_name(strategy: &Keyword<BalancerStrategy>) -> &'static str {
+    match strategy.known().unwrap_or(BalancerStrategy::Wrr) {
         BalancerStrategy::Hash => "Hash",
         BalancerStrategy::First => "First",
         BalancerStrategy::Wrr => "WRR",
@@ -179,8 +180,7 @@ pub(super) fn compile(
     if let Some(weighted) = &settings.weighted {
         let cookie = weighted.sticky.as_ref().and_then(|sticky| sticky.cookie.as_ref());
         // A prefix cookie belongs to the application, and setting our own would overwrite it.
-        let cookie =
-            cookie.filter(|cookie| CookieMode::from_word(&cookie.mode) != Some(CookieMode::Prefix));
+        let cookie = cookie.filter(|cookie| cookie.mode.known() != Some(CookieMode::Prefix));
         let members = Members::new(&weighted.services, children);
         let start = match previous {
             Some(ServiceKind::Weighted(previous)) => previous.strategy.position(),

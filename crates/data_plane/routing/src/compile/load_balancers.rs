@@ -181,7 +181,7 @@ fn validate_sticky_cookie(
     let cookie = settings.sticky.as_ref().and_then(|sticky| sticky.cookie.clone());
     if let Some(cookie) = &cookie
         && !cookie.max_life.is_zero()
-        && CookieMode::from_word(&cookie.mode) == Some(CookieMode::Prefix)
+        && cookie.mode.known() == Some(CookieMode::Prefix)
     {
         let message = "maxLife cannot be used with mode prefix: the application sets that cookie";
         return Err(invalid_service(message).at_field("loadBalancer.sticky.cookie.maxLife"));
@@ -193,9 +193,9 @@ fn validate_sticky_cookie(
 pub(super) fn parse_strategy(
     settings: &ServersLoadBalancer,
 ) -> Result<BalancerStrategy, CompileError> {
-    let text = &settings.strategy;
-    BalancerStrategy::parse(text).ok_or_else(|| {
-        invalid_service(format!("unsupported load-balancer strategy {text:?}"))
+    let strategy = &settings.strategy;
+    strategy.known().ok_or_else(|| {
+        invalid_service(format!("unsupported load-balancer strategy {strategy:?}"))
             .at_field("loadBalancer.strategy")
     })
 }

@@ -60,7 +60,7 @@ impl HealthCheck {
         let servers = balancer.servers.iter().map(|it| it.health_check.as_deref());
         compile_entries(balancer.health_check.as_ref(), servers, |settings, overrides| {
             let mut check = Self::from_tcp_check(settings)?.with_overrides(overrides)?;
-            if TcpHealthCheckMode::from_word(&settings.mode) == Some(TcpHealthCheckMode::Tls) {
+            if settings.mode.known() == Some(TcpHealthCheckMode::Tls) {
                 check.connect.tls.get_or_insert(true);
             }
             if settings.http.is_some() && overrides.steps.is_empty() && check.is_redirected() {
@@ -83,7 +83,7 @@ impl HealthCheck {
         if http.is_some() && has_payload {
             return Err(HealthCheckError::new("", "http cannot be combined with send or expect"));
         }
-        let is_known_mode = mode.is_empty() || TcpHealthCheckMode::from_word(&mode).is_some();
+        let is_known_mode = mode.is_empty() || mode.known().is_some();
         if !is_known_mode && (http.is_some() || !steps.is_empty()) {
             let reason = format!("{mode:?} is not one of {}", TcpHealthCheckMode::list());
             return Err(HealthCheckError::new(".mode", reason));

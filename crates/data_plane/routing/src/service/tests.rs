@@ -132,7 +132,7 @@ fn a_refused_connection_moves_only_the_client_that_had_it() {
 fn who_is_avoided_is_picked_only_where_nobody_else_is_up() {
     for strategy in ["wrr", "p2c", "hrw", "leasttime", "leastconn", "source"] {
         let settings = settings(ServersLoadBalancer {
-            strategy: strategy.to_owned(),
+            strategy: strategy.into(),
             ..balancer(&["http://10.0.0.1", "http://10.0.0.2"])
         });
         let service = app(&compiled(&[("app", settings)], None));
@@ -242,7 +242,7 @@ fn health_goes_up_through_every_kind_of_service() {
 fn a_parent_that_wants_to_know_needs_children_that_tell() {
     for (kind, word) in [("weighted", "WRR"), ("failover", "LeastConn")] {
         let silent = ServersLoadBalancer {
-            strategy: if word == "WRR" { "wrr" } else { "leastconn" }.to_owned(),
+            strategy: if word == "WRR" { "wrr" } else { "leastconn" }.into(),
             ..balancer(&["http://10.0.0.1"])
         };
         let services = [("app", group(kind)), ("child", settings(silent))];

@@ -149,9 +149,9 @@ impl FieldType {
     }
 }
 
-/// Returns `true` for the types of secrets and references.
+/// Returns `true` for the types of keywords, secrets and references.
 pub(super) fn is_string_newtype(name: &str) -> bool {
-    StringOptionKind::from_type_name(name) != StringOptionKind::Text
+    name == "Keyword" || StringOptionKind::from_type_name(name) != StringOptionKind::Text
 }
 
 /// The scalar types. `Value` is any JSON value.

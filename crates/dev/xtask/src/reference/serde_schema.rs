@@ -75,6 +75,9 @@ impl<'a> SchemaBuilder<'a> {
     fn of_path(&mut self, path: &syn::Path, scope: &Scope<'_>) -> Result<Value> {
         let mut qualifiers: Vec<_> = path.segments.iter().map(|it| it.ident.to_string()).collect();
         let (name, mut arguments) = (qualifiers.pop().unwrap_or_default(), Vec::new());
+        if super::rust_type_parser::is_string_newtype(&name) {
+            return Ok(json!({"type": "string"}));
+        }
         if let Some(PathArguments::AngleBracketed(all)) =
             path.segments.last().map(|it| &it.arguments)
         {
@@ -97,7 +100,6 @@ impl<'a> SchemaBuilder<'a> {
             "f32" | "f64" => json!({"type": "number"}),
             "u8" | "u16" | "u32" | "u64" | "usize" | "i32" | "i64" => json!({"type": "integer"}),
             "str" | "String" => json!({"type": "string"}),
-            _ if super::rust_type_parser::is_string_newtype(&name) => json!({"type": "string"}),
             _ => match untyped.get(&name) {
                 Some(shape @ Shape::Alias(_)) => self.of_shape(shape)?,
                 Some(shape) => self.component(&name, |this| this.of_shape(shape))?,

@@ -60,8 +60,7 @@ fn compose(
 
 async fn connect(destination: &AlertDestination) -> Result<AsyncSmtpConnection, Failure> {
     let AlertDestination { host, username, password, .. } = destination;
-    let encryption =
-        SmtpEncryption::from_any_case(&destination.encryption).unwrap_or(SmtpEncryption::StartTls);
+    let encryption = destination.encryption.known().unwrap_or(SmtpEncryption::StartTls);
     let port = match (destination.port, encryption) {
         (0, SmtpEncryption::None) => 25,
         (0, SmtpEncryption::Tls) => 465,

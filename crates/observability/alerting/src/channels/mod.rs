@@ -65,7 +65,7 @@ pub(crate) async fn send(
 }
 
 pub(crate) fn is_heartbeat(destination: &AlertDestination) -> bool {
-    DestinationKind::from_any_case(&destination.kind) == Some(DestinationKind::Heartbeat)
+    destination.kind.known() == Some(DestinationKind::Heartbeat)
 }
 
 pub(crate) fn is_certificate_pem(text: &str) -> bool {

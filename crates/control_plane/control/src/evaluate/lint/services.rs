@@ -42,8 +42,7 @@ impl Linter<'_> {
     fn check_service(&mut self, id: &ObjectId, service: &Service) {
         if let Some(balancer) = &service.load_balancer {
             let servers = &balancer.servers;
-            let ignores_weights =
-                BalancerStrategy::parse(&balancer.strategy) == Some(BalancerStrategy::P2c);
+            let ignores_weights = balancer.strategy.known() == Some(BalancerStrategy::P2c);
             let takes_part = |server: &Server| ignores_weights || server.weight != Some(0);
             if !servers.iter().any(takes_part) {
                 let message = "has no servers, so every request gets a 503";
@@ -99,9 +98,7 @@ impl Linter<'_> {
             service.weighted.as_ref().and_then(|weighted| weighted.sticky.as_ref())
         {
             let cookie = sticky.cookie.as_ref();
-            let is_prefix = |cookie: &StickyCookie| {
-                CookieMode::from_word(&cookie.mode) == Some(CookieMode::Prefix)
-            };
+            let is_prefix = |cookie: &StickyCookie| cookie.mode.known() == Some(CookieMode::Prefix);
             let unsupported = [
                 (sticky.source.is_some(), "source"),
                 (cookie.is_some_and(is_prefix), "cookie.mode"),

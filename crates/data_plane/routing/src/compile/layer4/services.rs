@@ -375,7 +375,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
 fn pool_settings(settings: &TcpServersLoadBalancer) -> Result<PoolSettings<'_>, CompileError> {
     use BalancerStrategy::{First, LeastConn, Source, Wrr};
 
-    let strategy = BalancerStrategy::parse(&settings.strategy);
+    let strategy = settings.strategy.known();
     if !matches!(strategy, Some(Wrr | Source | LeastConn | First)) {
         let message = format!("unsupported load-balancer strategy {:?}", settings.strategy);
         return Err(invalid_service(message).at_field("loadBalancer.strategy"));
