@@ -11,11 +11,12 @@
 //! - Input: `observation.rs`, `polling.rs`; `crates/admin/api/src/alert_source.rs` finds problems
 //! - Stored state: `ledger.rs`, `message.rs`, `outages.rs`; mutes and checks: `site_settings.rs`
 //! - The background task: `runner.rs`; which node acts: `roles.rs`; retries: `delivery.rs`
-//! - Webhooks and email: `channels/`
+//! - Webhooks and email: `destination.rs`, `channels/`
 //! - The API, metrics and the Settings page: `manager.rs`, `views.rs`, `settings_section.rs`
 
 mod channels;
 mod delivery;
+mod destination;
 mod ledger;
 mod manager;
 mod message;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use config::static_config::{AlertDestination, StaticConfiguration};
+use config::static_config::StaticConfiguration;
 use replication::ReplicatedStore;
 use serde_json::{Value, json};
 use settings::{SettingsError, SettingsStore};
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::delivery::{DeliveryState, delivery_key};
+use crate::destination::Destination;
 use crate::ledger::{LEDGER_KEY, Ledger};
 use crate::message::MessageView;
 use crate::observation::{AlertKey, AlertKind, AlertSource, Condition, LocalReport, Problem};
@@ -42,7 +43,7 @@ pub struct AlertManager {
 }
 
 /// By ID: `static/` or `settings/`, and the name.
-pub(crate) type Destinations = BTreeMap<String, AlertDestination>;
+pub(crate) type Destinations = BTreeMap<String, Destination>;
 
 impl AlertManager {
     /// Loads the stored alerts, and records their messages as events.
@@ -152,7 +153,7 @@ impl AlertManager {
     pub(crate) async fn test_destination(
         &self,
         id: &str,
-        destination: &AlertDestination,
+        destination: &Destination,
     ) -> Result<(), String> {
         let message = MessageView::for_test(unix_millis());
         channels::send(destination, &message).await.map_err(|error| error.message)?;
@@ -171,8 +172,12 @@ impl AlertManager {
     }
 
     pub(crate) fn destinations(&self) -> Destinations {
-        let configured = self.configuration.borrow().alerts.destinations.clone();
-        let configured = configured.into_iter().map(|(name, it)| (format!("static/{name}"), it));
+        let configuration = Arc::clone(&*self.configuration.borrow());
+        let configured = configuration
+            .alerts
+            .destinations
+            .iter()
+            .map(|(name, options)| (format!("static/{name}"), Destination::resolve(options)));
         configured.chain(settings_section::destinations(&self.inputs.settings)).collect()
     }
 

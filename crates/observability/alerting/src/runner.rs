@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use config::static_config::AlertDestination;
+use config::static_config::AlertChannel;
 use serde_json::{Value, json};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::delivery::{DELIVERIES_PREFIX, DeliveryState, delivery_key};
+use crate::destination::Destination;
 use crate::ledger::{LEDGER_KEY, Ledger};
 use crate::manager::{AlertManager, Destinations};
 use crate::message::Message;
@@ -259,7 +260,7 @@ impl Runner {
                 self.deliveries.spawn(async move { manager.write(&key, json!(state)).await })
             } else if !is_sender {
                 continue;
-            } else if channels::is_heartbeat(destination) {
+            } else if destination.is_heartbeat() {
                 if self
                     .heartbeats_sent_at
                     .get(id)
@@ -286,7 +287,9 @@ impl Runner {
                 && let Some(message) = due_message(&deferral.state, &ledger)
             {
                 let mut destination = destination.clone();
-                destination.to.retain(|recipient| deferral.recipients.contains(recipient));
+                if let Ok(AlertChannel::Email(email)) = &mut destination.channel {
+                    email.to.retain(|recipient| deferral.recipients.contains(recipient));
+                }
                 self.deliveries.spawn(deliver_deferred(manager, key, destination, message, state))
             } else {
                 continue;
@@ -322,7 +325,7 @@ fn due_message(state: &DeliveryState, ledger: &Ledger) -> Option<Message> {
 async fn send_heartbeat(
     manager: Arc<AlertManager>,
     id: String,
-    destination: AlertDestination,
+    destination: Destination,
     state: DeliveryState,
 ) {
     let result = channels::send(&destination, &Message::default().view()).await;
@@ -338,11 +341,15 @@ async fn send_heartbeat(
 async fn deliver_deferred(
     manager: Arc<AlertManager>,
     key: String,
-    destination: AlertDestination,
+    destination: Destination,
     message: Message,
     state: DeliveryState,
 ) {
-    let result = match destination.to.is_empty() {
+    let lacks_recipients = destination.channel.as_ref().is_ok_and(|channel| match channel {
+        AlertChannel::Email(email) => email.to.is_empty(),
+        _ => true,
+    });
+    let result = match lacks_recipients {
         true => Ok(channels::Receipt::default()),
         false => channels::send(&destination, &message.view()).await,
     };
@@ -352,14 +359,18 @@ async fn deliver_deferred(
 async fn deliver(
     manager: Arc<AlertManager>,
     id: String,
-    mut destination: AlertDestination,
+    mut destination: Destination,
     message: Message,
     mut state: DeliveryState,
 ) {
-    if let Some(deferral) = &state.deferral {
+    if let Some(deferral) = &state.deferral
+        && let Ok(channel) = &mut destination.channel
+    {
         let is_current = |recipient: &String| !deferral.recipients.contains(recipient);
-        if destination.to.iter().any(is_current) {
-            destination.to.retain(is_current);
+        if let AlertChannel::Email(email) = channel
+            && email.to.iter().any(is_current)
+        {
+            email.to.retain(is_current);
         } else {
             state.deferral = None;
         }

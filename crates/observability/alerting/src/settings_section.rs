@@ -6,6 +6,7 @@ use settings::{Entry, EntryKind, Field, Section, SettingsStore};
 use tokio::runtime::Handle;
 
 use crate::channels;
+use crate::destination::Destination;
 use crate::manager::{AlertManager, Destinations};
 
 impl Section for AlertManager {
@@ -45,14 +46,14 @@ pub(crate) fn destinations(store: &SettingsStore) -> Destinations {
 }
 
 /// The error names the field by its label.
-fn parse(entry: &Entry) -> Result<AlertDestination, String> {
+fn parse(entry: &Entry) -> Result<Destination, String> {
     to_destination(entry).map_err(|(key, problem)| {
         let mut fields = KINDS.iter().filter(|it| it.id == entry.kind).flat_map(|it| it.fields);
         format!("{} {problem}", fields.find(|it| it.key == key).map_or(key, |it| it.label))
     })
 }
 
-fn to_destination(entry: &Entry) -> Result<AlertDestination, InvalidDestination> {
+fn to_destination(entry: &Entry) -> Result<Destination, InvalidDestination> {
     let value = |key: &str| entry.value(key).to_owned();
     let port = match entry.value("port") {
         "" => 0,
@@ -63,7 +64,7 @@ fn to_destination(entry: &Entry) -> Result<AlertDestination, InvalidDestination>
         return Err(("ca", "must contain only certificates in PEM format"));
     }
     let recipients = entry.value("to").split([',', ';', ' ']).filter(|it| !it.is_empty());
-    let destination = AlertDestination {
+    let options = AlertDestination {
         kind: entry.kind.as_str().into(),
         url: value("url"),
         token: value("token"),
@@ -76,7 +77,8 @@ fn to_destination(entry: &Entry) -> Result<AlertDestination, InvalidDestination>
         to: recipients.map(str::to_owned).collect(),
         ca: value("ca"),
     };
-    destination.validate().map(|_| destination)
+    let channel = options.resolve()?;
+    Ok(Destination { kind: options.kind, channel: Ok(channel) })
 }
 
 const SECTION: &str = "notifications";

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use config::static_config::AlertDestination;
 use serde::Serialize;
 
 use crate::delivery::DeliveryState;
+use crate::destination::Destination;
 use crate::manager::AlertManager;
 use crate::message::{Message, MessageView};
 use crate::observation::AlertKind;
 use crate::tracker::OVERFLOW_SUBJECT;
-use crate::{channels, format_time, outages, polling, unix_millis};
+use crate::{format_time, outages, polling, unix_millis};
 
 /// `/api/notifications`.
 #[derive(Serialize)]
@@ -112,28 +112,23 @@ impl AlertManager {
         AlertKind::ALL.map(|kind| (kind.label(), keys.iter().filter(|it| it.kind == kind).count()))
     }
 
-    pub(crate) fn destination_view(
-        &self,
-        id: &str,
-        destination: &AlertDestination,
-    ) -> DestinationView {
+    pub(crate) fn destination_view(&self, id: &str, destination: &Destination) -> DestinationView {
         let (source, name) = id.split_once('/').unwrap_or_default();
         let state = DeliveryState::load(&self.inputs.store, id);
         let pending = state
             .as_ref()
-            .filter(|_| !channels::is_heartbeat(destination))
+            .filter(|_| !destination.is_heartbeat())
             .map_or(0, |it| it.backlog(&self.ledger()).len());
         let DeliveryState { delivered_at, failures, error, retry_at, deferral, .. } =
             state.unwrap_or_default();
         let error = error.or_else(|| deferral?.state.error);
-        let invalid = destination.validate().err();
         DestinationView {
             name: name.to_owned(),
             source: source.to_owned(),
             kind: destination.kind.to_string(),
             pending,
             failures,
-            error: invalid.map(|(option, problem)| format!("{option} {problem}")).or(error),
+            error: destination.valid_channel().err().or(error),
             next_try: retry_at.map(format_time),
             last_delivery: delivered_at.map(format_time),
         }

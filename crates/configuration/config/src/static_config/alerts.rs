@@ -57,21 +57,57 @@ section! {
 /// An option of a destination, and its problem. It never quotes a value.
 pub type InvalidDestination = (&'static str, &'static str);
 
+/// A valid destination, with only the options of its type.
+#[derive(Clone, PartialEq, Eq)]
+pub enum AlertChannel {
+    Webhook(HttpDestination),
+    Slack(HttpDestination),
+    Ntfy(HttpDestination),
+    Heartbeat(HttpDestination),
+    Email(EmailDestination),
+}
+
+/// A URL that receives alerts or heartbeats.
+#[derive(Clone, PartialEq, Eq)]
+pub struct HttpDestination {
+    pub url: String,
+    /// Empty sends no bearer token.
+    pub token: String,
+    /// Path or PEM. Empty selects the system's CAs.
+    pub ca: String,
+}
+
+/// Mailboxes, and the SMTP server that delivers to them.
+#[derive(Clone, PartialEq, Eq)]
+pub struct EmailDestination {
+    pub host: String,
+    pub port: u16,
+    pub encryption: SmtpEncryption,
+    /// Empty skips authentication.
+    pub username: String,
+    pub password: String,
+    pub from: String,
+    pub to: Vec<String>,
+    /// Path or PEM. Empty selects the system's CAs.
+    pub ca: String,
+}
+
 impl AlertDestination {
-    /// Returns the type of a valid destination.
-    pub fn validate(&self) -> Result<DestinationKind, InvalidDestination> {
-        let kind = self
-            .kind
-            .known()
-            .ok_or(("type", "must be webhook, slack, ntfy, email or heartbeat"))?;
+    /// Validates the options, and returns those of the destination's type.
+    pub fn resolve(&self) -> Result<AlertChannel, InvalidDestination> {
+        let Some(kind) = self.kind.known() else {
+            return Err(("type", "must be webhook, slack, ntfy, email or heartbeat"));
+        };
         match kind {
-            DestinationKind::Email => self.validate_email()?,
-            _ => self.validate_webhook(kind)?,
+            DestinationKind::Webhook => self.resolve_http(kind).map(AlertChannel::Webhook),
+            DestinationKind::Slack => self.resolve_http(kind).map(AlertChannel::Slack),
+            DestinationKind::Ntfy => self.resolve_http(kind).map(AlertChannel::Ntfy),
+            DestinationKind::Heartbeat => self.resolve_http(kind).map(AlertChannel::Heartbeat),
+            DestinationKind::Email => self.resolve_email().map(AlertChannel::Email),
         }
-        Ok(kind)
     }
 
-    fn validate_webhook(&self, kind: DestinationKind) -> Result<(), InvalidDestination> {
+    fn resolve_http(&self, kind: DestinationKind) -> Result<HttpDestination, InvalidDestination> {
         let strings = [&self.host, &self.username, &self.password, &self.from];
         let has_smtp = strings.iter().any(|it| !it.is_empty()) || !self.to.is_empty();
         require(!has_smtp && self.port == 0, "type", "must be email to use the SMTP options")?;
@@ -86,10 +122,15 @@ impl AlertDestination {
         require(is_valid, "url", "must be a valid http:// or https:// address")?;
         let has_topic = kind != DestinationKind::Ntfy || url.path().len() > 1;
         require(has_topic, "url", "must end with the topic")?;
-        require(is_graphic(&self.token), "token", "must be ASCII without spaces")
+        require(is_graphic(&self.token), "token", "must be ASCII without spaces")?;
+        Ok(HttpDestination {
+            url: self.url.clone(),
+            token: self.token.clone(),
+            ca: self.ca.clone(),
+        })
     }
 
-    fn validate_email(&self) -> Result<(), InvalidDestination> {
+    fn resolve_email(&self) -> Result<EmailDestination, InvalidDestination> {
         require(self.url.is_empty(), "url", "does not apply to email")?;
         require(self.token.is_empty(), "token", "does not apply to email")?;
         require(is_host(&self.host), "host", "must be a hostname or IP address, without a port")?;
@@ -103,7 +144,23 @@ impl AlertDestination {
         require(is_email_address(&self.from), "from", "must be an email address")?;
         let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len())
             && self.to.iter().all(|it| is_email_address(it));
-        require(has_recipients, "to", "must be 1 to 20 email addresses")
+        require(has_recipients, "to", "must be 1 to 20 email addresses")?;
+        let port = match (self.port, encryption) {
+            (0, SmtpEncryption::None) => 25,
+            (0, SmtpEncryption::Tls) => 465,
+            (0, SmtpEncryption::StartTls) => 587,
+            (port, _) => port,
+        };
+        Ok(EmailDestination {
+            host: self.host.clone(),
+            port,
+            encryption,
+            username: self.username.clone(),
+            password: self.password.clone(),
+            from: self.from.clone(),
+            to: self.to.clone(),
+            ca: self.ca.clone(),
+        })
     }
 }
 

@@ -31,7 +31,9 @@ pub use acme::{
     Acme, CertificateResolver, DnsChallenge, DnsPropagation, ExternalAccountBinding, HttpChallenge,
     OnDemand, Tailscale, TlsChallenge,
 };
-pub use alerts::{AlertDestination, Alerts, InvalidDestination};
+pub use alerts::{
+    AlertChannel, AlertDestination, Alerts, EmailDestination, HttpDestination, InvalidDestination,
+};
 pub use entry_points::{
     ClientAddress, EncodedCharacters, EntryPoint, EntryPointDomain, EntryPointHttp,
     EntryPointObservability, EntryPointTls, ForwardedHeaders, Http2, Http3, LifeCycle,

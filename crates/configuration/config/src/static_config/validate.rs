@@ -65,7 +65,7 @@ impl Findings<'_> {
 /// Only warns, because a mistake here must not stop the sites.
 fn check_alerts(configuration: &StaticConfiguration, findings: &mut Findings<'_>) {
     for (name, destination) in &configuration.alerts.destinations {
-        if let Err((option, problem)) = destination.validate() {
+        if let Err((option, problem)) = destination.resolve() {
             let path = format!("alerts.destinations.{name}.{option}");
             findings.report_warning(&path, format!("{problem}; this destination gets no alerts"));
         }

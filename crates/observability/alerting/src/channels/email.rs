@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clients::{HttpClientOptions, HttpRequestError, OutboundHttpClient, Url};
 use config::keyword_enums::SmtpEncryption;
-use config::static_config::AlertDestination;
+use config::static_config::EmailDestination;
 use lettre::Address;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
@@ -24,13 +24,13 @@ use crate::message::{MessageView, TEST};
 type Failure = Box<dyn Error + Send + Sync>;
 
 pub(super) async fn send(
-    destination: &AlertDestination,
+    destination: &EmailDestination,
     message: &MessageView,
 ) -> Result<Receipt, String> {
     submit(destination, message).await.map_err(|error| format!("{}: {error}", destination.host))
 }
 
-async fn submit(destination: &AlertDestination, message: &MessageView) -> Result<Receipt, Failure> {
+async fn submit(destination: &EmailDestination, message: &MessageView) -> Result<Receipt, Failure> {
     let email = compose(destination, message)?;
     let mut connection = await_reply(connect(destination)).await??;
     let result = transfer(&mut connection, &email, message).await;
@@ -40,7 +40,7 @@ async fn submit(destination: &AlertDestination, message: &MessageView) -> Result
 }
 
 fn compose(
-    destination: &AlertDestination,
+    destination: &EmailDestination,
     message: &MessageView,
 ) -> Result<lettre::Message, Failure> {
     let from: Address = destination.from.parse()?;
@@ -58,19 +58,13 @@ fn compose(
     Ok(builder.body(message.text.clone())?)
 }
 
-async fn connect(destination: &AlertDestination) -> Result<AsyncSmtpConnection, Failure> {
-    let AlertDestination { host, username, password, .. } = destination;
-    let encryption = destination.encryption.known().unwrap_or(SmtpEncryption::StartTls);
-    let port = match (destination.port, encryption) {
-        (0, SmtpEncryption::None) => 25,
-        (0, SmtpEncryption::Tls) => 465,
-        (0, SmtpEncryption::StartTls) => 587,
-        (port, _) => port,
-    };
-    let url: Url = format!("http://{}", util::join_host_port(host, port)).parse()?;
+async fn connect(destination: &EmailDestination) -> Result<AsyncSmtpConnection, Failure> {
+    let EmailDestination { host, username, password, .. } = destination;
+    let encryption = destination.encryption;
+    let url: Url = format!("http://{}", util::join_host_port(host, destination.port)).parse()?;
     let describe =
         |error: HttpRequestError| error.to_string().replace(&url.to_string(), &url.authority());
-    let options = HttpClientOptions { tls: load_tls(destination).await?, ..Default::default() };
+    let options = HttpClientOptions { tls: load_tls(&destination.ca).await?, ..Default::default() };
     let client = OutboundHttpClient::new(url.clone(), options);
     let name = client_id(&rustix::system::uname().nodename().to_string_lossy(), &destination.from);
     let greet =

@@ -7,12 +7,12 @@ mod webhook;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::keyword_enums::DestinationKind;
-use config::static_config::{AlertDestination, ClientTls};
+use config::static_config::{AlertChannel, ClientTls};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+use crate::destination::Destination;
 use crate::message::{MessageView, TEST};
 use crate::observation::{TEXT_BYTES_MAX, single_line};
 
@@ -36,22 +36,22 @@ impl From<String> for SendError {
 }
 
 pub(crate) async fn send(
-    destination: &AlertDestination,
+    destination: &Destination,
     message: &MessageView,
 ) -> Result<Receipt, SendError> {
-    let kind = destination.validate().map_err(|(option, problem)| format!("{option} {problem}"))?;
+    let channel = destination.valid_channel()?;
     let sending = async {
-        let payload = match kind {
-            DestinationKind::Email => return Ok(email::send(destination, message).await?),
-            DestinationKind::Webhook => webhook::generic(message),
-            DestinationKind::Slack => webhook::slack(message),
-            DestinationKind::Ntfy => webhook::ntfy(message),
-            DestinationKind::Heartbeat => webhook::heartbeat(),
+        let (endpoint, payload) = match channel {
+            AlertChannel::Email(mailboxes) => return Ok(email::send(mailboxes, message).await?),
+            AlertChannel::Webhook(endpoint) => (endpoint, webhook::generic(message)),
+            AlertChannel::Slack(endpoint) => (endpoint, webhook::slack(message)),
+            AlertChannel::Ntfy(endpoint) => (endpoint, webhook::ntfy(message)),
+            AlertChannel::Heartbeat(endpoint) => (endpoint, webhook::heartbeat()),
         };
-        webhook::send(destination, payload).await.map(|()| Receipt::default())
+        webhook::send(endpoint, payload).await.map(|()| Receipt::default())
     };
     // SMTP has a timeout for each step.
-    let result = if kind == DestinationKind::Email && message.status != TEST {
+    let result = if matches!(channel, AlertChannel::Email(_)) && message.status != TEST {
         sending.await
     } else {
         tokio::time::timeout(TIMEOUT, sending)
@@ -64,21 +64,17 @@ pub(crate) async fn send(
     })
 }
 
-pub(crate) fn is_heartbeat(destination: &AlertDestination) -> bool {
-    destination.kind.known() == Some(DestinationKind::Heartbeat)
-}
-
 pub(crate) fn is_certificate_pem(text: &str) -> bool {
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     !text.contains("PRIVATE KEY") && certificates.is_ok_and(|all| !all.is_empty())
 }
 
 /// Returns `None` for the system's CAs.
-async fn load_tls(destination: &AlertDestination) -> Result<Option<Arc<ClientConfig>>, String> {
-    if destination.ca.is_empty() {
+async fn load_tls(ca: &str) -> Result<Option<Arc<ClientConfig>>, String> {
+    if ca.is_empty() {
         return Ok(None);
     }
-    let tls = ClientTls { ca: destination.ca.clone(), ..ClientTls::default() };
+    let tls = ClientTls { ca: ca.to_owned(), ..ClientTls::default() };
     let loaded = tokio::task::spawn_blocking(move || clients::load_tls_config(&tls)).await;
     loaded.map_err(|error| error.to_string())?.map(Some).map_err(|error| error.to_string())
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clients::{HttpClientOptions, HttpRequestError, OutboundHttpClient, Url};
-use config::static_config::AlertDestination;
+use config::static_config::HttpDestination;
 use http::Request;
 use http::header::CONTENT_TYPE;
 use serde_json::{Value, json};
@@ -55,10 +55,7 @@ pub(super) fn heartbeat() -> Payload {
 }
 
 /// Follows no redirect.
-pub(super) async fn send(
-    destination: &AlertDestination,
-    payload: Payload,
-) -> Result<(), SendError> {
+pub(super) async fn send(destination: &HttpDestination, payload: Payload) -> Result<(), SendError> {
     let url: Url = destination.url.parse().map_err(|_| "the URL is invalid".to_owned())?;
     let (secret, server) = (url.to_string(), url.authority());
     let describe = |error: HttpRequestError| error.to_string().replace(&secret, &server);
@@ -67,7 +64,7 @@ pub(super) async fn send(
     if !destination.token.is_empty() {
         options.authorization = Some(clients::bearer(&destination.token).map_err(describe)?);
     }
-    options.tls = load_tls(destination).await?;
+    options.tls = load_tls(&destination.ca).await?;
     let credentials = format!("{} {}", destination.url, destination.token);
     let request = payload.map_err(|error| error.to_string())?;
     let mut response =
