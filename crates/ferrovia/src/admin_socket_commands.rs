@@ -45,8 +45,8 @@ pub(crate) fn list_nodes(args: &[String]) -> ExitCode {
     if let Err(unknown) = reject_misspelled_flags(help::NODES, &rest) {
         return report_usage_error("cluster", &unknown.to_string());
     }
-    let asked = LocalNode::find(&rest).and_then(|it| it.fetch_text(Request::get("/nodes")));
-    let nodes = match asked {
+    let response = LocalNode::find(&rest).and_then(|it| it.fetch_text(Request::get("/nodes")));
+    let nodes = match response {
         Ok(nodes) => nodes,
         Err(code) => return code,
     };

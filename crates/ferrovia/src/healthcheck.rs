@@ -55,9 +55,9 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         // Otherwise Docker would replace a healthy container.
         return report(true, "OK: the process is running; enable `ping` for a full health check");
     }
-    let asked = Ping::from_config(&configuration, condition)
+    let result = Ping::from_config(&configuration, condition)
         .and_then(|ping| Ok((ping.fetch_status()?, ping)));
-    match asked {
+    match result {
         Ok((StatusCode::OK, ping)) => report(true, &format!("OK: {ping}")),
         Ok((status, _)) => report(false, &format!("Bad healthcheck status: {status}")),
         Err(problem) => report(false, &format!("Error calling healthcheck: {problem}")),

@@ -222,14 +222,15 @@ async fn serve(
     }
     server.start_hooks().await;
     systemd::notify_ready();
-    let (mut wishes, mut settings_changes) = (server.reload_requests(), server.settings_changes());
+    let (mut reload_requests, mut settings_changes) =
+        (server.reload_requests(), server.settings_changes());
     loop {
         // `ferrovia reload` waits on this channel for the result.
-        let mut wish = None;
+        let mut reply_sender = None;
         let event = tokio::select! {
             event = events.next_event() => event,
-            Some(asked) = wishes.recv(), if !is_trial => {
-                wish = Some(asked);
+            Some(sender) = reload_requests.recv(), if !is_trial => {
+                reply_sender = Some(sender);
                 SignalEvent::Reload
             }
             Ok(()) = settings_changes.changed() => {
@@ -276,8 +277,8 @@ async fn serve(
                 server.record_reload(&outcome);
                 supervisor_channel.publish_sockets(server.sockets());
                 systemd::notify_ready();
-                if let Some(wish) = wish {
-                    let _ = wish.send(outcome);
+                if let Some(reply_sender) = reply_sender {
+                    let _ = reply_sender.send(outcome);
                 }
             }
         }

@@ -78,7 +78,7 @@ pub(crate) fn parse_strict_parameters(query: &str) -> Result<BTreeMap<String, St
 impl ListQuery {
     /// Parses a query string.
     pub(crate) fn new(query: Option<&str>) -> Self {
-        let mut wish = Self::default();
+        let mut parsed = Self::default();
         let mut known: Vec<String> = Vec::new();
         for pair in query.unwrap_or_default().split('&') {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -91,30 +91,30 @@ impl ListQuery {
                 continue;
             }
             let slot = match name.as_str() {
-                "search" => &mut wish.search,
-                "status" => &mut wish.status_filter,
-                "health" => &mut wish.health_filter,
-                "serviceName" => &mut wish.service_name,
-                "middlewareName" => &mut wish.middleware_name,
-                "sortBy" => &mut wish.sort_by,
-                "page" => &mut wish.page,
-                "per_page" => &mut wish.per_page,
-                "event" => &mut wish.event_kind,
-                "parentName" => &mut wish.parent_name,
+                "search" => &mut parsed.search,
+                "status" => &mut parsed.status_filter,
+                "health" => &mut parsed.health_filter,
+                "serviceName" => &mut parsed.service_name,
+                "middlewareName" => &mut parsed.middleware_name,
+                "sortBy" => &mut parsed.sort_by,
+                "page" => &mut parsed.page,
+                "per_page" => &mut parsed.per_page,
+                "event" => &mut parsed.event_kind,
+                "parentName" => &mut parsed.parent_name,
                 "name" => {
-                    wish.names.push(value);
+                    parsed.names.push(value);
                     continue;
                 }
                 "total" => {
-                    wish.include_total = value == "true";
+                    parsed.include_total = value == "true";
                     continue;
                 }
-                "domain" => &mut wish.domain,
-                "steps" => &mut wish.step_count,
+                "domain" => &mut parsed.domain,
+                "steps" => &mut parsed.step_count,
                 "direction" => {
                     // Any value other than `asc` means descending.
                     if !value.is_empty() && value != "asc" {
-                        wish.direction = SortDirection::Descending;
+                        parsed.direction = SortDirection::Descending;
                     }
                     known.push(name);
                     continue;
@@ -125,8 +125,8 @@ impl ListQuery {
             // The first occurrence wins, as with Go's `url.Values.Get`.
             known.push(name);
         }
-        wish.search = wish.search.to_lowercase();
-        wish
+        parsed.search = parsed.search.to_lowercase();
+        parsed
     }
 
     /// Returns the domain filter for certificates. Empty matches all.

@@ -238,15 +238,19 @@ fn summarize_diff(comparison: &ConfigDiff) -> String {
         // Sites come before ports, of which one TCP router can change many.
         (!change.request.url.starts_with("http"), format!("{} → {what}", subject(change)))
     };
-    let told: BTreeSet<(bool, String)> = comparison.changes.iter().map(sentence).collect();
-    let mut text =
-        told.iter().take(SUMMARY_ITEMS_MAX).map(|it| it.1.as_str()).collect::<Vec<_>>().join(", ");
-    match told.len().saturating_sub(SUMMARY_ITEMS_MAX) {
+    let sentences: BTreeSet<(bool, String)> = comparison.changes.iter().map(sentence).collect();
+    let mut text = sentences
+        .iter()
+        .take(SUMMARY_ITEMS_MAX)
+        .map(|it| it.1.as_str())
+        .collect::<Vec<_>>()
+        .join(", ");
+    match sentences.len().saturating_sub(SUMMARY_ITEMS_MAX) {
         _ if comparison.is_partial => {
             let separator = if text.is_empty() { "" } else { "; " };
             format!("{text}{separator}the comparison timed out, so more routes may be affected")
         }
-        0 if told.is_empty() => "no routes are affected".to_owned(),
+        0 if sentences.is_empty() => "no routes are affected".to_owned(),
         0 => text + "; no other routes are affected",
         more => {
             text.push_str(&format!(", and {more} more"));

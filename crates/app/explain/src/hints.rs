@@ -137,8 +137,9 @@ impl HintContext<'_> {
 
     /// Reports routers that match the request with the other scheme or on another entry point.
     fn other_listener_hints(&self) -> Vec<TroubleshootingHint> {
-        let takes = |asked: &ParsedRequest<'_>, settings: &EntryPointSettings| {
-            let route = Admission::new(self.config, asked, settings).match_route(self.config)?;
+        let takes = |candidate: &ParsedRequest<'_>, settings: &EntryPointSettings| {
+            let route =
+                Admission::new(self.config, candidate, settings).match_route(self.config)?;
             (!route.name.ends_with("@internal")).then(|| route.name.to_string())
         };
         let other = self.request.with_tls_toggled();

@@ -11,8 +11,8 @@ pub(crate) fn summarize(explanation: &Explanation) -> String {
 /// Appends server failures and certificate problems to a summary.
 pub(crate) fn append_failures(mut text: String, explanation: &Explanation) -> String {
     let up = explanation.servers.iter().filter(|server| server.candidate);
-    let troubles: Option<Vec<&String>> = up.map(|server| server.trouble.as_ref()).collect();
-    match troubles.as_deref().filter(|_| explanation.answer.is_none()) {
+    let failures: Option<Vec<&String>> = up.map(|server| server.trouble.as_ref()).collect();
+    match failures.as_deref().filter(|_| explanation.answer.is_none()) {
         None | Some([]) => {}
         Some([trouble]) => text.push_str(&format!(", but {trouble}")),
         Some(_) => text.push_str(", but requests to all of them failed recently"),

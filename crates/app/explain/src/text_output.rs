@@ -16,8 +16,8 @@ pub enum OutputStyle {
 pub fn render(explanation: &Explanation, style: OutputStyle) -> String {
     let mut page = TextOutput { text: String::new(), style };
     let Explanation { request, entry_point, tls, answer, sent, hints, .. } = explanation;
-    let asked = format!("{} {}", request.method, request.url);
-    page.write_styled("request", BOLD, &asked, &format!(" from {}", request.from));
+    let request_line = format!("{} {}", request.method, request.url);
+    page.write_styled("request", BOLD, &request_line, &format!(" from {}", request.from));
     if let Some(entry_point) = entry_point {
         let rest = format!(" at {}: {}", entry_point.address, entry_point.why);
         page.write_styled("entry point", BOLD, &entry_point.name, &rest);

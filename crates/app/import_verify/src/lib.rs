@@ -240,7 +240,7 @@ fn run_in_namespaces(dir: &Path) -> Result<VerificationReport, VerifyError> {
     command.args(["--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]);
     command.arg(program).args(["import", SANDBOX_FLAG]).arg(dir).stdin(Stdio::null());
     let output = command.output().map_err(|error| VerifyError::File("unshare".into(), error))?;
-    let told = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let problem = || {
         let words = String::from_utf8_lossy(&output.stderr);
         let words = words.trim();
@@ -250,7 +250,7 @@ fn run_in_namespaces(dir: &Path) -> Result<VerificationReport, VerifyError> {
         }
     };
     let result: Result<VerificationReport, String> =
-        serde_json::from_str(&told).map_err(|_| problem())?;
+        serde_json::from_str(&stdout).map_err(|_| problem())?;
     result.map_err(VerifyError::InSandbox)
 }
 

@@ -176,12 +176,12 @@ impl TestRequest {
     /// Returns a request for the index page that was served for a directory.
     fn index_page_request(&self, response: &ObservedResponse) -> Option<Self> {
         // A static file does not reveal its name.
-        let asked =
+        let requested =
             response.upstream_request.split_once(' ').map_or("/index.html", |(_, target)| target);
         let folder = self.target().split('?').next().filter(|it| it.ends_with('/'))?;
         // The upstream may see the directory under another path.
-        let at = asked.split('?').next().filter(|it| !it.ends_with('/'))?.rfind('/')?;
-        let page = format!("{folder}{}", &asked[at + 1..]);
+        let at = requested.split('?').next().filter(|it| !it.ends_with('/'))?.rfind('/')?;
+        let page = format!("{folder}{}", &requested[at + 1..]);
         let mut request = self.clone();
         let RequestPayload::Http { target, .. } = &mut request.payload else { return None };
         *target = page;

@@ -22,16 +22,16 @@ pub(crate) struct ObservedResponse {
 impl ObservedResponse {
     pub(crate) fn new(status: u16, headers: &[(String, String)], body: &[u8]) -> Self {
         let mut response = Self { status: Some(status), ..Self::default() };
-        let mut told = String::new();
+        let mut echoed = String::new();
         for (name, value) in headers {
             match name == ECHO_HEADER {
-                true => told.clone_from(value),
+                true => echoed.clone_from(value),
                 false => append_header(&mut response.headers, name, value),
             }
         }
         let text = String::from_utf8_lossy(body).into_owned();
-        let told = if text.is_empty() { &told } else { &text };
-        let Some(echo) = told.strip_prefix(ECHO_PREFIX) else {
+        let echoed = if text.is_empty() { &echoed } else { &text };
+        let Some(echo) = echoed.strip_prefix(ECHO_PREFIX) else {
             return Self { body: text, ..response };
         };
         let mut parts = echo.split('\t');

@@ -257,7 +257,7 @@ pub async fn retire(
     };
     drop(next.socket_queue);
     match ended {
-        Some(is_well) => ensure!(is_well, "the serving process failed"),
+        Some(succeeded) => ensure!(succeeded, "the serving process failed"),
         // If this process exited now, its predecessor would resend the signal, and a second signal
         // cuts connections.
         None if successor.is_shutting_down => successor.wait_for_exit(events).await,

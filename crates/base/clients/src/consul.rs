@@ -185,13 +185,13 @@ impl ConsulClient {
         let path = format!("{path}{query}&index={from}&wait={wait}ms{}", self.query_params);
         loop {
             self.rate_limiter.acquire().await;
-            let asked = Instant::now();
+            let started_at = Instant::now();
             let request = self.build_request(Method::GET, path.clone(), Bytes::new())?;
             let answer = self.blocking_agents.send(request).await.map(ConsulResponse::new)?;
             if answer.index == 0 {
                 // An intermediary strips the index header, so changes cannot be detected. Fall back
                 // to polling.
-                tokio::time::sleep_until(asked + FALLBACK_POLL_INTERVAL).await;
+                tokio::time::sleep_until(started_at + FALLBACK_POLL_INTERVAL).await;
                 return Ok(answer);
             }
             if answer.index != index {

@@ -200,7 +200,7 @@ pub(crate) async fn run(cluster: Cluster, tls: Arc<ClientConfig>) {
                     return Ok(());
                 }
                 tokio::select! {
-                    told = counts.next() => passed = told,
+                    received = counts.next() => passed = received,
                     () = tokio::time::sleep(pause) => {}
                 }
             }

@@ -234,22 +234,25 @@ impl CertificateManager {
                     }
                 }
                 ClusterUpdate::Order { resolver, order_state: plan } => {
-                    let Ok(told) = serde_json::from_value::<OrderState>(plan) else { continue };
-                    let order_key = (resolver, told.names.clone());
+                    let Ok(peer_state) = serde_json::from_value::<OrderState>(plan) else {
+                        continue;
+                    };
+                    let order_key = (resolver, peer_state.names.clone());
                     if let Some(replicator) =
-                        self.replicator.as_mut().filter(|_| told.order.is_some())
+                        self.replicator.as_mut().filter(|_| peer_state.order.is_some())
                     {
                         replicator.record_peer_order(&order_key);
                     }
-                    if told.has_retry_after(SystemTime::now()) {
+                    if peer_state.has_retry_after(SystemTime::now()) {
                         let plan = self.order_states.entry(order_key.clone());
-                        plan.or_insert_with(|| OrderState::new(&told.names))
-                            .adopt_retry_after(&told);
+                        plan.or_insert_with(|| OrderState::new(&peer_state.names))
+                            .adopt_retry_after(&peer_state);
                     }
-                    if !self.running_orders.contains(&order_key) && told.order.is_some() {
+                    if !self.running_orders.contains(&order_key) && peer_state.order.is_some() {
                         let plan = self.order_states.entry(order_key);
                         // Resume the order if it becomes this node's turn.
-                        plan.or_insert_with(|| OrderState::new(&told.names)).order = told.order;
+                        plan.or_insert_with(|| OrderState::new(&peer_state.names)).order =
+                            peer_state.order;
                     }
                 }
                 ClusterUpdate::News(updates) => {

@@ -113,8 +113,9 @@ impl Provider for OcspProvider {
 fn certificates_with_responder(state: &ControlPlaneState) -> BTreeMap<String, Arc<Certificate>> {
     let certificates = state.runtime.certificates.iter();
     let configured = certificates.flat_map(|certificates| certificates.iter_with_paths());
-    let asked = configured.filter(|(certificate, _)| !certificate.ocsp_responders().is_empty());
-    asked.map(|(it, _)| (it.info().fingerprint.clone(), Arc::clone(it))).collect()
+    let with_responder =
+        configured.filter(|(certificate, _)| !certificate.ocsp_responders().is_empty());
+    with_responder.map(|(it, _)| (it.info().fingerprint.clone(), Arc::clone(it))).collect()
 }
 
 /// An OCSP response, raw and parsed.

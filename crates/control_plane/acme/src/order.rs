@@ -214,14 +214,21 @@ impl PollBackoff {
         if Instant::now() > deadline {
             return Err(AcmeError::unavailable_with_delay(why(), retry_after));
         }
-        if let Some(asked) = retry_after.filter(|asked| *asked > POLL_DELAY_MAX) {
-            let why =
-                format!("the CA is processing the order, and asks to wait {}s", asked.as_secs());
+        if let Some(requested_delay) =
+            retry_after.filter(|requested_delay| *requested_delay > POLL_DELAY_MAX)
+        {
+            let why = format!(
+                "the CA is processing the order, and asks to wait {}s",
+                requested_delay.as_secs()
+            );
             return Err(AcmeError::unavailable_with_delay(why, retry_after));
         }
         let own = POLL_BACKOFF.delay_for_attempt(self.0);
         self.0 += 1;
-        sleep(retry_after.map_or(own, |asked| asked.max(own.min(POLL_DELAY_MIN)))).await;
+        sleep(
+            retry_after.map_or(own, |requested_delay| requested_delay.max(own.min(POLL_DELAY_MIN))),
+        )
+        .await;
         Ok(())
     }
 }

@@ -81,8 +81,8 @@ impl RenewalInfoCache {
                     }
                     AcmeError::Refused { .. } => ARI_POLL_INTERVAL,
                 };
-                let asked = error.retry_after().unwrap_or_default();
-                known.next_poll_at = now + pause.max(asked);
+                let retry_after = error.retry_after().unwrap_or_default();
+                known.next_poll_at = now + pause.max(retry_after);
                 known.failure_count = known.failure_count.saturating_add(1);
                 None
             }
@@ -129,13 +129,13 @@ pub(crate) async fn poll_on_demand_ari(
         };
         let now = SystemTime::now();
         match response {
-            Ok(wish) => {
-                demands.lock_ari_schedule().schedule_next_round(now + wish.poll_interval);
-                let at = ari_renewal_time(&issued.info, wish.renew_at);
+            Ok(suggestion) => {
+                demands.lock_ari_schedule().schedule_next_round(now + suggestion.poll_interval);
+                let at = ari_renewal_time(&issued.info, suggestion.renew_at);
                 is_any_earlier |= disk.index.reschedule(spot, seconds_rounded_up(at));
                 if at <= now {
                     // The order that follows needs no second request.
-                    resolver.record_renewal_info(id.clone(), Ok(wish));
+                    resolver.record_renewal_info(id.clone(), Ok(suggestion));
                 }
             }
             Err(AcmeError::Refused { .. }) => {}

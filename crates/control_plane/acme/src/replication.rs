@@ -187,7 +187,7 @@ impl CertificateReplicator {
         };
         if let Some(name) = key.strip_prefix(CHALLENGES_PREFIX)
             && let (Some(chain), Some(key)) = (value["chain"].as_str(), value["key"].as_str())
-            && !self.published_alpn_domains.iter().any(|told| told == name)
+            && !self.published_alpn_domains.iter().any(|published| published == name)
         {
             self.peer_alpn_certificates.insert(name.to_owned(), (chain.to_owned(), key.to_owned()));
         }

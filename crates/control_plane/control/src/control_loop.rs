@@ -385,8 +385,8 @@ impl ControlLoop {
         let static_configuration = Arc::clone(&self.static_configuration);
         let generation = self.generation + 1;
         let started_at = Instant::now();
-        let asked = collect(&static_configuration, self.updates.values().map(Arc::as_ref));
-        let whole = with_entry_points(&static_configuration, &asked);
+        let requested = collect(&static_configuration, self.updates.values().map(Arc::as_ref));
+        let whole = with_entry_points(&static_configuration, &requested);
         let mut evaluated =
             self.spawn_evaluation(&whole, self.dns_watcher.addresses(), generation).await?;
         let written = static_configuration.providers.providers_throttle_duration;
@@ -435,7 +435,7 @@ impl ControlLoop {
             static_configuration,
             remote_configs: Arc::clone(&self.received_configs),
             borrowed_configs: Arc::clone(&self.borrowed_configs),
-            requested_entry_points: Arc::new(asked),
+            requested_entry_points: Arc::new(requested),
             evaluated: ExportableEvaluation(Some(evaluated)),
             health_imported: Arc::clone(&self.health_checks.health_imported),
         }));

@@ -21,7 +21,7 @@ type DiagnosticKey = (Option<String>, &'static str);
 pub(crate) enum DiagnosticChange<'a> {
     Found(&'a Diagnostic),
     /// The object and code of a resolved diagnostic.
-    Mended(Option<String>, &'static str),
+    Resolved(Option<String>, &'static str),
 }
 
 impl DiagnosticLogger {
@@ -30,13 +30,13 @@ impl DiagnosticLogger {
         let news = self.track_changes(diagnostics);
         let found = news.iter().filter_map(|news| match news {
             DiagnosticChange::Found(found) => Some(Diagnostic::clone(found)),
-            DiagnosticChange::Mended(..) => None,
+            DiagnosticChange::Resolved(..) => None,
         });
         group_diagnostics(&found.collect::<Vec<_>>()).iter().for_each(log);
         for news in news {
             match news {
                 DiagnosticChange::Found(_) => {}
-                DiagnosticChange::Mended(Some(object), code) => {
+                DiagnosticChange::Resolved(Some(object), code) => {
                     let has_more =
                         self.logged.values().any(|(other, _)| *other == Some(object.clone()));
                     match has_more {
@@ -44,7 +44,7 @@ impl DiagnosticLogger {
                         false => tracing::info!(code, "{object}: all findings resolved"),
                     }
                 }
-                DiagnosticChange::Mended(None, code) => tracing::info!(code, "resolved: {code}"),
+                DiagnosticChange::Resolved(None, code) => tracing::info!(code, "resolved: {code}"),
             }
         }
     }
@@ -65,18 +65,18 @@ impl DiagnosticLogger {
         }
         let before = std::mem::replace(&mut self.logged, now);
         let still: BTreeSet<&DiagnosticKey> = self.logged.values().collect();
-        let told = changes.iter().filter_map(|changes| match changes {
+        let reported = changes.iter().filter_map(|changes| match changes {
             DiagnosticChange::Found(found) => found.object.as_deref().map(str::to_owned),
-            DiagnosticChange::Mended(..) => None,
+            DiagnosticChange::Resolved(..) => None,
         });
         // Skip the "resolved" line for an object that has a new diagnostic in the same report.
-        let told: BTreeSet<String> = told.collect();
+        let reported: BTreeSet<String> = reported.collect();
         let is_resolved = |subject: &DiagnosticKey| {
-            !still.contains(subject) && subject.0.as_ref().is_none_or(|it| !told.contains(it))
+            !still.contains(subject) && subject.0.as_ref().is_none_or(|it| !reported.contains(it))
         };
-        let mended: BTreeSet<DiagnosticKey> = before.into_values().filter(is_resolved).collect();
+        let resolved: BTreeSet<DiagnosticKey> = before.into_values().filter(is_resolved).collect();
         changes.extend(
-            mended.into_iter().map(|(object, code)| DiagnosticChange::Mended(object, code)),
+            resolved.into_iter().map(|(object, code)| DiagnosticChange::Resolved(object, code)),
         );
         changes
     }
@@ -96,7 +96,7 @@ fn log(diagnostic: &Diagnostic) {
 mod tests {
     use super::*;
 
-    /// Expects what is said of these messages about a router, as `+found` and `-mended`.
+    /// Expects what is said of these messages about a router, as `+found` and `-resolved`.
     fn check(reporter: &mut DiagnosticLogger, messages: &[&str], expected: &[&str]) {
         let diagnostics: Vec<_> = messages
             .iter()
@@ -109,7 +109,7 @@ mod tests {
             .into_iter()
             .map(|news| match news {
                 DiagnosticChange::Found(found) => format!("+{}", found.message),
-                DiagnosticChange::Mended(object, code) => {
+                DiagnosticChange::Resolved(object, code) => {
                     format!("-{} {code}", object.unwrap_or_default())
                 }
             })

@@ -67,7 +67,10 @@ impl OnDemandLookup {
         let asking = match host.pending_lookup.clone().filter(|asking| asking.has_changed().is_ok())
         {
             Some(asking) => asking,
-            None if host.last_lookup_at.is_some_and(|asked| asked.elapsed() < fresh) => {
+            None if host
+                .last_lookup_at
+                .is_some_and(|looked_up_at| looked_up_at.elapsed() < fresh) =>
+            {
                 return None;
             }
             None => {

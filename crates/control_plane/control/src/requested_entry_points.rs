@@ -10,9 +10,9 @@ pub(crate) fn collect<'a>(
     configuration: &StaticConfiguration,
     updates: impl Iterator<Item = &'a MergedProviderConfig>,
 ) -> EntryPointsByName {
-    let asked = updates.flat_map(|update| &update.entry_points);
-    let asked = asked.filter(|(name, _)| !configuration.entry_points.contains_key(*name));
-    asked.map(|(name, entry_point)| (name.clone(), entry_point.clone())).collect()
+    let requested = updates.flat_map(|update| &update.entry_points);
+    let requested = requested.filter(|(name, _)| !configuration.entry_points.contains_key(*name));
+    requested.map(|(name, entry_point)| (name.clone(), entry_point.clone())).collect()
 }
 
 /// Adds entry points to a static configuration without changing the set of default entry points.

@@ -109,12 +109,12 @@ impl<'a> HttpPoller<'a> {
 
 impl RemoteSource for HttpPoller<'_> {
     async fn read(&mut self) -> Result<UnmergedProviderConfig, Diagnostic> {
-        let asked = async {
+        let fetch = async {
             let mut request = Request::get("/").body("")?;
             request.headers_mut().extend(self.headers.iter().cloned());
             self.client.send(request).await?.error_for_status()
         };
-        let response = asked.await.map_err(|error| unreachable_diagnostic(&error, ""))?;
+        let response = fetch.await.map_err(|error| unreachable_diagnostic(&error, ""))?;
         let content = self.decode_cached(response.body.to_vec());
         let source = ConfigFragment { name: self.redacted_url.as_str().into(), content };
         Ok(UnmergedProviderConfig { sources: vec![source], ..UnmergedProviderConfig::default() })

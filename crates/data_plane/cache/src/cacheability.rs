@@ -255,9 +255,10 @@ fn initial_age(
         .and_then(|date| now.duration_since(date).ok())
         .map_or(Duration::ZERO, |age| age.saturating_sub(Duration::from_secs(1)));
     let first = headers.get(AGE).and_then(|age| age.to_str().ok());
-    let told = first.and_then(|age| age.split([',', ';']).next()).map(str::trim);
-    let told = Duration::from_secs(parse_delta_seconds(told).unwrap_or(0).min(SECONDS_MAX));
-    apparent.max(told)
+    let age_value = first.and_then(|age| age.split([',', ';']).next()).map(str::trim);
+    let age_value =
+        Duration::from_secs(parse_delta_seconds(age_value).unwrap_or(0).min(SECONDS_MAX));
+    apparent.max(age_value)
 }
 
 #[cfg(test)]

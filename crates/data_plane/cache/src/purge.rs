@@ -72,10 +72,14 @@ impl PurgeSelector {
                 tags.any(|found| found == tag.as_bytes())
             }
             Self::Address { host, port, target } => {
-                matches_url(response, host, port, |asked| *asked == *target.as_bytes())
+                matches_url(response, host, port, |cached_target| {
+                    *cached_target == *target.as_bytes()
+                })
             }
             Self::Beginning { host, port, target } => {
-                matches_url(response, host, port, |asked| asked.starts_with(target.as_bytes()))
+                matches_url(response, host, port, |cached_target| {
+                    cached_target.starts_with(target.as_bytes())
+                })
             }
         }
     }

@@ -242,8 +242,8 @@ impl<T: Send + Sync + 'static> CachedRemoteDocument<T> {
             tokio::time::sleep_until(seen.retry_at.into()).await;
             inner.refresh(&seen, false).await;
         };
-        let asked = self.0.spawner.run(work).await;
-        if asked.is_none() {
+        let completion = self.0.spawner.run(work).await;
+        if completion.is_none() {
             return Err(AuthServerError("outbound requests are not available here".into()));
         }
         let state = self.0.state.load();
@@ -343,9 +343,9 @@ impl RetryingClient {
                     | clients::HttpRequestError::Resolve { .. })
             );
             let is_last = tries == 0 || !(is_idempotent || is_unseen);
-            let asked =
+            let retry_after =
                 response.as_ref().ok().and_then(|it| clients::parse_retry_after(&it.headers));
-            let delay = asked.unwrap_or_default().max(RETRY_DELAY);
+            let delay = retry_after.unwrap_or_default().max(RETRY_DELAY);
             if is_good || is_last || tokio::time::Instant::now() + delay >= end {
                 return response;
             }

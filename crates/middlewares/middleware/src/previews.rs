@@ -50,9 +50,12 @@ fn what_shows_in_the_request_needs_no_words() {
     assert_preview(r#"{"requestHeaderModifier": {"set": {"X-A": "b"}}}"#, "passes: ");
     assert_preview(r#"{"URLRewrite": {"path": "/a"}}"#, "passes: ");
     assert_preview(r#"{"requestRedirect": {"hostname": "b.org"}}"#, "302: ");
-    let mut asked = exchange("GET", "http://a.org/api/x");
-    format_preview(&build_stage(r#"{"stripPrefix": {"prefixes": ["/api"]}}"#), &mut asked);
-    assert_eq!(asked.request.path(), "/x");
+    let mut request_exchange = exchange("GET", "http://a.org/api/x");
+    format_preview(
+        &build_stage(r#"{"stripPrefix": {"prefixes": ["/api"]}}"#),
+        &mut request_exchange,
+    );
+    assert_eq!(request_exchange.request.path(), "/x");
 }
 
 #[test]
@@ -132,14 +135,15 @@ fn who_must_be_asked_is_named() {
 fn looking_uses_nothing_up() {
     let stage = build_stage(r#"{"rateLimit": {"average": 1, "period": "1h"}}"#);
     let passes = "passes: allows at most 1 request per 1h0m0s (burst 1) per client IP";
-    let asked = || exchange("GET", "http://a.org/");
-    assert_eq!(format_preview(&stage, &mut asked()), passes);
-    assert_eq!(format_preview(&stage, &mut asked()), passes);
+    let request_exchange = || exchange("GET", "http://a.org/");
+    assert_eq!(format_preview(&stage, &mut request_exchange()), passes);
+    assert_eq!(format_preview(&stage, &mut request_exchange()), passes);
     let Stage::Async { middleware, .. } = &stage else { panic!("it waits") };
-    let answer = crate::fixture::run_async_request_phase(&**middleware, &mut asked(), &mut None);
+    let answer =
+        crate::fixture::run_async_request_phase(&**middleware, &mut request_exchange(), &mut None);
     assert!(answer.is_none());
     let refuses = "429: the limit of 1 request per 1h0m0s (burst 1) per client IP is exceeded";
-    assert_eq!(format_preview(&stage, &mut asked()), refuses);
+    assert_eq!(format_preview(&stage, &mut request_exchange()), refuses);
 }
 
 #[test]
@@ -170,11 +174,11 @@ fn the_claim_that_refuses_is_named() {
             "signingSecret": "0123456789abcdef0123456789abcdef",
             "claims": claims,
         }});
-        let mut asked = exchange("GET", "http://a.org/api/x");
+        let mut request_exchange = exchange("GET", "http://a.org/api/x");
         if let Some(token) = token {
-            asked.request.headers.insert(AUTHORIZATION, HeaderValue::from_static(token));
+            request_exchange.request.headers.insert(AUTHORIZATION, HeaderValue::from_static(token));
         }
-        format_preview(&build_stage(&jwt.to_string()), &mut asked)
+        format_preview(&build_stage(&jwt.to_string()), &mut request_exchange)
     };
     assert_eq!(says("", None), "401: the request has no token");
     assert_eq!(

@@ -42,8 +42,8 @@ impl StripPrefix {
             .map(|prefix| {
                 let prefix = prefix.trim();
                 let value = parse_value("X-Forwarded-Prefix", prefix)?;
-                let told = HeaderList::from_iter([(X_FORWARDED_PREFIX, value)]);
-                Ok((prefix.to_owned(), FixedHeaders::new(told)))
+                let prefix_header = HeaderList::from_iter([(X_FORWARDED_PREFIX, value)]);
+                Ok((prefix.to_owned(), FixedHeaders::new(prefix_header)))
             })
             .collect::<Result<_, String>>()?;
         Ok(Self { prefixes, forces_slash: settings.force_slash == Some(true) })
@@ -55,20 +55,20 @@ impl Middleware for StripPrefix {
         exchange.request.apply_routing_target();
         let path = exchange.request.remaining_path();
         let is_escaped = go_path_escaping::has_escapes(&exchange.request);
-        let found = self.prefixes.iter().find_map(|(prefix, told)| {
+        let found = self.prefixes.iter().find_map(|(prefix, prefix_header)| {
             let rest = match is_escaped {
                 true => go_path_escaping::strip_decoded_prefix(path, prefix.as_bytes()),
                 false => path.strip_prefix(&**prefix),
             };
-            Some((rest?, told))
+            Some((rest?, prefix_header))
         });
-        let Some((rest, told)) = found else { return MiddlewareFlow::Continue };
+        let Some((rest, prefix_header)) = found else { return MiddlewareFlow::Continue };
         let prefix_length = path.len() - rest.len();
         if strip(&mut exchange.request, prefix_length).is_none() {
             return invalid_path_response();
         }
         exchange.request.has_empty_path &= !self.forces_slash;
-        told.append_to(&mut exchange.request.headers);
+        prefix_header.append_to(&mut exchange.request.headers);
         MiddlewareFlow::Continue
     }
 

@@ -70,12 +70,13 @@ impl Middleware for StripPrefixRegex {
             (Some(prefix.len()), None)
         };
         let prefix = length.and_then(|length| strip(&mut exchange.request, length));
-        let told = prefix.map(|prefix| unescaped.unwrap_or(prefix.into_bytes()));
+        let forwarded_prefix = prefix.map(|prefix| unescaped.unwrap_or(prefix.into_bytes()));
         // A prefix with control characters is not a valid header value.
-        let Some(Ok(told)) = told.map(HeaderValue::from_maybe_shared) else {
+        let Some(Ok(forwarded_prefix)) = forwarded_prefix.map(HeaderValue::from_maybe_shared)
+        else {
             return invalid_path_response();
         };
-        exchange.request.headers.append(X_FORWARDED_PREFIX, told);
+        exchange.request.headers.append(X_FORWARDED_PREFIX, forwarded_prefix);
         MiddlewareFlow::Continue
     }
 

@@ -108,13 +108,13 @@ impl Sablier {
             _ => return Err("only supply one strategy: dynamic, blocking or poke".to_owned()),
         };
         let timeout = if strategy == Strategy::Wait { BLOCKING_TIMEOUT } else { PAGE_TIMEOUT };
-        let asked = ExternalService::new("Sablier", &it.sablier_url, None, timeout, context)?;
+        let service = ExternalService::new("Sablier", &it.sablier_url, None, timeout, context)?;
         let renewal = match it.keep_alive_interval.as_str() {
             "" => session.map(|session| session / 3),
             text => Some(duration("keepAliveInterval", text)?),
         };
         Ok(Self {
-            service: Arc::new(asked),
+            service: Arc::new(service),
             strategy,
             target: format!("/api/strategies/{path}?{}", query.0).into(),
             fails_open: it.fail_open,
@@ -165,15 +165,15 @@ impl Sablier {
         let response = &exchange.response;
         let lasts = response.upgrade.is_some() || response.body.length().is_none();
         let Some(interval) = self.renewal_interval.filter(|_| lasts) else { return };
-        let (asked, target) = (Arc::clone(&self.service), Arc::clone(&self.target));
+        let (service, target) = (Arc::clone(&self.service), Arc::clone(&self.target));
         let upstreams = std::rc::Rc::clone(&exchange.subrequest_client);
         let connection = std::rc::Rc::clone(&exchange.connection);
         let renewing = tokio::task::spawn_local(async move {
             loop {
                 tokio::time::sleep(interval).await;
-                let request = asked.build_request(Method::GET, &target);
+                let request = service.build_request(Method::GET, &target);
                 let _ =
-                    asked.send_detached(&*upstreams, &connection, request, PAGE_BYTES_MAX).await;
+                    service.send_detached(&*upstreams, &connection, request, PAGE_BYTES_MAX).await;
             }
         });
         exchange.response.guards.push(Box::new(Renewal(renewing.abort_handle())));
@@ -182,10 +182,10 @@ impl Sablier {
 
 /// Builds the waiting page from Sablier's response.
 fn waiting_page(exchange: &Exchange, reply: BufferedResponse) -> Response {
-    let BufferedResponse { response: asked, body } = reply;
-    let mut response = Response::with_body(asked.status, body);
+    let BufferedResponse { response: page, body } = reply;
+    let mut response = Response::with_body(page.status, body);
     for name in [CONTENT_TYPE, SESSION_STATUS_HEADER] {
-        if let Some(value) = asked.headers.get(&name) {
+        if let Some(value) = page.headers.get(&name) {
             response.headers.insert(name, value.clone());
         }
     }

@@ -133,10 +133,10 @@ impl<T: OtlpRecord> BatchExporter<T> {
     /// Exports until stopped, then flushes once. Logs the number of dropped records.
     pub(crate) async fn run(self, stopped: watch::Receiver<bool>) {
         let (what, counts) = (self.record_kind, Arc::clone(&self.counts));
-        let mut told = 0;
+        let mut reported = 0;
         let mut tell = || {
             let total = counts.dropped_count.load(Ordering::Relaxed);
-            let lost = total - std::mem::replace(&mut told, total);
+            let lost = total - std::mem::replace(&mut reported, total);
             if lost > 0 {
                 tracing::error!(lost, total, "dropped {what}: the collector is not accepting them");
             }

@@ -63,7 +63,7 @@ pub(crate) struct Layer4ServerView<'a> {
     bytes_to_server: u64,
     bytes_from_server: u64,
     #[serde(flatten)]
-    troubles: ServerFailuresView,
+    last_failures: ServerFailuresView,
 }
 
 /// A server in `/api/tcp/servers`.
@@ -135,7 +135,7 @@ impl<'a> Layer4ServerView<'a> {
             failures: value(&totals.failures),
             bytes_to_server: value(&totals.bytes_sent),
             bytes_from_server: value(&totals.bytes_received),
-            troubles: ServerFailuresView::new(server, now),
+            last_failures: ServerFailuresView::new(server, now),
         }
     }
 }

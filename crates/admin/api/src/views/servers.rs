@@ -28,7 +28,7 @@ pub(crate) struct ServerView<'a> {
     #[serde(flatten)]
     member: MemberStatus,
     #[serde(flatten)]
-    troubles: ServerFailuresView,
+    last_failures: ServerFailuresView,
 }
 
 /// Outage, last failure and verdict of a server.
@@ -128,7 +128,7 @@ impl<'a> ServerView<'a> {
             weight: pool.weight(index),
             configured_weight: pool.configured_weight(index),
             member: pool.member_status(index, now),
-            troubles: ServerFailuresView::new(ServerSubject::from_http(balancer, server), now),
+            last_failures: ServerFailuresView::new(ServerSubject::from_http(balancer, server), now),
         }
     }
 }

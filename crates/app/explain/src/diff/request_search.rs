@@ -215,12 +215,12 @@ impl DiffSearch<'_> {
             port => format!(":{port}"),
         };
         let (host, mut headers) = (example.authority(), example.headers.clone());
-        let asked =
+        let server_name =
             session.map(|session| &session.server_name).filter(|name| **name != example.host);
-        if asked.is_some() {
+        if server_name.is_some() {
             headers.push(("Host".to_owned(), host.clone()));
         }
-        let host = asked.unwrap_or(&host);
+        let host = server_name.unwrap_or(&host);
         let mark = if example.query.is_empty() { "" } else { "?" };
         ExplainRequest {
             method: (example.method != "GET").then(|| example.method.clone()),

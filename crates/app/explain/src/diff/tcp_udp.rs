@@ -117,10 +117,10 @@ fn first_router_per_rule<'a>(
     }
     let Some(routes) = snapshot.entry_points.get(&entry_settings.name) else { return first };
     for is_secure in [false, true] {
-        for asked in routes.tcp.routers(is_secure) {
-            let Some(routed) = names.get(&**asked.name) else { continue };
+        for candidate in routes.tcp.routers(is_secure) {
+            let Some(routed) = names.get(&**candidate.name) else { continue };
             let rule = routed.1["rule"].as_str().unwrap_or_default();
-            first.entry((is_secure, asked.priority, rule)).or_insert(*routed);
+            first.entry((is_secure, candidate.priority, rule)).or_insert(*routed);
         }
     }
     first

@@ -15,8 +15,11 @@ impl Condition {
                 arguments,
             ) => {
                 let host = ["Host".to_owned(), arguments[0].clone()];
-                let asked = if matcher.starts_with("Header") { &arguments[..] } else { &host[..] };
-                let [name, wanted] = asked else { return Self::Unknown(UnknownCondition::Other) };
+                let operands =
+                    if matcher.starts_with("Header") { &arguments[..] } else { &host[..] };
+                let [name, wanted] = operands else {
+                    return Self::Unknown(UnknownCondition::Other);
+                };
                 let text = match header_state_after(steps, name) {
                     HeaderState::Untouched => return self.clone(),
                     HeaderState::Nothing => return Self::Unknown(UnknownCondition::Other),

@@ -7,10 +7,10 @@ use crate::rule_overlap_index::OverlapIndex;
 /// Returns the priority of each rule, or `None` where the default order by rule length is already
 /// correct. Overlapping rules get steps of ten, so that users can insert rules between them.
 pub(super) fn assign_priorities(rules: &[&RoutingRule], texts: &[String]) -> Vec<Option<i64>> {
-    let asked: Vec<RequestConstraints<'_>> =
+    let constraints: Vec<RequestConstraints<'_>> =
         rules.iter().map(|rule| rule.condition.constraints()).collect();
     let mut meetings = OverlapIndex::default();
-    asked.iter().for_each(|asked| meetings.add(asked));
+    constraints.iter().for_each(|constraint| meetings.add(constraint));
     let meet = |one: usize, other: usize| {
         let (ours, theirs) = (rules[one], rules[other]);
         ours.protocol == theirs.protocol
@@ -18,13 +18,14 @@ pub(super) fn assign_priorities(rules: &[&RoutingRule], texts: &[String]) -> Vec
                 .listener_indexes
                 .iter()
                 .any(|listen_socket| theirs.listener_indexes.contains(listen_socket))
-            && !asked[one].is_disjoint(&asked[other])
+            && !constraints[one].is_disjoint(&constraints[other])
     };
     let mut levels = vec![1_i64; rules.len()];
     let mut groups: Vec<usize> = (0..rules.len()).collect();
     let mut is_in_order = vec![true; rules.len()];
     for later in (0..rules.len()).rev() {
-        let earlier = meetings.candidates(&asked[later]).into_iter().take_while(|it| *it < later);
+        let earlier =
+            meetings.candidates(&constraints[later]).into_iter().take_while(|it| *it < later);
         for earlier in earlier.filter(|earlier| meet(*earlier, later)) {
             let (one, other) =
                 (find_group_root(&mut groups, earlier), find_group_root(&mut groups, later));

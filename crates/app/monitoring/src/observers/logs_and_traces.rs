@@ -39,13 +39,13 @@ impl LogsAndTraces {
     pub(super) fn start(configuration: &StaticConfiguration, version: &'static str) -> Self {
         let access_log = configuration.access_log.as_ref().and_then(|settings| {
             // Traefik also continues without it.
-            let told = |error| {
+            let report_error = |error| {
                 tracing::error!(
                     "access log disabled: {error}{}",
                     permission_hint::for_error(&error)
                 );
             };
-            start_access_log(settings).map_err(told).ok().flatten()
+            start_access_log(settings).map_err(report_error).ok().flatten()
         });
         Self::new(configuration, version, access_log)
     }

@@ -115,14 +115,14 @@ mod tests {
             };
             enable_destination_reporting(&server).expect("an option");
             let port = server.local_addr().expect("an address").port();
-            let asked = SocketAddr::from(([127, 0, 0, 2], port));
+            let target = SocketAddr::from(([127, 0, 0, 2], port));
             let client = UdpSocket::bind("127.0.0.1:0").expect("a port");
             client.set_read_timeout(Some(Duration::from_secs(10))).expect("an option");
-            client.send_to(b"?", asked).expect("a question");
+            client.send_to(b"?", target).expect("a question");
             let ReceivedDatagram { source, destination, .. } =
                 receive_datagram(&server, &mut [0]).expect("it");
             send_datagram(&server, b"!", source, destination).expect("an answer");
-            assert_eq!(client.recv_from(&mut [0]).expect("it"), (1, asked), "{everywhere}");
+            assert_eq!(client.recv_from(&mut [0]).expect("it"), (1, target), "{everywhere}");
         }
     }
 }

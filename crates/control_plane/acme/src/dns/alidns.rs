@@ -63,9 +63,11 @@ impl AliDns {
             Keys::Role { metadata, path, cache: known } => (metadata, path, known),
         };
         let response = known.get_or_refresh(async {
-            let wish = [(HeaderName::from_static("x-aliyun-ecs-metadata-token-ttl-seconds"), "60")];
+            let ttl_header =
+                [(HeaderName::from_static("x-aliyun-ecs-metadata-token-ttl-seconds"), "60")];
             // Instances that allow requests without a token may not issue one.
-            let token = metadata.send(Method::PUT, "/latest/api/token", &wish, String::new()).await;
+            let token =
+                metadata.send(Method::PUT, "/latest/api/token", &ttl_header, String::new()).await;
             let token = token.map(|it| String::from_utf8_lossy(&it.body).into_owned());
             let token = token.unwrap_or_default();
             let headers = [(HeaderName::from_static("x-aliyun-ecs-metadata-token"), &*token)];

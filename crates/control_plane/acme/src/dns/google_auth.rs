@@ -160,8 +160,9 @@ impl GoogleCredentials {
         let Some(api) = &self.impersonation_api else { return Ok(own) };
         let token = format!("Bearer {}", own.0);
         let headers = [(AUTHORIZATION, token.as_str()), (CONTENT_TYPE, "application/json")];
-        let wish = json!({"scope": [SCOPE], "lifetime": format!("{TOKEN_TTL_SECS}s")}).to_string();
-        let response: Value = api.send(Method::POST, "/", &headers, wish).await?.json()?;
+        let request_body =
+            json!({"scope": [SCOPE], "lifetime": format!("{TOKEN_TTL_SECS}s")}).to_string();
+        let response: Value = api.send(Method::POST, "/", &headers, request_body).await?.json()?;
         let token = scalar_to_string(&response["accessToken"]);
         Ok((
             token.ok_or_else(|| AcmeError::rejected("Google returned no access token"))?,
@@ -187,10 +188,10 @@ impl GoogleCredentials {
                     fields.iter().map(|(name, value)| (*name, value.as_str())).collect();
                 api.send_form(Method::POST, "/", &fields).await?.json()?
             }
-            Source::Other { api, exchange_request: wish, subject } => {
-                let mut wish = wish.clone();
-                wish["subjectToken"] = subject.token().await?.into();
-                api.call(Method::POST, "/", Some(&wish)).await?
+            Source::Other { api, exchange_request: request_body, subject } => {
+                let mut request_body = request_body.clone();
+                request_body["subjectToken"] = subject.token().await?.into();
+                api.call(Method::POST, "/", Some(&request_body)).await?
             }
             Source::Machine(api) => {
                 let path = "/instance/service-accounts/default/token";

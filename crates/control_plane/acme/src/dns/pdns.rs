@@ -59,7 +59,7 @@ impl RecordSetProvider for PowerDns {
         // rejects the call.
         match self.api.call(Method::PUT, &format!("{path}/notify"), None).await {
             Err(AcmeError::Refused { .. }) => Ok(()),
-            told => told.map(|_| ()),
+            result => result.map(|_| ()),
         }
     }
 }

@@ -100,7 +100,7 @@ impl PermissionClient {
 
     /// Logs a failed request, unless one was logged recently.
     pub(crate) fn log_failure(&self, resolver: &str, reason: &str) {
-        if self.last_logged_at.get().is_none_or(|told| told.elapsed() > LOG_INTERVAL) {
+        if self.last_logged_at.get().is_none_or(|logged_at| logged_at.elapsed() > LOG_INTERVAL) {
             self.last_logged_at.set(Some(Instant::now()));
             tracing::warn!(
                 resolver,

@@ -108,9 +108,9 @@ impl CertificateFetcher {
     ) {
         loop {
             tokio::select! {
-                wish = commands.recv() => {
-                    let (Some(wish), Some(on_demand_cache)) = (wish, on_demand_cache.upgrade()) else { return };
-                    if let IssuerCommand::Client(name) = wish {
+                command = commands.recv() => {
+                    let (Some(command), Some(on_demand_cache)) = (command, on_demand_cache.upgrade()) else { return };
+                    if let IssuerCommand::Client(name) = command {
                         let errands = Arc::clone(&self);
                         tokio::spawn(async move { errands.serve_waiters(&on_demand_cache, &name).await });
                     }

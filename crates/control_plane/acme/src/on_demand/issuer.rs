@@ -111,7 +111,7 @@ impl OnDemandIssuer {
         };
         loop {
             tokio::select! {
-                Some(wish) = commands.recv() => match wish {
+                Some(command) = commands.recv() => match command {
                     IssuerCommand::Client(name) => if busy.insert(Arc::clone(&name)) {
                         tasks.push(begin(name));
                     },

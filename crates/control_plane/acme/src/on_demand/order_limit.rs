@@ -105,8 +105,9 @@ impl OrderRateLimiter {
         let place = node.replace('/', "-");
         let key =
             format!("{RECENT_ORDERS_PREFIX}{}-{place}", hex::encode(self.resolver.as_bytes()));
-        let told = RecentOrders { resolver: self.resolver.clone(), node, begun: own.clone() };
-        let put = handles.store.put(&key, json!(told), WriteCondition::Any);
+        let recent_orders =
+            RecentOrders { resolver: self.resolver.clone(), node, begun: own.clone() };
+        let put = handles.store.put(&key, json!(recent_orders), WriteCondition::Any);
         tokio::spawn(async move {
             if let Err(error) = put.await {
                 tracing::error!(%error, "failed to announce an order to other nodes; they may exceed newPerHour");

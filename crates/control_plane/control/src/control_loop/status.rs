@@ -92,11 +92,12 @@ impl ControlLoop {
 
     /// Returns all diagnostics, provider errors first.
     pub(super) fn all_diagnostics(&self) -> Arc<[Diagnostic]> {
-        let troubles = self.providers.iter().filter_map(|provider| provider.status().error());
+        let provider_errors =
+            self.providers.iter().filter_map(|provider| provider.status().error());
         let notices =
             self.external_diagnostics.as_ref().map(|notices| Arc::clone(&notices.borrow()));
         let notices = notices.iter().flat_map(|notices| notices.iter());
-        troubles
+        provider_errors
             .chain(notices)
             .chain(&self.diagnostics)
             .chain(self.lint_task.diagnostics())

@@ -82,7 +82,7 @@ impl Checker {
     /// Marks the server up or down once the `rise` or `fall` threshold is reached.
     fn update_health(&self, result: Result<(), String>) {
         let endpoint = self.target.endpoint();
-        let (health, troubles) = (&endpoint.health, &endpoint.last_failures);
+        let (health, last_failures) = (&endpoint.health, &endpoint.last_failures);
         let (service, server) = (&*self.service, &*self.target.name());
         let is_up = health.is_up(now());
         let settings = &self.target.check.settings;
@@ -100,20 +100,20 @@ impl Checker {
                 endpoint.outcomes.clear_failures();
                 health.mark_reachable();
                 health.mark_up(now());
-                troubles.clear_outage();
+                last_failures.clear_outage();
                 tracing::info!(service, server, "server is up");
             }
             Ok(()) => {}
             Err(error) if changes => {
                 health.mark_down(now());
-                troubles.record_outage(&error);
+                last_failures.record_outage(&error);
                 tracing::warn!(service, server, error, "server is down");
             }
             Err(error) if is_up => tracing::debug!(service, server, error, "health check failed"),
             Err(error) => {
                 // The server may have been marked down only temporarily.
                 health.mark_down(now());
-                troubles.update_outage(&error);
+                last_failures.update_outage(&error);
                 tracing::debug!(service, server, error, "server is still down");
             }
         }

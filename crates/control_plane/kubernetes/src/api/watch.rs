@@ -254,8 +254,8 @@ fn should_report(error: &HttpRequestError, failures: u32) -> bool {
 
 /// Returns the retry delay after a failure.
 fn retry_delay(error: &HttpRequestError, failures: u32) -> Duration {
-    if let Some(asked) = error.retry_after() {
-        return asked.min(RETRY_AFTER_MAX);
+    if let Some(retry_after) = error.retry_after() {
+        return retry_after.min(RETRY_AFTER_MAX);
     }
     match error {
         // The pod's token rotates every hour and is reread for each request, so retry immediately.

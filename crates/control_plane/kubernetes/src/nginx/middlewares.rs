@@ -100,9 +100,11 @@ impl<'a> MiddlewareBuilder<'a> {
         // Added first, so that snippets can override these headers.
         if self.settings.request_headers {
             let configuration = REQUEST_HEADERS.to_owned();
-            let told = NginxSnippet { configuration, ..NginxSnippet::default() };
-            steps
-                .push(("request-headers", self.build_action(NginxAnnotationAction::Snippet(told))));
+            let action = NginxSnippet { configuration, ..NginxSnippet::default() };
+            steps.push((
+                "request-headers",
+                self.build_action(NginxAnnotationAction::Snippet(action)),
+            ));
         }
         let snippet = self.build_snippet();
         // Traefik has one middleware for snippets and auth-url.
@@ -136,9 +138,9 @@ impl<'a> MiddlewareBuilder<'a> {
         if let Some(tls) = self.client_tls.filter(|tls| tls.requests_client_cert) {
             let passes = tls.forwards_certificate;
             let authorities = tls.ca_certificates.clone();
-            let told = NginxPassClientCert { passes, authorities, crls: tls.crls.clone() };
-            let told = self.build_action(NginxAnnotationAction::ClientCertificate(told));
-            steps.push(("pass-certificate-to-upstream", told));
+            let action = NginxPassClientCert { passes, authorities, crls: tls.crls.clone() };
+            let action = self.build_action(NginxAnnotationAction::ClientCertificate(action));
+            steps.push(("pass-certificate-to-upstream", action));
         }
         if !self.custom_headers.is_empty() {
             let custom_response_headers = self.custom_headers.iter().cloned().collect();

@@ -181,13 +181,13 @@ impl<'a> CatalogWatcher<'a> {
 
     /// Returns the instances of a service that may receive traffic, or their sidecar proxies.
     fn routable_instances<'b>(&self, entries: &'b [Entry]) -> impl Iterator<Item = &'b Entry> {
-        let is_well = |entry: &&Entry| {
+        let is_healthy = |entry: &&Entry| {
             let status = entry.status();
             self.settings.strict_checks.iter().any(|good| good.eq_ignore_ascii_case(status))
         };
-        let well: Vec<&Entry> = entries.iter().filter(is_well).collect();
-        let is_connect = well.iter().any(|it| !it.is_connect && self.uses_connect(it));
-        well.into_iter().filter(move |entry| entry.is_connect == is_connect)
+        let healthy: Vec<&Entry> = entries.iter().filter(is_healthy).collect();
+        let is_connect = healthy.iter().any(|it| !it.is_connect && self.uses_connect(it));
+        healthy.into_iter().filter(move |entry| entry.is_connect == is_connect)
     }
 
     /// Reads the instances of all services that could be exposed, unless registrations are
@@ -219,15 +219,15 @@ impl<'a> CatalogWatcher<'a> {
             return Ok(());
         }
         let catalogue = &*self;
-        let asked = taken.into_iter().map(|name| async move {
+        let queries = taken.into_iter().map(|name| async move {
             Ok::<_, clients::HttpRequestError>((
                 name.clone(),
                 catalogue.fetch_instances(name).await?,
             ))
         });
-        let asked: Vec<_> = asked.collect();
+        let queries: Vec<_> = queries.collect();
         let known: BTreeMap<_, _> =
-            stream::iter(asked).buffered(CONCURRENT_MAX).try_collect().await?;
+            stream::iter(queries).buffered(CONCURRENT_MAX).try_collect().await?;
         let is_other = |entry: &Entry| !failing.matches_entry(entry);
         self.may_be_stale |= is_exact && known.values().flatten().any(is_other);
         self.instances = known;

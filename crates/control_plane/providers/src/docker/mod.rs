@@ -415,10 +415,10 @@ impl<'a> ContainerTranslator<'a> {
             container.is_running() && !self.stop_signaled_at.contains_key(&container.id);
         // The proxy's own container counts as healthy: its dashboard and its middlewares need not
         // wait for its health check.
-        let is_well = is_running && (container.is_healthy() || self.is_proxy(container));
+        let is_ready = is_running && (container.is_healthy() || self.is_proxy(container));
         let stays = docker.allow_non_running
             || container.is_running() && self.settings.allow_empty_services;
-        if !is_well && !stays {
+        if !is_ready && !stays {
             let reason = container.skip_reason().unwrap_or_else(|| "it is stopping".to_owned());
             return Exposure::NotNow(reason);
         }
@@ -431,11 +431,11 @@ impl<'a> ContainerTranslator<'a> {
             self.settings.use_bind_port_ip,
             self.local_networks,
         );
-        let finding = finding.filter(|_| is_well).map(|finding| {
+        let finding = finding.filter(|_| is_ready).map(|finding| {
             let place = SourceLocation::without_line(format!("container {}", container.name()));
             finding.with_location(Some(place))
         });
-        let reach = is_well.then_some(reach);
+        let reach = is_ready.then_some(reach);
         Exposure::Now(Box::new(ContainerInputs {
             container: container.clone(),
             address: reach,

@@ -117,8 +117,9 @@ impl<'a> EcsPoller<'a> {
                 tasks.extend(found.tasks);
             }
             tasks.retain(|task| {
-                let is_well = task.health_status == "HEALTHY" || !self.settings.healthy_tasks_only;
-                task.last_status == "RUNNING" && is_well
+                let is_eligible =
+                    task.health_status == "HEALTHY" || !self.settings.healthy_tasks_only;
+                task.last_status == "RUNNING" && is_eligible
             });
             // The API's order is unspecified, but `first` and backups depend on the order.
             tasks.sort_by(|one, two| {

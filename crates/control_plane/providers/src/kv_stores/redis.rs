@@ -142,7 +142,7 @@ impl<'a> RedisKvStore<'a> {
                 .arg(&sentinel.master_name)
                 .query_async(&mut commands)
                 .await?;
-            let is_well = |replica: &&HashMap<String, String>| {
+            let is_healthy = |replica: &&HashMap<String, String>| {
                 let flags = replica.get("flags").map_or("", String::as_str);
                 sentinel.use_disconnected_replicas
                     || !["down", "disconnected"].iter().any(|word| flags.contains(word))
@@ -150,7 +150,7 @@ impl<'a> RedisKvStore<'a> {
             let address = |replica: &HashMap<String, String>| {
                 Some(util::join_host_port(replica.get("ip")?, replica.get("port")?))
             };
-            found.extend(replicas.iter().filter(is_well).filter_map(address));
+            found.extend(replicas.iter().filter(is_healthy).filter_map(address));
         }
         if !sentinel.replica_strategy || found.is_empty() {
             let master: Option<(String, String)> = cmd("SENTINEL")

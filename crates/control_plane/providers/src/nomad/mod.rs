@@ -194,12 +194,12 @@ impl<'a> NomadWatcher<'a> {
         &self,
         services: Vec<Summary>,
     ) -> Result<Vec<ServiceInstance>, clients::HttpRequestError> {
-        let asked = services.into_iter().map(|service| {
+        let queries = services.into_iter().map(|service| {
             let path = format!("/v1/service/{}", form_encode(&service.service_name));
             async move { self.get::<Vec<Registration>>(&path).await }
         });
-        let asked: Vec<_> = asked.collect();
-        let found = stream::iter(asked).buffered(CONCURRENT_MAX).try_collect::<Vec<_>>().await?;
+        let queries: Vec<_> = queries.collect();
+        let found = stream::iter(queries).buffered(CONCURRENT_MAX).try_collect::<Vec<_>>().await?;
         let mut found: Vec<Registration> = found.into_iter().flatten().collect();
         // Oldest first, so that in a rolling update the old definition applies until its last
         // instance is gone.

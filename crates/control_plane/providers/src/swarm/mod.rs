@@ -95,9 +95,9 @@ struct SwarmWatcher<'a> {
 impl SwarmWatcher<'_> {
     /// Polls the cluster state. Returns `true` if it changed.
     async fn poll_cluster(&mut self) -> Result<bool, Diagnostic> {
-        let asked = Instant::now();
+        let started_at = Instant::now();
         let found = Cluster::fetch(&self.daemon).await;
-        self.poll_duration = asked.elapsed();
+        self.poll_duration = started_at.elapsed();
         let found = found.map_err(|error| {
             self.cluster = None;
             unreachable_diagnostic(&error, SOCKET_ACCESS_HINT)

@@ -18,14 +18,14 @@ impl FileResolver {
         escaped: &str,
     ) -> Option<LookupOutcome> {
         for (script, rest) in script_path_candidates(escaped) {
-            let asked = RequestPath::new(script, self.hide_rules.allows_dotfiles())?;
-            if self.hide_rules.hides_path(asked.as_str()) {
+            let script_path = RequestPath::new(script, self.hide_rules.allows_dotfiles())?;
+            if self.hide_rules.hides_path(script_path.as_str()) {
                 return Some(LookupOutcome::Missing);
             }
             // The rest is passed to the script as path info, if it is safe.
             let found = self.resolve_script(
                 root,
-                asked.as_str(),
+                script_path.as_str(),
                 decode_path_info(rest).unwrap_or_default(),
             );
             if found.is_some() {

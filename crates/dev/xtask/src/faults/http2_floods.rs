@@ -234,7 +234,7 @@ pub(super) fn run(run: &Run, attack: Attack) -> anyhow::Result<Report> {
     let seen = server.take_attack_count();
 
     let mut report = Report::default();
-    let farewell = match (ending.goaway_error, ending.is_closed) {
+    let close_reason = match (ending.goaway_error, ending.is_closed) {
         (Some(error), _) => format!("GOAWAY {error:#x}"),
         (None, true) => "disconnected".to_owned(),
         (None, false) => "still connected".to_owned(),
@@ -243,7 +243,7 @@ pub(super) fn run(run: &Run, attack: Attack) -> anyhow::Result<Report> {
         ending.resets.iter().map(|(error, count)| format!("{count} with {error:#x}")).collect();
     let resets = if resets.is_empty() { "none".to_owned() } else { resets.join(", ") };
     report.add_measurement(format!(
-        "{sent} sent in {lasted:.1?}, {farewell}, streams reset: {resets}"
+        "{sent} sent in {lasted:.1?}, {close_reason}, streams reset: {resets}"
     ));
     report.add_measurement(format!("{seen} reached the upstream"));
     report.add_measurement(format!("{:+.1} MiB", grown as f64 / 1048576.0));

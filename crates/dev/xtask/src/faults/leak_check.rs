@@ -74,9 +74,9 @@ pub(super) fn run(run: &Run) -> Result<Report> {
             site.write_dynamic("routes.yml", &routes_config(&urls, version))?;
             let written = Instant::now();
             let path = format!("/version-{version}");
-            let (mut asked, mut last) = (0, Ok(0));
+            let (mut request_count, mut last) = (0, Ok(0));
             wait_for("a reload", RELOAD_MAX, || {
-                asked += 1;
+                request_count += 1;
                 last = site.fetch_status(&path);
                 Ok((last == Ok(200)).then_some(()))
             })
@@ -84,7 +84,7 @@ pub(super) fn run(run: &Run) -> Result<Report> {
                 let passed = written.elapsed();
                 let log = proxy.log_tail();
                 format!(
-                    "version {version} requested {asked} times in {passed:.1?}: {last:?}\n{log}"
+                    "version {version} requested {request_count} times in {passed:.1?}: {last:?}\n{log}"
                 )
             })?;
             slowest = slowest.max(written.elapsed());

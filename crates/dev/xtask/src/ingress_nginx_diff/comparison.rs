@@ -115,7 +115,7 @@ pub(super) fn compare(
                 (200, _) => &mut found.tolerated_denials,
                 _ => continue,
             };
-            let told = |(status, body): (u16, String)| match status {
+            let describe = |(status, body): (u16, String)| match status {
                 200 => body,
                 status => status.to_string(),
             };
@@ -127,8 +127,8 @@ pub(super) fn compare(
                 request.path,
                 request.headers,
                 request.client_last_octet,
-                told(right),
-                told(got)
+                describe(right),
+                describe(got)
             ));
         }
     }

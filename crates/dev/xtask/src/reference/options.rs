@@ -235,9 +235,9 @@ impl Walk<'_> {
             Value::Null => zero_value(&key.field_type).to_owned(),
             value => to_inline_yaml(value),
         };
-        if let Some(told) = default_mismatch(&entry.doc, &entry.default) {
+        if let Some(documented) = default_mismatch(&entry.doc, &entry.default) {
             self.problems.push(format!(
-                "{}: the doc comment states the default {told}, but it is {}",
+                "{}: the doc comment states the default {documented}, but it is {}",
                 key.rust_name, entry.default
             ));
         }
@@ -307,13 +307,13 @@ fn matches_path_prefix(pattern: &str, path: &str) -> bool {
 /// describe its effect instead.
 fn default_mismatch(doc: &DocComment, default: &str) -> Option<String> {
     let plain = |text: &str| text.replace(['`', '"', '[', ']'], "");
-    let told = doc.default.as_deref().or(doc.marked_default())?;
-    let is_same = plain(told) == plain(default)
-        || told == "none" && is_empty_or_zero(default)
-        || config::Duration::parse(&plain(told)).is_ok_and(|told| {
-            config::Duration::parse(default).is_ok_and(|default| default == told)
+    let documented = doc.default.as_deref().or(doc.marked_default())?;
+    let is_same = plain(documented) == plain(default)
+        || documented == "none" && is_empty_or_zero(default)
+        || config::Duration::parse(&plain(documented)).is_ok_and(|documented| {
+            config::Duration::parse(default).is_ok_and(|default| default == documented)
         });
-    (!is_same && !is_empty_or_zero(default)).then(|| told.to_owned())
+    (!is_same && !is_empty_or_zero(default)).then(|| documented.to_owned())
 }
 
 /// Returns `true` if a default is empty or zero.

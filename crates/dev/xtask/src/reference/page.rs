@@ -193,9 +193,13 @@ pub(super) fn format_description(entry: &OptionEntry) -> String {
 /// Returns the real default or, if that is empty, its documented effect.
 fn format_default(entry: &OptionEntry) -> String {
     let default = &entry.default;
-    let is_same = |told: &str| told.trim_matches('`') == default || told == "0" && default == "0s";
+    let is_same = |documented: &str| {
+        documented.trim_matches('`') == default || documented == "0" && default == "0s"
+    };
     match &entry.doc.default {
-        Some(told) if is_empty_or_zero(default) && !is_same(told) => format!("unset: {told}"),
+        Some(documented) if is_empty_or_zero(default) && !is_same(documented) => {
+            format!("unset: {documented}")
+        }
         _ if default.is_empty() || default == "\"\"" || default == "[]" || default == "{}" => {
             "unset".to_owned()
         }

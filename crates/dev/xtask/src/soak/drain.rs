@@ -202,7 +202,7 @@ impl Round<'_> {
     fn run_connection_pool(&self) -> DrainStats {
         let mut stats = DrainStats::default();
         let mut clients: Vec<_> = (0..POOL_CONNECTIONS).map(|_| self.connect(&mut stats)).collect();
-        let mut asked = vec![None; POOL_CONNECTIONS];
+        let mut sent_during_shutdown = vec![None; POOL_CONNECTIONS];
         let mut has_answered = vec![false; POOL_CONNECTIONS];
         for step in 0.. {
             let (to_ask, to_hear) = (
@@ -210,12 +210,12 @@ impl Round<'_> {
                 (step + POOL_CONNECTIONS - POOL_IN_FLIGHT) % POOL_CONNECTIONS,
             );
             if let Some(client) = &mut clients[to_ask] {
-                asked[to_ask] = Some(self.is_shutting_down.load(Ordering::SeqCst));
+                sent_during_shutdown[to_ask] = Some(self.is_shutting_down.load(Ordering::SeqCst));
                 client
                     .send(format_get_request(&TargetRouter::Plain(to_ask).host(), PATH).as_bytes());
             }
             if let (Some(client), Some(was_shutting_down)) =
-                (&mut clients[to_hear], asked[to_hear].take())
+                (&mut clients[to_hear], sent_during_shutdown[to_hear].take())
             {
                 match self.check_response(
                     client,

@@ -98,10 +98,10 @@ fn start_load(site: &SoakFixture, options: &Options) -> LoadGenerator {
     LoadGenerator::start(options.connections, Duration::ZERO, |index| {
         let mut client = KeepAliveClient::new(ClientTarget::Http1(site.web_address()));
         let expected = Arc::clone(&site.checker);
-        let mut asked = 0;
+        let mut request_count = 0;
         move |number| {
-            asked += 1;
-            if !index.is_multiple_of(2) && asked % REQUESTS_PER_CONNECTION == 0 {
+            request_count += 1;
+            if !index.is_multiple_of(2) && request_count % REQUESTS_PER_CONNECTION == 0 {
                 client.disconnect();
             }
             let ask = TargetRouter::for_request(number);

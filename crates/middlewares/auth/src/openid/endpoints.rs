@@ -100,8 +100,8 @@ impl Inner {
             };
             request.body(body.clone())
         };
-        let asked = http_client.send(request, is_idempotent).await;
-        asked.map_err(|error| AuthServerError(error.to_string().into()))
+        let response = http_client.send(request, is_idempotent).await;
+        response.map_err(|error| AuthServerError(error.to_string().into()))
     }
 
     async fn validate_token_response(

@@ -117,13 +117,13 @@ impl AsyncMiddleware for ApiKey {
         let key = self.extract_key(exchange);
         // Redact the key: the query appears in the access log, and the upstream already knows the
         // key.
-        let told = self.source.extract(exchange);
+        let presented = self.source.extract(exchange);
         self.source.redact(exchange, true);
         let Some(key) = key else {
             return ready(MiddlewareFlow::respond(self.unauthorized_response()));
         };
         // The upstream may use the key to identify the client.
-        told.iter().for_each(|told| self.source.retain_only(exchange, told));
+        presented.iter().for_each(|presented| self.source.retain_only(exchange, presented));
         // Only requests with a valid key are forwarded, so the response is private.
         exchange.request.is_user_specific = true;
         match self.keys.verify_fast(&key) {

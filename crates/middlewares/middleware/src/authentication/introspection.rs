@@ -146,7 +146,7 @@ impl Introspection {
         }
         let body = Bytes::from(encode_form(fields));
         let (question, url) = (self.client.clone(), self.url.clone());
-        let asked = self.spawner.run(async move {
+        let pending = self.spawner.run(async move {
             let request = || {
                 let mut request = http::Request::post(&url)
                     .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
@@ -165,7 +165,7 @@ impl Introspection {
                 .and_then(|response| response.json::<Value>())
                 .map_err(|error| error.to_string())
         });
-        let response = asked.await.ok_or("outbound requests are not available here")??;
+        let response = pending.await.ok_or("outbound requests are not available here")??;
         let Value::Object(claims) = response else {
             return Err("introspection response is not a JSON object".to_owned());
         };

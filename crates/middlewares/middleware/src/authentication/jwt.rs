@@ -77,7 +77,7 @@ impl Jwt {
             );
         }
         let question = build_idp_client(client_config)?;
-        let asked = (jwks_url, issuers, client_config);
+        let sharing_key = (jwks_url, issuers, client_config);
         let mut fetched = Vec::new();
         for url in jwks_url.split_whitespace() {
             let url = validate_url("jwksUrl", url)?;
@@ -110,7 +110,7 @@ impl Jwt {
         paths.for_each(|path| path.strip_root("access_token"));
         Ok(Self {
             static_keys: load_static_keys(&settings, context)?,
-            verifier: SharedIssuer::get_or_create(issuer, &asked, context, || {
+            verifier: SharedIssuer::get_or_create(issuer, &sharing_key, context, || {
                 TokenVerifier::new(fetched)
             })?,
             trusted_issuers: names.collect(),

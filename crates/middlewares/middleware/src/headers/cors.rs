@@ -120,9 +120,9 @@ impl Cors {
             skips_disallowed_origins: settings.access_control_only_for_allowed,
         };
         let origins = origins.into_iter().map(|value| {
-            let mut told = HeaderList::new();
-            cors.insert_headers(Some(value.clone()), &mut told);
-            Origin { value, response_headers: FixedHeaders::new(told) }
+            let mut headers = HeaderList::new();
+            cors.insert_headers(Some(value.clone()), &mut headers);
+            Origin { value, response_headers: FixedHeaders::new(headers) }
         });
         cors.origins = origins.collect();
         Ok(Some(cors))

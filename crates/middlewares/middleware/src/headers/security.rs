@@ -111,8 +111,9 @@ impl SecurityHeaders {
         if self.allowed_hosts.is_empty() {
             return true;
         }
-        let mut told = self.hosts_proxy_headers.iter().filter_map(|name| request.headers.get(name));
-        let host = told.find(|value| !value.is_empty()).unwrap_or(request.authority.raw());
+        let mut forwarded =
+            self.hosts_proxy_headers.iter().filter_map(|name| request.headers.get(name));
+        let host = forwarded.find(|value| !value.is_empty()).unwrap_or(request.authority.raw());
         self.allowed_hosts
             .iter()
             .any(|allowed| allowed.as_bytes().eq_ignore_ascii_case(host.as_bytes()))
@@ -121,7 +122,7 @@ impl SecurityHeaders {
     /// Returns `true` if a proxy header indicates that the client used TLS.
     pub(super) fn is_forwarded_tls(&self, request: &HeaderList) -> bool {
         self.ssl_proxy_headers.iter().any(|(name, value)| match request.get(name) {
-            Some(told) => told == value,
+            Some(forwarded) => forwarded == value,
             // Traefik: treats a missing header as empty.
             None => value.is_empty(),
         })

@@ -59,10 +59,10 @@ impl ClientCertificate {
             (SSL_CLIENT_ISSUER_DN, tls::format_issuer(leaf).unwrap_or_default()),
             (SSL_CLIENT_CERT, percent::encode(&tls::encode_pem("CERTIFICATE", leaf))),
         ];
-        let told = fields
+        let entries = fields
             .into_iter()
             .filter(|(name, _)| self.forwards_certificate || *name != SSL_CLIENT_CERT);
-        let fields = told.filter_map(|(name, value)| {
+        let fields = entries.filter_map(|(name, value)| {
             HeaderValue::from_bytes(value.as_bytes()).ok().map(|value| (name, value))
         });
         fields.collect()

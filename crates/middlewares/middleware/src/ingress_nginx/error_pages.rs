@@ -26,13 +26,13 @@ impl ErrorPages {
         context: &mut dyn MiddlewareBuildContext,
     ) -> Result<Self, String> {
         let mut ingress_headers = HeaderList::new();
-        let told = [
+        let added_headers = [
             ("x-namespace", &location.namespace),
             ("x-ingress-name", &location.ingress),
             ("x-service-name", &location.service),
             ("x-service-port", &location.port),
         ];
-        for (name, value) in told {
+        for (name, value) in added_headers {
             if let Ok(value) = HeaderValue::from_str(value) {
                 ingress_headers.insert(HeaderName::from_static(name), value);
             }
@@ -58,12 +58,12 @@ impl ErrorPages {
         let status = exchange.response.status;
         let format = failed.headers.get(ACCEPT).cloned();
         let uri = HeaderValue::from_str(failed.original_target().as_str()).ok();
-        let told = [
+        let added_headers = [
             ("x-code", HeaderValue::from_str(status.as_str()).ok()),
             ("x-format", format),
             ("x-original-uri", uri),
         ];
-        for (name, value) in told {
+        for (name, value) in added_headers {
             if let Some(value) = value {
                 page_request.headers.insert(HeaderName::from_static(name), value);
             }

@@ -113,9 +113,9 @@ pub(super) fn rewrite(request: &mut Request, target: String) -> Result<(), Respo
         target.push_str(&go_path_escaping::escape_query(query));
     }
     let target = target.try_into().map_err(|_| refusal())?;
-    let asked = request.original_target().clone();
+    let original_target = request.original_target().clone();
     request.replace_target(target);
-    request.extensions.get_or_insert_default().original_target.get_or_insert(asked);
+    request.extensions.get_or_insert_default().original_target.get_or_insert(original_target);
     Ok(())
 }
 

@@ -286,8 +286,8 @@ pub(super) fn normalize_uri(path: &str) -> String {
 pub(super) fn client_ip(exchange: &Exchange, location: &NginxIngressPath) -> IpAddr {
     let strategy = location.ip_strategy.as_ref();
     let strategy = strategy.and_then(|it| IpStrategy::new(Some(it)).ok());
-    let told = strategy.and_then(|strategy| strategy.client_ip(exchange));
-    told.unwrap_or_else(|| exchange.connection.peer.ip().to_canonical())
+    let forwarded_ip = strategy.and_then(|strategy| strategy.client_ip(exchange));
+    forwarded_ip.unwrap_or_else(|| exchange.connection.peer.ip().to_canonical())
 }
 
 /// Returns all values of a header, joined by commas.

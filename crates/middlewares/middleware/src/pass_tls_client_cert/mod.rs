@@ -68,12 +68,13 @@ impl Middleware for PassTlsClientCert {
             // Keep the headers of a trusted proxy that terminated the client's TLS.
             return MiddlewareFlow::Continue;
         };
-        let told = connection.get_or_compute(&self.cache_key, || self.build_headers(chain));
+        let certificate_headers =
+            connection.get_or_compute(&self.cache_key, || self.build_headers(chain));
         let headers = &mut exchange.request.headers;
-        if let Some(value) = told.pem.clone() {
+        if let Some(value) = certificate_headers.pem.clone() {
             headers.insert(X_FORWARDED_TLS_CLIENT_CERT, value);
         }
-        if let Some(value) = told.info.clone() {
+        if let Some(value) = certificate_headers.info.clone() {
             headers.insert(X_FORWARDED_TLS_CLIENT_CERT_INFO, value);
         }
         MiddlewareFlow::Continue

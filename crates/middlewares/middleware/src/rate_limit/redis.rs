@@ -109,13 +109,13 @@ impl RedisRateLimiter {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let arguments = rate.script_arguments(now);
         let key = bucket_key(&self.key_prefix, source);
-        let asked = exchange.subrequest_client.run_redis_script(
+        let pending = exchange.subrequest_client.run_redis_script(
             &self.redis,
             &self.script,
             &key,
             &arguments,
         );
-        let values = asked.await?;
+        let values = pending.await?;
         let wait = values.first().and_then(|wait| wait.parse().ok()).map(Duration::from_micros);
         wait.map(Wait).ok_or_else(|| RedisScriptError::Refused {
             address: "redis".into(),

@@ -106,10 +106,15 @@ fn mask_ipv6(address: IpAddr, ipv6_subnet: Option<u8>) -> IpAddr {
 /// Returns the client's scheme. A trusted `X-Forwarded-Proto`, which may be `ws` or `wss` for an
 /// upgrade, overrides the connection's.
 pub(crate) fn client_scheme(request: &Request, is_tls: bool) -> &'static str {
-    let told = request.headers.get(X_FORWARDED_PROTO).map_or(&b""[..], |value| value.as_bytes());
-    if told.eq_ignore_ascii_case(b"http") || told.eq_ignore_ascii_case(b"ws") {
+    let forwarded_proto =
+        request.headers.get(X_FORWARDED_PROTO).map_or(&b""[..], |value| value.as_bytes());
+    if forwarded_proto.eq_ignore_ascii_case(b"http") || forwarded_proto.eq_ignore_ascii_case(b"ws")
+    {
         "http"
-    } else if told.eq_ignore_ascii_case(b"https") || told.eq_ignore_ascii_case(b"wss") || is_tls {
+    } else if forwarded_proto.eq_ignore_ascii_case(b"https")
+        || forwarded_proto.eq_ignore_ascii_case(b"wss")
+        || is_tls
+    {
         "https"
     } else {
         "http"

@@ -181,8 +181,8 @@ pub(crate) fn with_original_request<T>(
 
 /// Returns the client IP as upstreams see it, which a trusted proxy may have supplied.
 fn client_ip(exchange: &Exchange) -> &[u8] {
-    let told = exchange.request.headers.get(X_REAL_IP).filter(|value| !value.is_empty());
-    told.unwrap_or(&exchange.connection.peer_ip).as_bytes()
+    let real_ip = exchange.request.headers.get(X_REAL_IP).filter(|value| !value.is_empty());
+    real_ip.unwrap_or(&exchange.connection.peer_ip).as_bytes()
 }
 
 fn header<'a>(request: &'a Request, name: &HeaderName) -> &'a [u8] {

@@ -156,11 +156,11 @@ fn describe_unreadable(directory: &str, error: &str) -> String {
 /// Formats only the first errors, because later ones often follow from them.
 fn format_errors(errors: Vec<String>) -> String {
     let more = errors.len().saturating_sub(REPORTED_ERRORS_MAX);
-    let mut told = errors.into_iter().take(REPORTED_ERRORS_MAX).collect::<Vec<_>>().join("; ");
+    let mut message = errors.into_iter().take(REPORTED_ERRORS_MAX).collect::<Vec<_>>().join("; ");
     if more > 0 {
-        told += &format!("; and {more} more");
+        message += &format!("; and {more} more");
     }
-    format!("waf: {told}")
+    format!("waf: {message}")
 }
 
 impl RuleSets {

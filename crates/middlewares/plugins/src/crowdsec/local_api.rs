@@ -227,16 +227,16 @@ impl LocalApi {
                 let _ = changes.changed().await;
                 continue;
             }
-            let asked = Instant::now();
+            let started_at = Instant::now();
             let was_asked = self.had_single_lookup.swap(false, Ordering::Relaxed);
             let is_full_sync = match self.source {
-                DecisionSource::Local(_) => whole.is_due(asked, was_asked),
+                DecisionSource::Local(_) => whole.is_due(started_at, was_asked),
                 DecisionSource::Central(_) => !whole.is_synced(),
             };
             let updating = self.sync_decisions(is_full_sync).await;
             match &updating {
                 Ok(()) => {
-                    whole.record_success(asked, is_full_sync);
+                    whole.record_success(started_at, is_full_sync);
                     self.failing_since.store(0, Ordering::Relaxed);
                     self.status.clear_error();
                 }

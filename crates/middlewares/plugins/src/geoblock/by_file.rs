@@ -144,10 +144,10 @@ impl Middleware for GeoblockFile {
 
     fn preview(&self, scratch: &mut Exchange) -> Preview {
         let addresses = addresses_to_check(scratch, &self.ip_headers, &self.trusted_proxies);
-        let told: Vec<String> =
+        let descriptions: Vec<String> =
             addresses.iter().map(|it| describe_address(*it, self.check_address(*it).1)).collect();
         Preview::from_request_phase(self, scratch)
-            .with_clause(&format!("the request is from {}", told.join(", ")))
+            .with_clause(&format!("the request is from {}", descriptions.join(", ")))
     }
 }
 

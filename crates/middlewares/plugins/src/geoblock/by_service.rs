@@ -227,9 +227,10 @@ impl AsyncMiddleware for Geoblock {
                 "looks up the country with a web service, which is not simulated",
             );
         };
-        let told = |address: &IpAddr| describe_address(*address, database.load().country(*address));
-        let told: Vec<String> = addresses.iter().map(told).collect();
-        let words = format!("the request is from {}", told.join(", "));
+        let describe =
+            |address: &IpAddr| describe_address(*address, database.load().country(*address));
+        let descriptions: Vec<String> = addresses.iter().map(describe).collect();
+        let words = format!("the request is from {}", descriptions.join(", "));
         let is_refused = addresses.iter().any(|address| {
             let country = database.load().country(*address);
             let lookup = country.map_or(LookupResult::Unknown, LookupResult::Country);

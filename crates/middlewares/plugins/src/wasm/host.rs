@@ -66,8 +66,8 @@ pub(super) fn link_host_functions(linker: &mut Linker<HostState>) -> Result<(), 
         IMPORT_MODULE,
         "get_config",
         |mut it: HostCaller<'_>, buffer: i32, limit: i32| {
-            let told = Arc::clone(&it.data().guest_config);
-            write_if_fits(&mut it, buffer, limit, &told.settings_json)
+            let guest_config = Arc::clone(&it.data().guest_config);
+            write_if_fits(&mut it, buffer, limit, &guest_config.settings_json)
         },
     )?;
     linker.func_wrap(IMPORT_MODULE, "log_enabled", |level: i32| {

@@ -53,7 +53,7 @@ pub(crate) fn build(
     let settings = Value::Object(it.settings.clone().into_iter().collect());
     let variable =
         |name: &VariableName| Some((name.to_string(), std::env::var(name.as_str()).ok()?));
-    let told = Arc::new(GuestConfig {
+    let guest_config = Arc::new(GuestConfig {
         middleware: Arc::clone(name),
         settings_json: stringify_scalars(settings).to_string().into_bytes(),
         environment: it.envs.iter().filter_map(variable).collect(),
@@ -62,7 +62,7 @@ pub(crate) fn build(
     let (file, time) = (it.file.clone(), it.time_limit.as_std());
     let parse = move |content: io::Result<Bytes>, _: Option<&Guest>, _: &mut Vec<String>| {
         let content = content.map_err(|error| format!("{file}: {error}"))?;
-        let guest = Guest::new(&content, Arc::clone(&told), memory, time);
+        let guest = Guest::new(&content, Arc::clone(&guest_config), memory, time);
         guest.map_err(|error| format!("{file}: {error}"))
     };
     let guest =

@@ -66,8 +66,10 @@ impl Linter<'_> {
     fn check_tcp_rules(&mut self) {
         let snapshot = &self.evaluated.compiled.snapshot;
         let routes = snapshot.entry_points.values().map(|routes| &routes.tcp);
-        let asked = routes.flat_map(|routes| routes.routers(true).chain(routes.routers(false)));
-        let rules: BTreeMap<&str, _> = asked.map(|asked| (&**asked.name, asked.rule)).collect();
+        let tcp_routers =
+            routes.flat_map(|routes| routes.routers(true).chain(routes.routers(false)));
+        let rules: BTreeMap<&str, _> =
+            tcp_routers.map(|tcp_router| (&**tcp_router.name, tcp_router.rule)).collect();
         for (name, rule) in rules {
             for fault in rule.lints() {
                 let id = ObjectId::new(ConfigObjectKind::TcpRouter, name);
@@ -183,7 +185,8 @@ impl Linter<'_> {
     fn check_tcp_shadowing(&mut self) {
         let entry_points = self.evaluated.compiled.snapshot.entry_points.iter();
         let takers = entry_points.filter_map(|(entry_point, routes)| {
-            let taker = routes.tcp.routers(false).find(|asked| asked.rule.is_catch_all())?;
+            let taker =
+                routes.tcp.routers(false).find(|tcp_router| tcp_router.rule.is_catch_all())?;
             Some((entry_point, &**taker.name))
         });
         let takers: HashMap<&Arc<str>, &str> = takers.collect();

@@ -66,9 +66,9 @@ fn server(random: &mut Random, name: &str, listen: &str, has_condition: bool) ->
     if listen == " ssl" {
         items.extend(["ssl_certificate site.pem;", "ssl_certificate_key site.key;"].map(line));
         if random.chance(70) {
-            let asked = random.pick(&["on", "on", "optional", "optional_no_ca"]);
+            let verify_mode = random.pick(&["on", "on", "optional", "optional_no_ca"]);
             items.push(line("ssl_client_certificate ca.pem;"));
-            items.push(line(format!("ssl_verify_client {asked};")));
+            items.push(line(format!("ssl_verify_client {verify_mode};")));
         }
     }
     if random.chance(35) {

@@ -42,10 +42,10 @@ impl Oidc {
 
     /// Returns the `redirect_uri` parameter if it is a local path or an allowlisted URL.
     pub(super) fn requested_redirect(&self, exchange: &Exchange) -> Option<String> {
-        let asked = find_parameter(exchange.request.query()?, "redirect_uri")?;
-        let is_allowed =
-            asked == same_origin_path(&asked) || self.settings.allowed_redirects.contains(&asked);
-        is_allowed.then_some(asked)
+        let redirect_uri = find_parameter(exchange.request.query()?, "redirect_uri")?;
+        let is_allowed = redirect_uri == same_origin_path(&redirect_uri)
+            || self.settings.allowed_redirects.contains(&redirect_uri);
+        is_allowed.then_some(redirect_uri)
     }
 
     /// Redirects the user to the identity provider.

@@ -98,9 +98,9 @@ impl Oidc {
             cookie.name = format!("{}{own_mark}-{provider_mark}", cookie.name);
         }
         let OidcClientSettings { issuer, client_secret, .. } = &plan.provider;
-        let asked = (identity, client_secret, settings.user_info, &settings.client_config);
+        let sharing_key = (identity, client_secret, settings.user_info, &settings.client_config);
         let make = || OidcClient::new(plan.provider.clone(), ControlPlaneSpawner::current());
-        let provider = SharedIssuer::get_or_create(issuer, &asked, context, make)?;
+        let provider = SharedIssuer::get_or_create(issuer, &sharing_key, context, make)?;
         let sessions = SessionManager::new(sessions, needs, &plan.provider);
         Ok(Self {
             name: Arc::clone(name),

@@ -134,8 +134,8 @@ impl Auth {
         question.headers.retain(|name, _| {
             is_forwardable_header(name) && !ORIGINAL_REQUEST_HEADERS.contains(name)
         });
-        let asked = exchange.request.original_target().as_str();
-        let told = [
+        let original_target = exchange.request.original_target().as_str();
+        let added_headers = [
             (
                 X_ORIGINAL_URL,
                 NginxTemplate::new("$scheme://$http_host$request_uri").expand(VariableScope {
@@ -149,10 +149,10 @@ impl Auth {
                 X_AUTH_REQUEST_REDIRECT,
                 self.request_redirect.expand(VariableScope { exchange, location, values }),
             ),
-            (X_FORWARDED_URI, asked.to_owned()),
+            (X_FORWARDED_URI, original_target.to_owned()),
             (X_FORWARDED_METHOD, exchange.request.method.to_string()),
         ];
-        for (name, value) in told {
+        for (name, value) in added_headers {
             if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
                 question.headers.insert(name, value);
             }
