@@ -1,16 +1,20 @@
-# bash completion for ferrovia: commands, files, and the flags of the installed version.
+# bash completion for ferrovia. The installed binary lists the candidates.
 _ferrovia() {
-    local word=${COMP_WORDS[COMP_CWORD]} names
+    local words=(__complete) word previous='' candidate
+    # bash splits --name=value into three words.
+    for word in "${COMP_WORDS[@]:1:COMP_CWORD}"; do
+        if [[ $word == = || $previous == = ]]; then
+            words[${#words[@]} - 1]+=$word
+        else
+            words+=("$word")
+        fi
+        previous=$word
+    done
     COMPREPLY=()
-    if [[ $word == -* ]]; then
-        names=$(ferrovia help flags 2>/dev/null | grep -o '^  --[^= ]*' | tr -d ' ')
-        mapfile -t COMPREPLY < <(compgen -W "$names" -- "$word")
-        compopt -o nospace 2>/dev/null
-    elif ((COMP_CWORD == 1)); then
-        names=$(ferrovia help 2>/dev/null | sed -n '/^Commands:/,/^$/s/^  \([a-z-]*\) .*/\1/p')
-        mapfile -t COMPREPLY < <(compgen -W "$names" -- "$word")
-    else
-        compopt -o default 2>/dev/null
-    fi
+    while read -r candidate _; do
+        [[ $COMP_WORDBREAKS != *=* ]] || candidate=${candidate#*=}
+        [[ $candidate != *. ]] || compopt -o nospace 2>/dev/null
+        [[ -z $candidate ]] || COMPREPLY+=("$candidate")
+    done < <(ferrovia "${words[@]}" 2>/dev/null)
 }
-complete -F _ferrovia ferrovia
+complete -o default -F _ferrovia ferrovia

@@ -1,3 +1,9 @@
-# fish completion for ferrovia: commands, and the flags of the installed version.
-complete -c ferrovia -n __fish_use_subcommand -f -a "(ferrovia help 2>/dev/null | sed -n '/^Commands:/,/^\$/s/^  \([a-z-]*\)  *\(.*\)/\1\t\2/p')"
-complete -c ferrovia -n "string match -q -- '-*' (commandline -ct)" -f -a "(ferrovia help flags 2>/dev/null | grep -o '^  --[^= ]*' | tr -d ' ')"
+# fish completion for ferrovia. The installed binary lists the candidates.
+function __ferrovia_candidates
+    set -l words (commandline -opc)
+    set -e words[1]
+    set -l current (commandline -ct | string unescape)
+    # This fails without candidates, and fish then completes filenames.
+    ferrovia __complete $words "$current" 2>/dev/null | string replace -f ' ' \t
+end
+complete -c ferrovia -n '__ferrovia_candidates >/dev/null' -f -a '(__ferrovia_candidates)'

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clients::{BufferedHttpResponse, HttpClientOptions, OutboundHttpClient, form_encode};
 use cluster::{COMMAND_SOCKET_NAME, NodeInfo, NodeStatus, RevisionStatus};
+use command_line::Arguments;
 use config::load_static::StaticConfigSource;
 use config::static_config::StaticConfiguration;
 use config_check::{container_proxy_args, load_config};
@@ -13,39 +14,19 @@ use serde_json::json;
 use util::shell;
 use util::terminal::escape_line;
 
-use crate::cli_options::{report_unknown_subcommand, report_usage_error};
-use crate::help;
 use crate::output::{OutputFormat, format_table};
-use crate::unknown_flag::{check_config_flags, reject_misspelled_flags, warn_about_config_flags};
-
-/// Runs `ferrovia cluster <subcommand>`.
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    match args.split_first() {
-        Some((word, rest)) if word == "nodes" => list_nodes(rest),
-        Some((word, _)) if is_drain_command(word) => run_drain_command(args),
-        Some((word, rest)) if word == "publish" => publish(rest),
-        Some((word, rest)) if word == "remove" => remove_node(rest),
-        Some((word, rest)) if word == "token" => print_token(rest),
-        _ => report_unknown_subcommand(
-            args.first(),
-            &["nodes", "drain", "undrain", "remove", "publish", "token"],
-        ),
-    }
-}
 
 /// Lists nodes.
-pub(crate) fn list_nodes(args: &[String]) -> ExitCode {
-    if let Some(order) = args.first().filter(|word| is_drain_command(word)) {
-        let line = args.iter().map(|word| shell::quote(word)).collect::<Vec<_>>().join(" ");
+pub(crate) fn list_nodes(args: &Arguments) -> ExitCode {
+    let flags = &args.static_flags;
+    if let Some(order) = flags.first().filter(|word| is_drain_command(word)) {
+        let line = flags.iter().map(|word| shell::quote(word)).collect::<Vec<_>>().join(" ");
         return crate::print_error(&format!(
             "ferrovia: to {order} a node, run: ferrovia cluster {line}"
         ));
     }
-    let (format, rest) = OutputFormat::extract(args);
-    if let Err(unknown) = reject_misspelled_flags(help::NODES, &rest) {
-        return report_usage_error("cluster", &unknown.to_string());
-    }
-    let response = LocalNode::find(&rest).and_then(|it| it.fetch_text(Request::get("/nodes")));
+    let format = OutputFormat::of(args);
+    let response = LocalNode::find(flags).and_then(|it| it.fetch_text(Request::get("/nodes")));
     let nodes = match response {
         Ok(nodes) => nodes,
         Err(code) => return code,
@@ -62,21 +43,14 @@ pub(crate) fn list_nodes(args: &[String]) -> ExitCode {
 }
 
 /// Drains or undrains a node.
-pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    let Some((order, rest)) = args.split_first().filter(|(order, _)| is_drain_command(order))
-    else {
-        return report_unknown_subcommand(args.first(), &["drain", "undrain"]);
+pub(crate) fn run_drain_command(order: &str, args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let path = match args.operands.as_slice() {
+        [] => format!("/nodes/{order}"),
+        [name] => format!("/nodes/{}/{order}", form_encode(name)),
+        _ => return crate::report_usage_error(args, "expected at most one node name"),
     };
-    let (name, flags) = match rest.split_first() {
-        Some((name, flags)) if !name.starts_with('-') => (Some(name), flags),
-        _ => (None, rest),
-    };
-    let path = match name {
-        Some(name) => format!("/nodes/{}/{order}", form_encode(name)),
-        None => format!("/nodes/{order}"),
-    };
-    let running = match find_cluster_node(flags) {
+    let running = match LocalNode::find(&args.static_flags) {
         Ok(running) => running,
         Err(code) => return code,
     };
@@ -104,9 +78,9 @@ pub(crate) fn run_drain_command(args: &[String]) -> ExitCode {
 }
 
 /// Makes the local control node's configuration that of the data nodes.
-fn publish(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    let published = find_cluster_node(&args).and_then(|node| match node.source {
+pub(crate) fn publish(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let published = LocalNode::find(&args.static_flags).and_then(|node| match node.source {
         StaticConfigSource::Defaults => Err(crate::print_error_lines(NO_CONFIG_MESSAGE)),
         _ => node.fetch_text(Request::post("/publish")),
     });
@@ -116,14 +90,12 @@ fn publish(args: &[String]) -> ExitCode {
     )
 }
 
-fn remove_node(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    let Some((name, flags)) = args.split_first().filter(|(name, _)| !name.starts_with('-')) else {
-        return crate::print_error(
-            "ferrovia: missing node name; run: ferrovia cluster remove <name>",
-        );
+pub(crate) fn remove_node(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let [name] = args.operands.as_slice() else {
+        return crate::report_usage_error(args, "expected one node name");
     };
-    let removed = find_cluster_node(flags).and_then(|running| match running.source {
+    let removed = LocalNode::find(&args.static_flags).and_then(|running| match running.source {
         StaticConfigSource::Defaults => Err(crate::print_error_lines(NO_CONFIG_MESSAGE)),
         _ => running.fetch_text(Request::post(format!("/nodes/{}/remove", form_encode(name)))),
     });
@@ -134,10 +106,9 @@ fn remove_node(args: &[String]) -> ExitCode {
 }
 
 /// Reloads the running instance and waits for the result.
-pub(crate) fn reload(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    warn_about_config_flags(help::RELOAD, &args);
-    let loaded = load_config::load_partial(&args, &["dataDir"]);
+pub(crate) fn reload(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let loaded = load_config::load_partial(&args.static_flags, &["dataDir"]);
     // An invalid configuration does not reveal its data directory, and another instance may use the
     // default one.
     if loaded.configuration.is_none() && std::env::var_os("STATE_DIRECTORY").is_none() {
@@ -180,15 +151,6 @@ pub(crate) fn reload(args: &[String]) -> ExitCode {
     ExitCode::from(u8::from(!is_applied))
 }
 
-fn find_cluster_node(flags: &[String]) -> Result<LocalNode, ExitCode> {
-    check_cluster_flags(flags).and_then(|()| LocalNode::find(flags))
-}
-
-fn check_cluster_flags(flags: &[String]) -> Result<(), ExitCode> {
-    check_config_flags(help::NODES, flags)
-        .map_err(|unknown| report_usage_error("cluster", &unknown.to_string()))
-}
-
 /// Returns the path of the command socket of the instance that runs with this configuration.
 pub(crate) fn socket_path(args: &[String]) -> Result<String, ExitCode> {
     let running = LocalNode::find(args)?;
@@ -203,18 +165,13 @@ ferrovia: no configuration file, flags or environment variables found, so the in
 --configFile=<path>";
 
 /// Prints the data node token derived from the cluster secret.
-fn print_token(rest: &[String]) -> ExitCode {
-    let (format, rest) = OutputFormat::extract(rest);
+pub(crate) fn print_token(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
     let usage = "ferrovia: missing role; run: ferrovia cluster token --role=data";
-    let (role, flags): (Vec<_>, Vec<_>) =
-        rest.into_iter().partition(|word| word.trim_start_matches('-') == "role=data");
-    if role.is_empty() {
+    if args.value("role") != Some("data") {
         return crate::print_error(usage);
     }
-    if let Err(code) = check_cluster_flags(&flags) {
-        return code;
-    }
-    let loaded = load_config::load_partial(&flags, &["cluster"]);
+    let loaded = load_config::load_partial(&args.static_flags, &["cluster"]);
     let configuration: StaticConfiguration = match crate::require_config(loaded) {
         Ok(configuration) => configuration,
         Err(code) => return code,

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Result, anyhow};
 use backup::NodeLayout;
+use command_line::Arguments;
 use config::load_static::StaticConfigSource;
 use config::parse::{self, FileFormat};
 use config_check::diagnostic_output::pluralize;
@@ -13,14 +14,11 @@ use config_check::{container_proxy_args, load_config};
 use serde_json::json;
 use util::terminal::escape_line;
 
-use crate::cli_options::{extract_options, report_usage_error};
-use crate::help;
 use crate::output::OutputFormat;
-use crate::unknown_flag::{FlagCheck, check_config_flags, reject_misspelled_flags};
 
-pub(crate) fn back_up(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    run("backup", &args, reject_misspelled_flags, |layout, file| {
+pub(crate) fn back_up(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    run("backup", args, |layout, file| {
         let report = match file {
             "-" if format == OutputFormat::Json => Err(anyhow!("--json needs a file name")),
             "-" if io::stdout().is_terminal() => Err(anyhow!("standard output is a terminal")),
@@ -39,11 +37,10 @@ pub(crate) fn back_up(args: &[String]) -> ExitCode {
     })
 }
 
-pub(crate) fn restore(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    let (mut own, args) = extract_options(&args, &["owner"]);
-    let owner = own.pop().map(|(_, user)| user.unwrap_or_default().parse());
-    run("restore", &args, check_config_flags, |layout, file| {
+pub(crate) fn restore(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let owner = args.value("owner").map(|user| user.parse());
+    run("restore", args, |layout, file| {
         let bytes = match file {
             "-" => backup::load_backup(io::stdin())?,
             _ => backup::load_backup(std::fs::File::open(file)?)?,
@@ -74,13 +71,12 @@ fn print_warnings(warnings: &[String]) {
 
 fn run(
     command: &str,
-    args: &[String],
-    check_flags: FlagCheck,
+    args: &Arguments,
     action: impl FnOnce(&NodeLayout, &str) -> Result<()>,
 ) -> ExitCode {
-    let (file, flags) = match split_operand(args, "file", help::BACKUP, check_flags) {
+    let (file, flags) = match split_operand(args, "file") {
         Ok(split) => split,
-        Err(message) => return report_usage_error(command, &message),
+        Err(message) => return crate::report_usage_error(args, &message),
     };
     let config_file = match load_config::load(&flags).source {
         StaticConfigSource::File(path) => Some(path),
@@ -98,28 +94,17 @@ fn run(
 }
 
 /// Returns the one operand of a command that changes a node's state, and the flags of that node.
-pub(crate) fn split_operand(
-    args: &[String],
-    noun: &str,
-    help: &str,
-    check_flags: FlagCheck,
-) -> Result<(String, Vec<String>), String> {
-    let is_flag = |word: &str| word.starts_with('-') && word != "-";
-    let is_value = |at: usize| at > 0 && is_flag(&args[at - 1]) && !args[at - 1].contains('=');
-    let (operands, flags): (Vec<_>, Vec<_>) =
-        (0..args.len()).partition(|at| !is_flag(&args[*at]) && !is_value(*at));
-    let mut flags = Vec::from_iter(flags.into_iter().map(|at| args[at].clone()));
-    check_flags(help, &flags).map_err(|it| it.to_string())?;
-    let [position] = operands[..] else { return Err(format!("expected one {noun}")) };
+pub(crate) fn split_operand(args: &Arguments, noun: &str) -> Result<(String, Vec<String>), String> {
+    let [operand] = args.operands.as_slice() else { return Err(format!("expected one {noun}")) };
     // A mistyped path must not fall back to the defaults, and select another node.
-    let (named, _) = extract_options(&flags, &["configFile"]);
-    if let Some(path) = named.into_iter().filter_map(|it| it.1).find(|it| !Path::new(it).exists()) {
+    if let Some(path) = args.value("configFile").filter(|path| !Path::new(path).exists()) {
         return Err(format!("{path} does not exist"));
     }
+    let mut flags = args.static_flags.clone();
     if load_config::load(&flags).source == StaticConfigSource::Defaults {
         flags = container_proxy_args().unwrap_or_else(|| load_config::with_image_defaults(flags));
     }
-    Ok((args[position].clone(), flags))
+    Ok((operand.clone(), flags))
 }
 
 /// Returns the paths of the resolvers' `storage` options.

@@ -3,26 +3,21 @@
 use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
+use command_line::Arguments;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
 
 use crate::output::OutputFormat;
-use crate::unknown_flag::UnknownFlag;
-use crate::{cli_options, help};
 
 /// Runs the command.
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    let [name] = &args[..] else {
-        let problem = match args.iter().find_map(|it| it.strip_prefix("--")) {
-            Some(flag) => UnknownFlag::new(flag, help::HASH_PASSWORD).to_string(),
-            None => "expected one username, such as ann".to_owned(),
-        };
-        return cli_options::report_usage_error("hash-password", &problem);
+pub(crate) fn run(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let [name] = args.operands.as_slice() else {
+        return crate::report_usage_error(args, "expected one username, such as ann");
     };
     if name.is_empty() || name.contains(':') {
-        return cli_options::report_usage_error(
-            "hash-password",
+        return crate::report_usage_error(
+            args,
             "the username must not be empty or contain a colon",
         );
     }

@@ -12,18 +12,17 @@ use std::time::Duration;
 
 use api::PingCondition;
 use clients::{HttpClientOptions, HttpRequestError, OutboundHttpClient, load_tls_config};
+use command_line::Arguments;
 use config::static_config::{ClientTls, StaticConfiguration};
 use config_check::load_config;
 use http::{Request, StatusCode};
 use serde_json::json;
 
 use crate::output::OutputFormat;
-use crate::unknown_flag::warn_about_config_flags;
-use crate::{cli_options, help};
 
 /// Runs the command. The messages match Traefik's.
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
+pub(crate) fn run(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
     let report = |is_healthy: bool, message: &str| {
         format.print(
             &util::terminal::escape_line(message),
@@ -31,14 +30,11 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
         );
         ExitCode::from(u8::from(!is_healthy))
     };
-    let (own, args) = cli_options::extract_options(&args, &["condition"]);
-    warn_about_config_flags(help::HEALTHCHECK, &args);
-    let condition = own.last().map(|(_, value)| parse_condition(value.as_deref()));
-    let condition = match condition.transpose() {
+    let condition = match args.value("condition").map(parse_condition).transpose() {
         Ok(condition) => condition,
-        Err(problem) => return cli_options::report_usage_error("healthcheck", &problem),
+        Err(problem) => return crate::report_usage_error(args, &problem),
     };
-    let container = args.is_empty().then(pid1_arguments).flatten();
+    let container = args.static_flags.is_empty().then(pid1_arguments).flatten();
     let command = container.as_ref().and_then(|words| words.first()).map(String::as_str);
     if matches!(command, Some("proxy" | "quickstart")) && condition.is_none() {
         // Their arguments are no static configuration.
@@ -46,7 +42,8 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     }
     let container = container.map(load_config::with_image_defaults);
     let needed = ["ping", "entryPoints"];
-    let loaded = load_config::load_partial(container.as_ref().unwrap_or(&args), &needed);
+    let loaded =
+        load_config::load_partial(container.as_ref().unwrap_or(&args.static_flags), &needed);
     let configuration = match crate::require_config(loaded) {
         Ok(configuration) => configuration,
         Err(code) => return code,
@@ -64,8 +61,7 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     }
 }
 
-fn parse_condition(value: Option<&str>) -> Result<PingCondition, String> {
-    let value = value.unwrap_or_default();
+fn parse_condition(value: &str) -> Result<PingCondition, String> {
     PingCondition::parse(value)
         .ok_or_else(|| format!("--condition: invalid value {value:?}; use ready or serving"))
 }

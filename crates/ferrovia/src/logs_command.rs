@@ -5,17 +5,16 @@ use std::io::{self, BufRead, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use command_line::Arguments;
 use config_check::load_config;
 use monitoring::log_reader::entry::AccessLogEntry;
-use monitoring::log_reader::filter::{self, AccessLogFilter};
+use monitoring::log_reader::filter::AccessLogFilter;
 use monitoring::log_reader::follow::{self, FileFollower};
 use monitoring::log_reader::render;
 use telemetry::log_file::decompressing_reader;
 use util::terminal::escape_json;
 
 use crate::output::OutputFormat;
-use crate::unknown_flag::UnknownFlag;
-use crate::{cli_options, help};
 
 /// The parsed arguments.
 #[derive(Debug, Default, PartialEq)]
@@ -29,10 +28,10 @@ struct LogsArgs {
 }
 
 /// Runs the command.
-pub(crate) fn run(args: &[String]) -> ExitCode {
+pub(crate) fn run(args: &Arguments) -> ExitCode {
     let options = match parse_args(args) {
         Ok(options) => options,
-        Err(problem) => return cli_options::report_usage_error("logs", &problem),
+        Err(problem) => return crate::report_usage_error(args, &problem),
     };
     match print_log(&options) {
         Ok(()) => ExitCode::SUCCESS,
@@ -42,38 +41,23 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     }
 }
 
-fn parse_args(args: &[String]) -> Result<LogsArgs, String> {
-    let (format, args) = OutputFormat::extract(args);
-    let mut options = LogsArgs { format, ..LogsArgs::default() };
-    let mut rest = args.iter();
-    while let Some(argument) = rest.next() {
-        let Some(flag) = argument.strip_prefix('-').filter(|_| argument != "-") else {
-            if options.file.replace(argument.clone()).is_some() {
-                return Err("only one file can be shown".to_owned());
-            }
-            continue;
-        };
-        let flag = flag.strip_prefix('-').unwrap_or(flag);
-        if matches!(flag, "follow" | "f") {
-            options.follow = true;
-            continue;
-        }
-        let (name, value) = match flag.split_once('=') {
-            Some((name, value)) => (name, Some(value)),
-            None => (flag, None),
-        };
-        let is_configuration = name.eq_ignore_ascii_case("configFile");
-        if !is_configuration && !filter::FLAG_NAMES.contains(&name) {
-            return Err(UnknownFlag::new(name, help::LOGS).into());
-        }
-        let value = value.or_else(|| rest.next().map(String::as_str));
-        let value = value.ok_or_else(|| format!("--{name} needs a value"))?;
-        match is_configuration {
-            true => options.config_file = Some(format!("--configFile={value}")),
-            false => options.filter.set(name, value)?,
+fn parse_args(args: &Arguments) -> Result<LogsArgs, String> {
+    if args.operands.len() > 1 {
+        return Err("only one file can be shown".to_owned());
+    }
+    let mut filter = AccessLogFilter::default();
+    for (name, value) in args.flags() {
+        if !matches!(name, "follow" | "json" | "configFile") {
+            filter.set(name, value)?;
         }
     }
-    Ok(options)
+    Ok(LogsArgs {
+        file: args.operands.first().cloned(),
+        config_file: args.static_flags.last().cloned(),
+        follow: args.is_set("follow"),
+        format: OutputFormat::of(args),
+        filter,
+    })
 }
 
 fn print_log(options: &LogsArgs) -> io::Result<()> {
@@ -166,10 +150,11 @@ impl<'a> Printer<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::test_arguments;
 
     fn check(args: &[&str], expected: Result<LogsArgs, &str>) {
-        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-        assert_eq!(parse_args(&args), expected.map_err(str::to_owned), "{args:?}");
+        let parsed = test_arguments("logs", args).and_then(|args| parse_args(&args));
+        assert_eq!(parsed, expected.map_err(str::to_owned), "{args:?}");
     }
 
     #[test]

@@ -6,8 +6,8 @@
 //!
 //! Start at `startup.rs`, which has the main event loop.
 //!
-//! - Command line: `command.rs`, `help.rs`; each command has a file or directory
-//! - Shared by commands: `cli_options.rs`, `unknown_flag.rs`, `output.rs`
+//! - Command line: [`command_line`] parses it, and `command.rs` calls the command's file
+//! - Shared by commands: `output.rs`
 //! - The running server: `server.rs`, `control_plane.rs`
 //! - Process-wide state and internal services: `state_and_builtins.rs`
 
@@ -16,7 +16,6 @@ mod alerts;
 mod api_nodes;
 mod backup_commands;
 mod check;
-mod cli_options;
 mod command;
 mod command_line_provider;
 mod control_plane;
@@ -26,26 +25,24 @@ mod editor_nodes;
 mod explain_command;
 mod hash_password;
 mod healthcheck;
-mod help;
 mod import_command;
 mod logs_command;
 mod output;
 mod proxy_command;
 mod quickstart;
 mod reset_password;
-mod schema_command;
 mod server;
 mod startup;
 mod state_and_builtins;
 mod status_command;
 mod status_handler;
-mod unknown_flag;
 mod upgrade_command;
 mod version;
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
+use command_line::{Arguments, UsageError};
 use config::load_static::LoadedStaticConfig;
 use config::static_config::StaticConfiguration;
 use config_check::diagnostic_output;
@@ -103,6 +100,16 @@ fn print_error_lines(text: &str) -> ExitCode {
         false => writeln!(std::io::stderr(), "{text}"),
     };
     ExitCode::FAILURE
+}
+
+/// Reports an argument that a command rejects.
+fn report_usage_error(args: &Arguments, message: &str) -> ExitCode {
+    print_usage_error(&args.usage_error(message))
+}
+
+fn print_usage_error(error: &UsageError) -> ExitCode {
+    print_error_lines(&error.to_string());
+    ExitCode::from(error.exit_code)
 }
 
 /// Returns the loaded configuration, or prints the errors to standard error.

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use command_line::Arguments;
 use serde_json::Value;
 use util::terminal::escape_line;
 
@@ -13,19 +14,9 @@ pub(crate) enum OutputFormat {
 }
 
 impl OutputFormat {
-    /// Returns the format that the arguments select, and the other arguments.
-    pub(crate) fn extract(args: &[String]) -> (Self, Vec<String>) {
-        let (mut format, mut others) = (Self::Text, Vec::new());
-        let mut words = args.iter().peekable();
-        while let Some(word) = words.next() {
-            match word.as_str() {
-                "--json" | "-json" | "--json=true" | "-ojson" | "-o=json" => format = Self::Json,
-                "-o" if words.next_if(|it| *it == "json").is_some() => format = Self::Json,
-                "--json=false" => format = Self::Text,
-                _ => others.push(word.clone()),
-            }
-        }
-        (format, others)
+    /// Returns the format that the arguments select.
+    pub(crate) fn of(args: &Arguments) -> Self {
+        if args.is_set("json") { Self::Json } else { Self::Text }
     }
 
     /// Prints one form of a result.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use command_line::Arguments;
 use config::dynamic::{Router, RouterTls};
 use config::load_static;
 use config::static_config::{EntryPoint, StaticConfiguration};
@@ -12,14 +13,13 @@ use util::url::split_scheme;
 
 use crate::command_line_provider::CommandLineProvider;
 use crate::startup::{self, StartupPlan};
-use crate::{cli_options, help};
 
 /// Runs the command.
-pub(crate) fn run(args: &[String]) -> ExitCode {
+pub(crate) fn run(args: &Arguments) -> ExitCode {
     let parsed = ProxyArgs::parse(args).and_then(|it| Ok((it.static_flags()?, it)));
     let (flags, parsed) = match parsed {
         Ok(parsed) => parsed,
-        Err(problem) => return cli_options::report_usage_error("proxy", &problem),
+        Err(problem) => return crate::report_usage_error(args, &problem),
     };
     let configuration = match crate::require_config(load_static::load_without_search(&flags, &[])) {
         Ok(configuration) => configuration,
@@ -58,20 +58,10 @@ struct ProxyArgs {
 }
 
 impl ProxyArgs {
-    fn parse(args: &[String]) -> Result<Self, String> {
-        let names =
-            [&["from", "to", "bind", "dataDir", "http-port"][..], &ACME_FLAGS.map(|it| it.0)]
-                .concat();
+    fn parse(args: &Arguments) -> Result<Self, String> {
         let mut parsed = Self::default();
-        let (switches, args) = cli_options::extract_options(args, &SWITCHES);
-        for (name, value) in switches {
-            if value.is_some() {
-                return Err(format!("--{name} takes no value"));
-            }
-            parsed.options.insert(name, String::new());
-        }
-        for option in cli_options::parse_pairs(&args, &names, help::PROXY) {
-            match option? {
+        for flag in args.flags() {
+            match flag {
                 ("from", text) => parsed.add_source(text)?,
                 ("to", url) => parsed.upstream_urls.push(parse_server_url(url)?),
                 (name, "") => return Err(format!("--{name} needs a value")),
@@ -273,8 +263,6 @@ fn is_port(text: &str) -> bool {
 }
 
 const RESOLVER: &str = "default";
-/// Flags without a value, named as in `caddy reverse-proxy`.
-const SWITCHES: [&str; 4] = ["change-host-header", "insecure", "internal-certs", "access-log"];
 /// Flags, and the options of the resolver that they set.
 const ACME_FLAGS: [(&str, &str); 3] =
     [("email", "email"), ("ca-server", "caServer"), ("cacert", "caCertificates")];
@@ -285,10 +273,14 @@ const PRIVATE_TLDS: [&str; 9] =
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::test_arguments;
+
+    fn parse(args: &[&str]) -> Result<ProxyArgs, String> {
+        ProxyArgs::parse(&test_arguments("proxy", args)?)
+    }
 
     fn check(args: &[&str], expected: Result<(&str, &[&str]), &str>) {
-        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-        let wanted = ProxyArgs::parse(&args);
+        let wanted = parse(args);
         let wanted = wanted.as_ref().map(|wanted| {
             (
                 wanted.listen_address.as_str(),
@@ -315,8 +307,7 @@ mod tests {
     #[test]
     fn only_public_https_sites_use_a_ca() {
         let check = |from: &str, address: &str, resolver: Option<&str>| {
-            let parsed =
-                ProxyArgs::parse(&[format!("--from={from}"), "--to=:1".to_owned()]).unwrap();
+            let parsed = parse(&["--from", from, "--to=:1"]).unwrap();
             let found = parsed.routers().remove(0).1.tls.map(|it| it.cert_resolver);
             assert_eq!((&*parsed.listen_address, found.as_deref()), (address, resolver), "{from}");
             assert_eq!(parsed.upstream_urls, ["http://localhost:1"]);
@@ -333,8 +324,8 @@ mod tests {
     #[test]
     fn port_80_and_unverified_upstreams_need_a_reason() {
         let sets = |line: &str, flag: &str| {
-            let args: Vec<_> = line.split(' ').chain(["--to=1"]).map(str::to_owned).collect();
-            let flags = ProxyArgs::parse(&args).unwrap().static_flags().unwrap();
+            let args: Vec<_> = line.split(' ').chain(["--to=1"]).collect();
+            let flags = parse(&args).unwrap().static_flags().unwrap();
             flags.iter().any(|it| it.contains(flag))
         };
         assert!(sets("--from=localhost", "web.address=:80"));

@@ -10,6 +10,7 @@ use anyhow::{Context, Error, Result, ensure};
 use backup::DataDirLock;
 use clients::{HttpClientOptions, OutboundHttpClient};
 use cluster::{COMMAND_SOCKET_NAME, Cluster};
+use command_line::Arguments;
 use config::static_config::StaticConfiguration;
 use config_check::load_config;
 use editor::{Editor, PasswordReset};
@@ -17,20 +18,16 @@ use http::{Request, StatusCode};
 use serde_json::json;
 
 use crate::backup_commands::split_operand;
-use crate::cli_options::report_usage_error;
 use crate::hash_password::read_password;
-use crate::help;
 use crate::output::OutputFormat;
-use crate::unknown_flag::check_config_flags;
 
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (format, mut args) = OutputFormat::extract(args);
-    let disables_two_factor = args.extract_if(.., |it| it == "--disable-2fa").count() > 0;
-    let (name, flags) =
-        match split_operand(&args, "username", help::RESET_PASSWORD, check_config_flags) {
-            Ok(split) => split,
-            Err(message) => return report_usage_error("reset-password", &message),
-        };
+pub(crate) fn run(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let disables_two_factor = args.is_set("disable-2fa");
+    let (name, flags) = match split_operand(args, "username") {
+        Ok(split) => split,
+        Err(message) => return crate::report_usage_error(args, &message),
+    };
     let loaded = load_config::load_partial(&flags, &["dataDir", "cluster.nodeName"]);
     let Ok(configuration) = crate::require_config(loaded) else { return ExitCode::FAILURE };
     let result = read_password(&name).context("failed to read the password").and_then(|password| {

@@ -3,30 +3,25 @@
 use std::process::ExitCode;
 
 use cluster::{NodeInfo, NodeStatus};
+use command_line::Arguments;
 use config_check::diagnostic_output::pluralize;
 use http::{Request, StatusCode};
 use serde_json::Value;
 
 use crate::admin_socket_commands::{LocalNode, format_node_table};
-use crate::cli_options::report_usage_error;
-use crate::help;
 use crate::output::{OutputFormat, format_table};
-use crate::unknown_flag::check_config_flags;
 
 /// Exits with 0 if there is no error, 1 if there is one, and 2 if the status is unknown.
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    let (strict, flags): (Vec<_>, Vec<_>) = args.into_iter().partition(|it| it == "--strict");
-    let Ok((mut report, nodes)) = fetch(&flags) else { return ExitCode::from(2) };
+pub(crate) fn run(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let Ok((mut report, nodes)) = fetch(&args.static_flags) else { return ExitCode::from(2) };
     let state = overall_state(&report, &nodes);
     report["state"] = state.into();
     format.print(&render(&report, &nodes), &report);
-    ExitCode::from(u8::from(state == "error" || state == "warning" && !strict.is_empty()))
+    ExitCode::from(u8::from(state == "error" || state == "warning" && args.is_set("strict")))
 }
 
 fn fetch(flags: &[String]) -> Result<(Value, Vec<NodeInfo>), ExitCode> {
-    check_config_flags(help::STATUS, flags)
-        .map_err(|unknown| report_usage_error("status", &unknown.to_string()))?;
     let node = LocalNode::find(flags)?;
     let response = node.send(Request::get("/status")).map_err(|it| node.report_error(&it))?;
     let fail = |problem: &str| crate::print_error(&format!("ferrovia status: {problem}"));

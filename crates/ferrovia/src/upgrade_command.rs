@@ -4,14 +4,14 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use command_line::Arguments;
 use lifecycle::upgrade_request::{self, UpgradeMode};
 use rustix::process::Pid;
 use serde_json::json;
 use tokio::net::UnixStream;
 
+use crate::admin_socket_commands;
 use crate::output::OutputFormat;
-use crate::unknown_flag::check_config_flags;
-use crate::{admin_socket_commands, cli_options, help};
 
 /// The instance to upgrade.
 enum Target {
@@ -20,9 +20,9 @@ enum Target {
     Socket(String),
 }
 
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (format, args) = OutputFormat::extract(args);
-    let (target, mode) = match parse(&args) {
+pub(crate) fn run(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
+    let (target, mode) = match parse(args) {
         Ok(parsed) => parsed,
         Err(code) => return code,
     };
@@ -34,29 +34,19 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     }
 }
 
-fn parse(args: &[String]) -> Result<(Target, UpgradeMode), ExitCode> {
-    let usage = |problem: &str| cli_options::report_usage_error("upgrade", problem);
-    let (own, flags) = cli_options::extract_options(args, &["force", "pid"]);
-    check_config_flags(help::UPGRADE, &flags).map_err(|unknown| usage(&unknown.to_string()))?;
-    let (mut pid, mut mode) = (None, UpgradeMode::Checked);
-    for (name, value) in own {
-        match (name, value) {
-            ("force", None) => mode = UpgradeMode::Forced,
-            ("force", Some(_)) => return Err(usage("--force takes no value")),
-            (_, value) => {
-                let number = value.and_then(|it| it.parse().ok()).filter(|it| *it > 0);
-                pid = Some(
-                    number
-                        .and_then(Pid::from_raw)
-                        .ok_or_else(|| usage("--pid needs a process ID"))?,
-                );
-            }
-        }
-    }
+fn parse(args: &Arguments) -> Result<(Target, UpgradeMode), ExitCode> {
+    let usage = |problem: &str| crate::report_usage_error(args, problem);
+    let mode = if args.is_set("force") { UpgradeMode::Forced } else { UpgradeMode::Checked };
+    let parse_pid = |text: &str| {
+        let number = text.parse::<i32>().ok().filter(|number| *number > 0);
+        number.and_then(Pid::from_raw).ok_or_else(|| usage("--pid needs a process ID"))
+    };
+    let pid = args.value("pid").map(parse_pid).transpose()?;
+    let flags = &args.static_flags;
     match (pid, flags.first()) {
         (Some(pid), None) => Ok((Target::Process(pid), mode)),
         (Some(_), Some(flag)) => Err(usage(&format!("unexpected argument {flag:?} beside --pid"))),
-        (None, _) => Ok((Target::Socket(admin_socket_commands::socket_path(&flags)?), mode)),
+        (None, _) => Ok((Target::Socket(admin_socket_commands::socket_path(flags)?), mode)),
     }
 }
 

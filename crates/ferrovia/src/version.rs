@@ -3,22 +3,20 @@
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use command_line::Arguments;
 use monitoring::timestamp;
 use serde_json::json;
 
-use crate::help;
 use crate::output::OutputFormat;
-use crate::unknown_flag::warn_about_config_flags;
 
 /// The release, plus the commit for a non-release build; see `scripts/version`.
 pub(crate) const VERSION: &str = env!("FERROVIA_BUILD_VERSION");
 /// Each minor version is named after a railway pass or tunnel.
 pub(crate) const CODENAME: &str = "gotthard";
 
-/// Runs the command. Like Traefik's, it succeeds with any flag.
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    let (format, others) = OutputFormat::extract(args);
-    warn_about_config_flags(help::VERSION, &others);
+/// Runs the command.
+pub(crate) fn run(args: &Arguments) -> ExitCode {
+    let format = OutputFormat::of(args);
     let json = json!({
         "version": VERSION,
         "codename": CODENAME,

@@ -23,45 +23,29 @@ pub struct InputFiles {
 }
 
 impl InputFiles {
-    /// Separates file arguments from the other arguments.
-    pub fn extract_from_args(args: &[String]) -> (Self, Vec<String>) {
+    /// Groups files and directories by kind. Also returns the operands that are of no known kind.
+    pub fn classify(operands: &[String]) -> (Self, Vec<String>) {
         let (mut named, mut others) = (Self::default(), Vec::new());
-        for argument in args {
-            let is_flag = |names: &[&str]| {
-                others.last().is_some_and(|flag: &String| {
-                    let flag = flag.trim_start_matches('-');
-                    names.iter().any(|name| flag.eq_ignore_ascii_case(name))
-                })
-            };
+        for argument in operands {
             if argument == "-" {
                 named.manifests.push(PathBuf::from(argument));
                 continue;
             }
             let dir = Path::new(argument);
             let inside = if dir.is_dir() { find_manifests(dir) } else { Vec::new() };
-            if !inside.is_empty() && !is_flag(&["configFile"]) {
+            if !inside.is_empty() {
                 named.manifests.extend(inside);
                 continue;
             }
-            // A directory after a flag may be that flag's value.
-            let is_value = others.last().is_some_and(|flag: &String| {
-                flag.starts_with('-') && !flag.contains('=') && !is_flag(&["strict"])
-            });
-            let inside = if is_value { Vec::new() } else { find_dynamic_files(dir) };
+            let inside = find_dynamic_files(dir);
             if !inside.is_empty() {
                 named.dynamic.extend(inside);
                 continue;
             }
             let name = argument.to_lowercase();
-            let is_file =
-                !name.starts_with('-') && EXTENSIONS.iter().any(|end| name.ends_with(end));
-            if !is_file || is_flag(&["configFile"]) {
+            if !EXTENSIONS.iter().any(|end| name.ends_with(end)) {
                 others.push(argument.clone());
                 continue;
-            }
-            // Accept `-f`, as `docker compose` does.
-            if is_flag(&["f", "file"]) {
-                others.pop();
             }
             let path = PathBuf::from(argument);
             if is_manifest(&path) {
@@ -228,19 +212,15 @@ mod tests {
 
     fn check(args: &[&str], files: &[&str], others: &[&str]) {
         let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-        let (named, rest) = InputFiles::extract_from_args(&args);
+        let (named, rest) = InputFiles::classify(&args);
         assert_eq!(named.compose, files.iter().map(PathBuf::from).collect::<Vec<_>>(), "{args:?}");
         assert_eq!(rest, others, "{args:?}");
     }
 
     #[test]
-    fn files_are_told_from_the_values_of_flags() {
+    fn operands_without_a_known_extension_are_returned() {
         check(&["a.yml", "b.yaml"], &["a.yml", "b.yaml"], &[]);
-        check(&["-f", "a.yml", "--file", "b.yaml"], &["a.yml", "b.yaml"], &[]);
-        check(&["--strict", "a.yml"], &["a.yml"], &["--strict"]);
-        check(&["--configFile", "t.yml", "a.yml"], &["a.yml"], &["--configFile", "t.yml"]);
-        check(&["--format", "json", "a.yml"], &["a.yml"], &["--format", "json"]);
-        check(&["--ping=true", "stack"], &[], &["--ping=true", "stack"]);
+        check(&["stack", "a.yml"], &["a.yml"], &["stack"]);
     }
 
     #[test]
@@ -272,13 +252,11 @@ mod tests {
         write("a.toml", "[http]");
         write("notes.txt", "");
         let path = dir.0.display().to_string();
-        let (named, others) = InputFiles::extract_from_args(&["--strict".to_owned(), path.clone()]);
+        let (named, others) = InputFiles::classify(std::slice::from_ref(&path));
         assert_eq!(named.dynamic, [dir.0.join("a.toml"), dir.0.join("b.yml")]);
-        assert_eq!(others, ["--strict"]);
-        let value = ["--providers.file.directory".to_owned(), path.clone()];
-        assert_eq!(InputFiles::extract_from_args(&value).1, value);
+        assert!(others.is_empty());
         // Nobody knows which of them is meant.
         write("compose.yml", "services: {}");
-        assert_eq!(InputFiles::extract_from_args(std::slice::from_ref(&path)).1, [path]);
+        assert_eq!(InputFiles::classify(std::slice::from_ref(&path)).1, [path]);
     }
 }

@@ -254,19 +254,17 @@ fn run_in_namespaces(dir: &Path) -> Result<VerificationReport, VerifyError> {
     result.map_err(VerifyError::InSandbox)
 }
 
-/// Runs the internal subcommands for which the binary re-executes itself. Returns `None` for other
-/// arguments.
-pub fn run_internal_command(args: &[String], load: LoadImportedConfigFn) -> Option<ExitCode> {
-    match args {
-        [flag, dir] if flag == SANDBOX_FLAG => {
-            let result = compare_proxies(Path::new(dir), load);
-            let text = serde_json::to_string(&result).expect("strings always serialize");
-            let written = writeln!(std::io::stdout(), "{text}");
-            Some(if written.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-        }
-        [flag] if flag == MOCK_UPSTREAMS_FLAG => Some(mock_control::run_child()),
-        _ => None,
-    }
+/// Runs the child process that compares the proxies inside the sandbox.
+pub fn run_sandbox_child(dir: &Path, load: LoadImportedConfigFn) -> ExitCode {
+    let result = compare_proxies(dir, load);
+    let text = serde_json::to_string(&result).expect("strings always serialize");
+    let written = writeln!(std::io::stdout(), "{text}");
+    if written.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Runs the child process that serves the mock upstreams.
+pub fn run_upstreams_child() -> ExitCode {
+    mock_control::run_child()
 }
 
 fn compare_proxies(dir: &Path, load: LoadImportedConfigFn) -> Result<VerificationReport, String> {

@@ -87,7 +87,8 @@ fn split_flag(argument: &str) -> Result<(&str, Option<&str>), Diagnostic> {
     })
 }
 
-fn option_kind(name: &str, keys: &OptionTree) -> Option<OptionKind> {
+/// Returns the kind of the option that a flag sets, or `None` if the name is unknown.
+pub fn option_kind(name: &str, keys: &OptionTree) -> Option<OptionKind> {
     let mut names = flat_keys::split(name, keys).into_iter();
     names.try_fold(keys, |keys, name| keys.child(name))?.kind
 }

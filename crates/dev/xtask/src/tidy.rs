@@ -113,6 +113,7 @@ const LAYERS: [&[&str]; 9] = [
     &[
         "api_http",
         "clients",
+        "command_line",
         "nginx",
         "revisions",
         "spool",

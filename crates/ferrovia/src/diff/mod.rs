@@ -6,6 +6,7 @@ use std::env;
 use std::path::Path;
 use std::process::ExitCode;
 
+use command_line::Arguments;
 use config::Diagnostic;
 use config::load_static::LoadedStaticConfig;
 use config::static_config::{FileProvider, StaticConfiguration};
@@ -15,72 +16,31 @@ use explain::ExplainableConfig;
 use explain::diff::{ConfigDiff, DiffInput, compare};
 use util::terminal::escape_line;
 
-use crate::help;
-use crate::output::OutputFormat;
-use crate::unknown_flag::reject_misspelled_flags;
-
 /// Runs the command. Exits with 0 if nothing differs, 1 if something does or may, and 2 if a
 /// configuration fails to load.
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    let Options { is_json, flags, old_path: old, new_path: new } = match Options::parse(args) {
-        Ok(options) => options,
-        Err(problem) => {
-            crate::cli_options::report_usage_error("diff", &problem);
-            return ExitCode::from(2);
-        }
+pub(crate) fn run(args: &Arguments) -> ExitCode {
+    let [old, new] = args.operands.as_slice() else {
+        return crate::report_usage_error(args, "expected two configurations to compare");
     };
+    let flags = &args.static_flags;
     let read = |file: &str| match flags.is_empty() {
         true => LoadedSide::load_static(file),
-        false => LoadedSide::load_dynamic(&flags, file),
+        false => LoadedSide::load_dynamic(flags, file),
     };
-    let comparison = match (read(&old), read(&new)) {
+    let comparison = match (read(old), read(new)) {
         (Ok(old), Ok(new)) => compare(&old.diff_input(), &new.diff_input()),
         (Err(one), Err(other)) if one != other => {
             return report_failure(&format!("{one}\n{other}"));
         }
         (Err(problem), _) | (_, Err(problem)) => return report_failure(&problem),
     };
-    match is_json {
+    match args.is_set("json") {
         true => crate::print_json(&render_json(&comparison)),
         false => crate::print_output(&render::render_text(&comparison)),
     };
     // A changed router may have an effect even if no example was found.
     let is_alike = comparison.changes.is_empty() && comparison.no_effect_routers.is_empty();
     if is_alike { ExitCode::SUCCESS } else { ExitCode::from(1) }
-}
-
-struct Options {
-    is_json: bool,
-    /// Flags for the static configuration. If empty, the two files are static configurations.
-    flags: Vec<String>,
-    old_path: String,
-    new_path: String,
-}
-
-impl Options {
-    fn parse(args: &[String]) -> Result<Self, String> {
-        let (format, mut rest) = OutputFormat::extract(args);
-        let first_flag = rest.iter().position(|it| it.starts_with('-')).unwrap_or_default();
-        reject_misspelled_flags(help::DIFF, &rest[first_flag..])?;
-        // A flag's value may be a separate argument, as in `--configFile ferrovia.yml`.
-        if rest.last().is_some_and(|last| last.starts_with('-')) {
-            return Err("the two configurations must be the last arguments".to_owned());
-        }
-        let files = rest.split_off(rest.len().saturating_sub(2));
-        let [old, new] = files.as_slice() else {
-            return Err("expected two configurations to compare".to_owned());
-        };
-        if old.starts_with('-') {
-            return Err(format!("expected two configurations to compare, but {old} is a flag"));
-        }
-        if let Some(extra) = rest.first().filter(|first| !first.starts_with('-')) {
-            return Err(format!(
-                "unexpected argument {extra}: only two configurations can be compared"
-            ));
-        }
-        let is_json = format == OutputFormat::Json;
-        Ok(Self { is_json, flags: rest, old_path: old.clone(), new_path: new.clone() })
-    }
 }
 
 /// A loaded and evaluated configuration.

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clients::Url;
+use command_line::Arguments;
 use config::load_static::{LoadedStaticConfig, StaticConfigSource};
 use config::static_config::StaticConfiguration;
 use config::static_config::effective::INTERNAL_ENTRY_POINT;
@@ -14,8 +15,6 @@ use control::protected_files;
 use explain::{ExplainRequest, Explanation, OutputStyle};
 
 use self::api_client::{ApiClientCredentials, ApiClientOptions};
-use crate::unknown_flag::{check_config_flags, reject_misspelled_flags};
-use crate::{cli_options, help};
 
 /// The parsed arguments.
 #[derive(Debug, Default, PartialEq)]
@@ -40,10 +39,10 @@ enum ExplainSource {
 }
 
 /// Runs the command.
-pub(crate) fn run(args: &[String]) -> ExitCode {
+pub(crate) fn run(args: &Arguments) -> ExitCode {
     let parsed = match ExplainArgs::parse(args) {
         Ok(parsed) => parsed,
-        Err(problem) => return cli_options::report_usage_error("explain", &problem),
+        Err(problem) => return crate::report_usage_error(args, &problem),
     };
     let answered = match &parsed.source {
         ExplainSource::Url(url) => {
@@ -52,7 +51,8 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
             })
         }
         of => {
-            run_as_service::reexec_as_service(&parsed.command_args(args), &parsed.config_flags);
+            let words = [args.command_words(), args.operands.clone()].concat();
+            run_as_service::reexec_as_service(&words, &parsed.config_flags);
             let loaded = match of {
                 ExplainSource::Running => load_running_config(&parsed.config_flags),
                 _ => load_config::load(&parsed.config_flags),
@@ -169,61 +169,36 @@ fn api_url(configuration: &StaticConfiguration) -> Result<String, String> {
 }
 
 impl ExplainArgs {
-    fn parse(args: &[String]) -> Result<Self, String> {
-        let mut parsed = Self::default();
-        let mut rest = args.iter();
-        while let Some(argument) = rest.next() {
-            let flag = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'));
-            let Some(flag) = flag else {
-                // The argument may be the value of a misspelled flag.
-                if let Err(unknown) = check_config_flags(help::EXPLAIN, &parsed.config_flags)
-                    && unknown.resembles_own_flag
-                {
-                    return Err(unknown.into());
-                }
-                parsed.add_positional(argument)?;
-                continue;
-            };
-            let (name, value) = match flag.split_once('=') {
-                Some((name, value)) => (name, Some(value.to_owned())),
-                None => (flag, None),
-            };
-            let Self { request, api_options, .. } = &mut parsed;
-            let mut value = || {
-                let value = value.clone().or_else(|| rest.next().cloned());
-                value.ok_or_else(|| format!("--{name} needs a value"))
-            };
+    fn parse(args: &Arguments) -> Result<Self, String> {
+        let owned = |name: &str| args.value(name).map(str::to_owned);
+        let mut parsed = Self {
+            is_json: args.is_set("json"),
+            config_flags: args.static_flags.clone(),
+            ..Self::default()
+        };
+        parsed.request.from = owned("from");
+        parsed.request.entry_point = owned("entryPoint");
+        parsed.api_options.ca_file = owned("cacert");
+        parsed.api_options.insecure_skip_verify = args.is_set("insecure");
+        // Headers add up. Of two sources or credentials, the last one applies.
+        for (name, value) in args.flags() {
+            let credentials = &mut parsed.api_options.credentials;
             match name {
-                "H" | "header" => request.headers.push(parse_header(&value()?)?),
-                "from" => request.from = Some(value()?),
-                "entryPoint" | "entry-point" | "entrypoint" => {
-                    request.entry_point = Some(value()?);
-                }
-                "url" => parsed.source = ExplainSource::Url(value()?),
-                "running" => parsed.source = ExplainSource::Running,
-                "u" | "user" => {
-                    api_options.credentials =
-                        Some(ApiClientCredentials::Basic(parse_credentials(&value()?)?))
+                "header" => parsed.request.headers.push(parse_header(value)?),
+                "url" => parsed.source = ExplainSource::Url(value.to_owned()),
+                "running" if args.is_set(name) => parsed.source = ExplainSource::Running,
+                "user" => {
+                    *credentials = Some(ApiClientCredentials::Basic(parse_credentials(value)?))
                 }
                 "oauth2-bearer" => {
-                    api_options.credentials = Some(ApiClientCredentials::Token(value()?))
+                    *credentials = Some(ApiClientCredentials::Token(value.to_owned()))
                 }
-                "cacert" => api_options.ca_file = Some(value()?),
-                "k" | "insecure" => api_options.insecure_skip_verify = true,
-                "json" => parsed.is_json = true,
-                _ => {
-                    parsed.config_flags.push(argument.clone());
-                    // The next argument may be the flag's value rather than the URL.
-                    if !flag.contains('=')
-                        && let Some(value) = rest.clone().next().filter(|next| is_flag_value(next))
-                    {
-                        parsed.config_flags.push(value.clone());
-                        rest.next();
-                    }
-                }
+                _ => {}
             }
         }
-        reject_misspelled_flags(help::EXPLAIN, &parsed.config_flags)?;
+        for operand in &args.operands {
+            parsed.add_positional(operand)?;
+        }
         if parsed.request.url.is_empty() {
             return Err("missing request URL, such as GET https://shop.example.com/cart".to_owned());
         }
@@ -236,13 +211,6 @@ impl ExplainArgs {
             );
         }
         Ok(parsed)
-    }
-
-    /// Returns the command and its own arguments, without the configuration flags.
-    fn command_args(&self, args: &[String]) -> Vec<String> {
-        let mut others = self.config_flags.iter().peekable();
-        let own = args.iter().filter(|argument| others.next_if(|it| it == argument).is_none());
-        std::iter::once("explain").map(str::to_owned).chain(own.cloned()).collect()
     }
 
     /// Consumes a positional argument: a method or a URL.
@@ -258,12 +226,6 @@ impl ExplainArgs {
         }
         Ok(())
     }
-}
-
-/// Returns `true` if the argument after a configuration flag is its value.
-fn is_flag_value(argument: &str) -> bool {
-    let is_method = !argument.is_empty() && argument.bytes().all(|byte| byte.is_ascii_uppercase());
-    !argument.starts_with('-') && !argument.contains("://") && !is_method
 }
 
 /// Parses `name:password`. Does not prompt for a missing password.
@@ -287,10 +249,10 @@ mod tests {
     use config::static_config::{Api, EntryPoint, EntryPointTls};
 
     use super::*;
+    use crate::command::test_arguments;
 
     fn read(args: &[&str]) -> Result<ExplainArgs, String> {
-        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-        ExplainArgs::parse(&args)
+        ExplainArgs::parse(&test_arguments("explain", args)?)
     }
 
     fn question(method: Option<&str>, url: &str) -> ExplainRequest {
@@ -328,7 +290,7 @@ mod tests {
             ..ExplainArgs::default()
         };
         check(&["--configFile=a.yml", "GET", url], parsed(others(&["--configFile=a.yml"])));
-        check(&["--configFile", "a.yml", "GET", url], parsed(others(&["--configFile", "a.yml"])));
+        check(&["--configFile", "a.yml", "GET", url], parsed(others(&["--configFile=a.yml"])));
         check(&["--api.insecure", "GET", url], parsed(others(&["--api.insecure"])));
         let source = ExplainSource::Url("http://b:1".to_owned());
         check(&["GET", url, "--url", "http://b:1"], ExplainArgs { source, ..parsed(Vec::new()) });

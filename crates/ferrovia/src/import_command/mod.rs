@@ -11,28 +11,27 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use command_line::Arguments;
 use import::{GeneratedFile, ImportOptions, ImportResult, LineOutcome, SourceFiles, SourceFormat};
 use import_verify::VerificationReport;
 use serde_json::json;
 use util::terminal::escape_line;
 
-use crate::help;
-use crate::unknown_flag::UnknownFlag;
-
 /// Runs the command. Exits with 0 if the result is equivalent, 1 if it is not, and 2 if the
 /// conversion fails or allows a request that the original denies.
-pub(crate) fn run(args: &[String]) -> ExitCode {
-    if let Some(code) =
-        import_verify::run_internal_command(args, load_for_verification::load_imported_config)
-    {
-        return code;
+pub(crate) fn run(args: &Arguments) -> ExitCode {
+    if let Some(directory) = args.value("inside-of-the-proof") {
+        return import_verify::run_sandbox_child(
+            Path::new(directory),
+            load_for_verification::load_imported_config,
+        );
+    }
+    if args.is_set("servers-of-the-proof") {
+        return import_verify::run_upstreams_child();
     }
     let options = match Options::parse(args) {
         Ok(options) => options,
-        Err(problem) => {
-            crate::cli_options::report_usage_error("import", &problem);
-            return ExitCode::from(2);
-        }
+        Err(problem) => return crate::report_usage_error(args, &problem),
     };
     match options.translate() {
         Ok(translated) => translated.verify_and_report(&options),
@@ -60,34 +59,24 @@ struct Options {
 }
 
 impl Options {
-    fn parse(args: &[String]) -> Result<Self, String> {
-        let mut options = Self { root: PathBuf::from("/"), ..Self::default() };
-        let mut files = Vec::new();
-        let mut rest = args.iter();
-        while let Some(argument) = rest.next() {
-            let Some(flag) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'))
-            else {
-                files.push(argument.clone());
-                continue;
-            };
-            let (name, value) = match flag.split_once('=') {
-                Some((name, value)) => (name, Some(value.to_owned())),
-                None => (flag, None),
-            };
-            match name {
-                // HAProxy's command line has it before each file.
-                "f" => files.extend(value),
-                "json" => options.is_json = true,
-                "prove" => options.should_verify = true,
-                "simple" => options.is_simple = true,
-                "to" | "from" | "root" | "requests" | "login" => {
-                    let value = value.or_else(|| rest.next().cloned());
-                    let value = value.ok_or_else(|| format!("--{name} needs a value"))?;
-                    options.set_option(name, value)?;
-                }
-                _ => return Err(UnknownFlag::new(name, help::IMPORT).into()),
-            }
-        }
+    fn parse(args: &Arguments) -> Result<Self, String> {
+        let parse_format = |name: &str| {
+            SourceFormat::from_name(name).ok_or_else(|| {
+                format!("--from: invalid value {name:?}; use nginx, haproxy or caddy")
+            })
+        };
+        let mut options = Self {
+            root: PathBuf::from(args.value("root").unwrap_or("/")),
+            output_dir: args.value("to").map(PathBuf::from),
+            format: args.value("from").map(parse_format).transpose()?,
+            should_verify: args.is_set("prove"),
+            access_log: args.value("requests").map(PathBuf::from),
+            credentials: args.value("login").map(str::to_owned),
+            is_json: args.is_set("json"),
+            is_simple: args.is_set("simple"),
+            ..Self::default()
+        };
+        let mut files = args.operands.clone();
         // A path may include the `--root` prefix.
         for file in files.iter_mut().filter(|_| options.root != Path::new("/")) {
             if let Ok(below) = Path::new(file).strip_prefix(&options.root) {
@@ -100,22 +89,6 @@ impl Options {
         options.main_file = files.remove(0);
         options.more_files = files;
         Ok(options)
-    }
-
-    fn set_option(&mut self, name: &str, value: String) -> Result<(), String> {
-        match name {
-            "to" => self.output_dir = Some(PathBuf::from(value)),
-            "root" => self.root = PathBuf::from(value),
-            "login" => self.credentials = Some(value),
-            "requests" => self.access_log = Some(PathBuf::from(value)),
-            _ => {
-                let format = SourceFormat::from_name(&value);
-                self.format = Some(format.ok_or(format!(
-                    "--from: invalid value {value:?}; use nginx, haproxy or caddy"
-                ))?);
-            }
-        }
-        Ok(())
     }
 
     /// Converts the configuration, and writes it if `--to` is set.
@@ -270,10 +243,10 @@ const PACKAGED_CONFIG: &str = include_str!("../../../../packaging/ferrovia.yml")
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::test_arguments;
 
     fn parse(args: &[&str]) -> Result<Options, String> {
-        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-        Options::parse(&args)
+        Options::parse(&test_arguments("import", args)?)
     }
 
     #[test]

@@ -8,18 +8,18 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
 
+use command_line::Arguments;
 use config::static_config::{
     Api, EntryPoint, FileProvider, Providers, RecentRequests, StaticConfiguration,
 };
 
 use crate::startup::{self, StartupPlan};
-use crate::{cli_options, help};
 
 /// Runs the command.
-pub(crate) fn run(args: &[String]) -> ExitCode {
+pub(crate) fn run(args: &Arguments) -> ExitCode {
     let port = match parse_port(args) {
         Ok(port) => port,
-        Err(problem) => return cli_options::report_usage_error("quickstart", &problem),
+        Err(problem) => return crate::report_usage_error(args, &problem),
     };
     match prepare_plan(port) {
         Ok(plan) => startup::run(plan),
@@ -28,13 +28,10 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
 }
 
 /// Returns `None` if any port may be used.
-fn parse_port(args: &[String]) -> Result<Option<u16>, String> {
-    let mut port = None;
-    for option in cli_options::parse_pairs(args, &["port"], help::QUICKSTART) {
-        let (_, text) = option?;
-        port = Some(text.parse().map_err(|_| format!("--port: {text:?} is not a port"))?);
-    }
-    Ok(port)
+fn parse_port(args: &Arguments) -> Result<Option<u16>, String> {
+    let parse =
+        |text: &str| text.parse::<u16>().map_err(|_| format!("--port: {text:?} is not a port"));
+    args.value("port").map(parse).transpose()
 }
 
 /// Binds the upstream sockets, writes the routes file and builds the plan.
@@ -218,13 +215,11 @@ mod tests {
     use testkit::temp_dir::TempDir;
 
     use super::*;
+    use crate::command::test_arguments;
 
     fn check_port(args: &[&str], expected: Result<Option<u16>, &str>) {
-        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-        assert_eq!(
-            parse_port(&args).as_ref().map_err(String::as_str),
-            expected.as_ref().map_err(|e| *e)
-        );
+        let port = test_arguments("quickstart", args).and_then(|args| parse_port(&args));
+        assert_eq!(port.as_ref().map_err(String::as_str), expected.as_ref().map_err(|e| *e));
     }
 
     #[test]

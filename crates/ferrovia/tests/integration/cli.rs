@@ -1,5 +1,6 @@
 //! The command line: output, exit codes and signals.
 
+mod completions;
 mod https_proxy;
 mod reports;
 

@@ -5,19 +5,6 @@ use std::time::{Duration, SystemTime};
 
 use super::entry::AccessLogEntry;
 
-/// The names of the filter flags.
-pub const FLAG_NAMES: [&str; 9] = [
-    "since",
-    "host",
-    "status",
-    "router",
-    "service",
-    "path",
-    "reason",
-    "min-duration",
-    "request-id",
-];
-
 /// The conditions that a line must match.
 #[derive(Debug, Default, PartialEq)]
 pub struct AccessLogFilter {

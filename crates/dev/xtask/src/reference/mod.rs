@@ -9,7 +9,7 @@
 //! example, and compare every name with Traefik's.
 //!
 //! It also writes `schemas/`: [`json_schema`] from the same options, and [`openapi`] from the API's
-//! endpoint table and response types.
+//! endpoint table and response types. The man page comes from `command_line`.
 
 mod defaults;
 mod doc_comment;
@@ -30,6 +30,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use command_line::man_page;
 
 use self::options::Reference;
 use crate::cli_args::Options;
@@ -67,7 +68,7 @@ pub(crate) fn run(options: Options) -> Result<()> {
             fs::write(&path, text).context(name)?;
         }
     }
-    Ok(())
+    fs::write(workspace_root().join(man_page::PATH), man_page::render()).context(man_page::PATH)
 }
 
 /// Returns the machine-readable files, by path in the repository.

@@ -1,4 +1,4 @@
-//! Finds misspelled flags, and suggests those that a command's help names.
+//! Finds misspelled flags, and suggests the nearest name.
 
 use std::fmt;
 
@@ -6,29 +6,49 @@ use config::decode::schema;
 use config::static_config::StaticConfiguration;
 use config::{flags, suggest};
 
+use crate::command::{Command, UnknownFlagPolicy};
+use crate::flag::{CONFIG_FILE, FlagKind};
+
 /// A flag that a command does not have.
 #[derive(Debug)]
 pub(crate) struct UnknownFlag {
     name: String,
     suggestion: Option<String>,
     /// Whether the suggestion is one of the command's flags, and not a static option.
-    pub(crate) resembles_own_flag: bool,
+    resembles_own_flag: bool,
 }
 
 impl UnknownFlag {
-    pub(crate) fn new(name: &str, help: &str) -> Self {
-        let is_end = |letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter);
-        let own = help.split(is_end).filter_map(|word| word.strip_prefix("--"));
-        let own = own.map(|it| it.trim_end_matches('.')).filter(|it| !it.contains('.'));
-        let alias = help.contains("--configFile").then_some("config");
-        let suggestion = nearest_word(name, own.chain(alias).chain(["help"])).map(str::to_owned);
+    pub(crate) fn new(name: &str, command: &Command) -> Self {
+        let own = command.listed_flags().filter(|flag| flag.kind != FlagKind::Operand);
+        let alias = command.flag(CONFIG_FILE.name).map(|_| "config");
+        let suggestion =
+            nearest_word(name, own.map(|flag| flag.name).chain(alias)).map(str::to_owned);
         Self { name: name.to_owned(), resembles_own_flag: suggestion.is_some(), suggestion }
+    }
+}
+
+/// Applies the command's policy to an unknown flag among `args`. Returns a warning or an error.
+pub(crate) fn check_static_flags(
+    command: &Command,
+    args: &[String],
+) -> Result<Option<String>, String> {
+    let Some(policy) = command.static_flags.filter(|_| !args.is_empty()) else { return Ok(None) };
+    let Err(unknown) = check_config_flags(command, args) else { return Ok(None) };
+    let message = unknown.to_string();
+    match policy {
+        UnknownFlagPolicy::Reject => Err(message),
+        UnknownFlagPolicy::RejectMisspelled if unknown.suggestion.is_some() => Err(message),
+        UnknownFlagPolicy::RejectMisspelled | UnknownFlagPolicy::Warn => Ok(Some(message)),
+        _ if !unknown.resembles_own_flag => Ok(None),
+        UnknownFlagPolicy::RejectMisspelledOwn => Err(message),
+        UnknownFlagPolicy::WarnMisspelledOwn => Ok(Some(message)),
     }
 }
 
 /// Checks the arguments that a command leaves to the static configuration, which would ignore them
 /// beside a file. Names with a dot are left to its decoder.
-pub(crate) fn check_config_flags(help: &str, args: &[String]) -> Result<(), UnknownFlag> {
+fn check_config_flags(command: &Command, args: &[String]) -> Result<(), UnknownFlag> {
     let options = schema::list_options::<StaticConfiguration>();
     let roots = options.iter().map(|it| it.path.as_str()).filter(|it| !it.contains('.'));
     let is_unknown = |name: &&String| {
@@ -38,32 +58,11 @@ pub(crate) fn check_config_flags(help: &str, args: &[String]) -> Result<(), Unkn
     let parsed = (1..=args.len()).rev().find_map(|end| flags::parse(&args[..end], &options).ok());
     let names = parsed.map(|it| it.names).unwrap_or_default();
     let Some(name) = names.iter().find(is_unknown) else { return Ok(()) };
-    let mut unknown = UnknownFlag::new(name, help);
+    let mut unknown = UnknownFlag::new(name, command);
     if unknown.suggestion.is_none() {
         unknown.suggestion = nearest_word(name, roots).map(str::to_owned);
     }
     Err(unknown)
-}
-
-/// For commands that change no node. Scripts may pass them flags without effect, such as
-/// `--verbose`, which only get a warning.
-pub(crate) fn reject_misspelled_flags(help: &str, args: &[String]) -> Result<(), UnknownFlag> {
-    match check_config_flags(help, args) {
-        Err(unknown) if unknown.suggestion.is_none() => {
-            crate::print_error(&format!("warning: {unknown}"));
-            Ok(())
-        }
-        result => result,
-    }
-}
-
-pub(crate) type FlagCheck = fn(&str, &[String]) -> Result<(), UnknownFlag>;
-
-/// For the commands of service managers, where a failure would take a working proxy down.
-pub(crate) fn warn_about_config_flags(help: &str, args: &[String]) {
-    if let Err(unknown) = check_config_flags(help, args) {
-        crate::print_error(&format!("warning: {unknown}"));
-    }
 }
 
 /// Returns the candidate that `word` is a misspelling or the beginning of.
@@ -83,20 +82,15 @@ impl fmt::Display for UnknownFlag {
     }
 }
 
-impl From<UnknownFlag> for String {
-    fn from(unknown: UnknownFlag) -> Self {
-        unknown.to_string()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::definition::ROOT;
 
     fn check(line: &str, expected: Option<&str>) {
         let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
-        let found = check_config_flags("[--from <ip>] [--configFile=<path>] --json.", &args);
-        assert_eq!(found.err().map(String::from).as_deref(), expected, "{line}");
+        let found = check_config_flags(ROOT.subcommand("explain").expect("a command"), &args);
+        assert_eq!(found.err().map(|flag| flag.to_string()).as_deref(), expected, "{line}");
     }
 
     #[test]
