@@ -11,22 +11,30 @@ use crate::command::Command;
 pub struct UsageError {
     pub message: String,
     pub exit_code: u8,
-    pub(crate) path: String,
+    /// `false` if the message already has the command to run.
+    pub(crate) points_to_help: bool,
+    path: String,
 }
 
 impl UsageError {
     pub(crate) fn new(path: &str, command: &Command, message: String) -> Self {
-        Self { message, exit_code: command.usage_exit_code, path: path.to_owned() }
+        Self {
+            message,
+            exit_code: command.usage_exit_code,
+            points_to_help: true,
+            path: path.to_owned(),
+        }
     }
 }
 
 impl fmt::Display for UsageError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = &self.path;
-        writeln!(formatter, "{path}: {}", escape_line(&self.message))?;
+        write!(formatter, "{path}: {}", escape_line(&self.message))?;
         match path.contains(' ') {
-            true => write!(formatter, "Run '{path} --help' for usage."),
-            false => write!(formatter, "Run '{path} help' for a list of commands."),
+            _ if !self.points_to_help => Ok(()),
+            true => write!(formatter, "\nRun '{path} --help' for usage."),
+            false => write!(formatter, "\nRun '{path} help' for a list of commands."),
         }
     }
 }

@@ -84,7 +84,9 @@ fn unknown_command(name: &str, topics: &[&str]) -> UsageError {
         Some(nearest) => format!("command not found: {name} (did you mean {nearest:?}?)"),
         None => format!("command not found: {name}"),
     };
-    UsageError::new(ROOT.name, &ROOT, message)
+    let mut error = UsageError::new(ROOT.name, &ROOT, message);
+    error.points_to_help = !is_file;
+    error
 }
 
 fn unknown_subcommand(group: &Command, word: Option<&String>) -> String {

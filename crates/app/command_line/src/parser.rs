@@ -74,12 +74,15 @@ impl<'a> Parser<'a> {
         let word = &self.rest[0];
         self.rest = &self.rest[1..];
         let Some((name, value)) = split_flag(word) else { return self.add_word(word, is_operand) };
-        // The static configuration reports a bare `-c`, so that the proxy still starts.
-        let is_bare_alias = CONFIG_FILE.aliases.contains(&name)
-            && value.is_none()
-            && self.rest.first().is_none_or(|next| next.starts_with('-'));
-        match self.command.flag(name) {
-            Some(flag) if flag.kind != FlagKind::Command && !is_bare_alias => {
+        // Static flags still apply after `-- <operand>`, or the command would act on another node.
+        let awaits_operand = !self.command.operands.is_empty() && self.parsed.operands.is_empty();
+        if word == "--" && awaits_operand && is_operand.is_none() {
+            return Ok(());
+        }
+        let is_bare =
+            value.is_none() && self.rest.first().is_none_or(|next| split_flag(next).is_some());
+        match self.command.flag(name).filter(|flag| flag.kind != FlagKind::Command) {
+            Some(flag) if !(is_bare && is_foreign_alias(flag, name)) => {
                 self.add_own_flag(flag, value)
             }
             _ if self.command.static_flags.is_some() => {
@@ -97,7 +100,7 @@ impl<'a> Parser<'a> {
     fn add_word(&mut self, word: &str, is_operand: Option<bool>) -> Result<(), String> {
         // Traefik: ignores the words after `--`.
         let is_ignored =
-            is_operand == Some(false) && self.parsed.static_flags.iter().any(|flag| flag == "--");
+            is_operand != Some(true) && self.parsed.static_flags.iter().any(|flag| flag == "--");
         if !self.command.operands.is_empty() && !is_ignored {
             self.parsed.operands.push(word.to_owned());
         } else if self.command.static_flags.is_some() {
@@ -185,4 +188,10 @@ impl<'a> Parser<'a> {
         self.rest = rest;
         Some(next)
     }
+}
+
+/// Returns `true` for the flags that imitate other programs, such as `-c` and `-f`. Without a value,
+/// they count as unknown flags, which do not stop a proxy that has a configuration file.
+fn is_foreign_alias(flag: &Flag, name: &str) -> bool {
+    flag.kind == FlagKind::Operand || CONFIG_FILE.aliases.contains(&name)
 }

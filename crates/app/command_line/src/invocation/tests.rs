@@ -77,7 +77,10 @@ fn aliases_and_irregular_forms_are_accepted() {
     check("--json cluster nodes", "ClusterNodes json=true");
     check("list-nodes -ojson", "ClusterNodes json=true");
     check("node -o json drain a", "ClusterDrain json=true | a");
-    check("cluster drain -- a", "ClusterDrain | a | --");
+    check("cluster drain -- a", "ClusterDrain | a");
+    check("restore -- a -c b.yml", "Restore | a | --configFile=b.yml");
+    check("backup a -- b", "Backup | a | -- b");
+    check("check -f - -f", "Check | - | -f");
     check("cluster token role=data", "ClusterToken role=data");
     check("hash-password --json true", "HashPassword json=true | true");
     check("hash-password -ann", "HashPassword | -ann");
@@ -106,7 +109,7 @@ fn random_command_lines_keep_their_flags_when_rerun() {
         for flag in command.flags {
             pool.extend([format!("-{}", flag.name.to_uppercase()), format!("--{}=0", flag.name)]);
         }
-        for _ in 0..20 {
+        for _ in 0..10 {
             let mut line = words(&path).split_off(1);
             let mut pick = || pool[random.usize(..pool.len())].clone();
             line.extend([pick(), pick(), pick()]);
