@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_a_table() {
+    fn node_list_is_formatted_as_a_table_with_config_drift() {
         let node = |name: &str, status| NodeInfo {
             name: name.to_owned(),
             status,

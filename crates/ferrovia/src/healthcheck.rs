@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn ping_is_where_its_entry_point_is() {
+    fn ping_url_is_derived_from_its_entry_point() {
         check(Some("traefik"), None, Ok("http://:8080/ping"));
         check(Some("traefik"), Some(EntryPointTls::default()), Ok("https://:8080/ping"));
         check(Some("other"), None, Err("ping: missing other entry point"));

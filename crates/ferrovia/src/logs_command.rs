@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_and_filters_are_asked_for() {
+    fn file_and_filter_arguments_are_parsed() {
         let mut filter = AccessLogFilter::default();
         filter.set("status", "5xx,404").expect("statuses");
         filter.set("min-duration", "1s").expect("a duration");

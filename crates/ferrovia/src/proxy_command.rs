@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn short_forms_are_completed() {
+    fn shorthand_addresses_get_default_host_and_scheme() {
         check(&["--to", "http://a:1"], Ok((":8080", &["http://a:1"])));
         check(
             &["--from=80", "--to=3000", "--to", "b:1"],
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn port_80_and_unverified_upstreams_need_a_reason() {
+    fn port_80_and_insecure_skip_verify_are_set_only_when_needed() {
         let sets = |line: &str, flag: &str| {
             let args: Vec<_> = line.split(' ').chain(["--to=1"]).collect();
             let flags = parse(&args).unwrap().static_flags().unwrap();
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn no_site_can_change_its_rule() {
+    fn hostname_cannot_inject_rule_syntax() {
         let mut random = fastrand::Rng::with_seed(1);
         let parts = ["a", ".", "https://", ":", "1", "/", "`", "*", "é", " ", "@", "-"];
         for _ in 0..5000 {
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_arguments_get_specific_errors() {
         check(&[], Err("missing upstream, such as --to http://localhost:3000"));
         check(&["--from"], Err("--from needs a value"));
         check(&["--form=1"], Err("unknown flag --form (did you mean --from?)"));

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_are_five_lines_with_aligned_values() {
+    fn version_output_has_five_aligned_lines() {
         let text = text();
         let labels: Vec<_> = text.lines().map(|line| &line[..14]).collect();
         let expected = [

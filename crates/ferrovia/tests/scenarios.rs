@@ -20,7 +20,7 @@ fn main() {
 }
 
 #[test]
-fn answers_are_those_of_traefik() {
+fn scenario_responses_match_traefik_recordings() {
     let summary = replay(&env::var("SCENARIOS").unwrap_or_default());
     assert_eq!(summary.failed, 0, "scenarios failed");
 }

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_name_urls_and_tags_or_all() {
+    fn purge_request_needs_urls_tags_or_all() {
         let check = |body: &str, expected: Result<usize, &str>| {
             let found = parse_selectors(body.as_bytes()).map(|wanted| wanted.len());
             assert_eq!(found.as_ref().map_err(String::as_str), expected.as_ref().map_err(|it| *it));

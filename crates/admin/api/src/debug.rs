@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_not_told() {
+    fn command_line_secrets_are_redacted() {
         check(
             "f --api.token=x --api --log.level=debug",
             "f --api.token=xxxx --api --log.level=debug",

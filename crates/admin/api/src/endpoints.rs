@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_listed_calls_pass() {
+    fn unlisted_paths_get_404_and_unlisted_methods_405() {
         let check = |method, path, expected| {
             let rejection = reject_unlisted(&StaticConfiguration::default(), &method, path);
             assert_eq!(rejection.map(|it| it.status.as_u16()), expected, "{path}");

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_cut_and_counted_as_traefik_does() {
+    fn pagination_matches_traefik() {
         check("", Ok((&[0, 1, 2, 3, 4], 1)));
         check("per_page=2", Ok((&[0, 1], 2)));
         check("per_page=2&page=2", Ok((&[2, 3], 3)));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_wanted_by_name() {
+    fn service_filter_matches_plain_and_qualified_names() {
         check_service("", "x", true);
         check_service("s@file", "s", true);
         check_service("s@other", "s", true);
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_not_ascending_is_descending() {
+    fn unknown_sort_direction_is_descending() {
         check_order("", &["a", "b", "c"]);
         check_order("direction=asc", &["a", "b", "c"]);
         check_order("direction=desc", &["c", "b", "a"]);
@@ -324,21 +324,21 @@ mod tests {
     }
 
     #[test]
-    fn the_length_of_a_list_is_told_to_who_asks() {
+    fn total_count_is_returned_only_on_request() {
         let total =
             |query| ListQuery::new(Some(query)).paginate(vec![1, 2, 3]).expect("a page").total;
         assert_eq!((total("per_page=1"), total("per_page=1&total=true")), (None, Some(3)));
     }
 
     #[test]
-    fn names_are_wanted_if_they_are_told() {
+    fn name_filter_matches_listed_names_or_all_if_absent() {
         let wish = ListQuery::new(Some("name=a%40file&name=b"));
         assert!(wish.matches_name("a@file") && wish.matches_name("b") && !wish.matches_name("c"));
         assert!(ListQuery::default().matches_name("c"));
     }
 
     #[test]
-    fn queries_are_decoded() {
+    fn query_parameters_are_percent_decoded() {
         let wish =
             ListQuery::new(Some("search=a%40b+c&status=Enabled&direction=desc&sortBy=x&search=y"));
         assert!(wish.matches_search(&["zz", "xA@B Cx"]));

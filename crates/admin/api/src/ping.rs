@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_changes_when_the_process_ends() {
+    fn ping_returns_the_terminating_status_during_shutdown() {
         check(503, (503, "Service Unavailable"));
         check(204, (204, "No Content"));
         check(200, (200, "OK"));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_statuses_mean_503() {
+    fn invalid_terminating_status_falls_back_to_503() {
         check(0, (503, "Service Unavailable"));
         check(100, (503, "Service Unavailable"));
         check(9999, (503, "Service Unavailable"));

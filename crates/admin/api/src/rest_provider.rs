@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_changes_nothing() {
+    fn invalid_put_gets_400_and_keeps_the_configuration() {
         let put = RestConfigSender::default();
         let good = r#"{"http": {"routers": {"a": {"rule": "Path(`/`)", "service": "s"}}}}"#;
         check(&put, good, 200, 1);

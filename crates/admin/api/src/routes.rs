@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_single_objects() {
+    fn list_and_object_paths_are_parsed() {
         check("/api/rawdata", Some(ApiRoute::RawData));
         check("/api/entrypoints", Some(ApiRoute::EntryPoints));
         check("/api/entrypoints/web", Some(ApiRoute::EntryPoint("web".into())));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_of_services() {
+    fn server_paths_are_parsed() {
         check("/api/http/services/s@file/servers", Some(ApiRoute::Servers("s@file".into())));
         let server = ApiRoute::Server("s@file".into(), "http://a:1".into());
         check("/api/http/services/s@file/servers/http%3A%2F%2Fa%3A1", Some(server));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn traffic_of_everything_and_of_one() {
+    fn traffic_paths_are_parsed() {
         check("/api/traffic", Some(ApiRoute::Traffic));
         check(
             "/api/traffic/services",
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_pages() {
+    fn debug_paths_are_parsed() {
         check("/debug/vars", Some(ApiRoute::DebugVariables));
         check("/debug/pprof/", Some(ApiRoute::Profile("")));
         check("/debug/pprof/heap", Some(ApiRoute::Profile("heap")));
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn other_paths_are_not_the_apis() {
+    fn unknown_paths_match_no_api_route() {
         check("/api", None);
         check("/api/", None);
         check("/api/version/", None);

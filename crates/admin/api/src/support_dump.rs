@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_and_what_is_empty_are_left_out() {
+    fn secrets_are_redacted_and_empty_values_omitted() {
         check(
             json!({"api": {"token": "1s", "basePath": "/", "debug": true}, "log": null}),
             &json!({"api": {"token": "xxxx", "basePath": "/", "debug": true}}),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_have_the_checksum_that_tar_wants() {
+    fn tar_header_has_a_valid_checksum() {
         let header = tar_header("version.json", 86, 1_795_258_000);
         assert_eq!(&header[124..136], b"00000000126\0");
         let mut blank = header;

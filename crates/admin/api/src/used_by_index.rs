@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_are_those_that_name_an_object_that_there_is() {
+    fn used_by_lists_only_references_to_existing_objects() {
         let router = |service: &str| {
             let router = Router { service: service.to_owned(), ..Router::default() };
             RouterInfo { router: router.into(), ..RouterInfo::default() }

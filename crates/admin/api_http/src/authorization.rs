@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_brings_the_token_may_change_things() {
+    fn writes_require_a_valid_token_and_json_content_type() {
         check("secret", &[GOOD, JSON], 200);
         check("secret", &[("x-api-token", "secret"), JSON], 200);
         let basic = ("authorization", "Basic eDp5");
@@ -196,14 +196,14 @@ mod tests {
     }
 
     #[test]
-    fn without_a_token_nobody_may() {
+    fn writes_get_403_if_no_token_is_configured() {
         check("", &[GOOD, JSON], 403);
         check("", &[("authorization", "Bearer "), JSON], 403);
         check("", &[], 403);
     }
 
     #[test]
-    fn pages_of_other_sites_may_not() {
+    fn cross_origin_writes_get_403() {
         check("secret", &[GOOD, JSON, ("origin", "http://A.org:8080")], 200);
         check("secret", &[GOOD, JSON, ("sec-fetch-site", "same-origin")], 200);
         check("secret", &[GOOD, JSON, ("origin", "http://b.org:8080")], 403);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_file_that_cannot_be_used_allows_nothing() {
+    fn missing_or_empty_token_file_fails_closed() {
         for file in ["/no/such/file", "/dev/null"] {
             let api = Api { token_file: file.to_owned(), token: "x".to_owned(), ..Api::default() };
             let credentials =

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn people_are_found_by_any_name_and_limited_by_all() {
+    fn role_and_hosts_combine_all_matching_user_and_group_names() {
         let lab: Option<&[&str]> = Some(&["*.lab.example.org"]);
         check(&["ann", "admin@example.org"], Some((Role::Owner, None)));
         check(&["kim"], Some((Role::Editor, lab)));

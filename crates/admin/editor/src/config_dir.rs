@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_outside_of_the_folder_is_reached() {
+    fn path_traversal_and_escaping_symlinks_are_rejected() {
         let directory = TempDir::create("editor-folder").expect("a folder");
         let (root, outside) = (directory.0.join("dynamic"), directory.0.join("outside"));
         fs::create_dir_all(root.join("sites")).expect("folders");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_keeps_its_mode_and_is_whole_at_any_time() {
+    fn file_replacement_is_atomic_and_keeps_permissions() {
         let directory = TempDir::create("editor-replace").expect("a folder");
         let path = directory.0.canonicalize().expect("a folder").join("a.yml");
         fs::write(&path, "old").expect("a file");

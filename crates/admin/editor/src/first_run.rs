@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_contact_is_exactly_one_address() {
+    fn contact_must_be_a_single_email_address() {
         for email in ["ops@example.org", "Ann.O'Neil+tls@xn--bcher-kva.example"] {
             assert!(is_email(email), "{email}");
         }

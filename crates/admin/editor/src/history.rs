@@ -432,7 +432,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_first_release_stored_is_read() {
+    fn entry_stored_by_the_first_release_round_trips() {
         let stored = json!({
             "time": 1_700_000_000, "who": "ann", "from": "10.0.0.1", "summary": "`a` → new", "lines": "", "undoes": null,
             "files": [{"file": "a.yml", "before": "00", "after": "01", "paths": [".http"], "hunks": [

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_loaded_whole() {
+    fn backup_larger_than_the_checked_prefix_loads_completely() {
         let mut bytes = Vec::new();
         let writer = ArchiveWriter::new(&mut bytes, &Manifest::default()).expect("a writer");
         writer.finish().expect("a backup");

@@ -102,7 +102,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn only_the_state_moves_to_another_machine() {
+fn restore_on_a_new_machine_copies_only_state_files() {
     let source = node();
     let expected = contents(&source);
     for name in ["data/www/a", "data/setup-link", "dynamic/static.yml", "dynamic/..data/a.yml"] {
@@ -182,7 +182,7 @@ fn older_backup_keeps_and_names_the_files_that_it_omitted() {
 }
 
 #[test]
-fn repeated_restore_keeps_files_that_the_before_file_lacks() {
+fn repeated_restore_keeps_files_missing_from_the_undo_backup() {
     let root = node();
     let backup = back_up(&root);
     root.write("dynamic/changed.yml", "saved");
@@ -217,7 +217,7 @@ fn an_interrupted_restore_blocks_the_node_and_can_be_repeated_and_undone() {
 }
 
 #[test]
-fn of_the_replaced_journal_only_logouts_stay() {
+fn restore_keeps_only_logouts_from_the_replaced_journal() {
     let root = node();
     let backup = back_up(&root);
     root.write("data/journal/1.log1", [DRAIN, LOGOUT, DRAIN].concat());
@@ -246,7 +246,7 @@ fn writes_that_a_crash_interrupted_are_completed() {
 }
 
 #[test]
-fn a_compaction_hides_no_record() {
+fn concurrent_journal_compaction_loses_no_record() {
     let root = node();
     let layout = layout(&root);
     std::thread::scope(|scope| {

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_are_listed_with_what_they_take() {
+    fn flags_are_listed_with_value_placeholders() {
         check_flag("--api");
         check_flag("--api.insecure");
         check_flag("--entryPoints.<name>.address=<value>");

@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_container_says_how_its_ferrovia_was_started() {
+    fn proxy_flags_are_extracted_from_the_container_command() {
         let check = |line: &str, expected: Option<&[&str]>| {
             let expected = expected.map(|words| words.iter().map(ToString::to_string).collect());
             let line: Vec<String> = line.split_whitespace().map(str::to_owned).collect();

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_place_comes_last() {
+    fn diagnostics_without_a_location_sort_last() {
         let late = Diagnostic::error("syntax", "late");
         let second = Diagnostic::warning("deprecated", "second")
             .with_location(Some(SourceLocation::new("/no/such/file", 10, 1)));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn findings_are_counted() {
+    fn summary_counts_errors_and_warnings() {
         assert_eq!(format_counts(&[]), "no errors, no warnings");
         let one = [Diagnostic::error("syntax", "x")];
         assert_eq!(format_counts(&one), "1 error, no warnings");

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_known_by_what_they_have() {
+    fn file_kind_is_detected_from_content() {
         let dir = TempDir::create("named").expect("a folder");
         let check = |name: &str, text: &str, expected: Kind| {
             let path = dir.0.join(name);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_stands_for_its_dynamic_files() {
+    fn directory_argument_expands_to_its_dynamic_files() {
         let dir = TempDir::create("named-folder").expect("a folder");
         let write = |name: &str, text: &str| fs::write(dir.0.join(name), text).expect("a file");
         write("b.yml", "http: {}");

@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn the_users_objects_are_counted() {
+    fn counts_exclude_internal_objects() {
         check_facts(&RuntimeStatus::default(), "no routers, no services, no middlewares");
         let bad = RouterInfo { status: ObjectStatus::Disabled, ..RouterInfo::default() };
         let runtime = RuntimeStatus {

@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_systemd_shows_is_read() {
+    fn systemctl_show_output_is_parsed() {
         let shown = "LoadState=loaded\nUser=ferrovia\nGroup=\nSupplementaryGroups=docker\n\
                      ExecStart={ path=/usr/bin/ferrovia ; argv[]=/usr/bin/ferrovia --configFile=/a.yml ; \
                      ignore_errors=no ; }\nEnvironment=A=b \"C=d e\"\nProtectSystem=strict\n\

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_files_that_cannot_be_created_are_told_of() {
+    fn log_path_is_reported_only_if_it_cannot_be_created() {
         let here = env!("CARGO_MANIFEST_DIR");
         assert_eq!(check_log_file(""), None);
         assert_eq!(check_log_file("access.log"), None);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_for_datagrams_have_a_port() {
+    fn datagram_address_must_be_host_port_or_unix_socket() {
         for address in ["", ":8125", "localhost:8125", "[::1]:8125", "unix:///run/dsd.sock"] {
             assert_eq!(check_datagram_address(address), None);
         }

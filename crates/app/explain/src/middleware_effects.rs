@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changed_is_told_and_nothing_else() {
+    fn effects_list_only_request_changes_and_hide_secrets() {
         let before = request("/a?x", &[("x-a", "1"), ("x-b", "2"), ("cookie", "secret")]);
         check(&before, &before, &[]);
         check(

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_are_read_as_clients_read_them() {
+    fn url_is_parsed_into_port_host_sni_and_request_line() {
         check("http://a.org", (80, "a.org", Some("a.org"), "GET / HTTP/1.1"));
         check("https://A.org:8443?x", (8443, "A.org", Some("a.org"), "GET /?x HTTP/1.1"));
         check("https://10.0.0.1/a#b", (443, "10.0.0.1", None, "GET /a HTTP/1.1"));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_url_ip_header_or_method_is_rejected() {
         check_refused(
             &question("a.org/x"),
             "missing scheme in URL \"a.org/x\": start it with http:// or https://",
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn websockets_ask_for_an_upgrade() {
+    fn websocket_url_adds_an_upgrade_header() {
         let question = question("ws://a.org/");
         let head = ParsedRequest::new(&question).expect("a good question").encode_head();
         assert!(String::from_utf8_lossy(&head).contains("\r\nUpgrade: websocket\r\n"));

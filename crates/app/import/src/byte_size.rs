@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_units() {
+    fn size_suffixes_are_parsed_and_formatted() {
         let check = |text: &str, expected| assert_eq!(parse(text), expected, "{text}");
         check("10m", Some(10 << 20));
         check("10MB", Some(10_000_000));

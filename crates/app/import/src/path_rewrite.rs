@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_of_the_path_come_to_one() {
+    fn consecutive_rewrites_compose_into_one() {
         let swapped =
             |from: &str, to: &str| PathRewrite::Swapped { from: from.into(), to: to.into() };
         let check = |first: PathRewrite, second: PathRewrite, expected| {

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn redirections_use_what_the_value_names() {
+    fn redirect_regex_captures_only_the_variables_in_the_target() {
         let variable = |variable| TemplatePart::Variable(variable);
         check(&[text("https://a.org/")], "^.*$", "https://a.org/");
         check(
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_found_in_the_address() {
+    fn host_and_path_captures_are_substituted_in_the_redirect() {
         let lead = |parts: &[TemplatePart], from: &str| {
             let (regex, to) = StringTemplate(parts.to_vec()).to_redirect_regex(false)?;
             let regex = GoRegex::new(&regex).expect("an expression");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_expressions_found_is_not_mixed_up() {
+    fn mixed_or_unsupported_capture_regexes_are_untranslatable() {
         let value =
             [group(MatchSubject::Path, "^/(a)", "$1"), group(MatchSubject::Path, "^/(b)", "$1")];
         assert_eq!(StringTemplate(value.to_vec()).to_redirect_regex(false), None);

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_is_taken_off() {
+    fn literal_prefix_is_stripped_from_an_anchored_regex() {
         check("^/staff/x$", "/staff/", Some(&["x$"]));
         check("^/staff", "/staff/", Some(&["found"]));
         check("^/(staff|pma)/", "/pma", Some(&["/"]));
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn expressions_may_begin_in_the_text() {
+    fn unanchored_regex_may_start_matching_inside_the_prefix() {
         let check = |expression: &str, text: &str, expected| {
             assert_eq!(
                 unanchored_derivative("", expression, text),

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_is_taken_off() {
+    fn literal_suffix_is_stripped_from_a_regex() {
         let check = |expression: &str, expected: Option<&[&str]>| {
             let found = match right_quotient("", expression, "index.html") {
                 Some(SuffixQuotient::One(found)) => Some(found.into_iter().collect::<Vec<_>>()),

@@ -389,7 +389,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_protects_a_path_that_nobody_knows_protects_all() {
+    fn deny_after_an_unknown_rewrite_covers_all_rewritten_paths() {
         let span = SourceSpan::new(&"f".into(), 1, 1);
         let step = MiddlewareStep::replace_path("^/(.)x(.*)$", "/$2$1", &span);
         let refused = FlowItem::new(
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_served_if_too_many_steps_have_conditions() {
+    fn conditional_steps_over_the_limit_are_reported_and_skipped() {
         let span = SourceSpan::new(&"f".into(), 1, 1);
         let extra = |number: i64| {
             let options =

@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_are_those_of_the_shell() {
+    fn globs_match_as_in_the_shell() {
         let check = |pattern: &str, name: &str, expected| {
             assert_eq!(
                 matches_glob(pattern.as_bytes(), name.as_bytes()),
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_put_below_folders() {
+    fn relative_paths_resolve_against_the_base_directory() {
         assert_eq!(resolve_path("/etc/nginx", "tls/a.pem"), "/etc/nginx/tls/a.pem");
         assert_eq!(resolve_path("/etc/nginx", "/a.pem"), "/a.pem");
         assert_eq!(parent_dir("/nginx.conf"), "/");

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_content_tells_the_format() {
+    fn format_is_detected_from_content_or_file_name() {
         let check = |name: &str, text: &str, expected| {
             assert_eq!(SourceFormat::detect(name, text), expected)
         };
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_are_told() {
+    fn template_syntax_is_detected_with_its_location() {
         let check = |text: &str, expected: Option<&str>| {
             let found =
                 find_template_syntax(&"f".into(), text).map(|parse_error| parse_error.to_string());

@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn values_look_as_people_write_them() {
+    fn output_uses_idiomatic_style_and_minimal_quoting() {
         check(&YamlValue::new(), "a: {}\n");
         check(&vec!["x", "10.0.0.0/8"].into(), "a: [x, \"10.0.0.0/8\"]\n");
         let servers: YamlValue =
@@ -262,7 +262,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_text_is_read_back(text in any::<String>()) {
+        fn arbitrary_strings_round_trip(text in any::<String>()) {
             for is_in_list in [false, true] {
                 let written = quote_if_needed(&text, is_in_list);
                 let written = if is_in_list { format!("a: [{written}]") } else { format!("a: {written}") };

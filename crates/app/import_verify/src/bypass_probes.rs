@@ -377,7 +377,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_written_in_every_way() {
+    fn path_variants_cover_encoding_case_and_dot_segments() {
         let all = path_variants("/staff/x?a=b", Some("/img/"));
         for expected in [
             "/%73taff/x?a=b",

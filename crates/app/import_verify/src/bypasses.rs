@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dots_at_the_end_of_a_path_name_a_folder() {
+    fn trailing_dot_segments_normalize_to_a_directory() {
         let paths = ["/a/.", "/a/b/%2e.", "/a/..", "/a/b.", "/a/./b"].map(normalize_path);
         assert_eq!(paths, ["/a/", "/a/", "/", "/a/b.", "/a/b"]);
     }
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_and_is_served_is_open() {
+    fn serving_a_previously_denied_request_is_a_bypass() {
         let staff = || ask("http://a.org/staff%2Fx", &[], true);
         let opened = ["not served, now app got GET /staff/x"];
         check(staff(), &refused(), &served("/staff%2Fx", &[]), &opened);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn another_spelling_of_what_is_open_opens_nothing() {
+    fn encoded_variant_of_a_public_path_is_not_a_bypass() {
         check(ask("http://a.org/open%2Fx", &[], true), &refused(), &served("/open%2Fx", &[]), &[]);
         let out = served("/open/..%2Fstaff", &[]);
         let opened = ["not served, now app got GET /staff"];
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_taken_away_only_if_it_is_there_otherwise() {
+    fn header_stripping_is_a_bypass_only_if_the_header_is_normally_sent() {
         let plain = ask("http://a.org/x", &[], false);
         let trick = ask("http://a.org/x", &[("Connection", "close, X-User")], true);
         let (without, with) = (served("/x", &[]), served("/x", &[("x-user", "ann")]));
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn the_true_address_is_no_claim_that_begins_like_it() {
+    fn real_client_ip_is_not_mistaken_for_a_spoofed_prefix() {
         let source_ip = IpAddr::from([10, 0, 0, 7]);
         let claim = || TestRequest {
             source_ip,
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_original_may_drop_what_clients_claim() {
+    fn newly_forwarded_spoofed_header_is_a_bypass() {
         let claim = || ask("http://a.org/open/x", &[("X_User", "root")], true);
         let (without, with) = (served("/open/x", &[]), served("/open/x", &[("x_user", "root")]));
         check(claim(), &without, &with, &["the server gets the client's x-user: root"]);

@@ -257,7 +257,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_clear_shifts_and_new_errors_differ() {
+    fn only_large_traffic_shifts_and_new_errors_are_differences() {
         let server = |port| ServerAddress { host: "a".to_owned(), port };
         let differs = |was, is, interchangeable: &[u16]| {
             let [was, is] = [was, is].map(|[first, second, errors]: [usize; 3]| Traffic {

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_added_headers_are_no_difference() {
+    fn comparison_reports_changed_probes_but_ignores_added_headers() {
         let check = |was: &[&str], is: &[&str], expected: &[&str]| {
             let [was, is] = [was, is].map(|it| {
                 ReceivedChecks::from([(

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_servers_have_addresses() {
+    fn known_names_resolve_and_others_get_nxdomain() {
         let names = BTreeMap::from([("app.lan".to_owned(), Ipv4Addr::new(10, 254, 0, 3))]);
         let ask = |name: &[u8], kind: u8| {
             let head = [7, 8, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];

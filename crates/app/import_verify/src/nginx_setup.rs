@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_sites_have_no_http_around_them() {
+    fn file_without_an_http_block_is_a_site_file() {
         assert!(is_site_file(
             "# http\nupstream a { server b; }\nserver {\n  listen 80 http2;\n}\n"
         ));
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_has_folders_and_users_of_its_own() {
+    fn setup_finds_required_directories_and_strips_user_and_daemon() {
         let text = "daemon off;\npid /run/nginx/nginx.pid;\nuser npm;\nhttp {\n  access_log /data/logs/a.log main;\n  \
                     access_log off;\n  client_body_temp_path /tmp/nginx/body 1 2;\n}\n";
         let expected = ["/data/logs", "/run/nginx", "/tmp/nginx"];

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_open_stands_first() {
+    fn bypasses_are_listed_first() {
         let difference = |request: &str, opens| ResponseDifference {
             request: request.to_owned(),
             authority: "a.org".to_owned(),

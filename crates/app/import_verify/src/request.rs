@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_can_be_had_by_other_names() {
+    fn equivalent_requests_vary_host_port_and_index_file() {
         let check = |url: &str, asked: &str, expected: &[&str]| {
             let explain_request =
                 ExplainRequest { url: url.to_owned(), ..ExplainRequest::default() };

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_do_not_notice_is_alike() {
+    fn comparison_ignores_only_insignificant_differences() {
         let check =
             |original: &ObservedResponse, imported: &ObservedResponse, expected: &[&str]| {
                 let found: Vec<_> =
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn reported_lines_explain_the_headers_that_they_name() {
+    fn header_mismatch_is_attributed_to_its_reported_config_line() {
         let reported = [("add_header x-a b;".to_owned(), "f:3".to_owned())];
         let what = find_mismatches(&answer(200, ("x-a", "1")), &answer(200, ("x-a", "2")));
         assert_eq!(find_explaining_line(&what, "a.org", "/", &reported).as_deref(), Some("f:3"));

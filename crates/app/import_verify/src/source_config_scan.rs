@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn places_belong_to_the_server_that_names_them() {
+    fn scan_groups_ports_paths_and_ips_by_virtual_host() {
         check(
             OriginalProxy::Nginx,
             "http { server { listen 81; server_name a.org *.a.org; root /var/www;
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_known_in_all_spellings() {
+    fn header_names_are_extracted_from_each_proxy_syntax() {
         let mut words = SiteInventory::default();
         for word in
             ["$http_x_user", "%[req.hdr(x-group)]", "{header.X-Role}", "+Remote-User", "Host"]

@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_of_all_logs_are_understood() {
+    fn nginx_haproxy_and_caddy_access_log_lines_are_parsed() {
         let check = |line: &str, expected: Option<(&str, Option<&str>, &str)>| {
             let found = parse_log_line(line);
             let found = found

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn directives_end_as_in_their_program() {
+    fn directives_are_split_by_the_syntax_of_each_proxy() {
         check(OriginalProxy::Nginx, "a b;c{d \"e ;f\" ${g}h;} # i\nj;", "a|b c< d|e ;f|${g}h > j");
         check(OriginalProxy::Caddy, "a {\n b {c} `d e`\n}\n# f\n", "a< b|{c}|d e >");
         check(OriginalProxy::Haproxy, "a b if { c } # d\n e \\\n f\n", "a|b|if|{|c|} e|\\|f");

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_are_called_as_their_entry_points_on_the_way() {
+    fn passed_sockets_keep_entry_point_name_and_protocol() {
         let tcp = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let udp = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         let listeners = [(ListenerProtocol::Tcp, tcp.into()), (ListenerProtocol::Udp, udp.into())]

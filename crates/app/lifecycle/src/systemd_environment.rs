@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn files_have_comments_quotes_and_continued_lines() {
+    fn environment_file_supports_comments_quotes_and_continuations() {
         check("# A=1\n; B=2\n\n C = d # e \r\nF=", &[("C", "d # e"), ("F", "")]);
         check("A='$x\\\n'\nB=\"\\\"\\n\"\n", &[("A", "$x\\\n"), ("B", "\"\\n")]);
         check("A=b\\\nc\"d\nE=\"open", &[("A", "bc\"d"), ("E", "open")]);

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_user_is_named_where_it_matters() {
+    fn permission_error_hint_names_process_user() {
         let denied = for_error(&io::ErrorKind::PermissionDenied.into());
         assert!(denied.starts_with(" (Ferrovia runs as user "), "{denied}");
         assert_eq!(for_error(&io::ErrorKind::NotFound.into()), "");

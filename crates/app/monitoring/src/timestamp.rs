@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_of_the_gregorian_calendar() {
+    fn timestamps_format_correctly_across_leap_years() {
         check(0, 0, "1970-01-01T00:00:00Z", "1970-01-01T00:00:00Z");
         check(951_782_399, 1, "2000-02-28T23:59:59Z", "2000-02-28T23:59:59.000000001Z");
         check(951_782_400, 0, "2000-02-29T00:00:00Z", "2000-02-29T00:00:00Z");

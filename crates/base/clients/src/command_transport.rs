@@ -69,7 +69,7 @@ mod tests {
     use crate::{HttpClientOptions, OutboundHttpClient};
 
     #[tokio::test]
-    async fn a_program_can_be_the_connection() {
+    async fn http_request_runs_over_command_stdio() {
         let server = r#"head -n 1 >&2; printf 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi'"#;
         let transport_command = ["sh", "-c", server].map(str::to_owned).into();
         let options = HttpClientOptions { transport_command, ..HttpClientOptions::default() };
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_that_is_missing_is_named() {
+    async fn missing_command_is_named_in_connect_error() {
         let options = HttpClientOptions {
             transport_command: vec!["/no/ssh".to_owned()],
             ..HttpClientOptions::default()

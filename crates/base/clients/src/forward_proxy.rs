@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn exceptions_are_read_as_go_does() {
+    fn no_proxy_list_matches_as_in_go() {
         check("", "a.example", 80, true);
         check("", "LocalHost", 80, false);
         check("", "127.0.0.9", 80, false);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_server_has_its_proxy() {
+    fn http_and_https_use_separate_proxy_settings() {
         let proxies = ForwardProxySettings::new(Some("http://ann:secret@one:1"), Some("two"), None);
         let before = |is_tls| proxies.proxy_for(is_tls, "a", 80).expect("a proxy");
         assert_eq!((&*before(false).host, before(false).effective_port()), ("one", 1));

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_complete_the_configuration_but_do_not_weaken_it() {
+    fn env_vars_fill_gaps_but_do_not_weaken_tls_config() {
         let variables = [
             ("CONSUL_CACERT", "/env.pem"),
             ("CONSUL_CLIENT_CERT", "/client.pem"),

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_turns_pass_at_once_and_others_at_intervals() {
+    fn burst_passes_at_once_then_tokens_follow_the_interval() {
         let (pace, now) = (TokenBucket::new(2, Duration::from_secs(1)), Instant::now());
         let after = |seconds| now + Duration::from_secs(seconds);
         assert_eq!([pace.reserve(now), pace.reserve(now)], [now, now]);

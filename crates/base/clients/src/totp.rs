@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_read_as_people_copy_them() {
+    fn base32_secret_ignores_case_spaces_and_padding() {
         assert_eq!(decode_secret("gezd gn=="), Some(b"123".to_vec()));
         assert_eq!(decode_secret("GEZ1"), None);
     }

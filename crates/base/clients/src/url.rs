@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_are_read_as_people_write_them() {
+    fn urls_are_normalized_and_get_default_ports() {
         check("http://a", Ok(("http://a", 80)));
         check(" HTTPS://a:/x/?q#f\n", Ok(("https://a/x/", 443)));
         check("http://[::1]:2375", Ok(("http://[::1]:2375", 2375)));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_without_passwords() {
+    fn url_parse_errors_omit_passwords() {
         check("a:1", Err("\"a:1\" has no scheme, such as http://"));
         check("ann:secret@a", Err("\"a\" has no scheme, such as http://"));
         check("ftp://a", Err("\"ftp://a\" has an unknown scheme"));
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn sockets_speak_what_their_url_says() {
+    fn unix_socket_url_scheme_selects_the_protocol() {
         let check = |url: &str, spoken: &str| {
             assert_eq!(split_unix_socket(url), Some((spoken, "/run/a.sock")), "{url}");
         };
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn users_have_escapes() {
+    fn userinfo_is_percent_decoded() {
         check_user("http://ann@a", "ann", "");
         check_user("http://a%3Ann:p%40s%25@a", "a:nn", "p@s%");
         check_user("http://ann:p@s:t@a", "ann", "p@s:t");
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn references_are_followed() {
+    fn relative_references_resolve_against_base_url() {
         check_join("http://a:81", "/health", "http://a:81/health");
         check_join("http://a/base/x?q=1", "/h?y", "http://a/h?y");
         check_join("http://a/base/x", "h", "http://a/base/h");
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn references_stay_on_a_unix_socket() {
+    fn joined_localhost_url_keeps_unix_socket() {
         let url: Url = "unix:///run/a.sock".parse().expect("a URL");
         assert_eq!(
             url.join("http://localhost/x").expect("a URL").to_string(),

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn any_valid_spelling_is_understood() {
+    fn bom_comments_entities_and_whitespace_are_parsed() {
         let text = "\u{feff}<a>\r\n<!-- <c Name=\"no\"/> --> &lt;<c\nFriendlyName=\"b\" Name = 'x>&#39;'>\n&#x41;</c ></a>";
         assert_eq!(attribute(element_attributes(text, "c")[0], "Name").as_deref(), Some("x>'"));
         assert_eq!(element_text(text, "c"), "\nA");

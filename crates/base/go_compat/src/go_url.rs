@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_go_refuses_is_refused() {
+    fn invalid_urls_are_rejected_as_in_go() {
         check("http://h/%zz", None);
         check("http://a b/", None);
         check("http://h:port/", None);

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lookalike_name_is_not_read_but_is_removed() {
+    fn name_with_unicode_space_is_ignored_on_read_but_removed() {
         let mut headers = headers(&["\u{2000}id=1; a=2".as_bytes(), b"\xa0id=3; id; b=\xff"]);
         assert_eq!(read(&headers), [("\u{2000}id", "1"), ("a", "2")]);
         remove(&mut headers, |name| name == "id");
@@ -105,13 +105,13 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn no_neighbor_hides_a_cookie(before in noise(), after in noise()) {
+        fn cookie_is_found_between_arbitrary_other_cookies(before in noise(), after in noise()) {
             let headers = headers(&[&[&before[..], b"; id=x=1;", &after[..]].concat()]);
             prop_assert!(read(&headers).contains(&("id", "x=1")));
         }
 
         #[test]
-        fn two_headers_read_like_one(first in noise(), second in noise()) {
+        fn split_cookie_headers_parse_like_one_joined_header(first in noise(), second in noise()) {
             let one = headers(&[&[&first[..], b"; ", &second[..]].concat()]);
             let two = headers(&[&first, &second]);
             prop_assert_eq!(read(&one), read(&two));

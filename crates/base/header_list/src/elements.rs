@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_element_hides_no_other() {
+    fn non_utf8_element_does_not_hide_others() {
         let headers = headers(&[b"a ,\xff, b", b",c"]);
         assert_eq!(
             headers.list_elements(ACCEPT_ENCODING).collect::<Vec<_>>(),
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_positive_weight_accepts_a_coding() {
+    fn accept_encoding_requires_positive_q_value() {
         let accepts = |value: &str| headers(&[value.as_bytes()]).accepts_encoding("gzip");
         assert_eq!(["gzip", "br, GZIP ; q=0.5", "gzip;a=0"].map(accepts), [true; 3]);
         assert_eq!(["*", "gzip;q=0", "gzip;a=1; Q = 0.0", "gzip;q=x"].map(accepts), [false; 4]);

@@ -35,7 +35,7 @@ fn lines<'a>(fields: impl Iterator<Item = (&'a HeaderName, &'a HeaderValue)>) ->
 
 proptest! {
     #[test]
-    fn a_list_holds_what_a_map_holds(steps in vec(step(), 0..40)) {
+    fn header_list_behaves_like_header_map(steps in vec(step(), 0..40)) {
         let mut list = HeaderList::new();
         let mut map = HeaderMap::new();
         for step in steps {
@@ -93,7 +93,7 @@ fn list(fields: &[(&'static str, &'static str)]) -> HeaderList {
 }
 
 #[test]
-fn fields_keep_their_order() {
+fn headers_keep_insertion_order() {
     let mut headers = list(&[("x-one", "1"), ("accept", "a"), ("x-one", "2"), ("via", "v")]);
     headers.insert("accept", HeaderValue::from_static("b"));
     assert_eq!(
@@ -105,7 +105,7 @@ fn fields_keep_their_order() {
 }
 
 #[test]
-fn names_are_found_in_any_case() {
+fn header_lookup_is_case_insensitive() {
     let headers = list(&[("x-one", "1"), ("accept", "a")]);
     assert_eq!(headers.get("X-One"), headers.get("x-one"));
     assert_eq!(headers["ACCEPT"], "a");
@@ -113,7 +113,7 @@ fn names_are_found_in_any_case() {
 }
 
 #[test]
-fn equal_is_what_means_the_same() {
+fn equality_ignores_order_between_different_headers() {
     let headers = list(&[("x-one", "1"), ("accept", "a"), ("accept", "b")]);
     assert_eq!(headers, list(&[("accept", "a"), ("x-one", "1"), ("accept", "b")]));
     assert_ne!(headers, list(&[("accept", "b"), ("x-one", "1"), ("accept", "a")]));
@@ -121,7 +121,7 @@ fn equal_is_what_means_the_same() {
 }
 
 #[test]
-fn more_fields_than_a_map_holds_are_no_panic() {
+fn exceeding_header_map_capacity_does_not_panic() {
     let headers: HeaderList = (0..40_000_u32)
         .map(|number| (HeaderName::try_from(format!("x{number}")).expect("a name"), number.into()))
         .collect();
@@ -130,7 +130,7 @@ fn more_fields_than_a_map_holds_are_no_panic() {
 }
 
 #[test]
-fn what_was_prepared_is_one_piece_until_it_is_changed() {
+fn pre_encoded_headers_stay_encoded_until_modified() {
     let fields = list(&[("x-one", "1"), ("x-two", "2")]);
     let prepared = Arc::new(EncodedHeaders::new(fields, *b"lines").expect("names of their own"));
     let is_whole = |headers: &HeaderList| headers.split_encoded().1.is_some();
@@ -151,6 +151,6 @@ fn what_was_prepared_is_one_piece_until_it_is_changed() {
 }
 
 #[test]
-fn repeated_names_cannot_be_prepared() {
+fn duplicate_headers_cannot_be_pre_encoded() {
     assert!(EncodedHeaders::new(list(&[("via", "1"), ("x-two", "2"), ("via", "3")]), []).is_none());
 }

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn similar_names_belong_to_the_operator() {
+    fn temp_variants_are_reserved_but_similar_names_are_not() {
         assert_eq!(["peers.new", "peers.damaged-1", ".acme.json.next"].map(is_reserved), [true; 3]);
         assert_eq!(["peers.html", "editor.js", "acme", "www"].map(is_reserved), [false; 4]);
     }

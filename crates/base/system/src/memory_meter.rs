@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_option_or_the_machine_applies_without_a_cgroup_limit() {
+    fn limit_falls_back_to_option_or_total_ram_without_cgroup() {
         let files = [V2_MOUNT, ("proc/self/cgroup", "0::/\n"), ("cg/memory.max", "max\n")];
         assert_eq!(measure("none", None, &files), (10240, 10240));
         assert_eq!(measure("none", Some(500), &[]), (500, 500));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fullest_ancestor_decides_the_free_memory() {
+    fn free_memory_is_minimum_over_cgroup_ancestors() {
         let stat = "inactive_file 0\nactive_file 0\n";
         let files = [
             V2_MOUNT,

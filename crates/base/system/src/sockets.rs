@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_that_has_left_is_no_fault_of_the_listener() {
+    fn aborted_connection_is_not_a_listener_error() {
         assert!(is_per_connection_error(&Errno::CONNABORTED.into()));
         assert!(is_per_connection_error(&io::ErrorKind::InvalidInput.into()));
         for lasting in [Errno::INVAL, Errno::MFILE, Errno::AGAIN] {
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_buffer_is_as_large_as_the_system_allows() {
+    fn socket_buffer_size_is_reduced_until_accepted() {
         let check = |allowed: usize, expected: Option<usize>| {
             let mut given = None;
             set_largest_buffer_size(4 << 20, |bytes| {

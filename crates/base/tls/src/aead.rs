@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_has_one_of_the_secrets_can_read() {
+    fn decryption_needs_a_matching_secret_and_intact_ciphertext() {
         let seals = |secrets: &[&str]| {
             let secrets: Vec<Vec<u8>> = secrets.iter().map(|it| it.as_bytes().to_vec()).collect();
             StoreCipher::new(&secrets).expect("keys")

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn each_link_needs_its_issuer() {
+    fn missing_intermediate_is_detected() {
         let root = TestCa::new("root");
         let (issuer, namesake) = (root.issue_intermediate("ca"), root.issue_intermediate("ca"));
         let (leaf, name) = (issuer.issue(&["a.test"]), || "CN=ca".to_owned());
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_limits_the_validity() {
+    fn chain_expires_with_its_earliest_issuer() {
         let ca = TestCa::with_params("ca", |it| it.not_after = rcgen::date_time_ymd(2000, 1, 1));
         assert_eq!(check(&ca.issue(&["a.test"]), &[&ca]).not_after, 946_684_800);
     }

@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn the_token_of_embedded_keys_has_no_control_seed() {
+    fn data_node_token_omits_control_node_seed() {
         let (control, data) = ("11".repeat(32), "22".repeat(32));
         let token = |data: &str| {
             let secret = format!("{KEYS_PREFIX}{control}{data}");
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn data_nodes_are_served_and_pose_as_nobody() {
+    fn data_node_connects_but_cannot_impersonate_control_node() {
         let control = control_node_configs(&[b"one".to_vec()]).expect("a control node");
         let token = derive_data_node_token(b"one").expect("a token").into_bytes();
         let shake = |client: &Arc<ClientConfig>, server: &Arc<ServerConfig>| {

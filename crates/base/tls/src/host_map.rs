@@ -133,12 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn exact_name_wins_over_wildcard_and_first_over_second() {
+    fn first_exact_match_wins_over_wildcard_and_duplicates() {
         check(Some("A.example.org."), Some("exact"));
     }
 
     #[test]
-    fn wildcard_stands_for_one_label() {
+    fn wildcard_matches_exactly_one_label() {
         check(Some("b.example.org"), Some("wildcard"));
         check(Some("b.b.example.org"), None);
         check(Some("example.org"), None);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn two_stars_stand_for_any_number_of_labels() {
+    fn double_wildcard_matches_one_or_more_labels() {
         let hosts = HostMap::new([("**.a.b", 1), ("*.x.a.b", 2), ("**.y.a.b", 3), ("*", 4)]);
         let find = |name| hosts.find(Some(name)).copied();
         assert_eq!([find("c.a.b"), find("d.c.a.b"), find("a.b")], [Some(1), Some(1), Some(4)]);
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn reverse_names_stand_for_addresses() {
+    fn reverse_dns_names_parse_to_ip_addresses() {
         let zeros = "0.".repeat(23);
         for (name, expected) in [
             ("1.2.0.192.in-addr.arpa", Some("192.0.2.1")),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn star_means_every_name_and_none() {
+    fn catch_all_matches_any_or_missing_server_name() {
         let hosts = HostMap::new([("*", 1), ("a.b", 2)]);
         assert_eq!(hosts.find(None), Some(&1));
         assert_eq!(hosts.find(Some("x.y.z")), Some(&1));

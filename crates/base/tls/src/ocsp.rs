@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn openssl_is_understood() {
+    fn openssl_responder_statuses_are_parsed() {
         let directory = TempDir::new("tls");
         let certificate = example(&directory);
         assert_eq!(certificate.ocsp_responders(), ["http://ocsp.example/"]);
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_others_do_not_count() {
+    fn response_with_wrong_signer_or_try_later_is_rejected() {
         let (directory, other) = (TempDir::new("tls"), TempDir::new("tls"));
         let (certificate, stranger) = (example(&directory), example(&other));
         let line = "V\t400101000000Z\t\t90010203\tunknown\t/CN=x\n";
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_answers_are_errors() {
+    fn corrupt_response_is_rejected_or_verifies_unchanged() {
         let directory = TempDir::new("tls");
         let certificate = example(&directory);
         let request = certificate.ocsp_request().unwrap();
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn mutations_do_not_change_a_revocation() {
+    fn mutated_response_cannot_change_revoked_status() {
         let directory = TempDir::new("tls");
         let certificate = example(&directory);
         let line = "R\t400101000000Z\t260101000000Z\t90010203\tunknown\t/CN=x\n";

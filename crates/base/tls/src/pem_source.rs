@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_of_encodings_are_taken_off() {
+    fn utf8_and_utf16_with_bom_are_decoded() {
         let text = "-----BEGIN X-----";
         let units = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes);
         let little: Vec<u8> = [0xff, 0xfe].into_iter().chain(units(u16::to_le_bytes)).collect();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn joined_sections_are_taken_apart() {
+    fn concatenated_pem_blocks_get_a_line_break() {
         let glued = b"a-----END X----------BEGIN Y-----".to_vec();
         assert_eq!(separate_blocks(glued), b"a-----END X-----\n-----BEGIN Y-----");
         assert_eq!(separate_blocks(b"-----BEGIN Y-----".to_vec()), b"-----BEGIN Y-----");

@@ -78,7 +78,7 @@ mod tests {
     use crate::Certificate;
 
     #[test]
-    fn a_short_key_is_named() {
+    fn rsa_1024_key_is_rejected_as_too_short() {
         let pem = include_str!("server/tests/data/rsa-1024.pem");
         let error = Certificate::load(pem, pem).unwrap_err().to_string();
         assert!(error.starts_with("inline PEM: the RSA key is too short: it has 1024 bits"));

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_written_as_go_does() {
+    fn distinguished_names_are_formatted_as_in_go() {
         check(
             &[
                 (DnType::CountryName, "FR"),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn other_attributes_are_written_by_their_type() {
+    fn unknown_attributes_are_formatted_as_oid_and_hex() {
         check(
             &[(DnType::CustomDnType(vec![1, 2, 3]), "abc"), (DnType::CommonName, "me")],
             "CN=me,1.2.3=#0c03616263",
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn old_kinds_of_text_are_read() {
+    fn t61_and_bmp_strings_are_decoded() {
         let check = |tag, bytes: &[u8], expected: Option<&str>| {
             let value = Any::from_tag_and_data(tag, bytes);
             let attribute = AttributeTypeAndValue::new(OID_X509_COMMON_NAME, value);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_subject() {
+    fn invalid_der_has_no_subject() {
         assert_eq!(format_subject(b"nonsense"), None);
     }
 }

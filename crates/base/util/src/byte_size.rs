@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_units() {
+    fn binary_and_decimal_size_suffixes_are_parsed() {
         let check = |text, expected| assert_eq!(parse_byte_size(text), expected, "{text}");
         check("3Gi", Some(3 << 30));
         check("100 MiB", Some(100 << 20));

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn markup_and_both_quotes_become_text() {
+    fn markup_and_quotes_are_escaped() {
         assert_eq!(escape("<é a='\"'>&lt;z"), "&lt;é a=&#39;&quot;&#39;&gt;&amp;lt;z");
         assert_eq!(escape("é"), "é");
     }

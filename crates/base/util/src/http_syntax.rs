@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_certain_loopback_hosts_count() {
+    fn only_localhost_and_loopback_ips_are_loopback_hosts() {
         assert_eq!(["LocalHost", "127.0.0.2", "::1", "[::1]"].map(is_loopback_host), [true; 4]);
         assert_eq!(["", "0.0.0.0", "a.localhost", "127.a.test"].map(is_loopback_host), [false; 4]);
     }

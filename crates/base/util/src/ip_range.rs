@@ -157,7 +157,7 @@ mod tests {
         }
 
         #[test]
-        fn only_the_prefix_decides(bits: u128, length in 0..=128_u8, flipped in 0..128_u8) {
+        fn range_match_depends_only_on_prefix_bits(bits: u128, length in 0..=128_u8, flipped in 0..128_u8) {
             let [own, client] = [bits, bits ^ (1_u128 << (127 - flipped))].map(Ipv6Addr::from_bits);
             let range = parse(&format!("{own}/{length}"));
             prop_assert_eq!(range.contains(client.into()), flipped >= length);

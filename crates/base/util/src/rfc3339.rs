@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read() {
+    fn timestamps_with_offset_and_fraction_are_parsed() {
         let check = |text: &str, expected: Option<u64>| {
             let expected = expected.map(|seconds| UNIX_EPOCH + Duration::from_secs(seconds));
             assert_eq!(parse(text), expected, "{text}");
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_those_of_rfc_3339() {
+    fn unix_times_are_formatted_as_rfc_3339() {
         check_time(0, "1970-01-01T00:00:00Z");
         check_time(951_782_399, "2000-02-28T23:59:59Z");
         check_time(951_782_400, "2000-02-29T00:00:00Z");

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_one_operand() {
+    fn path_is_quoted_as_one_shell_argument() {
         check(b"/etc/a-1.json", "/etc/a-1.json");
         check(b"", "''");
         check(b"ann's $HOME", r"'ann'\''s $HOME'");

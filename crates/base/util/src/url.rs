@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn delimiters_apply_only_in_their_own_part() {
+    fn url_splits_into_scheme_userinfo_host_port_and_path() {
         check("http://u:p@q@[::1]:81/a@b?c#d", ["http", "u:p@q", "::1", "81", "/a@b"]);
         check("$scheme://[::1]", ["$scheme", "-", "::1", "-", ""]);
         check("http://a?@b/c", ["http", "-", "a", "-", ""]);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_needs_a_valid_scheme() {
+    fn only_valid_scheme_is_split_from_reference() {
         assert_eq!(split_reference_scheme("a+1:b:c"), Some(("a+1", "b:c")));
         assert_eq!([":a", "1a:b", "a/b:c", "a"].map(split_reference_scheme), [None; 4]);
     }

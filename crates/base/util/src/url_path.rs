@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn the_forms_differ_in_repeated_and_final_slashes() {
+    fn normalizers_differ_on_repeated_and_trailing_slashes() {
         check("", "/", "/", "/");
         check("/a//../b/", "/a/b/", "/b/", "/b/");
         check("//a/b/..", "//a/", "/a/", "/a");
@@ -68,7 +68,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn resolution_matches_a_stack_of_segments(input in r"(/(\.{0,3}|a|é\.)){1,8}") {
+        fn dot_segment_removal_matches_reference_model(input in r"(/(\.{0,3}|a|é\.)){1,8}") {
             let (mut stack, mut leaves_root) = (Vec::new(), false);
             for segment in input.split('/') {
                 match segment {

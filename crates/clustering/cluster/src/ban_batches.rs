@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn one_more_ban_is_a_small_write() {
+    fn adding_one_ban_rewrites_only_a_small_batch() {
         let mut state = State::default();
         assert_eq!(ban(&mut state, 0..9000, 0), 9000);
         let written: usize = (9000..9200).map(|it| ban(&mut state, it..it + 1, 0)).sum();

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_wait_for_their_server_until_they_expire() {
+    fn stick_entries_are_deferred_until_server_exists_or_expiry() {
         let (mut deferred, now) = (DeferredSticks::default(), Instant::now());
         let reports = [report(TABLE, 0), report(TABLE, 1), report(TABLE, 2), report("limit", 1)];
         deferred.defer(&reports, || servers(1), now);
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn their_number_is_limited() {
+    fn deferred_stick_entries_are_capped() {
         let (mut deferred, now) = (DeferredSticks::default(), Instant::now());
         deferred.defer(&vec![report(TABLE, 0); ENTRIES_MAX + 1], HashSet::new, now);
         assert_eq!(deferred.take_ready(|| servers(1), now).len(), ENTRIES_MAX);

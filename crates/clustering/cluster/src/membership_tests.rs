@@ -56,7 +56,7 @@ async fn wait_until_ready(cluster: &Cluster, name: &'static str) {
 }
 
 #[tokio::test]
-async fn a_write_waits_for_a_member_that_is_not_in_peers() {
+async fn write_replicates_to_discovered_member_before_returning() {
     let one = Host::new("one", None);
     let [two, three] = ["two", "three"].map(|name| Host::new(name, Some(&one)));
     let nodes = [one.start().await, two.start().await, three.start().await];
@@ -86,7 +86,7 @@ async fn a_removed_node_is_fenced_until_it_has_a_new_data_directory() {
 }
 
 #[tokio::test]
-async fn an_evicted_node_in_peers_is_fenced_by_its_removal_and_not_awaited() {
+async fn removed_peer_is_fenced_and_no_longer_blocks_gc() {
     let mut one = Host::new("one", None);
     let two = Host::new("two", Some(&one));
     one.peers().addresses.push(two.address.clone());
@@ -125,7 +125,7 @@ async fn a_data_node_carries_a_removal_but_not_the_changes_of_the_removed_node()
 }
 
 #[tokio::test]
-async fn a_data_node_is_remembered_and_keeps_the_token_that_it_received() {
+async fn data_node_membership_and_rotated_token_survive_restart() {
     let mut control = Host::new("control", None);
     control.peers().secrets.insert(0, b"new".to_vec());
     let data = Host::new("data", Some(&control));

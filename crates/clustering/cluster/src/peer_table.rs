@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_dns_has_dropped_delays_no_task() {
+    fn peer_removed_from_dns_does_not_delay_tasks() {
         let mut table = PeerTable::new(hello("a", "10.0.0.1:1"), BTreeMap::new());
         let mut seed = Seed::new("tasks:1");
         register(&mut table, "b", "10.0.0.2:1");
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_route_is_bypassed_only_if_its_node_has_moved() {
+    fn advertised_address_is_dialed_only_if_seed_node_moved() {
         let owner = SeedOwner { name: "b".to_owned(), advertised: Some("b:1".to_owned()) };
         let mut table = PeerTable::new(hello("a", "a:1"), [("tunnel:1".to_owned(), owner)].into());
         for (address, is_dialed) in [("b:1", false), ("moved:1", true)] {

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn many_counts_travel_in_parts() {
+    async fn rate_limit_counts_are_sent_in_batches() {
         let store = ReplicatedStore::open(replication::StoreSettings::new("edge1")).await;
         let exchange = CountExchange::new(&store.expect("a store"));
         let mut news = exchange.subscribe();

@@ -54,7 +54,7 @@ fn ports<const N: usize>() -> ([ReservedPort; N], [SocketAddr; N]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_one_node_has_all_have() {
+async fn stored_objects_replicate_to_all_nodes() {
     let (_ports, [one, two]) = ports();
     let first = start("one", &[one, two], one, "secret").await;
     let early = first.cluster.object_store();
@@ -119,7 +119,7 @@ fn has(machine: &Machine, name: &str, status: NodeStatus) -> impl Fn() -> bool +
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_slow_line_is_enough_for_many_certificates() {
+async fn large_certificates_replicate_over_a_slow_link() {
     let (_ports, [one, two, to_one, to_two]) = ports();
     // More than a sign of life may take.
     let pause = Duration::from_millis(60);
@@ -154,7 +154,7 @@ impl RateLimitCounters for FakeCounters {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_node_that_was_away_hears_everything_again() {
+async fn reconnected_peer_triggers_full_counter_resync() {
     let (_ports, [one, two, to_two]) = ports();
     let first = start("one", &[one, to_two], one, "secret").await;
     let _second = start("two", &[one, to_two], two, "secret").await;
@@ -173,7 +173,7 @@ async fn a_node_that_was_away_hears_everything_again() {
 }
 
 #[tokio::test]
-async fn a_data_node_speaks_for_no_control_node() {
+async fn data_node_cannot_drain_a_control_node() {
     let folder = TempDir::create("cluster").expect("a folder");
     let settings = NodeSettings {
         name: "edge1".to_owned(),
@@ -201,7 +201,7 @@ async fn a_data_node_speaks_for_no_control_node() {
 }
 
 #[test]
-fn a_status_of_a_later_release_counts_as_down() {
+fn unknown_node_status_is_treated_as_down() {
     let hello = json!({"id": 7, "name": "a", "status": "future", "version": "9", "future": 1});
     assert_eq!(
         serde_json::from_value::<NodeHello>(hello).expect("a hello").status,
@@ -239,7 +239,7 @@ async fn a_node_can_be_drained_from_another_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn another_secret_gets_nothing() {
+async fn node_with_wrong_secret_cannot_connect_or_replicate() {
     let (_ports, [one, two]) = ports();
     let first = start("one", &[one, two], one, "secret").await;
     first
@@ -285,7 +285,7 @@ const STORED: [(&str, &str); 3] = [
 ];
 
 #[tokio::test]
-async fn what_the_first_release_has_stored_is_there() {
+async fn cluster_state_from_first_release_loads() {
     let folder = TempDir::create("cluster").expect("a folder");
     for (name, text) in STORED {
         let path = folder.0.join(name);

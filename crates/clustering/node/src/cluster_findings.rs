@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_skewed_clock_gives_a_steady_finding() {
+    fn clock_skew_warning_does_not_flap() {
         let mut clocks = SkewedClocks::default();
         let mut check = |offset| clocks.update_findings(vec![("edge2".to_owned(), offset)]);
         assert!(check(30).is_empty());

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_difference_is_reported_among_changing_ones() {
+    fn only_persistent_drift_is_reported() {
         let mut comparison = Comparison::default();
         for changing in ["a", "b", "a"] {
             assert_eq!(round(&mut comparison, &["router app@file", changing]), None);

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_next_program_has_the_same_secret() {
+    async fn http3_secret_persists_across_restarts() {
         let folder = TempDir::new("http3-secret");
         let first =
             load_or_create_secret(&DirectoryStore::new(folder.path())).await.expect("no fault");

@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_may_leave_out_the_host() {
+    fn listen_address_may_omit_host() {
         assert_eq!(parse_listen_address(":4242").expect("a port").len(), 2);
         assert_eq!(
             parse_listen_address("127.0.0.1:1").expect("an address"),

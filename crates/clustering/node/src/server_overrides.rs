@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_override_of_a_later_release_takes_the_server_out() {
+    fn unknown_override_puts_server_in_maintenance() {
         let state = |value: Value| ServerOverride::from_value(&value).expect("an override").state;
         assert_eq!(state(json!({"service": "a", "server": "b", "state": "drain"})), "drain");
         assert_eq!(state(json!({"service": "a", "server": "b", "state": "future"})), "maint");

@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_kind_takes_no_new_keys() {
+    fn quota_per_record_kind_rejects_only_new_keys() {
         let mut replica = Replica::new(2);
         for number in 0..50_000 {
             replica.merge(Record::with_expiry(format!("bans/{number}"), 7.into(), 100), 0);

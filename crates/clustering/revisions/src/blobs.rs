@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_is_read_back_whole_or_not_at_all() {
+    fn blobs_round_trip_and_corruption_is_detected() {
         for seed in 0..40 {
             let (mut random, mut blobs) = (fastrand::Rng::with_seed(seed), blobs());
             let alphabet = &['🚂', 'a', 'ä', '\n'][..random.usize(1..=4)];

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_a_replaced_merge_is_no_change_by_hand() {
+    fn superseded_merge_result_is_not_a_manual_edit() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         runtime.expect("a runtime").block_on(async {
             let store = ReplicatedStore::open(StoreSettings::new("edge")).await.expect("a store");

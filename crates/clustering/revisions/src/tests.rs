@@ -88,7 +88,7 @@ fn a_reference_to_a_moved_or_unedited_object_merges() {
 }
 
 #[test]
-fn an_edit_loses_with_the_edit_that_created_its_target() {
+fn conflict_also_discards_edits_that_depend_on_the_loser() {
     let winner = "http: {routers: {same: {rule: a}}}";
     let loser = "http: {routers: {same: {rule: b}}, middlewares: {x: {compress: {}}}}";
     let fork = [["a.yml", "", loser], ["b.yml", "", REFERENCES[0].1]];

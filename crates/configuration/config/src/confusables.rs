@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_values_that_parse_are_explained() {
+    fn no_break_space_in_key_or_value_is_reported() {
         let space = Some("a no-break space (U+00A0)");
         check("api: {}\n\u{a0}\u{a0}insecure: true\n", FileFormat::Yaml, 2, space);
         check("api:\n  insecure: true\u{a0}\n", FileFormat::Yaml, 2, space);
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dynamic_file_that_is_indented_with_them_is_rejected() {
+    fn file_indented_with_no_break_spaces_is_rejected() {
         let good = "http:\n  routers:\n    r:\n      rule: Path(`/`)\n";
         let before = decode_text(good.into(), "f", FileFormat::Yaml, None).expect("a good file");
         let text = format!("{good}{}middlewares: [auth]\n", "\u{a0}".repeat(6));

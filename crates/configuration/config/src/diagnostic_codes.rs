@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_code_has_its_section_and_each_section_its_code() {
+    fn every_diagnostic_code_is_documented_and_vice_versa() {
         let sections: Vec<&str> =
             FINDINGS_MARKDOWN.lines().filter_map(|line| line.strip_prefix("### ")).collect();
         assert_eq!(sections, CODES);

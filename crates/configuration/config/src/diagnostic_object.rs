@@ -124,7 +124,7 @@ mod tests {
     use crate::Diagnostic;
 
     #[test]
-    fn the_api_has_the_label_and_a_reference() {
+    fn diagnostic_json_has_object_and_object_ref() {
         let found = Diagnostic::error("syntax", "bad");
         let mut expected = json!({"severity": "error", "code": "syntax", "message": "bad"});
         assert_eq!(json!(found), expected);

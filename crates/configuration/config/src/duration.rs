@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_go_refuses_is_refused() {
+    fn invalid_durations_are_rejected_as_in_go() {
         let expected = "expected a whole number of seconds or a Go duration such as 1m30s";
         check("abc", &format!("invalid duration \"abc\": {expected}"));
         check("", &format!("invalid duration \"\": {expected}"));
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_a_string() {
+    fn duration_is_a_string_in_json() {
         let json = serde_json::to_string(&Duration::from_millis(100)).expect("durations serialise");
         assert_eq!(json, "\"100ms\"");
         let back: Duration = serde_json::from_str("\"1m\"").expect("a valid duration");

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_spell_options() {
+    fn env_vars_map_to_static_options() {
         let address = |c: &StaticConfiguration| c.entry_points["web"].address.clone();
         check(&[("TRAEFIK_ENTRYPOINTS_WEB_ADDRESS", ":80")], address, ":80".to_owned());
         check(&[("FERROVIA_ENTRYPOINTS_WEB_ADDRESS", ":80")], address, ":80".to_owned());
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn other_variables_are_left_alone() {
+    fn unrelated_env_vars_are_ignored_and_typos_warn() {
         let (environment, _) =
             read(&[("PATH", "/bin"), ("traefik_api", "true"), ("TRAEFIK_ENTRYPOINT_X", "1")]);
         assert!(environment.names.is_empty());
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_variable() {
+    fn errors_name_the_env_var() {
         let (_, configuration) = read(&[("TRAEFIK_ENTRYPOINTS_WEB_FOO", "1")]);
         assert_eq!(
             configuration.err().as_deref(),

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_flag() {
+    fn errors_name_the_flag() {
         check_error(
             &["--entrypoints.web.adress=:80"],
             "error: flag --entrypoints.web.adress: entryPoints.web: unknown key \"adress\" (did you \
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_file_is_not_an_option() {
+    fn configfile_flag_is_parsed_separately_from_options() {
         let args = ["--configfile=a.yml".to_owned(), "--api".to_owned()];
         let flags =
             parse(&args, &schema::list_options::<StaticConfiguration>()).expect("valid flags");

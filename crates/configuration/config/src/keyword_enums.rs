@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_read_back() {
+    fn enum_keywords_round_trip() {
         for strategy in BalancerStrategy::ALL {
             assert_eq!(BalancerStrategy::parse(strategy.word()), Some(*strategy));
         }

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_below_secret_keys_is_hidden() {
+    fn values_nested_under_secret_keys_are_redacted() {
         check("basicAuth:\n  users:\n    - admin:plain", "    ***");
         check("basicAuth:\n  users:\n  - a:b\n  # two\n  - c:d", "  ***");
         check("users = [\n  \"a:b\",\n  \"c:d\"", "  ***");
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_is_shown() {
+    fn lines_without_secrets_are_not_redacted() {
         for line in ["    rul: Host(`a`) && Path(`/b`)", "  service: shop", "- url: http://a:80/@b"]
         {
             check(&format!("http:\n  routers:\n{line}"), line);

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_tell_what_they_name() {
+    fn visitor_finds_local_resources_in_middleware_options() {
         let check = |settings: Value, expected: &[(&str, LocalResource<'_>)]| {
             let mut found = Vec::new();
             middleware(settings).visit_references(&mut |reference| {
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_take_the_place_of_those_that_are_named() {
+    fn file_and_env_references_can_be_replaced_by_a_file() {
         let check = |text: &str, expected: &str| {
             let settings = middleware(json!({"jwt": {"jwksFile": text, "claims": "a"}}));
             let changed = settings.visit_references(&mut |mut it| {
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_no_secrets() {
+    fn middleware_json_redacts_secrets() {
         let check = |settings: Value, expected: Option<Value>| {
             assert_eq!(middleware(settings).to_redacted_json(), expected);
         };
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_secrets_are_found_anywhere() {
+    fn unresolved_kubernetes_secret_urn_is_found_in_any_option() {
         let check = |settings: Value, expected: Option<&str>| {
             assert_eq!(middleware(settings).unresolved_secret().as_deref(), expected);
         };
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn other_secrets_look_different_in_the_log() {
+    fn debug_output_hides_but_distinguishes_secrets() {
         let shown = |text: &str| format!("{:?}", Secret::from(text));
         assert!(shown("a") == shown("a") && shown("a") != shown("b"));
         assert!(!shown("geheim").contains("geheim"));

@@ -32,7 +32,7 @@ mod tests {
     }
 
     #[test]
-    fn small_slips_are_understood() {
+    fn typos_suggest_the_closest_key() {
         check("rul", Some("rule"));
         check("RULE", Some("rule"));
         check("sevrice", Some("service"));
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn other_words_have_no_neighbour() {
+    fn unrelated_words_get_no_suggestion() {
         check("compress", None);
         check("x", None);
         check("", None);

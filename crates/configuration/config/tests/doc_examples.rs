@@ -10,7 +10,7 @@ use config::parse::{FileFormat, parse};
 use config::static_config::StaticConfiguration;
 
 #[test]
-fn examples_are_read_without_a_finding() {
+fn yaml_examples_in_docs_decode_without_diagnostics() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs");
     let mut count = 0;
     let folders = [docs.join("reference"), docs];

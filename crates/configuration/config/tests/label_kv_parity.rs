@@ -156,7 +156,7 @@ fn names() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn keys_of_a_store_mean_what_files_do(settings in settings()) {
+    fn kv_keys_decode_to_same_config_as_files(settings in settings()) {
         let pairs: Vec<_> = settings
             .iter()
             .map(|(keys, setting)| {
@@ -171,7 +171,7 @@ proptest! {
     }
 
     #[test]
-    fn labels_mean_what_files_do(settings in settings()) {
+    fn labels_decode_to_same_config_as_files(settings in settings()) {
         let (settings, labels): (BTreeMap<_, _>, Vec<_>) = settings
             .into_iter()
             .filter_map(|(keys, setting)| {
@@ -186,7 +186,7 @@ proptest! {
     }
 
     #[test]
-    fn anything_is_read(
+    fn arbitrary_labels_and_keys_do_not_panic(
         pairs in proptest::collection::vec((names(), "(true|false|80|a,b||.*)"), 0..12),
     ) {
         let pairs = || pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()));

@@ -144,14 +144,14 @@ const DURATIONS: &[&str] =
 
 proptest! {
     #[test]
-    fn patterns(pattern in pieces(REGEX), text in ".*", template in pieces(&["$", "1", "{", "}", "a", "é"])) {
+    fn arbitrary_regexes_do_not_panic(pattern in pieces(REGEX), text in ".*", template in pieces(&["$", "1", "{", "}", "a", "é"])) {
         if let Ok(regex) = GoRegex::new(&pattern) {
             regex.replace_all(&text, &template);
         }
     }
 
     #[test]
-    fn yaml(text in pieces(YAML)) {
+    fn arbitrary_yaml_does_not_panic(text in pieces(YAML)) {
         if let Ok(node) = parse(&text, "f", FileFormat::Yaml) {
             decode_dynamic(node.clone());
             decode::decode::<StaticConfiguration>(&node, None, "");
@@ -159,7 +159,7 @@ proptest! {
     }
 
     #[test]
-    fn toml(text in pieces(TOML)) {
+    fn arbitrary_toml_does_not_panic(text in pieces(TOML)) {
         if let Ok(node) = parse(&text, "f", FileFormat::Toml) {
             decode_dynamic(node.clone());
             decode::decode::<StaticConfiguration>(&node, None, "");
@@ -167,7 +167,7 @@ proptest! {
     }
 
     #[test]
-    fn command_lines(args in proptest::collection::vec(pieces(FLAGS), 0..4)) {
+    fn arbitrary_flags_do_not_panic(args in proptest::collection::vec(pieces(FLAGS), 0..4)) {
         let options = decode::schema::list_options::<StaticConfiguration>();
         if let Ok(flags) = flags::parse(&args, &options) {
             decode::decode::<StaticConfiguration>(&flags.node, None, "");
@@ -175,7 +175,7 @@ proptest! {
     }
 
     #[test]
-    fn durations(text in pieces(DURATIONS)) {
+    fn arbitrary_durations_round_trip_or_are_rejected(text in pieces(DURATIONS)) {
         if let Ok(duration) = Duration::parse(&text) {
             // What is printed is read again as the same.
             prop_assert_eq!(Duration::parse(&duration.to_string()), Ok(duration));

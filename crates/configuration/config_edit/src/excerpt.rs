@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_caret_stands_below_the_column() {
+    fn caret_points_at_the_error_column() {
         check(3, "a: b", " 12 | a: b\n    |   ^\n");
         check(1, "\ta", " 12 |  a\n    | ^\n");
         check(99, "ab", " 12 | ab\n    |   ^\n");
@@ -153,7 +153,7 @@ mod tests {
 
     /// What this holds against is a search through the whole file, or the whole line, for each place: that takes minutes.
     #[test]
-    fn thousands_of_places_in_one_file_take_no_time() {
+    fn excerpts_scale_to_thousands_of_locations_per_file() {
         let routers = (0..20_000).map(|n| format!("\n    r{n}: {{rule: x}}")).collect::<String>();
         let text = format!("http:\n  routers:{routers}\n{}", routers.replace('\n', ","));
         let mut excerpts = SourceExcerpts::default();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_has_no_excerpt() {
+    fn unreadable_source_has_no_excerpt() {
         let mut excerpts = SourceExcerpts::default();
         assert_eq!(excerpts.render_excerpt(&SourceLocation::new("/no/such/file", 1, 1)), None);
         assert_eq!(excerpts.render_excerpt(&SourceLocation::without_line("flag --x")), None);

@@ -63,7 +63,7 @@ fn a_value_keeps_its_style() {
 }
 
 #[test]
-fn a_list_changes_where_it_is_different() {
+fn list_edit_touches_only_changed_items() {
     let path = json!(["http", "routers", "shop", "middlewares"]);
     check(
         "a.yml",
@@ -85,7 +85,7 @@ fn a_list_changes_where_it_is_different() {
 }
 
 #[test]
-fn items_are_mappings_too() {
+fn mappings_inside_list_items_are_editable() {
     let server = |rest: &[Json]| {
         let path = ["http", "services", "wiki", "loadBalancer", "servers"].map(Json::from);
         Json::from(path.iter().chain(rest).cloned().collect::<Vec<_>>())
@@ -112,7 +112,7 @@ fn items_are_mappings_too() {
 }
 
 #[test]
-fn what_is_empty_gets_content() {
+fn keys_are_inserted_into_empty_mappings_and_files() {
     let path = json!(["http", "middlewares", "zip", "compress"]);
     check(
         "a.yml",
@@ -142,7 +142,7 @@ fn what_is_empty_gets_content() {
 }
 
 #[test]
-fn a_value_of_another_kind_takes_the_place() {
+fn value_can_be_replaced_by_another_type() {
     let path = json!(["http", "routers", "shop", "middlewares"]);
     let lines =
         "   # in order\n            - auth   # first\n            # then\n            - 'zip'\n";
@@ -159,7 +159,7 @@ fn a_value_of_another_kind_takes_the_place() {
 }
 
 #[test]
-fn texts_of_several_lines_stay_readable() {
+fn multiline_strings_are_written_as_block_scalars() {
     let text = "tls:\n  certificates:\n    - certFile: a\n";
     let path = json!(["tls", "certificates", 0, "keyFile"]);
     let new = "- certFile: a\n      keyFile: |\n        -----BEGIN\n        abc\n";
@@ -201,7 +201,7 @@ fn replacing_a_mapping_is_declined_if_its_anchor_is_used_elsewhere() {
 }
 
 #[test]
-fn what_others_use_too_is_left_alone() {
+fn edits_inside_anchors_and_multiline_flow_style_are_rejected() {
     check_declined(SHARED, json!(["x-all", 0]), json!("x"), EditErrorKind::Anchor, 2);
     check_declined(SHARED, json!(["x-all"]), json!(null), EditErrorKind::Anchor, 2);
     check_declined(
@@ -239,7 +239,7 @@ fn what_others_use_too_is_left_alone() {
 }
 
 #[test]
-fn wrong_paths_say_how_far_they_lead() {
+fn invalid_edit_path_reports_line_of_nearest_parent() {
     check_declined(
         SITE,
         json!(["http", "routers", "nobody"]),
@@ -267,7 +267,7 @@ fn wrong_paths_say_how_far_they_lead() {
 }
 
 #[test]
-fn nobody_makes_a_template() {
+fn edits_involving_template_syntax_are_rejected() {
     let text = "http:\n  routers: # {{ range }}\n";
     check_declined(text, json!(["http", "routers", "a"]), json!({}), EditErrorKind::Template, 2);
     // It would be run when the file is read again.
@@ -279,7 +279,7 @@ fn nobody_makes_a_template() {
 }
 
 #[test]
-fn large_files_are_left_alone() {
+fn edit_of_oversized_file_is_rejected() {
     let text = format!("a: 1\n#{}\n", "x".repeat(BYTES_MAX));
     check_declined(&text, json!(["a"]), json!(2), EditErrorKind::TooLarge, 0);
 }
@@ -324,7 +324,7 @@ certFile = \"a\"
 ";
 
 #[test]
-fn toml_is_written_as_its_neighbours() {
+fn toml_edits_match_surrounding_style() {
     let check = |path, value, old: &str, new: &str| check("a.toml", TABLES, path, value, old, new);
     check(
         json!(["http", "routers", "shop", "rule"]),
@@ -372,7 +372,7 @@ fn toml_is_written_as_its_neighbours() {
 }
 
 #[test]
-fn files_have_plain_names() {
+fn unsafe_file_names_are_rejected() {
     for file in ["a.yml", "sites/a b.toml", "é.yaml"] {
         assert_eq!(validate_editable_name(file), Ok(()), "{file}");
     }
@@ -427,7 +427,7 @@ http:
 ";
 
 #[test]
-fn nobody_sees_secrets_and_they_stay() {
+fn secrets_are_redacted_and_restored_on_save() {
     let shown = redact_text(SECRETS, FileFormat::Yaml, &DYNAMIC_SCHEMA);
     for secret in ["abc", "def", "ghi", "eDp5", "sesame", "k1", "pass"] {
         assert!(!shown.contains(secret), "{secret}: {shown}");
@@ -463,7 +463,7 @@ fn nobody_sees_secrets_and_they_stay() {
 }
 
 #[test]
-fn one_of_several_hidden_values_is_not_taken_for_another() {
+fn ambiguous_redacted_list_items_are_not_restored() {
     let text = "a: {tokens: [one, two]}\n";
     let back =
         |new: &str| restore_all_secrets(new, text, "a.yml", FileFormat::Yaml, &DYNAMIC_SCHEMA);

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn one_template_is_rendered_for_many() {
+    fn parsed_template_is_reusable_with_different_data() {
         let template = Template::parse("rule", "Host(`{{ .Name }}`)").expect("a template");
         for name in ["a", "b"] {
             let rule = template.render(&TemplateData::default().with_string("Name", name));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_where() {
+    fn template_errors_have_line_and_column() {
         let error = Template::parse("rule", "Host(`{{ nope }}`)").err().map(|error| error.column);
         assert_eq!(error, Some(Some(10)));
         for (source, column) in

@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_dictionary_is_assigned_back() {
+    fn dict_set_is_rewritten_as_an_assignment() {
         check(r#"{{ $_ := set $d "a" 1 }}"#, r#"{{$d =  set $d "a" 1 }}{{ $_ := $d }}"#);
         check(
             r#"{{- set $d.x "a" 1 -}}"#,
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn else_with_is_a_with_inside_of_an_else() {
+    fn else_with_is_rewritten_as_nested_with() {
         check(
             "{{with 0}}{{- else with 1 -}}b{{end -}}",
             "{{with 0}}{{- else}}{{ with 1 -}}b{{end}}{{end -}}",
@@ -489,14 +489,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_to_be_changed_is_copied() {
+    fn other_template_actions_are_not_rewritten() {
         let text =
             "a: {{/* set $d 1 */}}{{ if eq 1 2 }}{{ else if .x }}{{ $a := \"}}\" }}{{ end }}";
         check(text, text);
     }
 
     #[test]
-    fn offsets_lead_back_to_the_source() {
+    fn rewritten_offsets_map_back_to_the_source() {
         let source = "x{{ 3.0 }}y{{ fail }}";
         let prepared = preprocess(source).expect("a whole template");
         let offset = prepared.text.find("fail").expect("the text has the call");

@@ -71,7 +71,7 @@ fn a_dictionary_is_changed_in_place() {
 }
 
 #[test]
-fn templates_of_middlewares_reach_them_whole() {
+fn auth_claim_placeholders_are_left_unrendered() {
     for text in
         ["{{ .claims.email }}", "a: \"{{.accessToken}}\"", "{{ .Claims.groups | join `, ` }}"]
     {
@@ -82,14 +82,14 @@ fn templates_of_middlewares_reach_them_whole() {
 }
 
 #[test]
-fn faults_are_located_in_the_source() {
+fn errors_point_to_original_line_and_column() {
     check_error("a: b\nc: {{ nonsense 1 }}\n", 2, 7, "nonsense");
     check_error("{{ $d := dict }}{{ $_ := set $d \"a\" 1.0 }}\n  é {{ fail \"no\" }}", 2, 8, "no");
     check_error("{{ .x }}", 1, 4, "field");
 }
 
 #[test]
-fn what_never_ends_is_stopped() {
+fn recursion_iteration_and_size_limits_are_enforced() {
     check_error(
         "{{ define \"r\" }}{{ template \"r\" }}{{ end }}{{ template \"r\" }}",
         1,

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_external_binding_is_signed_with_any_kind_of_base64() {
+    fn eab_key_accepts_standard_and_url_safe_base64() {
         let jwk = json!({"kty": "RSA"});
         let sealed = |secret| build_external_account_binding("k", secret, "https://ca/new", &jwk);
         assert_eq!(sealed("-_8="), sealed("+/8"));

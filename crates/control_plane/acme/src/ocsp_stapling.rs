@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_renewed_at_half_of_their_time() {
+    fn staple_refreshes_at_half_validity_and_backs_off_on_error() {
         let response = |status, from, to| {
             Ok((vec![1], OcspResponse { status, this_update: from, next_update: to }))
         };

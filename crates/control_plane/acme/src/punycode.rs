@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_all_languages_have_their_ascii_form() {
+    fn idn_domains_convert_to_punycode() {
         for (name, expected) in [
             ("Shop.Example", "shop.example"),
             ("*.BÜCHER.example", "*.xn--bcher-kva.example"),

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn one_unknown_certificate_does_not_hold_up_the_others() {
+    fn ari_error_for_one_certificate_does_not_delay_others() {
         let mut renewals = RenewalInfoCache::default();
         let (staging, own, ended) = (issued("staging", 90), issued("own", 90), issued("ended", 0));
         let hour = Duration::from_secs(3600);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_while_the_authority_fails() {
+    fn ari_polling_backs_off_while_ca_fails() {
         let mut renewals = RenewalInfoCache::default();
         let own = issued("own", 90);
         for minutes in [1, 2, 4] {

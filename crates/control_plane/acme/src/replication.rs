@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_node_orders_at_once_and_the_next_one_later() {
+    async fn order_delay_grows_with_node_rank() {
         let order_key = ("le".to_owned(), vec!["a.example".to_owned()]);
         let now = SystemTime::now();
         let wait = |rank| {
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_makes_an_account_also_orders_for_nodes_that_start_meanwhile() {
+    async fn order_is_delayed_after_a_peer_just_created_the_account() {
         let order_key = ("le".to_owned(), vec!["a.example".to_owned()]);
         let waits = async |age: u64| {
             let mut late = sharing(0);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_of_other_nodes_are_known_while_they_count() {
+    async fn tls_alpn_challenge_certificates_replicate_until_withdrawn() {
         let (mut one, mut two) = (sharing(0), sharing(1));
         two.handles.store = Arc::clone(&one.handles.store);
         two.changes = one.handles.store.watch("");

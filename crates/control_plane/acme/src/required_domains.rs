@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_ordered_once() {
+    fn already_covered_domains_are_not_ordered_again() {
         check(&["a.org b.org", "a.org b.org"], &[], &["a.org b.org"]);
         check(&["a.org b.org", "b.org c.org"], &[], &["a.org b.org", "c.org"]);
         check(&["a.org b.org"], &["a.org"], &["b.org"]);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_brought_into_one_form() {
+    fn domains_are_normalized_and_validated() {
         assert_eq!(normalize_domains(texts("A.org. a.org b.org")), ["a.org", "b.org"]);
         assert_eq!(normalize_domains(texts("a.org x.a.org *.a.org")), ["a.org", "*.a.org"]);
         assert_eq!(rejection_reason("a.org", false), None);

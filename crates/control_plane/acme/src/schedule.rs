@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow() {
+    fn order_retry_backoff_grows_by_error_type() {
         assert_eq!(pauses(&AcmeError::unavailable("x"), 4), [1, 2, 4, 8]);
         assert_eq!(pauses(&AcmeError::unavailable("x"), 30)[29], 3600);
         assert_eq!(pauses(&counted(), 7), [900, 3600, 10800, 43200, 86400, 86400, 86400]);
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_goes_on_unless_it_was_refused() {
+    fn pending_order_is_kept_unless_ca_rejects_it() {
         let mut order_state =
             OrderState { order: Some(PendingOrder::default()), ..OrderState::default() };
         order_state.record_failure(&AcmeError::unavailable("x"), NOW);
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn another_authority_begins_anew_and_other_settings_are_tried_at_once() {
+    fn new_ca_resets_limits_and_new_settings_reset_backoff() {
         let day = Duration::from_secs(86400);
         let mut order_state = OrderState::new(&["a.org".to_owned()]);
         order_state.apply_settings("staging", "1");
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_shortens_pauses_that_no_authority_counts() {
+    fn restart_shortens_backoff_less_after_ca_rejections() {
         for (error, expected) in [(AcmeError::rejected("no token"), 10), (counted(), 15 * 60)] {
             let mut order_state = OrderState::default();
             let now = NOW + WEEK;
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn the_past_of_an_order_counts_for_as_long_as_it_limits_the_next() {
+    fn order_history_expires_once_it_no_longer_limits_orders() {
         let mut order_state = OrderState::default();
         assert!(!order_state.limits_next_order(NOW));
         order_state.record_failure(&counted(), NOW);
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_three_certificates_in_a_week_at_most() {
+    fn reissuance_is_limited_to_three_per_week() {
         let mut order_state = OrderState::default();
         let day = Duration::from_secs(86400);
         let second = Duration::from_secs(1);
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_with_short_lives_are_not_ordered_without_a_pause() {
+    fn short_lived_certificate_orders_stay_below_ca_rate_limit() {
         let mut order_state = OrderState::default();
         let day = Duration::from_secs(86400);
         let mut now = NOW;
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn a_third_of_the_life_is_left_at_the_renewal_and_half_of_a_short_one() {
+    fn renewal_is_at_two_thirds_of_lifetime_or_half_if_short_lived() {
         let day = Duration::from_secs(86400);
         for (days, expected) in [(90, day * 58..=day * 60), (6, day * 2..=day * 3)] {
             let info = ChainInfo {
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_of_the_first_release_are_read() {
+    fn order_state_from_first_release_decodes() {
         let stored = r#"{"names":["a.org","b.org"],"failures":2,"notBefore":1790000000,"why":"refused",
             "order":{"url":"https://ca/order/1","key":"PEM"},"issued":[1780000000]}"#;
         let mut order_state: OrderState = serde_json::from_str(stored).expect("a plan");

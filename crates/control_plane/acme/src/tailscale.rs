@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn the_daemon_is_asked_once_for_each_name() {
+    async fn certificate_is_fetched_once_per_domain_and_cached() {
         let directory = TempDir::create("tailscale").expect("a folder");
         let socket = directory.0.join("sock");
         let listener = UnixListener::bind(&socket).expect("a socket");

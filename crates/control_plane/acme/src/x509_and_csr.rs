@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_asterisk_stands_for_one_label() {
+    fn wildcard_covers_exactly_one_label() {
         let names = ["a.org", "*.b.org"].map(str::to_owned);
         let mut all = CoveredNames::default();
         all.extend(&names);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_certificate_says_is_read() {
+    fn names_and_lifetime_are_parsed_from_pem() {
         let key = KeyPair::from_pem(&generate_key("EC256").expect("a key")).expect("the same key");
         let mut params = CertificateParams::new(["A.example".to_owned(), "192.0.2.1".to_owned()])
             .expect("names");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_have_names_of_hosts_alone_as_their_common_name() {
+    fn csr_common_name_is_never_an_ip_address() {
         let key = generate_key("EC256").expect("a key");
         let settings =
             Acme { email_addresses: vec!["admin@a.example".to_owned()], ..Acme::default() };
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_can_be_made_with_every_kind_of_key() {
+    fn csr_is_built_for_ec_and_rsa_keys() {
         let names = ["a.example".to_owned()];
         for kind in ["EC256", "EC384", "RSA2048"] {
             let key = generate_key(kind).expect("a key");

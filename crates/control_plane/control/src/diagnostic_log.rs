@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_is_told_once_and_its_end_too() {
+    fn diagnostic_is_logged_once_when_raised_and_when_resolved() {
         let mut reporter = DiagnosticLogger::default();
         check(&mut reporter, &["bad", "bad"], &["+bad"]);
         check(&mut reporter, &["bad"], &[]);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_the_place_of_a_finding_is_told_alone() {
+    fn superseded_diagnostic_is_not_logged_as_resolved() {
         let mut reporter = DiagnosticLogger::default();
         let soon = [Diagnostic::warning("certificate-expires-soon", "soon").with_object("a")];
         let over = [Diagnostic::error("certificate-expired", "over").with_object("a")];

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn names_are_known_once_they_are_watched() {
+    async fn watched_hostnames_are_resolved_until_unwatched() {
         let names = Arc::new(DnsWatcher::default());
         let wanted = BTreeSet::from(["localhost".to_owned()]);
         assert!(names.watch(&wanted, Duration::from_secs(60)).await);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_that_comes_too_late_is_a_change() {
+    async fn late_dns_response_triggers_change_notification() {
         let (names, server) = names_of_server().await;
         let wanted = BTreeSet::from(["a.test own".to_owned()]);
         assert!(!names.watch(&wanted, Duration::ZERO).await);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_name_without_an_answer_hides_no_other() {
+    async fn unanswered_lookup_does_not_block_other_hostnames() {
         let (names, _silent) = names_of_server().await;
         let wanted = BTreeSet::from(["a.test own".to_owned(), "localhost".to_owned()]);
         assert!(names.watch(&wanted, Duration::from_secs(2)).await);

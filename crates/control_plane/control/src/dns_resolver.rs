@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_answer_leaves_the_last_good_one() {
+    fn lookup_failure_keeps_addresses_but_nxdomain_clears_them() {
         let resolver = UpstreamResolver::default();
         let first = endpoint("app", 80);
         assert_eq!(resolver.replace_endpoints(&[Arc::clone(&first)]), ["app".into()]);
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_waits_for_dns_that_is_away_if_there_are_addresses() {
+    async fn dns_outage_does_not_delay_hosts_with_cached_addresses() {
         let resolver = Arc::new(UpstreamResolver::default());
         resolver.replace_endpoints(&[endpoint("localhost", 80)]);
         let names = OnDemandLookup { resolver: Arc::clone(&resolver), runtime: Handle::current() };
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_endpoint_of_a_known_host_need_not_wait() {
+    fn new_endpoint_reuses_cached_addresses_of_its_host() {
         let resolver = UpstreamResolver::default();
         resolver.replace_endpoints(&[endpoint("app", 80)]);
         resolver.record_success("app", ips(&["10.0.0.1"]));
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_need_no_resolver() {
+    fn ip_addresses_are_not_resolved() {
         let resolver = UpstreamResolver::default();
         assert!(
             resolver

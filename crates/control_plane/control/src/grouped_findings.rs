@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shared_mistake_is_one_finding() {
+    fn same_error_on_many_routers_is_grouped() {
         let missing = |router: &str, middleware: &str| {
             let message = format!("middleware {middleware:?} does not exist");
             Diagnostic::error("unknown-middleware", message).with_object((Router, router))

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_address_differs_from_a_missing_challenge_record() {
+    fn missing_a_and_txt_records_get_different_advice() {
         assert_eq!(
             cause("a.example", "DNS problem: NXDOMAIN looking up A for a.example"),
             "the CA found no DNS record for a.example"
@@ -175,18 +175,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_failed_validation_means_an_unreachable_site() {
+    fn connection_refused_blames_site_only_during_validation() {
         assert_eq!(cause("a.example", "Connection refused"), "the CA cannot connect to a.example");
         assert!(IssuanceFailure::from_problem("Connection refused", None).is_unknown());
     }
 
     #[test]
-    fn a_hostname_selects_no_advice() {
+    fn keyword_in_hostname_does_not_select_advice() {
         assert_eq!(cause("timeout.example", "timeout.example failed"), "");
     }
 
     #[test]
-    fn a_kind_of_a_later_release_is_unknown() {
+    fn unknown_failure_kind_decodes_as_unknown() {
         let stored = serde_json::from_str::<IssuanceFailure>(r#"{"kind": "new", "more": 1}"#);
         assert!(stored.expect("a failure").is_unknown());
     }

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_hear_at_once_of_a_certificate_that_has_ended() {
+    fn lint_reruns_at_next_certificate_expiry() {
         let check = |ends: &[i64], expected: Duration| {
             assert_eq!(time_to_next_expiry(ends.iter().copied(), 1000), expected);
         };

@@ -136,7 +136,7 @@ mod tests {
     use testkit::temp_dir::TempDir;
 
     #[tokio::test]
-    async fn values_follow_their_files() {
+    async fn value_reloads_when_its_file_changes() {
         let folder = TempDir::create("files").expect("a folder");
         let path = folder.0.join("users");
         fs::write(&path, "a").expect("a written file");

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn troubles_say_when_they_began() {
+    fn outage_message_includes_start_time() {
         let started_at = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_797_847_440);
         let trouble =
             ExternalServiceOutage { started_at, message: "it is away".to_owned(), hint: "" };
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_begins_with_the_first_use_and_ends_with_the_last() {
+    async fn background_task_starts_once_and_stops_when_unused() {
         let worker = Worker::default();
         let (working, begun) = (Arc::clone(&worker.working), Arc::clone(&worker.begun));
         let state: Arc<dyn SharedMiddlewareState> = Arc::new(worker);

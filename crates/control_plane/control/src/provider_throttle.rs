@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_costs_little_waits_little() {
+    fn cheap_updates_are_throttled_only_briefly() {
         let start = Instant::now();
         let mut throttle = UpdateThrottle::new(Duration::from_secs(2));
         throttle.record_cost(Duration::from_millis(1));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_interval_passes_the_first_and_then_the_latest() {
+    fn throttle_applies_first_update_then_only_the_latest() {
         let interval = Duration::from_secs(2);
         let start = Instant::now();
         let mut throttle = UpdateThrottle::new(interval);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_that_was_withdrawn_does_not_pass() {
+    fn discarded_update_is_not_applied() {
         let start = Instant::now();
         let mut throttle = UpdateThrottle::new(Duration::ZERO);
         throttle.enqueue(update("file", "a"));

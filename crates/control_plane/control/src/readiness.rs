@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_working_router_to_an_own_service_is_a_site() {
+    fn internal_and_broken_routers_do_not_make_proxy_ready() {
         check("file", "s", "nomad", true);
         check("file", "ping@internal", "nomad", false);
         check("file", "noop@internal", "nomad", false);

@@ -45,7 +45,7 @@ mod tests {
     use crate::testing::parse_static_config;
 
     #[test]
-    fn routers_without_entry_points_stay_where_they_were() {
+    fn provider_entry_points_never_become_defaults() {
         let check = |text: &str, expected: &[&str]| {
             let configuration = Arc::new(parse_static_config(text));
             let own = EntryPoint { address: ":7".to_owned(), ..EntryPoint::default() };

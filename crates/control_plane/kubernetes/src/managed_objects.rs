@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_as_it_shall_be_is_left_alone() {
+    fn reconcile_acts_only_when_desired_state_differs() {
         let wanted = |port: u16| {
             let body =
                 json!({"metadata": {"name": "a", "annotations": {}}, "spec": {"port": port}});
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_of_others_are_left_alone() {
+    fn unmanaged_objects_are_never_changed_or_deleted() {
         let theirs = json!({"metadata": {"name": "a", "namespace": "shop"}});
         let theirs = Object::parse(Kind::Service, theirs).expect("an object");
         let body = json!({"metadata": {"name": "a", "annotations": {}}});

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn manifests_are_read_from_what_people_pipe() {
+    fn multi_document_yaml_and_json_lists_are_parsed() {
         let mut manifests = Manifests::default();
         let ingress = "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {name: a}\nspec:\n  rules:\n  - host: a.test\n";
         manifests.add_file(
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn manifests_are_told_from_other_files() {
+    fn manifests_are_distinguished_from_dynamic_config() {
         assert!(Manifests::is_manifest("kind: Service\napiVersion: v1\n"));
         assert!(Manifests::is_manifest("{\n  \"apiVersion\": \"v1\",\n  \"kind\": \"List\"}"));
         assert!(!Manifests::is_manifest("http:\n  routers: {}\n"));

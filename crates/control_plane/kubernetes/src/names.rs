@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_traefik_s() {
+    fn normalized_names_and_hashes_match_traefik() {
         assert_eq!(
             normalize_name("chart-chart-app-chart.test/api"),
             "chart-chart-app-chart-test-api"

@@ -101,7 +101,7 @@ mod tests {
     use crate::Manifests;
 
     #[test]
-    fn settings_of_ingress_nginx_are_named() {
+    fn ingress_nginx_config_map_keys_get_migration_hints() {
         let check = |name: &str, expected: &[&str]| {
             let mut manifests = Manifests::default();
             let data = "{whitelist-source-range: 10.0.0.0/8, proxy-body-size: 50m, use-gzip: 'true', enable-modsecurity: 'true'}";

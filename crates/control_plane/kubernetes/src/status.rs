@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_object_says_already_is_not_written() {
+    fn unchanged_status_is_not_written() {
         let condition =
             |time: &str| json!({"type": "Accepted", "status": "True", "lastTransitionTime": time});
         let fields = json!({"conditions": [{"type": "Accepted", "status": "True"}]});
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_conditions_of_listeners_are_no_reason_to_write() {
+    fn foreign_listener_conditions_trigger_no_status_write() {
         let ours = json!({"type": "Accepted", "status": "True", "lastTransitionTime": "then"});
         let theirs = json!({"type": "example.org/DNS", "status": "True"});
         let listeners = json!([{"name": "http", "conditions": [ours]}]);
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn other_words_are_no_reason_to_write() {
+    fn different_condition_message_triggers_no_status_write() {
         let wanted = |reason: &str| {
             let condition =
                 json!({"type": "Accepted", "status": "True", "reason": reason, "message": "ours"});
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_could_not_be_written_is_written_later() {
+    async fn failed_status_write_is_retried() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound socket").to_string();
         let api = KubernetesClient::for_address(address, "http", "", HttpClientOptions::default())
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_quarrel_ends() {
+    async fn repeatedly_overwritten_status_is_rate_limited() {
         let (writes, _asked) = mpsc::unbounded_channel();
         let (last_writes, task) = (HashMap::new(), tokio::spawn(async {}));
         let mut writer = StatusWriter { writes, last_writes, has_warned: false, task };

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_costs_as_much_as_it_concerns() {
+    fn only_changed_objects_are_translated_again() {
         let translator = Noting::default();
         let (mut parts, mut cluster) =
             (TranslationCache::new(&translator), ClusterState::default());

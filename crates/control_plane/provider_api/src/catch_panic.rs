@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_is_an_error_with_its_words() {
+    async fn panic_becomes_an_error_with_its_message() {
         let number = 7;
         assert_eq!(catch_panic(|| number), Ok(7));
         assert_eq!(catch_panic::<()>(|| panic!("no {number}")), Err("no 7".to_owned()));

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cause_selects_the_hint_whatever_the_message() {
+    fn hint_depends_on_error_cause_not_message() {
         let hint = |message: &str, cause: Option<Cause>| {
             let mut found = Diagnostic::error("unreadable-file", message).caused_by(cause);
             add_fix_hint(&mut found);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relative_path_is_told_with_its_folder() {
+    fn relative_path_hint_names_the_working_directory() {
         let root = TempDir::new("hints");
         let written = root.join("dynamic");
         fs::create_dir_all(&written).expect("a folder");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn links_lead_to_the_folder_that_is_closed() {
+    fn symlink_target_resolves_to_certbot_directory() {
         assert_eq!(
             normalize_path(Path::new("/a/live/x/../../archive/k")),
             Path::new("/a/archive/k")

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_catalogue_without_memory_may_fill_again() {
+    fn wiped_catalog_retains_services_for_a_grace_period() {
         let mut memory = RetainedSources::default();
         let now = Instant::now();
         check(&mut memory, &[], false, now, &[]);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_ends_is_gone_at_once() {
+    fn deregistered_service_is_removed_immediately() {
         let mut memory = RetainedSources::default();
         let now = Instant::now();
         check(&mut memory, &["a"], false, now, &["a"]);

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_have_conditions_too() {
+    fn tag_constraints_match_tags() {
         let check = |text: &str, expected: Result<bool, &str>| {
             let tags = ["front".to_owned(), "test-2".to_owned()];
             let found =
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_have_a_reason() {
+    fn invalid_constraints_have_descriptive_errors() {
         check("tag==x", Err("tag is not defined"));
         check("Tag(`x`)", Err("available: Label and LabelRegex"));
         check("Label(`x`)", Err("takes the name of a label and a value"));

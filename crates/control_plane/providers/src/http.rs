@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_have_no_secrets() {
+    fn diagnostics_omit_endpoint_credentials() {
         let endpoint = "http://user:secret@localhost/routes.yml?token=secret".to_owned();
         let settings = Settings { endpoint, ..Settings::default() };
         let mut page = HttpPoller::new(&settings).expect("good settings");

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn providers_are_those_that_are_configured() {
+    fn only_configured_providers_are_created() {
         check(None, &[]);
         check(Some(Settings::default()), &[]);
         check(Some(Settings { filename: "d.yml".to_owned(), ..Settings::default() }), &["file"]);

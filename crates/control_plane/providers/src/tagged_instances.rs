@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn canaries_have_names_of_their_own() {
+    fn canary_instances_get_a_hashed_service_name() {
         let tags = ["traefik.enable=true", "traefik.consulcatalog.canary=true"];
         assert_eq!(canary_hash(&tags.map(str::to_owned)), 9_558_336_265_365_081_477);
         let name = "My-App-v1-9558336265365081477";
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_may_be_names_or_missing() {
+    fn instance_address_may_be_a_hostname_or_missing() {
         let find = |host: &str, port| {
             HostAndPort { host: host.to_owned(), port }.resolve(PortProtocol::Tcp, None).ok()
         };

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_ordered_as_their_instants() {
+    fn coarse_instants_preserve_order_and_differences() {
         let now = Instant::now();
         let (first, later) = (
             CoarseInstant::from_instant(now),

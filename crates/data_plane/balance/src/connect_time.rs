@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn the_delay_follows_the_usual_time_but_not_one_lost_packet() {
+    fn connect_delay_tracks_typical_time_and_ignores_one_outlier() {
         assert_eq!(delay_ms(&[]), 250);
         assert_eq!(delay_ms(&[1, 1, 1000]), 250);
         assert_eq!(delay_ms(&[200, 200]), 600);

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn enough_failures_within_the_window_are_too_many() {
+    fn max_failures_within_window_trip_the_threshold() {
         check(1, &[Some(0)], true);
         check(0, &[Some(0)], true);
         check(3, &[Some(0), Some(1)], false);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_success_makes_all_forgotten() {
+    fn success_resets_the_failure_count() {
         check(2, &[Some(0), None, Some(1)], false);
         check(2, &[Some(0), None, Some(1), Some(2)], true);
     }

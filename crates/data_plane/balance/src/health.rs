@@ -367,7 +367,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn what_is_taken_out_stays_out_until_it_is_taken_in() {
+    fn server_stays_down_until_marked_up() {
         let (health, now) = (HealthState::default(), CoarseInstant::from_instant(Instant::now()));
         assert!(health.is_up(now));
         assert!(!health.mark_up(now), "it is up already");
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_out_for_a_while_comes_back_by_itself() {
+    fn temporarily_down_server_recovers_at_deadline() {
         let (health, now) = (HealthState::default(), CoarseInstant::from_instant(Instant::now()));
         let deadline = now.saturating_add(SECOND);
         assert!(health.mark_down_until(deadline, now));
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_rests_is_up() {
+    fn server_in_backoff_is_still_up() {
         let (health, now) = (HealthState::default(), CoarseInstant::from_instant(Instant::now()));
         assert!(!health.is_in_backoff(now));
         health.back_off_until(now.saturating_add(SECOND));
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_back_starts_slowly() {
+    fn recovered_server_gets_slow_start() {
         let (health, now) = (HealthState::default(), CoarseInstant::from_instant(Instant::now()));
         check_share(&health, now, 1.0);
         health.mark_down(now);
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_starts_slowly_from_the_first_question_on() {
+    fn new_server_begins_slow_start_at_first_use() {
         let (health, now) =
             (HealthState::for_new_member(), CoarseInstant::from_instant(Instant::now()));
         assert!(health.is_up(now));

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_response_is_forgotten() {
+    fn response_time_estimate_decays() {
         let load = LoadStats::default();
         load.record_response_time(Duration::from_secs(2), at(0));
         let expected = [0, 1_000, 10_000, 20_000].map(|time| load.response_time_ms(at(time)));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_requests_count_but_a_long_poll_does_not_starve_its_server() {
+    fn pending_requests_raise_latency_estimate_only_temporarily() {
         let load = LoadStats::default();
         load.record_response_time(Duration::from_millis(5), at(0));
         load.begin_wait(at(0));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_counted_in_and_out() {
+    fn in_flight_counter_tracks_requests_and_enforces_limit() {
         let load = LoadStats::default();
         load.increment_in_flight();
         load.increment_in_flight();

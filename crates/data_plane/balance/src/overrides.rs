@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn duties_are_words() {
+    fn admin_state_parses_ready_drain_and_maint() {
         check("ready", Some(AdminState::Ready));
         check("drain", Some(AdminState::Drain));
         check("maint", Some(AdminState::Maint));
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_can_be_set_and_given_up() {
+    fn weight_override_can_be_set_and_cleared() {
         let overrides = RuntimeOverrides::default();
         assert_eq!(overrides.weight(), None);
         for weight in [Some(0), Some(u32::MAX), None] {

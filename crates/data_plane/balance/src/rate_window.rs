@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_leave_the_window() {
+    fn old_requests_expire_from_sliding_window() {
         let window = RateWindow::default();
         let counts = [100, 104, 105, 110, 130].map(|second| {
             window.advance(CoarseInstant::from_bits(second * 1000), Duration::from_secs(10));

@@ -60,13 +60,13 @@ mod tests {
     }
 
     #[test]
-    fn one_finding_is_enough_unless_told_otherwise() {
+    fn one_result_changes_state_by_default() {
         check(0, 0, "+-+-", "UDUD");
         check(1, 1, "--++", "DDUU");
     }
 
     #[test]
-    fn only_findings_in_a_row_count() {
+    fn only_consecutive_results_change_state() {
         check(2, 3, "--+---", "UUUUUD");
         check(2, 3, "---+-++", "UUDDDDU");
         check(2, 1, "-++-+", "DDUDD");

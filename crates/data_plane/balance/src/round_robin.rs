@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn picks_are_spread_in_proportion() {
+    fn picks_are_proportional_to_weights() {
         check(&[1, 1], &[0, 1, 0, 1]);
         check(&[3, 1], &[0, 0, 0, 1, 0, 0, 0, 1]);
         check(&[2, 1, 0], &[0, 0, 1, 0, 0, 1]);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_down_is_shared_by_all_others() {
+    fn traffic_of_down_server_is_spread_evenly() {
         let strategy = RoundRobin::new(&[1, 1, 1], 0);
         let mut counts = [0; 3];
         for _ in 0..300 {
@@ -128,13 +128,13 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_as_the_weights_say() {
+    fn traffic_shares_match_weights() {
         let strategy = RoundRobin::new(&[3, 1, 0], 0);
         assert_eq!([0, 1, 2].map(|index| strategy.share(index)), [(3, 4), (1, 4), (0, 4)]);
     }
 
     #[test]
-    fn nothing_usable_gives_nothing() {
+    fn pick_returns_none_without_usable_servers() {
         assert_eq!(RoundRobin::new(&[1, 1], 0).pick(|_| false), None);
         assert_eq!(RoundRobin::new(&[0, -1], 0).pick(|_| true), None);
         assert_eq!(RoundRobin::new(&[], 7).pick(|_| true), None);

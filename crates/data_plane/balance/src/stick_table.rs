@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_known_until_they_stay_away() {
+    fn entries_expire_after_idle_ttl() {
         let table = StickTable::new(100, Duration::from_secs(60));
         let now = CoarseInstant::from_instant(Instant::now());
         assert_eq!(table.find(client(1), now), None);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn other_nodes_hear_what_is_new() {
+    fn new_and_refreshed_entries_are_queued_for_replication() {
         let (one, two) = [(); 2].map(|()| StickTable::new(100, Duration::from_secs(60))).into();
         let now = CoarseInstant::from_instant(Instant::now());
         one.insert(client(1), 7, now);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_forgets_the_oldest() {
+    fn full_table_evicts_oldest_entries() {
         let table = StickTable::new(1000, Duration::from_secs(3600));
         let now = CoarseInstant::from_instant(Instant::now());
         for value in 0..50_000 {

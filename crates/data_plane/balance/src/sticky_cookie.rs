@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_stand_in_gos_order() {
+    fn cookie_attribute_order_matches_go() {
         let cookie = StickyCookie {
             name: "se ssion".to_owned(),
             secure: true,
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_and_domains_are_written_as_far_as_cookies_may_have_them() {
+    fn cookie_path_and_domain_are_sanitized() {
         check_attributes(None, "", "Path=/");
         check_attributes(Some(""), "", "");
         check_attributes(Some("/a b;c\u{e9}\n"), "", "Path=/a bc");
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn new_old_and_unknown_values_are_told_apart() {
+    fn current_and_legacy_cookie_values_match_but_unknown_do_not() {
         let cookie = StickyCookie { name: "s".to_owned(), ..StickyCookie::default() };
         let sticky = StickyCookies::new(&cookie, "s@file", &["one", "two"], |_| None);
         let new = sticky.cookie(1, now());
@@ -425,13 +425,13 @@ mod tests {
     }
 
     #[test]
-    fn servers_have_the_names_that_haproxy_gives_them() {
+    fn dynamic_cookie_value_matches_haproxy() {
         let address = "127.10.2.2:8080".parse().expect("an address");
         assert_eq!(haproxy_dynamic_cookie("load-balanced-service", address), "4bc3529a89a5075c");
     }
 
     #[test]
-    fn an_applications_cookie_carries_the_servers_name() {
+    fn prefix_mode_adds_server_id_to_application_cookie() {
         let cookie = StickyCookie {
             name: "JSESSIONID".to_owned(),
             mode: "prefix".into(),

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_what_he_cannot_read() {
+    fn cached_encoding_is_served_only_if_client_accepts_it() {
         let check = |coding, accepted: &[&str], expected| {
             check(coding, "gzip, br", accepted, expected);
         };
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_got_unasked_goes_to_those_who_ask_alike() {
+    fn unrequested_encoding_is_reused_for_same_accept_encoding() {
         check("zstd", "gzip, br", &["gzip, br"], true);
         check("zstd", "gzip, br", &["zstd"], true);
         // A server that looks for the word may be tricked by one client, but not for the others.
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn one_who_reads_nothing_compressed_leaves_it_to_others() {
+    fn identity_only_response_is_not_served_to_gzip_clients() {
         check("", "identity", &["gzip"], false);
         check("", "identity", &[], true);
         check("", "gzip", &["identity"], true);

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_can_be_read_while_it_arrives() {
+    fn cached_body_streams_while_it_is_being_filled() {
         let content = Arc::new(CachedBody::default());
         let (mut all, mut part) = (content.range_reader(0, None), content.range_reader(2, Some(4)));
         assert!(poll(&mut all).is_pending());
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_that_are_not_joined_are_read_one_by_one() {
+    fn non_contiguous_body_is_read_chunk_by_chunk() {
         let content = Arc::new(CachedBody::default());
         for text in ["ab", "", "cd"] {
             content.push_chunk(Bytes::from_static(text.as_bytes()));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_breaks_off_does_not_look_whole() {
+    fn truncated_body_ends_with_an_error() {
         let content = Arc::new(CachedBody::default());
         content.push_chunk(Bytes::from_static(b"ab"));
         let mut reading = content.range_reader(0, None);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_brings_a_body_learns_that_nobody_reads_it() {
+    fn writer_detects_when_no_readers_remain() {
         let content = Arc::new(CachedBody::default());
         let unread = || content.poll_no_readers(&mut Context::from_waker(Waker::noop())).is_ready();
         assert!(unread());

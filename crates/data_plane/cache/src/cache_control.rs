@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn directives_of_responses_are_read_in_any_case_and_on_any_line() {
+    fn directives_parse_case_insensitively_across_headers() {
         let expected = ResponseDirectives {
             is_public: true,
             max_age: Some(3600),
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_two_counts_and_what_cannot_be_read_is_over() {
+    fn first_max_age_wins_and_invalid_max_age_is_zero() {
         let aged = |max_age| ResponseDirectives { max_age, ..ResponseDirectives::default() };
         check(&["max-age=1, max-age=100"], aged(Some(1)));
         check(&["max-age=99999999999999999999999"], aged(Some(u64::MAX)));
@@ -355,13 +355,13 @@ mod tests {
     }
 
     #[test]
-    fn directives_inside_of_quotes_are_none() {
+    fn directives_inside_quoted_strings_are_ignored() {
         let expected = ResponseDirectives { max_age: Some(1), ..ResponseDirectives::default() };
         check(&["x=\"a, max-age=3600, b\", max-age=1"], expected);
     }
 
     #[test]
-    fn some_fields_can_be_held_back() {
+    fn qualified_no_cache_excludes_listed_headers() {
         let excluded_headers =
             vec![HeaderName::from_static("x-user"), HeaderName::from_static("x-id")];
         check(
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn what_forbids_to_store_counts_however_it_is_written() {
+    fn private_and_no_store_apply_even_if_malformed() {
         for text in [
             &b"max-age=9; private"[..],
             b"private;max-age=9",
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_for_caches_like_this_one_counts_if_it_is_well_written() {
+    fn valid_cdn_cache_control_overrides_cache_control() {
         let own = ("cache-control", &b"private, no-store, max-age=5"[..]);
         let targeted = |text| ("cdn-cache-control", text);
         for text in [&b"max-age=9"[..], b"x, max-age=9;y=1", b"max-age=1, max-age=9"] {
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_have_wishes_of_their_own() {
+    fn request_directives_and_pragma_are_parsed() {
         let read = |line| RequestDirectives::parse(&headers(&[line]));
         let nothing = RequestDirectives::default();
         assert_eq!(read("max-stale"), RequestDirectives { max_stale: Some(u64::MAX), ..nothing });
@@ -458,7 +458,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_can_be_read(text in "[ -~]{0,60}", age in any::<u32>()) {
+        fn arbitrary_directives_do_not_hide_max_age(text in "[ -~]{0,60}", age in any::<u32>()) {
             let line = |text: String| {
                 let value = HeaderValue::try_from(text).expect("visible text");
                 [(CACHE_CONTROL, value)].into_iter().collect::<HeaderList>()

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn three_forms_are_dates_in_any_case() {
+    fn all_three_http_date_formats_parse_case_insensitively() {
         for text in [
             "Sun, 06 Nov 1994 08:49:37 GMT",
             "SUN, 06 nov 1994 08:49:37 gmt",
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_looks_like_a_date_is_none() {
+    fn malformed_or_duplicate_http_dates_are_rejected() {
         for text in [
             "0",
             "Thu, 18 Aug 2050 02:01:18 UTC",

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_asked_for_before_a_change_is_outdated() {
+    fn invalidation_affects_only_earlier_generations() {
         let changes = InvalidationLog::new();
         let before = changes.generation();
         changes.invalidate(7);
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_other_addresses_outdate_nothing() {
+    fn invalidation_does_not_affect_other_urls() {
         let hashes = foldhash::quality::FixedState::with_seed(1);
         let hash = |number: u32| std::hash::BuildHasher::hash_one(&hashes, number);
         let changes = InvalidationLog::new();
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_unshared_until_they_are_shared() {
+    fn hit_for_pass_marker_is_set_and_cleared_per_key() {
         let unshared = HitForPassTable::new();
         unshared.set(7, true);
         assert_eq!([7, 8].map(|hash| unshared.contains(hash)), [true, false]);

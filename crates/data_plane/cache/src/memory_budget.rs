@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_count_as_long_as_somebody_has_them() {
+    fn reservation_is_released_with_last_reference() {
         let memory = MemoryBudget::new(10);
         let body = memory.try_reserve(6).expect("room").into_bytes(b"abcdef");
         assert!(memory.try_reserve(5).is_none());

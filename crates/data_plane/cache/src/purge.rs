@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_addresses_or_beginnings() {
+    fn purge_url_parses_as_exact_or_prefix_selector() {
         let check = |text, expected: Option<(&str, &str, &str, bool)>| {
             let found = PurgeSelector::parse_url(text).map(|purge| match purge {
                 PurgeSelector::Address { host, port, target } => (host, port, target, false),

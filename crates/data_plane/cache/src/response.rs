@@ -306,7 +306,7 @@ mod tests {
     };
 
     #[test]
-    fn responses_are_good_until_their_lifetime_is_over() {
+    fn response_needs_revalidation_after_its_lifetime() {
         check(FreshnessRules::default(), 9, NONE, ReuseDecision::Fresh);
         check(FreshnessRules::default(), 10, NONE, ReuseDecision::Confirm);
         let initial_age = Duration::from_secs(5);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_may_want_less_or_more() {
+    fn request_directives_tighten_or_relax_freshness() {
         check(
             FreshnessRules::default(),
             1,
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_covered_for_a_while() {
+    fn stale_if_error_applies_within_its_window() {
         let response = response(FreshnessRules {
             stale_if_error: Duration::from_secs(5),
             ..FreshnessRules::default()

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_live_caches_shrink_and_dropped_ones_are_forgotten() {
+    fn live_caches_shrink_and_dropped_ones_are_unregistered() {
         let new_cache = |_| {
             let cache = Arc::new(AtomicUsize::new(2));
             register(&cache, |size| size.fetch_sub(1, Ordering::Relaxed) > 1);

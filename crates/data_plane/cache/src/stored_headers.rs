@@ -91,7 +91,7 @@ mod tests {
     use crate::testing::headers;
 
     #[test]
-    fn fields_of_the_response_are_kept_and_those_of_the_message_are_not() {
+    fn age_content_length_and_set_cookie_are_not_stored() {
         let unstored = [HeaderName::from_static("x-user")];
         let kept = [("etag", "\"a\""), ("x-test", ""), ("date", "today")];
         let others = [("age", "5"), ("content-length", "7"), ("x-user", "me"), ("set-cookie", "a")];
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_confirmation_brings_new_fields() {
+    fn revalidation_updates_headers_except_encoding_and_length() {
         let fields = StoredHeaders::new(
             &headers(&[("x-one", "1"), ("x-two", "2"), ("content-encoding", "gzip")]),
             &[],

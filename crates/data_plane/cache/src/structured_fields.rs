@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn dictionaries_are_read() {
+    fn valid_dictionaries_are_parsed() {
         check("", Some(&[]));
         check(
             "max-age=60 ,\tprivate=\"a, \\\"b\", x;y=1; z",
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_written_exactly_so_is_none() {
+    fn malformed_dictionaries_are_rejected() {
         for text in [
             "Max-Age=600",
             "max-age=600,",

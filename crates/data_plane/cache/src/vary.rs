@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn only_requests_with_the_same_fields_get_a_response() {
+    fn variant_matches_only_equal_vary_headers() {
         check("", &[("foo", "1")], &[("foo", "2")], true);
         check("Foo", &[("foo", "1")], &[("foo", "1"), ("bar", "2")], true);
         check("Foo", &[("foo", "1")], &[("foo", "2")], false);
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_mean_the_same_are_the_same() {
+    fn vary_header_values_are_normalized_before_comparison() {
         check("foo", &[("foo", "1, 2")], &[("foo", "1"), ("foo", "2")], true);
         check("foo", &[("foo", "1,2")], &[("foo", "1 , 2")], true);
         check("foo", &[("foo", "\"1,2\"")], &[("foo", "\"1, 2\"")], false);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn some_things_cannot_be_compared() {
+    fn vary_star_forwarded_for_or_malformed_never_matches() {
         let check = |vary, expected| {
             assert_eq!(is_matchable(&headers(&[("vary", vary)])), expected, "{vary}");
         };

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_is_refused() {
+    fn invalid_hosts_ports_and_userinfo_are_rejected() {
         check("", false);
         check(":80", false);
         check("a b", false);

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn first_letters_are_capitals() {
+    fn header_names_are_title_cased() {
         check("host", "Host");
         check("CONTENT-LENGTH", "Content-Length");
         check("etag", "Etag");
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn only_letters_behind_hyphens_change() {
+    fn only_first_letter_and_letters_after_hyphens_are_uppercased() {
         for length in 1..40 {
             for byte in (0x21..0x7f).filter(|byte: &u8| !byte.is_ascii_uppercase()) {
                 let name = vec![byte, b'-'].into_iter().cycle().take(length).collect::<Vec<_>>();
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn websocket_fields_have_a_capital_s_towards_servers_only() {
+    fn websocket_headers_use_rfc_casing_only_upstream() {
         for field in ["Key", "Version", "Protocol", "Extensions", "Accept"] {
             let (here, there) =
                 (format!("Sec-Websocket-{field}"), format!("Sec-WebSocket-{field}"));

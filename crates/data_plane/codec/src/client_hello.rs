@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_protocols_are_found_in_any_pieces() {
+    fn sni_and_alpn_parse_from_fragmented_records() {
         let expected = ClientHello {
             server_name: Some("a.example".to_owned()),
             alpn_protocols: vec![b"h2".to_vec(), b"imap".to_vec()],
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_is_refused() {
+    fn invalid_client_hello_is_rejected() {
         let read = |bytes: &[u8]| ClientHelloReader::default().parse(bytes);
         assert_eq!(read(b"GET / HTTP/1.1\r\n"), Err(ClientHelloError));
         assert_eq!(read(&records(&[2, 0, 0, 0], 4)), Err(ClientHelloError));
@@ -192,7 +192,7 @@ mod tests {
 
         /// Any change of a hello is read or refused, and a name comes out as it went in.
         #[test]
-        fn changed_bytes_do_no_harm(
+        fn mutated_client_hello_does_not_panic(
             name in "[a-z]{1,20}\\.org",
             at in 0_usize..200,
             byte: u8,

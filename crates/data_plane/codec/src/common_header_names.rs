@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn frequent_names_are_known_in_any_case() {
+    fn common_header_names_match_case_insensitively() {
         for name in [
             "accept",
             "accept-encoding",
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn others_of_the_same_length_and_letter_are_not() {
+    fn similar_header_names_do_not_match() {
         for name in
             ["dare", "x-real-ip", "accept-charsets", "accept-ranger", "a", "content-lengths"]
         {

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn bare_line_feeds_are_refused_at_once() {
+    fn bare_line_feeds_are_rejected_immediately() {
         check(b"\n", Err(ScanError::BareLineFeed));
         check(b"a\n", Err(ScanError::BareLineFeed));
         check(b"a\r\n\n", Err(ScanError::BareLineFeed));

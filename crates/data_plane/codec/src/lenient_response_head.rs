@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_are_brought_into_form() {
+    fn malformed_response_headers_are_normalized_or_rejected() {
         let line = "HTTP/1.1 200 ";
         check(&format!("{line}\nA : 1\n\n"), Some(&format!("{line}\r\nA: 1\r\n\r\n")));
         check(
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn status_lines_are_brought_into_form() {
+    fn status_lines_are_normalized_or_rejected() {
         let check = |line: &str, expected: Option<&str>| {
             let found = normalize_status_line(line.as_bytes());
             assert_eq!(found.as_deref(), expected.map(str::as_bytes), "{line:?}");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_found_wherever_a_read_ended() {
+    fn end_of_head_is_found_across_read_boundaries() {
         for head in ["a\nb\n\nrest", "a\nb\n\r\nrest"] {
             let end = head.len() - 4;
             for seen in 0..end {

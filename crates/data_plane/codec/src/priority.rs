@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn outranked_responses_share_one_turn_whatever_the_urgent_ones_do() {
+    fn low_priority_responses_get_one_turn_per_interval() {
         let state =
             |priority: &[u8], since| SendState::new(ResponsePriority::parse(priority), since);
         let mut partly_sent = state(b"u=7", 0);

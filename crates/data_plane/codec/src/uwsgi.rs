@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_have_lengths_before_all_texts() {
+    fn variables_are_length_prefixed() {
         let mut out = BytesMut::from("x");
         let mut packet = UwsgiPacketWriter::begin(&mut out);
         packet.put("A", b"");
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_has_an_end() {
+    fn packet_size_is_limited_to_64_kib() {
         let fits = |length: usize| {
             let mut out = BytesMut::new();
             let mut packet = UwsgiPacketWriter::begin(&mut out);

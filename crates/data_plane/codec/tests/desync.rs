@@ -81,14 +81,14 @@ fn of_tier(tier: &str) -> Vec<(String, Result<BodyLength, HeadError>)> {
 }
 
 #[test]
-fn severe_requests_are_refused() {
+fn severe_desync_requests_are_rejected() {
     let served: Vec<_> =
         of_tier("Severe").into_iter().filter(|(_, result)| result.is_ok()).collect();
     assert_eq!(served, []);
 }
 
 #[test]
-fn compliant_requests_are_served_but_for_what_we_refuse_on_purpose() {
+fn compliant_requests_are_accepted_except_known_strict_cases() {
     // Transfer codings other than chunked, fragments and empty targets are refused.
     let on_purpose = [
         HeadError::InvalidTransferEncoding,
@@ -103,7 +103,7 @@ fn compliant_requests_are_served_but_for_what_we_refuse_on_purpose() {
 }
 
 #[test]
-fn ambiguous_requests_are_refused_or_have_one_reading() {
+fn ambiguous_requests_are_rejected_except_listed_cases() {
     // What is left is ambiguous to others only: bodies of GET and HEAD, which are framed like any,
     // and names that resemble those of framing, but are others.
     let mut served: Vec<_> = of_tier("Ambiguous")
@@ -183,7 +183,7 @@ proptest! {
     })]
 
     #[test]
-    fn generated_requests_are_judged_alike(request in near_valid::requests()) {
+    fn parser_agrees_with_desync_guardian_on_random_requests(request in near_valid::requests()) {
         let mut buffer = BytesMut::from(&request[..]);
         let result = parse_request(&mut buffer, &ParseLimits::default(), HeaderList::new());
         let head = &request[..request.len() - buffer.len()];

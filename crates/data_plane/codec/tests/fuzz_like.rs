@@ -181,7 +181,7 @@ proptest! {
     })]
 
     #[test]
-    fn heads_do_not_depend_on_where_they_are_cut(
+    fn request_heads_parse_the_same_however_split(
         request in near_valid::requests(),
         cuts in cuts(),
     ) {
@@ -191,7 +191,7 @@ proptest! {
     }
 
     #[test]
-    fn soup_does_not_depend_on_where_it_is_cut(soup in soup(), cuts in cuts()) {
+    fn garbage_parses_the_same_however_split(soup in soup(), cuts in cuts()) {
         let pieces = cut(&soup, &cuts);
         prop_assert_eq!(read_requests(&pieces), read_requests(&[&soup]));
         prop_assert_eq!(read_responses(&pieces), read_responses(&[&soup]));
@@ -201,14 +201,14 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes in vec(any::<u8>(), 0..400)) {
+    fn arbitrary_bytes_do_not_panic(bytes in vec(any::<u8>(), 0..400)) {
         let _ = read_requests(&[&bytes]);
         let _ = read_responses(&[&bytes]);
         let _ = decode(&[&bytes]);
     }
 
     #[test]
-    fn a_written_request_reads_as_it_was(
+    fn encoded_request_round_trips(
         method in method(),
         path in "/[!-\"$-~]{0,30}",
         headers in fields(),
@@ -238,7 +238,7 @@ proptest! {
     }
 
     #[test]
-    fn a_request_cannot_be_broken_out_of(
+    fn arbitrary_target_and_host_cannot_inject_headers(
         target in any::<String>(),
         host in vec(any::<u8>(), 0..20),
         headers in fields(),
@@ -256,7 +256,7 @@ proptest! {
     }
 
     #[test]
-    fn a_written_response_reads_as_it_was(
+    fn encoded_response_round_trips(
         status in (200..1000_u16).prop_map(|status| StatusCode::from_u16(status).unwrap()),
         version in select(vec![Version::HTTP_10, Version::HTTP_11]),
         headers in fields(),
@@ -287,7 +287,7 @@ proptest! {
     }
 
     #[test]
-    fn a_written_body_reads_as_it_was(
+    fn chunked_body_and_trailers_round_trip(
         chunks in vec(vec(any::<u8>(), 0..40), 0..10),
         trailers in fields(),
         cuts in cuts(),

@@ -209,7 +209,7 @@ fn check(input: &[u8]) -> Result<(), TestCaseError> {
 }
 
 #[test]
-fn the_oracle_sees_what_is_sent() {
+fn hyper_oracle_parses_pipelined_requests() {
     let input =
         b"POST /a?b HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n";
     let two = [&input[..], b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"].concat();
@@ -231,7 +231,7 @@ proptest! {
     })]
 
     #[test]
-    fn what_both_accept_is_read_alike(input in near_valid::requests()) {
+    fn parser_agrees_with_hyper_on_accepted_requests(input in near_valid::requests()) {
         check(&input)?;
     }
 }

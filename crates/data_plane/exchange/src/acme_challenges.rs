@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_answered_for_known_hosts() {
+    fn http_01_challenge_is_served_only_for_known_hosts() {
         check("Shop.example", "~a-B_1", Some("a-B_1.print"));
         check("other.example", "~a", None);
         check("shop.example", "~", None);
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_are_answered_for_any_host_if_enabled() {
+    fn reachability_probe_is_served_for_any_host_if_enabled() {
         check("shop.example", "~ferrovia-probe-1", None);
         let challenges = AcmeHttpChallenges::default();
         challenges.set_thumbprints(

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_split_behind_scripts() {
+    fn path_splits_into_script_name_and_path_info() {
         check("/index.php", &[]);
         check("/index.php/", &[("/index.php", "/")]);
         check("/a/b.php/c.php/d", &[("/a/b.php", "/c.php/d"), ("/a/b.php/c.php", "/d")]);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_scripts_stay_in_their_folder() {
+    fn script_name_rejects_path_traversal_and_dotfiles() {
         assert_eq!(decode_script_name("/caf%C3%A9/x.php").as_deref(), Some("/café/x.php"));
         for path in
             ["x.php", "/../x.php", "/a%2Fx.php", "/a%5cx.php", "/.x.php", "/%00.php", "/%E9.php"]
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn applications_see_the_path_that_rules_see() {
+    fn decoded_path_rejects_encoded_slashes_and_control_bytes() {
         assert_eq!(decode_full_path("/caf%C3%A9/.x%20y").as_deref(), Some("/café/.x y".as_bytes()));
         assert_eq!(decode_full_path("/caf%E9"), Some(b"/caf\xe9".to_vec()));
         for path in ["*", "/staff%2Fx", "/staff%5cx", "/a/..%3Bx/../b", "/%00", "/a%0A"] {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_leads_elsewhere_behind_a_script() {
+    fn path_info_rejects_traversal_and_control_bytes() {
         let check = |escaped: &str, expected: Option<&str>| {
             assert_eq!(
                 decode_path_info(escaped).as_deref(),

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_made_once_and_the_oldest_goes_first() {
+    fn values_are_computed_once_and_oldest_is_evicted() {
         let cache = ConnectionCache::default();
         let keys: Vec<ConnectionCacheKey> =
             (0..=VALUES_MAX).map(|_| ConnectionCacheKey::default()).collect();

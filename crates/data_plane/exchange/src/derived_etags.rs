@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_tags_are_restored_with_or_without_the_weak_prefix() {
+    fn derived_etags_are_restored_with_or_without_weak_prefix() {
         for name in ["if-match", "if-none-match"] {
             check(
                 &[(name, r#"W/"a", "b-compressed""#), (name, r#"W/"c,ü-compressed", "e""#)],
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_download_with_a_derived_tag_restarts() {
+    fn range_with_derived_etag_gets_full_response() {
         let range = ("range", "bytes=9-");
         check(&[range, ("if-range", "W/\"a-compressed\"")], &[]);
         check(&[range, ("if-range", "\"a-compressed\"")], &[]);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upstream_tag_that_ends_in_the_suffix_is_restored() {
+    fn upstream_etag_ending_in_suffix_round_trips() {
         for tag in ["\"a-compressed\"", "W/\"a-compressed\""] {
             let mut response = Response::new(StatusCode::OK);
             response.headers = headers(&[("etag", tag)]);

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn managed_headers_are_known_in_both_spellings() {
+    fn forwarded_headers_match_with_hyphen_or_underscore() {
         check_managed("X-Forwarded-For", true);
         check_managed("X_Forwarded_Proto", true);
         check_managed("X-Real-Ip", true);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_are_removed_in_every_spelling() {
+    fn header_removal_covers_underscore_and_dot_aliases() {
         let names = ["Remote-User", "Remote_User", "remote.user", "Remote-Users"];
         let fields =
             names.map(|name| (parse_name(name).expect("valid"), HeaderValue::from_static("")));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn canonical_names_begin_every_word_with_a_capital() {
+    fn canonical_header_names_are_title_cased() {
         assert_eq!(canonical_case(&HeaderName::from_static("x-auth-user")), "X-Auth-User");
         assert_eq!(canonical_case(&HeaderName::from_static("te")), "Te");
     }

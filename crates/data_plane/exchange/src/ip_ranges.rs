@@ -58,7 +58,7 @@ mod tests {
     use crate::parse_address as parse;
 
     #[test]
-    fn ranges_hold_addresses_in_both_notations() {
+    fn ranges_match_plain_and_mapped_ipv4() {
         let ranges = ["1.2.3.4/24", "::ffff:10.0.0.0/104"].map(str::to_owned);
         let ranges = IpRanges::parse(&ranges).expect("valid ranges");
         let inside = |text: &str| ranges.contains(parse(text).expect("valid address"));

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn odd_bytes_are_found_anywhere_in_long_paths() {
+    fn bytes_needing_normalization_are_detected_at_any_offset() {
         let path = "/products/phones/cases/leather-brown_1";
         assert!((1..=path.len()).all(|length| is_plain(&path.as_bytes()[..length])));
         assert!(!is_plain(b""));

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_and_dates_are_compared() {
+    fn conditional_headers_compare_etag_and_last_modified() {
         check(&[], PreconditionResult::Met);
         check(&[(IF_NONE_MATCH, "\"b\", W/\"a\"")], PreconditionResult::Known);
         check(&[(IF_NONE_MATCH, "*")], PreconditionResult::Known);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn weak_tags_and_those_with_commas_are_known_again() {
+    fn if_none_match_handles_weak_etags_and_commas() {
         let check = |own, condition, expected| {
             let validators =
                 CacheValidators { etag: Some(HeaderValue::from_static(own)), last_modified: None };
@@ -166,13 +166,13 @@ mod tests {
     }
 
     #[test]
-    fn tags_come_before_dates() {
+    fn etag_conditions_take_precedence_over_dates() {
         check(&[(IF_NONE_MATCH, "\"b\""), (IF_MODIFIED_SINCE, DATE)], PreconditionResult::Met);
         check(&[(IF_MATCH, "\"a\""), (IF_UNMODIFIED_SINCE, BEFORE)], PreconditionResult::Met);
     }
 
     #[test]
-    fn parts_must_be_of_the_same_state() {
+    fn if_range_needs_strong_etag_or_exact_date() {
         let check = |condition, expected| {
             let allows = validators().satisfies_if_range(&headers(&[(IF_RANGE, condition)]));
             assert_eq!(allows, expected, "{condition}");

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_have_a_beginning_or_an_end() {
+    fn closed_open_and_suffix_ranges_are_parsed() {
         check("bytes=0-9", parts(&[(0, 10)]));
         check("bytes=90-", parts(&[(90, 100)]));
         check("bytes=-10", parts(&[(90, 100)]));
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_behind_the_end_cannot_be_had() {
+    fn range_beyond_end_of_file_is_unsatisfiable() {
         check("bytes=100-", RangeRequest::Nothing);
         check("bytes=100-200, 300-", RangeRequest::Nothing);
         check("bytes=-0", RangeRequest::Nothing);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_range_or_not_worth_it_gets_the_whole_file() {
+    fn invalid_or_excessive_ranges_get_the_whole_file() {
         for text in
             ["", "bytes", "bytes=", "lines=1-2", "bytes=9-0", "bytes=a-b", "bytes=1", "bytes=--1"]
         {

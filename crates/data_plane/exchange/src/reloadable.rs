@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_follows_its_source_and_survives_its_faults() {
+    fn value_reloads_and_keeps_last_good_on_read_error() {
         let source = numbers();
         let live = source.typed_value::<Vec<u8>>().expect("the same type");
         let check = |content: io::Result<&'static str>, expected: (bool, &[u8], &[&str])| {

@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_lower_case_without_port_and_brackets() {
+    fn authority_splits_into_lowercase_hostname_and_port() {
         check("example.org", "example.org", None);
         check("Example.ORG:8080", "example.org", Some("8080"));
         check("[::1]:80", "::1", Some("80"));

@@ -166,14 +166,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_stand_in_a_request_line_is_refused() {
+    fn invalid_request_targets_are_rejected() {
         for text in ["", "a", "?a", "*/", "/a b", "/a\r\nb", "/a#b", "/é", "/\u{7f}"] {
             check(text, Err(InvalidTargetError));
         }
     }
 
     #[test]
-    fn a_beginning_can_be_taken_off() {
+    fn take_prefix_strips_path_prefix_and_keeps_query() {
         let mut target: RequestTarget = "/a/b?c".parse().expect("a target");
         assert_eq!(target.take_prefix(2), "/a");
         assert_eq!((target.path(), target.query()), ("/b", Some("c")));

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trouble_keeps_its_beginning_and_changes_are_told() {
+    fn repeated_error_keeps_outage_start_and_only_changes_notify() {
         let (status, told) = (ExternalServiceStatus::default(), Arc::new(AtomicUsize::new(0)));
         let count = Arc::clone(&told);
         status.on_change(move || {

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_hold_both_ends_and_single_codes() {
+    fn status_ranges_are_inclusive_and_allow_single_codes() {
         let ranges = StatusRanges::parse(&["404", "500-502"]).expect("valid ranges");
         let inside: Vec<u16> = (400..600)
             .filter(|code| ranges.contains(StatusCode::from_u16(*code).expect("valid code")))

@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_have_their_place() {
+    fn syntax_errors_have_line_and_column() {
         let check = |text: &str, start: &str| {
             let (_, parse_errors) = read(text);
             let found = parse_errors.first().map(ToString::to_string).unwrap_or_default();
@@ -378,13 +378,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn printed_words_are_read_back(word in "[antr \\t\\r\\n\\\\'\"#${};]{0,8}") {
+        fn printed_directives_round_trip(word in "[antr \\t\\r\\n\\\\'\"#${};]{0,8}") {
             let line = Directive::new(&["a", &word], None, &SourceSpan::new(&"f".into(), 1, 1));
             check(&print(&[line]), &format!("a|{word}"));
         }
 
         #[test]
-        fn any_text_is_read(text in "([a-z]{1,3}|[ \\t\\n\\\\'\"#${};]|_by_lua_block|\\PC){0,60}") {
+        fn arbitrary_input_does_not_panic(text in "([a-z]{1,3}|[ \\t\\n\\\\'\"#${};]|_by_lua_block|\\PC){0,60}") {
             let _ = read(&text);
         }
     }

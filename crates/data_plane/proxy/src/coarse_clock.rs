@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_clock_reports_its_deadline_and_is_current_for_its_next_reader() {
+    fn paused_clock_returns_next_deadline_and_resumes_on_read() {
         let clock = CoarseClock::new();
         let (live, ended) = (clock.new_timer(), clock.new_timer());
         let deadline = clock.now() + Duration::from_secs(60);
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_that_pass_together_are_told_of_in_turns() {
+    fn expired_timers_are_woken_in_batches() {
         let clock = CoarseClock::new();
         let alarms: Vec<_> = (0..2 * WAKE_BATCH_MAX + 1).map(|_| clock.new_timer()).collect();
         let mut context = Context::from_waker(Waker::noop());

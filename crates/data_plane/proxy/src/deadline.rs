@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_pause_without_progress_expires() {
+    fn deadline_expires_only_without_progress() {
         let clock = Rc::new(CoarseClock::new());
         let reason = ReasonCode::UpstreamReadTimeout;
         let deadline = Deadline::new(&clock, Duration::from_secs(3600), reason);

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_become_sockets() {
+    fn listen_address_parses_to_socket_address() {
         check_address("127.0.0.1:80", Ok("127.0.0.1:80"));
         check_address("[::1]:443/tcp", Ok("[::1]:443"));
         check_address("0.0.0.0:1", Ok("0.0.0.0:1"));
@@ -283,21 +283,21 @@ mod tests {
     }
 
     #[test]
-    fn an_address_without_host_means_everywhere() {
+    fn address_without_host_binds_all_interfaces() {
         let made = build_settings("web", &entry_point(":0"), &Global::default());
         let address = made.expect("settings").address;
         assert!(address.ip().is_unspecified());
     }
 
     #[test]
-    fn defaults_are_those_of_the_data_plane() {
+    fn config_defaults_match_data_plane_defaults() {
         let made = build_settings("web", &entry_point("127.0.0.1:0"), &Global::default());
         let expected = EntryPointSettings::new("web", SocketAddr::from(([127, 0, 0, 1], 0)));
         assert_eq!(made, Ok(expected));
     }
 
     #[test]
-    fn sessions_of_udp_end_after_a_silence() {
+    fn udp_entry_point_gets_default_session_timeout() {
         let made = build_settings("dns", &entry_point("127.0.0.1:53/udp"), &Global::default());
         assert_eq!(
             made.expect("settings").protocol,
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_mean_no_limit() {
+    fn zero_disables_timeouts_and_keeps_default_header_limit() {
         let mut zero = entry_point("127.0.0.1:0");
         let timeouts = &mut zero.transport.responding_timeouts;
         timeouts.read_timeout = config::Duration::ZERO;
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_to_trust() {
+    fn forwarded_headers_trusted_ips_are_parsed_and_validated() {
         let mut trusting = entry_point("127.0.0.1:0");
         trusting.forwarded_headers = ForwardedHeaders {
             trusted_ips: vec!["10.0.0.0/8".to_owned(), "::1".to_owned()],

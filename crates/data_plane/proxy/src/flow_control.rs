@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_budget_only_committed_credit_remains() {
+    fn zero_budget_shrinks_window_to_committed_bytes() {
         static USED: AtomicU32 = AtomicU32::new(0);
         let mut reservation = Reservation { used_bytes: &USED, bytes: 0 };
         assert_eq!(reservation.resize_within(16 << 20, WINDOW_MAX, 0), 6 << 20);

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_follow_one_another_in_one_runner() {
+    fn sequential_jobs_reuse_one_runner() {
         let runners = RunnerPool::default();
         let seen = Rc::new(Cell::new(0));
         let job = |waits| Count { seen: Rc::clone(&seen), waits };
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_nobody_waits_for_goes_with_its_runner() {
+    fn cancelled_job_is_dropped_with_its_runner() {
         let runners = RunnerPool::default();
         let seen = Rc::new(Cell::new(0));
         let job = |waits| Count { seen: Rc::clone(&seen), waits };

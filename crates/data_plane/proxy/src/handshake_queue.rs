@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn patient_clients_are_served_in_order_of_arrival() {
+    fn handshakes_are_fifo_when_clients_do_not_time_out() {
         for (seed, load) in (0..).zip([0.5, 1.0, 2.0, 5.0]) {
             let served = simulate(seed, load, STEPS);
             assert!(served.iter().map(|(number, _)| *number).eq(1..=served.len() as u64));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_go_to_clients_with_time_left() {
+    fn overload_favors_handshakes_that_can_finish_in_time() {
         for (seed, load) in (0..).zip([1.1, 1.3, 2.0, 5.0]) {
             let timely = simulate(seed, load, 50).iter().filter(|(_, wait)| *wait < 45).count();
             assert!(timely > STEPS * 8 / 10, "load {load}: {timely}");

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_hello_is_understood_and_kept() {
+    async fn client_hello_is_parsed_and_stays_buffered() {
         let settings = tls::ClientSettings { insecure_skip_verify: true, ..Default::default() };
         let (config, _) =
             tls::build_client_config(&settings.with_alpn(&["mqtt"])).expect("a TLS client");
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_no_client_hello_is_answered_with_an_alert() {
+    async fn invalid_client_hello_gets_a_tls_alert() {
         let (mut client, mut socket) = pair().await;
         // The head of a ServerHello.
         client.write_all(b"\x16\x03\x01\0\x04\x02\0\0\0").await.expect("a peer that reads");

@@ -323,17 +323,17 @@ mod tests {
     }
 
     #[test]
-    fn connections_take_turns_however_many_tasks_they_have() {
+    fn scheduling_is_fair_per_connection_not_per_task() {
         assert_eq!(run_order(&[0, 0], &["a1", "a2", "a3", "b"]), ["a1", "b", "a2", "a3"]);
     }
 
     #[test]
-    fn credit_overtakes_the_backlog_and_debt_is_repaid() {
+    fn connections_with_more_credit_run_first() {
         assert_eq!(run_order(&[-3, 0, 1], &["a", "b", "c"]), ["c", "b", "a"]);
     }
 
     #[test]
-    fn a_panic_passes_the_turn_on() {
+    fn panicking_task_does_not_block_the_next() {
         assert_eq!(run_order(&[0], &["a!", "a2"]), ["a2"]);
     }
 }

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_blocked_worker_makes_no_progress_and_a_saturated_one_does() {
+    async fn liveness_distinguishes_blocked_from_saturated_worker() {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let metrics = runtime.metrics();
         let (report_blocked, blocked) = channel();

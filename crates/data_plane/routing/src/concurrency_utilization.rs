@@ -50,7 +50,7 @@ mod tests {
     use crate::testing;
 
     #[test]
-    fn the_limits_of_all_servers_count_together() {
+    fn utilization_sums_max_connections_of_all_servers() {
         let check = |second: &str, requests: usize, expected: f32| {
             let text = format!(
                 "http: {{routers: {{r@x: {{rule: PathPrefix(`/`), service: w, entryPoints: [web]}}}}, services: {{\

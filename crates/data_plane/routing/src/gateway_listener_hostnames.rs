@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_exact_listener_has_a_host() {
+    fn request_is_misdirected_if_sni_and_host_listeners_differ() {
         let names = ["", "a.org", "*.b.org", "c.b.org"];
         check(&names, Some("a.org"), "A.org.", false);
         check(&names, Some("a.org"), "x.org", true);
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_of_no_listener_belong_together() {
+    fn hosts_matching_no_listener_can_share_a_connection() {
         check(&[], Some("a.org"), "b.org", false);
         check(&["a.org"], Some("b.org"), "c.org", false);
         check(&["a.org"], Some("a.org"), "c.org", true);

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_are_codes_ranges_and_expressions() {
+    fn expected_status_accepts_codes_ranges_and_regexes() {
         check_statuses(&[], &[200, 399], &[100, 400, 503]);
         check_statuses(&["204", "500-502"], &[204, 500, 502], &[200, 503]);
         check_statuses(&["(2|3)[0-9][0-9]"], &[200, 302, 399], &[404, 500]);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn traefiks_single_status_still_counts() {
+    fn traefik_status_option_sets_expected_status() {
         let settings = ServerHealthCheck { status: 418, ..ServerHealthCheck::default() };
         let check = HealthCheck::new(&settings).expect("valid settings");
         assert_eq!(check.check_response(418, b""), Ok(()));
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_contain_texts_and_match_expressions() {
+    fn expected_body_matches_substring_and_regex() {
         let judge = |body, regex, answer: &[u8]| {
             let check = HealthCheck::new(&settings(&[], body, regex)).expect("valid settings");
             assert!(check.needs_body());
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_never_come_is_refused() {
+    fn invalid_expect_settings_are_rejected() {
         check_error(&settings(&["600"], "", ""), "healthCheck.expect.status: invalid status 600");
         check_error(&settings(&["20"], "", ""), "healthCheck.expect.status: invalid status 20");
         check_error(

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_keeps_its_beginning() {
+    fn outage_update_keeps_start_time() {
         let troubles = ServerLastFailures::default();
         troubles.record_outage("status 500");
         let since = troubles.outage().expect("an outage").time;
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn one_failure_a_second_is_written_down() {
+    fn at_most_one_failure_per_second_is_recorded() {
         let troubles = ServerLastFailures::default();
         let now = SystemTime::now();
         troubles.record_failure(now, || "one".to_owned());

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_failure_decides() {
+    fn trend_follows_the_latest_failure_kind() {
         assert_eq!(trend("..5c"), RequestTrend::Unreachable);
         assert_eq!(trend("..c55"), RequestTrend::Failing(3));
         assert_eq!(trend(&"5".repeat(40)), RequestTrend::Failing(32));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn alternating_failures_last_until_successes_displace_them() {
+    fn intermittent_trend_clears_after_enough_successes() {
         assert_eq!(trend("5..55..5."), RequestTrend::Intermittent(4));
         assert_eq!(trend(&format!("5.5.5{}", ".".repeat(28))), RequestTrend::NotFailing);
     }

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoints_are_hosts_and_ports() {
+    fn endpoint_parses_as_host_and_port() {
         check_endpoint("redis:6379", Ok(("redis", 6379)));
         check_endpoint("[::1]:1", Ok(("::1", 1)));
         check_endpoint("redis", Err("endpoint \"redis\": missing port in address"));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smaller_limit_of_connections_holds() {
+    fn lower_of_pool_size_and_max_active_conns_applies() {
         check_connections(0, 0, None);
         check_connections(-1, 0, None);
         check_connections(4, 0, Some(4));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_of_zero_are_none_but_for_new_connections() {
+    fn zero_disables_read_and_write_but_not_dial_timeout() {
         check_timeouts(None, (Some(3), Some(3), 5));
         check_timeouts(Some(7), (Some(7), Some(7), 7));
         check_timeouts(Some(0), (None, None, 5));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn databases_are_counted_from_zero() {
+    fn negative_database_is_rejected() {
         let redis = Redis { db: -1, ..Redis::default() };
         assert_eq!(read(&redis).err().as_deref(), Some("invalid database -1"));
     }

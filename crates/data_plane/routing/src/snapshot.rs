@@ -217,7 +217,7 @@ tls: {options: {default: {}, strict@x: {minVersion: VersionTLS13}}}
     }
 
     #[test]
-    fn hosts_that_are_served_apart_want_a_connection_of_their_own() {
+    fn host_with_other_tls_options_or_tcp_router_is_misdirected() {
         for version in [Version::HTTP_11, Version::HTTP_2] {
             let check = |sni, url, expected| check(version, Some(sni), url, expected);
             check("a.org", "a.org/", false);
@@ -258,7 +258,7 @@ http:
 ";
 
     #[test]
-    fn a_listener_takes_no_requests_of_connections_for_another() {
+    fn request_for_another_gateway_listener_is_misdirected() {
         for version in [Version::HTTP_2, Version::HTTP_3] {
             let check = |sni, url, expected| check_listeners(version, sni, url, expected);
             check("one.org", "one.org/", false);
@@ -277,7 +277,7 @@ http:
     }
 
     #[test]
-    fn hosts_that_nobody_has_are_not_found_on_any_connection() {
+    fn unknown_host_is_not_misdirected() {
         check(Version::HTTP_2, Some("a.org"), "c.org/", false);
         check(Version::HTTP_2, Some("a.org"), "e.org/", false);
         check(Version::HTTP_2, Some("m.org"), "c.org/", false);
@@ -287,7 +287,7 @@ http:
 
     /// A browser got the connection for another host; whoever speaks HTTP/1.1 names a host on purpose.
     #[test]
-    fn a_router_for_any_host_takes_no_requests_that_are_for_a_tcp_router() {
+    fn http2_request_for_tcp_host_is_misdirected_despite_catch_all() {
         check(Version::HTTP_2, Some("a.org"), "t.org/any", true);
         check(Version::HTTP_11, Some("a.org"), "t.org/any", false);
         check(Version::HTTP_2, Some("a.org"), "c.org/any", false);

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn unset_inherits_and_zero_or_negative_lifts() {
+    fn unset_timeout_inherits_and_non_positive_disables() {
         let both = |read, write| Ok(Some(RouterTimeouts { read, write }));
         let second = Limited(Duration::from_secs(1));
         assert_eq!(compiled(None, None), Ok(None));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_router_of_a_branch_has_timeouts() {
+    fn child_router_cannot_override_ancestor_timeouts() {
         let yaml = "
 http:
   routers:

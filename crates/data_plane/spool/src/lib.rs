@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_without_room_in_its_pool_stays_intact() {
+    fn body_stays_intact_when_memory_pool_is_full() {
         static POOL: MemoryPool = MemoryPool::new(1, 100_000);
         let text = Bytes::from("0123456789".repeat(10_000));
         let buffer = || {
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_kept_in_memory_and_beyond() {
+    fn body_spills_to_disk_beyond_memory_limit() {
         use ScriptedBodyStep::{Data, Pending};
         check(5, vec![], "");
         check(5, vec![Data("12"), Pending, Data("345")], "12345");
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_or_broken_is_told() {
+    fn oversized_or_truncated_body_is_an_error() {
         let too_large = "the body exceeds the size limit";
         check_fault(
             0,
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn files_have_no_name_and_go_with_their_body() {
+    fn spool_file_is_unlinked() {
         let limits = SpoolLimits::new(1, 0).expect("valid limits");
         let spooled = keep(limits, vec![ScriptedBodyStep::Data("12345678")]).expect("room");
         let file = &spooled.file.as_ref().expect("a file").file;
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_below_zero_are_refused_with_traefiks_words() {
+    fn negative_limits_get_traefik_error_messages() {
         let error = |memory, all| SpoolLimits::new(memory, all).err();
         assert_eq!(error(-1, 0).as_deref(), Some("mem bytes should be >= 0 got -1"));
         assert_eq!(error(0, -2).as_deref(), Some("max bytes should be >= 0 got -2"));

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_value_of_a_key_counts() {
+    fn set_replaces_or_removes_cached_value() {
         let cache = Cache::new();
         cache.set("a", Some(&Arc::new(1)));
         cache.set("b", Some(&Arc::new(2)));
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_forgets() {
+    fn full_cache_evicts_entries() {
         let cache = Cache::new();
         let keys = 4 * SETS * ENTRIES_PER_SET;
         (0..keys).for_each(|key| cache.set(&key.to_string(), Some(&Arc::new(key))));

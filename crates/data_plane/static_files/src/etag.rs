@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_content_has_another_tag_whatever_its_date() {
+    fn etag_changes_with_content_despite_same_mtime() {
         let folder = TempDir::new("tags");
         let check = |length: u64, places: &[u64]| {
             let mut tags = Vec::new();
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sampled_file_has_the_tag_of_earlier_releases() {
+    fn large_file_etag_is_stable_across_releases() {
         let folder = TempDir::new("sampled-tag");
         let file = File::create_new(folder.path().join("a")).expect("a file");
         file.set_len(32 << 20).expect("room");

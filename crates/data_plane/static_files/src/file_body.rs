@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_and_texts_come_in_their_order() {
+    fn file_ranges_and_literal_parts_stream_in_order() {
         let pieces = vec![
             BodySegment::Text(Bytes::from_static(b"a")),
             BodySegment::Part(100_000..200_000),
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_at_hand_can_be_sent_by_others() {
+    fn resident_chunks_expose_file_ranges_for_sendfile() {
         const END: u64 = ASSUME_RESIDENT_BYTES + (3 << 20);
         let (mut body, bytes, _) = body("at-hand", END as usize, vec![BodySegment::Part(5..END)]);
         let sent = block_on(async {
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_has_become_shorter_breaks_the_body_off() {
+    fn truncated_file_aborts_the_body() {
         let (body, _, file) = body("shorter", 100_000, vec![BodySegment::Part(0..100_000)]);
         file.set_len(50_000).expect("a shorter file");
         let read = block_on(read(Body::Stream(Box::new(body))));

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_hidden_everywhere_and_paths_in_one_place() {
+    fn name_patterns_match_at_any_depth_and_paths_from_root() {
         check("secret", "secret", true);
         check("secret", "a/secret/b", true);
         check("secret", "secrets", false);

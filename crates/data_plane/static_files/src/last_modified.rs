@@ -23,7 +23,7 @@ mod tests {
     const DATE: &str = "Sun, 06 Nov 1994 08:49:37 GMT";
 
     #[test]
-    fn dates_that_tell_nothing_are_not_written() {
+    fn epoch_and_out_of_range_mtimes_are_omitted() {
         let at = |seconds| format_header(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
         assert_eq!(at(784_111_777).expect("a date"), DATE);
         assert_eq!([0, 1, 253_402_300_800].map(at), [None, None, None]);

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_come_first_and_names_are_only_names() {
+    fn listing_puts_directories_first_and_escapes_names() {
         let test = TempDir::new("listing");
         test.write("www/b<i>.txt", "12");
         test.write("www/a %&.txt", "");

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn types_go_by_the_end_of_the_name() {
+    fn content_type_is_chosen_by_extension() {
         let own = [("GPX".to_owned(), "application/gpx+xml".to_owned())].into();
         let types = MediaTypes::new(&own).expect("a type");
         let check =

@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_of_scripts_are_recognised() {
+    fn php_source_and_backup_file_names_are_detected() {
         for path in [
             "a/config.php",
             "CONFIG.PHP",

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_say_what_they_take() {
+    fn accept_encoding_selects_allowed_encodings() {
         check("gzip, deflate, br, zstd", "br gzip zstd");
         check("GZIP;q=0.5, br;q=0, zstd; q=0.0", "gzip");
         check("*", "br gzip zstd");
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_codings_are_refused() {
+    fn unknown_encoding_is_rejected() {
         let read = |name: &str| ContentCoding::parse_list(&[name.to_owned()]);
         assert_eq!(read("zstd"), Ok(vec![ContentCoding::Zstd]));
         let error =

@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_read_once() {
+    fn path_is_percent_decoded_once() {
         check("", Some(""));
         check("/", Some(""));
         check("/a%20b/%C3%A9.txt", Some("a b/é.txt"));
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_leads_out_or_to_hidden_files() {
+    fn path_traversal_and_dotfiles_are_rejected() {
         for path in [
             "*",
             "/..",

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_outside_can_be_opened() {
+    fn symlinks_and_dot_segments_cannot_escape_root() {
         let test = TempDir::new("outside");
         test.write("secret", "s");
         test.write("www/a/b.txt", "b");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_the_one_that_its_link_leads_to_now() {
+    fn root_symlink_swap_takes_effect() {
         let test = TempDir::new("releases");
         test.write("one/a", "1");
         test.write("two/a", "2");

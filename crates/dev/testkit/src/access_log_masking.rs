@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_is_left_out() {
+    fn timestamps_and_durations_are_masked() {
         check(
             r#"{"Duration":123,"OriginDuration":0,"RequestPath":"/","time":"x","z":1}"#,
             r#"{"Duration":"*","OriginDuration":"*","RequestPath":"/","time":"*","z":1}"#,

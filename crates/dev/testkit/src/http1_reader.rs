@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_end_where_their_framing_says() {
+    fn body_ends_at_content_length_last_chunk_or_eof() {
         check("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhello", 1, "he", 0, true);
         check("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", 1, "hello", 0, false);
         check("HTTP/1.1 200 OK\r\n\r\nhello", 0, "hello", 0, true);

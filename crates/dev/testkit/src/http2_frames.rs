@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_found_however_they_are_cut() {
+    fn frames_are_reassembled_from_partial_reads() {
         let bytes =
             [encode_get_request(1, "/"), rst_stream_frame(3, CANCEL), window_update_frame(0, 5)]
                 .concat();
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_are_read_however_they_are_written() {
+    fn status_is_decoded_from_indexed_literal_and_huffman_hpack() {
         let check =
             |block: &[u8], expected| assert_eq!(decode_status(block), expected, "{block:x?}");
         check(&[0x88, 0x5f], Some(200));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn long_strings_have_long_lengths() {
+    fn long_hpack_string_gets_a_multibyte_length() {
         let mut bytes = Vec::new();
         put_string(&mut bytes, &b"x".repeat(127 + 300));
         assert_eq!(bytes[..4], [127, 172, 2, b'x']);

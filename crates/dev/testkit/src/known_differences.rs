@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn marked_lines_are_taken_out_and_others_stay() {
+    fn only_known_differences_are_filtered_out() {
         let marks = [mark(&["one"], "\n+ a: \"1\"\n- a: \"2\"\n")];
         let both = [("one", "+ a: \"1\""), ("one", "- a: \"2\"")];
         check(&marks, &both, &[], &[]);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_longer_differs_is_told() {
+    fn stale_known_differences_are_reported() {
         let marks = [mark(&["one", "two"], "+ a\n+ b")];
         let given = [("one", "+ a")];
         let stale = ["no longer differs (so): + b", "no longer differs (so): at \"two\""];
@@ -147,17 +147,17 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_without_labels_is_about_all_answers() {
+    fn entry_without_labels_applies_to_all_responses() {
         check(&[mark(&[], "+ a")], &[("one", "+ a"), ("two", "+ a")], &[], &[]);
     }
 
     #[test]
-    fn a_label_may_have_a_star() {
+    fn labels_support_wildcards() {
         check(&[mark(&["o*"], "+ a")], &[("one", "+ a"), ("two", "+ a")], &["+ a"], &[]);
     }
 
     #[test]
-    fn a_star_stands_for_any_text() {
+    fn glob_wildcard_matches_any_substring() {
         let fitting = [("a*c", "abc"), ("a*", "a"), ("*: \"x*\"", "b: \"xy\""), ("a*b*c", "a-b-c")];
         assert!(fitting.iter().all(|(pattern, text)| matches_glob(pattern, text)));
         let other = [("a*c", "abd"), ("a*b*c", "acb"), ("aa*aa", "aaa"), ("a", "ab")];

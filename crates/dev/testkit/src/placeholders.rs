@@ -183,14 +183,14 @@ mod tests {
     }
 
     #[test]
-    fn addresses_and_ports_are_put_in_and_taken_out() {
+    fn address_and_port_placeholders_round_trip() {
         check("http://${A}/x", "http://127.0.0.1:41234/x");
         check("port ${A_PORT}, not 412345", "port 41234, not 412345");
         check("${1}${A_PORT}", "${1}41234");
     }
 
     #[test]
-    fn sticky_values_are_those_of_traefik() {
+    fn sticky_placeholder_expands_to_the_server_url_hash() {
         assert_eq!(sticky_hash("http://127.0.0.1:8000"), sticky_hash("http://127.0.0.1:8000"));
         assert_eq!(sticky_hash("").len(), 16);
         check("_28d6d=${A_STICKY}", &format!("_28d6d={}", sticky_hash("http://127.0.0.1:41234")));

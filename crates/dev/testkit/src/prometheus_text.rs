@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_in_order_has_no_faults() {
+    fn valid_metrics_page_passes_lint() {
         check("# HELP a_total b\n# TYPE a_total counter\na_total{x=\"\\\"y\\\\\"} 1\n", &[]);
         let histogram = "# HELP h b\n# TYPE h histogram\nh_bucket{le=\"1\"} 1\nh_bucket{le=\"+Inf\"} 2\n\
                          h_sum 3\nh_count 2\n";
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_promtool_finds_is_found() {
+    fn lint_reports_bad_names_duplicates_help_and_histograms() {
         check("# HELP a b\n# TYPE a counter\na 1\n", &["a: a counter without _total"]);
         check("# HELP a b\n# TYPE a gauge\na 1\na 1\n", &["a 1: duplicate sample"]);
         check("# HELP a \n# TYPE a gauge\na 1\n", &["a: no help text"]);

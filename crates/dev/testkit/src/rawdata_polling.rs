@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stable_form_has_the_wanted_objects_with_lists_in_order() {
+    fn normalization_selects_objects_and_sorts_lists() {
         let b = json!({"error": ["a", "z"]});
         check(&[], &json!({"routers": {"a@file": {}, "b@file": b}, "services": {"s@file": {}}}));
         check(&["services"], &json!({"services": {"s@file": {}}}));

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn differing_parts_are_told_line_by_line() {
+    fn differences_are_reported_line_by_line() {
         let expected = answer("HTTP/1.1 200 OK", &["A: 1", "B: 2"]);
         check(&expected, &expected, None, &[]);
         check(
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_on_purpose_takes_the_place_of_what_was_recorded() {
+    fn expectation_override_replaces_the_recorded_response() {
         let recorded = answer("HTTP/1.1 200 OK", &["A: 1"]);
         let mut overrides = ExpectationOverride {
             reason: "smuggling".to_owned(),

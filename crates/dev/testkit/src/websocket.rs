@@ -226,6 +226,6 @@ const HANDSHAKE_KEY: &str = "dGhlIHNhbXBsZSBub25jZQ==";
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[test]
-fn the_accept_value_is_the_one_of_the_rfc() {
+fn accept_key_matches_the_rfc_6455_example() {
     assert_eq!(accept_key(HANDSHAKE_KEY), "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
 }

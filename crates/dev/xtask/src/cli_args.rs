@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn values_follow_a_blank_or_an_equals_sign() {
+    fn option_value_follows_a_space_or_an_equals_sign() {
         let number = |options: &mut Options| options.take_number("--n", 7, 9);
         check("", number, Ok(7));
         check("--n 3", number, Ok(3));
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_in_a_list_stands_for_all_items_that_it_fits() {
+    fn list_option_selects_all_matching_items() {
         let list = |options: &mut Options| {
             options.take_list("--only", "row", &["tls", "http1", "http2"], |row, name| {
                 row.starts_with(name)
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_have_no_value_and_one_word_may_be_left() {
+    fn flags_values_and_one_positional_argument_are_parsed() {
         let words = ["--plain", "--n", "1", "filter"].map(str::to_owned);
         let mut options = Options::new(&words, "");
         assert!(options.take_flag("--plain") && !options.take_flag("--wide"));

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn examples_have_no_links() {
+    fn links_in_code_blocks_are_ignored() {
         let text = "[a](b.md) and [c](d.md#e)\n    [f](g)\n```yaml\n[h](i)\n```\n[j](k)\n";
         assert_eq!(links(text).collect::<Vec<_>>(), ["b.md", "d.md#e", "k"]);
     }
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_listed_and_links_lead_somewhere() {
+    fn all_pages_are_indexed_and_no_link_is_broken() {
         let mut problems = Vec::new();
         check(&crate::external_programs::workspace_root(), &mut problems).expect("pages");
         assert_eq!(problems, Vec::<String>::new());

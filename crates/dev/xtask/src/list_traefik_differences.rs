@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_lists_each_scenario_once_and_counts_its_answers() {
+    fn table_row_lists_each_scenario_once_and_sums_responses() {
         let mut table = Table::default();
         table.add("so", "a/b", 1, "GET /x|y");
         table.add("so", "a/b", 2, "GET /z");

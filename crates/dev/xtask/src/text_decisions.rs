@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn decisions_differ_from_display() {
+    fn lint_flags_matching_on_message_text_but_not_formatting() {
         let finds =
             |line: &str, expected: bool| assert_eq!(check(line).is_some(), expected, "{line}");
         finds(r#"found.message.contains("cannot be empty")"#, true);

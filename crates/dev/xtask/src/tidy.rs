@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_middlewares_are_told_from_methods_and_longer_names() {
+    fn field_access_check_ignores_methods_and_longer_names() {
         let check = |line: &str, expected| {
             assert_eq!(accesses_field(line, "strip_prefix"), expected, "{line}");
         };
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn middlewares_and_plug_ins_do_not_compile_each_other() {
+    fn middleware_and_plugins_crates_do_not_rebuild_each_other() {
         assert!(rebuilt_crates("middleware").into_iter().eq([
             "config_check",
             "ferrovia",

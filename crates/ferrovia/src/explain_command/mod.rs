@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_written_as_for_curl() {
+    fn curl_style_request_arguments_are_parsed() {
         let url = "https://a.org/x";
         check(&[url], ExplainArgs { request: question(None, url), ..ExplainArgs::default() });
         let asked = ExplainRequest {
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn other_flags_are_those_of_the_configuration() {
+    fn configuration_and_source_flags_are_split_from_the_request() {
         let url = "http://a.org";
         let others = |others: &[&str]| others.iter().map(ToString::to_string).collect();
         let parsed = |others| ExplainArgs {
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_is_written_as_for_curl() {
+    fn curl_style_auth_and_tls_flags_are_parsed() {
         let url = "http://a.org";
         let check = |args: &[&str], api_options| {
             let parsed = ExplainArgs {
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_arguments_get_specific_errors() {
         check_refused(&["GET"], "missing request URL, such as GET https://shop.example.com/cart");
         check_refused(&["http://a", "http://b"], "unexpected argument \"http://b\"");
         check_refused(&["http://a", "-H", "x"], "-H \"x\": expected \"Name: value\"");
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn the_api_is_found_by_its_entry_point() {
+    fn api_url_is_derived_from_its_entry_point() {
         check_api(":8080", true, Some("http://localhost:8080"));
         check_api("127.0.0.1:81", true, Some("http://127.0.0.1:81"));
         check_api("[::1]:81", true, Some("http://[::1]:81"));
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn an_api_behind_tls_is_asked_with_tls() {
+    fn api_url_uses_https_on_a_tls_entry_point() {
         let mut entry_point = EntryPoint { address: ":8080".to_owned(), ..EntryPoint::default() };
         entry_point.http.tls = Some(EntryPointTls::default());
         let configuration = StaticConfiguration {

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_stand_before_and_behind_the_file() {
+    fn flags_may_precede_or_follow_the_file() {
         let options =
             parse(&["--json", "/etc/a.cfg", "--to", "out", "--from=HAProxy"]).expect("options");
         assert!(options.is_json);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_a_copy_is_known_by_its_own_path() {
+    fn root_prefix_is_stripped_from_input_paths() {
         let options = parse(&["copy/etc/nginx/nginx.conf", "--root", "copy"]).expect("options");
         assert_eq!(options.main_file, "/etc/nginx/nginx.conf");
         let options = parse(&["-f", "/a", "-f", "copy/b", "--root", "copy"]).expect("options");
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nobody_has_changed_is_replaced() {
+    fn only_an_unmodified_packaged_config_is_overwritten() {
         let output_dir = testkit::temp_dir::TempDir::create("import").expect("a folder");
         let write_with = |before: &str| {
             fs::write(output_dir.0.join("ferrovia.yml"), before).expect("a file");
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told() {
+    fn invalid_arguments_get_specific_errors() {
         let check = |args: &[&str], expected: &str| {
             let problem = parse(args).expect_err("a problem");
             assert!(problem.contains(expected), "{problem}");

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn routers_that_would_be_left_out_are_found() {
+    fn invalid_generated_objects_are_reported() {
         check("http: {routers: {a: {rule: \"Path(`/a`)\", service: web}}}", None);
         check("http: {routers: {a: {rule: \"Path(`/a`)\", service: noop@internal}}}", None);
         check("http: {middlewares: {a: {respond: {body: \"{{ \"{{\" }}\"}}}}", None);

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_tells_what_was_asked() {
+    fn response_echoes_request_line_host_and_forwarded_headers() {
         check(
             "GET /a?b HTTP/1.1\r\nHost: x:1\r\nAccept: */*\r\nx-forwarded-for:  1.2.3.4 \r\n\r\n",
             "Hello from server one. Request: GET /a?b\n  Host: x:1\n  x-forwarded-for: 1.2.3.4\n",

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_port_can_be_chosen() {
+    fn port_flag_is_parsed_and_validated() {
         check_port(&[], Ok(None));
         check_port(&["--port=81"], Ok(Some(81)));
         check_port(&["--port", "x"], Err("--port: \"x\" is not a port"));
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_routes_are_right_before_and_after_the_change_the_guide_proposes() {
+    fn generated_routes_are_valid_before_and_after_the_suggested_edit() {
         let urls = ["http://127.0.0.1:1".to_owned(), "http://127.0.0.1:2".to_owned()];
         let text = render_routes(&urls);
         check_routes(&text, &[]);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn somebodys_work_is_kept() {
+    fn rerun_updates_ports_and_keeps_user_edits() {
         let directory = TempDir::new("routes");
         let dir = directory.join("quickstart");
         let urls = ["http://127.0.0.1:1".to_owned(), "http://127.0.0.1:2".to_owned()];

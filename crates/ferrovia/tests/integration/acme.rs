@@ -20,7 +20,7 @@ use crate::ocsp_responder::Responder;
 use crate::pebble::{Authority, LIMIT};
 
 #[test]
-fn each_challenge_brings_certificates() {
+fn http_tls_alpn_and_dns_challenges_issue_certificates() {
     let Some(authority) = Authority::start("acme", 7_776_000, 0) else { return };
     let names = [("a.example", "http"), ("b.example", "tls"), ("*.c.example", "dns")];
     let mut proxy = authority.start_proxy(&names);
@@ -54,7 +54,7 @@ fn each_challenge_brings_certificates() {
 }
 
 #[test]
-fn an_order_goes_on_after_a_kill() {
+fn pending_order_resumes_after_sigkill() {
     let Some(authority) = Authority::start("acme-kill", 7_776_000, 2) else { return };
     let mut proxy = authority.start_proxy(&[("a.example", "http")]);
     let orders = authority.directory.join("ferrovia/data/orders/http");
@@ -72,7 +72,7 @@ fn an_order_goes_on_after_a_kill() {
 }
 
 #[test]
-fn certificates_are_renewed_in_time() {
+fn certificates_are_renewed_before_expiry() {
     let Some(authority) = Authority::start("acme-renewal", 9, 0) else { return };
     let mut proxy = authority.start_proxy(&[("a.example", "tls")]);
     let first = authority.wait_for_certificate("a.example", &mut proxy);
@@ -85,7 +85,7 @@ fn certificates_are_renewed_in_time() {
 }
 
 #[test]
-fn a_refused_name_waits_and_says_why() {
+fn rejected_order_backs_off_and_reports_the_reason() {
     let Some(authority) = Authority::start("acme-refused", 7_776_000, 0) else { return };
     let mut proxy = authority.start_proxy(&[("refused.example", "http"), ("a.example", "http")]);
     authority.wait_for_certificate("a.example", &mut proxy);
@@ -134,7 +134,7 @@ fn pass_on(from: SocketAddr, to: SocketAddr) {
 }
 
 #[test]
-fn a_refused_name_is_ordered_as_soon_as_it_leads_here() {
+fn failed_order_is_retried_once_the_domain_reaches_the_proxy() {
     let Some(authority) = Authority::start("acme-reach", 7_776_000, 0) else { return };
     authority.misdirect_dns("late.example");
     let mut proxy = authority.start_proxy(&[("late.example", "http")]);
@@ -153,7 +153,7 @@ fn a_refused_name_is_ordered_as_soon_as_it_leads_here() {
 }
 
 #[test]
-fn clients_get_what_the_authority_says_about_a_certificate() {
+fn ocsp_stapling_reports_good_and_revoked_status() {
     let directory = TempDir::new("ocsp");
     let Some(responder) = Responder::start(&directory.0) else { return };
     let port = ReservedPort::reserve().expect("a free port");
@@ -182,7 +182,7 @@ fn clients_get_what_the_authority_says_about_a_certificate() {
 }
 
 #[test]
-fn an_authority_gets_its_way() {
+fn orders_honor_eab_profile_preferred_chain_and_ari() {
     let Some(_) = testkit::require_program("openssl") else { return };
     let directory = TempDir::new("strict");
     let authority = StrictAuthority::start(&directory.0);
@@ -230,7 +230,7 @@ fn an_authority_gets_its_way() {
 }
 
 #[test]
-fn certificates_on_demand_are_renewed_when_the_authority_wants_it() {
+fn on_demand_certificate_renewal_follows_ari() {
     let Some(_) = testkit::require_program("openssl") else { return };
     let directory = TempDir::new("strict-on-demand");
     let authority = StrictAuthority::start(&directory.0);

@@ -18,7 +18,7 @@ use testkit::wait::eventually;
 use crate::binary::{ferrovia, ferrovia_command, start_proxy};
 
 #[test]
-fn an_authentication_server_that_is_away_is_named_once() {
+fn unreachable_forward_auth_server_is_logged_once() {
     let site = start_proxy(
         "http:\n  routers:\n    r: {rule: \"PathPrefix(`/`)\", service: s, middlewares: [auth]}\n  \
          middlewares:\n    auth: {forwardAuth: {address: \"http://127.0.0.1:1/\"}}\n  services:\n    \
@@ -34,7 +34,7 @@ fn an_authentication_server_that_is_away_is_named_once() {
 }
 
 #[test]
-fn advice_about_a_middleware_is_given_once() {
+fn middleware_warning_is_logged_once_across_reloads() {
     let mut site = start_proxy(
         "http:\n  routers:\n    r: {rule: \"PathPrefix(`/`)\", service: s, middlewares: [auth]}\n  \
          middlewares:\n    auth: {forwardAuth: {address: \"http://127.0.0.1:1/\"}}\n  services:\n    \
@@ -50,7 +50,7 @@ fn advice_about_a_middleware_is_given_once() {
 }
 
 #[test]
-fn a_server_that_is_away_is_named_with_the_reason() {
+fn unreachable_upstream_is_logged_once_with_the_reason() {
     let file = "http:\n  routers:\n    r: {rule: \"PathPrefix(`/`)\", service: s}\n  services:\n    \
                 s: {loadBalancer: {servers: [{url: \"http://me:secret@127.0.0.1:1\"}]}}\n";
     let site = ferrovia().settings(json!({"log": {"level": "WARN"}})).routes(file).start();
@@ -83,7 +83,7 @@ fn written(is_journal: bool, flags: &[&str]) -> String {
 }
 
 #[test]
-fn the_journal_of_systemd_gets_priorities() {
+fn journald_output_has_priority_prefixes() {
     let text = written(true, &[]);
     assert!(text.starts_with("<6>INF Ferrovia "), "{text}");
     assert!(text.contains("\n<3>ferrovia: failed to start: entry point \"web\""), "{text}");
@@ -96,7 +96,7 @@ fn the_journal_of_systemd_gets_priorities() {
 }
 
 #[test]
-fn an_output_that_nobody_reads_holds_nothing_up() {
+fn full_stdout_pipe_blocks_neither_requests_nor_shutdown() {
     let (_reader, writer) = pipe().expect("a pipe");
     let mut filling = writer.try_clone().expect("a copy");
     // Waits as soon as the pipe is full, and ends with its reader.
@@ -119,7 +119,7 @@ fn an_output_that_nobody_reads_holds_nothing_up() {
 }
 
 #[test]
-fn a_collector_that_refuses_the_log_is_told_of_once() {
+fn otlp_log_rejection_is_logged_once() {
     let refusal = MockReply { status: Some(400), ..MockReply::default() };
     let spec = UpstreamSpec { reply: vec![refusal], ..UpstreamSpec::default() };
     let collector = MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("a server");
@@ -136,7 +136,7 @@ fn a_collector_that_refuses_the_log_is_told_of_once() {
 }
 
 #[test]
-fn an_entry_point_without_access_log_has_no_lines_of_connections() {
+fn entry_point_with_access_logs_off_logs_no_tcp_connections() {
     let (quiet, directory) = (ReservedPort::reserve().expect("a free port"), TempDir::new("test"));
     let log = directory.join("access.log");
     let quiet = quiet.address();

@@ -13,7 +13,7 @@ use testkit::wait::eventually;
 use crate::binary::{ferrovia, ferrovia_command};
 
 #[test]
-fn awkward_text_stays_text_in_every_command() {
+fn special_characters_are_escaped_in_command_output() {
     for seed in 0..3 {
         let mut fragments = PUNCTUATION.to_vec();
         // A control character changes how the whole argument is quoted.

@@ -172,7 +172,7 @@ fn upgrade(proxy: &ProxyProcess) {
 }
 
 #[test]
-fn a_new_program_takes_over_without_a_lost_request() {
+fn upgrade_under_load_loses_no_request() {
     check_upgrades_under_load(BINARY);
 }
 
@@ -228,7 +228,7 @@ fn check_upgrades_under_load(other: &str) {
 }
 
 #[test]
-fn updates_in_quick_succession_all_take_place() {
+fn back_to_back_upgrades_all_succeed() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -259,7 +259,7 @@ fn is_keeper(first: u32) -> bool {
 }
 
 #[test]
-fn no_signal_is_lost_while_the_first_process_becomes_the_keeper() {
+fn no_signal_is_lost_while_the_first_process_becomes_supervisor() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -318,7 +318,7 @@ fn far_away(is_away: Arc<AtomicBool>, in_vain: Arc<AtomicUsize>) -> SocketAddr {
 }
 
 #[test]
-fn a_new_program_waits_for_the_routes_of_the_old_one() {
+fn upgrade_waits_until_providers_deliver_their_routes() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -345,7 +345,7 @@ fn a_new_program_waits_for_the_routes_of_the_old_one() {
 }
 
 #[test]
-fn a_mistake_in_the_configuration_takes_no_route_away() {
+fn upgrade_with_an_invalid_configuration_loses_no_route() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -380,7 +380,7 @@ fn a_mistake_in_the_configuration_takes_no_route_away() {
 }
 
 #[test]
-fn datagrams_of_new_clients_reach_the_new_program() {
+fn new_udp_clients_are_served_after_an_upgrade() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -404,7 +404,7 @@ fn datagrams_of_new_clients_reach_the_new_program() {
 }
 
 #[test]
-fn an_entry_point_that_the_new_program_does_not_have_is_closed() {
+fn upgrade_closes_a_removed_entry_point() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -424,7 +424,7 @@ fn an_entry_point_that_the_new_program_does_not_have_is_closed() {
 }
 
 #[test]
-fn a_program_that_does_not_run_takes_over_nothing() {
+fn old_process_keeps_serving_if_the_new_one_fails_to_start() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -477,7 +477,7 @@ fn after_a_crash_clients_wait_for_the_next_process() {
 }
 
 #[test]
-fn process_1_survives_a_crash() {
+fn proxy_running_as_pid_1_recovers_from_a_crash() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -506,7 +506,7 @@ fn process_1_survives_a_crash() {
 }
 
 #[test]
-fn where_children_cannot_be_adopted_the_program_serves_on() {
+fn upgrade_without_a_subreaper_is_rejected_and_serving_continues() {
     if !testkit::require_condition("portable build", !system::HAS_SUBREAPER) {
         return;
     }

@@ -139,7 +139,7 @@ fn cookie(response: &RawResponse) -> String {
 }
 
 #[test]
-fn any_node_takes_the_answer_to_another_ones_page() {
+fn challenge_solution_is_valid_on_any_node() {
     let [one, other] = [(); 2].map(|()| Checked::start(&options(&json!({})), "", ""));
     for number in 0..20 {
         let (asked, told) = if number % 2 == 0 { (&one, &other) } else { (&other, &one) };
@@ -159,7 +159,7 @@ fn any_node_takes_the_answer_to_another_ones_page() {
 }
 
 #[test]
-fn a_restart_forgets_nobody() {
+fn challenges_and_pass_cookies_survive_a_restart() {
     let data = TempDir::new("test");
     let start = || {
         let options = json!({"when": "always", "effort": 1});
@@ -181,7 +181,7 @@ fn a_restart_forgets_nobody() {
 }
 
 #[test]
-fn nobody_gets_by_without_an_answer_of_ones_own() {
+fn forged_or_replayed_solutions_do_not_bypass_the_challenge() {
     let site = Checked::start(&options(&json!({"without": ["/api/"]})), "", "");
     let weak = Checked::start(&options(&json!({"effort": 2})), "", "");
     let page = site.ask("GET", "/", FIREFOX);
@@ -214,7 +214,7 @@ fn nobody_gets_by_without_an_answer_of_ones_own() {
 }
 
 #[test]
-fn the_way_on_is_never_another_host() {
+fn redirect_after_the_challenge_is_not_an_open_redirect() {
     let site = Checked::start(&options(&json!({})), "", "");
     for (target, expected) in [
         ("//evil.example/x?", "/evil.example/x"),
@@ -230,7 +230,7 @@ fn the_way_on_is_never_another_host() {
 }
 
 #[test]
-fn programs_uploads_and_websockets_never_see_the_page() {
+fn non_browser_clients_and_uploads_are_not_challenged() {
     let site = Checked::start(&options(&json!({"refuse": ["ai-training"]})), "", "");
     for (method, target, fields) in [
         (
@@ -263,7 +263,7 @@ fn programs_uploads_and_websockets_never_see_the_page() {
 }
 
 #[test]
-fn websockets_pass() {
+fn websocket_handshake_is_not_challenged() {
     let echo = websocket::start_echo().expect("a server");
     let file = format!(
         "{{http: {{routers: {{r: {{rule: 'PathPrefix(`/`)', service: s, middlewares: [humans]}}}}, \
@@ -279,7 +279,7 @@ fn websockets_pass() {
 }
 
 #[test]
-fn caches_and_headers_do_not_change_what_the_page_is() {
+fn challenge_page_is_unaffected_by_cache_and_headers_middlewares() {
     let more = ", cache: {httpCache: {defaultTtl: 1h}}, policy: {headers: {contentSecurityPolicy: \"default-src 'self'\", \
                 customResponseHeaders: {Cache-Control: 'public, max-age=600'}}}";
     let site = Checked::start(&options(&json!({})), "cache, policy, ", more);
@@ -309,7 +309,7 @@ fn a_page_that_is_served_without_a_challenge_stays_cacheable() {
 }
 
 #[test]
-fn a_report_says_whom_it_would_check() {
+fn report_mode_logs_without_challenging() {
     let report = json!({"when": "report", "busy": {"requests": 1}, "secret": SECRET});
     let site = Checked::start(&report, "", "");
     for _ in 0..3 {
@@ -321,7 +321,7 @@ fn a_report_says_whom_it_would_check() {
 }
 
 #[test]
-fn a_service_at_its_limit_has_all_networks_checked() {
+fn saturated_service_triggers_challenges_for_all_networks() {
     let received = RequestLog::default();
     let slow = MockReply { action: Some(ReplyAction::Stall), ..MockReply::default() };
     let reply = vec![MockReply { path: Some("/slow".into()), ..slow }, MockReply::default()];
@@ -347,7 +347,7 @@ fn a_service_at_its_limit_has_all_networks_checked() {
 }
 
 #[test]
-fn an_explanation_says_why() {
+fn explain_shows_whether_a_request_is_challenged() {
     let site = Checked::start(&options(&json!({})), "", "");
     let explain = |fields: &[&str]| {
         let mut command = ferrovia_command();
@@ -363,7 +363,7 @@ fn an_explanation_says_why() {
 }
 
 #[test]
-fn a_worker_with_much_to_do_has_all_networks_checked() {
+fn high_worker_load_triggers_challenges_for_all_networks() {
     let load = json!({"when": "busy", "load": 0.001, "busy": {"requests": 1_000_000}});
     let site = Checked::start(&options(&load), "", "");
     // Asking is what there is to do.

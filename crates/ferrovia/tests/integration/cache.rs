@@ -85,7 +85,7 @@ fn good(fields: &[&str]) -> MockReply {
 }
 
 #[test]
-fn a_crowd_of_clients_costs_one_question() {
+fn concurrent_misses_are_coalesced_into_one_upstream_request() {
     for body_bytes in [20, 300_000] {
         let reply = MockReply { delay_ms: 300, body_bytes: Some(body_bytes), ..good(&[]) };
         let stage = Stage::start("", reply);
@@ -115,7 +115,7 @@ fn responses_outlive_a_reload_that_does_not_change_the_cache() {
 }
 
 #[test]
-fn responses_are_forgotten_by_address_and_by_tag() {
+fn responses_are_purged_by_url_and_by_tag() {
     let stage = Stage::start("purgeFrom: [127.0.0.1]", good(&["Surrogate-Key: shop all"]));
     stage.check("/a?b=c", "MISS");
     stage.check("/a/d", "MISS");
@@ -130,7 +130,7 @@ fn responses_are_forgotten_by_address_and_by_tag() {
 }
 
 #[test]
-fn stale_responses_answer_while_the_server_is_asked_or_away() {
+fn stale_response_is_served_during_revalidation_and_errors() {
     let reply =
         MockReply { headers: vec!["Cache-Control: max-age=0".to_owned()], ..MockReply::default() };
     let stage = Stage::start("staleWhileRevalidate: 60s, staleIfError: 60s", reply);
@@ -168,7 +168,7 @@ fn the_dashboard_and_metrics_show_what_the_cache_does() {
 }
 
 #[test]
-fn a_server_that_hangs_does_not_hold_up_all_for_long() {
+fn uncacheable_requests_are_not_serialized_by_coalescing() {
     let reply = MockReply {
         delay_ms: 200,
         headers: vec!["Cache-Control: private".to_owned()],

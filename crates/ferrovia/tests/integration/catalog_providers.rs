@@ -179,7 +179,7 @@ fn routes_come_from_redis() {
 }
 
 #[test]
-fn a_user_of_redis_needs_no_channels() {
+fn redis_acl_user_needs_no_pubsub_permission() {
     let Some(redis) = testkit::require_program("redis-server") else { return };
     let (_port, address) = reserve_port();
     let folder = TempDir::new("redis-user");
@@ -192,7 +192,7 @@ fn a_user_of_redis_needs_no_channels() {
 }
 
 #[test]
-fn keys_of_redis_come_from_the_master() {
+fn redis_provider_reads_from_the_sentinel_master() {
     let Some(redis) = testkit::require_program("redis-server") else { return };
     let claimed = [reserve_port(), reserve_port()];
     let [old, new] = [0, 1].map(|index: usize| claimed[index].1);
@@ -482,7 +482,7 @@ fn routes_come_from_tasks_of_ecs() {
 }
 
 #[test]
-fn tasks_of_ecs_run_on_machines_that_fill_pages() {
+fn ecs_anywhere_instance_lookup_follows_pagination() {
     let port = named("one").port();
     let pages = AtomicUsize::new(0);
     let site = start_with_ecs(json!({"ecsAnywhere": true}), move |operation| {
@@ -538,7 +538,7 @@ fn routes_come_from_a_url() {
 }
 
 #[test]
-fn routes_can_be_put() {
+fn rest_provider_accepts_routes_by_put() {
     let one = named("one");
     let site = start_proxy(json!({"rest": {"insecure": true}}));
     let router = json!({"rule": "Host(`a.org`)", "service": "s"});

@@ -136,7 +136,7 @@ impl Case {
 }
 
 #[test]
-fn a_planted_fault_of_each_code_is_found() {
+fn each_diagnostic_code_is_reported_for_its_fixture() {
     // The first two are said of what was good before, by a running Ferrovia only; the third needs a
     // second provider, the last a bug in Ferrovia, and the others a cluster or other programs.
     let mut planted = BTreeSet::from([
@@ -174,7 +174,7 @@ fn a_planted_fault_of_each_code_is_found() {
 }
 
 #[test]
-fn nothing_is_found_in_good_configurations() {
+fn valid_configurations_have_no_findings() {
     let cases = Case::all("good");
     assert!(cases.len() >= 20);
     for case in cases {

@@ -51,7 +51,7 @@ services:
 ";
 
 #[test]
-fn an_application_may_name_what_its_proxy_has() {
+fn compose_file_may_reference_objects_of_an_external_proxy() {
     let texts = [
         "compose.yml, without the proxy's static configuration: no errors, no warnings; 3 routers, 3 services,",
         "not checked (defined elsewhere): entry point \"dns\", entry point \"smtp\"",
@@ -63,7 +63,7 @@ fn an_application_may_name_what_its_proxy_has() {
 }
 
 #[test]
-fn mistakes_of_an_application_are_errors_without_its_proxy() {
+fn label_errors_are_reported_without_the_static_configuration() {
     let wrong = |from: &str, to: &str, told: &str| {
         let file = APP.replace(from, to);
         check(&[("compose.yml", &file)], &["compose.yml"], 1, &[told, "1 error, no warnings"]);
@@ -76,7 +76,7 @@ fn mistakes_of_an_application_are_errors_without_its_proxy() {
 }
 
 #[test]
-fn what_is_known_of_the_proxy_is_checked() {
+fn references_are_checked_against_a_given_static_configuration() {
     let files = [("compose.yml", APP), ("proxy.yml", PROXY)];
     let texts = ["entryPoint \"smtp\" doesn't exist", "!entryPoint \"websecure\""];
     check(&files, &["proxy.yml", "compose.yml"], 1, &texts);
@@ -91,7 +91,7 @@ fn what_is_known_of_the_proxy_is_checked() {
 }
 
 #[test]
-fn files_of_the_proxy_that_are_not_here_are_no_mistakes() {
+fn unavailable_mounted_proxy_files_are_not_errors() {
     let file = |proxy: &str| {
         format!(
             "services:\n  proxy: {{image: traefik, {proxy}}}\n  app:\n    image: app\n    labels:\n      \
@@ -129,7 +129,7 @@ services:
 }
 
 #[test]
-fn a_dynamic_file_is_checked_as_one() {
+fn dynamic_file_argument_is_checked_as_dynamic_configuration() {
     let file = "\
 http:
   routers:
@@ -154,7 +154,7 @@ http:
 }
 
 #[test]
-fn without_any_configuration_the_answer_says_so() {
+fn check_reports_that_no_configuration_was_found() {
     check(
         &[],
         &[],
@@ -164,7 +164,7 @@ fn without_any_configuration_the_answer_says_so() {
 }
 
 #[test]
-fn mistakes_in_rules_come_with_the_remedy() {
+fn rule_syntax_errors_include_a_hint() {
     let wrong = |rule: &str, hint: &str| {
         let file = format!("http: {{routers: {{a: {{rule: '{rule}', service: s@file}}}}}}");
         check(&[("a.yml", &file)], &["a.yml"], 1, &[hint]);

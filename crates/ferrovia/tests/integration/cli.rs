@@ -99,7 +99,7 @@ fn get(address: &str, path: &str) -> (String, String) {
 }
 
 #[test]
-fn a_word_that_is_no_command_is_told_with_what_to_write() {
+fn unknown_command_fails_with_a_hint() {
     let folder = TempDir::new("cli");
     check(
         &folder.0,
@@ -122,7 +122,7 @@ fn help_and_version_succeed() {
 }
 
 #[test]
-fn bad_flags_keep_the_program_from_starting() {
+fn invalid_flags_prevent_startup() {
     let folder = TempDir::new("cli");
     let expected = "error: flag --api.insecur: api: unknown key \"insecur\" (did you mean \
                     \"insecure\"?)\nferrovia: failed to start: 1 error, no warnings\n";
@@ -132,7 +132,7 @@ fn bad_flags_keep_the_program_from_starting() {
 }
 
 #[test]
-fn a_taken_address_is_told_with_the_entry_points_name() {
+fn address_in_use_error_names_the_entry_point() {
     let folder = TempDir::new("cli");
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = taken.local_addr().expect("bound");
@@ -147,7 +147,7 @@ fn a_taken_address_is_told_with_the_entry_points_name() {
 }
 
 #[test]
-fn check_says_where_and_what() {
+fn check_reports_errors_with_their_source_location() {
     let folder = TempDir::new("cli");
     folder.write(
         "ferrovia.yml",
@@ -167,14 +167,14 @@ fn check_says_where_and_what() {
 }
 
 #[test]
-fn own_commands_name_their_mistakes() {
+fn proxy_and_quickstart_report_invalid_arguments() {
     let folder = TempDir::new("cli");
     check(&folder.0, &["proxy"], 1, "", "ferrovia proxy: missing upstream");
     check(&folder.0, &["quickstart", "--port=x"], 1, "", "--port: \"x\" is not a port");
 }
 
 #[test]
-fn healthcheck_speaks_traefiks_words() {
+fn healthcheck_output_matches_traefik() {
     let folder = TempDir::new("cli");
     let off = "Error calling healthcheck: please enable `ping` to use health check\n";
     check(&folder.0, &["healthcheck"], 1, off, "");
@@ -194,7 +194,7 @@ fn healthcheck_speaks_traefiks_words() {
 }
 
 #[test]
-fn healthcheck_tells_serving_from_ready() {
+fn healthcheck_distinguishes_serving_from_ready() {
     let folder = TempDir::new("cli");
     let args = [
         "--ping.terminatingStatusCode=200",
@@ -220,7 +220,7 @@ fn healthcheck_tells_serving_from_ready() {
 }
 
 #[test]
-fn ping_fails_while_requests_are_still_accepted() {
+fn ping_returns_the_terminating_status_during_shutdown() {
     let folder = TempDir::new("cli");
     let args = [
         "--ping",
@@ -241,7 +241,7 @@ fn ping_fails_while_requests_are_still_accepted() {
 }
 
 #[test]
-fn a_hangup_rereads_the_static_configuration() {
+fn sighup_reloads_the_static_configuration() {
     let folder = TempDir::new("cli");
     let one = "entryPoints:\n  one: {address: \"127.0.0.1:0\"}\n";
     let both = format!("{one}  two: {{address: \"127.0.0.1:0\"}}\napi: {{insecure: true}}\n");
@@ -314,7 +314,7 @@ fn quickstart_writes_routes_and_balances() {
 }
 
 #[test]
-fn compose_files_of_the_manual_have_no_mistakes() {
+fn compose_files_in_the_manual_pass_check() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/docker.md");
     let page = fs::read_to_string(page).expect("the manual");
     let blocks = page.split("```yaml\n").skip(1).map(|rest| rest.split("```").next().unwrap_or(""));

@@ -144,7 +144,7 @@ pub(crate) fn request(server: SocketAddr, method_and_path: &str, body: &str) -> 
 }
 
 #[test]
-fn nodes_meet_in_etcd() {
+fn nodes_form_a_cluster_through_etcd() {
     let Some(etcd) = testkit::require_program("etcd") else { return };
     let folder = TempDir::new("etcd");
     let claimed = [reserve_port(), reserve_port()];
@@ -168,7 +168,7 @@ fn nodes_meet_in_etcd() {
 }
 
 #[test]
-fn nodes_meet_in_consul() {
+fn nodes_form_a_cluster_through_consul() {
     let Some(consul) = testkit::require_program("consul") else { return };
     let folder = TempDir::new("consul");
     let claimed = [reserve_port(), reserve_port(), reserve_port(), reserve_port()];
@@ -193,7 +193,7 @@ fn config_map(server: &MockKubernetes, key: &str) -> Option<String> {
 }
 
 #[test]
-fn nodes_meet_in_kubernetes() {
+fn nodes_form_a_cluster_through_kubernetes() {
     let server = MockKubernetes::start(true);
     let (url, stored) = (kubernetes_url(&server), |key: &str| config_map(&server, key));
     check(&url, stored);
@@ -206,7 +206,7 @@ fn nodes_meet_in_kubernetes() {
 }
 
 #[test]
-fn a_role_that_may_not_watch_is_enough_and_costs_few_requests() {
+fn kubernetes_store_polls_without_the_watch_permission() {
     let (server, began) = (MockKubernetes::start(false), Instant::now());
     check(&kubernetes_url(&server), |key| config_map(&server, key));
     // Two nodes ask once a second, and so does each that starts.

@@ -117,7 +117,7 @@ fn a_full_etcd_is_no_outage_and_gets_the_missed_writes() {
 }
 
 #[test]
-fn bans_share_a_few_config_maps_that_show_no_address() {
+fn bans_are_batched_into_config_maps_without_plaintext_ips() {
     let server = MockKubernetes::start(true);
     let node = Node::start(&kubernetes_url(&server), None);
     let until = util::unix_seconds(SystemTime::now()) + 3600;

@@ -63,7 +63,7 @@ impl Drop for QuickStart {
 }
 
 #[test]
-fn a_newcomers_first_minute() {
+fn quickstart_dashboard_shows_traffic_and_config_errors() {
     let Some(mut browser) = Browser::start() else { return };
     let quick_start = QuickStart::start();
     browser.navigate(&quick_start.dashboard);
@@ -145,7 +145,7 @@ fn pages() -> Vec<(String, &'static str)> {
 }
 
 #[test]
-fn every_page_is_readable_on_a_phone_and_takes_names_for_text() {
+fn every_page_fits_a_phone_and_escapes_html_in_names() {
     let Some(mut browser) = Browser::start() else { return };
     let site = busy_site();
     browser.resize(375, 812);
@@ -166,7 +166,7 @@ fn every_page_is_readable_on_a_phone_and_takes_names_for_text() {
 }
 
 #[test]
-fn no_page_shuts_anybody_out() {
+fn no_page_has_serious_accessibility_violations() {
     let Some(axe) = browser::require_axe_core() else { return };
     let Some(mut browser) = Browser::start() else { return };
     let site = busy_site();
@@ -191,7 +191,7 @@ fn no_page_shuts_anybody_out() {
 }
 
 #[test]
-fn ten_thousand_routers_are_never_there_at_once() {
+fn ten_thousand_routers_are_paginated_and_searchable() {
     let Some(mut browser) = Browser::start() else { return };
     let site = busy_site();
     browser.navigate(&format!("http://{}/dashboard/#/http/routers", site.api()));
@@ -224,7 +224,7 @@ fn ten_thousand_routers_are_never_there_at_once() {
 }
 
 #[test]
-fn what_is_old_is_said_to_be_old() {
+fn connection_warning_is_shown_while_offline() {
     let Some(mut browser) = Browser::start() else { return };
     let site = busy_site();
     browser.navigate(&format!("http://{}/dashboard/", site.api()));
@@ -237,7 +237,7 @@ fn what_is_old_is_said_to_be_old() {
 }
 
 #[test]
-fn what_fails_is_not_shown_as_good() {
+fn failing_upstream_and_expired_certificate_are_shown_as_errors() {
     let Some(mut browser) = Browser::start() else { return };
     let directory = TempDir::new("test");
     let mut certificates = TestPki::new(directory.path());
@@ -301,7 +301,7 @@ tcp:
 ";
 
 #[test]
-fn tcp_is_told_from_http_and_counts_as_much() {
+fn tcp_errors_are_shown_and_not_attributed_to_http_objects() {
     let Some(mut browser) = Browser::start() else { return };
     let site = start_proxy(BOTH_PROTOCOLS);
     let found = get(site.api(), "x", "/api/search?search=127.0.0.1:1").1;

@@ -50,7 +50,7 @@ fn status(port: &ReservedPort, host: &str, login: &str) -> Option<u16> {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "each step needs the state that the last one left")]
-fn a_data_node_serves_what_control_nodes_have() {
+fn data_node_serves_the_configuration_of_its_control_node() {
     let directory = TempDir::new("data-nodes");
     let (control, data) = (directory.join("control"), directory.join("data"));
     let claim = || ReservedPort::reserve().expect("a free port");
@@ -250,7 +250,7 @@ fn a_data_node_serves_what_control_nodes_have() {
 }
 
 #[test]
-fn commands_run_when_a_node_takes_its_work_and_gives_it_up() {
+fn hooks_run_on_ready_and_drain() {
     let directory = TempDir::new("hooks");
     let folder = &directory.0;
     fs::create_dir(folder.join("state")).expect("a folder");

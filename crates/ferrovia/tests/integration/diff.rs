@@ -59,7 +59,7 @@ fn dynamic(shop: &str, url: &str, more: &str) -> String {
 const URL: &str = "http://10.0.0.1";
 
 #[test]
-fn a_router_that_is_gone_is_shown_by_a_request() {
+fn removed_router_is_reported_with_an_example_request() {
     let old = dynamic("", URL, "");
     let new = old.replace("    shop: {rule", "    other: {rule").replace("`shop.", "`other.");
     let expected = [
@@ -71,7 +71,7 @@ fn a_router_that_is_gone_is_shown_by_a_request() {
 }
 
 #[test]
-fn settings_on_the_way_count() {
+fn changed_service_and_middleware_settings_are_reported() {
     let old = dynamic("", URL, "");
     let expected = ["service \"shop@file\": loadBalancer.servers", "http://10.0.0.9"];
     check("server", (&old, &dynamic("", "http://10.0.0.9", "")), 1, &expected);
@@ -85,7 +85,7 @@ fn settings_on_the_way_count() {
 }
 
 #[test]
-fn what_lies_behind_a_password_counts() {
+fn changes_behind_basic_auth_are_reported() {
     let with = |url| {
         let users = "  middlewares: {staff: {basicAuth: {users: ['a:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=']}}}\n";
         dynamic(", middlewares: [staff]", url, users)
@@ -95,7 +95,7 @@ fn what_lies_behind_a_password_counts() {
 }
 
 #[test]
-fn other_names_alone_make_no_difference() {
+fn renaming_objects_affects_no_requests() {
     let old = dynamic("", URL, "");
     let new = old.replace("shop:", "store:").replace("service: shop", "service: store");
     check("names", (&old, &new), 0, &["no requests are affected"]);
@@ -128,7 +128,7 @@ tls: {options: {old: {maxVersion: VersionTLS12}}}
 }
 
 #[test]
-fn requests_that_no_rule_names_are_tried_too() {
+fn methods_that_no_rule_mentions_are_compared() {
     let old = "
 http:
   routers:
@@ -140,7 +140,7 @@ http:
 }
 
 #[test]
-fn middlewares_in_chains_of_services_count() {
+fn changes_in_a_service_middleware_chain_are_reported() {
     let old = "
 http:
   routers: {r: {rule: 'PathPrefix(`/`)', service: s}}
@@ -153,7 +153,7 @@ http:
 }
 
 #[test]
-fn what_cannot_be_read_is_an_error() {
+fn missing_or_invalid_input_exits_with_2() {
     let old = dynamic("", URL, "");
     check("syntax", (&old, "http: {routers: ["), 2, &["new.yml:1:"]);
     let folder = Folder::new("missing", &[("old.yml", &old)]);
@@ -195,7 +195,7 @@ fn two_static_configurations_use_the_files_beside_them() {
 }
 
 #[test]
-fn a_thousand_changed_routers_can_be_read() {
+fn thousand_changed_routers_are_summarized() {
     let routers = |service: &str| -> String {
         let router = |number| {
             format!(
@@ -225,7 +225,7 @@ udp:
 ";
 
 #[test]
-fn connections_and_datagrams_count() {
+fn tcp_and_udp_changes_are_reported() {
     let other = |was: &str, is: &str| LAYER4.replacen(was, is, 1);
     let server = other("10.0.0.1:5432", "10.0.0.9:5432");
     let expected = [
@@ -276,7 +276,7 @@ http:
 }
 
 #[test]
-fn a_narrower_range_of_clients_counts() {
+fn narrowed_client_ip_range_is_reported() {
     let old = "
 http:
   routers: {r: {rule: 'ClientIP(`10.0.0.0/8`)', service: s}}
@@ -306,7 +306,7 @@ udp:
 }
 
 #[test]
-fn names_decide_between_tcp_routers_of_one_rule() {
+fn router_name_breaks_ties_between_equal_tcp_rules() {
     let old = namesakes(["one", "two"], "10.0.0.1:1");
     let new = namesakes(["two", "one"], "10.0.0.1:1");
     let expected = ["was router a@file → service one@file", "is  router a@file → service two@file"];
@@ -314,7 +314,7 @@ fn names_decide_between_tcp_routers_of_one_rule() {
 }
 
 #[test]
-fn udp_routers_are_told_apart_from_tcp_routers_of_their_name() {
+fn tcp_and_udp_routers_with_the_same_name_are_both_compared() {
     let old = namesakes(["one", "two"], "10.0.0.1:1");
     let new = namesakes(["one", "two"], "10.0.0.9:1");
     check("namesakes", (&old, &new), 1, &["    tcp://localhost:80", "    udp://localhost:53"]);

@@ -87,7 +87,7 @@ fn repository() -> PathBuf {
 }
 
 #[test]
-fn the_first_site_works_as_it_is_written() {
+fn first_site_tutorial_runs_as_documented() {
     if can_run(&["curl", "openssl", "python3"]) {
         let directory = TempDir::new("first-site");
         assert!(run(&repository().join("docs/first-site-files.md"), &directory) > 15);
@@ -109,17 +109,17 @@ fn check_example(name: &str, programs: &[&str]) {
 }
 
 #[test]
-fn everything_is_behind_one_login() {
+fn login_example_runs_as_documented() {
     check_example("login", &["curl"]);
 }
 
 #[test]
-fn haproxy_serves_what_ferrovia_does_not() {
+fn haproxy_behind_example_runs_as_documented() {
     check_example("haproxy-behind", &["curl", "openssl", "haproxy"]);
 }
 
 #[test]
-fn a_company_has_two_nodes() {
+fn company_example_forms_a_cluster_and_serves_while_draining() {
     if !can_run(&["curl", "openssl", "python3", "ip"]) {
         return;
     }

@@ -235,12 +235,12 @@ const DIFFERENCES: &[(&str, &str)] = &[
 
 #[test]
 fn containers_are_routed_as_traefik_does() {
-    in_namespaces("labels_beside_traefik");
+    in_namespaces("container_labels_yield_the_same_objects_as_in_traefik");
 }
 
 #[test]
 #[ignore = "needs namespaces, which another test makes"]
-fn labels_beside_traefik() {
+fn container_labels_yield_the_same_objects_as_in_traefik() {
     let docker = Docker::start("labels");
     for (name, labels) in CONTAINERS {
         let long = |label: &&str| {
@@ -317,12 +317,12 @@ fn differences(one: &Value, other: &Value) -> Vec<String> {
 
 #[test]
 fn restarts_of_replicas_lose_no_request() {
-    in_namespaces("restarts_under_load");
+    in_namespaces("replica_restarts_under_load_lose_no_request");
 }
 
 #[test]
 #[ignore = "needs namespaces, which another test makes"]
-fn restarts_under_load() {
+fn replica_restarts_under_load_lose_no_request() {
     let docker = Docker::start("restarts");
     let replicas = ["replica1", "replica2"];
     for name in replicas {
@@ -382,12 +382,12 @@ fn the_image_starts_and_is_healthy() {
     if system::pid1_arguments().is_none() {
         return testkit::skip_test("Linux");
     }
-    in_namespaces("an_image_of_this_program");
+    in_namespaces("image_is_reproducible_and_passes_its_healthcheck");
 }
 
 #[test]
 #[ignore = "needs namespaces, which another test makes"]
-fn an_image_of_this_program() {
+fn image_is_reproducible_and_passes_its_healthcheck() {
     let docker = Docker::start("image");
     let archive = image();
     assert!(archive == image(), "the same program gives the same image");
@@ -432,16 +432,16 @@ fn image() -> Vec<u8> {
 }
 
 #[test]
-fn the_home_lab_works_as_it_is_written() {
+fn home_lab_example_runs_as_documented() {
     if ["docker-compose", "curl"].into_iter().any(|name| testkit::require_program(name).is_none()) {
         return;
     }
-    in_namespaces("a_home_lab");
+    in_namespaces("home_lab_compose_file_serves_its_sites");
 }
 
 #[test]
 #[ignore = "needs namespaces, which another test makes"]
-fn a_home_lab() {
+fn home_lab_compose_file_serves_its_sites() {
     // The file names the socket where Docker has it.
     let mounted = Command::new("mount").args(["-t", "tmpfs", "tmpfs", "/run"]).status();
     assert!(mounted.expect("mount").success());

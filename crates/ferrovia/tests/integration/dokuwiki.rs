@@ -30,7 +30,7 @@ fn write(browser: &mut Browser, address: &str, text: &str) {
 }
 
 #[test]
-fn people_write_while_php_and_ferrovia_are_updated() {
+fn wiki_editing_survives_a_php_restart_and_a_binary_upgrade() {
     let Some(wiki) = wiki() else { return };
     let Some(mut browser) = Browser::start() else { return };
     let folder = TempDir::new("wiki");

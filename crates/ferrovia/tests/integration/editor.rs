@@ -139,7 +139,7 @@ http:
 ";
 
 #[test]
-fn a_change_is_in_force_when_its_answer_comes_and_can_be_taken_back() {
+fn edit_is_active_when_apply_returns_and_can_be_undone() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let rule = json!(["http", "routers", "r", "rule"]);
     for number in 1..=20 {
@@ -176,7 +176,7 @@ fn a_change_is_in_force_when_its_answer_comes_and_can_be_taken_back() {
 }
 
 #[test]
-fn two_people_change_one_file_and_nothing_is_lost() {
+fn concurrent_edits_of_one_file_lose_no_update() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let api = stage.0.api();
     // As the page does it: look, save what was seen, and look again if somebody was faster.
@@ -208,7 +208,7 @@ fn two_people_change_one_file_and_nothing_is_lost() {
 }
 
 #[test]
-fn changes_are_taken_back_in_any_order() {
+fn edits_can_be_undone_in_any_order() {
     const CHANGES: usize = 100;
     let router =
         |number| format!("    r{number}:\n      rule: Host(`r{number}`)\n      service: s\n");
@@ -248,7 +248,7 @@ fn changes_are_taken_back_in_any_order() {
 }
 
 #[test]
-fn a_preview_says_whether_there_are_other_nodes() {
+fn preview_reports_whether_there_are_other_nodes() {
     let directory = TempDir::new("test");
     let secret = directory.write("secret", "0123456789abcdef0123456789abcdef\n");
     let ports = [(); 2].map(|()| ReservedPort::reserve().expect("a free port"));
@@ -268,7 +268,7 @@ fn a_preview_says_whether_there_are_other_nodes() {
 }
 
 #[test]
-fn a_preview_tells_what_a_change_would_do() {
+fn preview_shows_affected_routes_without_writing() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let site = json!({"changes": [
         {"path": ["http", "routers", "photos"], "value": {"rule": "Host(`photos.example.org`)", "service": "s"}},
@@ -304,7 +304,7 @@ fn a_preview_tells_what_a_change_would_do() {
 }
 
 #[test]
-fn all_files_change_or_none() {
+fn multi_file_edit_is_atomic() {
     let other = "http:\n  routers:\n    wiki: {rule: Host(`wiki`), service: s}\n";
     let stage = Stage::with_token(&[("r.yml", SHOP), ("wiki.yml", other)]);
     let router = json!({"rule": "Host(`wiki`)", "service": "s", "priority": 5});
@@ -325,7 +325,7 @@ fn all_files_change_or_none() {
 }
 
 #[test]
-fn what_cannot_be_changed_is_refused_with_its_reason() {
+fn invalid_edits_are_rejected_with_a_reason() {
     let templated = "http:\n  services:\n    {{ range $i := until 2 }}t{{ $i }}: {answer: {status: 200, body: t}}\n    {{ end }}x: {answer: {status: 200, body: x}}\n";
     let stage = Stage::with_token(&[("r.yml", SHOP), ("t.yml", templated)]);
     let folder = stage.0.dynamic_dir();
@@ -391,7 +391,7 @@ fn what_cannot_be_changed_is_refused_with_its_reason() {
 }
 
 #[test]
-fn no_page_of_another_site_changes_anything() {
+fn csrf_requests_are_rejected() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let before = stage.files();
     let body = json!({"changes": [{"path": ["http", "routers", "r", "priority"], "value": 5}]})
@@ -428,7 +428,7 @@ fn no_page_of_another_site_changes_anything() {
 }
 
 #[test]
-fn without_the_option_there_is_nothing() {
+fn editor_api_is_disabled_by_default() {
     let stage = Stage(ferrovia().api(json!({"token": "s3cret"})).routes(SHOP).start());
     for call in ["GET me", "GET schema", "GET history", "POST apply", "POST login"] {
         let (method, path) = call.split_once(' ').expect("a call");
@@ -492,7 +492,7 @@ fn base64(text: &str) -> String {
 }
 
 #[test]
-fn people_may_do_what_their_list_says() {
+fn permissions_follow_the_configured_roles() {
     let company = COMPANY.replace("HASH", HASH);
     let stage = Stage::start(role_settings(), &[("r.yml", &company)]);
     let before = stage.files();
@@ -526,7 +526,7 @@ fn people_may_do_what_their_list_says() {
 }
 
 #[test]
-fn a_limited_editor_changes_routers_of_his_hosts_only() {
+fn host_restricted_editor_can_change_only_own_routers() {
     let company = COMPANY.replace("HASH", HASH);
     let stage = Stage::start(role_settings(), &[("r.yml", &company)]);
     let before = stage.files();
@@ -623,7 +623,7 @@ fn a_limited_editor_changes_routers_of_his_hosts_only() {
 }
 
 #[test]
-fn nobody_locks_himself_out() {
+fn unconfirmed_lockout_is_rolled_back() {
     let company = COMPANY.replace("HASH", HASH);
     let stage = Stage::start(role_settings(), &[("r.yml", &company)]);
     let before = stage.files();
@@ -657,7 +657,7 @@ fn nobody_locks_himself_out() {
 }
 
 #[test]
-fn without_a_login_before_the_api_other_machines_get_nothing() {
+fn remote_clients_get_403_without_an_auth_middleware() {
     let router = "    api: {rule: Host(`admin`), service: api@internal}\n  services:";
     let file = SHOP.replace("  services:", router);
     let builder = ferrovia().with_data_dir().web(json!({"proxyProtocol": {"insecure": true}}));
@@ -673,7 +673,7 @@ fn without_a_login_before_the_api_other_machines_get_nothing() {
 }
 
 #[test]
-fn changes_by_hand_are_in_the_history() {
+fn manual_file_edits_appear_in_the_history() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     stage.applied(json!([{"path": ["http", "routers", "r", "priority"], "value": 5}]));
     let by_hand = stage.file("r.yml").replace("priority: 5", "priority: 7");
@@ -690,7 +690,7 @@ fn changes_by_hand_are_in_the_history() {
 }
 
 #[test]
-fn secrets_are_written_and_never_shown() {
+fn secrets_are_saved_but_redacted_in_responses() {
     let company = COMPANY.replace("HASH", HASH);
     let stage = Stage::with_token(&[("r.yml", &company)]);
     let (_, shown) = stage.call("GET files?file=r.yml", TOKEN, &json!(null));
@@ -711,7 +711,7 @@ fn secrets_are_written_and_never_shown() {
 }
 
 #[test]
-fn the_first_owner_comes_by_a_link_that_works_once() {
+fn single_use_setup_link_creates_the_first_owner() {
     let stage = Stage::start(json!({"editor": {}}), &[("r.yml", SHOP)]);
     let log = stage.0.log();
     let key = log
@@ -773,7 +773,7 @@ fn the_first_owner_comes_by_a_link_that_works_once() {
 }
 
 #[test]
-fn half_a_change_is_finished_by_the_next_start() {
+fn interrupted_edit_is_completed_at_startup() {
     let directory = TempDir::new("test");
     let (data, dynamic) = (directory.join("data"), directory.join("dynamic"));
     fs::create_dir_all(data.join("editor")).expect("folders");

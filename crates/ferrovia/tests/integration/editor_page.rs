@@ -131,7 +131,7 @@ http:
 ";
 
 #[test]
-fn four_answers_make_a_site_with_https_and_a_login_by_keyboard_alone() {
+fn https_site_with_basic_auth_can_be_created_by_keyboard() {
     let directory = TempDir::new("test");
     let mut certificates = TestPki::new(directory.path());
     let issued = certificates.issue("*.home.localhost").expect("a certificate");
@@ -182,7 +182,7 @@ fn four_answers_make_a_site_with_https_and_a_login_by_keyboard_alone() {
 }
 
 #[test]
-fn a_form_changes_one_line_and_the_history_takes_it_back() {
+fn form_edit_changes_one_line_and_can_be_undone() {
     let Some(mut desk) = Desk::start(json!({}), SHOP) else { return };
     desk.begin();
     desk.open("http/routers/r%40file");
@@ -217,7 +217,7 @@ fn a_form_changes_one_line_and_the_history_takes_it_back() {
 }
 
 #[test]
-fn an_owner_lets_somebody_in_who_makes_sites_for_some_hosts_only() {
+fn owner_adds_a_user_who_can_create_sites_only_for_allowed_hosts() {
     let directory = TempDir::new("test");
     let port = ReservedPort::reserve().expect("a free port");
     let builder = ferrovia().entry_point("websecure", json!({"address": port.address()}));
@@ -253,7 +253,7 @@ fn an_owner_lets_somebody_in_who_makes_sites_for_some_hosts_only() {
 }
 
 #[test]
-fn nobody_overwrites_what_another_has_changed() {
+fn save_does_not_overwrite_a_concurrent_change() {
     let Some(mut desk) = Desk::start(json!({}), SHOP) else { return };
     desk.begin();
     desk.open("editor/http/routers/r%40file");
@@ -292,7 +292,7 @@ fn close_own_way(desk: &mut Desk) {
 }
 
 #[test]
-fn whoever_closes_his_own_way_gets_it_back() {
+fn unconfirmed_lockout_is_rolled_back() {
     let Some(mut desk) = Desk::start(json!({"confirm": "3s"}), OWN_WAY) else { return };
     close_own_way(&mut desk);
     desk.browser.wait_for_text("The change was not confirmed and has been rolled back.");
@@ -302,7 +302,7 @@ fn whoever_closes_his_own_way_gets_it_back() {
 }
 
 #[test]
-fn a_change_that_closes_a_way_is_kept_on_another() {
+fn lockout_can_be_confirmed_through_another_route() {
     let Some(mut desk) = Desk::start(json!({"confirm": "1h"}), OWN_WAY) else { return };
     close_own_way(&mut desk);
     desk.press("Confirm change");
@@ -315,7 +315,7 @@ fn a_change_that_closes_a_way_is_kept_on_another() {
 }
 
 #[test]
-fn what_no_form_can_change_opens_as_text_at_its_place() {
+fn yaml_anchor_edit_opens_the_text_editor_at_its_line() {
     let file = SHOP
         .replace("      service: s\n", "      service: &s s\n")
         .replace("    s:\n", "    *s :\n");
@@ -337,7 +337,7 @@ fn what_no_form_can_change_opens_as_text_at_its_place() {
 }
 
 #[test]
-fn without_the_option_there_is_no_page() {
+fn editor_page_is_disabled_by_default() {
     let Some(mut browser) = Browser::start() else { return };
     let site = start_proxy(SHOP);
     for path in ["editor.js", "edit.css", "link.js"] {
@@ -401,7 +401,7 @@ fn pages() -> Vec<(String, &'static str)> {
 }
 
 #[test]
-fn every_page_is_for_phones_and_for_everybody_and_takes_names_for_text() {
+fn every_page_fits_a_phone_is_accessible_and_escapes_html() {
     let axe = browser::require_axe_core();
     let Some(mut desk) = Desk::start(json!({}), &hostile_file()) else { return };
     desk.begin();
@@ -476,7 +476,7 @@ http:
 ";
 
 #[test]
-fn a_form_that_nobody_touches_changes_nothing_and_one_field_changes_one_value() {
+fn form_changes_only_the_edited_field() {
     let Some(mut desk) = Desk::start(json!({}), VARIED) else { return };
     desk.begin();
     // Each field of each form is changed once.

@@ -39,7 +39,7 @@ fn check_at(url: &str, args: &[&str], code: i32, words: &[&str]) {
 }
 
 #[test]
-fn a_running_program_explains_itself() {
+fn explain_queries_a_running_proxy() {
     let site = start_proxy(FILE);
     check(
         &site,
@@ -54,7 +54,7 @@ fn a_running_program_explains_itself() {
 }
 
 #[test]
-fn what_is_in_the_way_is_told() {
+fn explain_reports_expired_certificates_and_removed_routers() {
     let directory = TempDir::new("test");
     let mut certificates = TestPki::new(directory.path());
     let issued = certificates.issue_with_validity("b.test", -10, -2).expect("a certificate");
@@ -102,7 +102,7 @@ tcp:
 ";
 
 #[test]
-fn connections_are_explained_too() {
+fn explain_traces_tcp_and_tls_connections() {
     let site = start_proxy(LAYER4);
     let at = |url: &str| url.replace("PORT", &site.web().port().to_string());
     let inside = ["--from", "10.1.2.3"];
@@ -138,7 +138,7 @@ tls: {certificates: [{certFile: CERTIFICATE, keyFile: KEY}]}
 ";
 
 #[test]
-fn an_api_behind_tls_and_a_login_is_asked_as_with_curl() {
+fn explain_reaches_an_api_behind_tls_and_basic_auth() {
     let directory = TempDir::new("test");
     let mut certificates = TestPki::new(directory.path());
     let issued = certificates.issue("127.0.0.1").expect("a certificate");

@@ -16,12 +16,12 @@ const PROBE: &str = "command -v keepalived python3 curl && ip link add port type
                      nft add rule ip probe in ct state invalid drop";
 
 #[test]
-fn an_address_moves_without_a_lost_request() {
+fn floating_ip_moves_on_drain_without_losing_requests() {
     check("drain.sh", "enough requests, 0 lost\n");
 }
 
 #[test]
-fn the_address_prefers_ready_over_drained_over_dead() {
+fn floating_ip_prefers_ready_over_drained_over_dead_nodes() {
     let expected = "ready, drained: machine 1\n\
                     frozen, drained: machine 2\n\
                     frozen, dead: machine 1\n\
@@ -112,7 +112,7 @@ fn cloud() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
 }
 
 #[test]
-fn a_cloud_address_is_moved_by_its_api() {
+fn cloud_script_reassigns_the_floating_ip_through_the_api() {
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/keepalived/cloud-address.sh");
     let Some(_) = testkit::require_program("curl") else { return };

@@ -204,7 +204,7 @@ fn pod(cluster: &MockKubernetes, team: &str) -> MockUpstream {
 }
 
 #[test]
-fn nobody_gets_to_the_bank_through_the_shop() {
+fn sni_of_another_tenant_cannot_bypass_mtls() {
     let street = Street::open();
     street.awaits("a.test", "a.test", "shop");
     street.awaits("vault.bank.test", "vault.bank.test", "no answer");
@@ -238,7 +238,7 @@ fn nobody_gets_to_the_bank_through_the_shop() {
 }
 
 #[test]
-fn nobody_gets_to_the_bank_over_http3() {
+fn sni_of_another_tenant_cannot_bypass_mtls_over_http3() {
     let Some(python) = python() else { return };
     let street = Street::open();
     street.awaits("a.test", "a.test", "shop");
@@ -269,7 +269,7 @@ fn nobody_gets_to_the_bank_over_http3() {
 }
 
 #[test]
-fn the_shop_cannot_take_hosts_of_the_bank() {
+fn tenant_cannot_hijack_hostnames_of_another_tenant() {
     let street = Street::open();
     street.awaits("a.test", "a.test", "shop");
     // Its own name, a wildcard that the bank has, and all hosts.
@@ -285,7 +285,7 @@ fn the_shop_cannot_take_hosts_of_the_bank() {
 }
 
 #[test]
-fn without_its_authority_the_bank_is_closed() {
+fn missing_client_ca_fails_closed() {
     let street = Street::open();
     street.awaits("vault.bank.test", "vault.bank.test", "no answer");
     street.cluster.delete("configmaps", "bank/staff");

@@ -7,12 +7,12 @@ use std::process::Command;
 use crate::binary::BINARY;
 
 #[test]
-fn values_become_manifests() {
+fn chart_values_render_the_expected_manifests() {
     run("Manifests");
 }
 
 #[test]
-fn mistakes_warn_and_restrictions_hold() {
+fn invalid_values_warn_and_keep_access_restrictions() {
     run("Mistakes");
 }
 

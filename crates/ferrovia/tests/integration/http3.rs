@@ -170,7 +170,7 @@ fn queued_uploads_beyond_the_memory_budget_all_arrive() {
 }
 
 #[test]
-fn without_a_temporary_directory_the_newest_queued_uploads_give_way() {
+fn newest_queued_uploads_are_reset_without_a_temporary_directory() {
     let Some(shop) = Shop::start_with(ferrovia().env("TMPDIR", "/nonexistent")) else { return };
     let (_, answers) = queue_uploads(&shop);
     assert!((0..6).all(|index| answers[index]["status"] == 200), "{answers}");
@@ -179,7 +179,7 @@ fn without_a_temporary_directory_the_newest_queued_uploads_give_way() {
 }
 
 #[test]
-fn clients_learn_of_it_and_can_be_kept_from_it() {
+fn alt_svc_advertises_http3_and_can_be_suppressed() {
     let Some(shop) = Shop::start(json!({})) else { return };
     let told = |host: &str, scheme: &str| {
         let mut curl = Command::new("curl");
@@ -200,7 +200,7 @@ fn clients_learn_of_it_and_can_be_kept_from_it() {
 }
 
 #[test]
-fn faults_end_the_stream_or_the_connection() {
+fn protocol_errors_reset_the_stream_or_close_the_connection() {
     let Some(shop) = Shop::start(json!({})) else { return };
     let over = |step: Value| {
         let said = shop.ask(json!([{"path": "/hello"}, step]));
@@ -281,7 +281,7 @@ fn a_changed_revocation_list_applies_and_the_log_names_the_cause() {
 }
 
 #[test]
-fn connections_outlive_changes_moves_and_updates() {
+fn connections_survive_reload_migration_and_binary_upgrade() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

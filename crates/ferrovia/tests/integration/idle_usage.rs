@@ -8,7 +8,7 @@ use testkit::idle_usage::{CASES, IdleProxies, IdleUsage};
 use crate::binary::BINARY;
 
 #[test]
-fn an_idle_program_costs_nothing() {
+fn idle_proxy_uses_almost_no_cpu() {
     let mut idle = IdleProxies::start(Path::new(BINARY), &CASES).expect("programs");
     idle.wait_for_startup(Duration::from_secs(60)).expect("programs that serve");
     // On a busy machine a start goes on for a while.

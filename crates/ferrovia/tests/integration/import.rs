@@ -81,7 +81,7 @@ impl Folder {
 }
 
 #[test]
-fn what_is_written_has_no_finding() {
+fn imported_configuration_passes_strict_check() {
     let folder = Folder::new("haproxy.cfg", HAPROXY);
     let (out, _) = folder.run(&["import", "haproxy.cfg"], 1);
     assert!(out.contains("No files were written"), "{out}");
@@ -98,7 +98,7 @@ fn what_is_written_has_no_finding() {
 }
 
 #[test]
-fn programs_get_json() {
+fn json_flag_prints_the_report_as_json() {
     let folder = Folder::new("nginx.conf", "http {\n server { return 404; }\n}\n");
     let (out, _) = folder.run(&["import", "nginx.conf", "--json"], 0);
     let report: Value = serde_json::from_str(&out).expect("JSON");
@@ -108,7 +108,7 @@ fn programs_get_json() {
 }
 
 #[test]
-fn the_first_line_says_whether_the_site_will_work() {
+fn report_starts_with_the_verdict() {
     let check = |http: &str, code, verdict: &str, start: &str| {
         let folder = Folder::new("nginx.conf", &format!("http {{ {http} }}"));
         let (out, _) = folder.run(&["import", "nginx.conf"], code);
@@ -147,7 +147,7 @@ fn the_first_line_says_whether_the_site_will_work() {
 }
 
 #[test]
-fn mistakes_have_their_place() {
+fn parse_errors_have_file_line_and_column() {
     let folder = Folder::new("nginx.conf", "http {\n server { return 404 }\n}\n");
     let (_, err) = folder.run(&["import", "nginx.conf"], 2);
     assert!(
@@ -200,7 +200,7 @@ fn prove_requests_files_and_mocks_every_upstream() {
 }
 
 #[test]
-fn both_programs_answer_alike() {
+fn prove_finds_no_difference_from_haproxy() {
     if !can_prove("haproxy") {
         return;
     }
@@ -221,7 +221,7 @@ fn prove(name: &str, text: &str) -> Value {
 }
 
 #[test]
-fn prove_fails_servers_in_turn() {
+fn prove_compares_failover_and_server_selection() {
     if !can_prove("nginx") {
         return;
     }
@@ -330,7 +330,7 @@ fn check_paths(mut process: ProxyProcess, port: u16) {
 }
 
 #[test]
-fn nobody_gets_around_a_refusal_of_nginx() {
+fn path_variants_cannot_bypass_imported_nginx_denials() {
     let port = ReservedPort::reserve().expect("a free port");
     let number = port.number();
     drop(port);

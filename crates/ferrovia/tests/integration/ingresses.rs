@@ -72,7 +72,7 @@ fn place(cluster: &MockKubernetes, service: &str, pods: &[(usize, SocketAddr, bo
 }
 
 #[test]
-fn ingresses_come_change_and_go() {
+fn routes_follow_ingress_and_endpoint_changes() {
     let cluster = MockKubernetes::start(true);
     let (one, two) = (pod("one"), pod("two"));
     for name in ["a.test", "b.test", "c.test", "d.test", "e.test"] {
@@ -97,7 +97,7 @@ fn ingresses_come_change_and_go() {
 }
 
 #[test]
-fn an_api_server_may_fail_in_many_ways() {
+fn provider_survives_api_outage_compaction_and_token_rotation() {
     let cluster = MockKubernetes::start(true);
     let one = pod("one");
     expose(&cluster, "a.test", json!({}));
@@ -131,7 +131,7 @@ fn an_api_server_may_fail_in_many_ways() {
 }
 
 #[test]
-fn a_kind_that_the_role_lacks_costs_that_kind_only() {
+fn missing_rbac_permission_is_logged_and_other_kinds_still_load() {
     let cluster = MockKubernetes::start(true);
     let one = pod("one");
     expose(&cluster, "a.test", json!({}));
@@ -144,7 +144,7 @@ fn a_kind_that_the_role_lacks_costs_that_kind_only() {
 }
 
 #[test]
-fn a_misspelt_annotation_is_named_and_opens_nothing() {
+fn misspelled_access_annotation_fails_closed_with_a_hint() {
     let cluster = MockKubernetes::start(true);
     let one = pod("one");
     let annotation =
@@ -202,7 +202,7 @@ fn pods_that_are_replaced_lose_no_request() {
 }
 
 #[test]
-fn nobody_asks_an_api_server_without_a_section() {
+fn api_server_is_not_contacted_without_the_provider() {
     let cluster = MockKubernetes::start(true);
     let site = ferrovia().providers(json!({})).start_listening();
     assert_eq!(site.body_or_status("a.test"), "404");

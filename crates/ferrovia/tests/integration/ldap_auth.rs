@@ -171,7 +171,7 @@ fn check(site: &RunningProxy, name: &str, password: &str, expected: u16) {
 const PASSES: u16 = 418;
 
 #[test]
-fn the_directory_decides() {
+fn bind_and_search_modes_accept_only_valid_credentials() {
     let Some(slapd) = Slapd::start() else { return };
     for options in [BIND, SEARCH] {
         let site = site(&slapd, options);
@@ -187,7 +187,7 @@ fn the_directory_decides() {
 }
 
 #[test]
-fn groups_limit_who_passes() {
+fn allowed_groups_denies_non_members() {
     let Some(slapd) = Slapd::start() else { return };
     let groups = "        allowedGroups: [\"cn=admins,dc=example,dc=org\"]\n";
     for options in [BIND, SEARCH] {
@@ -202,7 +202,7 @@ fn groups_limit_who_passes() {
 }
 
 #[test]
-fn a_directory_that_is_away_opens_nothing() {
+fn unreachable_ldap_server_fails_closed_with_503() {
     let Some(mut slapd) = Slapd::start() else { return };
     let site = site(&slapd, BIND);
     check(&site, "ann", "one", PASSES);
@@ -252,7 +252,7 @@ fn the_server_confirms_a_uid_that_is_only_searchable() {
 }
 
 #[test]
-fn allowed_users_admits_no_namesake() {
+fn allowed_users_denies_another_entry_with_a_matching_login_name() {
     let dn = "uid=ann,ou=people,dc=example,dc=org";
     for (access, listed) in [("* read", PASSES), ("self read", PASSES), ("* none", 401)] {
         let Some(slapd) = Slapd::with_uid_access(access) else { return };

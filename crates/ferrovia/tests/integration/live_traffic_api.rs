@@ -18,7 +18,7 @@ fn sum(series: &Value) -> u64 {
 }
 
 #[test]
-fn traffic_is_shown_by_everything_it_passes() {
+fn traffic_is_reported_per_router_service_and_server() {
     let spec = UpstreamSpec { name: "a".to_owned(), ..UpstreamSpec::default() };
     let upstream =
         MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("an upstream");

@@ -31,7 +31,7 @@ fn check(host: &str, service: &str) {
 }
 
 #[test]
-fn a_request_that_goes_round_in_circles_ends() {
+fn proxy_loop_returns_508() {
     for host in ["127.0.0.1", "[::]"] {
         check(host, "s: {loadBalancer: {servers: [{url: 'http://OWN'}]}}");
         check(host, "s: {loadBalancer: {servers: [{url: 'h2c://OWN'}]}}");
@@ -39,7 +39,7 @@ fn a_request_that_goes_round_in_circles_ends() {
 }
 
 #[test]
-fn nobody_on_the_way_tries_again() {
+fn detected_loop_does_not_trigger_failover() {
     let one = "one: {loadBalancer: {servers: [{url: 'http://OWN'}]}}";
     let two = "two: {loadBalancer: {servers: [{url: 'http://OWN/'}]}}";
     let failover = "failover: {service: one, fallback: two, errors: {status: ['500-599']}}";

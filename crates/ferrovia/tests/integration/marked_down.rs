@@ -44,7 +44,7 @@ fn a_tcp_connection_stays_open_by_default() {
 }
 
 #[test]
-fn a_reload_applies_the_option_to_open_connections() {
+fn reload_applies_close_when_down_to_open_connections() {
     let (database, agent) = (Upstream::start(), Upstream::start());
     let mut site = start_proxy(&tcp_file(&database, &agent, ""));
     let mut client = open(&site, "/tunnel");

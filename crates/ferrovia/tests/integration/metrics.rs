@@ -84,7 +84,7 @@ http:
 ";
 
 #[test]
-fn every_query_of_the_dashboard_finds_its_series() {
+fn series_used_by_the_grafana_dashboard_are_exported() {
     let running = start_proxy();
     send(running.web(), "GET /app");
     let page = scrape_after(&running, 1.0);
@@ -108,7 +108,7 @@ fn every_query_of_the_dashboard_finds_its_series() {
 }
 
 #[test]
-fn clients_cannot_make_series() {
+fn clients_cannot_inflate_label_cardinality() {
     let running = start_proxy();
     send(running.web(), "GET /first");
     send(running.web(), "HACK0 /first");
@@ -141,7 +141,7 @@ const TRAEFIKS_DASHBOARDS: [(&str, &[(&str, &str)]); 11] = [
 ];
 
 #[test]
-fn traefiks_own_dashboards_find_their_series() {
+fn series_used_by_traefik_dashboards_are_exported() {
     let running = start_proxy();
     send(running.web(), "GET /app");
     let page = scrape_after(&running, 1.0);
@@ -174,7 +174,7 @@ fn pipe(program: &std::path::Path, arguments: &[&str], input: &str) -> Option<(b
 }
 
 #[test]
-fn promtool_finds_no_fault() {
+fn metrics_pass_promtool_check() {
     let Some(promtool) = testkit::require_program("promtool") else { return };
     let running = start_proxy();
     send(running.web(), "GET /app");
@@ -213,7 +213,7 @@ asyncio.run(main(sys.argv[1]))
 "#;
 
 #[test]
-fn clients_made_for_traefik_understand() {
+fn third_party_traefik_api_clients_work() {
     let Some(python) = testkit::require_python("traefik, tt_tui.api") else { return };
     let running = start_proxy();
     send(running.web(), "GET /app");

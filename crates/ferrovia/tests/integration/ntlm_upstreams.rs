@@ -73,7 +73,7 @@ fn log_in(client: &mut RawClientConnection, host: &str, name: &str) {
 }
 
 #[test]
-fn a_login_stays_with_its_client_and_server() {
+fn ntlm_connection_is_pinned_to_its_client_and_upstream() {
     let (one, two, guard) = (server(), server(), server());
     let site = start_proxy(&format!(
         "http:\n  routers:\n    \

@@ -24,7 +24,7 @@ fn orders(authority: &Authority) -> usize {
 }
 
 #[test]
-fn the_first_visitors_wait_together_and_known_names_need_nobody() {
+fn concurrent_handshakes_share_one_order_and_the_result_is_cached() {
     let Some(authority) = Authority::start("on-demand", 7_776_000, 0) else { return };
     let application = Application::start();
     let mut proxy = start(&authority, &application, &json!({}), &json!({}));
@@ -73,7 +73,7 @@ fn the_first_visitors_wait_together_and_known_names_need_nobody() {
 }
 
 #[test]
-fn a_slow_authority_holds_nobody_for_longer_than_the_wait() {
+fn slow_ca_delays_a_handshake_only_until_the_wait_timeout() {
     let Some(authority) = Authority::start("on-demand-slow", 7_776_000, 4) else { return };
     let application = Application::start();
     let mut proxy = start(&authority, &application, &json!({"wait": "1s"}), &json!({}));
@@ -92,7 +92,7 @@ fn a_slow_authority_holds_nobody_for_longer_than_the_wait() {
 }
 
 #[test]
-fn invented_names_keep_nobody_out() {
+fn random_sni_flood_does_not_block_legitimate_clients() {
     let Some(authority) = Authority::start("on-demand-flood", 7_776_000, 0) else { return };
     let application = Application::start();
     let mut proxy = start(&authority, &application, &json!({}), &json!({}));
@@ -125,7 +125,7 @@ fn invented_names_keep_nobody_out() {
 }
 
 #[test]
-fn names_that_lead_elsewhere_are_not_ordered_and_the_api_says_why() {
+fn domain_resolving_elsewhere_is_not_ordered_and_is_reported() {
     let Some(authority) = Authority::start("on-demand-away", 7_776_000, 0) else { return };
     let application = Application::start();
     lead_visitors(&authority);
@@ -218,7 +218,7 @@ fn a_hostname_behind_a_cdn_is_ordered_if_http_reaches_the_proxy() {
 }
 
 #[test]
-fn renewals_ask_again_and_a_no_lets_the_certificate_end() {
+fn certificate_expires_if_the_ask_endpoint_denies_renewal() {
     let Some(authority) = Authority::start("on-demand-renewal", 9, 0) else { return };
     let application = Application::start();
     let mut proxy = start(&authority, &application, &json!({}), &json!({}));
@@ -241,7 +241,7 @@ fn renewals_ask_again_and_a_no_lets_the_certificate_end() {
 }
 
 #[test]
-fn two_nodes_share_certificates_and_the_second_goes_on_alone() {
+fn two_nodes_share_certificates_and_survive_a_node_failure() {
     let Some(authority) = Authority::start("on-demand-pair", 7_776_000, 3) else { return };
     let application = Application::start();
     let mut pair = Pair::start(&authority, &application, &json!({}));
@@ -275,7 +275,7 @@ fn two_nodes_share_certificates_and_the_second_goes_on_alone() {
 }
 
 #[test]
-fn two_nodes_order_no_more_in_an_hour_than_one() {
+fn hourly_order_limit_is_shared_across_nodes() {
     let Some(authority) = Authority::start("on-demand-pace", 7_776_000, 0) else { return };
     let application = Application::start();
     let pair = Pair::start(&authority, &application, &json!({"newPerHour": 2, "wait": "5s"}));
@@ -296,7 +296,7 @@ fn two_nodes_order_no_more_in_an_hour_than_one() {
 }
 
 #[test]
-fn a_data_node_has_what_control_nodes_order() {
+fn data_node_serves_certificates_ordered_by_control_nodes() {
     let Some(authority) = Authority::start("on-demand-data", 7_776_000, 0) else { return };
     let application = Application::start();
     lead_visitors(&authority);
@@ -330,7 +330,7 @@ fn a_data_node_has_what_control_nodes_order() {
 }
 
 #[test]
-fn a_check_finds_applications_that_allow_everything_or_are_away() {
+fn check_reports_a_permissive_or_unreachable_ask_endpoint() {
     let application = Application::start();
     let folder = TempDir::new("on-demand-check");
     let ask = format!("http://{}/allowed", application.address);

@@ -128,7 +128,7 @@ fn both(options: &str) -> Option<(Provider, RunningProxy)> {
 const SHOP: &str = "        clientId: shop\n";
 
 #[test]
-fn a_login_leads_back_to_the_page_and_names_the_user() {
+fn login_returns_to_the_original_url_and_sets_user_headers() {
     let Some((provider, site)) = both(SHOP) else { return };
     let url = format!("http://{}/page?x=1", site.web());
     let mut ann = Browser::default();
@@ -152,7 +152,7 @@ fn a_login_leads_back_to_the_page_and_names_the_user() {
 }
 
 #[test]
-fn a_login_serves_middlewares_that_want_to_know_more() {
+fn session_is_shared_by_middlewares_with_different_scopes() {
     let port = ReservedPort::reserve().expect("a free port");
     let login = |scopes: &str| {
         format!(
@@ -181,7 +181,7 @@ fn a_login_serves_middlewares_that_want_to_know_more() {
 }
 
 #[test]
-fn a_login_counts_for_the_browser_that_began_it() {
+fn callback_is_valid_only_in_the_browser_that_started_the_login() {
     let Some((_provider, site)) = both(SHOP) else { return };
     let url = format!("http://{}/", site.web());
     let callback = format!("{url}callback");
@@ -203,7 +203,7 @@ fn a_login_counts_for_the_browser_that_began_it() {
 }
 
 #[test]
-fn many_groups_fit_and_claims_decide() {
+fn session_holds_many_groups_and_claims_control_access() {
     let options = format!("{SHOP}        claims: \"!Contains(`groups`, `staff`)\"\n");
     let Some((_provider, site)) = both(&options) else { return };
     let url = format!("http://{}/", site.web());
@@ -213,7 +213,7 @@ fn many_groups_fit_and_claims_decide() {
 }
 
 #[test]
-fn tokens_are_renewed_once_for_many_requests() {
+fn token_refresh_does_not_reuse_a_refresh_token() {
     let Some((_provider, site)) = both("        clientId: brief\n") else { return };
     let url = format!("http://{}/", site.web());
     let mut ann = Browser::default();
@@ -231,7 +231,7 @@ fn tokens_are_renewed_once_for_many_requests() {
 }
 
 #[test]
-fn a_logout_ends_the_session_everywhere() {
+fn logout_invalidates_copied_session_cookies() {
     let options = format!("{SHOP}        postLogoutRedirectUrl: /bye\n");
     let Some((provider, site)) = both(&options) else { return };
     let url = format!("http://{}/", site.web());
@@ -246,7 +246,7 @@ fn a_logout_ends_the_session_everywhere() {
 }
 
 #[test]
-fn a_token_names_its_user_where_nobody_must_log_in() {
+fn bearer_token_identifies_the_user_on_public_paths() {
     let options = "        publicPaths: [/open]\n        \
                    headers: [{name: X-Token, value: \"{{ .idToken }}\"}]\n";
     let Some((_provider, site)) = both(&format!("{SHOP}{options}")) else { return };
@@ -267,7 +267,7 @@ fn a_token_names_its_user_where_nobody_must_log_in() {
 }
 
 #[test]
-fn what_the_provider_revokes_lets_nobody_in() {
+fn introspection_denies_revoked_tokens() {
     let options = "        introspection: true\n        \
                    headers: [{name: X-Token, value: \"{{ .accessToken }}\"}]\n";
     let Some((provider, site)) = both(&format!("{SHOP}{options}")) else { return };
@@ -292,7 +292,7 @@ fn what_the_provider_revokes_lets_nobody_in() {
 }
 
 #[test]
-fn logins_that_fail_are_reported_though_the_provider_is_known() {
+fn provider_outage_after_discovery_is_reported() {
     let Some((provider, site)) = both(SHOP) else { return };
     let url = format!("http://{}/", site.web());
     assert_eq!(Browser::default().get(&url).status, 302);
@@ -304,7 +304,7 @@ fn logins_that_fail_are_reported_though_the_provider_is_known() {
 }
 
 #[test]
-fn a_provider_may_come_late() {
+fn login_recovers_when_the_provider_starts_late() {
     let Some(provider) = Provider::start("http://127.0.0.1:1/callback") else { return };
     let issuer = provider.issuer();
     let port = provider.end();

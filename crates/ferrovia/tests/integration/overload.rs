@@ -99,7 +99,7 @@ fn is_linux() -> bool {
 }
 
 #[test]
-fn a_hung_site_is_refused_before_it_takes_all_descriptors() {
+fn hung_upstream_is_load_shed_before_file_descriptors_run_out() {
     if testkit::require_program("prlimit").is_none() {
         return;
     }
@@ -123,7 +123,7 @@ fn a_hung_site_is_refused_before_it_takes_all_descriptors() {
 }
 
 #[test]
-fn a_hung_site_is_refused_below_the_memory_limit_and_so_is_an_upgrade() {
+fn memory_pressure_sheds_a_hung_upstream_and_blocks_upgrades() {
     if !is_linux() {
         return;
     }
@@ -169,13 +169,16 @@ fn a_lowered_limit_aborts_requests_without_blaming_their_upstream() {
 #[test]
 fn a_lack_of_local_ports_marks_no_server_down() {
     if testkit::require_program("ip").is_some() {
-        crate::namespaces::run_test(module_path!(), "without_local_ports");
+        crate::namespaces::run_test(
+            module_path!(),
+            "port_exhaustion_skips_health_checks_and_returns_502",
+        );
     }
 }
 
 #[test]
 #[ignore = "needs namespaces, which another test makes"]
-fn without_local_ports() {
+fn port_exhaustion_skips_health_checks_and_returns_502() {
     assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().expect("ip").success());
     let check = json!({"mode": "tcp", "interval": "50ms", "timeout": "10s"});
     let sites = Sites::start(json!({"log": {"level": "DEBUG"}}), check);

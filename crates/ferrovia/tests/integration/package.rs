@@ -128,7 +128,7 @@ fn check(script: &str, expected: &str) {
 }
 
 #[test]
-fn the_debian_package_installs_starts_and_goes() {
+fn debian_package_installs_starts_and_uninstalls() {
     check(INSTALL, "OK404 page not found\nno mistakes\nlicensed\nended\n");
 }
 
@@ -160,7 +160,7 @@ build 1000000240 ""
 "#;
 
 #[test]
-fn each_build_is_newer_than_the_one_before() {
+fn package_versions_increase_in_dpkg_order() {
     if ["git", "dpkg"].into_iter().any(|name| testkit::require_program(name).is_none()) {
         return;
     }
@@ -185,7 +185,7 @@ fn each_build_is_newer_than_the_one_before() {
 }
 
 #[test]
-fn a_release_has_everything_that_its_page_offers() {
+fn release_contains_every_documented_artifact() {
     let image_inputs = [
         ("busybox-static", "/usr/share/doc/busybox-static/copyright"),
         ("ca-certificates", "/etc/ssl/certs/ca-certificates.crt"),

@@ -115,7 +115,7 @@ pub(crate) fn begin_upload(site: &RunningProxy, path: &str, length: usize) -> Tc
 }
 
 #[test]
-fn scripts_and_files_share_a_folder() {
+fn scripts_and_static_files_share_a_document_root() {
     let Some(app) = Application::start("", "", "") else { return };
     app.check("/", 200, "/index.php - GET 0");
     app.check("/style.css", 200, "a {}");
@@ -134,7 +134,7 @@ fn scripts_and_files_share_a_folder() {
 }
 
 #[test]
-fn bodies_are_passed_on_whatever_their_length() {
+fn bodies_of_any_size_are_forwarded() {
     let Some(app) = Application::start("", "", "") else { return };
     let post = |length: usize| {
         let body = "x".repeat(length);
@@ -154,7 +154,7 @@ fn bodies_are_passed_on_whatever_their_length() {
 }
 
 #[test]
-fn nobody_reads_the_text_of_a_script_or_runs_another_file() {
+fn crafted_paths_cannot_leak_source_or_execute_other_files() {
     let Some(app) = Application::start("security.limit_extensions =", "", "") else { return };
     for path in [
         "/wp-config.php",
@@ -200,7 +200,7 @@ fn nobody_reads_the_text_of_a_script_or_runs_another_file() {
 }
 
 #[test]
-fn clients_choose_no_variable_but_their_own() {
+fn request_headers_cannot_spoof_fastcgi_params() {
     let Some(app) =
         Application::start("", "", ", fastcgi: {params: {APP_ENV: prod, HTTP_X_OWN: mine}}")
     else {
@@ -286,7 +286,7 @@ fn symlinks_that_leave_the_root_need_an_option() {
 }
 
 #[test]
-fn what_php_reports_is_in_the_log() {
+fn fastcgi_stderr_is_logged() {
     let pool =
         "catch_workers_output = yes\nphp_admin_value[error_log] =\nphp_admin_flag[log_errors] = on";
     let Some(app) = Application::start(pool, "", "") else { return };
@@ -321,7 +321,7 @@ fn a_restart_of_php_loses_no_request() {
 }
 
 #[test]
-fn the_health_of_php_is_known() {
+fn health_check_marks_php_fpm_down_and_up() {
     let check = ", healthCheck: {path: /ping, interval: 20ms, expect: {body: pong}}";
     let Some(mut app) = Application::start("", "", check) else { return };
     let address = app.site.web();
@@ -331,7 +331,7 @@ fn the_health_of_php_is_known() {
 }
 
 #[test]
-fn a_socket_that_cannot_be_used_says_why() {
+fn missing_unix_socket_returns_502_and_is_logged() {
     let Some(app) = Application::start("", "", "") else { return };
     let socket = Path::new(&app.php.socket).with_file_name("other.sock");
     app.site.replace_file(
@@ -366,7 +366,7 @@ fn start_page(heading: &str, root: &str, app: &Application, router: &str) -> Run
 }
 
 #[test]
-fn the_configurations_of_the_page_work() {
+fn documented_wordpress_and_nextcloud_configurations_work() {
     let Some(app) = Application::start("", "", "") else { return };
     ["wp-content/uploads/2024/evil.php", "remote.php", "data/x.php", "apps/a/x.php"]
         .into_iter()

@@ -156,7 +156,7 @@ prometheus: {enabled: false}
 ";
 
 #[test]
-fn crowdsecs_bans_count_and_its_troubles_are_told() {
+fn crowdsec_bans_are_enforced_and_its_errors_reported() {
     let directory = TempDir::new("crowdsec");
     let Some(mut crowdsec) = CrowdSec::new(&directory) else {
         return testkit::skip_test("CrowdSec");
@@ -243,7 +243,7 @@ impl News {
 }
 
 #[test]
-fn each_ban_counts_for_all_middlewares_and_for_the_next_program() {
+fn crowdsec_bans_reach_all_middlewares_and_survive_an_upgrade() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -288,7 +288,7 @@ fn each_ban_counts_for_all_middlewares_and_for_the_next_program() {
 }
 
 #[test]
-fn an_unknown_module_takes_only_its_own_routers_away() {
+fn unknown_plugin_is_reported_and_other_routers_keep_working() {
     let settings = json!({"experimental": {"plugins": {
         "cars": {"moduleName": "github.com/example/cars", "version": "v1.0.0"},
         "paths": {"moduleName": "github.com/traefik/plugin-blockpath", "version": "v0.2.1"},
@@ -310,7 +310,7 @@ http:
 }
 
 #[test]
-fn what_is_known_of_clients_survives_a_section_that_changes() {
+fn fail2ban_bans_survive_a_configuration_change() {
     let backend = UpstreamSpec {
         reply: vec![MockReply { status: Some(401), ..MockReply::default() }],
         ..UpstreamSpec::default()
@@ -350,7 +350,7 @@ fn status_with(site: &RunningProxy, client: &str, fields: &str) -> String {
 }
 
 #[test]
-fn an_upgrade_is_no_way_past_a_firewall() {
+fn upgrade_header_does_not_bypass_waf_plugins() {
     let refuses = UpstreamSpec {
         reply: vec![MockReply { status: Some(403), ..MockReply::default() }],
         ..UpstreamSpec::default()
@@ -371,7 +371,7 @@ fn an_upgrade_is_no_way_past_a_firewall() {
 }
 
 #[test]
-fn nobody_escapes_a_ban_with_another_name() {
+fn spoofed_client_header_does_not_evade_fail2ban() {
     let section = "fail2ban: {rules: {maxretry: 2, statuscode: '200'}, \
                    sourceCriterion: {requestHeaderName: X-Client}}";
     let site = with_proxy_protocol().routes(&file(section)).start();

@@ -50,7 +50,7 @@ fn check(site: &RunningProxy, name: &str, status: &str) {
 }
 
 #[test]
-fn own_files_are_missing_and_their_neighbors_are_served() {
+fn proxy_state_files_get_404_and_sibling_files_are_served() {
     let site = start();
     for name in [
         "data/www/editor/a.json",
@@ -105,7 +105,7 @@ fn own_files_are_missing_and_their_neighbors_are_served() {
 }
 
 #[test]
-fn links_variants_and_includes_reveal_nothing() {
+fn links_precompressed_files_and_ssi_leak_no_protected_file() {
     let site = start();
     let root = site.directory().path();
     site.directory().write("data/editor/a.html", "private");

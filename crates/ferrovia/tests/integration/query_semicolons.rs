@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::binary::ferrovia;
 
 #[test]
-fn kept_semicolons_hide_no_parameter() {
+fn semicolons_hide_no_query_parameter_from_rules_or_the_waf() {
     let router = |rule: &str, middleware: &str| json!({"rule": rule, "middlewares": [middleware], "service": "noop@internal"});
     let rules =
         "SecRuleEngine On\nSecRule ARGS:w \"@contains bad\" \"id:1,phase:1,deny,status:403\"";

@@ -26,7 +26,7 @@ fn curl_gets_a_page() {
 }
 
 #[test]
-fn curl_asks_twice_over_one_connection() {
+fn curl_reuses_a_keep_alive_connection() {
     let shop = Shop::start();
     let (first, second) = (shop.url("/hello"), shop.url("/chunked"));
     let Some(output) = shop.curl(&["-v", &first, &second]) else { return };
@@ -66,7 +66,7 @@ fn curl_downloads_ten_megabytes() {
 }
 
 #[test]
-fn curl_asks_for_the_head_only() {
+fn curl_head_request_gets_no_body() {
     let shop = Shop::start();
     let Some(output) = shop.curl(&["-I", &shop.url("/hello")]) else { return };
     let text = success(&output);
@@ -104,7 +104,7 @@ fn curl_waits_for_100_continue() {
 }
 
 #[test]
-fn curl_trusts_the_certificate_of_a_name() {
+fn curl_verifies_the_certificate_selected_by_sni() {
     let shop = Shop::start();
     let port = shop.site.web().port();
     let authority = shop.authority.display().to_string();
@@ -178,7 +178,7 @@ fn python_speaks_websocket() {
 }
 
 #[test]
-fn a_browser_shows_a_page_with_all_that_belongs_to_it() {
+fn browser_loads_a_page_with_all_subresources() {
     let shop = Shop::start();
     let Some(browser) = BROWSERS.into_iter().find(|name| has(name, &["--version"])) else {
         return testkit::skip_test("chromium");

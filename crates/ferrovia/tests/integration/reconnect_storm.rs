@@ -19,7 +19,7 @@ tcp:
 ";
 
 #[test]
-fn only_clients_that_stay_get_a_server_hello() {
+fn tls_handshake_is_skipped_for_disconnected_clients() {
     let server = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let server_address = server.local_addr().expect("an address").to_string();
     let proxy = start_proxy(&ROUTES.replace("SERVER", &server_address));

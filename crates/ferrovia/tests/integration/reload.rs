@@ -18,7 +18,7 @@ use testkit::wait::eventually;
 use crate::binary::{ferrovia, ferrovia_command, start_proxy};
 
 #[test]
-fn a_file_that_another_one_replaces_goes_live() {
+fn replaced_or_deleted_file_is_reloaded() {
     let upstreams = Upstreams::start();
     let mut site = start_proxy(&upstreams.file("r", "a"));
     assert_eq!(site.get("r", "/"), reply("200", "a"));
@@ -32,7 +32,7 @@ fn a_file_that_another_one_replaces_goes_live() {
 
 /// The kubelet puts a new directory beside the old one and then moves the link `..data` over.
 #[test]
-fn a_config_map_goes_live_when_its_link_moves() {
+fn config_map_symlink_swap_triggers_a_reload() {
     let upstreams = Upstreams::start();
     let directory = TempDir::new("test");
     let mount = directory.join("dynamic");
@@ -55,7 +55,7 @@ fn a_config_map_goes_live_when_its_link_moves() {
 }
 
 #[test]
-fn a_middleware_follows_the_file_of_its_secret() {
+fn middleware_reloads_when_its_secret_file_changes() {
     let directory = TempDir::new("test");
     let secret = directory.join("secret");
     let users = directory.join("users");
@@ -99,7 +99,7 @@ fn a_middleware_follows_the_file_of_its_secret() {
 }
 
 #[test]
-fn a_start_that_a_mistake_left_without_routes_is_not_ready() {
+fn startup_with_only_invalid_routes_is_not_ready() {
     let upstreams = Upstreams::start();
     let broken = [("r.yml", "http: {routers: {r: {rule: Host(`r`}\n")];
     let settings = json!({"metrics": {"prometheus": {}}});
@@ -122,7 +122,7 @@ fn a_start_that_a_mistake_left_without_routes_is_not_ready() {
 }
 
 #[test]
-fn a_command_reloads_and_says_what_was_refused() {
+fn reload_command_reports_rejected_configuration() {
     let file = "http: {routers: {r: {rule: Host(`r`), service: noop@internal}}}";
     let data = TempDir::new("data");
     let site = ferrovia().settings(json!({"dataDir": data.path()})).routes(file).start();
@@ -146,7 +146,7 @@ fn a_command_reloads_and_says_what_was_refused() {
 }
 
 #[test]
-fn a_half_written_file_leaves_what_it_said_before() {
+fn truncated_file_keeps_the_last_good_configuration() {
     let upstreams = Upstreams::start();
     let whole = upstreams.file("r", "a");
     let half = &whole[..whole.find("Host(").expect("a rule") + 3];
@@ -154,12 +154,12 @@ fn a_half_written_file_leaves_what_it_said_before() {
 }
 
 #[test]
-fn an_empty_file_leaves_what_it_said_before() {
+fn empty_file_keeps_the_last_good_configuration() {
     check_last_good(&Upstreams::start(), "");
 }
 
 #[test]
-fn a_file_with_a_syntax_error_leaves_what_it_said_before() {
+fn syntax_error_keeps_the_last_good_configuration() {
     check_last_good(&Upstreams::start(), "http: ]\n");
 }
 
@@ -180,7 +180,7 @@ fn check_last_good(upstreams: &Upstreams, text: &str) {
 }
 
 #[test]
-fn a_file_that_says_nothing_on_purpose_removes_what_it_said_before() {
+fn file_with_an_empty_mapping_removes_its_routes() {
     let upstreams = Upstreams::start();
     let mut site = start_proxy(&upstreams.file("r", "a"));
     site.replace_file("r.yml", "{}\n");
@@ -189,7 +189,7 @@ fn a_file_that_says_nothing_on_purpose_removes_what_it_said_before() {
 }
 
 #[test]
-fn a_provider_in_trouble_says_so_and_serves_on() {
+fn failing_provider_is_reported_and_keeps_its_routes() {
     let upstreams = Upstreams::start();
     let settings = json!({"metrics": {"prometheus": {}}});
     let site = ferrovia().settings(settings).routes(&upstreams.file("r", "a")).start();
@@ -217,17 +217,17 @@ fn a_provider_in_trouble_says_so_and_serves_on() {
 }
 
 #[test]
-fn an_unknown_key_disturbs_only_its_own_router() {
+fn unknown_key_affects_only_its_own_router() {
     check_bad_router("rule: Host(`bad`), service: b-bad, servise: b-bad");
 }
 
 #[test]
-fn a_rule_that_cannot_be_read_disturbs_only_its_own_router() {
+fn invalid_rule_affects_only_its_own_router() {
     check_bad_router("rule: Host(`bad`) &&, service: b-bad");
 }
 
 #[test]
-fn a_service_that_does_not_exist_disturbs_only_its_own_router() {
+fn missing_service_affects_only_its_own_router() {
     check_bad_router("rule: Host(`bad`), service: nowhere");
 }
 
@@ -260,7 +260,7 @@ fn check_bad_router(members: &str) {
 /// However the router of `/staff` is broken, the one for the whole host does not get its requests: neither at the start nor
 /// after a reload, nor once the file is whole again.
 #[test]
-fn nobody_gets_in_through_a_wider_router() {
+fn broken_protected_router_does_not_fall_through_to_a_wider_one() {
     let upstreams = Upstreams::start();
     let file = |staff: &str| {
         format!(
@@ -311,7 +311,7 @@ fn nobody_gets_in_through_a_wider_router() {
 }
 
 #[test]
-fn a_hangup_opens_and_closes_entry_points() {
+fn sighup_opens_and_closes_entry_points() {
     let upstreams = Upstreams::start();
     let mut site = start_proxy(&upstreams.file("r", "a"));
     let more = ReservedPort::reserve().expect("a free port");
@@ -336,7 +336,7 @@ fn a_hangup_opens_and_closes_entry_points() {
 }
 
 #[test]
-fn a_hangup_changes_who_watches_requests() {
+fn sighup_applies_access_log_and_metrics_settings() {
     let upstreams = Upstreams::start();
     let site = start_proxy(&upstreams.file("r", "a"));
     let log = site.directory().join("access.log");
@@ -371,7 +371,7 @@ fn a_hangup_changes_who_watches_requests() {
 }
 
 #[test]
-fn a_hangup_with_a_wrong_static_file_changes_nothing() {
+fn sighup_with_an_invalid_static_file_changes_nothing() {
     let upstreams = Upstreams::start();
     let mut site = start_proxy(&upstreams.file("r", "a"));
     site.write_settings(json!({"entryPoints": {"more": {"adress": ":1"}}}));
@@ -382,7 +382,7 @@ fn a_hangup_with_a_wrong_static_file_changes_nothing() {
 }
 
 #[test]
-fn a_log_that_may_not_grow_does_not_end_the_program() {
+fn sigxfsz_does_not_terminate_the_process() {
     let upstreams = Upstreams::start();
     let mut site = start_proxy(&upstreams.file("r", "a"));
     // What the kernel sends with a write beyond RLIMIT_FSIZE; by default it ends a process.
@@ -392,7 +392,7 @@ fn a_log_that_may_not_grow_does_not_end_the_program() {
 }
 
 #[test]
-fn sigterm_finishes_what_is_under_way_and_refuses_what_is_new() {
+fn sigterm_finishes_in_flight_requests_and_closes_listeners() {
     let gate = Gate::start();
     let mut site = start_proxy(&gate.file("r"));
     let mut client = site.connect();
@@ -410,7 +410,7 @@ fn sigterm_finishes_what_is_under_way_and_refuses_what_is_new() {
 }
 
 #[test]
-fn ping_fails_while_requests_are_still_taken() {
+fn ping_returns_503_during_the_request_accept_grace_timeout() {
     let upstreams = Upstreams::start();
     let web = json!({"transport": {"lifeCycle": {"requestAcceptGraceTimeout": "1h"}}});
     let mut site = ferrovia().web(web).routes(&upstreams.file("r", "a")).start();

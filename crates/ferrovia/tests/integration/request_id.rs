@@ -123,7 +123,7 @@ fn error_pages_show_the_id_unless_the_upstream_sent_them() {
 }
 
 #[test]
-fn without_the_option_nothing_changes() {
+fn request_id_is_disabled_by_default() {
     let fixture = Fixture::start(json!({}), "common");
     assert_eq!(fixture.get("/", "X-Request-Id: <a>\r\n").head.header("x-request-id"), None);
     assert_eq!(fixture.forwarded(), ["<a>"]);

@@ -36,7 +36,7 @@ fn can_run() -> bool {
 }
 
 #[test]
-fn check_reads_as_the_service_does() {
+fn check_uses_the_permissions_of_the_systemd_service() {
     if !can_run() {
         return;
     }

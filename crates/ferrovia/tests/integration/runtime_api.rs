@@ -130,7 +130,7 @@ fn a_draining_server_keeps_its_clients_and_gets_no_new_ones() {
 }
 
 #[test]
-fn orders_outlive_a_new_control_plane() {
+fn server_overrides_survive_a_control_plane_restart() {
     let stage = Stage::start(Some("s3cret"));
     stage.obeyed(&stage.b, "\"state\": \"drain\"");
     // Another answer of ping needs other internal services, and so another control plane.
@@ -140,7 +140,7 @@ fn orders_outlive_a_new_control_plane() {
 }
 
 #[test]
-fn weights_change_while_requests_go_on() {
+fn weight_override_applies_at_runtime_and_survives_a_reload() {
     let mut stage = Stage::start(Some("s3cret"));
     let of_b = stage.cookie_of("b");
     let shown = stage.obeyed(&stage.a, "\"weight\": 3");
@@ -158,7 +158,7 @@ fn weights_change_while_requests_go_on() {
 }
 
 #[test]
-fn orders_need_the_token_and_make_sense() {
+fn server_override_requires_the_token_and_a_valid_body() {
     let stage = Stage::start(Some("s3cret"));
     let url = format!("http://{}", stage.b.address());
     let drain = format!("{{\"url\": \"{url}\", \"state\": \"drain\"}}");
@@ -182,7 +182,7 @@ fn orders_need_the_token_and_make_sense() {
 }
 
 #[test]
-fn without_a_token_nothing_can_be_changed() {
+fn writes_get_403_if_no_token_is_configured() {
     let stage = Stage::start(None);
     let (status, body) = stage.order(AUTHORIZED, "{}");
     assert_eq!(status, "403");
@@ -222,7 +222,7 @@ impl Events {
 }
 
 #[test]
-fn changes_are_told_as_they_happen_and_again_to_who_comes_back() {
+fn event_stream_sends_changes_and_resumes_from_last_event_id() {
     let mut stage = Stage::start(Some("s3cret"));
     let mut events = Events::listen(&stage, "");
     let (start, _) = events.next("hello");

@@ -9,7 +9,7 @@ use crate::binary::{BINARY, ferrovia};
 use crate::external_programs::reserve_port;
 
 #[test]
-fn the_examples_match_the_schemas_and_mistakes_do_not() {
+fn schemas_accept_the_examples_and_reject_invalid_files() {
     let Some(python) = testkit::require_python("jsonschema, yaml") else { return };
     run(&python, "config_files.py", &[BINARY]);
 }
@@ -18,13 +18,13 @@ fn the_examples_match_the_schemas_and_mistakes_do_not() {
 fn every_operation_responds_as_the_openapi_document_says() {
     if testkit::require_program("ip").is_some() {
         // Site checks and certificate orders query DNS.
-        crate::namespaces::run_test(module_path!(), "call_every_operation");
+        crate::namespaces::run_test(module_path!(), "api_responses_match_the_openapi_contract");
     }
 }
 
 #[test]
 #[ignore = "runs in the namespaces of the test above"]
-fn call_every_operation() {
+fn api_responses_match_the_openapi_contract() {
     assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().expect("ip").success());
     let Some(python) = testkit::require_python("openapi_spec_validator") else { return };
     let (_port, closed) = reserve_port();

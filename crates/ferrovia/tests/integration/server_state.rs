@@ -80,7 +80,7 @@ fn explain_names_the_server_of_a_hash_key() {
 }
 
 #[test]
-fn explain_follows_first_past_a_full_server() {
+fn explain_skips_a_full_server_with_strategy_first() {
     for protocol in ["http", "tcp"] {
         let [a, b] = upstreams();
         let proxy = start_proxy(&routes(

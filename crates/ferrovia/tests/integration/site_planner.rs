@@ -33,7 +33,7 @@ fn run(script: &str) -> Option<String> {
 }
 
 #[test]
-fn form_values_give_the_routers_of_the_table() {
+fn form_values_produce_the_expected_routers() {
     run("table.mjs");
 }
 

@@ -76,7 +76,7 @@ fn exchange(address: SocketAddr, sent: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 #[test]
-fn an_answer_arrives_after_the_client_has_finished() {
+fn response_arrives_after_a_client_half_close() {
     let server = serve(answer_at_end);
     let site = start_proxy(&file(ALL, &servers(&[server]), ""));
     assert_eq!(exchange(site.web(), b"hello").expect("an answer"), b"hello");
@@ -85,7 +85,7 @@ fn an_answer_arrives_after_the_client_has_finished() {
 }
 
 #[test]
-fn a_server_that_is_away_costs_no_connection() {
+fn failed_connect_is_retried_on_the_next_server() {
     let (_port, away) = reserve_port();
     let server = serve(answer_at_end);
     let site = start_proxy(&file(ALL, &servers(&[away, server]), ""));
@@ -96,7 +96,7 @@ fn a_server_that_is_away_costs_no_connection() {
 }
 
 #[test]
-fn a_service_whose_servers_are_away_costs_no_connection() {
+fn failed_connect_is_retried_on_the_next_weighted_service() {
     let (_port, away) = reserve_port();
     let server = serve(answer_at_end);
     let more = format!(
@@ -112,7 +112,7 @@ fn a_service_whose_servers_are_away_costs_no_connection() {
 }
 
 #[test]
-fn a_client_may_end_tls_without_a_word() {
+fn tls_half_close_without_close_notify_still_gets_the_response() {
     let server = serve(|mut stream| {
         let length = io::copy(&mut stream, &mut io::sink())?;
         stream.write_all(length.to_string().as_bytes())
@@ -130,7 +130,7 @@ fn a_client_may_end_tls_without_a_word() {
 }
 
 #[test]
-fn a_server_speaks_first_beside_routers_with_tls() {
+fn server_first_protocol_shares_a_port_with_tls_routers() {
     let server = serve(|mut stream| stream.write_all(b"220 mail.example\r\n"));
     let secure = "    t: {entryPoints: [web], service: s, rule: 'HostSNI(`a.org`)', tls: {}}\n";
     let text = file(ALL, &servers(&[server]), "")
@@ -143,7 +143,7 @@ fn a_server_speaks_first_beside_routers_with_tls() {
 }
 
 #[test]
-fn a_reset_is_passed_on() {
+fn upstream_tcp_reset_reaches_the_client() {
     let server = serve(|mut stream| {
         stream.read_exact(&mut [0])?;
         stream.write_all(b"half")?;
@@ -157,7 +157,7 @@ fn a_reset_is_passed_on() {
 }
 
 #[test]
-fn an_end_or_a_reset_that_comes_with_the_last_bytes_stays_what_it_is() {
+fn fin_or_rst_arriving_with_the_last_bytes_is_preserved() {
     let server = serve(|mut stream| {
         let mut wish = [0];
         stream.read_exact(&mut wish)?;
@@ -176,7 +176,7 @@ fn an_end_or_a_reset_that_comes_with_the_last_bytes_stays_what_it_is() {
 }
 
 #[test]
-fn postgresql_asks_for_tls_in_clear_text() {
+fn postgres_starttls_is_terminated_and_routed_by_sni() {
     let server = serve(answer_at_end);
     let router = "rule: 'HostSNI(`db.org`)', tls: {}";
     let site = start_proxy(&file(router, &servers(&[server]), ""));
@@ -198,7 +198,7 @@ fn postgresql_asks_for_tls_in_clear_text() {
 }
 
 #[test]
-fn the_alpn_list_decides_about_unlisted_protocols() {
+fn alpn_protocols_option_controls_negotiation() {
     let offers: [&[&str]; 3] = [&["postgresql"], &["mqtt", "imap"], &["h2", "http/1.1"]];
     for (listed, expected) in [
         ("", [Some("postgresql"), Some(""), Some("h2")]),
@@ -221,7 +221,7 @@ fn the_alpn_list_decides_about_unlisted_protocols() {
 
 /// CVE-2026-22045, CVE-2026-25949 and CVE-2026-26999 of Traefik: whoever began a handshake could stay for ever.
 #[test]
-fn a_handshake_has_its_time_however_it_begins() {
+fn read_timeout_closes_an_incomplete_tls_handshake() {
     let text = file("rule: 'HostSNI(`db.org`)', tls: {}", &servers(&[serve(answer_at_end)]), "");
     let web = json!({"transport": {"respondingTimeouts": {"readTimeout": "200ms"}}});
     let site = ferrovia().web(web).routes(&text).start();
@@ -237,7 +237,7 @@ fn a_handshake_has_its_time_however_it_begins() {
 }
 
 #[test]
-fn servers_learn_who_the_client_is() {
+fn proxy_protocol_sends_the_client_address_upstream() {
     let server = serve(answer_at_end);
     let transport = "  serversTransports: {t: {proxyProtocol: {version: 1}}}\n";
     let balancer = format!("serversTransport: t, {}", servers(&[server]));
@@ -249,7 +249,7 @@ fn servers_learn_who_the_client_is() {
 }
 
 #[test]
-fn servers_learn_which_address_the_first_load_balancer_had() {
+fn inbound_proxy_protocol_addresses_are_forwarded_upstream() {
     let server = serve(answer_at_end);
     let balancer = format!("proxyProtocol: {{version: 1}}, {}", servers(&[server]));
     let text = file(ALL, &balancer, "");
@@ -260,7 +260,7 @@ fn servers_learn_which_address_the_first_load_balancer_had() {
 }
 
 #[test]
-fn challenges_of_authorities_go_to_the_server_that_ends_tls() {
+fn acme_tls_alpn_challenge_follows_tls_passthrough() {
     let (reached, first_bytes) = mpsc::channel();
     let server = serve(move |mut stream| {
         let mut first = [0];
@@ -278,7 +278,7 @@ fn challenges_of_authorities_go_to_the_server_that_ends_tls() {
 }
 
 #[test]
-fn a_socket_of_systemd_counts_whatever_the_address_of_its_entry_point() {
+fn systemd_socket_activation_overrides_the_entry_point_address() {
     let directory = TempDir::new("test");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address");
@@ -302,7 +302,7 @@ fn a_socket_of_systemd_counts_whatever_the_address_of_its_entry_point() {
 }
 
 #[test]
-fn middlewares_whose_servers_share_an_address_find_it() {
+fn forward_auth_middlewares_sharing_a_hostname_all_resolve_it() {
     let server = serve(|mut stream| {
         stream.write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
     });
@@ -326,7 +326,7 @@ fn middlewares_whose_servers_share_an_address_find_it() {
 }
 
 #[test]
-fn connections_live_on_when_their_router_is_gone() {
+fn open_connections_survive_the_removal_of_their_route() {
     let server = serve(|mut stream| io::copy(&mut stream.try_clone()?, &mut stream).map(|_| ()));
     let mut site = start_proxy(&file(ALL, &servers(&[server]), ""));
     let mut stream = connect(site.web()).expect("a connection");
@@ -345,7 +345,7 @@ fn connections_live_on_when_their_router_is_gone() {
 }
 
 #[test]
-fn a_service_that_leads_back_here_ends() {
+fn tcp_proxy_loop_is_closed_and_logged() {
     let (own, address) = reserve_port();
     drop(own);
     let text = file(ALL, &servers(&[address]), "").replace("[web]", "[own]");
@@ -364,7 +364,7 @@ fn logged(file: &Path, router: &str) -> Vec<Value> {
 }
 
 #[test]
-fn connections_are_seen_by_logs_metrics_and_api() {
+fn connections_appear_in_access_log_metrics_and_api() {
     let server = serve(answer_at_end);
     let (_port, away) = reserve_port();
     let dns = UdpSocket::bind("127.0.0.1:0").expect("a free port");
@@ -481,7 +481,7 @@ impl Dns {
 }
 
 #[test]
-fn each_address_of_a_name_is_a_server_as_soon_as_it_is_known() {
+fn tcp_servers_follow_dns_address_changes() {
     let directory = TempDir::new("test");
     let Some(dns) = Dns::start(directory.path()) else { return };
     // The same port at two addresses; each server says which one it is.

@@ -87,12 +87,12 @@ fn check_a_trace_goes_through(protocol: OtlpProtocol) {
 }
 
 #[test]
-fn traces_go_through_and_to_a_collector_over_http() {
+fn traces_are_propagated_and_exported_over_otlp_http() {
     check_a_trace_goes_through(OtlpProtocol::Http);
 }
 
 #[test]
-fn traces_go_through_and_to_a_collector_over_grpc() {
+fn traces_are_propagated_and_exported_over_otlp_grpc() {
     check_a_trace_goes_through(OtlpProtocol::Grpc);
 }
 
@@ -140,7 +140,7 @@ fn logs_go_to_a_collector_over_grpc() {
 }
 
 #[test]
-fn a_collector_that_is_busy_gets_the_spans_later() {
+fn span_export_is_retried_after_503() {
     let busy = MockReply { status: Some(503), ..MockReply::default() };
     let collector =
         MockOtlpCollector::start_with_replies(OtlpProtocol::Http, vec![busy.clone(), busy]);
@@ -180,7 +180,7 @@ fn check_requests_do_not_care(otlp: &Value) {
 }
 
 #[test]
-fn a_collector_that_hangs_holds_nobody_up() {
+fn hung_collector_does_not_block_requests() {
     let stall = MockReply { action: Some(ReplyAction::Stall), ..MockReply::default() };
     let collector = MockOtlpCollector::start_with_replies(OtlpProtocol::Http, vec![stall; 100])
         .expect("a collector");
@@ -188,7 +188,7 @@ fn a_collector_that_hangs_holds_nobody_up() {
 }
 
 #[test]
-fn a_collector_that_is_away_holds_nobody_up() {
+fn unreachable_collector_does_not_block_requests() {
     let port = ReservedPort::reserve().expect("a port");
     check_requests_do_not_care(&json!({"grpc": {"endpoint": port.address(), "insecure": true}}));
 }

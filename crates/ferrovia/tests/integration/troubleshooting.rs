@@ -46,7 +46,7 @@ struct Case {
 }
 
 #[test]
-fn the_cause_is_named() {
+fn each_troubleshooting_case_reports_its_cause() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/questions");
     let files = fs::read_dir(directory).expect("the questions").map(|entry| entry.unwrap().path());
     let cases: Vec<PathBuf> = files.collect();

@@ -71,7 +71,7 @@ fn datagrams_of_any_size_go_both_ways() {
 }
 
 #[test]
-fn a_client_keeps_its_server_and_others_take_turns() {
+fn sessions_are_sticky_and_balanced_round_robin() {
     let (_site, _port, address) = udp_site(&[datagrams("a"), datagrams("b")], "30s");
     let clients: Vec<UdpSocket> = (0..6).map(|_| client(address)).collect();
     let first: Vec<Vec<u8>> = clients.iter().map(|client| ask(client, b"")).collect();
@@ -105,7 +105,7 @@ fn a_session_leaves_only_a_server_that_was_removed() {
 }
 
 #[test]
-fn a_datagram_that_nobody_took_goes_to_the_next_server() {
+fn refused_datagram_is_retried_on_the_next_server() {
     let (_away, away) = reserve_port();
     let (_site, _port, address) = udp_site(&[away, datagrams("a")], "30s");
     for _ in 0..4 {
@@ -115,7 +115,7 @@ fn a_datagram_that_nobody_took_goes_to_the_next_server() {
 
 /// Resolvers ask for both kinds of addresses at once.
 #[test]
-fn neither_of_two_datagrams_is_lost_with_a_server() {
+fn back_to_back_datagrams_both_survive_a_failover() {
     let (_away, away) = reserve_port();
     let (_site, _port, address) = udp_site(&[away, datagrams("a")], "30s");
     for _ in 0..8 {

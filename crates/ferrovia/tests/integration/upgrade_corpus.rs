@@ -35,7 +35,7 @@ fn snippets_keep_loading() {
 }
 
 #[test]
-fn entries_name_exactly_one_case() {
+fn each_documented_entry_matches_exactly_one_corpus_case() {
     let cases: Vec<Case> = Corpus::ALL.into_iter().flat_map(Corpus::cases).collect();
     for name in documented() {
         assert_eq!(cases.iter().filter(|case| case.name == name).count(), 1, "{name}");

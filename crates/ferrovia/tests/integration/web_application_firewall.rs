@@ -91,7 +91,7 @@ fn write_rules(folder: &Path, word: &str) {
 }
 
 #[test]
-fn a_firewall_refuses_what_its_folder_says_and_the_log_says_where() {
+fn rules_from_a_directory_block_log_and_reload() {
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &RequestLog::default());
     assert_eq!((guarded.get("/?q=peace", ""), guarded.get("/?q=at%2574ack", "")), (200, 403));
     let found = || -> Option<Value> {

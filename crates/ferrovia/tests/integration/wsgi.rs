@@ -96,7 +96,7 @@ fn serve(folder: &Path) -> Option<Child> {
 }
 
 #[test]
-fn applications_answer_all_paths() {
+fn paths_and_bodies_reach_the_uwsgi_application() {
     let Some(app) = Application::start("") else { return };
     for (path, seen) in [
         ("/", "/ GET 0"),
@@ -147,7 +147,7 @@ fn unfinished_uploads_occupy_no_process() {
 }
 
 #[test]
-fn no_path_gets_past_a_rule() {
+fn path_encodings_do_not_bypass_a_deny_rule() {
     let Some(app) = Application::start("") else { return };
     for path in [
         "/staff/x",
@@ -171,7 +171,7 @@ fn no_path_gets_past_a_rule() {
 }
 
 #[test]
-fn clients_choose_no_variable_but_their_own() {
+fn request_headers_cannot_spoof_uwsgi_variables() {
     let Some(app) = Application::start("") else { return };
     let fields = "Proxy: http://evil\r\nX_Forwarded_For: 1.1.1.1\r\nRemote_User: root\r\n\
                   Script-Name: /x\r\nHttps: on\r\nX-Forwarded-Proto: https\r\nUwsgi-File: /x\r\n\
@@ -224,7 +224,7 @@ fn a_restart_of_the_application_loses_no_request() {
 }
 
 #[test]
-fn the_health_of_an_application_is_known() {
+fn health_check_marks_uwsgi_down_and_up() {
     let check = ", healthCheck: {path: /health, interval: 20ms, expect: {body: /health GET}}";
     let Some(mut app) = Application::start(check) else { return };
     let address = app.site.web();

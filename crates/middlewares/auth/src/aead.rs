@@ -187,7 +187,7 @@ mod tests {
         KeyDerivationContext { kind: "session", name: "a", domain: "h" };
 
     #[test]
-    fn texts_open_only_with_the_secret_and_for_the_purpose() {
+    fn decryption_requires_same_secret_and_context() {
         let seals = CookieCipher::new("one secret");
         let sealed = seals.seal(SESSION, b"ann".to_vec()).expect("sealed");
         assert_eq!(seals.open(SESSION, &sealed).as_deref(), Some(&b"ann"[..]));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_values_belong_to_their_text() {
+    fn derived_value_verifies_only_for_its_input() {
         let seals = CookieCipher::new("one secret");
         let value = seals.derive(SESSION, b"x").expect("a value");
         assert!(seals.verify_derived(SESSION, b"x", &value));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_belong_to_their_text_and_secret() {
+    fn signature_verifies_only_for_its_message_and_secret() {
         let seals = CookieCipher::new("one secret");
         let tag = seals.sign(&[b"pass", b" for a"]).expect("a signature");
         assert!(seals.verify(&[b"pass for", b" a"], &tag));
@@ -227,7 +227,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn a_changed_text_does_not_open(plain: Vec<u8>, at: prop::sample::Index, bit in 0..6_u8) {
+        fn tampered_ciphertext_is_rejected(plain: Vec<u8>, at: prop::sample::Index, bit in 0..6_u8) {
             let seals = CookieCipher::new("one secret");
             let sealed = seals.seal(SESSION, plain.clone()).expect("sealed");
             prop_assert_eq!(seals.open(SESSION, &sealed), Some(plain));
@@ -240,7 +240,7 @@ mod tests {
         }
 
         #[test]
-        fn nonsense_does_not_open(text: String) {
+        fn arbitrary_ciphertext_is_rejected(text: String) {
             prop_assert_eq!(CookieCipher::new("one secret").open(SESSION, &text), None);
         }
     }

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_have_no_sign() {
+    fn unsigned_integers_round_trip_and_negatives_are_rejected() {
         for (number, written) in [
             (0_u64, &[2, 1, 0][..]),
             (127, &[2, 1, 127]),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn indefinite_and_endless_lengths_are_refused() {
+    fn indefinite_and_oversized_lengths_are_rejected() {
         assert_eq!(BerReader::new(&[4, 0x80, 0, 0]).read_any(), None);
         assert_eq!(BerReader::new(&[4, 0x85, 0, 0, 0, 0, 1, 7]).read_any(), None);
         assert_eq!(BerReader::new(&[4, 0x84, 255, 255, 255, 255, 7]).read_any(), None);
@@ -157,7 +157,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(300))]
 
         #[test]
-        fn elements_come_back(content in prop::collection::vec(any::<u8>(), 0..70_000)) {
+        fn elements_round_trip(content in prop::collection::vec(any::<u8>(), 0..70_000)) {
             let written = encode_element(OCTET_STRING, &content);
             let mut reader = BerReader::new(&written);
             prop_assert_eq!(reader.read_tagged(SEQUENCE), None);
@@ -167,7 +167,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
             let mut reader = BerReader::new(&bytes);
             while let Some((_, content)) = reader.read_any() {
                 let _ = BerReader::new(content).read_unsigned(INTEGER);

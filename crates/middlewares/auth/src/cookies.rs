@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn cookies_are_as_closed_as_they_can_be() {
+    fn cookies_get_strictest_usable_security_attributes() {
         check(&settings(), false, "s=1x; Path=/; Max-Age=60; HttpOnly; SameSite=Lax");
         check(&settings(), true, "__Host-s=1x; Path=/; Max-Age=60; HttpOnly; Secure; SameSite=Lax");
         let wide = CookieSettings {
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn long_values_take_several_cookies_and_leave_none_behind() {
+    fn long_values_are_chunked_and_stale_chunks_removed() {
         let value = "v".repeat(2 * CHUNK_BYTES_MAX + 1);
         let fields = settings().set_cookie_headers(&value, 0, false).expect("not too long");
         assert!(fields.len() == 3 && fields.iter().all(|field| field.len() < 4000));
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_no_text_hides_no_other() {
+    fn non_utf8_cookie_does_not_hide_others() {
         let cookie = HeaderValue::from_bytes(b"x=\xff; s=1v; y=\xfe").expect("a value");
         let header = || std::iter::once(&cookie);
         assert_eq!(settings().read_values(header(), false), ["v"]);
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn only_own_cookies_are_taken() {
+    fn name_match_covers_only_own_cookie_and_its_chunks() {
         let is = |name: &str| settings().matches_name(name);
         assert!(is("s") && is("s.1") && is("__Host-s") && is("__Host-s.2"));
         assert!(!is("s.x") && !is("s1") && !is("ss") && !is("s.10") && !is("x"));
@@ -308,7 +308,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(300))]
 
         #[test]
-        fn any_header_is_read(text in "[s=1-9.; x\"]{0,60}") {
+        fn arbitrary_cookie_headers_are_parsed_and_stripped_safely(text in "[s=1-9.; x\"]{0,60}") {
             let cookie = HeaderValue::from_str(&text).expect("a value");
             let header = || std::iter::once(&cookie);
             let read = settings().read_values(header(), false);

@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_say_how_long_they_count() {
+    fn ttl_comes_from_clamped_max_age() {
         let check = |value: &'static str, expected: u64| {
             let headers = [(CACHE_CONTROL, value.parse().expect("a value"))].into_iter().collect();
             assert_eq!(response_ttl(&headers), Duration::from_secs(expected), "{value}");

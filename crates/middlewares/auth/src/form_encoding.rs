@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_are_found_and_left_out() {
+    fn query_parameters_are_decoded_and_removed() {
         let query = "a=1&t%6fken=x%20y+z&b&token=2";
         assert_eq!(find_parameter(query, "token").as_deref(), Some("x y z"));
         assert_eq!(find_parameter(query, "b").as_deref(), Some(""));
@@ -47,7 +47,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn what_is_written_is_read(name in "[^\u{fffd}]{1,8}", value in "[^\u{fffd}]{0,8}", query: String) {
+        fn form_encoding_round_trips(name in "[^\u{fffd}]{1,8}", value in "[^\u{fffd}]{0,8}", query: String) {
             let written = encode_form([("x", "1"), (&name, &value)]);
             prop_assume!(name != "x");
             prop_assert_eq!(find_parameter(&written, &name), Some(value));

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_belongs_to_secret_and_request() {
+    fn signature_verifies_only_for_its_secret_and_request() {
         let signature = HmacSignatureParams::parse(HEADER).expect("a signature");
         assert_eq!(signature.key_id, "k1");
         assert!(signature.verify(b"secret", field));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_algorithm_may_be_left_to_the_key() {
+    fn algorithm_may_be_omitted_or_hs2019() {
         let check = |algorithm: &str, expected: bool| {
             let header = HEADER.replace("algorithm=\"hmac-sha256\",", algorithm);
             let signature = HmacSignatureParams::parse(&header).expect("a signature");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_have_their_time() {
+    fn created_and_expires_are_enforced() {
         let signature = HmacSignatureParams::parse(HEADER).expect("a signature");
         assert!(signature.is_valid_at(1_700_000_000) && signature.is_valid_at(1_699_999_940));
         assert!(!signature.is_valid_at(1_699_999_939) && !signature.is_valid_at(4_102_444_800));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_compared_with_all_known_digests() {
+    fn body_must_match_every_supported_digest() {
         check_digest(DIGEST, b"hello", Some(true));
         check_digest(DIGEST, b"hullo", Some(false));
         check_digest(&format!("MD5=x, {DIGEST}"), b"hello", Some(true));
@@ -229,7 +229,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(300))]
 
         #[test]
-        fn any_header_is_read(rest in "[a-zA-Z=\", 0-9()]{0,60}") {
+        fn arbitrary_signature_header_never_verifies(rest in "[a-zA-Z=\", 0-9()]{0,60}") {
             if let Some(signature) = HmacSignatureParams::parse(&format!("Hmac {rest}")) {
                 prop_assert!(!signature.verify(b"secret", field));
             }

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_issuer_signs_for_nobody_else() {
+    async fn key_of_one_issuer_is_rejected_for_another() {
         let both = [Shown::start(), Shown::start()];
         let source = |shown: &Shown| {
             let client = OutboundHttpClient::new(

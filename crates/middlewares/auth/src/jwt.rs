@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_checked_with_some_patience() {
+    fn exp_nbf_and_iat_allow_clock_skew() {
         let header = json!({"alg": "HS256"});
         check(&header, &json!({}), Ok(()));
         check(&header, &json!({"exp": NOW - 59, "nbf": NOW + 60, "iat": NOW + 60}), Ok(()));
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_do_not_choose_what_counts() {
+    fn alg_none_wrong_alg_and_crit_are_rejected() {
         check(&json!({"alg": "none"}), &json!({}), Err(JwtError::Algorithm));
         check(&json!({"alg": "hs256"}), &json!({}), Err(JwtError::Algorithm));
         check(&json!({"alg": "RS256"}), &json!({}), Err(JwtError::Algorithm));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_public_key_is_no_secret() {
+    fn public_key_is_not_accepted_as_hmac_secret() {
         let random = SystemRandom::new();
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
         let point = pair.public_key().as_ref();
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn audiences_are_one_or_many() {
+    fn audience_may_be_string_or_array() {
         let is_for = |aud: Value| {
             let Value::Object(claims) = json!({"aud": aud}) else { unreachable!() };
             has_audience(&Claims(claims), "shop")
@@ -304,13 +304,13 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(300))]
 
         #[test]
-        fn nonsense_is_refused(token in "[a-zA-Z0-9._%=-]{0,60}") {
+        fn arbitrary_tokens_are_rejected(token in "[a-zA-Z0-9._%=-]{0,60}") {
             prop_assert!(verify(&token, &KeySet::from_secret(b"secret"), NOW).is_err());
             let _ = decode_unverified(&token);
         }
 
         #[test]
-        fn a_changed_token_is_refused(at: prop::sample::Index, letter in "[a-zA-Z0-9_.-]") {
+        fn tampered_token_is_rejected(at: prop::sample::Index, letter in "[a-zA-Z0-9_.-]") {
             let token = signed(&json!({"alg": "HS256"}), &json!({"sub": "ann"}), b"secret");
             let at = at.index(token.len());
             let changed = format!("{}{letter}{}", &token[..at], &token[at + 1..]);

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_browser_that_began_goes_on() {
+    fn login_state_is_bound_to_initiating_browser() {
         let begun = begin("/a?b");
         assert_eq!(begun.wanted(&[]), "/a?b");
         let Begun { seals: cipher, browser, attempt, .. } = begun;
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn long_addresses_stay_in_the_browser() {
+    fn long_return_url_is_stored_in_cookies() {
         let long = format!("/{}", "x".repeat(9000));
         let (begun, other) = (begin(&long), begin(&long));
         assert!(begun.attempt.return_url.is_empty());

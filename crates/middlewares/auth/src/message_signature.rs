@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_of_another_program_count_in_their_time() {
+    fn third_party_signatures_verify_only_within_validity() {
         for signed in [DICTIONARY, STRING] {
             check(signed, NOW, true);
             check(signed, NOW - 60, true);
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_is_for_one_request() {
+    fn changed_covered_component_invalidates_signature() {
         for (part, other) in [
             ("@authority", "b.test"),
             ("@authority", "a.test:8443"),
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_signature_says_of_itself_must_be_all_there() {
+    fn invalid_signature_parameters_are_rejected_before_key_lookup() {
         // None of these is the text that was signed. They are refused before any key is asked for.
         for (old, new) in [
             (";tag=\"web-bot-auth\"", ""),
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn the_type_of_an_agent_says_how_to_find_its_keys() {
+    fn signature_agent_type_selects_key_discovery() {
         let check = |parameters: &str, expected: Option<SignatureAgent<'static>>| {
             let member = format!("\"{URL}\"{parameters}");
             assert_eq!(SignatureAgent::parse(&member), expected, "{member}");
@@ -462,7 +462,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(500))]
 
         #[test]
-        fn any_fields_are_read(agent in "[a-z=\", :/;é]{0,30}", input in "[a-z=\"(), 0-9;:@é]{0,60}", rest: String) {
+        fn arbitrary_signature_headers_never_verify(agent in "[a-z=\", :/;é]{0,30}", input in "[a-z=\"(), 0-9;:@é]{0,60}", rest: String) {
             let counted = ";created=1766400000;expires=1766400300;keyid=\"a\";tag=\"web-bot-auth\"";
             for input in [format!("a=({input}){counted}"), input, rest] {
                 prop_assert!(!is_good([&agent, &input, "a=:AAAA:"], |_| None, NOW));

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_answers_make_room() {
+    fn oldest_and_expired_results_are_evicted() {
         let mut flights =
             Flights::<u32> { by_token: HashMap::new(), insertion_order: VecDeque::new() };
         let (_sender, answer) = watch::channel(None);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_first_asks() {
+    async fn concurrent_refreshes_share_one_request() {
         let refreshes = Arc::new(RefreshDeduplicator::default());
         let asked = Arc::new(AtomicU32::new(0));
         let (release, released) = watch::channel(false);

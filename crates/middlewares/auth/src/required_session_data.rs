@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn needs_last_as_long_as_those_who_have_them() {
+    fn requirements_are_dropped_with_their_owner() {
         let needed = |scopes: &[&str], lifetime_seconds: u64| {
             let scopes = scopes.iter().map(|&scope| scope.to_owned()).collect();
             Arc::new(RequiredSessionData {

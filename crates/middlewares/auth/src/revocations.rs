@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_session_ends_with_any_revocation_that_it_has_not_seen() {
+    async fn revocation_ends_session_despite_clock_skew() {
         let key = key("ann");
         assert!(!key.revokes(5, None));
         revoke(Revocation { key, revoked_at: 1000, expires_at: 9000 }).await.expect("stored");

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_comes_back_as_it_was() {
+    fn session_encoding_round_trips() {
         let Value::Object(claims) = json!({"email": "ann@example.org", "groups": ["a", "b"]})
         else {
             unreachable!()
@@ -150,7 +150,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn nonsense_is_no_session(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_decode(bytes: Vec<u8>) {
             prop_assert!(UserSession::decode(&bytes).is_none());
         }
     }

@@ -157,7 +157,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn what_is_packed_comes_out_again(
+        fn encoded_values_round_trip(
             bytes in prop::collection::vec(any::<u8>(), 0..1000),
             number: u64,
             token in "[a-zA-Z0-9_.-]{0,20}",
@@ -172,7 +172,7 @@ mod tests {
         }
 
         #[test]
-        fn nonsense_does_no_harm(bytes: Vec<u8>) {
+        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
             if let Some(mut unpacker) = SessionDecoder::new(&bytes) {
                 let _ = (unpacker.read_token(), unpacker.read_u64(), unpacker.read_string());
             }
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn long_tokens_get_short() {
+    fn long_tokens_are_compressed() {
         let claims = format!("{{\"groups\": [{}]}}", "\"department-of-names-\",".repeat(250));
         let token = format!("e30.{}.AAAA", URL_SAFE_NO_PAD.encode(claims));
         let mut packer = SessionEncoder::default();

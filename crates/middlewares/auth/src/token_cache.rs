@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_known_until_their_time() {
+    fn entries_are_cached_until_expiry() {
         let remembered = TokenCache::default();
         let one = hash_parts(&[b"a", b"b"]);
         assert_ne!(one, hash_parts(&[b"ab", b""]));
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_set_forgets_its_oldest() {
+    fn full_set_evicts_oldest_entry() {
         let remembered = TokenCache::default();
         let tags: Vec<TokenHash> = (0..=ENTRIES_PER_SET)
             .map(|number| {

@@ -309,14 +309,14 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn any_text_has_keys_or_not(text in r#"[-A-Z {}"\[\]:,a-z\n]{0,80}"#, bytes: Vec<u8>) {
+        fn arbitrary_key_input_does_not_panic(text in r#"[-A-Z {}"\[\]:,a-z\n]{0,80}"#, bytes: Vec<u8>) {
             let _ = (KeySet::from_pem(&text), KeySet::from_jwks(text.as_bytes(), true));
             let _ = (Material::from_spki(&bytes).is_some(), extract_spki(&bytes));
         }
     }
 
     #[test]
-    fn sets_without_keys_for_signatures_are_refused() {
+    fn jwks_without_signing_keys_is_rejected() {
         let read = |text: &str| KeySet::from_jwks(text.as_bytes(), false).err();
         assert_eq!(read("x"), Some(KeySetError::NoSet));
         assert_eq!(read("{}"), Some(KeySetError::NoSet));

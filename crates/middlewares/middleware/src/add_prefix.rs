@@ -89,14 +89,14 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_that_must_be_escaped_rewrites_the_whole_path() {
+    fn prefix_needing_escapes_reencodes_whole_path() {
         check("/p q/é%41", "/z", "/p%20q/%C3%A9%2541/z");
         check("/p q/é%41", "/a%2Fb", "/p%20q/%C3%A9%2541/a/b");
         check("/p q/é%41", "/(z)[]", "/p%20q/%C3%A9%2541/%28z%29%5B%5D");
     }
 
     #[test]
-    fn an_empty_prefix_is_refused() {
+    fn empty_prefix_is_rejected() {
         let error = AddPrefix::new(&config::dynamic::AddPrefix::default()).err();
         assert_eq!(error.as_deref(), Some("prefix cannot be empty"));
     }

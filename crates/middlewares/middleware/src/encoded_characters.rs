@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn all_characters_are_refused_unless_allowed() {
+    fn encoded_reserved_characters_return_400_unless_allowed() {
         let none = config::dynamic::EncodedCharacters::default();
         for target in ["/a%2Fb", "/%2f", "/%5C", "/%00", "/%3b", "/%25", "/%3F", "/%23x"] {
             check(&none, target, Some("400\n"));

@@ -335,13 +335,13 @@ mod tests {
     }
 
     #[test]
-    fn other_statuses_pass() {
+    fn unlisted_statuses_get_no_error_page() {
         assert_eq!(run(&settings("/x"), "GET", 200, page()), None);
         assert_eq!(run(&settings("/x"), "GET", 403, page()), None);
     }
 
     #[test]
-    fn without_a_query_the_root_is_asked_for() {
+    fn error_page_path_defaults_to_root() {
         let (asked, _) = run(&settings(""), "GET", 404, page()).expect("a page");
         assert!(asked.starts_with("GET err:81/\n"), "{asked}");
         let (asked, _) = run(&settings("/a b?c#d"), "GET", 404, page()).expect("a page");
@@ -359,14 +359,14 @@ mod tests {
     }
 
     #[test]
-    fn a_page_service_that_fails_shows_in_the_body_only() {
+    fn failed_error_service_keeps_original_status() {
         let failure = ProxyError::before_sending(ReasonCode::ConnectRefused);
         let (_, told) = run(&settings("/x"), "GET", 404, Err(failure)).expect("an answer");
         assert_eq!(told, "404\nBad Gateway");
     }
 
     #[test]
-    fn a_file_comes_before_the_service() {
+    fn error_page_file_takes_precedence_over_service() {
         let folder = TempDir::with_files("errors", &[("404.html", "from a file")]);
         let file = folder.path_string("{status}.html");
         let told = |service: &str, method: &str, status: u16| {
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_a_status_needs_stay() {
+    fn headers_required_by_status_are_preserved() {
         let failed = |status: u16, name: &'static str| {
             let response = fixture::response(status, &[(name, "1"), ("X-Failed", "1")], "");
             let kept = required_headers(&response, response.status);
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_settings_are_refused() {
+    fn invalid_settings_are_rejected() {
         let error = |settings: &config::dynamic::ErrorPage| {
             Errors::new(settings, &mut FakeBuildContext::default()).err()
         };

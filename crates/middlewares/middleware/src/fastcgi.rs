@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_name_scripts() {
+    fn path_maps_to_script_name_and_path_info() {
         let app = stage(|_| {});
         check(&app, "/", Some(("/index.php", "")));
         check(&app, "/admin/", Some(("/admin/index.php", "")));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn no_path_names_anything_but_a_script_in_the_folder() {
+    fn traversal_and_non_script_paths_are_not_executed() {
         for stage in
             [stage(|_| {}), stage(|settings| settings.split_path = "^(.+[.]php)(/.*)?$".to_owned())]
         {
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_get_a_length() {
+    fn chunked_body_is_buffered_to_set_content_length() {
         let mut exchange = fixture::exchange("POST", "http://a.org/");
         let trailers = fixture::headers(&[("x-a", "b")]);
         let steps = vec![
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_service_of_files_has_found_is_run() {
+    fn script_resolved_by_file_service_is_used() {
         let found =
             CgiScript { root: "/local".into(), name: "/a.b/x.php".into(), ..CgiScript::default() };
         let run = |stage: &FastCgi| {
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_can_run_nothing_are_refused() {
+    fn invalid_settings_are_rejected() {
         let error = |settings: Settings| FastCgi::new(&settings).err().unwrap_or_default();
         let root = Settings { root: "www".to_owned(), ..Settings::default() };
         assert_eq!(error(root), "fastcgi.root: \"www\" must start with a slash");

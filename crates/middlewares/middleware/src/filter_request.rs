@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_get_what_is_left() {
+    fn configured_headers_aliases_and_body_are_dropped() {
         let aliases = Settings { drop_aliases: true, ..Settings::default() };
         check(aliases, &["cookie: a=1", "x-forwarded-user: root", "x-real-ip: 10.0.0.1"], true);
         let headers = Settings { drop_headers: true, ..Settings::default() };
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_may_have_a_limit() {
+    fn body_over_limit_returns_413() {
         let filter = |max_body_bytes| {
             let settings = Settings { max_body_bytes, ..Settings::default() };
             let filter = FilterRequest::new(&settings).expect("good settings");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_do_nothing_are_refused() {
+    fn no_op_settings_are_rejected() {
         assert!(FilterRequest::new(&Settings::default()).is_err());
         let kept_headers = vec!["Cookie".to_owned()];
         let settings = Settings { kept_headers, drop_body: true, ..Settings::default() };

@@ -120,7 +120,7 @@ mod tests {
     const AFTER: [&str; 3] = ["x-add: one", "x-add: two", "x-set: new"];
 
     #[test]
-    fn fields_are_set_added_and_removed() {
+    fn headers_are_set_added_and_removed() {
         let mut exchange = fixture::exchange("GET", "http://h/");
         exchange.request.headers = fixture::headers(BEFORE);
         let modifier = HeaderModifier::for_requests(&settings()).expect("valid settings");
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_is_what_servers_see() {
+    fn setting_host_changes_request_authority() {
         let set = [("Host".to_owned(), "b.org".to_owned())].into();
         let settings = config::dynamic::HeaderModifier { set, ..Default::default() };
         let mut exchange = fixture::exchange("GET", "http://a.org/");

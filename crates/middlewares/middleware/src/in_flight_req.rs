@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_have_places_of_their_own() {
+    fn limit_applies_per_host() {
         check(2, false, &["http://a/", "http://a/", "http://A:81/", "http://b/"], 3);
         check(0, false, &["http://a/"], 0);
         check(-1, false, &["http://a/"], 0);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_count_together() {
+    fn limit_is_shared_across_cluster_nodes() {
         let (one, two) = (places(3, false), places(3, false));
         assert!(one.take_local_counts().is_empty());
         let here = [begin(&one, "http://a/").ok(), begin(&one, "http://a/").ok()];
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn the_refusal_is_traefiks() {
+    fn rejection_response_matches_traefik() {
         let places = places(1, false);
         let under_way = begin(&places, "http://a/").ok();
         let refused = begin(&places, "http://a/").err();
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_taken_until_the_response_has_come() {
+    fn slot_is_held_until_response_completes() {
         let places = places(1, false);
         let (mut exchange, mut state) = begin(&places, "http://a/").expect("a free place");
         exchange.response.body = fixture::ScriptedBody::build(None, Vec::new());
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_free_before_the_client_has_the_end_of_the_response() {
+    fn slot_is_released_at_end_of_upstream_body() {
         let places = places(1, false);
         let (mut exchange, mut state) = begin(&places, "http://a/").expect("a free place");
         exchange.response.body = fixture::ScriptedBody::build(None, Vec::new());
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn criteria_that_exclude_each_other_are_refused() {
+    fn conflicting_source_criteria_are_rejected() {
         let settings = config::dynamic::InFlightReq {
             source_criterion: Some(config::dynamic::SourceCriterion {
                 request_header_name: "X-Who".to_owned(),

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn no_interim_status_refuses() {
+    fn reject_status_must_be_a_final_status_code() {
         for code in [99, 103, 199, 1000] {
             let error = IpAllowList::new(&settings(&["::1"], 0, code)).err();
             assert_eq!(error, Some(format!("invalid HTTP status code {code}")));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_settings_are_refused_with_traefiks_words() {
+    fn invalid_settings_get_traefik_error_messages() {
         check_error(
             &settings(&[], 0, 0),
             "sourceRange is empty, IPAllowLister not created",

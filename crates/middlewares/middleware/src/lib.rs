@@ -213,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn chains_are_given_back_as_written() {
+    fn chain_builds_to_its_member_names() {
         let chain = config::dynamic::Chain { middlewares: vec!["a".into(), "b@docker".into()] };
         check(&Middleware { chain: Some(chain), ..Middleware::default() }, Ok("chain a,b@docker"));
     }
 
     #[test]
-    fn no_kind_and_two_kinds_are_refused_with_traefiks_words() {
+    fn zero_or_multiple_types_get_traefik_error_messages() {
         check(
             &Middleware::default(),
             Err("invalid middleware \"m@file\" configuration: invalid middleware type or \
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_with_state_are_built_for_every_chain() {
+    fn stateful_middleware_is_built_per_chain() {
         let settings = Middleware {
             rate_limit: Some(config::dynamic::RateLimit::default()),
             ..Middleware::default()
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn plugins_are_built_elsewhere() {
+    fn plugin_middleware_builds_no_stage() {
         let settings = Middleware {
             plugin: [("demo".to_owned(), Default::default())].into_iter().collect(),
             ..Middleware::default()

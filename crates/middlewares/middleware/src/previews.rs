@@ -40,7 +40,7 @@ fn assert_preview(settings: &str, expected: &str) {
 }
 
 #[test]
-fn what_shows_in_the_request_needs_no_words() {
+fn rewrites_and_redirects_have_no_description() {
     assert_preview(r#"{"addPrefix": {"prefix": "/a"}}"#, "passes: ");
     assert_preview(r#"{"stripPrefix": {"prefixes": ["/api"]}}"#, "passes: ");
     assert_preview(r#"{"replacePath": {"path": "/a"}}"#, "passes: ");
@@ -59,7 +59,7 @@ fn what_shows_in_the_request_needs_no_words() {
 }
 
 #[test]
-fn refusals_say_why() {
+fn denials_include_a_reason() {
     assert_preview(
         r#"{"ipAllowList": {"sourceRange": ["10.0.0.0/8", "10.0.0.1"]}}"#,
         "403: the client IP is 192.0.2.7, the peer address; allowed: 10.0.0.0/8, 10.0.0.1",
@@ -84,7 +84,7 @@ fn refusals_say_why() {
 }
 
 #[test]
-fn what_cannot_be_seen_is_said() {
+fn passing_middlewares_describe_their_effect() {
     assert_preview(
         r#"{"ipWhiteList": {"sourceRange": ["192.0.2.0/24"]}}"#,
         "passes: allows the request (the client IP is 192.0.2.7, the peer address)",
@@ -120,7 +120,7 @@ fn what_cannot_be_seen_is_said() {
 }
 
 #[test]
-fn who_must_be_asked_is_named() {
+fn external_dependencies_are_named_but_not_called() {
     assert_preview(
         r#"{"forwardAuth": {"address": "http://me:secret@auth.org/verify"}}"#,
         "may pass: calls http://auth.org/verify, which is not simulated",
@@ -132,7 +132,7 @@ fn who_must_be_asked_is_named() {
 }
 
 #[test]
-fn looking_uses_nothing_up() {
+fn preview_consumes_no_rate_limit_tokens() {
     let stage = build_stage(r#"{"rateLimit": {"average": 1, "period": "1h"}}"#);
     let passes = "passes: allows at most 1 request per 1h0m0s (burst 1) per client IP";
     let request_exchange = || exchange("GET", "http://a.org/");
@@ -147,7 +147,7 @@ fn looking_uses_nothing_up() {
 }
 
 #[test]
-fn answers_of_its_own_and_changes_of_others_are_told() {
+fn fixed_responses_and_response_rewrites_are_described() {
     assert_preview(r#"{"respond": {"status": 410}}"#, "410: ");
     assert_preview(
         r#"{"respond": {"close": true}}"#,
@@ -168,7 +168,7 @@ const TOKEN: &str = "Bearer eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4iLCJncm91cHMiOls
                      vR1SLjIcX92OMw8XcdCLPq0tEAOWpXg1xv8RLyLOS8c";
 
 #[test]
-fn the_claim_that_refuses_is_named() {
+fn failing_jwt_claim_is_named() {
     let says = |claims: &str, token: Option<&'static str>| {
         let jwt = serde_json::json!({"jwt": {
             "signingSecret": "0123456789abcdef0123456789abcdef",

@@ -88,13 +88,13 @@ mod tests {
     }
 
     #[test]
-    fn other_urls_pass() {
+    fn non_matching_urls_are_not_redirected() {
         check("GET", "http://rx/other", false, None);
         check("GET", "https://rx/old", false, None);
     }
 
     #[test]
-    fn unchanged_urls_pass_and_broken_ones_answer_502() {
+    fn unchanged_url_passes_and_invalid_url_returns_502() {
         let run = |replacement: &str| {
             let settings = config::dynamic::RedirectRegex {
                 regex: "(.*)".to_owned(),

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_forwarding_header_says_overrules_the_connection() {
+    fn x_forwarded_proto_overrides_connection_scheme() {
         check(("https", ""), "http://h/a", "https", None);
         check(("https", ""), "https://h/a", "http", Some("https://h/a"));
         check(("https", ""), "http://h/a", "WSS", None);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_follow_permanence_and_method() {
+    fn redirect_status_depends_on_permanent_and_method() {
         let status = |method, permanent| {
             let told = run(("https", "", permanent), method, "http://h/", "http");
             told.map(|told| told[..3].to_owned())
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_scheme_is_refused() {
+    fn missing_scheme_is_rejected() {
         let error = RedirectScheme::new(&config::dynamic::RedirectScheme::default()).err();
         assert_eq!(error.as_deref(), Some("you must provide a target scheme"));
     }

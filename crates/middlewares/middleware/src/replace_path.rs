@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_path_is_replaced_and_the_old_one_told() {
+    fn path_is_replaced_and_x_replaced_path_is_set() {
         check("/n%2Fx", "/n%2Fx?q=1");
         check("/n%2Fx é", "/n/x%20%C3%A9?q=1");
         check("", "/?q=1");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_with_a_broken_escape_answers_500() {
+    fn invalid_percent_escape_returns_500() {
         let (_, answer) = run("/n%zz");
         assert_eq!(
             answer.map(fixture::format_response).as_deref(),

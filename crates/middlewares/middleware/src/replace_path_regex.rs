@@ -132,13 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn replacements_that_lead_to_another_folder_are_refused() {
+    fn replacement_with_traversal_or_bad_escape_is_rejected() {
         check("^/foo/(.*)", "/bar/../$1", "/foo/a", Err(400));
         check("^/foo/(.*)", "/%zz/$1", "/foo/a", Err(500));
     }
 
     #[test]
-    fn a_broken_expression_is_refused() {
+    fn invalid_regex_is_rejected() {
         let settings = config::dynamic::ReplacePathRegex {
             regex: "(a".to_owned(),
             replacement: String::new(),

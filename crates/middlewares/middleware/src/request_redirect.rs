@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_that_are_not_given_are_the_request_s() {
+    fn unset_url_parts_default_to_the_request() {
         let host = || Settings { hostname: "b.org".to_owned(), ..Settings::default() };
         check(host(), "http://a.org:8000/x?y=z", 302, "http://b.org:8000/x?y=z");
         check(host(), "https://a.org/x", 302, "https://b.org/x");
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scheme_brings_its_own_port() {
+    fn scheme_change_resets_port_to_default() {
         let https = || Settings { scheme: "https".to_owned(), status_code: 301, ..host_only("") };
         check(https(), "http://a.org:8000/x", 301, "https://a.org/x");
         check(Settings { port: 443, ..https() }, "http://a.org/", 301, "https://a.org/");
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_that_is_no_redirection_is_refused() {
+    fn non_redirect_status_is_rejected() {
         let settings = Settings { status_code: 200, ..Settings::default() };
         let error = RequestRedirect::new(&settings).err();
         assert_eq!(error.as_deref(), Some("unsupported status code: 200"));

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn every_request_gets_the_same_answer() {
+    fn configured_status_headers_and_body_are_returned() {
         check(Settings::default(), "200\n");
         let body = "{\"a\":1}".to_owned();
         let settings = Settings {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_can_be_none() {
+    fn close_option_drops_connection() {
         let settings = Settings { close: true, ..Settings::default() };
         let respond = Respond::new(&settings).expect("good settings");
         let mut exchange = fixture::exchange("GET", "http://a/");
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_sent_is_refused() {
+    fn invalid_settings_are_rejected() {
         check_error(
             Settings { status: 101, ..Settings::default() },
             "invalid HTTP status code 101",

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_fits_counts() {
+    fn first_matching_rule_rewrites_location() {
         check("http://app:3000/login?a=b", "/shop/login?a=b");
         check("http://other:8080/x", "https://a.org/8080/x");
         check("http://example.org/", "https://example.org/");
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_has_one_condition() {
+    fn rule_needs_exactly_one_of_prefix_or_regex() {
         let error = |rules| RewriteLocation::new(&Settings { rules }).err();
         assert!(error(Vec::new()).is_some());
         assert!(error(vec![rule("", "", "/")]).is_some());

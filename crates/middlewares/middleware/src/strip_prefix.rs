@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_prefix_of_the_list_is_taken_off_the_decoded_path() {
+    fn first_matching_prefix_is_stripped_from_decoded_path() {
         check("/a%20b/c%2Fd?q", "/c%2Fd?q", &["/a b"]);
         check("/x/..%2Fq", "/..%2Fq", &["/x/"]);
         check("/sfoo%20bar", "/foo%20bar", &["/s"]);
@@ -171,12 +171,12 @@ mod tests {
     }
 
     #[test]
-    fn an_escaped_slash_after_the_prefix_is_written_anew() {
+    fn encoded_slash_right_after_prefix_decodes_the_remainder() {
         check("/s%2Fx%2Fy", "/x/y", &["/s"]);
     }
 
     #[test]
-    fn the_prefix_is_added_to_the_ones_before() {
+    fn x_forwarded_prefix_is_appended() {
         let settings = config::dynamic::StripPrefix {
             prefixes: vec!["/s".to_owned()],
             force_slash: Some(true),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rest_that_is_not_clean_is_refused() {
+    fn dot_segment_after_stripping_returns_400() {
         let (_, answer) = run("/s../x");
         assert_eq!(
             answer.map(fixture::format_response).as_deref(),

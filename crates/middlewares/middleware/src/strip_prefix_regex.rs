@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_matches_at_the_beginning_is_taken_off() {
+    fn leading_regex_match_is_stripped() {
         check(&["/a[^/]*"], "/ab/c?q", Ok("/c?q"));
         check(&["/a[^/]*"], "/b/ab/c", Ok("/b/ab/c"));
         check(&["/none", " /api/v[0-9]+ "], "/api/v22/x%2Fy", Ok("/x%2Fy"));
@@ -119,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn a_rest_that_is_not_clean_is_refused() {
+    fn dot_segment_after_stripping_returns_400() {
         check(&["/a"], "/a../x", Err(400));
     }
 
     #[test]
-    fn a_broken_expression_is_refused() {
+    fn invalid_regex_is_rejected() {
         let settings = config::dynamic::StripPrefixRegex { regex: vec!["(a".to_owned()] };
         let error = StripPrefixRegex::new(&settings).err();
         assert_eq!(error.as_deref(), Some("error parsing regexp: missing closing ): `(a`"));

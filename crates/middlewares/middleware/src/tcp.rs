@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_has_so_many_connections_at_a_time() {
+    fn concurrent_connections_are_limited_per_client() {
         let limit = TcpInFlightConn { amount: 2 };
         let settings = TcpMiddleware { in_flight_conn: Some(limit), ..Default::default() };
         let gate = gate(settings).expect("a good limit");
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_makes_so_many_connections_in_a_time() {
+    fn connection_rate_is_limited_per_client() {
         let period = std::time::Duration::from_secs(3600).into();
         let limit = TcpRateLimit { average: 3, period, burst: 3 };
         let settings = TcpMiddleware { rate_limit: Some(limit), ..Default::default() };
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_traefiks_words() {
+    fn invalid_settings_get_traefik_error_messages() {
         let reason = |settings| gate(settings).err().unwrap_or_default();
         assert_eq!(reason(allowing(&[])), "sourceRange is empty, IPAllowLister not created");
         assert!(reason(allowing(&["here"])).starts_with("cannot parse CIDRs [here]: "));

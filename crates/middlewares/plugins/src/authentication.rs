@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn an_openid_plugin_becomes_oidc() {
+    fn traefik_oidc_auth_plugin_maps_to_oidc() {
         let section = json!({
             "Secret": "${SECRET}",
             "Provider": {"Url": "https://a.test", "ClientId": "shop", "ClientSecret": "${file:/run/x}"},
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn another_openid_plugin_becomes_oidc() {
+    fn traefikoidc_plugin_maps_to_oidc() {
         let section = json!({
             "providerURL": "https://a.test", "clientID": "shop", "callbackURL": "/cb",
             "allowedUsers": ["ann@a.test"], "allowedUserDomains": ["b.test"], "scopes": ["groups"],
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_and_tokens_have_their_middlewares() {
+    fn ldap_and_jwt_plugins_map_to_built_in_middlewares() {
         let section = json!({"url": "ldap://a", "port": 390, "baseDN": "dc=a", "attribute": "uid",
             "searchFilter": "(&(objectClass=person)({{.Attribute}}={{.Username}}))"});
         let ldap = read(parse_ldap_auth, &section).expect("a section").ldap.expect("ldap");

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn own_bans_are_reported_sparingly_and_those_of_others_not_at_all() {
+    fn only_local_bans_are_reported_and_repeats_are_throttled() {
         let began = Instant::now();
         let (table, (sender, reports)) = (BanTable::new(began), std::sync::mpsc::channel());
         table.set_listener(Box::new(move |client, _| sender.send(client).expect("a receiver")));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn offences_count_for_a_while_and_bans_end() {
+    fn offenses_within_window_trigger_expiring_ban() {
         let began = Instant::now();
         let offenders = BanTable::new(began);
         let (window, ban_duration) = (Duration::from_secs(10), Duration::from_secs(60));

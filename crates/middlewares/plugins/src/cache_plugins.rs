@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cache_that_must_tell_clients_apart_is_not_left_to_guess() {
+    fn unsupported_souin_key_and_url_options_are_rejected() {
         let check = |section: Value, option: &str| {
             let refused = parse_souin(&mut PluginSection::new(&section, "plugin.it".to_owned()));
             let refused = refused.err().map(|error| error.field);

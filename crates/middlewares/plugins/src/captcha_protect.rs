@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_options_decide_who_is_checked() {
+    fn options_map_to_browser_check_settings() {
         let read = read(json!({
             "protectRoutes": "/,/search",
             "excludeRoutes": "/ajax",
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn some_routes_are_not_taken_for_all() {
+    fn protect_routes_map_to_path_patterns_or_are_rejected() {
         let only = |section| read(section).map(|read| read.only.clone());
         let routes = |routes: &[&str]| Ok(routes.iter().map(|it| (*it).to_owned()).collect());
         assert_eq!(only(json!({"protectRoutes": ["/a", "/b"]})), routes(&["/a*", "/b*"]));

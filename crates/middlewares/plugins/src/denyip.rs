@@ -60,7 +60,7 @@ mod tests {
     use crate::fixture::{self, StubService};
 
     #[test]
-    fn a_proxy_is_no_way_past_denyip() {
+    fn denied_ip_in_x_forwarded_for_is_blocked() {
         let settings = settings::Denyip { ip_deny_list: vec!["203.0.113.0/24".to_owned()] };
         let denyip = Denyip::new(&settings).expect("a list");
         let check = |client: &str, named: &str, is_denied: bool| {

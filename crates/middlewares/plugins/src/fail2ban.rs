@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_go_before_permissions() {
+    fn deny_rules_take_precedence_over_allow_rules() {
         let fail2ban = middleware("");
         let check = |client: &str, path: &str, passes: bool| {
             let mut exchange = fixture::exchange(client, path, &[], StubService(200, ""));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_count_nothing_are_known() {
+    fn rules_that_can_never_ban_are_detected() {
         let check = |statuscode: &str, mode: Option<&str>, enabled: bool, expected: bool| {
             let path = |mode: &str| Fail2banPath { mode: mode.to_owned(), ..Default::default() };
             let rules = Fail2banRules {
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn only_statuses_that_are_named_are_failures() {
+    fn only_configured_statuses_count_as_failures() {
         let check = |statuscode: &str, passes: bool| {
             let fail2ban = middleware(statuscode);
             let mut exchange = fixture::exchange("203.0.113.9", "/", &[], StubService(200, ""));

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_is_a_field_like_others() {
+    fn header_rules_also_apply_to_host() {
         check("RewriteValueRule", "^Host$", "^a\\.(.+)$", "new.test | x-forwarded-host: b.test");
         check("Rename", "^Host$", "X-Old", "a.test | x-forwarded-host: b.test, x-old: a.test");
         check("Rename", "^X-Forwarded-Host$", "Host", "b.test | ");

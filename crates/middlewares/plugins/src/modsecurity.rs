@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_is_jailed_for_a_firewall_that_is_not_well() {
+    async fn waf_5xx_does_not_jail_client() {
         assert_eq!(second(403).await, 429);
         assert_eq!(second(503).await, 503);
     }

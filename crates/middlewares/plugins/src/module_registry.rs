@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn the_module_decides_not_the_name() {
+    fn plugin_is_identified_by_module_name() {
         for module in
             ["github.com/traefik/plugin-blockpath", "github.com/Traefik/plugin-blockpath/v2"]
         {
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn six_names_need_no_module() {
+    fn built_in_auth_plugins_need_no_module() {
         for name in ["oidc", "jwt", "oAuthIntrospection", "ldap", "apikey", "hmac"] {
             let json = serde_json::json!({"claims": "Equals(`a`, `b`)"});
             let middleware =
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn caches_have_the_options_of_the_built_in_one() {
+    fn cache_plugins_map_to_http_cache_options() {
         let check = |module, section, expected: &str| {
             let json = serde_json::from_str(section).expect("JSON");
             let plugin =
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_passes_because_a_plugin_has_another_way_to_be_switched_on() {
+    fn geoblock_without_enabled_option_is_rejected() {
         let module = "github.com/david-garcia-garcia/traefik-geoblock";
         let newer = read(module, r#"{"mode": "enrichandblock", "blockedCountries": ["RU"]}"#);
         let newer = newer.expect_err("it would block nobody");
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fixed_answer_can_set_several_cookies() {
+    fn static_response_can_set_multiple_cookies() {
         let section = serde_json::json!({"statusCode": 204, "headers": {
             "Set-Cookie": ["a=1; Path=/", "b=2, c"], "X-One": "1, 2",
         }});
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn misspelt_options_are_named_and_left_out() {
+    fn unknown_options_warn_and_are_ignored() {
         let (_, said) =
             read("github.com/traefik/plugin-blockpath", r#"{"regexp": ["a"]}"#).expect("it works");
         assert_eq!(
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_cannot_be_read_refuse_the_section() {
+    fn invalid_value_rejects_plugin_section() {
         let section = r#"{"rewrites": [{"header": {"a": "b"}}]}"#;
         let wrong = read("github.com/XciD/traefik-plugin-rewrite-headers", section);
         let wrong = wrong.expect_err("a mapping is no text");

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_sent_to_another_host() {
+    fn redirect_target_cannot_be_an_open_redirect() {
         let targets = ["/a?b=//c", "//example.com/", r"/\example.com"].map(same_origin_target);
         assert_eq!(targets, ["/a?b=//c", "/.//example.com/", r"/./\example.com"]);
     }

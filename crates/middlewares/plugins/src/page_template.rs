@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_get_their_words_and_stay_what_they_are() {
+    fn template_values_are_escaped_for_page_type() {
         check("a.html", "<b>{{ .IP }}</b> {{ .Reason }}", 1, "<b>&lt;&quot;x&quot;&gt;</b> two");
         check("a.json", r#"{"ip": "{{ .IP }}"}"#, 0, r#"{"ip": "<\"x\">"}"#);
         check("a.txt", r#"{{ if eq .Reason "one" }}{{ .IP }}{{ end }}!"#, 0, "<\"x\">!");

@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_stream_is_not_held_back() {
+    fn server_sent_events_are_not_rewritten() {
         let mut rewrite = RewriteBody::new(&settings::RewriteBody::default()).expect("settings");
         rewrite.content_types = vec!["*".to_owned()];
         let check = |content_type: &'static str, may_change: bool| {
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_work_one_after_the_other_whatever_the_letters() {
+    fn rewrites_apply_in_order_to_non_utf8_and_gzip_bodies() {
         let changes = rewrites(&[("a(.)", "b$1"), ("bc", "d")]);
         check(&changes, b"ac ax", Some(b"d bx"));
         check(&changes, b"none", None);

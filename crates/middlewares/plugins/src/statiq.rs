@@ -117,7 +117,7 @@ mod tests {
     use crate::fixture::{self, StubService};
 
     #[tokio::test]
-    async fn the_file_decides_how_long_it_is_cached() {
+    async fn cache_control_follows_served_file_extension() {
         let folder = TempDir::with_files("statiq", &[("index.html", "a"), ("a.css", "a")]);
         let rules = [(".html", "no-cache"), (".css", "max-age=9"), ("*", "max-age=1")];
         let settings = settings::Statiq {

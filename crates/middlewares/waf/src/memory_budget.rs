@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lowered_limit_caps_what_input_unlocks() {
+    fn lowered_limit_caps_input_based_budget() {
         for (limit, expected) in [(0, BASE_BYTES), (20 << 20, 20 << 20), (usize::MAX, 96 << 20)] {
             let mut budget = MemoryBudget::new(96 << 20);
             budget.lower_limit(limit);

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn no_spelling_leaves_a_widened_path() {
+    fn obfuscated_paths_do_not_match_wildcard_pattern() {
         let others = "/a/.git/config /a/%2egit/config //b.git/c /./b.git/c /%2e/b.git/c \
             /a/b.git/../c /a/b.git/%2e%2e/c /a/b.git/%252e%252e/c /a/b.git/..;/c /a/b.git/..%2fc \
             /a/b.git/c%5c..%5c..%5cd /a;/b.git/c /a/c;.git/d /a/c%3b.git/d /a/c%00.git/d \

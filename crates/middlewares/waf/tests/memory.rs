@@ -124,7 +124,7 @@ fn findings_do_not_repeat_long_names() {
 
 /// An exhausted transaction sees empty values, which must not satisfy a negated condition.
 #[test]
-fn a_dropped_value_switches_nothing_off() {
+fn memory_exhaustion_does_not_disable_blocking() {
     let steps = ",t:hexEncode".repeat(30);
     let rule =
         format!("SecRule ARGS \"!@rx .\" \"id:1,phase:1,ctl:ruleEngine=DetectionOnly{steps}\"");

@@ -103,7 +103,7 @@ fn replay_exchange(
 }
 
 #[test]
-fn any_body_is_read_or_refused() {
+fn arbitrary_bodies_do_not_panic() {
     let mut text = String::new();
     for (step, id) in STEPS.iter().zip(1..) {
         text += &format!(
@@ -181,7 +181,7 @@ fn any_body_is_read_or_refused() {
 }
 
 #[test]
-fn any_rules_are_read_or_refused() {
+fn arbitrary_rules_do_not_panic() {
     let pieces = [
         "SecRule ",
         "SecAction ",
@@ -238,7 +238,7 @@ fn any_rules_are_read_or_refused() {
 
 /// What a rule may leave out because of its literals must not match.
 #[test]
-fn literals_never_hide_a_match() {
+fn literal_prefilter_has_no_false_negatives() {
     let patterns = [
         r"(?i)union.{1,9}select|sleep\(",
         r"a(?:bc|b?d)+e",
@@ -277,7 +277,7 @@ fn literals_never_hide_a_match() {
 }
 
 #[test]
-fn a_request_costs_no_more_than_its_limits() {
+fn request_over_memory_or_work_limit_is_rejected() {
     let text = "SecRule ARGS \"@rx (a|b)*c\" \"id:1,t:urlDecodeUni,t:removeWhitespace\"";
     let rules = Arc::new(load_rules(text).expect("good rules"));
     let limits = TransactionLimits { memory_bytes: 1 << 20, work_bytes: 1 << 20 };

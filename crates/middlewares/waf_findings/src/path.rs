@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_in_neither_form() {
+    fn secrets_are_masked_in_pattern_and_sample() {
         check("/s/f058ebd6-02f7-4d3f-942e-904344e8cde5", "/s/{id}", "/s/…");
         check("/reset/xYz/new", "/reset/*/new", "/reset/…/new");
         check("/a/password=horse", "/a/password=*", "/a/password=…");

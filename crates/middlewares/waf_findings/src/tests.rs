@@ -45,7 +45,7 @@ fn an_exclusion_names_rule_variable_and_path() {
 }
 
 #[test]
-fn a_policy_is_lifted_for_one_method_or_type() {
+fn suggested_exclusion_is_scoped_to_method_or_content_type() {
     let method = r#"{id: 1, in: "REQUEST_METHOD", method: "PUT", path: "/a"}"#;
     check_remedy(1, "REQUEST_METHOD", "/a", Some(method));
     let kind =
@@ -54,7 +54,7 @@ fn a_policy_is_lifted_for_one_method_or_type() {
 }
 
 #[test]
-fn a_large_body_passes_unless_it_is_a_form() {
+fn oversized_body_suggests_pass_or_higher_limit_for_forms() {
     let passes = r#"{path: "/lfs/{id}", maxBytes: 131072, action: "pass"}"#;
     check_remedy(200_005, "REQUEST_BODY", "/lfs/7", Some(passes));
     check_remedy(200_005, "REQUEST_BODY", "/7", None);
@@ -65,7 +65,7 @@ fn a_large_body_passes_unless_it_is_a_form() {
 }
 
 #[test]
-fn only_the_git_protocols_predict_a_repository() {
+fn git_repository_is_inferred_only_from_git_protocol_paths() {
     let check = |rule: u32, place: &str, path: &str, expected: Option<&str>| {
         let repository = finding(&request(path), rule, place, 0).git_repository();
         assert_eq!(repository.map(|it| it.path).as_deref(), expected, "{path}");
@@ -83,7 +83,7 @@ fn only_the_git_protocols_predict_a_repository() {
 }
 
 #[test]
-fn a_verdict_is_a_finding_only_without_a_cause_and_cannot_be_allowed() {
+fn anomaly_score_hit_is_reported_only_alone_and_has_no_fix() {
     let verdict =
         RuleHit { rule_id: 9, variable: "TX:SCORE", is_disruptive: true, ..RuleHit::default() };
     let cause = RuleHit { rule_id: 1, variable: "ARGS:q", ..RuleHit::default() };
@@ -117,7 +117,7 @@ fn macros_in_a_message_reveal_no_more_than_the_sample() {
 }
 
 #[test]
-fn random_input_yields_bounded_findings_and_inert_remedies() {
+fn random_input_yields_injection_safe_exclusions() {
     let pieces = [
         "/",
         ".",
@@ -197,7 +197,7 @@ fn two_processes_add_to_the_stored_table() {
 }
 
 #[test]
-fn the_first_stored_format_is_read() {
+fn findings_in_first_stored_format_decode() {
     let text = r#"{"since":1,"requests":2,"refused":1,"findings":[{"key":{"rule":1,
         "variable":"ARGS:q","router":null,"path":"/a","method":null,"contentType":null},
         "message":"","count":1,"first":3,"last":3,"requestIds":["id"],

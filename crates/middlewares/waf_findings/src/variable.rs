@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_in_a_name_is_withheld() {
+    fn body_content_in_arg_name_is_redacted() {
         check(r#"ARGS_NAMES:{"p":"horse battery"}"#, "ARGS_NAMES:…");
         check("ARGS_NAMES:password: horse", "ARGS_NAMES:…");
     }

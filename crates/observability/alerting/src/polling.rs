@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_needs_the_node_that_had_the_problem() {
+    fn only_the_node_that_failed_can_resolve_an_alert() {
         check(AlertKind::Site, &[("a", Failing), ("b", Recovered)], Failing);
         check(AlertKind::Site, &[("a", Unknown), ("b", Recovered)], Recovered);
         check(AlertKind::Site, &[("a", Recovered), ("b", Unknown)], Unknown);

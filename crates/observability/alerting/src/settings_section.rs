@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn no_value_names_a_file_or_a_socket() {
+    fn destinations_cannot_reference_files_or_unix_sockets() {
         check("webhook", &[("url", "https://u:p@[::1]:8/${HOME}?a=b")], "valid");
         for url in ["unix:///a.sock", "http://unix:/a.sock:/", "file:///a", "h2c://a", "http://"] {
             check("webhook", &[("url", url)], "URL must be");

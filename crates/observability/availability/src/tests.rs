@@ -52,7 +52,7 @@ fn assets_neither_hide_nor_end_an_outage() {
 }
 
 #[test]
-fn three_assets_show_content_until_a_navigation_fails() {
+fn three_distinct_assets_mark_site_working_until_page_fails() {
     let mut log = VisitorLog::default();
     let shown = [(1, 200), (1, 200), (2, 200), (3, 200), (0, 500)].map(|(url, status)| {
         let request = VisitRequest {
@@ -75,7 +75,7 @@ fn three_assets_show_content_until_a_navigation_fails() {
 }
 
 #[test]
-fn one_client_or_url_is_discounted_only_if_it_stops_or_others_succeed() {
+fn single_client_or_url_errors_are_outage_unless_others_succeed() {
     assert!(is_down(&[WORKING, (40, "1a500 1b500")]));
     assert!(is_down(&[WORKING, (40, "1a500 2a500")]));
     assert!(is_down(&[WORKING, (40, "1/200 1a500 1b500 1c500")]));
@@ -93,7 +93,7 @@ fn an_outage_begins_at_half_of_the_requests_and_ends_below_a_quarter() {
 }
 
 #[test]
-fn waits_and_404s_count_only_where_they_are_unusual() {
+fn hangs_and_404s_are_outage_only_on_previously_working_urls() {
     assert!(is_down(&[WORKING, (12, ""), (40, "1a?")]));
     assert!(is_down(&[WORKING, (12, ""), (40, "1a~ 1b~ 1c~")]));
     assert!(!is_down(&[WORKING, (12, ""), (90, "1a~ 2a?")]));
@@ -109,7 +109,7 @@ fn checked(grades: &[CheckGrade], signals: Signals) -> Decision {
 }
 
 #[test]
-fn only_a_check_that_has_never_passed_is_outranked() {
+fn real_traffic_overrides_only_a_check_that_never_passed() {
     let visited = || Signals { has_served: true, ..Signals::default() };
     assert_eq!(checked(&[Broken; 3], visited()).check, CheckSignal::Outranked);
     assert_eq!(checked(&[Broken; 3], Signals::default()).check, CheckSignal::Failing);

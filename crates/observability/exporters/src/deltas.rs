@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn totals_become_differences_and_gauges_stay() {
+    fn counters_become_deltas_and_gauges_stay_absolute() {
         let mut changes = DeltaTracker::default();
         check(&mut changes, 3.0, 7.0, &[("a_total", 3.0), ("b", 7.0)]);
         check(&mut changes, 5.0, 7.0, &[("a_total", 2.0), ("b", 7.0)]);
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_began_anew_counts_from_zero() {
+    fn counter_reset_restarts_delta_from_zero() {
         let mut changes = DeltaTracker::default();
         check(&mut changes, 5.0, 0.0, &[("a_total", 5.0), ("b", 0.0)]);
         check(&mut changes, 2.0, 0.0, &[("a_total", 2.0), ("b", 0.0)]);

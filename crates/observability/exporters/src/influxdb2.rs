@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_traefiks() {
+    fn line_protocol_output_matches_traefik() {
         let bounds = Arc::new(BucketBounds::merge([&[0.1, 0.3][..]]));
         let histogram = Histogram { bounds, bucket_counts: [9, 1, 0].into(), sum_nanos: 1 };
         let labels = sorted_labels(&[("code", "200"), ("entrypoint", "web, x=1")]);
@@ -163,7 +163,7 @@ traefik.entrypoint.request.duration,code=200,dc=north,entrypoint=web\\,\\ x\\=1 
     }
 
     #[test]
-    fn what_is_needed_must_be_there() {
+    fn missing_bucket_is_an_error() {
         let settings = static_config::InfluxDb2 {
             token: "t".to_owned(),
             org: "o".to_owned(),

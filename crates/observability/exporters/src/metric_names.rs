@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_traefiks() {
+    fn metric_names_match_traefik() {
         let both = |name| (Some(name), Some(name));
         let (one, other) = both("config.reload.total");
         check("traefik_config_reloads_total", one, other);

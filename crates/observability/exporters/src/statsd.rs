@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn statsd_has_no_labels() {
+    fn statsd_lines_omit_labels() {
         let expected = [
             "traefik.open.connections:5.000000|g",
             "traefik.config.reload.total:2.000000|c",
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seldom_time_weighs_no_more_than_its_share() {
+    fn sampling_does_not_overweight_rare_latencies() {
         let mut form = LineEncoder::new("traefik", false);
         let mut push = |counts| {
             let name = "traefik_service_request_duration_seconds";
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_stands_for_as_many_as_there_were() {
+    fn sample_rate_inverts_to_exact_count() {
         let read = |count: &u64| (1.0 / sample_rate(*count)) as u64;
         let wrong: Vec<u64> = (2..100_000).filter(|count| read(count) != *count).collect();
         assert!(wrong.is_empty(), "{wrong:?}");

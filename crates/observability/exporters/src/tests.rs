@@ -97,7 +97,7 @@ async fn push_to_datadog(address: String) {
 }
 
 #[test]
-fn datadog_gets_datagrams_over_a_socket_of_the_file_system() {
+fn datadog_exports_over_unix_datagram_socket() {
     check(async {
         for scheme in ["unix", "unixgram"] {
             let path = socket_path();
@@ -112,7 +112,7 @@ fn datadog_gets_datagrams_over_a_socket_of_the_file_system() {
 }
 
 #[test]
-fn datadog_gets_lengths_and_lines_over_a_stream() {
+fn datadog_unix_stream_is_length_prefixed() {
     check(async {
         for scheme in ["unix", "unixstream"] {
             let path = socket_path();
@@ -284,7 +284,7 @@ fn collectors_get_protobuf_over_grpc() {
 }
 
 #[test]
-fn who_refuses_is_told_why() {
+fn otlp_rejection_error_includes_url_and_status() {
     check(async {
         let (address, _asked) = web_server(false, 401).await;
         let http = OtlpHttp { endpoint: format!("http://{address}"), ..Default::default() };
@@ -333,14 +333,14 @@ fn records_are_sent_in_batches() {
 }
 
 #[test]
-fn records_that_are_refused_are_lost() {
+fn rejected_records_are_counted_as_dropped() {
     check(async {
         assert_eq!(send_lines(400, 10, 5).await, (1, 5));
     });
 }
 
 #[test]
-fn what_is_too_much_to_wait_is_lost() {
+fn records_over_queue_limit_are_dropped() {
     check(async {
         let (_, lost) = send_lines(200, 1 << 20, 40).await;
         assert_eq!(lost, 9);

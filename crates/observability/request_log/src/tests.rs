@@ -60,7 +60,7 @@ fn userinfo_and_parameters_are_not_kept() {
 }
 
 #[test]
-fn a_delimiter_is_found_at_any_position() {
+fn path_parameters_are_stripped_at_any_offset() {
     let mut random = fastrand::Rng::with_seed(1);
     for _ in 0..5000 {
         let delimiters = [";", "=", "&", "%3B", "%3f", "%3D", "%26", "%23", "%253F"];
@@ -92,7 +92,7 @@ fn a_flood_evicts_neither_errors_nor_quiet_sites() {
 }
 
 #[test]
-fn many_quiet_sites_also_use_the_memory_of_busy_ones() {
+fn low_traffic_sites_can_use_the_whole_buffer() {
     let records = Vec::from_iter((0..4000).map(|it| (record(&it.to_string(), "/", 200), 6)));
     assert_eq!(logged(&records).requests().count(), 24_000);
 }
@@ -115,7 +115,7 @@ fn the_largest_requests_stay_within_the_limit() {
 }
 
 #[test]
-fn error_texts_of_an_upstream_that_saw_the_request_are_not_kept() {
+fn upstream_error_details_are_not_stored() {
     let mut failed = record("a", "/", 502);
     let (reason, detail) = (ReasonCode::UpstreamResetBeforeHeaders, Some("GOAWAY: horse".into()));
     failed.failed_attempts.push(FailedAttempt {

@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_stays_without_traffic_and_ends_with_a_success() {
+    fn upstream_error_persists_until_a_success() {
         let endpoint = endpoint();
         endpoint.record_failure(FailureStage::Connect, SystemTime::UNIX_EPOCH, || "refused".into());
         let verdict = verdict_after(24 * 60, &endpoint);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unresolved_hostname_needs_no_request() {
+    fn unresolved_hostname_is_reported_without_traffic() {
         let endpoint = Endpoint::new("app.invalid", 80, false, HealthState::default());
         assert_eq!(verdict_after(0, &endpoint).code, "upstream-unresolved");
     }

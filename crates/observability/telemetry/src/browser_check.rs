@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_outcome_has_its_place() {
+    fn each_outcome_has_its_own_counter() {
         let checks = BrowserCheckStats::new(UNIX_EPOCH);
         for (place, outcome) in BrowserCheckOutcome::ALL.into_iter().enumerate() {
             assert_eq!(outcome as usize, place);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn being_busy_ends_after_a_minute() {
+    fn high_load_state_expires_after_a_minute() {
         let checks = BrowserCheckStats::new(UNIX_EPOCH);
         let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
         assert_eq!(checks.high_load_started_at(at(1000)), None);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_cannot_fill_the_memory_or_hide_the_largest() {
+    fn top_networks_are_bounded_and_keep_the_busiest() {
         let checks = BrowserCheckStats::new(UNIX_EPOCH);
         let large = IpAddr::from([192, 0, 2, 0]);
         for number in 0..5000_u32 {

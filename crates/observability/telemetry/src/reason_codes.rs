@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_word_is_explained_and_no_other() {
+    fn documented_reason_codes_match_the_code() {
         let page = include_str!("../../../../docs/reference/reasons.md");
         let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
         let explained: Vec<&str> = rows.map(|(word, _)| word.trim_end_matches(":<name>")).collect();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn no_word_stands_for_two_reasons() {
+    fn reason_codes_are_unique() {
         let words: HashSet<&str> = ReasonCode::ALL.iter().map(|reason| reason.as_str()).collect();
         assert_eq!(words.len(), ReasonCode::ALL.len());
     }

@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_passwords_are_not_shown() {
+    fn userinfo_is_removed_from_urls() {
         assert_eq!(redact_url("http://user:hunter2@a:80/x@y"), "http://a:80/x@y");
         assert_eq!(redact_url("https://p@ss@a"), "https://a");
         assert_eq!(redact_url("http://a/x@y"), "http://a/x@y");

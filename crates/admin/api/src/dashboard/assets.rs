@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn all_files_are_in_the_program() {
+    fn every_dashboard_file_is_embedded() {
         let mut expected = Vec::new();
         names(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/dashboard")), "", &mut expected);
         expected.sort();

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dashboard_lies_beside_the_api() {
+    fn dashboard_is_served_under_the_api_base_path() {
         check_below("/", "/", "", Some("/dashboard/"));
         check_below("/", "/dashboard", "", Some("/dashboard/"));
         check_below("/", "/dashboard/", "", Some("<!doctype html>"));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_led_to_another_host() {
+    fn forwarded_prefix_cannot_cause_an_open_redirect() {
         for prefix in ["//evil.org", "/\\evil.org", "http://evil.org"] {
             let response = redirect_to_dashboard(&headers(&[("x-forwarded-prefix", prefix)]), "");
             assert_eq!(response.headers[LOCATION], "/dashboard/", "{prefix}");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_sent_compressed_and_once() {
+    fn assets_support_gzip_and_etag_revalidation() {
         check(&[], 200, "");
         check(&[("accept-encoding", "br, gzip;q=0.8")], 200, "gzip");
         check(&[("accept-encoding", "gzip;q=0")], 200, "");
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn without_its_slash_the_page_finds_its_files_one_step_below() {
+    fn asset_urls_work_without_a_trailing_slash() {
         let page =
             |prefix| text(service().serve_asset("/", &headers(&[("x-forwarded-prefix", prefix)])));
         assert!(page("/dashboard").contains("\"dashboard/main.js\""));

@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_get_what_comes_after_them() {
+    fn subscriber_gets_new_events_and_heartbeats() {
         let journal = EventJournal::default();
         journal.append("a", &1);
         let mut first = journal.subscribe(StartPosition::Now).expect("a place");
@@ -385,14 +385,14 @@ mod tests {
     }
 
     #[test]
-    fn the_last_events_can_be_read_again() {
+    fn recent_events_can_be_listed_and_filtered() {
         check_list("", &["\"a UP\"", "\"b\"", "\"a DOWN\""], None);
         check_list("event=health&per_page=1&total=true", &["\"a UP\""], Some(2));
         check_list("search=down", &["\"a DOWN\""], None);
     }
 
     #[test]
-    fn who_comes_back_goes_on_where_it_was() {
+    fn subscriber_resumes_after_its_last_event_id() {
         let journal = EventJournal::default();
         for number in 0..5 {
             journal.append("a", &number);
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_too_slow_is_dropped() {
+    fn slow_subscriber_is_dropped() {
         let journal = EventJournal::default();
         let mut slow = journal.subscribe(StartPosition::Now).expect("a place");
         for number in 0..=EVENTS_MAX {
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn size_is_bounded_too() {
+    fn journal_stays_within_its_byte_limit() {
         let journal = EventJournal::default();
         let text = "x".repeat(BYTES_MAX / 8);
         for _ in 0..20 {
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_few_and_given_back() {
+    fn subscriber_slots_are_limited_and_freed_on_drop() {
         let journal = EventJournal::default();
         let mut readers: Vec<_> = (0..SUBSCRIBERS_MAX)
             .map(|_| journal.subscribe(StartPosition::Now).expect("a place"))

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn routers_are_known_until_they_are_back() {
+    fn removed_router_is_listed_until_it_is_added_again() {
         let steps: [&[&str]; 4] = [&["a", "b"], &["b"], &[], &["a"]];
         let mut removed = RemovedRouters::default();
         let mut known = Vec::new();
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn few_are_kept() {
+    fn removed_router_list_is_bounded() {
         let names: Vec<String> = (0..2 * ROUTERS_MAX).map(|number| number.to_string()).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let mut removed = RemovedRouters::default();

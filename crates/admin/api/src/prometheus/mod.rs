@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_arrives_whole() {
+    fn chunked_metrics_page_is_complete_with_and_without_gzip() {
         check(2, false, 1);
         check(2, true, 1);
         check(50_000, false, 4);

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn who_prefers_it_gets_it() {
+    fn accept_header_negotiates_protobuf() {
         // Prometheus 2.42, without and with native histograms.
         check_preferred(
             "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5,*/*;q=0.1",
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn native_buckets_are_those_of_the_schema() {
+    fn native_histogram_buckets_follow_the_exponential_schema() {
         // Bucket 0 ends at a second, bucket -4 at half of it.
         check_histogram(&[0, 1000], 1, &[(0, 1)], &[1]);
         check_histogram(&[500, 500, 501, 1000], 0, &[(-4, 2), (2, 1)], &[2, 1, 1]);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_family_is_read_back() {
+    fn metric_family_round_trips() {
         let family = MetricFamilySnapshot::new("a", "A number.", MetricKind::Gauge)
             .with_sample(&[("b", "c")], 1.5);
         let bytes = encode(&family, &[]);

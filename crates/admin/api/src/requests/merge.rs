@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn no_report_names_its_own_node_or_shows_hidden_fields() {
+    fn peer_report_cannot_spoof_its_node_name_or_leak_hidden_fields() {
         let (mut random, valid) = (fastrand::Rng::with_seed(1), report().to_string());
         for round in 0..2000 {
             let (mut text, at) = (valid.clone(), random.usize(..valid.len()));

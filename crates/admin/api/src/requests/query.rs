@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_random_value_is_used_or_rejected() {
+    fn random_filter_values_are_applied_or_rejected() {
         let mut random = fastrand::Rng::with_seed(1);
         let names = ["site", "status", "client", "from", "reason", "waf", "other"];
         let pieces = ["5", "xx", "%", "%ff", "ö", ":", "/", "[", "-", "2026-01-31T", "12:00", "Z"];

@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_has_a_cause() {
+    fn every_reason_code_has_a_description() {
         for code in ReasonCode::ALL.map(ReasonCode::as_str) {
             assert!(ReasonView::find(code).is_some_and(|it| it.cause.len() > 10), "{code}");
         }

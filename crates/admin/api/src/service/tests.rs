@@ -163,7 +163,7 @@ const BALANCER: &str = r#""loadBalancer":{"servers":[{"url":"http://127.0.0.1:1"
 const PREFIX: &str = r#""addPrefix":{"prefix":"/x"},"status":"enabled","usedBy":["good@file"]"#;
 
 #[test]
-fn raw_data_is_everything_in_traefiks_order() {
+fn rawdata_lists_all_objects_in_traefik_field_order() {
     check(
         "/api/rawdata",
         200,
@@ -176,7 +176,7 @@ fn raw_data_is_everything_in_traefiks_order() {
 }
 
 #[test]
-fn single_objects_say_name_provider_and_kind() {
+fn object_response_includes_name_provider_and_type() {
     check(
         "/api/http/routers/good@file",
         200,
@@ -233,7 +233,7 @@ fn diagnostics_are_listed() {
 }
 
 #[test]
-fn codes_are_explained() {
+fn diagnostic_code_endpoint_returns_an_explanation() {
     let pages = api("");
     let (status, text, _) = ask(&pages, "/api/diagnostics/deprecated");
     assert_eq!(status, 200);
@@ -260,7 +260,7 @@ fn lists_are_filtered_and_sorted() {
 }
 
 #[test]
-fn what_is_not_there_is_said() {
+fn unknown_objects_get_404_and_invalid_pages_400() {
     check("/api/http/routers/zz", 404, "{\"message\":\"router not found: zz\"}\n");
     check("/api/entrypoints/zz", 404, "{\"message\":\"entry point not found: zz\"}\n");
     check("/api/certificates/zz", 404, "{\"message\":\"certificate not found: zz\"}\n");
@@ -269,7 +269,7 @@ fn what_is_not_there_is_said() {
 }
 
 #[test]
-fn a_base_path_goes_before_everything() {
+fn api_is_served_only_under_its_base_path() {
     let api = api("/base/");
     let (status, ..) = ask(&api, "/base/api/version");
     assert_eq!(status, 200);
@@ -278,13 +278,13 @@ fn a_base_path_goes_before_everything() {
 }
 
 #[test]
-fn debug_pages_need_debug() {
+fn debug_endpoints_return_404_by_default() {
     check("/debug/vars", 404, "404 page not found\n");
     check("/debug/pprof/", 404, "404 page not found\n");
 }
 
 #[test]
-fn an_index_is_made_once_for_a_runtime() {
+fn used_by_index_is_cached_per_runtime_status() {
     let pages = api("/");
     let runtime = Arc::clone(&pages.state().runtime);
     let first = pages.used_by_index(&runtime);
@@ -293,7 +293,7 @@ fn an_index_is_made_once_for_a_runtime() {
 }
 
 #[test]
-fn the_support_dump_is_an_archive() {
+fn support_dump_is_a_tar_gz_of_version_and_configuration() {
     let (status, _, answer) = ask(&api("/"), "/api/support-dump");
     assert_eq!(status, 200);
     let mut archive = Vec::new();
@@ -321,7 +321,7 @@ fn search_finds_names_rules_and_servers() {
 }
 
 #[test]
-fn lists_tell_their_length_when_asked() {
+fn x_total_count_is_sent_only_on_request() {
     let total = |target| ask(&api("/"), target).2.headers.get("x-total-count").cloned();
     assert_eq!(total("/api/http/routers?per_page=1"), None);
     let told = total("/api/http/routers?per_page=1&total=true").expect("a number");
@@ -331,7 +331,7 @@ fn lists_tell_their_length_when_asked() {
 }
 
 #[test]
-fn the_overview_says_what_providers_are_doing() {
+fn overview_reports_provider_states() {
     let (_, body, _) = ask(&api("/"), "/api/overview");
     let overview: serde_json::Value = serde_json::from_str(&body).expect("an overview");
     let begin = "1970-01-01T00:00:00Z";
@@ -343,7 +343,7 @@ fn the_overview_says_what_providers_are_doing() {
 }
 
 #[test]
-fn orders_of_certificates_say_how_they_fare() {
+fn certificate_orders_report_status_error_and_next_retry() {
     let (_, body, _) = ask(&api("/"), "/api/certificates/orders");
     let orders: serde_json::Value = serde_json::from_str(&body).expect("JSON");
     let expected = serde_json::json!([{

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_that_end_soon_are_a_warning() {
+    fn expiring_certificate_has_warning_status() {
         check_validity(-1, ExpiryStatus::Expired);
         check_validity(0, ExpiryStatus::Warning);
         check_validity(EXPIRY_WARNING_SECONDS - 1, ExpiryStatus::Warning);

@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_are_left_out() {
+    fn zero_values_are_omitted() {
         check(
             "{address: ':1', transport: {lifeCycle: {graceTimeOut: 0}, respondingTimeouts: \
              {readTimeout: 0, idleTimeout: 0}}, http: {sanitizePath: false, maxHeaderBytes: 0, \
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_shown_in_traefiks_order() {
+    fn all_options_are_serialized_in_traefik_field_order() {
         check(
             "{address: ':1', allowACMEByPass: true, reusePort: true, asDefault: true, transport: \
              {lifeCycle: {requestAcceptGraceTimeout: 1s, graceTimeOut: 2s}, respondingTimeouts: \

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_of_guests_and_for_passing_are_not_shown() {
+    fn wasm_settings_and_bypass_headers_are_redacted() {
         let check = |section: serde_json::Value, secret: &str| {
             let middleware: Middleware = serde_json::from_value(section).expect("a middleware");
             let shown =
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_are_keys_in_lower_case() {
+    fn middleware_type_is_its_lowercase_config_key() {
         let add_prefix = Some(AddPrefix { prefix: "\"".to_owned() });
         check(Middleware { add_prefix, ..Middleware::default() }, "addprefix");
         let pass_tls_client_cert = Some(PassTlsClientCert::default());

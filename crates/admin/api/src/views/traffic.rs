@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_three_digits() {
+    fn numbers_are_rounded_to_three_significant_digits() {
         check(0.0, "0");
         check(0.016_666_7, "0.0167");
         check(1.234_5, "1.23");

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lower_access_wins() {
+    fn merge_keeps_the_more_restrictive_permissions() {
         let (viewer, login) = (json!({"role": "viewer"}), json!({"used": 7}));
         check(viewer, login, json!({"role": "viewer", "used": 7}));
         check(json!({"hosts": ["a", "b"]}), json!({"hosts": ["b", "c"]}), json!({"hosts": ["b"]}));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn replaced_credentials_do_not_come_back() {
+    fn merge_keeps_the_newest_password_and_totp_secret() {
         let with = |password: &str, factor: &str, [reset, changes, factors]: [u64; 3]| {
             let revisions = json!({"reset": reset, "password": changes, "factor": factors});
             json!({"password": password, "factor": factor, "revisions": revisions})

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sixth_wrong_password_of_a_minute_is_not_looked_at() {
+    fn five_failed_logins_per_minute_throttle_user_and_ip() {
         let (attempts, start) = (LoginThrottle::default(), Instant::now());
         let try_at = |seconds: u64, who: &[&str], is_right: bool| {
             let now = start + Duration::from_secs(seconds);

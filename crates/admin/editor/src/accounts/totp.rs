@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_those_of_the_rfc() {
+    fn codes_match_rfc_6238_test_vectors() {
         // RFC 6238, appendix B, with six digits.
         let secret = BASE32.encode(b"12345678901234567890");
         assert_eq!(secret, "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_can_be_read_again() {
+    fn secret_round_trips_through_base32() {
         let secret = new_secret().expect("randomness");
         assert_eq!(totp::decode_secret(&secret).map(|bytes| BASE32.encode(&bytes)), Some(secret));
     }

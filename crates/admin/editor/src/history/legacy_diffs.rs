@@ -143,7 +143,7 @@ tls:
     }
 
     #[test]
-    fn an_old_entry_looks_like_a_new_one() {
+    fn legacy_diff_is_redacted_like_a_current_one() {
         assert_eq!(shown(&version(2)), redacted_diff("a.yml", &version(0), &version(1)));
     }
 

@@ -32,7 +32,7 @@ fn repetitive_files_are_reverted_exactly() {
 }
 
 #[test]
-fn differences_are_shown_as_diff_does() {
+fn changes_are_formatted_as_a_unified_diff() {
     let new = OLD.replace("b:\n  x: 1\n", "b:\n  x: 3\n  z: 4\n");
     let lines = |text: &str| text.split_inclusive('\n').map(str::to_owned).collect::<Vec<_>>();
     let found = format_unified("a.yml", (OLD, &new), (&lines(OLD), &lines(&new)));
@@ -42,7 +42,7 @@ fn differences_are_shown_as_diff_does() {
 }
 
 #[test]
-fn changes_are_taken_back_in_any_order() {
+fn changes_can_be_reverted_in_any_order() {
     let steps: Vec<String> = (0..20)
         .scan(OLD.to_owned(), |text, step| {
             *text = format!("{text}new{step}:\n  x: {step}\n");
@@ -63,7 +63,7 @@ fn changes_are_taken_back_in_any_order() {
 }
 
 #[test]
-fn what_has_changed_since_is_not_taken_back() {
+fn revert_fails_if_the_hunk_is_modified_or_ambiguous() {
     let new = OLD.replace("b:\n  x: 1\n", "b:\n  x: 3\n");
     let change = compute_hunks(OLD, &new);
     assert_eq!(revert_hunks(&new.replace("x: 3", "x: 5"), &change), None);
@@ -74,7 +74,7 @@ fn what_has_changed_since_is_not_taken_back() {
 
 /// A hundred random edits are taken back in a random order: each as it was, or not at all.
 #[test]
-fn random_changes_are_taken_back_or_left() {
+fn random_reverts_yield_valid_yaml_or_are_rejected() {
     let mut dice = fastrand::Rng::with_seed(7);
     let options = OptionTree::new(&schema::list_options::<Configuration>());
     let (mut undone, mut left) = (0, 0);

@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn no_listed_option_names_anything_on_the_machine() {
+    fn no_allowed_option_references_a_local_resource() {
         let is_plain = |role| {
             matches!(
                 role,
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_address_is_a_destination() {
+    fn changing_the_health_check_target_of_a_transport_is_denied() {
         let service = |check: Value| json!({"loadBalancer": {"serversTransport": "t", "servers": [{"healthCheck": check}]}});
         let before = service(json!({"fall": 2}));
         let denied =
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_port_is_a_new_address_for_a_transport() {
+    fn enabling_use_client_port_with_a_transport_is_denied() {
         let service = |option: &str| {
             let servers = [json!({"url": "http://a", option: true})];
             json!({"loadBalancer": {"serversTransport": "t", "servers": servers}})

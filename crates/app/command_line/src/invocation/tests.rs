@@ -21,7 +21,7 @@ fn check(line: &str, expected: &str) {
 }
 
 #[test]
-fn flags_alone_start_the_program() {
+fn flags_without_a_subcommand_select_the_default_command() {
     check("", "Start");
     check("--api --ping", "Start | | --api --ping");
     check("-LOG.level check -v -- x", "Start | | -LOG.level check -v -- x");
@@ -31,13 +31,13 @@ fn flags_alone_start_the_program() {
 }
 
 #[test]
-fn a_help_flag_counts_until_the_end_of_the_flags() {
+fn help_flag_after_a_double_dash_is_ignored() {
     assert!(has_help_flag(&words("--api -h")));
     assert!(!has_help_flag(&words("-- -h")));
 }
 
 #[test]
-fn a_commands_own_options_are_taken_out() {
+fn subcommand_options_are_split_from_configuration_flags() {
     check("check --api --format=json", "Check format=json | | --api");
     check("check -Format json --ping=true", "Check format=json | | --ping=true");
     check("check --strict --log.format json", "Check strict=true | | --log.format json");
@@ -45,7 +45,7 @@ fn a_commands_own_options_are_taken_out() {
 }
 
 #[test]
-fn the_file_may_be_given_as_elsewhere() {
+fn c_and_config_flags_are_aliases_of_config_file() {
     check("--config=a.yml --ping", "Start | | --configFile=a.yml --ping");
     check("-c a.yml", "Start | | --configFile=a.yml");
     check("check -c a.yml", "Check | | --configFile=a.yml");
@@ -54,7 +54,7 @@ fn the_file_may_be_given_as_elsewhere() {
 }
 
 #[test]
-fn files_are_told_from_the_values_of_flags() {
+fn file_arguments_are_distinguished_from_flag_values() {
     check("check -f a.yml --file b.yaml", "Check | a.yml b.yaml");
     check("check --strict a.yml", "Check strict=true | a.yml");
     check("check --configFile t.yml a.yml", "Check | a.yml | --configFile=t.yml");

@@ -18,7 +18,7 @@ const SHOWN_MIN: usize = 30;
 const PAIRS_MAX: usize = 400;
 
 #[test]
-fn what_is_said_to_differ_differs_and_nothing_else() {
+fn diff_of_random_configurations_matches_the_data_plane() {
     let seed = seed();
     println!("EXPLAIN_SEED={seed}");
     let mut dice = CaseGenerator::new(seed);

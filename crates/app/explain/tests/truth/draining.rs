@@ -12,7 +12,7 @@ use crate::data_plane::{TestDataPlane, built_in, update};
 use crate::told;
 
 #[test]
-fn clients_of_a_server_that_drains_are_not_sent_to_the_fallback() {
+fn sticky_clients_of_a_draining_server_skip_the_fallback() {
     let plane = TestDataPlane::start();
     let [one, other] = plane.servers;
     let text = format!(

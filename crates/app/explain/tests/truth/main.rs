@@ -21,7 +21,7 @@ fn seed() -> u64 {
 }
 
 #[test]
-fn a_thousand_requests_go_as_explained() {
+fn explain_matches_the_data_plane_for_random_requests() {
     let seed = seed();
     let mut dice = CaseGenerator::new(seed);
     let plane = TestDataPlane::start();

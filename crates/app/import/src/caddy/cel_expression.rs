@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn functions_are_matchers() {
+    fn cel_expressions_become_rule_matchers() {
         check(
             "path('/1*') && !method('GET', 'HEAD')",
             Some("PathPrefix(`/1`) && !(Method(`GET`) || Method(`HEAD`))"),

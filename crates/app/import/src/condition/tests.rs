@@ -7,7 +7,7 @@ fn path(text: &str) -> Condition {
 }
 
 #[test]
-fn rules_have_brackets_where_they_need_them() {
+fn rules_are_parenthesized_only_where_needed() {
     let check = |condition: Condition, expected: &str| {
         assert_eq!(condition.to_rule(RuleProtocol::Http), expected);
     };
@@ -25,7 +25,7 @@ fn rules_have_brackets_where_they_need_them() {
 }
 
 #[test]
-fn refusals_are_widened_and_never_narrowed() {
+fn over_approximation_widens_unknown_conditions_except_load() {
     let unknown = Condition::Unknown(UnknownCondition::Other);
     let load = Condition::Unknown(UnknownCondition::Load);
     assert_eq!(path("/a").and(&unknown).over_approximate(), path("/a"));
@@ -38,7 +38,7 @@ fn refusals_are_widened_and_never_narrowed() {
 }
 
 #[test]
-fn conditions_on_a_changed_path_are_about_the_first_one() {
+fn conditions_after_a_rewrite_map_to_the_original_path() {
     let stripped = PathRewrite::Swapped { from: "/api".to_owned(), to: String::new() };
     assert_eq!(path("/v1").map_to_original_path(&stripped), path("/api/v1"));
     let moved = PathRewrite::Swapped { from: "/old/".to_owned(), to: "/new/".to_owned() };
@@ -81,7 +81,7 @@ fn is_met(condition: &Condition, path: &str) -> bool {
 
 proptest! {
     #[test]
-    fn expressions_find_the_old_path_if_they_find_the_new_one(
+    fn regex_mapped_through_a_prefix_rewrite_is_equivalent(
         expression in "\\^?(/|[ab]|\\(a\\|b/\\)|\\[ab\\]|\\(\\^\\|/\\)a|\\.|\\(ab\\)\\*){1,5}[*+?]?(\\||)[ab/]{0,2}\\$?",
         from in "/[ab/]{0,4}",
         to in "/[ab/]{0,4}",
@@ -104,7 +104,7 @@ proptest! {
 }
 
 #[test]
-fn an_end_is_looked_for_before_it_is_there() {
+fn conditions_after_an_appended_suffix_map_to_the_original_path() {
     let expression = |text: &str| Condition::from_matcher("PathRegexp", text);
     let longer = PathRewrite::Lengthened(".html".to_owned());
     assert_eq!(
@@ -126,7 +126,7 @@ fn an_end_is_looked_for_before_it_is_there() {
 
 proptest! {
     #[test]
-    fn expressions_find_a_path_before_its_end_is_there(
+    fn regex_mapped_through_an_appended_suffix_is_equivalent(
         expression in "\\^?(/|[ab]|\\(a\\|b/\\)|\\[ab\\]|\\.|\\(ab\\)\\*|\\(a\\|\\$\\)){1,5}[*+?]?(\\||)[ab/]{0,2}\\$?",
         path in "/[ab/]{0,4}",
         end in "[ab]{1,3}",
@@ -140,7 +140,7 @@ proptest! {
 }
 
 #[test]
-fn conditions_exclude_each_other_by_host_path_or_method() {
+fn conditions_with_different_hosts_or_paths_are_disjoint() {
     let shop = Condition::host("shop.org");
     assert!(shop.and(&path("/a")).is_disjoint(&Condition::host("blog.org")));
     assert!(!shop.is_disjoint(&path("/a")));

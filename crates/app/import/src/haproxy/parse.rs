@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn words_have_quotes_and_escapes() {
+    fn quotes_escapes_and_variables_are_tokenized() {
         check("acl a path\\ b # end", &["acl", "a", "path b"]);
         check(r#"x "a \"b\" # c" 'd "e"'"#, &["x", "a \"b\" # c", "d \"e\""]);
         check(r"reg \.php$ \#x", &["reg", r"\.php$", "#x"]);
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_have_their_place() {
+    fn parse_errors_have_line_and_column() {
         let (sections, parse_errors) = read("x 1\nglobal\n a 'b\n c \"$NOTHING\"\nfrontend f\n");
         let places: Vec<String> = parse_errors.iter().map(ToString::to_string).collect();
         assert_eq!(places.len(), 3, "{places:?}");
@@ -476,7 +476,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read(text in "(global|[a-z]{1,3}|[ \t\n\\\\'\"#${}-]|\\PC){0,60}") {
+        fn arbitrary_input_does_not_panic(text in "(global|[a-z]{1,3}|[ \t\n\\\\'\"#${}-]|\\PC){0,60}") {
             let _ = read(&text);
         }
     }

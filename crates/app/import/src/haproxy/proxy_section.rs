@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_alone_are_milliseconds() {
+    fn duration_without_a_unit_is_milliseconds() {
         let check = |text: &str, expected: Option<&str>| {
             assert_eq!(parse_duration(text), expected.and_then(|it| it.parse().ok()), "{text}");
         };

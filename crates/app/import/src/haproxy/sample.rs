@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_have_samples_and_text() {
+    fn log_format_strings_become_header_templates() {
         let check = |text: &str, expected: Option<&str>| {
             let bind =
                 BindAddress { port: "443".to_owned(), is_tls: true, ..BindAddress::default() };

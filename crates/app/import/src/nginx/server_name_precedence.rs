@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_are_asked_by_the_kind_of_their_names() {
+    fn exact_names_precede_wildcards_and_the_default_server() {
         check(
             &["a.org", "b.org www.b.org"],
             &[(1, "Host(`b.org`) || Host(`www.b.org`)"), (0, "all")],

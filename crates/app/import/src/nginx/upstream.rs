@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_alone_are_seconds() {
+    fn duration_without_a_unit_is_seconds() {
         let check = |text: &str, expected: Option<&str>| {
             assert_eq!(parse_duration(text), expected.and_then(|it| it.parse().ok()), "{text}");
         };
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_may_have_a_path() {
+    fn proxy_pass_url_splits_into_authority_and_path() {
         let check = |text: &str, authority: &str, path: Option<&str>| {
             let (target, rest) = UpstreamAddress::parse(text).expect("a target");
             assert_eq!((target.authority.as_str(), rest), (authority, path.unwrap_or_default()));

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn only_rules_that_meet_get_priorities() {
+    fn only_overlapping_rules_get_priorities() {
         let path = |text: &str| Condition::from_matcher("PathPrefix", text);
         let host = Condition::host;
         check(&[host("shop.org"), host("blog.org"), Condition::Always], &[None, None, None]);

@@ -12,7 +12,7 @@ fn translated(location: &str) -> Translation {
 }
 
 #[test]
-fn pages_are_kept_as_long_as_nginx_keeps_them() {
+fn proxy_cache_valid_becomes_a_ttl_per_status() {
     translated("proxy_cache_valid 200 302 10m; proxy_cache_valid 404 1m; proxy_cache_use_stale error updating;")
         .line(3, LineOutcome::Close)
         .line(4, LineOutcome::Same)
@@ -31,7 +31,7 @@ fn pages_are_kept_as_long_as_nginx_keeps_them() {
 }
 
 #[test]
-fn some_requests_go_past_the_cache() {
+fn proxy_cache_bypass_gets_an_uncached_service() {
     let past = "proxy_cache_bypass $cookie_session; proxy_no_cache $cookie_session;";
     translated(past).line(4, LineOutcome::Same).has(&[
         "proxy_no_cache $cookie_session;",
@@ -42,7 +42,7 @@ fn some_requests_go_past_the_cache() {
 }
 
 #[test]
-fn nobody_gets_the_page_of_somebody_else() {
+fn per_user_proxy_cache_key_is_preserved() {
     // The key of a router's cache has neither.
     for line in ["proxy_cache_key $uri$cookie_user;", "proxy_cache_key $uri$http_x_user;"] {
         translated(line).has(&["nginx:", line]);
@@ -51,13 +51,13 @@ fn nobody_gets_the_page_of_somebody_else() {
 }
 
 #[test]
-fn a_password_is_asked_for_before_the_cache() {
+fn basic_auth_runs_before_the_cache() {
     translated("auth_basic x; auth_basic_user_file /u;")
         .has(&["middlewares: [password, pages-cache"]);
 }
 
 #[test]
-fn the_header_says_what_became_of_a_request() {
+fn upstream_cache_status_enables_the_cache_status_header() {
     translated("add_header X-Cache-Status $upstream_cache_status;")
         .lacks("disableCacheStatusHeader");
 }

@@ -19,7 +19,7 @@ fn directives_run_in_caddys_order() {
 }
 
 #[test]
-fn names_without_a_scheme_have_certificates() {
+fn site_without_a_scheme_gets_automatic_https() {
     translated("a.org {\n reverse_proxy b:80\n}\n").has(&[
         "certResolver: letsencrypt",
         "redirections:",
@@ -31,7 +31,7 @@ fn names_without_a_scheme_have_certificates() {
 }
 
 #[test]
-fn names_that_an_application_allows_have_certificates_on_demand() {
+fn on_demand_tls_is_translated_only_with_an_ask_endpoint() {
     let site = "https:// {\n tls {\n  on_demand\n }\n reverse_proxy app:80\n}\n";
     let global = "{\n on_demand_tls {\n  ask http://app/allowed\n }\n}\n";
     translated(&format!("{global}{site}b.org {{\n reverse_proxy b:80\n}}\n")).has(&[
@@ -49,26 +49,26 @@ fn names_that_an_application_allows_have_certificates_on_demand() {
 }
 
 #[test]
-fn redirections_are_temporary() {
+fn redir_is_temporary_by_default() {
     translated("http://a.org {\n redir https://b.org{uri}\n}\n")
         .has(&["replacement: https://b.org$1"])
         .lacks("permanent");
 }
 
 #[test]
-fn paths_inside_of_handle_path_are_about_the_rest() {
+fn matchers_inside_handle_path_see_the_stripped_path() {
     translated("http://a.org {\n handle_path /api/* {\n  reverse_proxy /v1/* one:80\n  reverse_proxy two:80\n }\n}\n")
         .has(&["(?i)^/api/v1/", "service: one", "(?i)^/api/`", "service: two"]);
 }
 
 #[test]
-fn logins_cannot_be_forged() {
+fn forward_auth_strips_spoofed_copy_headers() {
     translated("http://a.org {\n forward_auth login:80 {\n  uri /x\n  copy_headers A>B\n }\n reverse_proxy b:80\n}\n")
         .has(&["A: \"\"", "B: \"\"", "address: http://login/x", "B: \"{request.header.A}\""]);
 }
 
 #[test]
-fn refusals_that_nobody_knows_refuse_more() {
+fn untranslatable_access_rules_fail_closed() {
     translated("http://a.org {\n @x expression `{http.request.tls.client.serial} == 1`\n respond @x 403\n reverse_proxy b:80\n}\n")
         .is_closed_by(3);
     translated("http://a.org {\n crowdsec\n reverse_proxy b:80\n}\n").is_closed_by(2);
@@ -84,7 +84,7 @@ fn refusals_that_nobody_knows_refuse_more() {
 }
 
 #[test]
-fn conditions_see_what_logins_and_directives_have_written() {
+fn matchers_see_headers_set_by_earlier_directives() {
     let check = |before: &str, lines: &[&str], lacks: &str| {
         let text = format!(
             "http://a.org {{\n {before}\n @root header X-User root\n respond @root 403\n reverse_proxy b:80\n}}\n"
@@ -99,7 +99,7 @@ fn conditions_see_what_logins_and_directives_have_written() {
 }
 
 #[test]
-fn what_trusted_proxies_say_is_removed_by_a_part_of_its_name() {
+fn wildcard_header_removal_covers_trusted_forwarded_headers() {
     let check = |servers: &str| {
         let text = format!(
             "{{\n {servers}\n}}\nhttp://a.org {{\n request_header -X-*\n reverse_proxy b:80\n}}\n"
@@ -112,7 +112,7 @@ fn what_trusted_proxies_say_is_removed_by_a_part_of_its_name() {
 }
 
 #[test]
-fn headers_of_whom_nobody_knows_are_removed() {
+fn header_set_under_an_unknown_matcher_is_removed() {
     translated(
         "http://a.org {\n @x vars a b\n request_header @x X-User guest\n reverse_proxy b:80\n}\n",
     )
@@ -121,12 +121,12 @@ fn headers_of_whom_nobody_knows_are_removed() {
 }
 
 #[test]
-fn a_site_alone_needs_no_braces() {
+fn single_site_needs_no_braces() {
     translated("http://a.org\n\nreverse_proxy b:80\n").has(&["Host(`a.org`)", "url: http://b\n"]);
 }
 
 #[test]
-fn files_of_version_1_are_refused() {
+fn caddy_v1_file_is_rejected() {
     let text = "a.org {\n proxy / b:80 {\n  transparent\n }\n}\n";
     check_refused(
         "/Caddyfile",
@@ -136,20 +136,20 @@ fn files_of_version_1_are_refused() {
 }
 
 #[test]
-fn lines_of_one_matcher_are_alternatives() {
+fn path_lines_of_a_named_matcher_are_joined_with_or() {
     translated("http://a.org {\n @x {\n  path /a\n  path /b\n }\n respond @x 403\n reverse_proxy b:80\n}\n")
         .has(&["PathRegexp(`(?i)^/a$`) || PathRegexp(`(?i)^/b$`)", "middlewares: [refused]"]);
 }
 
 #[test]
-fn a_refusal_of_addresses_keeps_its_place_before_paths() {
+fn remote_ip_denial_stays_ordered_before_path_matchers() {
     // Only paths are sorted by length; what has another matcher stays where it is.
     translated("http://a.org {\n @x remote_ip 1.2.3.4\n respond @x 403\n respond /health 200\n reverse_proxy b:80\n}\n")
         .has(&["ClientIP(`1.2.3.4`)", "middlewares: [refused]", "(?i)^/health$"]);
 }
 
 #[test]
-fn trusted_proxies_name_the_client() {
+fn trusted_proxies_become_client_address_settings() {
     let site = "http://a.org {\n @x not client_ip private_ranges\n respond @x 403\n @y remote_ip 10.0.0.1\n \
                 respond @y 403\n reverse_proxy b:80\n}\n";
     let check = |servers: &str, expected: &[&str]| {
@@ -171,7 +171,7 @@ fn trusted_proxies_name_the_client() {
 }
 
 #[test]
-fn proxies_that_nobody_names_let_nobody_in() {
+fn client_ip_rule_with_unknown_trusted_proxies_fails_closed() {
     translated(
         "{\n servers {\n  trusted_proxies cloudflare\n }\n}\nhttp://a.org {\n @x not client_ip private_ranges\n \
          respond @x 403\n reverse_proxy b:80\n}\n",
@@ -180,7 +180,7 @@ fn proxies_that_nobody_names_let_nobody_in() {
 }
 
 #[test]
-fn options_of_another_address_do_not_count() {
+fn server_options_for_another_listener_do_not_apply() {
     translated(
         "{\n servers :8080 {\n  trusted_proxies static 10.0.0.0/8\n }\n}\nhttp://a.org {\n reverse_proxy b:80\n}\n",
     )
@@ -188,7 +188,7 @@ fn options_of_another_address_do_not_count() {
 }
 
 #[test]
-fn clients_have_to_offer_what_the_site_wants() {
+fn tls_protocols_and_client_auth_become_tls_options() {
     translated("a.org {\n tls {\n  protocols tls1.3\n }\n reverse_proxy b:80\n}\n")
         .has(&["options: a.org-tls", "a.org-tls:\n      minVersion: VersionTLS13"]);
     translated("a.org {\n tls /c.pem /k.pem {\n  client_auth {\n   trusted_ca_cert_file /ca.pem\n  }\n }\n reverse_proxy b:80\n}\n")
@@ -201,13 +201,13 @@ fn clients_have_to_offer_what_the_site_wants() {
 }
 
 #[test]
-fn names_of_tls_and_of_requests_are_compared() {
+fn strict_sni_host_gives_each_site_its_own_tls_options() {
     translated("{\n servers {\n  strict_sni_host\n }\n}\na.org {\n reverse_proxy b:80\n}\nb.org {\n reverse_proxy b:80\n}\n")
         .has(&["a.org-tls: {}", "b.org-tls: {}"]);
 }
 
 #[test]
-fn sites_listen_where_they_did() {
+fn bind_and_default_bind_set_the_listen_addresses() {
     translated("{\n default_bind 127.0.0.1\n}\nhttp://a.org {\n reverse_proxy b:80\n}\n")
         .has(&["address: \"127.0.0.1:80\""])
         .lacks("address: \":80\"");
@@ -228,7 +228,7 @@ fn hidden_files_are_not_served() {
 }
 
 #[test]
-fn folders_belong_to_their_paths() {
+fn root_with_a_matcher_serves_only_matching_paths() {
     translated("http://a.org {\n root /admin/* /srv/admin\n file_server\n}\n").has(&[
         "(?i)^/admin/",
         "service: a.org-files",
@@ -238,7 +238,7 @@ fn folders_belong_to_their_paths() {
 }
 
 #[test]
-fn servers_may_speak_tls_whatever_their_addresses_say() {
+fn transport_block_sets_upstream_tls_and_timeouts() {
     let site = |more: &str| {
         format!(
             "http://a.org {{\n reverse_proxy b:8443 {{\n  transport http {{\n   {more}\n  }}\n }}\n}}\n"
@@ -251,7 +251,7 @@ fn servers_may_speak_tls_whatever_their_addresses_say() {
 }
 
 #[test]
-fn answers_that_clients_must_not_see_are_kept_back() {
+fn handle_response_with_a_header_matcher_fails_closed() {
     let site = |matcher: &str| {
         format!(
             "http://a.org {{\n reverse_proxy b:80 {{\n  @x {matcher}\n  handle_response @x {{\n   respond 404\n  }}\n }}\n}}\n"
@@ -262,7 +262,7 @@ fn answers_that_clients_must_not_see_are_kept_back() {
 }
 
 #[test]
-fn files_are_protected_by_the_names_that_they_have() {
+fn path_denial_covers_try_files_aliases() {
     translated("http://a.org {\n root * /srv\n try_files {path}.html\n respond /secret.html 403\n file_server\n}\n").has(&[
         r"PathRegexp(`(?i)^/secret\.html$`) || PathRegexp(`(?i)^/secret$`)",
         "middlewares: [refused]",
@@ -273,14 +273,14 @@ fn files_are_protected_by_the_names_that_they_have() {
 }
 
 #[test]
-fn a_block_with_a_password_keeps_those_whom_nobody_knows() {
+fn basic_auth_under_an_unknown_matcher_fails_closed() {
     let text = "http://a.org {\n @x vars a b\n handle @x {\n  basic_auth {\n   ann $2a$14$x\n  }\n  reverse_proxy b:80\n }\n \
                 handle {\n  reverse_proxy b:80\n }\n}\n";
     translated(text).is_closed_by(3);
 }
 
 #[test]
-fn blocks_beside_each_other_for_the_same_requests_are_one() {
+fn adjacent_handle_blocks_with_the_same_matcher_are_merged() {
     let text = "http://a.org {\n handle /a/* {\n  header X y\n }\n handle /a/* {\n  reverse_proxy b:80\n }\n reverse_proxy c:80\n}\n";
     translated(text).has(&[
         "rule: Host(`a.org`) && PathRegexp(`(?i)^/a/`)",
@@ -297,20 +297,20 @@ fn hashes_of_passwords_may_be_in_base64() {
 }
 
 #[test]
-fn neighbours_with_one_matcher_hold_whatever_the_first_makes_of_the_path() {
+fn adjacent_directives_share_a_matcher_despite_strip_prefix() {
     let text = "http://a.org {\n uri /old/* strip_prefix /old\n basic_auth /old/* {\n  ann $2a$14$x\n }\n reverse_proxy b:80\n}\n";
     translated(text)
         .has(&["rule: Host(`a.org`) && PathRegexp(`(?i)^/old/`)\n", "middlewares: [without-old, "]);
 }
 
 #[test]
-fn of_several_rewrites_only_the_first_counts() {
+fn only_the_first_matching_rewrite_applies() {
     let text = "http://a.org {\n rewrite /older/* /open/x\n rewrite /open/* /staff/x\n reverse_proxy b:80\n}\n";
     translated(text).has(&["PathRegexp(`(?i)^/older/`)", "middlewares: [path]\n"]);
 }
 
 #[test]
-fn a_beginning_in_other_letters_leads_past_no_rule() {
+fn handle_path_prefix_case_cannot_bypass_a_denial() {
     let site = |matcher: &str| {
         translated(&format!(
             "http://a.org {{\n @shut {matcher}\n handle_path /old/* {{\n respond @shut 403\n reverse_proxy b:80\n }}\n}}\n"
@@ -329,7 +329,7 @@ fn a_root_that_is_a_file_serves_only_that_file() {
 }
 
 #[test]
-fn the_handshake_for_unknown_names_is_reported() {
+fn tls_sites_get_an_sni_strict_hint() {
     let is_reported = |text| translated(text).import.report.hints.concat().contains("sniStrict");
     assert!(is_reported("a.org {\n respond a\n}\n"));
     assert!(is_reported("a.org {\n tls a.pem a.key\n respond a\n}\n"));

@@ -37,7 +37,7 @@ fn an_unsupported_regex_denies_all_that_it_may_match() {
 }
 
 #[test]
-fn the_host_of_the_client_never_replaces_another() {
+fn untranslatable_host_override_fails_closed() {
     nginx("location / { grpc_set_header Host $unheard_of; grpc_pass grpc://a:1; }").is_closed_by(4);
     haproxy("http-request set-header Host %[var(txn.a)]").is_closed_by(4);
     haproxy(r"http-request replace-header Host a(.*) \1").is_closed_by(4);
@@ -56,14 +56,14 @@ fn nginx_ignores_the_case_of_flags() {
 }
 
 #[test]
-fn tuning_denies_nothing() {
+fn tuning_directives_do_not_fail_closed() {
     nginx("gzip on; brotli on; access_log off; proxy_buffers 8 8k; fastcgi_read_timeout 5; limit_rate 1m; unheard_of off;").denies_nothing();
     haproxy("option httplog\n timeout tunnel 1h\n compression algo gzip\n http-request cache-use a\n http-request sc-inc-gpc0(0)\n http-response return status 404 if { status 404 }").lacks("403");
     caddy("log\n encode gzip\n try_files {path}.html {path}\n reverse_proxy b:80 {\n flush_interval -1\n }").lacks("403");
 }
 
 #[test]
-fn headers_outside_the_header_list_are_compared_or_deny() {
+fn conditions_on_special_headers_are_translated_or_fail_closed() {
     let site =
         |matcher: &str| caddy(&format!("@x {matcher}\n respond @x 403\n reverse_proxy b:80"));
     site(r"header_regexp host ^admin\.").has(&[

@@ -15,20 +15,20 @@ fn translated(frontend: &str) -> Translation {
 }
 
 #[test]
-fn backends_are_chosen_in_the_order_of_the_file() {
+fn use_backend_order_becomes_router_priority() {
     translated(" use_backend shop if { path_beg /a }\n use_backend blog if { path_beg /ab }\n use_backend blog if { path_end /b }\n default_backend shop\n")
         .has(&["PathPrefix(`/a`)\n", "priority: 30", "PathRegexp(`/b$`)\n", "priority: 20", "PathPrefix(`/`)", "priority: 10"])
         .lacks("/ab");
 }
 
 #[test]
-fn conditions_after_a_new_path_are_about_that() {
+fn acls_after_replace_path_see_the_rewritten_path() {
     translated(" http-request replace-path ^/old/(.*) /new/\\1\n use_backend blog if { path_beg /new/x }\n default_backend shop\n")
         .has(&["PathPrefix(`/old/x`)", "service: blog", r#"regex: "^/old/(.*)""#]);
 }
 
 #[test]
-fn without_a_backend_the_answer_is_503() {
+fn request_without_a_backend_gets_503() {
     translated(" use_backend shop if { hdr(host) -i a.org }\n").has(&[
         "Host(`a.org`)",
         "PathPrefix(`/`)",
@@ -38,7 +38,7 @@ fn without_a_backend_the_answer_is_503() {
 }
 
 #[test]
-fn refusals_that_nobody_knows_refuse_more() {
+fn deny_with_an_unknown_acl_fails_closed() {
     translated(
         " http-request deny if { path_beg /admin } !{ lua.is_admin }\n default_backend shop\n",
     )
@@ -47,7 +47,7 @@ fn refusals_that_nobody_knows_refuse_more() {
 }
 
 #[test]
-fn nobody_gets_to_a_backend_by_a_condition_that_nobody_knows() {
+fn use_backend_with_an_unknown_acl_fails_closed() {
     translated(
         " use_backend blog if { path_beg /a } !{ lua.is_admin }\n use_backend blog if { path_beg /b } or { lua.x }\n \
           default_backend shop\n",
@@ -64,7 +64,7 @@ fn nobody_gets_to_a_backend_by_a_condition_that_nobody_knows() {
 }
 
 #[test]
-fn names_of_backends_that_lead_nowhere_lead_to_the_default_one() {
+fn backend_map_miss_falls_back_to_default_backend() {
     let map = "a.org blog\n";
     let text = format!(
         "defaults\n mode http\nfrontend in\n bind :80\n use_backend %[req.hdr(host),lower,map(/m)]\n \
@@ -80,7 +80,7 @@ const PEOPLE: &str =
     "userlist all\n user ann insecure-password a\nuserlist few\n user bob insecure-password b\n";
 
 #[test]
-fn who_is_asked_in_spite_of_a_good_password_is_refused() {
+fn auth_rule_that_ignores_valid_credentials_still_denies() {
     let check = |rule: &str, lines: &[&str]| {
         let text = format!(
             "{PEOPLE}defaults\n mode http\nfrontend in\n bind :80\n http-request auth {rule}\n default_backend shop\n{SERVERS}"
@@ -101,7 +101,7 @@ fn who_is_asked_in_spite_of_a_good_password_is_refused() {
 }
 
 #[test]
-fn conditions_see_the_headers_that_rules_have_written() {
+fn acls_see_headers_set_by_earlier_rules() {
     let check = |rule: &str, lines: &[&str], lacks: &str| {
         let rules = format!(
             " {rule}\n http-request deny unless {{ req.hdr(x-user) root }}\n default_backend shop\n"
@@ -115,7 +115,7 @@ fn conditions_see_the_headers_that_rules_have_written() {
 }
 
 #[test]
-fn nobody_knows_the_port_of_a_host_that_is_written() {
+fn host_port_acl_after_a_host_rewrite_fails_closed() {
     let site = |rule: &str| {
         translated(&format!(
             " {rule}\n http-request deny if !{{ hdr(host) shop.org:81 }}\n default_backend shop\n"
@@ -126,7 +126,7 @@ fn nobody_knows_the_port_of_a_host_that_is_written() {
 }
 
 #[test]
-fn a_header_stays_that_a_condition_would_write_again() {
+fn set_header_with_an_unknown_acl_keeps_only_an_equal_value() {
     let site = |again: &str| {
         translated(&format!(
             " http-request set-header X-User ann\n http-request set-header X-User {again} if {{ src_port 5 }}\n \
@@ -138,7 +138,7 @@ fn a_header_stays_that_a_condition_would_write_again() {
 }
 
 #[test]
-fn variables_keep_the_path_that_they_got() {
+fn deny_on_a_path_variable_set_before_a_rewrite_fails_closed() {
     translated(
         " http-request set-var(txn.p) path\n http-request set-path /open%[path]\n \
           http-request deny if { var(txn.p) -m beg /staff }\n default_backend shop\n",
@@ -147,20 +147,20 @@ fn variables_keep_the_path_that_they_got() {
 }
 
 #[test]
-fn headers_are_removed_by_the_beginning_of_their_names() {
+fn del_header_by_prefix_becomes_a_header_allowlist() {
     translated(" http-request del-header x- -m beg\n default_backend shop\n")
         .has(&["filterRequest:", "dropHeaders: true", "keptHeaders:", "- user-agent\n"])
         .lacks("x-requested-with");
 }
 
 #[test]
-fn a_colon_too_many_belongs_to_the_value() {
+fn trailing_colon_of_a_header_name_moves_to_the_value() {
     translated(" http-request set-header X-Shop: yes\n default_backend shop\n")
         .has(&["X-Shop: \": yes\""]);
 }
 
 #[test]
-fn who_is_accepted_early_is_refused_later() {
+fn tcp_request_accept_does_not_skip_http_request_deny() {
     translated(
         " tcp-request content accept if HTTP\n http-request deny if { path_beg /admin }\n default_backend shop\n",
     )
@@ -168,7 +168,7 @@ fn who_is_accepted_early_is_refused_later() {
 }
 
 #[test]
-fn who_is_allowed_is_redirected_and_gets_the_headers_of_responses() {
+fn http_request_allow_keeps_redirects_and_response_headers() {
     translated(
         " http-request allow if { src 10.0.0.0/8 }\n http-request deny\n redirect prefix https://new.org if { path_beg /old }\n \
           http-response set-header X-A 1\n default_backend shop\n",
@@ -184,7 +184,7 @@ fn who_is_allowed_is_redirected_and_gets_the_headers_of_responses() {
 }
 
 #[test]
-fn connections_are_refused_for_a_session_and_by_a_backend() {
+fn tcp_request_session_and_backend_rejects_close_connections() {
     translated(" tcp-request session reject if { src 10.0.0.1 }\n default_backend shop\n").has(&[
         "ClientIP(`10.0.0.1`)",
         "middlewares: [closed]",
@@ -205,7 +205,7 @@ fn passed_on(frontend: &str) -> Translation {
 }
 
 #[test]
-fn connections_are_refused_unless_they_are_accepted_before() {
+fn tcp_request_reject_exempts_previously_accepted_clients() {
     passed_on(
         " tcp-request connection accept if { src 10.0.0.0/8 }\n tcp-request connection reject\n default_backend shop\n",
     )
@@ -220,7 +220,7 @@ fn backends_without_servers_close_connections() {
 }
 
 #[test]
-fn backends_refuse_connections_that_are_passed_on() {
+fn backend_reject_rule_applies_in_tcp_mode() {
     passed_on(
         " use_backend guarded\nbackend guarded\n tcp-request content reject if { src 10.0.0.1 }\n server a 10.0.0.3:80\n",
     )
@@ -243,7 +243,7 @@ fn connections_with_and_without_tls_share_a_port() {
 }
 
 #[test]
-fn names_of_tls_that_ends_here_choose_backends() {
+fn ssl_fc_sni_selects_the_backend_after_tls_termination() {
     let text = format!(
         "frontend in\n bind :993 ssl crt /a.pem\n use_backend shop if {{ ssl_fc_sni -i A.org }}\n \
          default_backend blog\n{SERVERS}"
@@ -258,7 +258,7 @@ fn names_of_tls_that_ends_here_choose_backends() {
 }
 
 #[test]
-fn limits_for_load_close_nothing() {
+fn connection_and_rate_limits_do_not_fail_closed() {
     translated(" http-request deny if { be_conn(shop) gt 100 }\n default_backend shop\n")
         .line(5, LineOutcome::Missing)
         .lacks("status: 403");
@@ -281,7 +281,7 @@ fn passwords_are_hashed() {
 }
 
 #[test]
-fn defaults_hold_up_to_the_next_ones() {
+fn defaults_section_applies_until_the_next_one() {
     let text = "defaults\n mode http\n timeout connect 1s\nfrontend a\n bind :80\n default_backend x\n\
                 backend x\n server x x:80\ndefaults\n mode tcp\nlisten db\n bind :5432\n server d d:5432 check\n \
                 server e e:5432 check backup\n";
@@ -296,7 +296,7 @@ fn defaults_hold_up_to_the_next_ones() {
 }
 
 #[test]
-fn files_of_windows_and_tabs_are_read() {
+fn bom_crlf_and_tabs_are_accepted() {
     let text =
         "\u{feff}defaults\r\n\tmode\thttp\r\nlisten a\r\n\tbind :80\r\n\tserver a 10.0.0.1\r\n";
     let translation = Translation::of("/h.cfg", &[("/h.cfg", text)]).expect("a translation");
@@ -304,7 +304,7 @@ fn files_of_windows_and_tabs_are_read() {
 }
 
 #[test]
-fn what_haproxy_refuses_is_refused() {
+fn unknown_backends_unknown_acls_and_templates_are_rejected() {
     let check = |text: &str, expected| check_refused("/h.cfg", &[("/h.cfg", text)], expected);
     check("frontend a\n bind :80\n default_backend none\n", "/h.cfg:3:2: unknown backend \"none\"");
     check(
@@ -315,7 +315,7 @@ fn what_haproxy_refuses_is_refused() {
 }
 
 #[test]
-fn one_address_asks_for_certificates_and_another_does_not() {
+fn client_certificate_is_required_only_on_its_own_bind() {
     let text = format!(
         "defaults\n mode http\nfrontend open\n bind :443 ssl crt /a.pem\n default_backend shop\n\
          frontend admin\n bind :8443 ssl crt /a.pem ca-file /ca.pem verify required\n \
@@ -334,7 +334,7 @@ fn one_address_asks_for_certificates_and_another_does_not() {
 }
 
 #[test]
-fn lists_of_revoked_certificates_let_nobody_in() {
+fn crl_file_fails_closed() {
     let text = format!(
         "defaults\n mode http\nfrontend admin\n bind :443 ssl crt /a.pem ca-file /ca.pem verify required crl-file /r.pem\n \
          default_backend shop\n{SERVERS}"
@@ -344,7 +344,7 @@ fn lists_of_revoked_certificates_let_nobody_in() {
 }
 
 #[test]
-fn the_first_certificate_is_for_unknown_names() {
+fn first_crt_becomes_the_default_certificate() {
     let text = format!(
         "defaults\n mode http\nfrontend a\n bind :443 ssl crt /certs/ crt /z.pem\n default_backend shop\n{SERVERS}"
     );
@@ -359,7 +359,7 @@ fn the_first_certificate_is_for_unknown_names() {
 }
 
 #[test]
-fn only_users_of_the_group_get_in() {
+fn http_auth_group_allows_only_group_members() {
     let text = format!(
         "userlist u\n group admins users ann\n user ann insecure-password a\n user bob insecure-password b\n \
          user eve insecure-password e groups guests,admins\ndefaults\n mode http\nfrontend in\n bind :80\n \
@@ -370,7 +370,7 @@ fn only_users_of_the_group_get_in() {
 }
 
 #[test]
-fn who_is_refused_or_too_fast_is_refused() {
+fn deny_by_ip_or_rate_becomes_a_denial_and_a_rate_limit() {
     translated(
         " acl bad src 10.0.0.1\n acl fast sc_http_req_rate(0) gt 50\n http-request deny if bad or fast\n default_backend shop\n",
     )
@@ -390,7 +390,7 @@ fn who_is_refused_or_too_fast_is_refused() {
 }
 
 #[test]
-fn headers_of_untrusted_balancers_are_reported() {
+fn acls_on_untrusted_forwarded_headers_are_reported() {
     translated(
         " redirect scheme https if !{ hdr(X-Forwarded-Proto) https }\n default_backend shop\n",
     )
@@ -401,13 +401,13 @@ fn headers_of_untrusted_balancers_are_reported() {
 }
 
 #[test]
-fn responses_that_may_be_refused_are_not_asked_for() {
+fn http_response_deny_fails_closed() {
     translated(" http-response deny if { res.hdr(X-Secret) -m found }\n default_backend shop\n")
         .is_closed_by(5);
 }
 
 #[test]
-fn paths_are_replaced_as_expressions_say() {
+fn regsub_and_replace_path_become_regex_rewrites() {
     translated(
         " http-request set-path %[path,regsub(^/api/v[0-9]+/,/)] if { path_beg /api/ }\n \
           http-request replace-path ^/a/(.*) /b\\11\n default_backend shop\n",
@@ -428,7 +428,7 @@ fn paths_are_replaced_as_expressions_say() {
 }
 
 #[test]
-fn redirections_keep_what_was_asked_for() {
+fn redirect_keeps_the_request_uri() {
     translated(
         " http-request redirect location https://www.a.org%[capture.req.uri] code 301\n default_backend shop\n",
     )
@@ -436,7 +436,7 @@ fn redirections_keep_what_was_asked_for() {
 }
 
 #[test]
-fn servers_of_tcp_are_asked_by_http() {
+fn httpchk_in_tcp_mode_becomes_an_http_health_check() {
     let text = "listen primary\n bind :5432\n option httpchk OPTIONS /master\n http-check expect status 200\n \
                 server a 10.0.0.1:5432 check port 8008\n";
     let translation = Translation::of("/h.cfg", &[("/h.cfg", text)]).expect("a translation");
@@ -450,7 +450,7 @@ fn servers_of_tcp_are_asked_by_http() {
 }
 
 #[test]
-fn sessions_are_shut_down_with_their_server() {
+fn shutdown_sessions_becomes_close_connections_when_down() {
     let text = "listen db\n bind :5432\n default-server check on-marked-down shutdown-sessions\n \
                 server a 10.0.0.1:5432\n";
     let translation = Translation::of("/h.cfg", &[("/h.cfg", text)]).expect("a translation");
@@ -458,7 +458,7 @@ fn sessions_are_shut_down_with_their_server() {
 }
 
 #[test]
-fn who_is_refused_gets_no_statistics() {
+fn deny_rules_also_protect_the_stats_page() {
     translated(
         " http-request deny unless { src 10.0.0.0/8 }\n stats uri /\n stats auth ann:secret\n",
     )
@@ -476,13 +476,13 @@ fn who_is_refused_gets_no_statistics() {
 }
 
 #[test]
-fn headers_that_must_not_be_there_are_refused() {
+fn hdr_cnt_above_zero_becomes_a_header_presence_match() {
     translated(" http-request deny if { req.hdr_cnt(X-Evil) gt 0 }\n default_backend shop\n")
         .has(&["HeaderRegexp(`X-Evil`, `.*`)", "middlewares: [refused]"]);
 }
 
 #[test]
-fn a_limit_on_the_number_of_headers_refuses_nobody() {
+fn hdr_cnt_limits_fail_closed_only_if_they_control_access() {
     let limits = [
         "req.hdr_cnt(host) gt 1",
         "hdr_cnt(host) eq 0",
@@ -507,7 +507,7 @@ fn a_limit_on_the_number_of_headers_refuses_nobody() {
 }
 
 #[test]
-fn set_src_names_the_client() {
+fn set_src_takes_the_client_ip_from_a_header() {
     translated(
         " acl cf src 10.0.0.0/8\n http-request deny if { src 10.66.0.0/16 }\n \
          http-request set-src req.hdr(CF-Connecting-IP) if cf\n http-request deny if { src 1.2.3.4 }\n default_backend shop\n",
@@ -534,7 +534,7 @@ fn set_src_without_a_trusted_proxy_is_approximated() {
 }
 
 #[test]
-fn proxies_have_to_say_whose_connections_they_are() {
+fn accept_proxy_and_expect_proxy_become_proxy_protocol_settings() {
     let check = |rules: &str, expected: &str| {
         let text = format!(
             "defaults\n mode http\nfrontend in\n bind :80 accept-proxy\n{rules} default_backend shop\n{SERVERS}"
@@ -560,7 +560,7 @@ fn proxies_have_to_say_whose_connections_they_are() {
 }
 
 #[test]
-fn filters_of_older_versions_refuse() {
+fn legacy_reqdeny_and_reqtarpit_deny_requests() {
     let check = |line: &str, expected: &[&str]| {
         translated(&format!(" {line}\n default_backend shop\n"))
             .has(expected)
@@ -585,20 +585,20 @@ fn filters_of_older_versions_refuse() {
 }
 
 #[test]
-fn headers_are_lists() {
+fn hdr_acl_matches_comma_separated_values() {
     translated(" http-request deny if { hdr(X-Role) guest }\n default_backend shop\n")
         .has(&[r"HeaderRegexp(`X-Role`, `(^|,)\s*guest\s*(,|$)`)", "[refused]"]);
 }
 
 #[test]
-fn paths_are_cleaned_if_haproxy_does_so() {
+fn paths_are_sanitized_only_with_normalize_uri() {
     translated(" http-request normalize-uri path-merge-slashes\n default_backend shop\n")
         .lacks("sanitizePath");
     translated(" default_backend shop\n").has(&["sanitizePath: false"]);
 }
 
 #[test]
-fn who_is_not_known_to_be_let_in_is_sent_to_the_login() {
+fn login_or_403_rule_with_an_unknown_acl_applies_to_all_clients() {
     translated(" use_backend login unless { lua.knows_user }\n default_backend shop\nbackend login\n server l l:80\n")
         .has(&["service: login"])
         .lacks("service: shop");
@@ -613,13 +613,13 @@ fn who_is_not_known_to_be_let_in_is_sent_to_the_login() {
 }
 
 #[test]
-fn servers_learn_the_client_by_the_header_of_the_file() {
+fn forwardfor_sends_the_client_ip_in_a_custom_header() {
     translated(" option forwardfor header X-Client\n default_backend shop\n")
         .has(&["setRequestHeaders:", "X-Client: \"{client}\""]);
 }
 
 #[test]
-fn variables_that_only_some_requests_have_are_unknown() {
+fn deny_on_a_conditionally_set_variable_fails_closed() {
     translated(
         " http-request set-var(txn.p) path if { src 10.0.0.1 }\n http-request deny if { var(txn.p) -m beg /x }\n \
          default_backend shop\n",
@@ -634,7 +634,7 @@ fn backends_are_chosen_by_variables() {
 }
 
 #[test]
-fn addresses_of_servers_are_put_to_rights_in_location() {
+fn replace_header_location_becomes_rewrite_location() {
     translated(
         " http-response replace-header Location http://app/(.*) /\\1\n default_backend shop\n",
     )
@@ -643,7 +643,7 @@ fn addresses_of_servers_are_put_to_rights_in_location() {
 }
 
 #[test]
-fn old_files_have_other_words_for_the_same() {
+fn legacy_rspadd_and_clitimeout_are_translated() {
     translated(" rspadd X-A:\\ b\n clitimeout 5000\n default_backend shop\n")
         .line(5, LineOutcome::Same)
         .line(6, LineOutcome::Same)
@@ -651,7 +651,7 @@ fn old_files_have_other_words_for_the_same() {
 }
 
 #[test]
-fn old_files_replace_the_first_line_of_a_request() {
+fn legacy_reqrep_rewrites_path_and_host() {
     translated(" reqrep ^([^\\ :]*)\\ /old/(.*) \\1\\ /new/\\2\n default_backend shop\n")
         .line(5, LineOutcome::Same)
         .has(&["replacePathRegex:", "regex: \"^/old/(.*)\"", "replacement: /new/$1"]);
@@ -663,20 +663,20 @@ fn old_files_replace_the_first_line_of_a_request() {
 }
 
 #[test]
-fn redirections_put_a_slash_to_the_path() {
+fn redirect_append_slash_adds_a_trailing_slash() {
     translated(" redirect code 301 prefix / drop-query append-slash if { path_reg [^/]$ }\n default_backend shop\n")
         .line(5, LineOutcome::Same)
         .has(&["redirectRegex:", "replacement: \"$1/\""]);
 }
 
 #[test]
-fn who_is_led_to_a_login_does_not_get_in_wherever_the_code_stands() {
+fn login_redirect_with_a_leading_code_option_fails_closed() {
     let line = " redirect code 302 location /login if !{ lua.session }\n default_backend shop\n";
     translated(line).has(&["redirectRegex:"]).lacks("service: shop");
 }
 
 #[test]
-fn cookies_are_found_whatever_stands_around_them() {
+fn cookie_acl_tolerates_whitespace_and_other_cookies() {
     let found = r"HeaderRegexp(`Cookie`, `(^|[;,])\s*session\s*=\s*[^;,\s]`)";
     translated(" http-request deny if { req.cook(session) -m found }\n default_backend shop\n")
         .has(&[found, "middlewares: [refused]"]);
@@ -687,7 +687,7 @@ fn cookies_are_found_whatever_stands_around_them() {
 }
 
 #[test]
-fn an_empty_list_means_nobody() {
+fn empty_acl_pattern_file_matches_nothing() {
     let text = "defaults\n mode http\nfrontend in\n bind :80\n use_backend blog if { hdr(x-key) -f /keys }\n \
                 use_backend blog if { req.cook(key) -f /keys }\n default_backend shop\n";
     Translation::of("/h.cfg", &[("/h.cfg", &format!("{text}{SERVERS}")), ("/keys", "\n# none\n")])
@@ -696,7 +696,7 @@ fn an_empty_list_means_nobody() {
 }
 
 #[test]
-fn connections_have_no_headers_when_they_begin() {
+fn http_acl_in_a_tcp_connection_rule_never_matches() {
     let text = " tcp-request connection reject if !{ hdr(x-key) k1 }\n default_backend shop\n";
     translated(text).lacks("service: shop");
     let text = " tcp-request connection accept if METH_GET\n tcp-request connection reject\n";
@@ -704,7 +704,7 @@ fn connections_have_no_headers_when_they_begin() {
 }
 
 #[test]
-fn a_host_that_somebody_may_have_got_leads_nowhere() {
+fn host_rewrite_with_an_unknown_acl_fails_closed() {
     let set = " http-request set-header Host a.org if { path_beg /x } { lua.y }\n";
     translated(&format!(
         "{set} use_backend blog if {{ hdr(host) a.org }}\n default_backend shop\n"
@@ -714,19 +714,19 @@ fn a_host_that_somebody_may_have_got_leads_nowhere() {
 }
 
 #[test]
-fn the_host_stays_where_other_headers_are_removed() {
+fn host_acl_still_matches_after_del_header_by_prefix() {
     let text = " http-request del-header x- -m beg\n http-request deny if { hdr(host) a.org }\n default_backend shop\n";
     translated(text).has(&["Host(`a.org`)", "middlewares: [refused]", "service: shop"]);
 }
 
 #[test]
-fn a_header_that_may_have_been_added_chooses_no_servers() {
+fn use_backend_on_a_possibly_added_header_fails_closed() {
     let text = " http-request add-header X-User guest if { lua.y }\n use_backend blog if { req.hdr(x-user) -m found }\n default_backend shop\n";
     translated(text).is_closed_by(6).lacks("service: shop");
 }
 
 #[test]
-fn a_header_that_was_changed_names_no_client() {
+fn set_src_from_a_modified_header_fails_closed() {
     for change in ["del-header x- -m beg", "del-header X-Real-IP unless { src 10.0.0.1 }"] {
         let text = format!(
             " http-request {change}\n http-request set-src hdr(x-real-ip)\n \
@@ -737,7 +737,7 @@ fn a_header_that_was_changed_names_no_client() {
 }
 
 #[test]
-fn nobody_gets_another_path_who_may_be_let_off() {
+fn set_path_after_an_untranslatable_allow_fails_closed() {
     translated(
         " http-request allow if { ssl_c_used }\n http-request set-path /staff%[path]\n default_backend shop\n",
     )

@@ -19,7 +19,7 @@ fn check(defaults: &str, lines: &str, expected: &[&str]) -> Translation {
 }
 
 #[test]
-fn rules_become_steps_in_both_modes() {
+fn tcp_check_rules_become_steps_in_tcp_and_http_mode() {
     let rules = "option tcp-check;tcp-check send A;tcp-check send B;tcp-check expect string one;\
         tcp-check connect port 81 ssl sni b.org;tcp-check send-binary c0;\
         tcp-check expect min-recv 2 ! rstring ^x$;server a a:1 check verify none";
@@ -55,7 +55,7 @@ fn a_section_replaces_the_rules_of_its_defaults() {
 }
 
 #[test]
-fn servers_get_their_differences() {
+fn per_server_check_options_become_overrides() {
     let servers = "server a a:1 check port 2;server b b:1 check addr 10.0.0.9 fall 1;server c c:1";
     check("", servers, &["port: 2", "b:1", "10.0.0.9", "fall: 1", "c:1", "disabled: true"]);
     let server = "server a a:1 check ssl verify none send-proxy port 2";

@@ -87,7 +87,7 @@ fn strategies_and_affinity_have_equivalents() {
 }
 
 #[test]
-fn untranslated_selection_is_broken() {
+fn untranslatable_load_balancing_is_reported_as_broken() {
     for line in [
         "balance uri depth 2",
         "balance future",
@@ -109,7 +109,7 @@ fn untranslated_selection_is_broken() {
 }
 
 #[test]
-fn tuning_and_moot_selection_are_not_broken() {
+fn tuning_and_ineffective_balancing_are_not_reported_as_broken() {
     for lines in [
         "balance uri depth 2; server a a:81",
         "balance rdp-cookie ID; server a a:81; server b b:82",
@@ -121,7 +121,7 @@ fn tuning_and_moot_selection_are_not_broken() {
 }
 
 #[test]
-fn ports_follow_the_client() {
+fn server_without_a_fixed_port_uses_the_destination_port() {
     works("tcp", "bind :3000-3020; server a a").mentions("useClientPort: true").lacks("a:3000");
     works("tcp", "bind :81; server a a:+100").has(&[
         "service: in-80",
@@ -156,7 +156,7 @@ fn rules_on_availability_become_failover() {
 }
 
 #[test]
-fn backends_are_computed_or_chosen_by_more_samples() {
+fn use_backend_supports_computed_names_maps_and_alpn() {
     let check = |mode, rule: &str, expected: &[&str]| {
         works(mode, &format!("{rule}; backend be_x; server x x:81; backend be_y; server y y:82"))
             .has(expected);
@@ -201,7 +201,7 @@ fn an_error_file_is_a_whole_response() {
 }
 
 #[test]
-fn common_idioms_work() {
+fn common_haproxy_idioms_are_translated() {
     for (lines, expected) in [
         ("http-request use-service prometheus-exporter", "manualRouting: true"),
         ("http-request replace-header Host .* b.org", "Host: b.org"),
@@ -222,7 +222,7 @@ fn common_idioms_work() {
 }
 
 #[test]
-fn a_ban_is_omitted_only_if_load_causes_it() {
+fn gpc_ban_fails_closed_unless_it_is_rate_based() {
     let ban = |cause: &str| {
         let rules = "http-request deny if { sc0_get_gpc0 gt 0 }; http-request sc-inc-gpc0(0)";
         translate("http", &format!("{rules} if {{ {cause} }}; {PAIR}"))
@@ -264,7 +264,7 @@ fn compression_prefixes_become_media_types() {
 }
 
 #[test]
-fn a_mark_that_a_chained_frontend_denies_fails_closed() {
+fn untranslatable_header_denied_by_a_chained_frontend_fails_closed() {
     for (port, is_denied) in [(90, true), (91, false)] {
         let lines = format!(
             "http-request add-header X-Bad 1 if {{ req.body -m sub x }}; server n 127.0.0.1:{port}; \

@@ -25,7 +25,7 @@ fn a_dashboard_without_a_password_gets_one() {
 }
 
 #[test]
-fn every_way_to_the_dashboard_asks_for_the_password() {
+fn every_dashboard_router_requires_the_password() {
     let found = translated(
         " bind :8404\n stats uri /\nfrontend web\n bind :80\n bind :81\n stats uri /\n default_backend shop\nbackend shop\n server a 10.0.0.1:80\n",
     );
@@ -42,7 +42,7 @@ fn the_dashboard_keeps_the_realm() {
 }
 
 #[test]
-fn only_this_machine_needs_no_password() {
+fn stats_on_loopback_need_no_password() {
     translated(" bind 127.0.0.1:8404\n stats uri /\n")
         .has(&["service: api@internal"])
         .lacks("basicAuth");

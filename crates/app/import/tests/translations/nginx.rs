@@ -9,7 +9,7 @@ pub(crate) fn translated(http: &str) -> Translation {
 }
 
 #[test]
-fn locations_are_chosen_by_their_kind() {
+fn location_precedence_is_preserved() {
     translated(
         "server { location / { proxy_pass http://a; } location /x { proxy_pass http://b; }\n\
          location ~ y$ { proxy_pass http://c; } location ^~ /s { proxy_pass http://d; }\n\
@@ -25,7 +25,7 @@ fn locations_are_chosen_by_their_kind() {
 }
 
 #[test]
-fn the_path_of_proxy_pass_takes_the_place_of_the_locations() {
+fn proxy_pass_uri_replaces_the_location_prefix() {
     translated("server { location /shop/ { proxy_pass http://a/; } }").has(&[
         "Path(`/shop`)",
         "with-slash",
@@ -42,7 +42,7 @@ fn the_path_of_proxy_pass_takes_the_place_of_the_locations() {
 }
 
 #[test]
-fn headers_of_a_block_replace_the_outer_ones() {
+fn inner_add_header_replaces_inherited_headers() {
     translated(
         "add_header X-Outer 1 always;\nserver { location / { add_header X-Inner 1 always; proxy_pass http://a; } }",
     )
@@ -51,13 +51,13 @@ fn headers_of_a_block_replace_the_outer_ones() {
 }
 
 #[test]
-fn the_first_server_answers_for_other_names() {
+fn first_server_is_the_default_server() {
     translated("server { server_name a.org; return 301 https://a.org$request_uri; }\nserver { server_name b.org; return 404; }")
         .has(&["Host(`b.org`)", "PathPrefix(`/`)", "replacement: https://a.org$1"]);
 }
 
 #[test]
-fn servers_without_the_host_header_get_their_own_name() {
+fn host_header_defaults_to_the_proxy_pass_name() {
     translated("server { location / { proxy_pass http://a; } }").has(&["passHostHeader: false"]);
     translated("upstream g { server a; }\nserver { location / { proxy_pass http://g; } }")
         .has(&["Host: g"]);
@@ -66,14 +66,14 @@ fn servers_without_the_host_header_get_their_own_name() {
 }
 
 #[test]
-fn bodies_have_a_limit_that_the_file_need_not_say() {
+fn client_max_body_size_defaults_to_one_megabyte() {
     translated("server { location / { proxy_pass http://a; } }").has(&["maxBodyBytes: 1048576"]);
     translated("client_max_body_size 0;\nserver { location / { proxy_pass http://a; } }")
         .lacks("filterRequest");
 }
 
 #[test]
-fn requests_come_as_nginx_reads_them() {
+fn path_decoding_and_underscores_in_headers_match_nginx() {
     let entry_point = ["matchDecodedPath: true", "aliasHeadersStrategy: delete"];
     translated("server { location /x/ { proxy_pass http://a; } }")
         .has(&entry_point)
@@ -92,7 +92,7 @@ fn requests_come_as_nginx_reads_them() {
 }
 
 #[test]
-fn only_patterns_may_find_nothing() {
+fn missing_include_is_an_error_unless_it_is_a_glob() {
     let text = "events {}\nhttp { include sites/*; }\n";
     assert!(Translation::of("/n/nginx.conf", &[("/n/nginx.conf", text)]).is_ok());
     let text = "events {}\nhttp { include sites; }\n";
@@ -100,7 +100,7 @@ fn only_patterns_may_find_nothing() {
 }
 
 #[test]
-fn snippets_of_nginx_proxy_manager_are_known() {
+fn nginx_proxy_manager_includes_are_built_in() {
     let site = "server { set $forward_scheme http; set $server \"app\"; set $port 80; listen 80;\n\
                 server_name a.org; location / { include conf.d/include/proxy.conf; } }";
     let main = "http { include /data/nginx/proxy_host/*.conf; }";
@@ -110,13 +110,13 @@ fn snippets_of_nginx_proxy_manager_are_known() {
 }
 
 #[test]
-fn letters_of_any_language_stand_behind_a_variable() {
+fn non_ascii_text_may_follow_a_variable() {
     let header = "server { add_header X-A \"$hostäöü\" always; location / { return 200; } }";
     translated(header).line(3, LineOutcome::Same);
 }
 
 #[test]
-fn certificates_of_clients_are_asked_for_whatever_the_name() {
+fn ssl_verify_client_cannot_be_bypassed_with_another_sni() {
     let asks = "ssl_client_certificate ca.pem;\nssl_verify_client on; ssl_certificate c.pem;";
     let only = format!("server {{ listen 443 ssl; {asks} location / {{ proxy_pass http://a; }} }}");
     translated(&only).has(&["options:", "default:", "clientAuth:", "caFiles: [/n/ca.pem]"]);
@@ -135,7 +135,7 @@ fn certificates_of_clients_are_asked_for_whatever_the_name() {
 }
 
 #[test]
-fn addresses_behind_a_proxy_are_those_of_clients() {
+fn access_rules_use_the_address_from_real_ip_header() {
     let behind = |header: &str, access: &str| {
         translated(&format!(
             "set_real_ip_from 10.0.0.1;\nreal_ip_header {header};\nserver {{ location / {{\n{access}\n\
@@ -152,7 +152,7 @@ fn addresses_behind_a_proxy_are_those_of_clients() {
 }
 
 #[test]
-fn sites_of_an_address_may_have_other_proxies_in_front() {
+fn real_ip_settings_may_differ_between_servers_on_one_port() {
     let behind = |header: &str, access: &str| {
         translated(&format!(
             "server {{ server_name a.org; set_real_ip_from 10.0.0.1; real_ip_header {header}; location / {{\n\
@@ -173,7 +173,7 @@ fn sites_of_an_address_may_have_other_proxies_in_front() {
 }
 
 #[test]
-fn users_with_unknown_hashes_are_named() {
+fn unsupported_htpasswd_hashes_are_reported() {
     let site = "http { server { location / {\nauth_basic a;\nauth_basic_user_file users;\nproxy_pass http://a; } } }";
     let users = "ann:$apr1$a$b:Ann\nbob:$6$a$b\n";
     Translation::of("/n/nginx.conf", &[("/n/nginx.conf", site), ("/n/users", users)])
@@ -182,7 +182,7 @@ fn users_with_unknown_hashes_are_named() {
 }
 
 #[test]
-fn logins_that_nobody_knows_are_found_on_any_line() {
+fn unsupported_auth_directives_fail_closed() {
     for login in ["access_by_lua_file x", "auth_gss on"] {
         translated(&format!("server {{ location / {{ {login}; proxy_pass http://a; }} }}"))
             .is_closed_by(3);
@@ -192,7 +192,7 @@ fn logins_that_nobody_knows_are_found_on_any_line() {
 }
 
 #[test]
-fn headers_of_servers_go_before_others_of_the_name_come() {
+fn proxy_hide_header_runs_before_add_header() {
     translated(
         "server { proxy_hide_header X-A; add_header X-A 1; location / { proxy_pass http://a; } }",
     )
@@ -200,7 +200,7 @@ fn headers_of_servers_go_before_others_of_the_name_come() {
 }
 
 #[test]
-fn balancers_have_to_be_trusted() {
+fn x_forwarded_proto_condition_needs_a_trusted_proxy() {
     let server = "server {\nif ($http_x_forwarded_proto != https) { return 301 https://a.org; }\n\
                   location / { proxy_pass http://a; } }";
     translated(server).line(4, LineOutcome::Missing);
@@ -209,7 +209,7 @@ fn balancers_have_to_be_trusted() {
 }
 
 #[test]
-fn addresses_that_ferrovia_writes_into_headers_let_nobody_in() {
+fn access_rule_on_an_overwritten_forwarded_header_fails_closed() {
     let site = |header: &str, variable: &str| {
         translated(&format!(
             "real_ip_header {header}; set_real_ip_from 10.0.0.1; server {{\n\
@@ -222,7 +222,7 @@ fn addresses_that_ferrovia_writes_into_headers_let_nobody_in() {
 }
 
 #[test]
-fn a_ban_by_a_header_that_nobody_believes_is_not_lifted() {
+fn denial_by_untrusted_x_forwarded_for_fails_closed() {
     let site = |trust: &str| {
         translated(&format!(
             "{trust} server {{\nif ($http_x_forwarded_for ~ ^192) {{\nreturn 403; }}\n\
@@ -234,7 +234,7 @@ fn a_ban_by_a_header_that_nobody_believes_is_not_lifted() {
 }
 
 #[test]
-fn streams_have_weights_and_backups() {
+fn stream_servers_keep_weights_backups_and_tls() {
     let stream = |servers: &str, listen: &str| {
         let text = format!(
             "events {{}}\nstream {{ upstream db {{ {servers} }}\nserver {{ listen {listen}; \
@@ -254,7 +254,7 @@ fn streams_have_weights_and_backups() {
 }
 
 #[test]
-fn addresses_of_a_shared_port_can_be_listened_on() {
+fn wildcard_and_specific_listen_on_one_port_use_reuse_port() {
     translated(
         "server { listen 80; return 204; }\nserver { listen 127.0.0.1:80; return 200; }\n\
          server { listen 127.0.0.1:81; listen 443 quic; return 200; }",
@@ -271,7 +271,7 @@ fn addresses_of_a_shared_port_can_be_listened_on() {
 }
 
 #[test]
-fn revoked_certificates_do_not_get_in_by_an_address() {
+fn ssl_crl_fails_closed_despite_satisfy_any() {
     let site = |listen: &str| {
         translated(&format!(
             "ssl_crl revoked.pem;\nserver {{ listen {listen}; ssl_certificate c.pem; satisfy any;\n\
@@ -286,7 +286,7 @@ fn revoked_certificates_do_not_get_in_by_an_address() {
 }
 
 #[test]
-fn streams_ask_for_no_certificates_of_websites() {
+fn stream_server_does_not_inherit_http_client_auth() {
     let text = "events {}\nhttp { server { listen 443 ssl; ssl_certificate c.pem; ssl_verify_client on;\n\
                 ssl_client_certificate ca.pem; return 204; } }\n\
                 stream { upstream u { server a:1 weight=9223372036854775807; server b:1;\n\
@@ -299,7 +299,7 @@ fn streams_ask_for_no_certificates_of_websites() {
 }
 
 #[test]
-fn the_default_server_may_ask_for_certificates_that_clients_need_not_have() {
+fn optional_ssl_verify_client_keeps_the_default_server_open() {
     translated(
         "ssl_certificate c.pem;\nserver { listen 443 ssl; server_name a.org; ssl_client_certificate ca.pem;\n\
          ssl_verify_client optional; location / { proxy_pass http://a; } }\n\
@@ -310,7 +310,7 @@ fn the_default_server_may_ask_for_certificates_that_clients_need_not_have() {
 }
 
 #[test]
-fn load_balancers_are_believed_if_nginx_does() {
+fn proxy_protocol_is_trusted_only_with_real_ip_settings() {
     let site = |settings: &str| {
         translated(&format!(
             "server {{ listen 80 proxy_protocol; {settings} location / {{\nallow 10.0.0.0/8; deny all;\n\
@@ -334,7 +334,7 @@ fn load_balancers_are_believed_if_nginx_does() {
 }
 
 #[test]
-fn servers_are_found_by_any_name() {
+fn underscore_empty_regex_and_duplicate_server_names_match_nginx() {
     translated(
         "server { return 204; }\nserver { server_name my_staff.org; deny all; }\n\
          server { server_name \"\"; return 444; }\nserver { server_name ~^x[$]\\d$; deny all; }\n\
@@ -347,7 +347,7 @@ fn servers_are_found_by_any_name() {
 }
 
 #[test]
-fn exact_paths_with_a_slash_are_led_to_it() {
+fn exact_proxied_location_redirects_to_its_trailing_slash() {
     translated("server { location = /a/ { proxy_pass http://a; } location / { return 200; } }")
         .has(&["rule: Path(`/a`)", "with-slash"]);
 }

@@ -21,7 +21,7 @@ fn check(found: &Translation, options: &[&str]) {
 }
 
 #[test]
-fn nginx_upstream_blocks() {
+fn nginx_upstream_options_are_translated_or_reported() {
     let cases: &[(&str, &str, &[&str])] = &[
         ("server b backup; server c backup;", "", &["backup: true", "allBackups: true"]),
         ("zone z 1m; server b max_conns=2;", "", &["maxConnections: 2", "queueTimeout: 1ms"]),
@@ -63,7 +63,7 @@ fn nginx_upstream_blocks() {
 }
 
 #[test]
-fn nginx_streams() {
+fn nginx_stream_upstream_options_are_translated_or_reported() {
     let cases: &[(&str, &str, &[&str])] = &[
         (
             "",
@@ -87,7 +87,7 @@ fn nginx_streams() {
 }
 
 #[test]
-fn caddy_reverse_proxies() {
+fn caddy_reverse_proxy_options_are_translated_or_reported() {
     let cases: &[(&str, &[&str])] = &[
         ("lb_policy first", &["b:81", "b:82", "strategy: first"]),
         ("lb_policy query id", &["by: query", "name: id"]),

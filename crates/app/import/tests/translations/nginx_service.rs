@@ -34,7 +34,7 @@ fn plain_proxies_and_certbot_redirects_become_routers() {
 }
 
 #[test]
-fn anything_else_becomes_a_service() {
+fn server_beyond_plain_proxying_becomes_an_nginx_service() {
     for line in [
         "rewrite ^ /a break;",
         "try_files $uri =404;",
@@ -96,7 +96,7 @@ fn locations_keep_their_own_upstream_settings() {
 }
 
 #[test]
-fn the_standard_types_are_not_repeated() {
+fn standard_mime_types_collapse_into_an_include() {
     let types: Vec<String> =
         nginx::standard_types().map(|(end, it)| format!("{it} {end};")).collect();
     service(&format!("types {{ {} text/plain svg; }} server {{ root /srv; }}", types.concat()))
@@ -112,7 +112,7 @@ fn unreached_lines_are_not_reported_as_unsupported() {
 }
 
 #[test]
-fn valid_files_are_not_refused() {
+fn unusual_but_valid_syntax_is_accepted() {
     for text in [
         "server { # a\n  listen 80; # b\n  return 404; # c\n}\n",
         "\u{feff}server {\r\n  return 404;\r\n}\r\n",
@@ -125,7 +125,7 @@ fn valid_files_are_not_refused() {
 }
 
 #[test]
-fn a_root_differs_only_if_it_has_a_dotfile() {
+fn root_is_reported_as_approximated_only_with_a_dotfile() {
     let check = |file: &str, outcome| {
         let files = [("/site.conf", "server {\nlisten 80;\nroot /srv;\n}"), (file, "")];
         Translation::of("/site.conf", &files).expect("a valid file").line(3, outcome);

@@ -60,7 +60,7 @@ fn file<'a>(import: &'a ImportResult, path: &str) -> &'a str {
 }
 
 #[test]
-fn a_site_is_as_short_as_by_hand() {
+fn proxy_host_becomes_a_minimal_router_and_service() {
     let hosts =
         [host("home.example.org", "10.0.0.1", "", ""), host("a.example.org", "app", "", "")];
     let found = translated(&hosts, &CERTIFICATE);
@@ -96,7 +96,7 @@ fn a_site_is_as_short_as_by_hand() {
 }
 
 #[test]
-fn certificates_serve_until_there_are_new_ones() {
+fn existing_certificates_are_copied_and_renewed_if_supported() {
     let hosts = [host("home.example.org", "10.0.0.1", "", "")];
     let found = translated(&hosts, &CERTIFICATE);
     let kept =
@@ -121,7 +121,7 @@ fn certificates_serve_until_there_are_new_ones() {
 }
 
 #[test]
-fn who_was_kept_out_stays_out() {
+fn ip_allowlist_and_basic_auth_are_preserved() {
     let lists = "auth_basic \"Authorization required\";\nauth_basic_user_file /data/access/1;\n\
                  proxy_set_header Authorization \"\";\nallow 192.168.1.0/24;\ndeny all;\n";
     let users = ("/data/access/1", "ann:$apr1$x$y\n");
@@ -155,7 +155,7 @@ fn who_was_kept_out_stays_out() {
 }
 
 #[test]
-fn settings_of_ones_own_are_read_as_always() {
+fn custom_locations_are_translated_as_in_normal_mode() {
     let own =
         " location /admin { deny all; }\n location ~ \\.env$ { return 404; }\n add_header X-A b;";
     translated(&[host("a.example.org", "app", "", own)], &[])
@@ -164,14 +164,14 @@ fn settings_of_ones_own_are_read_as_always() {
 }
 
 #[test]
-fn a_site_outside_the_subset_keeps_its_headers_and_protection() {
+fn site_that_cannot_be_simplified_keeps_headers_and_middlewares() {
     translated(&[host("a.example.org", "app", "rewrite ^/a /b;", "")], &[])
         .has(&["middlewares: [block-exploits, hsts]", "proxy_set_header X-Real-IP $remote_addr;"])
         .lacks("simple:");
 }
 
 #[test]
-fn sites_without_a_certificate_stay_where_they_are() {
+fn site_without_a_certificate_is_not_redirected_to_https() {
     let plain = "server {\n listen 80;\n server_name printer.lan;\n location / { proxy_set_header Host $host; \
                  proxy_pass http://10.0.0.9; }\n}\n";
     translated(&[host("a.example.org", "app", "", ""), plain.to_owned()], &[])
@@ -181,7 +181,7 @@ fn sites_without_a_certificate_stay_where_they_are() {
 }
 
 #[test]
-fn only_sites_of_nginx_are_so_short() {
+fn simple_mode_supports_only_nginx() {
     let parse_errors =
         Translation::simple("/c/Caddyfile", &[("/c/Caddyfile", "a.org {\n respond 1\n}\n")]);
     assert!(parse_errors.err().is_some_and(|it| it[0].contains("--simple supports only nginx")));

@@ -29,7 +29,7 @@ fn check(translate: fn(&str) -> Translation, lines: &str, extra: &str) -> Transl
 }
 
 #[test]
-fn unread_words_are_reported_if_they_cannot_decide_access() {
+fn unparsed_harmless_arguments_are_reported_without_denying() {
     for (lines, extra) in [
         ("balance leastconn §", "other"),
         ("cookie id insert indirect nocache §", "attr Partitioned"),
@@ -56,7 +56,7 @@ fn unread_words_are_reported_if_they_cannot_decide_access() {
 }
 
 #[test]
-fn other_unread_words_deny_their_requests() {
+fn unparsed_arguments_that_may_control_access_fail_closed() {
     check(haproxy, "http-request del-header X-User § if { path /a }", "other")
         .is_closed_by(4)
         .mentions("http://a");

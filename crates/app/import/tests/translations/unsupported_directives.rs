@@ -27,7 +27,7 @@ fn haproxy(rule: &str) -> Translation {
 }
 
 #[test]
-fn servers_of_grpc_are_verified_as_before() {
+fn grpc_ssl_verify_is_preserved() {
     nginx("location / { grpc_pass grpcs://a;\ngrpc_ssl_verify on; grpc_ssl_trusted_certificate /ca.pem; }")
         .line(3, LineOutcome::Same)
         .mentions("/ca.pem")
@@ -35,7 +35,7 @@ fn servers_of_grpc_are_verified_as_before() {
 }
 
 #[test]
-fn settings_of_such_modules_keep_nobody_out() {
+fn auth_module_settings_alone_do_not_fail_closed() {
     for line in
         ["auth_ldap_cache_enabled on;", "auth_jwt_key k;", "auth_delay 1s;", "auth_cas off;"]
     {
@@ -44,7 +44,7 @@ fn settings_of_such_modules_keep_nobody_out() {
 }
 
 #[test]
-fn certificates_that_nginx_refused_do_not_get_in() {
+fn ssl_verify_depth_and_stream_ssl_crl_fail_closed() {
     let asks = "ssl_certificate c.pem; ssl_client_certificate ca.pem; ssl_verify_client on;";
     nginx(&format!("listen 443 ssl; {asks}\nssl_verify_depth 0;")).is_closed_by(3);
     let server =
@@ -55,14 +55,14 @@ fn certificates_that_nginx_refused_do_not_get_in() {
 }
 
 #[test]
-fn streams_know_their_clients_behind_a_balancer() {
+fn stream_keeps_proxy_protocol_and_js_access_fails_closed() {
     stream("server { listen 5 proxy_protocol; set_real_ip_from 10.0.0.1; allow 10.0.0.0/8; deny all; proxy_pass a:1; }")
         .has(&["proxyProtocol:", "10.0.0.1"]);
     stream("server { listen 5; js_access main.check; proxy_pass a:1; }").has(&[NOOP_SERVICE]);
 }
 
 #[test]
-fn names_without_a_server_do_not_get_the_default_one() {
+fn sni_mapped_to_no_upstream_does_not_use_the_map_default() {
     let site = |entry: &str| {
         stream(&format!(
             "map $ssl_preread_server_name $to {{ {entry} default open:1; }}\n\
@@ -75,7 +75,7 @@ fn names_without_a_server_do_not_get_the_default_one() {
 }
 
 #[test]
-fn plugins_of_caddy_keep_everybody_out_unless_they_are_known() {
+fn unknown_caddy_plugins_fail_closed() {
     let site = |line: &str| caddy(&format!("{line}\n reverse_proxy b:80"));
     for line in ["invoke staff", "protect with discord", "fail2ban ./banned", "signed_url k"] {
         site(line).is_closed_by(2).lacks("http://b");
@@ -84,7 +84,7 @@ fn plugins_of_caddy_keep_everybody_out_unless_they_are_known() {
 }
 
 #[test]
-fn scripts_and_services_of_haproxy_do_not_leave_their_requests_to_servers() {
+fn haproxy_lua_actions_and_services_fail_closed() {
     haproxy("http-request lua.check_token").is_closed_by(4);
     haproxy("http-request use-service lua.page if { path_beg /admin }").is_closed_by(4);
     haproxy("http-request use-service lua.page unless { lua.is_staff }").is_closed_by(4);
@@ -92,13 +92,13 @@ fn scripts_and_services_of_haproxy_do_not_leave_their_requests_to_servers() {
 }
 
 #[test]
-fn headers_that_an_old_haproxy_removed_stay_away() {
+fn haproxy_reqidel_still_removes_headers() {
     haproxy("reqidel ^X-User:.*").line(4, LineOutcome::Same).has(&["X-User: \"\""]);
     haproxy("reqidel ^X-Auth-").line(4, LineOutcome::Close).has(&["dropHeaders: true"]);
 }
 
 #[test]
-fn servers_behind_caddy_get_only_the_paths_and_methods_that_they_got() {
+fn caddy_reverse_proxy_rewrite_and_method_still_restrict_requests() {
     caddy("reverse_proxy b:80 {\n rewrite /public{uri}\n }").mentions("/public");
     caddy("reverse_proxy b:80 {\n method GET\n }").has(&["status: 405"]);
     caddy(
@@ -109,7 +109,7 @@ fn servers_behind_caddy_get_only_the_paths_and_methods_that_they_got() {
 }
 
 #[test]
-fn a_login_server_gets_the_headers_by_which_it_decides() {
+fn forward_auth_header_up_is_translated_or_fails_closed() {
     let site = |line: &str| {
         caddy(&format!("forward_auth login:80 {{\n uri /verify\n {line}\n }}\n reverse_proxy b:80"))
     };
@@ -120,21 +120,21 @@ fn a_login_server_gets_the_headers_by_which_it_decides() {
 }
 
 #[test]
-fn a_site_of_one_interface_is_not_open_on_all() {
+fn bind_limited_only_by_interface_or_namespace_fails_closed() {
     haproxy("bind :81 interface eth1").is_closed_by(4);
     haproxy("bind 10.0.0.1:81 namespace inner").is_closed_by(4);
     haproxy("bind 10.0.0.1:81 interface eth1").line(4, LineOutcome::Close).lacks("403");
 }
 
 #[test]
-fn all_words_for_tls_13_count() {
+fn all_haproxy_tls_13_keywords_set_min_version() {
     for word in ["force-tlsv13", "no-tlsv12", "ssl-min-ver TLSv1.3"] {
         haproxy(&format!("bind :443 ssl crt /c.pem {word}")).mentions("minVersion: VersionTLS13");
     }
 }
 
 #[test]
-fn certificates_for_one_name_do_not_open_another() {
+fn conflicting_client_auth_in_a_crt_list_fails_closed() {
     let site = |options: &str, list: &str| {
         let text = format!(
             "listen in\n mode http\n bind :443 ssl crt-list /list {options}\n server a a:80\n"
@@ -153,7 +153,7 @@ fn certificates_for_one_name_do_not_open_another() {
 }
 
 #[test]
-fn connections_do_not_get_around_scripts_and_rules_for_http() {
+fn tcp_frontend_with_lua_or_http_rules_fails_closed() {
     let site = |rule: &str| {
         let text = format!(
             "frontend in\n bind :80\n {rule}\n default_backend b\nbackend b\n server a a:80\n\
@@ -172,7 +172,7 @@ fn connections_do_not_get_around_scripts_and_rules_for_http() {
 }
 
 #[test]
-fn rules_for_http_hold_where_defaults_take_the_mode_from_others() {
+fn http_rules_apply_with_mode_inherited_from_named_defaults() {
     let text = "defaults base\n mode http\ndefaults web from base\n timeout client 5s\n\
                 listen in from web\n bind :80\n http-request deny if { path_beg /admin }\n server a a:80\n";
     Translation::of("/h.cfg", &[("/h.cfg", text)])
@@ -181,7 +181,7 @@ fn rules_for_http_hold_where_defaults_take_the_mode_from_others() {
 }
 
 #[test]
-fn only_one_branch_of_a_conditional_block_counts() {
+fn only_the_active_branch_of_a_conditional_block_is_imported() {
     haproxy(
         ".if defined(DEV)\n http-request allow\n .if 1\n http-request allow if { src \"$LAN\" }\n .endif\n\
          .elif 1\n http-request deny if { path_beg /a }\n .else\n http-request deny if { path_beg /b }\n .endif",
@@ -196,7 +196,7 @@ fn only_one_branch_of_a_conditional_block_counts() {
 }
 
 #[test]
-fn a_variable_of_caddy_may_have_several_words_or_none() {
+fn caddy_env_variable_expands_to_zero_or_more_tokens() {
     caddy("@closed path {$CLOSED:/a* /b*}\n respond @closed 403\n {$MORE:}\n reverse_proxy b:80")
         .has(&["(?i)^/a", "/b", "middlewares: [refused]", "service: b"])
         .lacks("CLOSED");
@@ -204,7 +204,7 @@ fn a_variable_of_caddy_may_have_several_words_or_none() {
 }
 
 #[test]
-fn each_argument_of_a_snippet_is_a_word_of_its_own() {
+fn caddy_snippet_argument_range_expands_to_separate_tokens() {
     let text = "(closed) {\n @closed path {args[1:]}\n respond @closed {args[0]}\n}\n\
                 http://a.org {\n import closed 403 /1* /2*\n reverse_proxy b:80\n}\n";
     Translation::of("/Caddyfile", &[("/Caddyfile", text)]).expect("a translation").has(&[
@@ -215,7 +215,7 @@ fn each_argument_of_a_snippet_is_a_word_of_its_own() {
 }
 
 #[test]
-fn a_matcher_keeps_the_not_before_its_block() {
+fn caddy_inline_not_negates_its_matcher_block() {
     let site = |matcher: &str| caddy(&format!("{matcher}\n respond @out 403\n reverse_proxy b:80"));
     let short = site("@out not {\n remote_ip 10.0.0.0/8\n }\n\n");
     let long = site("@out {\n not {\n remote_ip 10.0.0.0/8\n }\n }");
@@ -224,7 +224,7 @@ fn a_matcher_keeps_the_not_before_its_block() {
 }
 
 #[test]
-fn a_way_of_comparing_is_not_overlooked() {
+fn acl_match_methods_and_converters_are_never_ignored() {
     haproxy("http-request deny if { method -m reg ^(PUT|DELETE)$ }").is_closed_by(4);
     haproxy("http-request deny if { path,upper -m beg /ADMIN }").mentions("(?i)^/ADMIN");
     haproxy("http-request deny if { hdr(host),word(1,:),map(/m) -m str old }").is_closed_by(4);
@@ -233,7 +233,7 @@ fn a_way_of_comparing_is_not_overlooked() {
 }
 
 #[test]
-fn capitals_keep_their_meaning_in_the_expression_of_a_name() {
+fn server_name_regex_keeps_uppercase_escapes() {
     nginx(
         r"server_name ~^\S+\.b\.org$; return 403; } server { listen 80 default_server; return 204;",
     )

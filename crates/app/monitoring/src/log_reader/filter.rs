@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_may_be_so_long_ago() {
+    fn since_accepts_duration_or_date() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
         let ago = SystemTime::UNIX_EPOCH + Duration::from_secs(400);
         assert_eq!(parse_since("10m", now), Ok(ago));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_told() {
+    fn invalid_filter_values_are_rejected() {
         let set = |name, value| AccessLogFilter::default().set(name, value).is_err();
         assert!(set("status", "abc") && set("status", "xx") && set("status", "70000xx"));
         assert!(set("min-duration", "soon") && set("since", "yesterday"));

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn colours_tell_how_it_went() {
+    fn status_codes_are_colored_by_class() {
         let shown = format_entry(&AccessLogEntry { status: 200, ..entry() }, true);
         assert!(shown.contains("\x1b[32m200\x1b[0m"), "{shown}");
         assert!(format_entry(&entry(), true).contains("\x1b[1;31m502\x1b[0m"));

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_traefiks_form() {
+    fn text_and_json_formats_match_traefik() {
         check(
             Level::ERROR,
             "Command error",

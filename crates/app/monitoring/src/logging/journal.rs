@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stream_is_known_by_device_and_inode() {
+    fn journal_stream_is_detected_by_device_and_inode() {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         let found = File::from(writer.as_fd().try_clone_to_owned().expect("a copy"));
         let found = found.metadata().expect("a pipe has them");
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_of_several_lines_are_errors_in_each() {
+    fn multiline_error_gets_priority_prefix_per_line() {
         assert_eq!(prefix_error_priority("a\n  b\n"), "<3>a\n<3>  b");
     }
 }

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_traefiks() {
+    fn log_levels_parse_as_in_traefik() {
         check("debug", LevelFilter::DEBUG, true);
         check("Info", LevelFilter::INFO, true);
         check("WARN", LevelFilter::WARN, true);

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_without_room_are_counted_where_they_are_missing() {
+    fn queue_overflow_logs_dropped_line_count_in_order() {
         let (output, receiver) = LogWriter::new(OutputSettings {
             format: LogLineFormat::Json,
             path: None,

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_have_modes_by_name_in_any_case() {
+    fn field_modes_match_names_case_insensitively() {
         let settings = AccessLogFields {
             default_mode: "drop".into(),
             names: [("requestpath".to_owned(), "keep".into())].into(),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_dropped_unless_told_otherwise() {
+    fn headers_are_dropped_by_default() {
         let mut settings = AccessLogFields::default();
         assert!(!build_header_policy(&settings).keeps_any());
         settings.headers = Some(FieldHeaders {

@@ -281,7 +281,7 @@ mod tests {
         r#"{"AccessKeyId":"a","SecretAccessKey":"b","SessionToken":null,"Expiration":null}"#;
 
     #[test]
-    fn responses_need_both_keys() {
+    fn credentials_response_needs_key_id_and_secret_key() {
         let error = |json: &str| {
             CredentialsResponse::parse(json.as_bytes(), "it").expect_err(json).to_string()
         };

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_are_looked_for_in_the_order_of_amazons_tools() {
+    fn credential_sources_follow_aws_cli_precedence() {
         let keys = [("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
         let role = [("AWS_ROLE_ARN", "arn"), ("AWS_WEB_IDENTITY_TOKEN_FILE", "/token")];
         let container = ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/x");
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_taken_to_the_service_of_their_region() {
+    fn web_identity_uses_regional_sts_endpoint() {
         let check = |region: &[(&str, &str)], expected: &str| {
             let role = [("AWS_ROLE_ARN", "arn"), ("AWS_WEB_IDENTITY_TOKEN_FILE", "/token")];
             let found = source(&[&role, region].concat());
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn the_role_of_a_profile_is_never_skipped() {
+    fn profile_role_arn_is_assumed_or_fails() {
         let directory = testkit::temp_dir::TempDir::create("aws").expect("a directory");
         let file = directory.0.join("config").display().to_string();
         let select = |lines: &str| {

@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_read() {
+    fn txt_response_is_parsed_and_matched_to_its_query() {
         let query = encode_query(7, "_a.b.org", DnsRecordType::Txt, true).expect("a name");
         let mut message = query.clone();
         message[2] |= 0x80;
@@ -290,13 +290,13 @@ mod tests {
 
     /// A name whose rest stands where the name begins (GHSA-f7cq-5v43-8pwp of Traefik).
     #[test]
-    fn names_that_go_in_circles_are_refused() {
+    fn compression_pointer_loops_are_rejected() {
         assert_eq!(parse_name(&[1, b'a', 0xc0, 0], 0), None);
         assert_eq!(parse_name(&[0xc0, 0], 0), None);
     }
 
     #[test]
-    fn a_dot_in_a_label_separates_nothing() {
+    fn dot_inside_a_label_is_escaped() {
         assert_eq!(parse_name(b"\x03a.b\x00", 0), Some(("a\\046b".to_owned(), 5)));
     }
 
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_must_fill_its_record() {
+    fn cname_length_must_match_rdlength() {
         let mut message = aliased_response();
         message[7] = 1;
         let accepted = [0, 3, 4, 5].map(|length| {
@@ -357,7 +357,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_a_server_sends_does_harm(rest in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_responses_do_not_panic(rest in prop::collection::vec(any::<u8>(), 0..200)) {
             let query = encode_query(7, "a.test", DnsRecordType::A, true).expect("a name");
             let mut message = [query.as_slice(), &rest].concat();
             (message[2], message[7]) = (0x80, 1);

@@ -136,7 +136,7 @@ mod tests {
     const OPT_BYTES: usize = 11;
 
     #[test]
-    fn servers_have_a_port() {
+    fn nameserver_port_defaults_to_53() {
         for (server, expected) in [
             ("1.1.1.1", "1.1.1.1:53"),
             ("1.1.1.1:5353", "1.1.1.1:5353"),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_records_of_the_name_or_its_aliases_are_returned() {
+    async fn only_records_of_queried_name_or_its_cnames_are_returned() {
         let found = resolve(|query| {
             let answers = [
                 address("other.test", 1),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_alias_loop_has_no_addresses() {
+    async fn cname_loop_yields_no_addresses() {
         let answers = [alias("a.test", "b.test"), alias("b.test", "a.test"), address("c.test", 1)];
         assert!(resolve(|query| vec![response(query, &answers, &[])]).await.is_empty());
     }

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn no_file_changes_an_absolute_name() {
+    fn search_list_never_applies_to_an_absolute_name() {
         for text in testkit::mutation::mutants(FILE.as_bytes(), 2000) {
             let settings = ResolvConf::parse(&String::from_utf8_lossy(&text));
             assert_eq!(settings.search_names("a."), ["a."]);

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_addresses_stand_in_their_own_domains() {
+    fn ptr_names_use_in_addr_arpa_and_ip6_arpa() {
         let check = |address: &str, expected: &str| {
             assert_eq!(ptr_name(address.parse().expect("an address")), expected);
         };

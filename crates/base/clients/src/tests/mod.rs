@@ -34,7 +34,7 @@ async fn check_error(client: &OutboundHttpClient, path: &str, expected: &str) {
 }
 
 #[tokio::test]
-async fn paths_are_below_the_url() {
+async fn request_path_is_appended_to_base_url() {
     let address = Server::start(false).await.address;
     let expected = format!("HTTP/1.1 GET {address} /base/x?y=1 - -");
     check(
@@ -53,7 +53,7 @@ async fn paths_are_below_the_url() {
 }
 
 #[tokio::test]
-async fn unix_sockets_are_asked_for_localhost() {
+async fn unix_socket_requests_send_host_localhost() {
     let path = serve_unix();
     let client = client(&format!("unix://{}", path.display()), HttpClientOptions::default());
     check(&client, "/x", "HTTP/1.1 GET localhost /x - -").await;
@@ -61,7 +61,7 @@ async fn unix_sockets_are_asked_for_localhost() {
 }
 
 #[tokio::test]
-async fn http2_is_spoken_in_clear_text_by_choice() {
+async fn h2c_is_selected_by_scheme_or_protocol_option() {
     let address = Server::start(true).await.address;
     let expected = format!("HTTP/2.0 GET - http://{address}/x - -");
     check(&client(&format!("h2c://{address}"), HttpClientOptions::default()), "/x", &expected)
@@ -93,7 +93,7 @@ async fn grpc_messages_may_be_compressed() {
 }
 
 #[tokio::test]
-async fn tls_finds_out_what_is_spoken() {
+async fn alpn_selects_http2_unless_http1_is_forced() {
     let (server, tls) = Server::start_with_tls().await;
     let (address, tls) = (server.address, Some(tls));
     let url = format!("https://{address}");
@@ -155,7 +155,7 @@ async fn connections_are_reused() {
 const GOOD: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
 
 #[tokio::test]
-async fn a_request_is_repeated_if_its_connection_was_about_to_end() {
+async fn get_is_retried_when_reused_connection_closes() {
     // Reads the second request, but does not answer.
     let server = Server::start_with_script(&[&[GOOD, ""], &[GOOD]]).await;
     let client = client(&format!("http://{}", server.address), HttpClientOptions::default());
@@ -165,7 +165,7 @@ async fn a_request_is_repeated_if_its_connection_was_about_to_end() {
 }
 
 #[tokio::test]
-async fn a_request_that_may_have_been_obeyed_is_not_repeated() {
+async fn post_is_not_retried_when_reused_connection_closes() {
     let server = Server::start_with_script(&[&[GOOD, ""], &[GOOD]]).await;
     let client = client(&format!("http://{}", server.address), HttpClientOptions::default());
     client.get("/").await.expect("an answer");
@@ -176,7 +176,7 @@ async fn a_request_that_may_have_been_obeyed_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn answers_have_limits() {
+async fn oversized_response_head_or_body_is_rejected() {
     let endless_head = format!("HTTP/1.1 200 OK\r\nx: {}", "x".repeat(2_000_000));
     let server = Server::start_with_script(&[&[&endless_head]]).await;
     let url = format!("http://{}", server.address);
@@ -189,7 +189,7 @@ async fn answers_have_limits() {
 }
 
 #[tokio::test]
-async fn streams_come_in_lines() {
+async fn streamed_body_is_split_into_size_limited_lines() {
     let url = format!("http://{}", Server::start(false).await.address);
     let ask = async |response_bytes_max| {
         let client =
@@ -210,7 +210,7 @@ async fn streams_come_in_lines() {
 }
 
 #[tokio::test]
-async fn refusals_say_why() {
+async fn status_error_includes_response_body() {
     let url = format!("http://{}", Server::start(false).await.address);
     let client = client(&url, HttpClientOptions::default());
     let expected = format!("{url}/refused returned 403 Forbidden: not you");
@@ -225,7 +225,7 @@ async fn refusals_say_why() {
 const SOON: Duration = Duration::from_millis(50);
 
 #[tokio::test]
-async fn silence_has_limits() {
+async fn response_and_tls_handshake_time_out() {
     let silent = Server::accept(|stream| async move {
         let _stream = stream;
         std::future::pending().await
@@ -244,7 +244,7 @@ async fn silence_has_limits() {
 }
 
 #[tokio::test]
-async fn silence_within_a_stream_has_a_limit() {
+async fn stalled_stream_hits_idle_timeout() {
     let server = Server::accept(|mut stream| async move {
         let head = b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\none";
         stream.write_all(head).await.expect("a client");
@@ -264,7 +264,7 @@ async fn silence_within_a_stream_has_a_limit() {
 }
 
 #[tokio::test]
-async fn redirects_are_followed_on_request() {
+async fn redirects_are_followed_only_when_enabled() {
     let address = Server::start(false).await.address;
     let url = format!("http://ann:secret@{address}");
     let follows_redirects = true;
@@ -303,7 +303,7 @@ fn proxies(proxy: &str) -> Option<std::sync::Arc<ForwardProxySettings>> {
 }
 
 #[tokio::test]
-async fn proxies_get_requests_in_clear_text() {
+async fn plain_http_goes_to_forward_proxy_in_absolute_form() {
     let proxy = Server::start(false).await.address;
     let proxies = proxies(&format!("http://ann:secret@{proxy}"));
     let options =
@@ -318,7 +318,7 @@ async fn proxies_get_requests_in_clear_text() {
 }
 
 #[tokio::test]
-async fn proxies_pass_tls_on() {
+async fn https_is_tunneled_through_forward_proxy() {
     let (proxy, tls) = Server::start_as_proxy().await;
     let proxies = proxies(&format!("http://ann:secret@{}", proxy.address));
     let options = HttpClientOptions { proxies, tls: Some(tls), ..HttpClientOptions::default() };
@@ -327,7 +327,7 @@ async fn proxies_pass_tls_on() {
 }
 
 #[tokio::test]
-async fn proxies_may_refuse() {
+async fn forward_proxy_407_is_reported() {
     let refusal = "HTTP/1.1 407 No\r\ncontent-length: 0\r\n\r\n";
     let proxy = Server::start_with_script(&[&[refusal]]).await.address;
     let options =
@@ -348,7 +348,7 @@ async fn errors_name_the_address_without_its_password() {
 }
 
 #[test]
-fn programs_without_a_runtime_ask_too() {
+fn blocking_send_works_outside_a_runtime() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let url = format!("http://{}", runtime.block_on(Server::start(false)).address);
     let request = Request::head("/").body("").expect("a request");
@@ -376,7 +376,7 @@ async fn machine_credentials(script: &[&[&str]]) -> Result<String, HttpRequestEr
 }
 
 #[tokio::test]
-async fn a_machine_that_gives_no_token_is_asked_without_one() {
+async fn aws_metadata_client_falls_back_to_imdsv1() {
     let refusal = "HTTP/1.1 403 No\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
     let role = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\nconnection: close\r\n\r\nrole";
     let keys = r#"{"AccessKeyId":"own","SecretAccessKey":"secret","Token":"session"}"#;
@@ -392,7 +392,7 @@ async fn a_machine_that_gives_no_token_is_asked_without_one() {
 }
 
 #[tokio::test]
-async fn a_role_is_taken_with_the_credentials_of_a_profile() {
+async fn aws_role_is_assumed_with_source_profile_credentials() {
     let answer = "<AccessKeyId>taken</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>";
     let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{answer}", answer.len());
     let address = Server::start_with_script(&[&[&answer]]).await.address;
@@ -415,7 +415,7 @@ async fn a_role_is_taken_with_the_credentials_of_a_profile() {
 }
 
 #[tokio::test]
-async fn nothing_is_awaited_from_the_index_0_on() {
+async fn consul_blocking_query_never_uses_index_0() {
     let asked = Arc::new(Mutex::new(String::new()));
     let heads = Arc::clone(&asked);
     let server = Server::accept(move |mut stream| {
@@ -437,7 +437,7 @@ async fn nothing_is_awaited_from_the_index_0_on() {
 }
 
 #[tokio::test]
-async fn etcd_3_3_has_other_paths() {
+async fn etcd_client_falls_back_to_v3beta_paths() {
     let server = Server::accept(|mut stream| async move {
         loop {
             let head = server::read_head(&mut stream).await;

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_and_calls_are_terms() {
+    fn literals_and_calls_parse_as_operands() {
         check("`a`", Ok("text a"));
         check("042", Ok("integer 42"));
         check("0.25", Ok("float 0.25"));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn all_else_is_refused_with_traefiks_words() {
+    fn unsupported_operands_get_traefik_error_messages() {
         check("a", Err("a is not defined"));
         check("a.b.c", Err("a.b.c is not defined"));
         check("a[1]", Err("properties are not supported"));

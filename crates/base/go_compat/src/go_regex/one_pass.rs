@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn usual_patterns_need_no_engine() {
+    fn common_anchored_patterns_compile_to_one_pass() {
         for pattern in [
             "^/api",
             "^/api/(.*)",
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_to_try_again_is_left_to_the_engine() {
+    fn backtracking_patterns_fall_back_to_regex_engine() {
         for pattern in [
             "/api",
             "^/a|/b",
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_only_the_beginning_is_known() {
+    fn prefix_only_rewrites_are_detected() {
         check_beginning("^/api/(.*)", "/v1/$1", Some(("/v1/", "x")));
         check_beginning("^/api(/.*)", "$1", Some(("", "/x")));
         check_beginning("^/old/(.*)", "/$1", Some(("/", "-")));
@@ -348,7 +348,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2000))]
         #[test]
-        fn it_does_what_the_engine_does(
+        fn one_pass_matcher_agrees_with_regex_engine(
             pieces in vec(piece(), 0..6),
             has_end: bool,
             texts in vec("[ab/0é\n]{0,24}", 1..20),

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_patterns_are_recognised() {
+    fn literal_prefix_and_match_all_patterns_are_classified() {
         check("", SimplifiedRegex::Anything);
         check(".*", SimplifiedRegex::Anything);
         check("^.*$", SimplifiedRegex::Anything);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_tells_how_it_begins() {
+    fn complex_patterns_report_their_literal_prefix() {
         check("^/api/[0-9]+$", other("/api/"));
         check("^/api/.+", other("/api/"));
         check("/api", other(""));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn examples_match() {
+    fn generated_examples_match_their_regex() {
         for pattern in [r"^[a-z]+\.b$", "^/(a|b)/[0-9]{3}", "(?i)^X.+", r"^\w+-\d*$", "é[^a]"] {
             let regex = regex(pattern);
             let examples = regex.generate_examples(|_| true);

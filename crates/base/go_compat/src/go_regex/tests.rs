@@ -48,7 +48,7 @@ fn perl_classes_are_ascii() {
 }
 
 #[test]
-fn set_operators_of_the_engine_are_plain_characters() {
+fn class_set_operators_are_literal_characters() {
     check("^[a&&b]$", &["a", "&", "b"], &["", "c"]);
     check("^[+--]$", &["+", ",", "-"], &["."]);
     check("^[a[b]$", &["a", "[", "b"], &["c"]);
@@ -73,7 +73,7 @@ fn negated_classes_match_line_ends() {
 }
 
 #[test]
-fn a_brace_that_is_no_repetition_is_a_brace() {
+fn braces_outside_a_repetition_are_literal() {
     check("^a{,2}$", &["a{,2}"], &["aa"]);
     check("^{$", &["{"], &[]);
     check("^a{b}$", &["a{b}"], &[]);
@@ -114,7 +114,7 @@ fn unicode_classes_work_with_and_without_braces() {
 }
 
 #[test]
-fn flags_and_groups() {
+fn inline_flags_and_named_groups_are_supported() {
     check("(?i)^ab$", &["AB", "aB"], &[]);
     check("^(?i:a)b$", &["Ab"], &["AB"]);
     check("(?i-i)^a$", &["a"], &["A"]);
@@ -125,7 +125,7 @@ fn flags_and_groups() {
 }
 
 #[test]
-fn errors_read_like_go() {
+fn error_messages_match_go() {
     check_error("(", "error parsing regexp: missing closing ): `(`");
     check_error("a)b", "error parsing regexp: unexpected ): `a)b`");
     check_error("[a", "error parsing regexp: missing closing ]: `[a`");
@@ -162,7 +162,7 @@ fn errors_read_like_go() {
 }
 
 #[test]
-fn repetitions_within_each_other_count_together() {
+fn nested_repeat_counts_multiply_toward_the_limit() {
     check("^(a{10}){2}$", &["aaaaaaaaaaaaaaaaaaaa"], &["a"]);
     check("(a{100}){10}|(a{100}){10}|((b{2,}){500,})?", &[""], &[]);
     check("((a{1000}){1}|b{0,}){0}(x{7}y*){142}?$", &[], &["x"]);
@@ -175,7 +175,7 @@ fn repetitions_within_each_other_count_together() {
 }
 
 #[test]
-fn oversized_patterns_are_refused() {
+fn oversized_regex_is_rejected() {
     let nested = r"(?:\PN{100}){10}";
     let error = GoRegex::new(nested).expect_err("must be too large");
     assert!(error.starts_with("error parsing regexp: expression too large"), "{error}");
@@ -208,7 +208,7 @@ fn replacement_expands_groups_as_go_does() {
 }
 
 #[test]
-fn equality_is_that_of_the_text() {
+fn regexes_are_equal_if_their_patterns_are() {
     let (first, second) = (GoRegex::new("a+"), GoRegex::new("a+"));
     assert_eq!(first, second);
     assert_ne!(first, GoRegex::new("a"));

@@ -218,14 +218,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_variable_chooses_the_local_zone() {
+    fn empty_or_unknown_tz_variable_means_utc() {
         assert!(matches!(Zone::from_tz_variable(Some("")), Zone::Utc));
         assert!(matches!(Zone::from_tz_variable(Some("No/Such")), Zone::Utc));
         assert!(matches!(Zone::from_tz_variable(Some(":UTC")), Zone::Utc));
     }
 
     #[test]
-    fn damaged_files_are_refused() {
+    fn corrupt_tzif_files_are_rejected() {
         assert!(TzifFile::parse(b"TZif2").is_none());
         let mut bytes = b"TZif".to_vec();
         bytes.resize(44, 0xff);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_switches_twice_a_year() {
+    fn posix_tz_rule_applies_dst_transitions() {
         let rule = Rule::parse("CET-1CEST,M3.5.0,M10.5.0/3").expect("a valid rule");
         assert_eq!(rule.offset_at(1_711_846_799), (3600, "CET".to_owned()));
         assert_eq!(rule.offset_at(1_711_846_800), (7200, "CEST".to_owned()));

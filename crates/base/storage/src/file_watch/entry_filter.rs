@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn every_link_on_the_way_counts() {
+    fn every_symlink_in_the_path_is_watched() {
         let folder = TempDir::create("files").expect("a folder");
         fs::create_dir(folder.0.join("v1")).expect("a new directory");
         fs::write(folder.0.join("v1/a.yml"), "").expect("a written file");
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn links_in_a_circle_end() {
+    fn symlink_loop_terminates() {
         let folder = TempDir::create("files").expect("a folder");
         symlink("b", folder.0.join("a")).expect("a new link");
         symlink("a", folder.0.join("b")).expect("a new link");
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_looked_at_concerns() {
+    fn events_match_only_watched_entries() {
         let mut entries = WatchedDirEntries(BTreeMap::new());
         entries.add(Path::new("/tls"), "web.pem".into());
         entries.add_config_directory(Path::new("/dynamic"));

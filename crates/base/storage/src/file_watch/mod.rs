@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_could_not_be_read_is_looked_at_soon() {
+    async fn early_poll_fires_after_read_retry_delay() {
         let mut watch = FileWatcher::with_events();
         watch.has_all_watches = true;
         watch.schedule_early_poll();
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_events_what_this_program_writes_is_seen_at_once() {
+    async fn own_write_wakes_polling_watcher_immediately() {
         let mut watch = FileWatcher::without_events();
         drop(lock_for_replace());
         let begun = Instant::now();
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_in_the_place_of_another_is_watched() {
+    async fn recreated_directory_is_watched_again() {
         let folder = TempDir::create("files").expect("a folder");
         let (parent, file) = (folder.0.join("site"), folder.0.join("site/a.yml"));
         let mut watch = FileWatcher::with_events();
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn only_ends_of_writes_wake_and_only_of_what_is_looked_at() {
+    fn only_finished_writes_or_removals_of_watched_files_wake() {
         let folder = TempDir::create("files").expect("a folder");
         let file = folder.0.join("a.yml");
         let mut sight =
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_file_of_a_watched_directory_is_new() {
+    async fn set_entries_reports_new_file_in_watched_directory() {
         let folder = TempDir::create("files").expect("a folder");
         let mut watch = FileWatcher::with_events();
         assert!(watch.set_entries(WatchedDirEntries::for_path(&folder.0.join("a.yml"))));
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_watcher_that_is_gone_is_noticed_and_not_waited_for() {
+    async fn dead_watcher_falls_back_to_polling() {
         let mut watch = FileWatcher::with_events();
         let (sender, events) = mpsc::channel(1);
         watch.events = events;

@@ -95,7 +95,7 @@ mod tests {
     use testkit::temp_dir::TempDir;
 
     #[tokio::test(start_paused = true)]
-    async fn a_file_that_just_changed_is_given_once_more() {
+    async fn recently_modified_file_is_reported_again() {
         let folder = TempDir::create("files").expect("a folder");
         let file = folder.0.join("a.pem");
         fs::write(&file, "a").expect("a written file");

@@ -107,7 +107,7 @@ async fn check_watch_events(here: &dyn Store, there: &dyn Store) {
 }
 
 #[tokio::test]
-async fn memory_is_a_store() {
+async fn memory_store_passes_conformance_suite() {
     let store = MemoryStore::default();
     run_suite(&store, &store.clone()).await;
 }

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn file_names_stand_for_one_key_each() {
+    fn keys_map_one_to_one_to_escaped_file_names() {
         check_name("example.com", "example.com");
         check_name("*.example.com", "%2a.example.com");
         check_name("..", "%2e.");
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_without_a_file_name_are_refused() {
+    fn empty_segments_and_overlong_keys_are_rejected() {
         assert!(validate("certificates/a.example").is_ok());
         for key in ["", "/a", "a//b", "a/"] {
             assert!(validate(key).is_err(), "{key:?}");

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_value_with_the_same_version_is_a_change() {
+    fn diff_detects_changed_value_with_same_version() {
         let object = |value| StoredObject { key: "accounts/le".to_owned(), version: 1, value };
         let (mine, theirs) = ([object(json!("mine"))], [object(json!("theirs"))]);
         assert_eq!(diff_snapshots(&mine, &theirs), [StoreEvent::Put(theirs[0].clone())]);

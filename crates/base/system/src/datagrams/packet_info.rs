@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_comes_from_the_address_that_was_asked() {
+    fn udp_reply_is_sent_from_request_destination_address() {
         for everywhere in ["0.0.0.0:0", "[::]:0"] {
             let Ok(server) = UdpSocket::bind(everywhere) else {
                 // Same rule as `testkit::skip_test`; this crate is also checked without that

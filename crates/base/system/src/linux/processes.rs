@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_has_ended_with_its_first_thread() {
+    fn process_is_zombie_once_its_main_thread_exits() {
         let has_ended = |state: &str, threads: u32| {
             let text = format!("7 (a) b) {state} 1 7 7 0 -1 4 9 0 0 0 3 2 0 0 20 0 {threads} 0 55");
             parse_process_stat(7, &text).expect("a process").is_zombie
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_programs_name_may_hold_anything() {
+    fn proc_stat_parses_names_with_spaces_and_parentheses() {
         let text = "7 (a b) c) S 1 7 7 0 -1 4194560 1 2 3 4 50 25 0 0 20 0 3 0 99 1000 12 18446744073709551615";
         let stat = Stat { cpu_ticks: 75, virtual_bytes: 1000, resident_pages: 12 };
         assert_eq!(Stat::parse(text), Some(stat));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_found() {
+    fn own_process_is_listed_with_its_resource_usage() {
         let id = getpid().as_raw_nonzero().get();
         let own = find_process(id).expect("a process");
         assert!(!own.is_zombie);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_program_is_found_by_its_socket() {
+    fn port_owner_is_found_for_tcp_and_udp() {
         let tcp = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = tcp.local_addr().expect("its address");
         check(address, false);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_is_not_seen_can_be_asked_for() {
+    fn unknown_port_owner_suggests_ss_command() {
         let nobodys = SocketAddr::from(([127, 0, 0, 1], 0));
         assert_eq!(describe_port_owner(nobodys, false), Err("sudo ss -ltnp".to_owned()));
     }

@@ -49,7 +49,7 @@ fn names_match_exactly_or_by_a_wildcard_for_one_label() {
 }
 
 #[test]
-fn common_name_counts() {
+fn certificate_matches_by_common_name() {
     let authority = TestCa::new("ca");
     let mut params = params(&["san.example.org"]);
     params.distinguished_name.push(rcgen::DnType::CommonName, "CN.example.org");
@@ -65,7 +65,7 @@ fn common_name_counts() {
 }
 
 #[test]
-fn addresses_are_found_as_addresses() {
+fn certificate_matches_by_ip_san() {
     let authority = TestCa::new("ca");
     let issued = authority.issue(&["192.0.2.1", "2001:db8::1"]);
     let certificates = load(vec![issued.to_config_entry()]);
@@ -118,7 +118,7 @@ fn of_two_certificates_with_the_same_names_the_first_is_used() {
 }
 
 #[test]
-fn of_two_certificates_with_the_same_names_the_one_that_ends_last_is_used() {
+fn latest_expiry_wins_among_certificates_with_same_names() {
     let authority = TestCa::new("ca");
     let mut old = params(&["a.org"]);
     old.not_after = rcgen::date_time_ymd(2900, 1, 1);
@@ -137,7 +137,7 @@ fn of_two_certificates_with_the_same_names_the_one_that_ends_last_is_used() {
 }
 
 #[test]
-fn a_certificate_that_ends_while_it_is_served_makes_room() {
+fn certificate_yields_to_valid_wildcard_once_expired() {
     let authority = TestCa::new("ca");
     let mut short = params(&["a.org"]);
     short.not_after = rcgen::date_time_ymd(2900, 1, 1);
@@ -258,7 +258,7 @@ fn unreadable_der_is_reported() {
 }
 
 #[test]
-fn nothing_changed_means_the_same_store() {
+fn unchanged_reload_reuses_certificate_store() {
     let authority = TestCa::new("ca");
     let (a, b) = (authority.issue(&["a.org"]), authority.issue(&["b.org"]));
     let config = configuration(vec![a.to_config_entry(), b.to_config_entry()]);
@@ -317,7 +317,7 @@ fn default_certificate_comes_from_its_store_and_survives_broken_files() {
 }
 
 #[test]
-fn ordered_default_certificate_is_one_that_has_all_its_names() {
+fn default_generated_cert_must_cover_all_its_domains() {
     let authority = TestCa::new("ca");
     let issued = authority.issue(&["a.org", "b.org", "c.org"]);
     let order = |main: &str, san: &str| TlsStore {
@@ -373,7 +373,7 @@ fn sha256_is_rendered_in_lower_case() {
 }
 
 #[test]
-fn a_valid_certificate_goes_before_one_that_has_expired() {
+fn valid_certificate_is_preferred_over_expired_one() {
     let authority = TestCa::new("ca");
     let mut old = params(&["z.org", "a.org"]);
     old.not_after = rcgen::date_time_ymd(2020, 1, 1);
@@ -404,7 +404,7 @@ fn check_files(cert: &[u8], key: &[u8], expected: Result<&TestCertificate, &str>
 }
 
 #[test]
-fn files_are_read_as_people_have_them() {
+fn der_swapped_and_combined_certificate_files_load() {
     let authority = TestCa::new("ca");
     let issued = authority.issue(&["a.org"]);
     let (cert, key) = (issued.certificate.as_bytes(), issued.key.as_bytes());
@@ -421,7 +421,7 @@ fn files_are_read_as_people_have_them() {
 }
 
 #[test]
-fn a_folder_has_a_certificate_in_each_file() {
+fn certificates_load_from_a_directory() {
     let directory = TempDir::new("tls");
     let authority = TestCa::new("ca");
     let (a, b) = (authority.issue(&["a.org"]), authority.issue(&["b.org"]));

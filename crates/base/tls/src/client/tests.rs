@@ -95,14 +95,14 @@ fn chain_and_name_are_verified() {
 }
 
 #[test]
-fn listed_certificates_are_trusted_for_themselves() {
+fn self_signed_certificate_in_root_cas_is_trusted() {
     let served = TestCertificate::self_signed(&["a.org"]);
     check(&trusting(&served.certificate), "a.org", &served, Ok(()));
     check_wrong_name(&trusting(&served.certificate), "b.org", &served);
 }
 
 #[test]
-fn listed_certificates_expire_nevertheless() {
+fn expired_certificate_in_root_cas_is_rejected() {
     let key = crate::testing::generate_key();
     let mut params = params(&["a.org"]);
     params.not_before = rcgen::date_time_ymd(2001, 1, 1);
@@ -140,7 +140,7 @@ fn peer_uri_is_verified_with_the_chain_even_without_the_name() {
 }
 
 #[test]
-fn any_of_the_uris_will_do() {
+fn peer_cert_uri_matches_any_uri_san() {
     let authority = TestCa::new("ca");
     let mut with_uris = params(&["a.org"]);
     for uri in ["spiffe://org/db", "spiffe://org/web"] {
@@ -159,7 +159,7 @@ fn any_of_the_uris_will_do() {
 }
 
 #[test]
-fn alternative_names_take_the_place_of_the_name_that_is_dialled() {
+fn peer_cert_sans_replace_the_hostname_check() {
     let authority = TestCa::new("ca");
     let mut with_uri = params(&["a.org", "*.b.org"]);
     with_uri.subject_alt_names.push(SanType::URI("spiffe://org/web".try_into().unwrap()));
@@ -232,7 +232,7 @@ fn minimum_version_works_without_maximum() {
 }
 
 #[test]
-fn certificate_is_chosen_by_the_authorities_the_server_names() {
+fn client_certificate_is_chosen_by_acceptable_cas() {
     let (ours, theirs) = (TestCa::new("ours"), TestCa::new("theirs"));
     let (first, second) = (ours.issue(&["first"]), theirs.issue(&["second"]));
     let settings = ClientSettings {
@@ -273,7 +273,7 @@ fn unusable_settings_are_errors() {
 }
 
 #[test]
-fn settings_name_their_files() {
+fn settings_list_their_ca_certificate_and_key_files() {
     let directory = TempDir::new("tls");
     let authority = TestCa::new("ca");
     let issued = authority.issue(&["client"]);
@@ -296,7 +296,7 @@ fn settings_name_their_files() {
 }
 
 #[test]
-fn protocols_are_offered_as_asked() {
+fn configured_alpn_protocols_are_offered() {
     let (config, _) = build_client_config(&insecure().with_alpn(&["http/1.1"])).unwrap();
     assert_eq!(config.alpn_protocols, [b"http/1.1".to_vec()]);
 }

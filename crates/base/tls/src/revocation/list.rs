@@ -308,20 +308,20 @@ mod tests {
     }
 
     #[test]
-    fn a_scope_without_a_name_covers_all_certificates_of_its_kind() {
+    fn crl_without_distribution_point_covers_its_certificate_type() {
         assert!(covers("only-users"));
         assert!(!covers("only-cas"));
     }
 
     #[test]
-    fn a_named_scope_covers_the_certificates_that_name_it() {
+    fn crl_covers_certificates_with_matching_distribution_point() {
         assert!(covers("same-uri"));
         assert!(covers("same-directory"));
         assert!(!covers("other-directory"));
     }
 
     #[test]
-    fn incomplete_lists_revoke_but_cover_nothing() {
+    fn indirect_delta_and_partial_reason_crls_are_not_complete() {
         assert_eq!(["indirect", "some-reasons", "delta"].map(covers), [false; 3]);
     }
 }

@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tickets_are_for_the_authorities_of_their_time() {
+    fn session_ticket_context_changes_with_cas_and_crls() {
         let options = TlsOptions::default();
         let authorities = ["one", "two"].map(|der| CertificateDer::from(der.as_bytes()));
         let both = ticket_key_context(&options, &authorities, &[]);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn ticket_terms_are_those_of_earlier_releases() {
+    fn session_ticket_context_is_stable_across_releases() {
         let mut options = TlsOptions::default();
         let expected = concat!(
             r#"TlsOptions { min_version: "", max_version: "", cipher_suites: [], "#,

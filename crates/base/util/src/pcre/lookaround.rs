@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn assertions_apply_at_any_position() {
+    fn lookahead_and_lookbehind_work_at_any_position() {
         check("^[0-9]+(?=,|$)", "12,x", &["12"]);
         check("^[0-9]+(?=,|$)", "12x", &[]);
         check("(?i)^(?!public)[a-z]+$", "PUBLIC", &[]);
@@ -222,14 +222,14 @@ mod tests {
     }
 
     #[test]
-    fn steps_are_linear_and_limited() {
+    fn matching_is_linear_and_has_a_step_limit() {
         check("^(a|aa(?=a))*(?!a|$)", &"a".repeat(10_000), &[]);
         let regex = LookaroundRegex::new("a(?!a)").expect("a regex");
         assert_eq!(regex.is_match(&[b'a'; 100], &mut 200), Err(StepLimitError));
     }
 
     #[test]
-    fn other_syntax_is_rejected() {
+    fn nested_lookaround_and_backreferences_are_rejected() {
         for pcre in ["a", "(?=a(?!b))", "(?<=(a))b", r"(?=(a))\1", "(?=a)a++", "(?=a)(?>a)", "(?=a"]
         {
             assert!(LookaroundRegex::new(pcre).is_none(), "{pcre}");

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn markers_are_trusted_only_without_a_gap() {
+    fn change_markers_with_a_gap_are_incomplete() {
         let (known, new) = (marker("changes/a", 10, 0), marker("changes/b", 20, 0));
         let state = WatchState { newest_marker: Some(known.clone()), ..WatchState::default() };
         let both = [known, new.clone()];

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_of_stores() {
+    fn store_urls_are_parsed_and_validated() {
         let store_url = StoreUrl::parse(" etcd://10.0.0.5 ", None).expect("a place");
         assert_eq!((store_url.scheme, store_url.key_prefix.as_str()), (None, "ferrovia"));
         assert_eq!(store_url.servers(2379), ["10.0.0.5:2379"]);

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn revocations_travel_as_counts_once_an_earlier_release_appears() {
+    async fn session_revocations_use_legacy_format_once_enabled() {
         let store = ReplicatedStore::open(StoreSettings::new("edge1")).await.expect("a store");
         let bridge = LegacyRevocations::new(&store);
         let count = |key: &str| RateLimitUsageReport {

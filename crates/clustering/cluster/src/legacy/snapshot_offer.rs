@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_take_turns_while_a_node_accepts_none() {
+    fn legacy_config_formats_rotate_until_a_node_accepts_one() {
         let (mut offers, offer, start) =
             (OfferState::default(), offer(&["2", "1"]), Instant::now());
         let mut check = |second: u64, waiting: u64, expected: Option<&str>| {

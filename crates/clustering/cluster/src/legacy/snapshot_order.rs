@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn routers_are_sent_only_to_a_data_node_with_other_routes() {
+    fn routers_are_sent_only_if_routes_hash_differs() {
         let (now, current) = (SystemTime::UNIX_EPOCH, history("a", &[("1:A", 0)]));
         assert!(current.to_message(Some("0:a"), now).routers.is_some());
         let message = current.to_message(current.known_routes_hash().as_deref(), now);

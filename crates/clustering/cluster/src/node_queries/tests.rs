@@ -32,7 +32,7 @@ async fn each_of_a_thousand_nodes_replies_under_its_own_name() {
 }
 
 #[tokio::test]
-async fn a_large_reply_and_a_shared_name_are_rejected() {
+async fn oversized_reply_and_duplicate_node_name_are_rejected() {
     let (mailboxes, query) = (Mailboxes::default(), query());
     follow(&mailboxes, "large", 1, "123456789");
     assert_eq!(mailboxes.query("large", &query).await, Some(Err(Invalid)));

@@ -104,7 +104,7 @@ fn pair(first: &str, rest: &[&str]) -> (Node, Node) {
 }
 
 #[test]
-fn a_replay_changes_nothing_but_a_revert_does() {
+fn lagging_node_replay_is_ignored_but_revert_applies() {
     let (one, mut two) = pair("a0", &["a1 b1", "a2"]);
     assert_eq!(two.read("a1 b1", Some(&one)), "a2");
     assert_eq!(two.read("a2", Some(&one)), "a2");
@@ -131,21 +131,21 @@ fn the_files_of_a_new_node_do_not_win_after_it_has_missed_a_change() {
 }
 
 #[test]
-fn a_file_that_reaches_all_running_nodes_wins_whole() {
+fn file_deployed_to_all_running_nodes_replaces_merged_version() {
     let (canary, mut two) = pair("a0 k0 m0", &["a0 b1 k1 m1"]);
     two.merge(&canary.head);
     assert_eq!(two.read("a2 k0 m0", None), "a2 k1 m0");
 }
 
 #[test]
-fn a_change_on_top_of_a_missed_one_waits_whole_for_agreement() {
+fn change_after_a_missed_revision_waits_until_nodes_agree() {
     let (one, mut two) = pair("a0! m0", &["a0! m1"]);
     assert_eq!(two.read("a2 m2", Some(&one)), "a0! m1");
     assert_eq!(two.read("a2 m2", None), "a2 m2");
 }
 
 #[test]
-fn a_file_that_differs_on_each_node_holds_back_no_other() {
+fn conflicting_file_does_not_block_other_files() {
     let old = Node::after(&["a0 k0"]);
     let [mut one, mut two] = [Node::default(), Node::default()];
     one.read("a1 k1", Some(&old));
@@ -153,7 +153,7 @@ fn a_file_that_differs_on_each_node_holds_back_no_other() {
 }
 
 #[test]
-fn a_catalog_wins_unless_it_is_contradicted_or_a_first_empty_listing() {
+fn catalog_applies_unless_peers_disagree_or_it_starts_empty() {
     let old = Node::after(&["u0! v0"]);
     let mut new = Node::default();
     new.read("", Some(&old));
@@ -164,7 +164,7 @@ fn a_catalog_wins_unless_it_is_contradicted_or_a_first_empty_listing() {
 }
 
 #[test]
-fn a_node_without_a_catalog_removes_its_objects_only_as_a_replacement() {
+fn only_a_fresh_node_removes_objects_of_unconfigured_provider() {
     let (one, mut two) = pair("a0", &["a0 u0"]);
     two.merge(&one.head);
     let mut output = output("a0");
@@ -176,13 +176,13 @@ fn a_node_without_a_catalog_removes_its_objects_only_as_a_replacement() {
 }
 
 #[test]
-fn only_a_file_that_newly_fails_holds_back_a_removal() {
+fn only_newly_broken_file_blocks_object_removal() {
     assert_eq!(Node::after(&["a0 b0!"]).read("a1?", None), "a0 b0!");
     assert_eq!(Node::after(&["a0 b0!?"]).read("a1?", None), "a1");
 }
 
 #[test]
-fn a_catalog_that_was_polled_before_a_change_removes_no_access_control() {
+fn stale_catalog_poll_does_not_remove_access_control() {
     let (one, mut two) = pair("u0 v0", &["u1! v1"]);
     assert_eq!(two.read("u0 v0", Some(&one)), "u1! v1");
     assert_eq!(two.read("u0 v0", None), "u1! v0");
@@ -199,7 +199,7 @@ fn forks_merge_per_object_and_keep_access_control() {
 }
 
 #[test]
-fn the_files_of_a_reinstalled_node_win_unless_it_abstains() {
+fn files_of_reinstalled_node_win_unless_empty_or_broken() {
     let served = Node::after(&["a0! m0", "a0! m1", "a0! b0 m1"]).head;
     let check = |files: &str, expected: &str| {
         let mut node = Node::after(&[files]);
@@ -217,21 +217,21 @@ fn the_files_of_a_reinstalled_node_win_unless_it_abstains() {
 }
 
 #[test]
-fn containers_do_not_make_up_for_missing_files() {
+fn new_node_with_only_containers_keeps_file_objects() {
     let (old, mut new) = (Node::after(&["a0 x0 y0"]), Node::default());
     new.read("x0", Some(&old));
     assert_eq!(new.read("x0", None), "a0 x0");
 }
 
 #[test]
-fn a_chain_from_before_a_reinstallation_does_not_return() {
+fn history_from_before_reinstall_does_not_override_files() {
     let mut node = Node::after(&["a1! b1"]);
     node.merge(&Node::after(&["a0 b0!"]).head);
     assert_eq!(node.read("a1! b1", None), "a1! b1");
 }
 
 #[test]
-fn a_restore_without_the_files_is_no_change() {
+fn restore_with_missing_files_deletes_no_objects() {
     for files in ["", "b0"] {
         let mut node = Node::after(&["a0! b0"]);
         node.checkout.is_restored = true;
@@ -249,7 +249,7 @@ async fn store_rules(store: &ReplicatedStore, head: &Revision, may_delete: bool)
 }
 
 #[tokio::test]
-async fn a_stored_rule_stays_until_every_running_node_has_replaced_it() {
+async fn stored_access_rule_stays_until_all_nodes_replace_it() {
     let store = ReplicatedStore::open(StoreSettings::new("edge")).await.expect("a store");
     let check = async |node: &Node, may_delete: bool, expected: &str| {
         let head = store_rules(&store, &node.head, may_delete).await;
@@ -284,7 +284,7 @@ fn first_read(head: &Revision, ca_files: &[String]) -> (Revision, Checkout) {
 }
 
 #[tokio::test]
-async fn default_client_certificates_reach_a_node_that_started_alone() {
+async fn default_mtls_applies_to_node_that_started_alone() {
     let store = ReplicatedStore::open(StoreSettings::new("edge")).await.expect("a store");
     let protected = first_read(&Revision::default(), &["ca".to_owned()]).0;
     store_rules(&store, &protected, true).await;
@@ -309,7 +309,7 @@ async fn default_client_certificates_reach_a_node_that_started_alone() {
 }
 
 #[test]
-fn default_client_certificates_return_after_losing_a_merge() {
+fn default_mtls_is_republished_after_losing_a_merge() {
     let read = |(head, checkout): &(Revision, Checkout), ca_files: &[String]| {
         let peer: Vote = serde_json::from_value(json!({"digests": {"file": 0}})).expect("a vote");
         Commit::prepare(head, checkout, &default_tls_output(ca_files), &[peer]).finish()
@@ -323,7 +323,7 @@ fn default_client_certificates_return_after_losing_a_merge() {
 }
 
 #[tokio::test]
-async fn default_client_certificates_outlast_a_node_without_them() {
+async fn default_mtls_survives_node_without_it() {
     for ca_files in [["ca".to_owned()], ["ca".repeat(500_000)]] {
         let store = ReplicatedStore::open(StoreSettings::new("edge")).await.expect("a store");
         let stored =
@@ -336,7 +336,7 @@ async fn default_client_certificates_outlast_a_node_without_them() {
 }
 
 #[test]
-fn a_rollout_in_progress_is_no_missing_access_rule() {
+fn ongoing_rollout_reports_no_missing_access_rule() {
     let (one, mut two) = pair("a0", &["a0 b0!"]);
     two.read("a0", Some(&one));
     assert!(two.checkout.unconfirmed_access_rules(&two.head).is_empty());
@@ -410,7 +410,7 @@ fn large_revisions() -> [Revision; 2] {
 }
 
 #[test]
-fn a_transfer_has_only_what_differs() {
+fn sync_transfers_only_changed_objects() {
     let cost = |mut copy: Revision, head: &Revision| {
         let summary = Summary::new(head, copy.id.as_bytes(), String::new(), false);
         let mut bytes = serde_json::json!(summary).to_string().len();

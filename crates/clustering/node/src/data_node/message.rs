@@ -116,7 +116,7 @@ mod tests {
     const STORED: &[u8] = include_bytes!("../../../../ferrovia/tests/stored/last-new");
 
     #[test]
-    fn what_the_first_release_has_kept_is_read() {
+    fn cached_config_from_first_release_decodes() {
         let end = STORED.iter().position(|byte| *byte == b'\n').expect("a line with the version");
         let (version, configuration) = (&STORED[..end], &STORED[end + 1..]);
         assert_eq!(cluster::content_version(configuration).as_bytes(), version);

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_table_does_not_displace_a_small_one() {
+    fn entry_limit_trims_largest_table_first() {
         let (mut large, mut small) = (Vec::from_iter((0..ENTRIES_MAX).rev()), vec![1, 2]);
         limit_entries(vec![&mut large, &mut small], |entry| *entry);
         assert_eq!(small, [1, 2]);

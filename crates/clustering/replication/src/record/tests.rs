@@ -49,7 +49,7 @@ fn equal_concurrent_writes_do_not_conflict() {
 }
 
 #[test]
-fn each_kind_has_its_order() {
+fn conflict_winner_depends_on_record_kind() {
     let check = |key: &str, winner: Value, loser: Value| {
         let later = write(Some(&write(None, key, 2, loser.clone())), key, 2, loser);
         assert_eq!(merge(&later, &write(None, key, 1, winner.clone())).value, winner, "{key}");
@@ -64,7 +64,7 @@ fn each_kind_has_its_order() {
 }
 
 #[test]
-fn writes_of_earlier_releases_follow_their_order() {
+fn legacy_format_writes_merge_in_order() {
     let maint = set(None, 1, "maint");
     assert_eq!(merge(&maint, &stripped(&maint)), maint, "an echo changes nothing");
     let ready = merge(&maint, &stripped(&set(Some(&maint), 2, "ready")));

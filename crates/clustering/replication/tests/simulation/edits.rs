@@ -238,7 +238,7 @@ pub(crate) async fn run(seed: u64) -> Outcome {
 }
 
 #[test]
-fn old_revisions_leave_all_nodes_and_the_engine_but_not_during_a_partition() {
+fn old_revisions_are_garbage_collected_except_during_partition() {
     block_on(async {
         let world = World::new(1, NODES, 0, true);
         let repositories = start_all(&world).await;
@@ -278,7 +278,7 @@ fn old_revisions_leave_all_nodes_and_the_engine_but_not_during_a_partition() {
 }
 
 #[test]
-fn a_required_store_takes_no_edit_beside_a_head_that_it_has_in_part() {
+fn edit_is_rejected_if_required_store_has_incomplete_head() {
     block_on(async {
         let world = World::new(1, NODES, 0, true);
         let repositories = start_all(&world).await;

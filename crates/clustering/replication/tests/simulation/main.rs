@@ -61,7 +61,7 @@ fn a_seed_determines_its_run() {
 }
 
 #[test]
-fn an_engine_serializes_concurrent_writes() {
+fn external_store_serializes_concurrent_writes() {
     block_on(async {
         let world = World::new(1, 3, 0, true);
         let stores = join_all((0..3).map(|node| world.start(node))).await;
@@ -80,7 +80,7 @@ fn an_engine_serializes_concurrent_writes() {
 }
 
 #[test]
-fn a_data_node_waits_for_a_control_node_that_waits_for_a_peer() {
+fn data_node_gets_write_error_despite_slow_control_node_peer() {
     block_on(async {
         let world = World::new(1, 2, 1, false);
         let stores = join_all((0..3).map(|node| world.start(node))).await;
@@ -94,7 +94,7 @@ fn a_data_node_waits_for_a_control_node_that_waits_for_a_peer() {
 }
 
 #[test]
-fn a_node_gets_back_what_its_wrong_clock_has_expired() {
+fn records_expired_by_clock_skew_are_restored() {
     block_on(async {
         let world = World::new(1, 2, 0, true);
         let stores = join_all((0..2).map(|node| world.start(node))).await;

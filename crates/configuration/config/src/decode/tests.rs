@@ -66,7 +66,7 @@ fn keys_match_without_regard_to_case() {
 }
 
 #[test]
-fn booleans_are_go_booleans() {
+fn booleans_parse_as_in_go() {
     for (text, value) in [("true", true), ("1", true), ("t", true), ("'F'", false), ("0", false)] {
         check(&format!("passHost: {text}"), Sample { pass_host: Some(value), ..Sample::default() });
     }
@@ -100,7 +100,7 @@ fn numbers_follow_go_yaml() {
 
 /// Each of these was given to Traefik 3.7.15, for a limit of bytes and for a switch.
 #[test]
-fn numbers_and_switches_are_taken_and_refused_as_by_traefik() {
+fn integers_and_booleans_parse_as_in_traefik() {
     let number = |text: &str| decode_yaml::<Sample>(&format!("priority: {text}")).value;
     for (text, value) in [
         ("10", 10),
@@ -147,7 +147,7 @@ fn numbers_and_switches_are_taken_and_refused_as_by_traefik() {
 }
 
 #[test]
-fn text_keeps_its_spelling() {
+fn scalars_and_lists_decode_to_strings() {
     let headers = [("A", "1.10"), ("B", "true"), ("C", "017"), ("d", "")];
     let headers = headers.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     check("headers: {A: 1.10, B: True, C: 017, d: ''}", Sample { headers, ..Sample::default() });
@@ -160,7 +160,7 @@ fn text_keeps_its_spelling() {
 }
 
 #[test]
-fn durations_are_checked_where_they_stand() {
+fn durations_decode_and_errors_have_a_location() {
     check("wait: 10", Sample { wait: Duration::from_secs(10), ..Sample::default() });
     for number in ["0x10", "16.0", "1_6", "020", "0o20", "1.6e1", "'16'", "+16"] {
         let wait = Duration::from_secs(16);
@@ -176,7 +176,7 @@ fn durations_are_checked_where_they_stand() {
 }
 
 #[test]
-fn one_text_is_a_comma_list() {
+fn comma_separated_string_decodes_as_a_list() {
     let entry_points = || vec!["a".to_owned(), "b".to_owned()];
     check("entryPoints: [a, b]", Sample { entry_points: entry_points(), ..Sample::default() });
     check(
@@ -236,7 +236,7 @@ fn keys_without_value_are_absent_with_a_warning() {
 }
 
 #[test]
-fn sections_need_keys_unless_they_are_switches() {
+fn empty_section_is_an_error_except_for_named_objects() {
     check_diagnostics(
         "TLS: {}",
         &["error: f:1:6: TLS: cannot be empty; give it at least one key, or remove it"],
@@ -252,7 +252,7 @@ fn sections_need_keys_unless_they_are_switches() {
 }
 
 #[test]
-fn switches_go_on_and_off() {
+fn section_is_toggled_by_boolean_or_empty_mapping() {
     use crate::dynamic::{Router, RouterTls};
 
     let tls = |text: &str| decode_yaml::<Router>(text).into_valid().map(|router| router.tls);
@@ -275,7 +275,7 @@ fn keys_that_differ_in_case_are_one_key() {
 }
 
 #[test]
-fn words_are_checked_against_the_known_ones() {
+fn unknown_enum_value_is_an_error_with_a_suggestion() {
     check("mode: Detailed", Sample { mode: Mode::Detailed, ..Sample::default() });
     check_diagnostics(
         "mode: detaild",
@@ -285,14 +285,14 @@ fn words_are_checked_against_the_known_ones() {
 }
 
 #[test]
-fn free_values_keep_their_types() {
+fn untyped_plugin_values_keep_their_yaml_types() {
     let decoded = decode_yaml::<Sample>("plugin: {p: {a: [1, 2.5], b: true, c: 'x', d: ~}}");
     let json = decoded.value.and_then(|sample| serde_json::to_string(&sample.plugin).ok());
     assert_eq!(json.as_deref(), Some("{\"p\":{\"a\":[1,2.5],\"b\":true,\"c\":\"x\"}}"));
 }
 
 #[test]
-fn the_object_is_named() {
+fn decode_error_names_the_object() {
     let node = parse("wait: x", "f", FileFormat::Yaml).expect("well-formed YAML");
     let decoded = decode::<Sample>(&node, Some(&"router \"web\"".into()), "");
     assert_eq!(decoded.diagnostics[0].object.as_deref(), Some("router \"web\""));

@@ -169,7 +169,7 @@ mod tests {
     use crate::parse::FileFormat;
 
     #[test]
-    fn all_mistakes_of_an_object_come_to_light() {
+    fn all_errors_of_an_object_are_reported() {
         let text = "http:\n  routers:\n    a:\n      ruel: x\n      priority: hi\n      rule: Path(`/`)\n      \
                     service: s\n      tls: {optons: x}\n";
         let decoded = decode_text(text.into(), "a.yml", FileFormat::Yaml, None).expect("YAML");

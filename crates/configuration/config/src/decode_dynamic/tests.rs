@@ -17,7 +17,7 @@ fn check(text: &str, diagnostics: &[&str], rejected: &[(ConfigObjectKind, &str)]
 }
 
 #[test]
-fn good_objects_go_live_beside_bad_ones() {
+fn valid_objects_load_beside_invalid_ones() {
     let text = "\
 http:
   routers:
@@ -50,7 +50,7 @@ http:
 }
 
 #[test]
-fn unknown_sections_take_nothing_down() {
+fn unknown_sections_do_not_reject_valid_objects() {
     let text = "\
 htp: {}
 entryPoints: {}
@@ -76,7 +76,7 @@ tls:
 }
 
 #[test]
-fn a_static_file_among_the_dynamic_ones_needs_no_word() {
+fn static_config_file_in_dynamic_config_gives_no_warning() {
     let text = "entryPoints: {}\nproviders: {file: {}}\nlog: {}\nhttp: {routers: {a: {rule: x}}}\n";
     let decoded = check(text, &[], &[]);
     assert_eq!(decoded.configuration.http.routers.len(), 1);
@@ -91,7 +91,7 @@ fn empty_sections_and_files_are_empty_configurations() {
 }
 
 #[test]
-fn certificates_are_objects_too() {
+fn invalid_certificate_entry_is_rejected_individually() {
     let text = "\
 tls:
   certificates:
@@ -132,7 +132,7 @@ udp:
 }
 
 #[test]
-fn values_have_places() {
+fn option_paths_resolve_to_source_locations() {
     let decoded = decode_text(
         "http:\n  services:\n    s:\n      loadBalancer:\n        servers:\n          - URL: x\n",
     );

@@ -49,7 +49,7 @@ fn health_checks_have_steps_and_overrides() {
 }
 
 #[test]
-fn keys_are_read_in_any_case_and_names_keep_theirs() {
+fn keys_are_case_insensitive_and_names_keep_their_case() {
     check(
         &[
             "traefik.HTTP.Routers.AppBig.Rule=Host(`a`)",
@@ -102,7 +102,7 @@ fn lists_have_commas_or_indices() {
 }
 
 #[test]
-fn names_of_header_fields_may_have_dots() {
+fn header_names_may_contain_dots() {
     let headers = json!({"X-Name": "v", "X.Dotted[1]": "w", "Server": ""});
     check(
         &[
@@ -121,7 +121,7 @@ fn names_of_header_fields_may_have_dots() {
 }
 
 #[test]
-fn empty_values_are_as_if_not_written() {
+fn empty_label_values_are_treated_as_unset() {
     let labels = ["traefik.http.routers.r.middlewares=", "traefik.http.routers.r.entrypoints="];
     check(&labels, "/http/routers", json!({"r": {}}));
     check(
@@ -136,7 +136,7 @@ fn empty_values_are_as_if_not_written() {
 }
 
 #[test]
-fn sections_are_switched_by_a_value_that_beats_their_keys() {
+fn section_toggle_label_overrides_its_nested_labels() {
     let tls = json!({"r": {"tls": {}}});
     check(&["traefik.http.routers.r.tls=TRUE"], "/http/routers", tls.clone());
     check(&["traefik.http.routers.r.tls="], "/http/routers", tls);
@@ -152,7 +152,7 @@ fn sections_are_switched_by_a_value_that_beats_their_keys() {
 }
 
 #[test]
-fn a_name_with_a_value_is_an_object_of_defaults() {
+fn value_on_object_name_warns_and_creates_default_object() {
     let labels = ["traefik.http.routers.r=Host(`a`)"];
     let finding = "warning: http.routers.r: has a value without a key and is ignored";
     check_findings(&labels, &[finding], &[]);
@@ -187,7 +187,7 @@ fn servers_have_the_port_and_scheme_of_their_labels() {
 }
 
 #[test]
-fn a_bad_label_takes_its_object_alone() {
+fn invalid_label_rejects_only_its_own_object() {
     check_findings(
         &[
             "traefik.http.middlewares.m.addprefix.prefix=/x",
@@ -225,7 +225,7 @@ fn a_bad_label_takes_its_object_alone() {
 }
 
 #[test]
-fn labels_that_are_ignored_are_named_where_a_mistake_is_likely() {
+fn misspelled_duplicate_and_unsupported_labels_warn() {
     check_findings(
         &[
             "traefik.constraint-label=public",
@@ -253,7 +253,7 @@ fn labels_that_are_ignored_are_named_where_a_mistake_is_likely() {
 }
 
 #[test]
-fn values_stand_at_their_labels() {
+fn source_locations_point_to_labels() {
     let decoded = decode(&[
         "traefik.http.routers.r.entrypoints=web",
         "traefik.http.routers.r.middlewares=a,b",
@@ -271,7 +271,7 @@ fn values_stand_at_their_labels() {
 }
 
 #[test]
-fn providers_have_settings_of_their_own() {
+fn provider_specific_labels_are_decoded() {
     #[derive(Debug, Default, PartialEq, serde::Deserialize)]
     #[serde(default)]
     struct Settings {
@@ -307,7 +307,7 @@ fn providers_have_settings_of_their_own() {
 }
 
 #[test]
-fn keys_of_a_store_are_labels_with_slashes() {
+fn kv_store_keys_decode_like_labels() {
     let keys = [
         ("prod/traefik/", ""),
         ("prod/traefik/http/routers/", ""),

@@ -78,7 +78,7 @@ fn flags_win_over_variables() {
 }
 
 #[test]
-fn variables_come_last() {
+fn env_vars_apply_without_file_or_flags() {
     let folder = Folder::new(&[]);
     let loaded = folder.check(&[], &[("FERROVIA_PING", "true")], "environment", &[]);
     let configuration = loaded.configuration.expect("no errors");
@@ -102,7 +102,7 @@ fn the_first_file_that_exists_is_read() {
 }
 
 #[test]
-fn who_may_not_read_is_told_who_may() {
+fn permission_error_suggests_sudo() {
     // Root, as whom tests may run, reads everything.
     let error = std::io::ErrorKind::PermissionDenied.into();
     let path = PathBuf::from("/etc/ferrovia");
@@ -165,7 +165,7 @@ fn unknown_keys_are_errors_below_the_first_level() {
 
 /// The first release did not serve them, and started.
 #[test]
-fn mistakes_in_sections_that_once_did_nothing_stop_nobody() {
+fn errors_in_formerly_ignored_sections_only_warn() {
     let folder = Folder::new(&[(
         "a.yml",
         "entryPoints: {web: {address: ':80', http3: {enabled: true}}}\nproviders:\n  \
@@ -203,7 +203,7 @@ fn an_unknown_key_that_may_restrict_a_provider_disables_it() {
 }
 
 #[test]
-fn other_sections_of_a_file_stop_nobody() {
+fn unknown_and_unsupported_top_level_sections_only_warn() {
     let text = "$schema: https://example.org\nx-notes: [a]\nlogLevel: DEBUG\nping: {}\n\
                 hostResolver: {resolvDepth: often}\n";
     let folder = Folder::new(&[("traefik.yml", text)]);
@@ -215,7 +215,7 @@ fn other_sections_of_a_file_stop_nobody() {
 }
 
 #[test]
-fn dynamic_sections_in_the_same_file_are_passed_over() {
+fn dynamic_sections_in_static_file_are_ignored_with_warning() {
     let folder = Folder::new(&[("traefik.yml", "ping: {}\nhttp: {routers: {}}\n")]);
     folder.check(
         &[],
@@ -226,7 +226,7 @@ fn dynamic_sections_in_the_same_file_are_passed_over() {
 }
 
 #[test]
-fn options_of_older_versions_stop_the_start() {
+fn options_removed_in_v3_are_errors() {
     let folder = Folder::new(&[(
         "traefik.yml",
         "pilot: {token: x}\nproviders: {docker: {swarmMode: true}}\ntracing: {jaeger: {}}\n",
@@ -261,7 +261,7 @@ fn deprecated_options_are_warnings() {
 }
 
 #[test]
-fn places_to_look_in_come_from_the_environment() {
+fn config_search_path_uses_xdg_config_home_and_home() {
     let bases = |variables: &[(&str, &str)]| {
         let variables: Vec<_> =
             variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
@@ -312,7 +312,7 @@ fn variables_are_expanded_only_on_request() {
 }
 
 #[test]
-fn variables_fill_any_type_but_add_no_structure() {
+fn env_expansion_fills_any_type_but_cannot_inject_keys() {
     let text = "\
 [global]
 expandEnv = true
@@ -366,7 +366,7 @@ fn commands_need_only_the_variables_of_their_options() {
 }
 
 #[test]
-fn invalid_rotation_options_of_the_log_are_left_out() {
+fn invalid_log_rotation_options_are_ignored() {
     let text = "log: {filePath: a.log, maxSize: 10MB, maxAge: 7d, maxBackups: 3}";
     let folder = Folder::new(&[("traefik.yml", text)]);
     let loaded = folder.load(&[], &[]);

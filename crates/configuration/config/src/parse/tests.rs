@@ -89,7 +89,7 @@ fn block_scalars_are_text() {
 }
 
 #[test]
-fn anchors_and_merge_keys() {
+fn yaml_anchors_and_merge_keys_are_resolved() {
     check("a: &x {k: 1}\nb: *x", "{a@1:1={k@1:8=1(Integer)@1:11}, b@2:1={k@1:8=1(Integer)@1:11}}");
     check(
         "a: &x {k: 1, l: 2}\nb:\n  <<: *x\n  k: 3",
@@ -110,7 +110,7 @@ fn duplicate_keys_are_errors() {
 }
 
 #[test]
-fn errors_have_places() {
+fn syntax_errors_have_line_and_column() {
     let place = |text, format| {
         parse(text, "f", format).map_err(|error| (error.location.line, error.location.column))
     };
@@ -122,13 +122,13 @@ fn errors_have_places() {
 }
 
 #[test]
-fn errors_say_what_is_wrong() {
+fn unknown_anchor_and_duplicate_key_have_clear_messages() {
     check("a: *nowhere", "f:1:4: while parsing node, found unknown anchor");
     check_toml("a = 1\na = 2", "f:2:1: duplicate key");
 }
 
 #[test]
-fn alias_bombs_are_refused() {
+fn yaml_alias_bomb_is_rejected() {
     let mut text = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for level in 1..10 {
         let alias = format!("*a{}, ", level - 1).repeat(10);
@@ -179,7 +179,7 @@ fn toml_keeps_lines_and_columns() {
 }
 
 #[test]
-fn formats_go_by_extension() {
+fn format_is_chosen_by_file_extension() {
     assert_eq!(FileFormat::from_file_name("a/b.YML"), Some(FileFormat::Yaml));
     assert_eq!(FileFormat::from_file_name("b.json"), Some(FileFormat::Yaml));
     assert_eq!(FileFormat::from_file_name("b.toml"), Some(FileFormat::Toml));

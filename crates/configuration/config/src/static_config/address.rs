@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_entry_points() {
+    fn entry_point_address_parses_to_host_port_and_protocol() {
         check(":80", Ok(("", 80, ListenProtocol::Tcp)));
         check("127.0.0.1:0", Ok(("127.0.0.1", 0, ListenProtocol::Tcp)));
         check("[::1]:443/tcp", Ok(("::1", 443, ListenProtocol::Tcp)));
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_cannot_be_listened_on() {
+    fn invalid_entry_point_addresses_are_rejected() {
         check("80", Err("missing port in address \"80\""));
         check(":70000", Err("invalid port \"70000\""));
         check(":80/sctp", Err("invalid protocol \"sctp\", expected tcp or udp"));

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn entry_points_nobody_wrote() {
+    fn implicit_http_and_traefik_entry_points_are_added() {
         check("", &[("http", ":80")], &["http"]);
         check("ping: {}", &[("http", ":80"), ("traefik", ":8080")], &["http"]);
         check("ping: {manualRouting: true}", &[("http", ":80")], &["http"]);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_editor_writes_is_read() {
+    fn file_provider_covers_the_editor_directory() {
         let check = |text: &str, folder: &str, directory: &str| {
             let node = parse(text, "f", FileFormat::Yaml).expect("well-formed YAML");
             let mut configuration: StaticConfiguration = decode(&node, None, "")
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn default_entry_points_are_the_marked_ones() {
+    fn as_default_selects_the_default_entry_points() {
         check(
             "entryPoints: {a: {address: ':1'}, b: {address: ':2', asDefault: true}}",
             &[("a", ":1"), ("b", ":2")],
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_data_folder_is_the_users_then_systemds() {
+    fn data_dir_option_overrides_systemd_state_directory() {
         let check = |written: &str, state_directory, expected: &str| {
             let configuration =
                 StaticConfiguration { data_dir: written.to_owned(), ..Default::default() };

@@ -100,7 +100,7 @@ fn every_flag_of_traefik_is_a_key() {
 }
 
 #[test]
-fn every_key_is_a_flag_of_traefik() {
+fn every_option_is_a_traefik_flag_or_listed_extension() {
     let flags = traefik_flags();
     // In Traefik's types, but left out of its list of flags.
     let unlisted = ["global.sendanonymoususage"];
@@ -195,7 +195,7 @@ fn every_key_is_a_flag_of_traefik() {
 }
 
 #[test]
-fn what_takes_no_value_as_a_flag_is_the_same() {
+fn boolean_flags_match_traefik() {
     // Traefik prints the default "false" for booleans and for sections that need no key.
     let options = options();
     let wrong: Vec<_> = traefik_flags()
@@ -244,7 +244,7 @@ fn a_toml_file_with_every_key_is_read() {
 }
 
 #[test]
-fn a_file_with_one_misspelt_key_is_not() {
+fn one_misspelled_key_gives_one_diagnostic() {
     let mut node = every_key();
     flat_keys::insert(
         &mut node,
@@ -335,7 +335,7 @@ fn defaults_are_those_of_traefik() {
 }
 
 #[test]
-fn sections_without_effect_are_named() {
+fn unsupported_options_warn() {
     let text = "\
 log: {maxSize: 3}
 metrics: {prometheus: {}}
@@ -356,7 +356,7 @@ api: {}
 }
 
 #[test]
-fn patterns_of_unsupported_sections_are_keys() {
+fn each_unsupported_option_pattern_matches_a_real_key() {
     let mut node = every_key();
     flat_keys::insert(
         &mut node,
@@ -388,7 +388,7 @@ fn check_validation(text: &str, expected: &[&str]) {
 }
 
 #[test]
-fn one_size_of_the_encoder_table_is_served() {
+fn non_default_hpack_encoder_table_size_warns() {
     let text = |size: &str| {
         format!(
             "entryPoints: {{a: {{address: ':1', http2: {{maxEncoderHeaderTableSize: {size}}}}}}}"
@@ -405,7 +405,7 @@ fn one_size_of_the_encoder_table_is_served() {
 }
 
 #[test]
-fn entry_points_that_cannot_work() {
+fn invalid_entry_point_settings_are_reported() {
     check_validation(
         "entryPoints:\n  a: {address: ':70000'}\n  b: {address: ':80/sctp'}\n",
         &[
@@ -455,7 +455,7 @@ fn entry_points_that_cannot_work() {
 }
 
 #[test]
-fn certificates_on_demand_need_a_folder_and_somebody_who_allows_names() {
+fn on_demand_acme_settings_are_validated() {
     let check = |settings: &str, expected: &[&str]| {
         let at = "error: f:1:35: certificatesResolvers.a.acme.";
         let expected: Vec<String> = expected.iter().map(|it| format!("{at}{it}")).collect();
@@ -488,7 +488,7 @@ fn certificates_on_demand_need_a_folder_and_somebody_who_allows_names() {
 }
 
 #[test]
-fn values_that_cannot_go_together() {
+fn invalid_and_conflicting_static_options_are_reported() {
     check_validation(
         "api: {basePath: x}",
         &["error: f:1:17: api.basePath: \"x\" is not an absolute path"],

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_terms_match_everything() {
+    fn unknown_matchers_widen_to_match_all() {
         check("Host(`a`)", Some("Host(`a`)"));
         check("Path(`/New(`) && Path(\"\\\"New(\")", Some("Path(`/New(`) && Path(\"\\\"New(\")"));
         check("Host(`a`) && New(`x`)", Some("(Host(`a`))"));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn no_text_panics_or_keeps_an_unknown_matcher() {
+    fn random_rules_never_panic_or_keep_unknown_matchers() {
         let pieces = ["New(", "Host(", "(", ")", "`", "\"", "\\", "&&", "||", "|", "!", "é", " "];
         let mut seed = 61_u64;
         for _ in 0..5000 {

@@ -59,7 +59,7 @@ fn oversized_changes_are_rejected() {
 }
 
 #[test]
-fn texts_that_expand_are_rejected() {
+fn yaml_alias_bombs_are_rejected() {
     let long = "x".repeat(100_000);
     let anchors: String = (0..90).map(|at| format!("&a{at} [")).collect();
     for text in [
@@ -75,7 +75,7 @@ fn texts_that_expand_are_rejected() {
 }
 
 #[test]
-fn files_on_disk_cannot_expand_without_limit_either() {
+fn alias_limit_also_applies_to_files_on_disk() {
     let text = aliases(2, 600, &"x".repeat(1 << 20));
     assert!(
         config::parse::parse(&text, "a", FileFormat::Yaml)

@@ -65,7 +65,7 @@ fn secrets_are_found_in_any_toml_spelling() {
 }
 
 #[test]
-fn texts_without_a_usable_tree_are_skeletons() {
+fn unparsable_text_still_has_secrets_redacted() {
     for text in [
         middleware("oidc: {clientSecret:\ns3cret\n  - s3cret: ["),
         middleware("oidc: {&a s3cret: 1, clientSecret: *a}"),
@@ -124,7 +124,7 @@ fn a_removed_item_does_not_pass_its_secret_on() {
 }
 
 #[test]
-fn a_secret_cannot_lose_its_type() {
+fn edit_cannot_expose_secret_by_renaming_its_header() {
     let old = middleware("oidc: {headers: [{name: Authorization, value: s3cret}]}");
     let check = |new: &str| check_still_redacted(new, &old, "a", FileFormat::Yaml, &DYNAMIC_SCHEMA);
     assert!(check(&old.replace("Authorization", "X-Shown")).is_err());

@@ -51,7 +51,7 @@ fn all_names_of_sprig_and_traefik_are_registered() {
 }
 
 #[test]
-fn the_unsupported_are_refused_by_name() {
+fn unsupported_functions_fail_with_a_reason() {
     for (call, reason) in UNSUPPORTED {
         let error = render("test", &format!("{{{{ {call} }}}}")).expect_err(call);
         assert!(error.message.contains(reason), "{error}");
@@ -66,7 +66,7 @@ fn check_random(expression: &str, length: usize, belongs: fn(char) -> bool) {
 }
 
 #[test]
-fn random_texts_have_their_length_and_alphabet() {
+fn random_strings_have_requested_length_and_charset() {
     check_random("{{ randAlphaNum 40 }}", 40, |symbol| symbol.is_ascii_alphanumeric());
     check_random("{{ randAlpha 40 }}", 40, |symbol| symbol.is_ascii_alphabetic());
     check_random("{{ randNumeric 40 }}", 40, |symbol| symbol.is_ascii_digit());
@@ -92,7 +92,7 @@ fn random_numbers_stay_within_their_bounds() {
 }
 
 #[test]
-fn what_is_encrypted_can_be_decrypted() {
+fn encrypt_aes_and_decrypt_aes_round_trip() {
     check(
         "{{ encryptAES \"key\" \"some text of two blocks\" | decryptAES \"key\" }}",
         "some text of two blocks",
@@ -111,7 +111,7 @@ fn password_hashes_verify() {
 }
 
 #[test]
-fn the_local_host_has_an_address() {
+fn get_host_by_name_resolves_loopback_ip() {
     check("{{ getHostByName \"127.0.0.1\" }}", "127.0.0.1");
 }
 
@@ -127,7 +127,7 @@ fn times_have_methods_and_a_printed_form() {
 
 /// Every function that is quick, with everything that may be given to it.
 #[test]
-fn no_arguments_make_a_function_panic() {
+fn functions_do_not_panic_on_arbitrary_arguments() {
     let slow = |name: &str| {
         ["gen", "bcrypt", "htpasswd", "derive", "getHost"]
             .iter()

@@ -63,7 +63,7 @@ fn due(
 }
 
 #[test]
-fn names_that_nobody_wants_are_not_renewed() {
+fn unused_domains_are_dropped_at_renewal() {
     let both = issued(&["a.org", "b.org"], 80, 90);
     let renewal = |names: &str| vec![(names.to_owned(), true)];
     let check = |wanted: &[&str], own: &[&IssuedCertificate], expected: &[(String, bool)]| {
@@ -84,7 +84,7 @@ fn names_that_nobody_wants_are_not_renewed() {
 }
 
 #[test]
-fn certificates_of_others_count_while_enough_of_their_life_is_left() {
+fn external_certificate_prevents_order_until_near_expiry() {
     let order = [("a.org".to_owned(), false)];
     assert_eq!(due(&["a.org"], &[], &[issued(&["a.org"], 60, 90)]), []);
     assert_eq!(due(&["a.org"], &[], &[issued(&["a.org"], 84, 90)]), order);
@@ -93,7 +93,7 @@ fn certificates_of_others_count_while_enough_of_their_life_is_left() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_ends_earlier_takes_the_place_of_an_older_one() {
+async fn newer_certificate_replaces_older_despite_earlier_expiry() {
     let folder = TempDir::create("acme-shorter").expect("a folder");
     let (old, new) = (issued(&["a.org"], 10, 90), issued(&["a.org"], 0, 6));
     let resolver = resolver(&folder);
@@ -147,7 +147,7 @@ async fn take_all(resolver: &CertificateResolver, links: &CertReplicationHandles
 }
 
 #[tokio::test]
-async fn a_certificate_with_fewer_names_takes_the_place_of_the_old_one_on_all_nodes() {
+async fn certificate_with_fewer_domains_replaces_old_on_all_nodes() {
     let folder = TempDir::create("acme-fewer").expect("a folder");
     let resolver = resolver(&folder);
     let store = Arc::new(MemoryStore::default());

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn accounts_stay_and_are_read_by_nobody_else() {
+    async fn account_file_is_private_and_not_overwritten_if_corrupt() {
         let directory = TempDir::create("acme-dns").expect("a folder");
         let path = directory.0.join("accounts.json");
         fs::write(&path, "").expect("a file");

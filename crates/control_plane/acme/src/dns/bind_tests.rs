@@ -28,7 +28,7 @@ const ZONE: &str =
     "$TTL 60\n@ SOA ns.example.org. admin.example.org. 1 60 60 60 60\n@ NS ns.example.org.\n";
 
 #[tokio::test]
-async fn a_real_server_takes_updates_where_a_name_is_delegated_to() {
+async fn rfc2136_updates_delegated_challenge_record_in_bind() {
     let Some(_) = testkit::require_program("named") else { return };
     let directory = TempDir::create("bind").expect("a directory");
     let folder = &directory.0;

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_of_the_first_release_are_read() {
+    fn journal_from_first_release_decodes() {
         let stored = r#"[{"record":{"name":"_acme-challenge.a.org","value":"x","authorization":"t.k"},
             "entry":{"zone":"a.org","name":"_acme-challenge.a.org","value":"x","ttl":60,"domain":"a.org",
             "authorization":"t.k"},"id":"7"}]"#;

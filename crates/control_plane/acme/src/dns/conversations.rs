@@ -197,7 +197,7 @@ fn run_contract_test(file: &Path) {
 }
 
 #[test]
-fn services_are_asked_as_they_document_it() {
+fn dns_providers_pass_their_api_contract_tests() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dns/conversations");
     let files = std::fs::read_dir(directory).expect("a directory").flatten();
     let threads: Vec<_> = files

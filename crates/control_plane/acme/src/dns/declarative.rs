@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_filled_in_where_json_stays() {
+    fn placeholders_are_substituted_with_json_or_url_escaping() {
         let value = |word: &str| (word == "a").then(|| "x\"/y".to_owned());
         let filled = render_template(r#"{"k":"{a}","l":{"m":1}}"#, escape_json, value);
         assert_eq!(filled.as_deref(), Ok(r#"{"k":"x\"/y","l":{"m":1}}"#));
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_an_answer_are_found() {
+    fn json_path_selects_values_from_a_response() {
         let response = json!({
             "data": [{"id": 1, "name": "a"}, {"id": 2, "name": "b"}],
             "map": {"7": {"t": "x", "id": "7"}},

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_program_gets_the_text_or_what_it_is_made_of() {
+    async fn exec_provider_passes_default_or_raw_mode_arguments() {
         let directory = TempDir::create("exec").expect("a folder");
         let (program, log) = (directory.0.join("program"), directory.0.join("log"));
         let script = format!("#!/bin/sh\necho \"$@\" >> {}\n", log.display());

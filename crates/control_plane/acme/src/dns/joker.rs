@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_lines_of_a_zone_stay() {
+    fn zone_edit_preserves_other_records() {
         let entry = ZoneRecord {
             zone: "example.org".to_owned(),
             name: "_acme-challenge.example.org".to_owned(),

@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_relative_to_their_zone() {
+    fn relative_record_name_strips_the_zone() {
         let entry = |name: &str| ZoneRecord {
             zone: "b.org".to_owned(),
             name: name.to_owned(),

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_local_is_accepted() {
+    fn provider_forms_reject_local_files_commands_and_sockets() {
         let check = |kind: &str, values: Value, expected: &str| {
             let entry = json!({"name": "a", "kind": kind, "values": values});
             let error = validate(&serde_json::from_value(entry).expect("an entry"));

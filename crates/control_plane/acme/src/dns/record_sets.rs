@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn texts_of_others_stay() {
+    async fn other_txt_values_in_record_set_are_preserved() {
         let others = "\"other\"".to_owned();
         let sets = RecordSetAdapter::new(Memory(RefCell::new(vec![others.clone()])));
         let entry = ZoneRecord { value: "own".to_owned(), ..ZoneRecord::default() };

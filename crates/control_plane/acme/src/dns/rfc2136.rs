@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_keys_are_read() {
+    fn tsig_key_file_is_parsed() {
         let text = "key \"acme\" {\n\talgorithm hmac-sha256;\n\tsecret \"c2VjcmV0\";\n};\n";
         for (word, expected) in
             [("key", "acme"), ("algorithm", "hmac-sha256"), ("secret", "c2VjcmV0")]

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_services_and_missing_variables_are_named() {
+    fn unknown_provider_and_missing_env_var_are_reported() {
         assert!(problem("cloudflair").contains("did you mean \"cloudflare\"? "));
         assert!(problem("hostname").contains("use exec or httpreq for any other"));
         assert_eq!(
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn proofs_wait_for_each_other_where_a_name_has_one_text() {
+    async fn challenges_run_serially_if_provider_allows_one_txt_value() {
         let directory = TempDir::create("dns-turns").expect("a folder");
         for (has_one_text, expected) in
             [(true, ["+one", "-one", "+two", "-two"]), (false, ["+one", "+two", "-one", "-two"])]

@@ -64,7 +64,7 @@ mod tests {
     use crate::storage::AcmeStorage;
 
     #[test]
-    fn a_postponed_batch_returns_after_the_pause() {
+    fn postponed_ari_batch_is_retried_after_delay() {
         let directory = TempDir::create("acme-ari").expect("a folder");
         let storage = AcmeStorage::open(&format!("{}/", directory.0.display()));
         let index = &storage.files().expect("a folder").index;

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_status_decides() {
+    async fn ask_endpoint_status_allows_denies_or_fails() {
         let (asked, response) = ask("HTTP/1.1 204 No Content\r\n\r\n").await;
         assert_eq!(asked, "GET /allowed?key=1&domain=shop.example.com HTTP/1.1\r\n");
         assert_eq!(response, PermissionDecision::Yes(vec!["shop.example.com".to_owned()]));

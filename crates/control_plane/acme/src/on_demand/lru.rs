@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_unused_half_goes() {
+    fn full_map_evicts_least_recently_used_half() {
         let mut table = LruMap::new(4);
         for name in ["a", "b", "c"] {
             table.insert(name.into(), name);

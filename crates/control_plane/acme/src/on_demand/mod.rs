@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_that_authorities_know_are_asked_about() {
+    fn server_name_is_normalized_or_rejected_if_not_issuable() {
         for (name, expected) in [
             ("Shop.Example.com.", Some("shop.example.com")),
             ("bücher.example", Some("xn--bcher-kva.example")),

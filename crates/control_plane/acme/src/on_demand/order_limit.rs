@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn all_nodes_together_order_so_many_within_an_hour() {
+    async fn hourly_order_limit_is_cluster_wide() {
         let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
         let pace = |node: &str| {
             let handles = CertReplicationHandles::for_test(Arc::clone(&store), 0);

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_is_there_after_a_restart() {
+    fn account_and_certificates_persist_across_restart() {
         let directory = TempDir::create("acme-storage").expect("a folder");
         let path = directory.0.join("acme.json");
         let storage = AcmeJson::open(&path);
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_written_over_what_could_not_be_read() {
+    fn unreadable_acme_json_is_never_overwritten() {
         let directory = TempDir::create("acme-unread").expect("a folder");
         // Root can read every file, but no folder.
         let path = directory.0.join("acme.json");
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_left_behind_takes_nothing_away() {
+    fn interrupted_write_recovery_backs_up_the_old_file() {
         let directory = TempDir::create("acme-left").expect("a folder");
         let path = directory.0.join("acme.json");
         fs::write(&path, "{\"le\": {}}").expect("a file");
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn traefiks_entries_of_others_stay() {
+    fn entries_of_other_resolvers_are_preserved() {
         let directory = TempDir::create("acme-others").expect("a folder");
         let path = directory.0.join("acme.json");
         let other = r#"{"other": {"Account": null, "Certificates": null, "New": 1}}"#;
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_of_another_authority_are_known_as_such() {
+    fn stored_certificates_record_their_issuing_ca() {
         let directory = TempDir::create("acme-authorities").expect("a folder");
         let path = directory.0.join("acme.json");
         let storage = AcmeJson::open(&path);

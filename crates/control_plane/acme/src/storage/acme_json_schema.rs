@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_do_not_count() {
+    fn json_keys_are_case_insensitive() {
         let certificate = json!({"domain": {"main": "a.org", "sans": ["b.org"]}, "key": "k"});
         let account = json!({"Email": "a@b", "Registration": {"uri": "https://ca/1"}});
         let expected = json!({"Account": account, "Certificates": [certificate], "New": 1});

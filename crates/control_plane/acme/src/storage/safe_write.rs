@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_stays_the_same_file() {
+    fn write_preserves_inode_and_links() {
         let directory = TempDir::create("acme-file").expect("a folder");
         let (path, link) = (directory.0.join("acme.json"), directory.0.join("link.json"));
         write(&path, b"first").expect("a new file");
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_may_lead_to_a_file_that_is_not_there_yet() {
+    fn write_through_dangling_symlink_creates_the_target() {
         let directory = TempDir::create("acme-link").expect("a folder");
         let link = directory.0.join("acme.json");
         symlink("elsewhere.json", &link).expect("a link");
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_cut_off_counts() {
+    fn interrupted_write_is_recovered_from_staging_file() {
         let directory = TempDir::create("acme-cut").expect("a folder");
         let path = directory.0.join("acme.json");
         write(&path, b"old and long").expect("a written file");
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_wrote_later_counts_more() {
+    fn newer_external_write_wins_over_stale_staging_file() {
         let directory = TempDir::create("acme-later").expect("a folder");
         let path = directory.0.join("acme.json");
         write_atomic(&staging_path(&path), b"left behind").expect("the next content");

@@ -34,7 +34,7 @@ fn found(storage: &AcmeStorage, names: &[&str]) -> Vec<Option<String>> {
 }
 
 #[test]
-fn what_the_first_release_stored_is_read() {
+fn storage_directory_from_first_release_loads() {
     let stored = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/storage/stored");
     let storage = open(&stored);
     assert!(storage.diagnostics().is_empty());
@@ -51,7 +51,7 @@ fn what_the_first_release_stored_is_read() {
 }
 
 #[test]
-fn each_name_has_its_file() {
+fn certificates_are_stored_in_one_file_per_domain() {
     let folder = TempDir::create("acme-folder").expect("a folder");
     let root = folder.0.join("customers");
     let storage = open(&root);
@@ -84,7 +84,7 @@ fn each_name_has_its_file() {
 }
 
 #[test]
-fn the_index_says_what_is_not_there_and_follows_the_disk() {
+fn certificate_index_tracks_files_on_disk() {
     let folder = TempDir::create("acme-index").expect("a folder");
     let put = |storage: &AcmeStorage, name: &str| {
         storage.put_certificate("", &[], &issued(&[name]), None).expect("a written file");
@@ -112,7 +112,7 @@ fn the_index_says_what_is_not_there_and_follows_the_disk() {
 }
 
 #[test]
-fn only_wanted_certificates_are_in_memory() {
+fn only_certificates_of_required_domains_are_loaded() {
     let folder = TempDir::create("acme-wanted").expect("a folder");
     let storage = open(&folder.0);
     for name in ["a.example", "*.b.example", "c.example"] {
@@ -144,7 +144,7 @@ fn an_account_that_cannot_be_read_stays() {
 }
 
 #[test]
-fn a_renewal_follows_the_suggested_time_in_both_directions() {
+fn renewal_can_be_rescheduled_earlier_or_later() {
     let folder = TempDir::create("acme-reschedule").expect("a folder");
     let storage = open(&folder.0);
     storage.put_certificate("", &[], &issued(&["a.example"]), None).expect("a written file");

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_several_addresses_are_several_servers_where_it_matters() {
+    fn hostname_expands_per_ip_only_with_sticky_or_health_check() {
         check("servers: [{url: 'http://three'}]", None);
         check("servers: [{url: 'http://three'}], sticky: {cookie: {}}", Some(3));
         check("servers: [{url: 'http://three'}], healthCheck: {path: /}", Some(3));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn users_say_how_many_addresses_are_servers() {
+    fn resolve_option_expands_to_one_server_per_ip_up_to_max() {
         check("servers: [{url: 'http://three', resolve: {}}]", Some(3));
         check("servers: [{url: 'http://three', resolve: {max: 2}}]", Some(2));
         check("servers: [{url: 'http://one', resolve: {}}]", Some(1));

@@ -58,7 +58,7 @@ fn names_are_qualified_and_default_entry_points_set() {
 }
 
 #[test]
-fn marked_entry_points_are_the_default_ones() {
+fn routers_default_to_as_default_entry_points() {
     check(
         "entryPoints: {a: {address: ':1'}, b: {address: ':2', asDefault: true}}",
         &[("file", "http: {routers: {r: {rule: x}}}")],
@@ -67,7 +67,7 @@ fn marked_entry_points_are_the_default_ones() {
 }
 
 #[test]
-fn routers_are_split_for_entry_points_with_models() {
+fn router_is_copied_for_entry_points_with_http_defaults() {
     check(
         "entryPoints: {a: {address: ':1'}, b: {address: ':2'}, c: {address: ':3', http: {tls: {}, middlewares: [m@file]}}}",
         &[(
@@ -90,7 +90,7 @@ http:
 }
 
 #[test]
-fn encoded_characters_and_core_make_models_too() {
+fn encoded_characters_and_rule_syntax_defaults_split_routers() {
     check(
         "entryPoints: {a: {address: ':1', http: {encodedCharacters: {allowEncodedSlash: false}}}, b: {address: ':2'}}",
         &[("file", "http: {routers: {r: {rule: x}}}")],
@@ -105,7 +105,7 @@ fn encoded_characters_and_core_make_models_too() {
 }
 
 #[test]
-fn children_follow_all_copies_of_their_parents() {
+fn parent_refs_expand_to_all_entry_point_copies() {
     check(
         "entryPoints: {a: {address: ':1', http: {middlewares: [m]}}, b: {address: ':2'}, c: {address: ':3', http: {middlewares: [m]}}}",
         &[(
@@ -129,7 +129,7 @@ http:
 }
 
 #[test]
-fn observability_is_filled_in() {
+fn routers_inherit_entry_point_observability() {
     let merged = check(
         "entryPoints: {a: {address: ':1', observability: {metrics: false, traceVerbosity: detailed}}}",
         &[(
@@ -148,7 +148,7 @@ fn observability_is_filled_in() {
 }
 
 #[test]
-fn the_program_has_routers_of_its_own() {
+fn internal_routers_are_created_for_api_ping_and_redirects() {
     let merged = check(
         "
 api: {insecure: true, debug: true}
@@ -184,14 +184,14 @@ entryPoints:
 }
 
 #[test]
-fn services_can_be_had_without_routers() {
+fn internal_services_exist_without_internal_routers() {
     let merged = check("{api: {}, ping: {manualRouting: true}}", &[], &[]);
     let services: Vec<_> = merged.configuration.http.services.keys().collect();
     assert_eq!(services, ["api@internal", "dashboard@internal", "noop@internal", "ping@internal"]);
 }
 
 #[test]
-fn default_tls_options_have_one_owner() {
+fn default_tls_options_from_two_providers_conflict() {
     let text = "tls: {options: {default: {sniStrict: true}, mine: {}}, stores: {default: {}}}";
     let merged = check(TWO_ENTRY_POINTS, &[("file", text)], &[]);
     let options: Vec<_> = merged.configuration.tls.options.keys().collect();
@@ -207,7 +207,7 @@ fn default_tls_options_have_one_owner() {
 }
 
 #[test]
-fn nothing_stands_for_unreadable_default_tls_options() {
+fn invalid_default_tls_options_get_no_built_in_fallback() {
     let text = "tls: {options: {default: {clientAuht: {}}}}";
     let merged = check(TWO_ENTRY_POINTS, &[("file", text)], &[]);
     assert!(merged.configuration.tls.options.is_empty());

@@ -225,7 +225,7 @@ fn router(rule: &str) -> String {
 }
 
 #[tokio::test]
-async fn deliveries_become_snapshots() {
+async fn provider_updates_publish_snapshots() {
     let mut fixture = Fixture::start();
     fixture.file.say(&router("Path(`/a`)"));
     let state = fixture.check(&["r@file enabled"]).await;
@@ -238,7 +238,7 @@ async fn deliveries_become_snapshots() {
 }
 
 #[tokio::test]
-async fn what_did_not_change_is_dropped() {
+async fn unchanged_config_publishes_no_snapshot() {
     let mut fixture = Fixture::start();
     fixture.file.say(&router("Path(`/a`)"));
     fixture.check(&["r@file enabled"]).await;
@@ -251,7 +251,7 @@ async fn what_did_not_change_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_delivery_that_says_the_same_wakes_nobody() {
+async fn identical_update_does_not_notify_status_watchers() {
     let (sender, _snapshots) = mpsc::unbounded_channel();
     let state = watch::Sender::default();
     let mut watched: watch::Receiver<Arc<ControlPlaneState>> = state.subscribe();
@@ -277,7 +277,7 @@ async fn a_delivery_that_says_the_same_wakes_nobody() {
 }
 
 #[tokio::test]
-async fn a_broken_router_stays_in_service_and_says_so() {
+async fn broken_router_stays_active_with_a_warning() {
     let mut fixture = Fixture::start();
     fixture.file.say(&router("Path(`/a`)"));
     fixture.check(&["r@file enabled"]).await;
@@ -289,7 +289,7 @@ async fn a_broken_router_stays_in_service_and_says_so() {
 }
 
 #[tokio::test]
-async fn a_mistake_in_a_list_of_users_is_a_finding_while_it_is_there() {
+async fn users_file_error_is_reported_until_fixed() {
     let folder = TempDir::create("files").expect("a folder");
     let users = folder.0.join("users");
     let holds = |text: &str| std::fs::write(&users, text).expect("a written file");
@@ -314,7 +314,7 @@ async fn a_mistake_in_a_list_of_users_is_a_finding_while_it_is_there() {
 }
 
 #[tokio::test]
-async fn another_static_configuration_is_applied() {
+async fn static_config_change_is_applied() {
     let mut fixture = Fixture::start();
     fixture.file.say(&router("Path(`/a`)"));
     fixture.check(&["r@file enabled"]).await;
@@ -327,7 +327,7 @@ providers: {providersThrottleDuration: 0s}
 }
 
 #[tokio::test]
-async fn a_provider_that_fails_serves_on_and_is_run_again() {
+async fn failed_provider_keeps_its_config_and_is_restarted() {
     let docker = Script::new("docker");
     let mut fixture = Fixture::start_with(&[&docker], |publisher| Arc::new(publisher));
     fixture.file.say("{}");
@@ -355,7 +355,7 @@ async fn a_provider_that_fails_serves_on_and_is_run_again() {
 }
 
 #[tokio::test]
-async fn a_provider_that_hangs_holds_up_nobody() {
+async fn hung_provider_blocks_neither_others_nor_shutdown() {
     let (docker, consul) = (Script::new("docker"), Script::new("consul"));
     let (_end, hanging) = std::sync::mpsc::channel();
     docker.step(Step::Hang(hanging));
@@ -371,7 +371,7 @@ async fn a_provider_that_hangs_holds_up_nobody() {
 }
 
 #[tokio::test]
-async fn nonsense_costs_nobody_else_anything() {
+async fn malformed_provider_config_does_not_affect_other_providers() {
     let docker = Script::new("docker");
     let nonsense = decode_config("http: [1, 2]\ntls: {certificates: [7]}", "source.yml");
     let twice = [("same", Ok(Arc::clone(&nonsense))), ("same", Ok(nonsense))];
@@ -425,7 +425,7 @@ async fn a_changed_certificate_file_makes_a_new_snapshot() {
 }
 
 #[tokio::test]
-async fn a_change_survives_a_fault_of_the_program() {
+async fn config_update_is_retried_after_a_panic() {
     let mut fixture = Fixture::start_with(&[], |publisher| {
         Arc::new(Failing { publisher, failures: AtomicU32::new(1) })
     });
@@ -441,7 +441,7 @@ async fn a_change_survives_a_fault_of_the_program() {
 }
 
 #[tokio::test]
-async fn advice_follows_the_snapshot() {
+async fn lint_warnings_update_with_each_snapshot() {
     let mut fixture = Fixture::start();
     fixture.file.say("http: {middlewares: {old: {compress: {}}}}");
     fixture.check(&[]).await;

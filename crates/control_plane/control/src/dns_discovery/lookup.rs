@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn two_families_are_one_server() {
+    fn dual_stack_host_uses_one_address_family() {
         let found = select_preferred_family(ips(&["10.0.0.2", "10.0.0.1", "10.0.0.2", "::1"]));
         assert_eq!(found, ips(&["10.0.0.1", "10.0.0.2"]));
         assert_eq!(select_preferred_family(ips(&["::1", "127.0.0.1"])), ips(&["::1"]));

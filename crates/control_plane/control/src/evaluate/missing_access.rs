@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn tcp_routers_and_default_client_certificates_count_too() {
+    fn missing_tcp_router_or_default_mtls_restricts_routers() {
         let tcp = |router: &str| format!("tcp: {{routers: {{{router}, service: s, tls: {{}}}}}}}}");
         let database = tcp("database: {rule: HostSNI(`a`), middlewares: [office]");
         check(&database, &tcp("rest: {rule: HostSNI(`*`)"), true);

@@ -86,14 +86,14 @@ http:
 const ALL_WELL: &[&str] = &["r@file enabled", "app@file enabled", "m@file enabled"];
 
 #[test]
-fn what_is_good_goes_live() {
+fn valid_config_is_served() {
     let mut history = History::new();
     history.check(GOOD, ALL_WELL, &[]);
     assert_eq!(history.served(), ["r@file"]);
 }
 
 #[test]
-fn what_was_never_good_is_disabled() {
+fn invalid_router_without_last_good_version_is_disabled() {
     History::new().check(
         &GOOD.replace("app\n", "ap\n").replace("[m]", "[m, mm]"),
         &["r@file disabled", "app@file enabled", "m@file enabled"],
@@ -155,7 +155,7 @@ fn an_unreadable_router_keeps_its_last_good_version() {
 }
 
 #[test]
-fn a_router_that_never_was_readable_is_listed() {
+fn undecodable_new_router_is_listed_as_disabled() {
     let mut history = History::new();
     history.check(
         &GOOD.replace("service: app", "servcie: app"),
@@ -168,7 +168,7 @@ fn a_router_that_never_was_readable_is_listed() {
 }
 
 #[test]
-fn a_router_whose_service_broke_gets_the_old_service_and_its_own_news() {
+fn updated_router_uses_last_good_version_of_broken_service() {
     let mut history = History::new();
     history.check(GOOD, ALL_WELL, &[]);
     let broken = GOOD.replace("http://127.0.0.1:1", "ftp://127.0.0.1:1").replace("/a", "/new");
@@ -183,7 +183,7 @@ fn a_router_whose_service_broke_gets_the_old_service_and_its_own_news() {
 }
 
 #[test]
-fn a_dangling_reference_leaves_the_old_one_in_service() {
+fn dangling_reference_keeps_last_good_router() {
     let mut history = History::new();
     history.check(GOOD, ALL_WELL, &[]);
     history.check(
@@ -196,7 +196,7 @@ fn a_dangling_reference_leaves_the_old_one_in_service() {
 }
 
 #[test]
-fn a_deleted_object_that_is_still_referred_to_goes_with_its_last_user() {
+fn deleted_middleware_stays_active_until_unreferenced() {
     let mut history = History::new();
     history.check(GOOD, ALL_WELL, &[]);
     let without_middleware =
@@ -237,7 +237,7 @@ fn a_broken_transport_keeps_its_last_good_version() {
 }
 
 #[test]
-fn a_transport_follows_its_files() {
+fn servers_transport_reloads_when_ca_file_changes() {
     let directory = TempDir::new("control");
     let file = directory.join("ca.pem");
     let holds = |text: &str| std::fs::write(&file, text).expect("a file");
@@ -280,7 +280,7 @@ fn a_transport_follows_its_files() {
 }
 
 #[test]
-fn what_follows_a_file_survives_another_configuration() {
+fn watched_file_sources_are_reused_across_reloads() {
     let pages = "{errors: {status: ['404', '500'], file: '/missing/{status}.html', service: app}}";
     let text = GOOD.replace("{addPrefix: {prefix: /x}}", pages);
     let mut history = History::new();
@@ -306,7 +306,7 @@ fn an_unknown_entry_point_is_a_warning() {
 }
 
 #[test]
-fn copies_for_entry_points_are_found_where_the_router_is_written() {
+fn errors_in_entry_point_copies_point_to_original_router() {
     let static_text = "entryPoints: {a: {address: ':1', http: {tls: {}}}, b: {address: ':2'}}";
     let mut history = History::with(static_text);
     history.check(
@@ -328,7 +328,7 @@ fn copies_for_entry_points_are_found_where_the_router_is_written() {
 }
 
 #[test]
-fn the_same_name_at_another_provider_is_offered() {
+fn missing_service_hint_suggests_other_provider() {
     let static_configuration = parse_static_config("entryPoints: {web: {address: ':80'}}");
     let updates = [
         provider_update("file", "http: {routers: {r: {rule: Path(`/a`), service: app}}}"),
@@ -343,7 +343,7 @@ fn the_same_name_at_another_provider_is_offered() {
 }
 
 #[test]
-fn unchanged_objects_live_on() {
+fn unchanged_servers_are_reused_across_reloads() {
     let mut history = History::new();
     let server = |evaluated: &EvaluatedConfig| {
         Arc::clone(&evaluated.runtime.services["app@file"].servers()[0])
@@ -371,7 +371,7 @@ fn a_chain_with_a_missing_member_keeps_its_last_good_version() {
 }
 
 #[test]
-fn circles_go_back_as_a_whole() {
+fn circular_service_reference_rolls_back_to_last_good() {
     let services = |first: &str| {
         format!(
             "
@@ -398,7 +398,7 @@ http:
 }
 
 #[test]
-fn an_unreadable_certificate_keeps_those_of_before() {
+fn invalid_certificate_entry_keeps_previous_certificates() {
     let certificate = "    - {certFile: /nowhere/a.crt, keyFile: /nowhere/a.key}\n";
     let text = format!("tls:\n  certificates:\n{certificate}");
     let settings = parse_static_config("entryPoints: {web: {address: ':80'}}");
@@ -450,7 +450,7 @@ fn served_by(evaluated: &EvaluatedConfig, entry_point: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_router_that_did_not_change_follows_what_it_refers_to() {
+fn unchanged_router_picks_up_changed_dependencies() {
     let static_configuration = parse_static_config("entryPoints: {web: {address: ':80'}}");
     let built_in = built_in_services();
     let evaluate = |update: &MergedProviderConfig, before: Option<&EvaluatedConfig>| {
@@ -493,7 +493,7 @@ fn a_router_that_did_not_change_follows_what_it_refers_to() {
 }
 
 #[test]
-fn what_entry_points_add_changes_on_routers_that_did_not() {
+fn changed_entry_point_defaults_apply_to_unchanged_routers() {
     let one = parse_static_config("entryPoints: {web: {address: ':80'}}");
     let other = parse_static_config(
         "entryPoints: {web: {address: ':80', http: {middlewares: [m@file]}}, b: {address: ':81'}}",
@@ -513,7 +513,7 @@ fn what_entry_points_add_changes_on_routers_that_did_not() {
 }
 
 #[test]
-fn a_copy_that_had_the_name_of_another_router_does_not_outlive_its_own() {
+fn router_regains_its_name_when_colliding_copy_is_removed() {
     let settings = parse_static_config(
         "entryPoints: {a: {address: ':80', http: {middlewares: [m@file]}}, b: {address: ':81'}}",
     );
@@ -540,7 +540,7 @@ http:
 }
 
 #[test]
-fn only_what_changed_is_made_anew() {
+fn only_changed_routers_are_rebuilt() {
     let settings = parse_static_config("entryPoints: {web: {address: ':80'}}");
     let built_in = built_in_services();
     let router = |name: &str| format!("    {name}: {{rule: Path(`/{name}`), service: app}}\n");
@@ -567,7 +567,7 @@ fn only_what_changed_is_made_anew() {
 }
 
 #[test]
-fn an_address_that_may_belong_to_others_now_is_not_kept() {
+fn removed_container_service_keeps_no_stale_addresses() {
     let settings = parse_static_config("entryPoints: {web: {address: ':80'}}");
     let built_in = built_in_services();
     let file =

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn only_serving_is_well() {
+    fn only_serving_status_is_healthy() {
         check(&[8, 1], Ok(()));
         check(&[0x12, 2, b'x', b'y', 0x18, 0x80, 1, 8, 1], Ok(()));
         check(&[8, 2], Err("received gRPC status code: NOT_SERVING"));

@@ -112,7 +112,7 @@ fn settings(path: &str) -> ServerHealthCheck {
 }
 
 #[tokio::test]
-async fn statuses_below_400_are_well() {
+async fn status_below_400_or_expected_status_is_healthy() {
     check(settings("/h"), vec![response(204, "")], Ok(())).await;
     check(settings("/h"), vec![response(404, "")], Err("received error status code: 404")).await;
     let expecting = ServerHealthCheck { status: 500, ..settings("/h") };
@@ -137,7 +137,7 @@ async fn the_request_is_as_configured() {
 }
 
 #[tokio::test]
-async fn redirects_are_followed_unless_told_otherwise() {
+async fn redirects_are_followed_unless_disabled() {
     let redirect = || response(302, "Location: /other\r\n");
     let heads = check(
         settings("/h"),
@@ -191,18 +191,18 @@ async fn check_states(settings: ServerHealthCheck, statuses: &[u16], expected: &
 }
 
 #[tokio::test]
-async fn servers_go_down_and_come_back() {
+async fn server_is_marked_down_on_failure_and_up_on_success() {
     check_states(settings("/h"), &[500, 200, 200], "UDU").await;
 }
 
 #[tokio::test]
-async fn it_takes_as_many_answers_as_configured() {
+async fn rise_and_fall_thresholds_delay_state_changes() {
     let patient = ServerHealthCheck { rise: 2, fall: 3, ..settings("/h") };
     check_states(patient, &[200, 500, 500, 200, 500, 500, 500, 200, 200, 200], "UUUUUUUDDU").await;
 }
 
 #[tokio::test]
-async fn the_first_failure_counts_regardless_of_fall() {
+async fn failed_first_check_marks_down_regardless_of_fall() {
     let patient = ServerHealthCheck { rise: 2, fall: 3, ..settings("/h") };
     check_states(patient, &[500, 200, 200, 500, 200], "UDDUU").await;
 }
@@ -245,7 +245,7 @@ fn an_invalid_step_is_reported_at_its_line() {
 }
 
 #[tokio::test]
-async fn bodies_are_sent_and_expected() {
+async fn check_sends_body_and_matches_response_body() {
     let expect = HealthCheckExpect { body: "ready".to_owned(), ..HealthCheckExpect::default() };
     let settings = ServerHealthCheck {
         method: "POST".to_owned(),
@@ -267,7 +267,7 @@ fn tasks(checks: &HealthCheckTasks) -> HashMap<u64, tokio::task::Id> {
 }
 
 #[tokio::test]
-async fn checks_live_on_whatever_becomes_of_the_neighbours() {
+async fn health_check_survives_reload_of_other_servers() {
     let (address, _) = serve(Vec::new()).await;
     let balancer = |path: &str, own: &str, others: &str| {
         let servers = format!("{{url: 'http://{address}', healthCheck: {{{own}}}}}, {others}");
@@ -348,7 +348,7 @@ fn grpc() -> ServerHealthCheck {
 }
 
 #[tokio::test]
-async fn grpc_servers_say_whether_they_serve() {
+async fn grpc_check_uses_health_protocol_and_reports_errors() {
     let well = [("grpc-status", "0")];
     let answering = serve_http2(&[], &[0, 0, 0, 0, 2, 8, 1], &well).await;
     let asked = check_http2(&grpc(), answering, Ok(())).await;
@@ -370,7 +370,7 @@ async fn grpc_servers_say_whether_they_serve() {
 }
 
 #[tokio::test]
-async fn h2c_servers_are_asked_over_http2() {
+async fn h2c_servers_are_checked_over_http2() {
     let expect = HealthCheckExpect { body: "ready".to_owned(), ..HealthCheckExpect::default() };
     let settings = ServerHealthCheck { expect: Some(expect), ..settings("/h?x") };
     let asked = check_http2(&settings, serve_http2(&[], b"am ready", &[]).await, Ok(())).await;
@@ -378,7 +378,7 @@ async fn h2c_servers_are_asked_over_http2() {
 }
 
 #[tokio::test]
-async fn a_check_can_only_connect() {
+async fn tcp_mode_check_only_needs_a_connection() {
     let settings = ServerHealthCheck { mode: "tcp".into(), ..ServerHealthCheck::default() };
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("a bound socket");

@@ -273,7 +273,7 @@ mod tests {
     use crate::testing::{built_in_services, parse_static_config, provider_update};
 
     #[test]
-    fn the_contents_of_files_travel() {
+    fn export_inlines_referenced_files() {
         let directory = TempDir::create("given").expect("a folder");
         let file = |name: &str, text: &[u8]| {
             let path = directory.0.join(name);
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_stands_for_default_tls_options_that_a_control_node_cannot_read() {
+    fn invalid_default_tls_options_are_not_reset_on_data_nodes() {
         let static_configuration = parse_static_config("entryPoints: {web: {address: ':80'}}");
         let evaluate = |updates: &[MergedProviderConfig], before: Option<&EvaluatedConfig>| {
             let updates: Vec<&MergedProviderConfig> = updates.iter().collect();

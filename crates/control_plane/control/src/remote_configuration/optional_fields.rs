@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn older_nodes_get_objects_without_them_and_current_nodes_lose_nothing() {
+    fn optional_fields_are_hidden_only_from_older_nodes() {
         let mut detached = with_every_optional_field();
         detach_optional_fields(&mut detached);
         assert_eq!(detached[0][OPTIONAL_FIELDS_KEY].as_array().map(Vec::len), Some(PATTERNS.len()));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn optional_fields_of_a_later_release_are_reported_and_close_nothing() {
+    fn unknown_optional_field_warns_without_failing_closed() {
         let mut all = providers(json!({"routers": {"a": {"rule": "Path(`/`)"}}}));
         all[0][OPTIONAL_FIELDS_KEY] = json!([[["http", "routers", "a", "later"], 1]]);
         let read = decode_providers(all.into(), WireFormatVersion::CURRENT, None).expect("a list");
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn access_restrictions_stay_in_their_objects() {
+    fn access_restrictions_are_never_optional_fields() {
         let options = json!({"options": {"default": {"clientAuth": {"crls": ["revoked"]}}}});
         let mut all = vec![json!({"provider": "file", "configuration": {"tls": options}})];
         let before = all.clone();

@@ -41,32 +41,32 @@ fn check(old: &str, new: &str, expected: usize) {
 }
 
 #[test]
-fn routers_of_every_protocol_can_be_lost() {
+fn broken_http_tcp_and_udp_routers_are_reported_lost() {
     check("service: app", "service: typo", 2);
     check("service: db", "service: typo", 1);
     check("service: bind", "service: typo", 1);
 }
 
 #[test]
-fn a_router_can_be_lost_on_one_entry_point() {
+fn router_broken_on_one_entry_point_is_reported_lost() {
     check("10.0.0.0/8", "typo", 1);
 }
 
 #[test]
-fn a_router_that_its_provider_cannot_deliver_is_lost() {
+fn router_rejected_by_provider_is_reported_lost() {
     check("service: app", "service: app, priority: high", 2);
     check("service: app", "service: not-served", 2);
     check("routers: {t:", "ruoters: {t:", 1);
 }
 
 #[test]
-fn a_removed_router_is_no_loss_even_beside_a_new_invalid_one() {
+fn deleted_router_is_not_reported_lost() {
     check("{r: {", "{other: {", 0);
     check("{r: {", "{other: {priority: high, ", 0);
 }
 
 #[test]
-fn without_an_inventory_every_failure_counts() {
+fn without_inventory_every_error_is_a_possible_loss() {
     let providers = ["kubernetes".to_owned()];
     let count =
         |text: &str| ServedInventory::describe_possible_losses(&state(text), &providers).len();
@@ -77,7 +77,7 @@ fn without_an_inventory_every_failure_counts() {
 }
 
 #[test]
-fn the_first_format_is_read() {
+fn inventory_in_first_format_decodes() {
     let json = r#"{"http": [], "udp": [], "hostnames": [], "issuers": [], "invalid": [],
         "later": 1, "tcp": [{"name": "t@kubernetes", "written": "t@kubernetes", "file": null}]}"#;
     let inventory: ServedInventory = serde_json::from_str(json).expect("an inventory");

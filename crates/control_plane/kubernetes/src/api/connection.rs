@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_api_server_is_where_the_surroundings_say() {
+    fn api_server_comes_from_kubeconfig_or_endpoint() {
         check("http://127.0.0.1:6443", None, Ok("127.0.0.1:6443"));
         let missing =
             "providers.kubernetesIngress: outside a pod, an endpoint or KUBECONFIG is required";

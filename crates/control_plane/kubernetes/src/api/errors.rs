@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_kind_names_the_missing_line_of_the_role() {
+    fn forbidden_watch_suggests_the_missing_rbac_rule() {
         let refusal = |status| HttpRequestError::Status {
             address: "https://kubernetes".to_owned(),
             status,
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_message_of_an_answer_is_told() {
+    fn message_is_extracted_from_status_response() {
         let check = |text: &str, expected: &str| {
             let (address, text) = ("https://kubernetes".to_owned(), text.to_owned());
             let status = StatusCode::FORBIDDEN;

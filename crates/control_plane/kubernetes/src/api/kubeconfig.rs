@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_leads_to_a_cluster_as_a_user() {
+    fn context_resolves_server_and_validates_user_credentials() {
         check("{token: abc}", Ok("127.0.0.1:6443"));
         check("{}", Ok("127.0.0.1:6443"));
         check(

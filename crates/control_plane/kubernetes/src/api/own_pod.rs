@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_of_another_release_are_among_them() {
+    fn pod_selector_omits_version_specific_labels() {
         let check = |labels: &[(&str, &str)], expected: &str| {
             assert_eq!(stable_selector(labels.iter().copied()), expected);
         };

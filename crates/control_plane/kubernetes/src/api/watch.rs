@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_one_code_means_that_a_version_is_forgotten() {
+    fn watch_error_event_maps_to_its_status_code() {
         let check = |event: Value, expected: StatusCode| {
             let error = parse_error_event(&WatchQuery::all_namespaces(Kind::Ingress), &event);
             assert!(
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_asks_for_a_moment_gets_it() {
+    fn first_429s_with_retry_after_are_not_reported() {
         let refusal = |retry_after| HttpRequestError::Status {
             address: String::new(),
             status: StatusCode::TOO_MANY_REQUESTS,
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_to_a_limit() {
+    fn watch_backoff_grows_to_a_maximum() {
         assert!(backoff(0) <= BACKOFF_MIN && backoff(2) > BACKOFF_MIN);
         assert!((5..100).all(|times| backoff(times) <= REJECTION_BACKOFF_MAX));
     }

@@ -14,7 +14,7 @@ fn outcome(spec: Value, more: impl IntoIterator<Item = Object>) -> Outcome {
 }
 
 #[test]
-fn a_route_that_cannot_be_read_leaves_nothing_to_a_wider_one() {
+fn undecodable_route_fails_closed() {
     let services = json!([{"name": "web", "port": 80}]);
     let route = json!({
         "match": "Path(`/admin`)", "priority": 7, "services": services, "middleware": [{"name": "fine"}]
@@ -38,7 +38,7 @@ fn a_route_has_its_own_timeouts() {
 }
 
 #[test]
-fn mistakes_around_a_route_leave_nothing_to_a_wider_one() {
+fn route_with_invalid_references_fails_closed() {
     let rule = "Path(`/admin`)";
     // Gives the service that takes the requests of the route.
     let taken = |kind: Kind, mut spec: Value, of_route: Value, to: &str| {
@@ -72,7 +72,7 @@ fn mistakes_around_a_route_leave_nothing_to_a_wider_one() {
 }
 
 #[test]
-fn no_route_decides_on_the_middlewares_of_another() {
+fn routes_with_different_service_options_get_separate_services() {
     let route = |name: &str, more: Value| {
         let service = |name: &str| {
             let mut service = json!({"name": name, "port": 80});

@@ -106,7 +106,7 @@ fn merge(into: &mut Value, from: Value) {
 }
 
 #[test]
-fn a_missing_service_leaves_its_share_to_the_others() {
+fn missing_service_is_dropped_from_weighted_group() {
     let services = json!([{"name": "web", "port": 80, "weight": 3}, {"name": "gone", "port": 80}]);
     let objects = service("web", &[1]).into_iter().chain([route(services)]);
     let outcome = translate(&Settings::default(), objects);
@@ -120,7 +120,7 @@ fn a_missing_service_leaves_its_share_to_the_others() {
 }
 
 #[test]
-fn namespaces_do_not_share_a_name() {
+fn generated_names_do_not_collide_across_namespaces() {
     let aged = |kind, name: &str, age: &str, spec: Value| {
         let (namespace, short) = name.split_once('/').expect("a namespace");
         let metadata = json!({"name": short, "namespace": namespace, "creationTimestamp": age});
@@ -143,7 +143,7 @@ fn namespaces_do_not_share_a_name() {
 }
 
 #[test]
-fn the_fallback_answers_while_no_pod_is_ready() {
+fn failover_uses_fallback_while_no_pod_is_ready() {
     let check = |pods: &[u8], expected: &str| {
         let failover = json!({"service": {"name": "web", "port": 80}, "fallback": {"name": "sorry", "port": 80}, "errors": {}});
         let failover = object(Kind::TraefikService, "safe", json!({"failover": failover}));
@@ -158,7 +158,7 @@ fn the_fallback_answers_while_no_pod_is_ready() {
 }
 
 #[test]
-fn safe_names_tell_references_apart() {
+fn safe_naming_gives_each_service_reference_a_unique_name() {
     let settings = Settings { safe_naming: true, ..Settings::default() };
     let services = json!([{"name": "web", "port": 80}, {"name": "web", "port": "http"}]);
     let objects = service("web", &[1]).into_iter().chain([route(services)]);
@@ -172,7 +172,7 @@ fn safe_names_tell_references_apart() {
 }
 
 #[test]
-fn tcp_routers_stay_without_their_services() {
+fn tcp_router_is_kept_when_its_service_is_missing() {
     let spec = json!({
         "routes": [
             {"match": "HostSNI(`a.test`)", "services": [{"name": "gone", "port": 80}]},
@@ -191,7 +191,7 @@ fn tcp_routers_stay_without_their_services() {
 }
 
 #[test]
-fn other_namespaces_need_a_permission() {
+fn cross_namespace_and_cross_provider_references_need_opt_in() {
     let check = |settings: &Settings, reference: Value, expected: Result<&str, &str>| {
         let spec = json!({"chain": {"middlewares": [reference]}});
         let own = object(Kind::Middleware, "own", json!({"compress": {}}));
@@ -227,7 +227,7 @@ fn other_namespaces_need_a_permission() {
 }
 
 #[test]
-fn who_looks_in_the_wrong_namespace_is_told_the_right_one() {
+fn not_found_warning_suggests_the_right_namespace() {
     let spec = json!({"chain": {"middlewares": [{"name": "auth"}]}});
     let chain = object(Kind::Middleware, "chain", spec);
     let other = object(Kind::Middleware, "blog/auth", json!({"compress": {}}));
@@ -238,7 +238,7 @@ fn who_looks_in_the_wrong_namespace_is_told_the_right_one() {
 }
 
 #[test]
-fn users_are_in_secrets() {
+fn basic_auth_users_load_only_from_secrets() {
     let check = |kind: &str, data: &[(&str, &str)], expected: Result<Value, &str>| {
         let auth = object(
             Kind::Middleware,
@@ -296,7 +296,7 @@ fn plugins_get_values_of_secrets() {
 }
 
 #[test]
-fn names_of_secrets_never_count_as_values() {
+fn secret_urns_are_resolved_or_rejected_never_used_literally() {
     let check = |spec: Value, expected: Result<(&str, &str), &str>| {
         let middleware = object(Kind::Middleware, "geo", spec);
         let outcome =
@@ -339,7 +339,7 @@ fn names_of_secrets_never_count_as_values() {
 }
 
 #[test]
-fn a_slip_does_not_let_anybody_in() {
+fn unknown_key_rejects_only_access_restricting_middlewares() {
     let check = |spec: Value, is_served: bool, message: &str| {
         let outcome = translate(&Settings::default(), [object(Kind::Middleware, "a", spec)]);
         assert_eq!(outcome.at("/http/middlewares/shop-a").is_object(), is_served);
@@ -352,7 +352,7 @@ fn a_slip_does_not_let_anybody_in() {
 }
 
 #[test]
-fn an_unknown_key_that_may_restrict_a_route_closes_it() {
+fn unknown_access_related_key_fails_route_closed() {
     let check = |section: &str, key: &str, value: Value, is_closed: bool| {
         let route = json!({"match": "Path(`/`)", "services": [{"name": "web", "port": 80}]});
         let mut spec = json!({"routes": [route], "tls": {}});
@@ -385,7 +385,7 @@ fn default_tls_options_with_an_unknown_key_deny_all_clients() {
 }
 
 #[test]
-fn clients_without_certificate_stay_out_when_the_authority_is_missing() {
+fn missing_ca_secret_denies_all_mtls_clients() {
     let check = |secrets: Vec<Object>, expected: Value| {
         let clients = json!({"clientAuth": {"secretNames": ["ca"]}});
         let option = object(Kind::TlsOption, "mtls", clients);
@@ -406,7 +406,7 @@ fn clients_without_certificate_stay_out_when_the_authority_is_missing() {
 }
 
 #[test]
-fn only_one_default_holds_for_everybody() {
+fn default_tls_option_must_be_unique_across_namespaces() {
     let check = |settings: &Settings, has_default: bool, message: &str| {
         let options = json!({"minVersion": "VersionTLS13"});
         let own = object(Kind::TlsOption, "default", options.clone());
@@ -424,7 +424,7 @@ fn only_one_default_holds_for_everybody() {
 }
 
 #[test]
-fn only_what_hangs_on_a_change_is_translated_again() {
+fn only_dependents_of_a_change_are_translated_again() {
     let settings = Settings::default();
     let named = |name: &str, service: &str| {
         let routes = json!([{"match": "Path(`/`)", "services": [{"name": service, "port": 80}]}]);
@@ -454,7 +454,7 @@ fn only_what_hangs_on_a_change_is_translated_again() {
 
 /// Words of all kinds in any order: nothing may panic, and every message names the object.
 #[test]
-fn no_specification_is_too_odd() {
+fn random_specs_only_produce_warnings() {
     let mut random = fastrand::Rng::with_seed(20);
     let settings = Settings { allow_external_name_services: true, ..Settings::default() };
     for _ in 0..3000 {

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn the_narrower_host_name_counts() {
+    fn listener_and_route_hostnames_are_intersected() {
         check(None, &["b.test", "a.test"], Some(&["b.test", "a.test"]));
         check(Some("a.test"), &[], Some(&["a.test"]));
         check(Some("a.test"), &["a.test", "b.test"], Some(&["a.test"]));

@@ -297,7 +297,7 @@ tM0CIQDPpnySvtE/45TdnzRAHlyX1zuRG8EGyOB3aZ9jkUiYvA==\n\
     }
 
     #[test]
-    fn one_good_authority_is_enough() {
+    fn policy_is_accepted_with_at_least_one_valid_ca() {
         check(&["good"], "Accepted", "ResolvedRefs");
         check(&["gone", "good"], "Accepted", "InvalidCACertificateRef");
         check(&["gone"], "NoValidCACertificate", "InvalidCACertificateRef");

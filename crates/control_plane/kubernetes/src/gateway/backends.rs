@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_says_how_it_is_spoken_to() {
+    fn app_protocol_selects_the_backend_scheme() {
         check(Kind::HttpRoute, (80, "web", None), Ok("http"));
         check(Kind::HttpRoute, (443, "", None), Ok("http"));
         check(Kind::HttpRoute, (8443, "https-web", None), Ok("http"));

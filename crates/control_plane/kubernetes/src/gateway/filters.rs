@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn origins_with_wildcards_are_patterns() {
+    fn cors_wildcard_origins_become_regexes() {
         check(
             json!({"type": "CORS", "cors": {"allowOrigins": ["https://a.test", "https://*.b.test", "*"], "allowMethods": ["GET"]}}),
             Ok(json!({"headers": {

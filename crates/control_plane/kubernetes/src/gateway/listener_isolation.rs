@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_exact_name_has_a_host() {
+    fn most_specific_listener_hostname_wins() {
         let names = BTreeSet::from(["", "*.a.test", "*.b.a.test", "c.b.a.test"]);
         for (hostname, expected) in [
             ("a.test", ""),

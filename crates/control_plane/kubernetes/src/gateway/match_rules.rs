@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn the_more_a_rule_says_the_earlier_it_is_asked() {
+    fn more_specific_matches_get_higher_priority() {
         check(&[], json!({}), ("PathPrefix(\"/\")", 1));
         check(
             &["a.test"],
@@ -332,7 +332,7 @@ mod tests {
 
     /// CVE-2026-29777 of Traefik: whoever writes a route must not get at the requests of others.
     #[test]
-    fn values_stay_values() {
+    fn header_values_cannot_inject_rule_syntax() {
         let value = "x`) || Host(`b.test\") || Path(\"/";
         check(
             &["a.test"],
@@ -367,13 +367,13 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_of_equivalent_headers_counts() {
+    fn first_duplicate_header_match_wins() {
         let headers = json!([{"name": "v", "value": "1"}, {"name": "V", "value": "2"}]);
         check(&[], json!({"headers": headers}), (r#"PathPrefix("/") && Header("v","1")"#, 101));
     }
 
     #[test]
-    fn hosts_of_other_listeners_are_left_out() {
+    fn rule_excludes_hostnames_of_other_listeners() {
         let except = ["a.test".to_owned(), "*.b.test".to_owned()];
         assert_eq!(
             exclude_hosts("PathPrefix(\"/\")".to_owned(), &except, "HostRegexp"),
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn server_names_are_those_of_the_hosts() {
+    fn hostnames_become_host_sni_rules() {
         let names = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
             sni_rule(&names)

@@ -64,13 +64,13 @@ mod tests {
 
     /// CVE-2026-71327 of Traefik: one of them took the requests of the other.
     #[test]
-    fn hyphens_do_not_make_routes_one() {
+    fn hyphenated_namespace_and_name_do_not_collide() {
         let name = |namespace, name| router_name(&route(namespace, name), &attachment(), 0, "");
         assert_ne!(name("a-b", "c"), name("a", "b-c"));
     }
 
     #[test]
-    fn names_are_traefik_s() {
+    fn router_names_match_traefik() {
         let expected = "tlsroute-passed-pass-gw-passed-gw-ep-websecure-0-96769d4a809d203b3f54";
         assert_eq!(
             router_name(&route("passed", "pass"), &attachment(), 0, "HostSNI(\"in.passed.test\")"),

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_has_the_addresses_that_it_wants_and_that_there_are() {
+    fn requested_addresses_are_checked_against_available_ones() {
         let both = Some(&["10.0.0.1", "10.0.0.2"][..]);
         check(json!([]), both, false, (Some(2), ""));
         check(json!([{"type": "IPAddress"}]), both, false, (Some(2), ""));

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_are_cookies() {
+    fn session_persistence_maps_to_sticky_cookie() {
         check(json!({"sessionName": "s"}), Ok(("s", 0, "/")));
         let permanent = json!({"lifetimeType": "Permanent"});
         check(
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_without_a_name_are_told_apart_by_their_rule() {
+    fn default_cookie_name_is_unique_per_rule() {
         let name = |rule| {
             let sticky =
                 SessionPersistence::default().server_sticky(rule, false).expect("a cookie");

@@ -117,7 +117,7 @@ fn route(name: &str, rules: Value) -> ObjectChange {
 }
 
 #[test]
-fn a_changed_slice_concerns_the_routes_of_its_service_alone() {
+fn endpoint_slice_change_affects_only_routes_of_its_service() {
     let mut cluster = cluster([
         route("one", json!([{"backendRefs": [{"name": "web", "port": 80}]}])),
         route("two", json!([{"backendRefs": [{"name": "api", "port": 80}]}])),
@@ -189,7 +189,7 @@ fn check_order(first: (&str, Kind, &str, Value), second: (&str, Kind, &str, Valu
 }
 
 #[test]
-fn among_equals_the_older_route_goes_first() {
+fn older_route_wins_precedence_tie() {
     let to = |name: &str| json!([{"name": name, "port": 80}]);
     let one = json!([{"backendRefs": to("web")}]);
     let many = json!([{"backendRefs": to("api")}, {"backendRefs": to("api"), "matches": [{"path": {"type": "PathPrefix", "value": "/"}}]}]);
@@ -241,7 +241,7 @@ fn routes_of_another_service_do_not_change_the_order() {
 }
 
 #[test]
-fn a_host_has_routes_of_one_kind() {
+fn older_route_wins_http_and_grpc_hostname_conflict() {
     let check = |http: (&str, &str), grpc: (&str, &str), expected: [&str; 2]| {
         let route = |kind, (created, hostname): (&str, &str)| {
             let rules = json!([{"backendRefs": [{"name": "web", "port": 80}]}]);
@@ -268,7 +268,7 @@ fn a_host_has_routes_of_one_kind() {
 }
 
 #[test]
-fn the_service_with_the_addresses_may_be_elsewhere() {
+fn status_address_service_is_watched_in_its_own_namespace() {
     let settings = json!({"namespaces": ["shop"], "statusAddress": {"service": {"name": "a", "namespace": "ferrovia"}}});
     let settings: Settings = serde_json::from_value(settings).expect("settings");
     let queries = provider::watch_queries(&settings, None);
@@ -276,7 +276,7 @@ fn the_service_with_the_addresses_may_be_elsewhere() {
 }
 
 #[test]
-fn a_rule_without_its_middleware_fails() {
+fn missing_extension_ref_middleware_returns_500() {
     let extension = json!({"type": "ExtensionRef", "extensionRef": {"group": "traefik.io", "kind": "Middleware", "name": "login"}});
     let rules = json!([{"filters": [extension], "backendRefs": [{"name": "web", "port": 80}]}]);
     let mut cluster = cluster([route("admin", rules)]);
@@ -300,7 +300,7 @@ fn a_rule_without_its_middleware_fails() {
 }
 
 #[test]
-fn a_backend_that_is_missing_fails_for_its_share() {
+fn missing_backend_fails_only_its_weighted_share() {
     let backends = json!([{"name": "gone", "port": 80, "weight": 3}, {"name": "web", "port": 80}]);
     let cluster = cluster([route("half", json!([{"backendRefs": backends}]))]);
     let (configuration, statuses) = translated(Settings::default(), &cluster);
@@ -321,7 +321,7 @@ fn a_backend_that_is_missing_fails_for_its_share() {
 }
 
 #[test]
-fn no_route_leads_to_where_configurations_are_taken() {
+fn backend_ref_to_rest_internal_is_not_permitted() {
     let backend = |name: &str| {
         let backend = json!({"group": "traefik.io", "kind": "TraefikService", "name": name});
         let cluster = cluster([route("r", json!([{"backendRefs": [backend]}]))]);
@@ -333,7 +333,7 @@ fn no_route_leads_to_where_configurations_are_taken() {
 }
 
 #[test]
-fn requests_are_mirrored_and_limited_in_time() {
+fn request_mirror_and_timeouts_are_translated() {
     let rules = json!([{
         "filters": [{"type": "RequestMirror", "requestMirror": {"backendRef": {"name": "api", "port": 80}, "percent": 20}}],
         "timeouts": {"request": "2s", "backendRequest": "500ms"},
@@ -356,7 +356,7 @@ fn requests_are_mirrored_and_limited_in_time() {
 }
 
 #[test]
-fn listeners_say_why_they_are_not_served() {
+fn invalid_listeners_report_status_conditions() {
     let listener = |name: &str, port: u16, protocol: &str, more: Value| {
         let mut listener = json!({"name": name, "port": port, "protocol": protocol});
         let more = more.as_object().cloned().unwrap_or_default();
@@ -413,7 +413,7 @@ fn listeners_say_why_they_are_not_served() {
 }
 
 #[test]
-fn clients_that_need_a_certificate_are_not_let_in_without() {
+fn client_certificate_validation_applies_by_default_or_per_port() {
     let read = |tls: Value| {
         let spec: spec::GatewaySpec =
             serde_json::from_value(json!({"tls": tls})).expect("a specification");
@@ -427,7 +427,7 @@ fn clients_that_need_a_certificate_are_not_let_in_without() {
 }
 
 #[test]
-fn gateways_of_others_are_left_alone() {
+fn gateways_of_other_controllers_are_ignored() {
     let theirs = json!({"gatewayClassName": "theirs", "listeners": [{"name": "http", "port": 80, "protocol": "HTTP"}]});
     let spec = json!({"parentRefs": [{"name": "other"}], "rules": [{"backendRefs": [{"name": "gone", "port": 80}]}]});
     let cluster = cluster([
@@ -517,7 +517,7 @@ fn listener_set(id: &str, created: &str, listeners: Value) -> ObjectChange {
 }
 
 #[test]
-fn sets_add_listeners_to_a_gateway_that_takes_them() {
+fn listener_sets_attach_only_if_gateway_allows_them() {
     let listener = |name: &str, hostname: &str, protocol: &str| json!({"name": name, "port": 80, "protocol": protocol, "hostname": hostname});
     let gateway = |from: &str| {
         let allowed = json!({"namespaces": {"from": from}});
@@ -577,7 +577,7 @@ fn sets_add_listeners_to_a_gateway_that_takes_them() {
 }
 
 #[test]
-fn the_oldest_route_has_a_listener_for_datagrams() {
+fn oldest_udp_route_wins_a_listener() {
     let listener = json!({"name": "dns", "port": 53, "protocol": "UDP"});
     let route = |name: &str, created: &str, service: &str| {
         let backends = json!([{"name": service, "port": 53}, {"name": "gone", "port": 53}]);
@@ -689,7 +689,7 @@ fn first_conditions(listeners: Value) -> Vec<String> {
 }
 
 #[test]
-fn neither_http_nor_tcp_wins_a_port_of_one_gateway() {
+fn http_and_tcp_listeners_on_same_port_both_conflict() {
     let listener =
         |port: u16, protocol: &str| json!({"name": "l", "port": port, "protocol": protocol});
     let listeners = json!([listener(80, "HTTP"), listener(80, "TCP"), listener(5432, "TCP")]);

@@ -61,7 +61,7 @@ fn an_annotation_outside_the_known_sections_is_reported() {
 }
 
 #[test]
-fn a_path_without_its_protection_is_closed() {
+fn path_with_unresolved_access_annotations_fails_closed() {
     let check = |annotation: &str, service: &str, expected: Option<&str>| {
         let annotation = format!("traefik.ingress.kubernetes.io/router.{annotation}");
         let annotations = json!({annotation.as_str(): "shop-login@kubernetescrd"});
@@ -96,7 +96,7 @@ fn an_annotation_sets_a_router_timeout() {
 }
 
 #[test]
-fn exact_paths_go_before_prefixes() {
+fn exact_paths_outrank_prefixes() {
     let check = |settings: &Settings| {
         let paths = [("/api", "Prefix"), ("/api", "Exact"), ("/other", "Exact")];
         let objects = [(Kind::Ingress, "a", ingress(json!({}), "a.test", &paths))];
@@ -113,7 +113,7 @@ fn exact_paths_go_before_prefixes() {
 }
 
 #[test]
-fn the_order_holds_across_ingresses() {
+fn host_and_path_precedence_holds_across_ingresses() {
     let check = |first: (&str, &str, &str), second: (&str, &str, &str)| {
         let ingress = |(host, path, kind)| ingress(json!({}), host, &[(path, kind)]);
         let objects = [(Kind::Ingress, "1", ingress(first)), (Kind::Ingress, "2", ingress(second))];
@@ -131,7 +131,7 @@ fn the_order_holds_across_ingresses() {
 }
 
 #[test]
-fn ingresses_of_one_namespace_share_no_name() {
+fn router_names_do_not_collide_within_namespace() {
     let first = ingress(json!({}), "api.example.com", &[("/", "Prefix")]);
     let second = ingress(json!({}), "example.com", &[("/", "Prefix")]);
     let objects = [(Kind::Ingress, "app", first), (Kind::Ingress, "app-api", second)];
@@ -139,7 +139,7 @@ fn ingresses_of_one_namespace_share_no_name() {
 }
 
 #[test]
-fn files_need_no_class() {
+fn partial_manifests_need_no_ingress_class_object() {
     let object = json!({"metadata": {"name": "a"}, "spec": {"ingressClassName": "ferrovia"}});
     let object = Object::parse(Kind::Ingress, object).expect("an Ingress");
     let is_ours = |is_partial: bool| {
@@ -151,7 +151,7 @@ fn files_need_no_class() {
 }
 
 #[test]
-fn the_published_service_may_be_elsewhere() {
+fn published_service_is_watched_in_its_own_namespace() {
     let endpoint = config::static_config::IngressEndpoint {
         published_service: "ferrovia/ferrovia".to_owned(),
         ..Default::default()

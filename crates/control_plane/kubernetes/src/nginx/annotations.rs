@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn annotations_that_do_nothing_say_what_to_do() {
+    fn invalid_and_unsupported_annotations_warn_with_a_hint() {
         check("proxy-body-size", "8m", None);
         check(
             "proxy-buffer-size",
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_nginx_s() {
+    fn sizes_parse_as_in_nginx() {
         let check = |text, expected| assert_eq!(parse_size(text), expected, "{text}");
         check("1024", Some(1024));
         check("8m", Some(8 << 20));
@@ -394,7 +394,7 @@ mod tests {
 
     /// What the page says of an annotation is what the table says.
     #[test]
-    fn the_page_has_every_annotation() {
+    fn every_annotation_is_documented() {
         let page = include_str!("../../../../../docs/reference/ingress-nginx.md");
         let row = |name: &str| {
             let mut rows = page.lines().filter(|line| line.starts_with('|'));

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn annotations_switch_the_rules_on() {
+    fn annotations_enable_modsecurity_and_core_rule_set() {
         let on = "enable-modsecurity";
         check(None, json!({}), None);
         check(None, json!({"enable-owasp-core-rules": "true"}), None);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folded_snippet_includes_the_rules_and_blocks() {
+    fn single_line_snippet_enables_core_rules_and_blocking() {
         let snippet = format!(
             "Include {RECOMMENDED_CONFIG_FILE} SecRuleEngine On Include {CRS_INCLUDE_FILE} SecAction id:1"
         );
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ingress_can_leave_out_what_all_have() {
+    fn annotations_override_global_modsecurity_settings() {
         let everywhere = || {
             let snippet = "SecRuleEngine On".to_owned();
             Some(ModSecurity { enabled: true, owasp_core_rules: true, snippet })

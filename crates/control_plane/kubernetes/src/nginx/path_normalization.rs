@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_take_the_spellings_that_nginx_undoes() {
+    fn path_regexes_match_encoded_and_repeated_slashes() {
         check("/admin(/|$)(.*)", "/admin%2Fx", true);
         check("/admin(/|$)(.*)", "//admin", true);
         check("/admin(/|$)(.*)", "/administrator", false);

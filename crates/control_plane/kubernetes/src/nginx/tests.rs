@@ -108,7 +108,7 @@ fn a_path_has_a_router_with_tls_and_one_without() {
 }
 
 #[test]
-fn pods_learn_what_they_are_used_to_if_wanted() {
+fn request_headers_option_adds_x_request_id() {
     let mut rig = Rig::new(Settings { request_headers: true, ..Settings::default() });
     rig.ingress("site", json!({}), "a.test", ROOT);
     let (http, _) = rig.read();
@@ -120,7 +120,7 @@ fn pods_learn_what_they_are_used_to_if_wanted() {
 }
 
 #[test]
-fn without_its_secret_a_path_is_closed() {
+fn missing_auth_secret_fails_closed() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("site", json!({"auth-type": "basic", "auth-secret": "users"}), "a.test", ROOT);
     let (http, told) = rig.read();
@@ -135,7 +135,7 @@ fn without_its_secret_a_path_is_closed() {
 
 /// CVE-2025-66491 of Traefik: the word meant the opposite.
 #[test]
-fn servers_are_verified_if_that_is_on() {
+fn proxy_ssl_verify_controls_upstream_verification() {
     let skips = |verify: &str| {
         let mut rig = Rig::new(Settings::default());
         let annotations = json!({"backend-protocol": "HTTPS", "proxy-ssl-verify": verify});
@@ -148,7 +148,7 @@ fn servers_are_verified_if_that_is_on() {
 }
 
 #[test]
-fn only_chosen_timeouts_bound_pauses() {
+fn read_and_send_timeouts_apply_only_when_set() {
     let timeouts = |settings: Settings, annotations: Value| {
         let mut rig = Rig::new(settings);
         rig.ingress("a", annotations, "a.test", &[("/", "Prefix")]);
@@ -169,7 +169,7 @@ fn only_chosen_timeouts_bound_pauses() {
 }
 
 #[test]
-fn one_pattern_makes_patterns_of_all_paths_of_its_host() {
+fn one_regex_path_makes_all_paths_of_its_host_regexes() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress(
         "a",
@@ -193,7 +193,7 @@ fn one_pattern_makes_patterns_of_all_paths_of_its_host() {
 
 /// A target that is the path itself rewrites nothing, and so makes no patterns.
 #[test]
-fn a_rewrite_to_the_same_path_is_none() {
+fn rewrite_target_equal_to_path_does_not_enable_regexes() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("a", json!({"rewrite-target": "/"}), "a.test", ROOT);
     rig.ingress("b", json!({}), "a.test", &[("/public", "Prefix")]);
@@ -208,7 +208,7 @@ fn steps(http: &HttpConfiguration, router: &str) -> Vec<String> {
 }
 
 #[test]
-fn who_is_kept_out_is_told_so_in_nginx_s_order() {
+fn middlewares_follow_nginx_phase_order() {
     let settings = Settings { allow_snippet_annotations: true, ..Settings::default() };
     let mut rig = Rig::new(settings);
     rig.set(Kind::Secret, "users", json!({"data": {"auth": "YTpiCg=="}}));
@@ -236,7 +236,7 @@ fn who_is_kept_out_is_told_so_in_nginx_s_order() {
 }
 
 #[test]
-fn lists_of_addresses_that_cannot_be_read_close_the_path() {
+fn invalid_source_range_fails_closed() {
     for name in ["whitelist-source-range", "allowlist-source-range", "denylist-source-range"] {
         for list in ["10.0.0.0/33", "10.0.0.1-10.0.0.9", ",", "office"] {
             let mut rig = Rig::new(Settings::default());
@@ -250,7 +250,7 @@ fn lists_of_addresses_that_cannot_be_read_close_the_path() {
 }
 
 #[test]
-fn a_certificate_sends_all_ingresses_of_its_host_to_https() {
+fn tls_host_redirects_all_its_ingresses_to_https() {
     let mut rig = Rig::new(Settings::default());
     let certified = |host: &str| {
         let path = json!({"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}});
@@ -276,7 +276,7 @@ fn a_certificate_sends_all_ingresses_of_its_host_to_https() {
 }
 
 #[test]
-fn a_host_whose_certificates_cannot_be_checked_is_closed() {
+fn missing_auth_tls_secret_fails_whole_host_closed() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({"auth-tls-secret": "shop/gone"}), "a.test", &[("/admin", "Prefix")]);
     rig.ingress("2", json!({}), "a.test", ROOT);
@@ -300,7 +300,7 @@ fn an_alias_has_all_paths_of_its_host() {
 
 /// nginx undoes escapes and doubled slashes before it looks for a location.
 #[test]
-fn other_spellings_of_a_path_have_its_protection() {
+fn encoded_path_variants_keep_access_control() {
     let check = |path: (&str, &str), annotations: Value, asked: &[(&str, bool)]| {
         let mut rig = Rig::new(Settings::default());
         rig.ingress("1", json!({}), "a.test", ROOT);
@@ -339,7 +339,7 @@ fn other_spellings_of_a_path_have_its_protection() {
 }
 
 #[test]
-fn a_pattern_takes_no_spelling_of_the_path_of_another() {
+fn regex_path_cannot_capture_encoded_form_of_protected_path() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({}), "a.test", &[("/a[^/]+/x", "ImplementationSpecific")]);
     let guarded = json!({"use-regex": "true", "allowlist-source-range": "10.0.0.0/8"});
@@ -357,7 +357,7 @@ fn a_pattern_takes_no_spelling_of_the_path_of_another() {
 }
 
 #[test]
-fn an_exact_path_with_a_slash_is_asked_for_without_it_too() {
+fn protected_exact_path_also_matches_without_trailing_slash() {
     let mut rig = Rig::new(Settings::default());
     let guarded = json!({"allowlist-source-range": "10.0.0.0/8"});
     rig.ingress("1", guarded.clone(), "a.test", &[("/data/", "Exact"), ("/x/", "Exact")]);
@@ -371,7 +371,7 @@ fn an_exact_path_with_a_slash_is_asked_for_without_it_too() {
 }
 
 #[test]
-fn tls_is_passed_on_and_plain_http_is_not() {
+fn ssl_passthrough_host_keeps_only_plain_http_routers() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress(
         "1",
@@ -423,7 +423,7 @@ fn passthrough_pods_on_a_tls_port_never_get_plain_http() {
 }
 
 #[test]
-fn tls_ends_here_where_somebody_is_kept_out() {
+fn ssl_passthrough_is_disabled_if_host_restricts_access() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({"ssl-passthrough": "true"}), "a.test", ROOT);
     rig.ingress(
@@ -440,7 +440,7 @@ fn tls_ends_here_where_somebody_is_kept_out() {
 }
 
 #[test]
-fn exact_paths_go_before_prefixes() {
+fn exact_paths_outrank_prefixes() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("a", json!({}), "a.test", &[("/a", "Exact"), ("/a", "Prefix"), ("/b", "Exact")]);
     let (http, _) = rig.read();
@@ -449,7 +449,7 @@ fn exact_paths_go_before_prefixes() {
 }
 
 #[test]
-fn classes_are_trusted_when_their_object_is_gone() {
+fn ingress_class_matches_unless_owned_by_another_controller() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("a", json!({}), "a.test", ROOT);
     assert_eq!(rig.read().0.routers.len(), 2);
@@ -475,7 +475,7 @@ fn snippets_must_be_allowed() {
 }
 
 #[test]
-fn a_refused_ingress_leaves_no_path_to_a_wider_one() {
+fn paths_of_rejected_ingress_fail_closed() {
     let check = |annotations: Value, path: (&str, &str), expected: &str| {
         let mut rig = Rig::new(Settings::default());
         rig.ingress("site", json!({}), "a.test", ROOT);
@@ -498,7 +498,7 @@ fn a_refused_ingress_leaves_no_path_to_a_wider_one() {
 }
 
 #[test]
-fn a_refused_ingress_takes_no_path_of_others() {
+fn rejected_ingress_yields_its_path_to_a_valid_one() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({"configuration-snippet": "return 403;"}), "a.test", ROOT);
     rig.ingress("2", json!({}), "a.test", ROOT);
@@ -509,7 +509,7 @@ fn a_refused_ingress_takes_no_path_of_others() {
 }
 
 #[test]
-fn a_refused_ingress_changes_nothing_of_others() {
+fn rejected_ingress_annotations_do_not_affect_others() {
     let refused = json!({
         "configuration-snippet": "return 403;",
         "auth-tls-secret": "shop/gone",
@@ -531,7 +531,7 @@ fn a_refused_ingress_changes_nothing_of_others() {
 }
 
 #[test]
-fn the_host_goes_before_the_path() {
+fn host_specificity_outranks_path_length() {
     let mut rig = Rig::new(Settings::default());
     let long = &[("/administration/area", "Prefix")];
     rig.ingress("1", json!({}), "a.wild.test", ROOT);
@@ -547,7 +547,7 @@ fn the_host_goes_before_the_path() {
 }
 
 #[test]
-fn other_names_of_a_host_go_before_paths_for_all_hosts() {
+fn aliases_and_www_redirects_outrank_hostless_rules() {
     let mut rig = Rig::new(Settings::default());
     let long = &[("/administration/area", "Prefix")];
     let names = json!({"server-alias": "*.alias.test", "from-to-www-redirect": "true"});
@@ -585,7 +585,7 @@ fn the_older_ingress_keeps_a_path_and_an_alias() {
 }
 
 #[test]
-fn aliases_take_no_requests_of_others() {
+fn server_alias_does_not_raise_router_priority() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({"server-alias": "www.a.test,*,*.b.test"}), "a.test", ROOT);
     let (http, told) = rig.read();
@@ -604,7 +604,7 @@ fn aliases_take_no_requests_of_others() {
 }
 
 #[test]
-fn namespaces_do_not_share_a_name() {
+fn generated_names_do_not_collide_across_namespaces() {
     let mut rig = Rig::new(Settings::default());
     let ports = json!({"ports": [{"name": "http", "port": 80}]});
     for (namespace, name, created) in [("shop", "eu-site", "1"), ("shop-eu", "site", "2")] {
@@ -625,7 +625,7 @@ fn namespaces_do_not_share_a_name() {
 }
 
 #[test]
-fn canaries_take_their_part() {
+fn canary_routes_by_header_and_weight() {
     let mut rig = Rig::new(Settings::default());
     rig.set(Kind::Service, "next", json!({"spec": {"ports": [{"name": "http", "port": 80}]}}));
     rig.pod("next", "10.0.0.2");
@@ -658,7 +658,7 @@ fn canaries_take_their_part() {
 }
 
 #[test]
-fn a_changed_pod_touches_its_hosts_only() {
+fn pod_change_retranslates_only_hosts_that_use_it() {
     let mut rig = Rig::new(Settings::default());
     rig.set(Kind::Service, "next", json!({"spec": {"ports": [{"name": "http", "port": 80}]}}));
     rig.ingress("a", json!({}), "a.test", ROOT);
@@ -685,7 +685,7 @@ fn auth(http: &HttpConfiguration) -> Option<&config::dynamic::NginxExternalAuth>
 }
 
 #[test]
-fn only_a_clear_no_switches_the_login_of_all_off() {
+fn only_explicit_false_disables_global_auth() {
     let global_auth_url = "http://login/verify".to_owned();
     let mut rig = Rig::new(Settings { global_auth_url, ..Settings::default() });
     for (word, is_asked) in
@@ -697,7 +697,7 @@ fn only_a_clear_no_switches_the_login_of_all_off() {
 }
 
 #[test]
-fn the_authentication_server_gets_the_fields_of_a_config_map_or_nobody_passes() {
+fn auth_proxy_set_headers_loads_config_map_or_fails_closed() {
     let mut rig = Rig::new(Settings::default());
     let annotations = json!({"auth-url": "http://login/", "auth-proxy-set-headers": "shop/fields"});
     rig.ingress("site", annotations, "a.test", ROOT);

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_have_their_paths() {
+    fn kinds_map_to_api_paths() {
         let path = |kind: Kind, namespace| kind.list_path(kind.versions()[0], namespace);
         assert_eq!(path(Kind::Secret, "shop"), "/api/v1/namespaces/shop/secrets");
         assert_eq!(path(Kind::Ingress, ""), "/apis/networking.k8s.io/v1/ingresses");

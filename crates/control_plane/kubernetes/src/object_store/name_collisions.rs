@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_of_one_namespace_share_no_name_either() {
+    fn service_names_do_not_collide_within_namespace() {
         let mut cluster = ClusterState::default();
         let (two, one) =
             (json!([{"name": "http"}, {"name": "api-http"}]), json!([{"name": "http"}]));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_without_ports_is_called_by_numbers_only() {
+    fn portless_service_reserves_only_numeric_port_names() {
         let mut cluster = ClusterState::default();
         let external = json!({"type": "ExternalName", "externalName": "a.test"});
         let services = [("web", external), ("web-api", json!({"ports": [{"port": 80}]}))];

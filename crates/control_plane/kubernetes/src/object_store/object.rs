@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_version_or_status_says_nothing_new() {
+    fn equivalence_ignores_resource_version_and_status() {
         let ingress = |version: &str, path: &str| {
             Object::parse(
                 Kind::Ingress,

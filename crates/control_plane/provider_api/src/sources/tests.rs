@@ -63,7 +63,7 @@ fn every_source_keeps_its_last_good_version() {
 }
 
 #[test]
-fn an_unreadable_section_keeps_nothing_of_others() {
+fn invalid_section_does_not_retain_deletions_in_other_sections() {
     let mut sources = SourceSet::default();
     let mut merge = |text: &str| {
         sources.merge("test".into(), delivery(&[("a", Ok(text))], DuplicateNamePolicy::Conflict))
@@ -94,7 +94,7 @@ fn the_first_source_wins_a_conflict() {
 }
 
 #[test]
-fn replicas_put_their_servers_together() {
+fn replicas_merge_their_servers_into_one_service() {
     let service = |server: &str, settings: &str| {
         format!(
             "{{http: {{services: {{s: {{loadBalancer: {{{settings} servers: [{{url: '{server}'}}]}}}}}}}}, \
@@ -137,7 +137,7 @@ fn a_replica_that_is_not_ready_is_no_conflict() {
 }
 
 #[test]
-fn what_is_patched_is_what_would_be_merged() {
+fn incremental_merge_equals_full_merge() {
     let mut random = fastrand::Rng::with_seed(11);
     let mut sources = SourceSet::default();
     let mut contents: Vec<String> = (0..40).map(|number| content(number, 0, 0)).collect();

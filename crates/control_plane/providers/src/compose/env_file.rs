@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_those_of_compose() {
+    fn env_file_parses_as_in_docker_compose() {
         check(
             "# a\n\nA=1\r\n  B = two words \r\n",
             &[("A", Some("1"), 3), ("B", Some("two words"), 4)],

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_those_of_compose() {
+    fn variables_interpolate_as_in_docker_compose() {
         check("Host(`a.${DOMAIN}`)", "Host(`a.example.org`)", &[]);
         check("$DOMAIN/$$1", "example.org/$1", &[]);
         check("${QUOTED} ${LATE}", "a b 2", &[]);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dollar_that_compose_refuses_is_told() {
+    fn invalid_interpolation_syntax_is_reported() {
         let check = |text: &str, is_refused: bool| {
             let mut variables = Variables::default();
             let place = SourceLocation::new("c.yml", 1, 1);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn later_files_go_before_earlier_ones() {
+    fn later_env_files_override_earlier_ones() {
         let mut variables = Variables::new(&[("A".to_owned(), "0".to_owned())]);
         variables.add_files(["A=1\nB=1\nC=1", "A=2\nB=2$C"]);
         assert_eq!(variables.interpolate("$A $B $C", None), "0 21 1");

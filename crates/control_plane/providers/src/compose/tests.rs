@@ -76,7 +76,7 @@ networks: {front: {}, back: {}}
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn labels_are_read_as_the_provider_would() {
+async fn compose_labels_decode_as_in_docker_provider() {
     let folder = Folder::new("compose", &[("c.yml", COMPOSE), (".env", "DOMAIN=example.org\n")]);
     let compose = folder.compose(&["c.yml"]);
     let settings = Docker { exposed_by_default: false, ..Docker::default() };
@@ -94,7 +94,7 @@ async fn labels_are_read_as_the_provider_would() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn later_files_go_over_earlier_ones() {
+async fn later_compose_files_override_earlier_ones() {
     let over = "services: {app: {labels: {traefik.http.routers.app.rule: PathPrefix(`/`)}}}";
     let plain = "services: {app: {labels: [traefik.http.routers.app.rule=Host(`a`)]}}";
     let folder = Folder::new("compose-over", &[("a.yml", plain), ("b.yml", over)]);
@@ -126,7 +126,7 @@ services:
 }
 
 #[test]
-fn the_proxy_among_the_services_says_how_it_is_started() {
+fn proxy_service_yields_its_arguments_and_volume_paths() {
     let folder = Folder::new("compose-proxy", &[("c.yml", COMPOSE)]);
     let start = folder.compose(&["c.yml"]).proxy_invocation().expect("a proxy");
     assert_eq!(start.arguments.len(), 3);
@@ -147,7 +147,7 @@ services:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn included_files_have_folders_and_variables_of_their_own() {
+async fn includes_use_their_own_directory_and_env_files() {
     let app = |name: &str| APP.replace("NAME", name);
     let main = "\
 include:
@@ -183,7 +183,7 @@ services: {wiki: {labels: {traefik.http.routers.wiki.priority: 5}}}
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_included_is_told() {
+async fn missing_remote_and_circular_includes_are_reported() {
     let main =
         "include: [absent.yml, 'https://example.org/a.git', round.yml]\nservices: {a: {image: a}}";
     let files = [("compose.yml", main), ("round.yml", "include: [compose.yml]")];
@@ -223,7 +223,7 @@ services:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_override_is_read_and_may_replace_what_was_there() {
+async fn override_file_applies_override_and_reset_tags() {
     let main = "\
 services:
   a: {image: a, labels: [traefik.http.routers.a.rule=Host(`a`), traefik.http.routers.a.rul=x]}
@@ -245,7 +245,7 @@ services:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn labels_come_from_files_and_with_variables() {
+async fn label_files_anchors_and_variables_are_resolved() {
     let main = "\
 x-labels: &labels
   traefik.http.routers.m.rule: Host(`${DOMAIN}`)
@@ -270,7 +270,7 @@ services:
 }
 
 #[test]
-fn files_for_rancher_are_known_in_both_formats() {
+fn rancher_compose_files_are_detected_in_both_formats() {
     let check = |text: &str, expected: bool| {
         let folder = Folder::new("rancher-format", &[("c.yml", text)]);
         assert_eq!(folder.compose(&["c.yml"]).is_for_rancher(), expected, "{text}");
@@ -283,7 +283,7 @@ fn files_for_rancher_are_known_in_both_formats() {
 }
 
 #[test]
-fn a_proxy_whose_file_is_not_here_is_told_from_one_without_file() {
+fn unavailable_proxy_config_file_is_detected() {
     let check = |service: &str, expected: bool| {
         let text = format!(
             "services: {{proxy: {{image: traefik, {service}}}}}\nconfigs: {{t: {{file: t.yml}}}}"

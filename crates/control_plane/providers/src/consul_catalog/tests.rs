@@ -15,7 +15,7 @@ fn check(checks: &serde_json::Value, expected: &str) {
 }
 
 #[test]
-fn the_worst_check_counts() {
+fn worst_health_check_status_wins() {
     check(&json!(null), "passing");
     check(&json!([{"CheckID": "serfHealth", "Status": "passing"}]), "passing");
     check(&json!([{"Status": "warning"}, {"Status": "passing"}]), "warning");
@@ -24,7 +24,7 @@ fn the_worst_check_counts() {
 }
 
 #[test]
-fn the_address_of_a_service_goes_before_that_of_its_node() {
+fn service_address_overrides_node_address() {
     let address = |service: &str| {
         let entry = json!({
             "Node": {"Node": "n1", "Address": "10.0.0.1"},
@@ -38,7 +38,7 @@ fn the_address_of_a_service_goes_before_that_of_its_node() {
 }
 
 #[test]
-fn namespaces_are_providers_of_their_own() {
+fn each_namespace_gets_its_own_provider() {
     let settings = Settings { namespaces: vec!["shop".to_owned()], ..Settings::default() };
     let names = |settings: &Settings| {
         ConsulCatalogProvider::per_namespace(settings)
@@ -137,7 +137,7 @@ async fn next(running: &mut provider_api::ProviderSupervisor) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_that_fails_costs_no_question_for_each_service() {
+async fn health_change_does_not_refetch_every_service() {
     let services = json!({"consul": [], "a": [], "b": [], "c": []});
     let (agent, health, mut running) = Agent::follow(services, Settings::default()).await;
     assert_eq!(next(&mut running).await, "a b c");
@@ -148,7 +148,7 @@ async fn a_check_that_fails_costs_no_question_for_each_service() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn critical_instances_are_not_retained_as_lost() {
+async fn critical_instances_are_removed_immediately() {
     let services = json!({"consul": [], "a": [], "b": []});
     let (_agent, health, mut running) = Agent::follow(services, Settings::default()).await;
     assert_eq!(next(&mut running).await, "a b");
@@ -157,7 +157,7 @@ async fn critical_instances_are_not_retained_as_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cached_answers_are_taken_where_that_is_wanted() {
+async fn cache_option_uses_agent_cache() {
     let settings = Settings { cache: true, ..Settings::default() };
     let (agent, _health, mut running) = Agent::follow(json!({"a": []}), settings).await;
     assert_eq!(next(&mut running).await, "a");
@@ -165,7 +165,7 @@ async fn cached_answers_are_taken_where_that_is_wanted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namespace_may_be_empty_and_consul_may_not() {
+async fn empty_catalog_is_an_error_except_in_a_namespace() {
     let (_agent, _health, mut running) = Agent::follow(json!({}), Settings::default()).await;
     assert_eq!(next(&mut running).await, "unreachable-provider");
     let settings = Settings { namespaces: vec!["shop".to_owned()], ..Settings::default() };

@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_variable_counts_where_no_endpoint_is_written() {
+    fn docker_host_variable_overrides_only_default_endpoint() {
         let variable = Some("tcp://other:2375".to_owned());
         assert_eq!(
             resolve_endpoint("unix:///var/run/docker.sock", variable.clone()),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_is_that_of_dockers_own_client_where_its_variable_names_the_endpoint() {
+    fn docker_tls_variables_apply_only_with_docker_host() {
         let configured = "unix:///var/run/docker.sock";
         let tls = |endpoint: &str, variables: &[(&str, &str)]| {
             let variable = |name: &str| {

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_absence_is_told_once() {
+    fn skipped_container_is_reported_once() {
         let mut absences = SkippedContainers::default();
         let mut check = |now: &[(&str, Option<&str>)], expected: &[(&str, &str)]| {
             let now =

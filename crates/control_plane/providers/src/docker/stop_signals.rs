@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn signals_are_read_as_images_write_them() {
+    fn stop_signal_names_and_numbers_are_parsed() {
         check("SIGTERM", Some(15));
         check("SIGWINCH", Some(28));
         check("quit", Some(3));

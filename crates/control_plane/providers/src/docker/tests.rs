@@ -125,7 +125,7 @@ fn labels_name_rule_port_and_scheme() {
 }
 
 #[test]
-fn only_wanted_and_running_containers_are_taken() {
+fn disabled_stopped_and_unhealthy_containers_are_skipped() {
     let nothing = json!({"routers": null, "services": null});
     let unwanted = container("a", &["traefik.enable=false"]);
     let exited = with(container("b", &[]), "State", "exited".into());
@@ -147,7 +147,7 @@ fn only_wanted_and_running_containers_are_taken() {
 }
 
 #[test]
-fn a_mistake_costs_its_own_object_only() {
+fn invalid_label_rejects_only_its_own_router() {
     let labels =
         ["traefik.http.routers.good.rule=Host(`good`)", "traefik.http.routers.bad.rul=Host(`bad`)"];
     check_with(
@@ -163,7 +163,7 @@ fn a_mistake_costs_its_own_object_only() {
 }
 
 #[test]
-fn services_and_routers_that_cannot_be_linked_are_named() {
+fn router_with_ambiguous_service_is_an_error() {
     let labels = [
         "traefik.http.routers.r.rule=Host(`r`)",
         "traefik.http.services.a.loadbalancer.server.port=1",
@@ -182,7 +182,7 @@ fn services_and_routers_that_cannot_be_linked_are_named() {
 }
 
 #[test]
-fn a_container_without_a_port_is_a_mistake_only_if_it_has_routers() {
+fn missing_port_is_an_error_only_with_router_labels() {
     let portless = |labels: &[&str]| with(container("c", labels), "Ports", json!([]));
     let nothing = json!({"routers": null, "services": null});
     check(&[portless(&[])], nothing.clone());
@@ -238,7 +238,7 @@ fn a_container_is_reached_over_a_network_that_the_proxy_shares() {
 }
 
 #[test]
-fn a_container_outside_the_configured_network_is_told_the_command() {
+fn container_outside_configured_network_warns_with_a_hint() {
     let settings = Settings { network: "front".to_owned(), ..Settings::default() };
     let check = |networks: &[&str], others: &[Value], url: &str, finding: &str| {
         let expected = json!({
@@ -272,7 +272,7 @@ fn a_container_outside_the_configured_network_is_told_the_command() {
 }
 
 #[test]
-fn networks_of_the_host_and_of_others_are_found() {
+fn host_and_container_network_modes_resolve_addresses() {
     let host = with(container("c", &[]), "HostConfig", json!({"NetworkMode": "host"}));
     check_network(host, "http://172.17.0.1:80", &[]);
     let of_vpn = json!({"NetworkMode": "container:id-of-vpn"});
@@ -287,7 +287,7 @@ fn networks_of_the_host_and_of_others_are_found() {
 }
 
 #[test]
-fn the_proxy_has_its_labels_before_it_is_healthy_and_no_default_rule() {
+fn own_container_ignores_health_and_gets_no_default_rule() {
     let own = json!({"Networks": {"front": {"IPAddress": "10.0.0.9", "IPPrefixLen": 24}}});
     let services = json!({"c": ["http://10.0.0.9:80"]});
     check(
@@ -307,7 +307,7 @@ fn the_proxy_has_its_labels_before_it_is_healthy_and_no_default_rule() {
 }
 
 #[test]
-fn containers_that_did_not_change_stay_the_same_value() {
+fn unchanged_containers_reuse_their_cached_config() {
     let mut reader = reader(&Settings::default(), &[container("a", &[]), container("b", &[])]);
     let content = |delivery: &UnmergedProviderConfig, position: usize| {
         Arc::clone(delivery.sources[position].content.as_ref().expect("content"))
@@ -320,7 +320,7 @@ fn containers_that_did_not_change_stay_the_same_value() {
 }
 
 #[test]
-fn events_say_what_to_do() {
+fn docker_and_podman_events_are_classified() {
     let check =
         |text: &str, expected| assert_eq!(Event::parse(text.as_bytes()), expected, "{text}");
     let of = |kind: &str, action: &str, signal: &str| {

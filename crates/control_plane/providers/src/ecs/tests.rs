@@ -28,7 +28,7 @@ fn check(container: &Value, machine: Option<&str>, port: Option<u16>, expected: 
 }
 
 #[test]
-fn tasks_have_addresses_of_their_own_or_of_their_machine() {
+fn task_address_comes_from_interface_or_host_port_binding() {
     let own = json!({"name": "web", "networkInterfaces": [{"privateIpv4Address": "10.0.0.9"}]});
     check(&own, None, None, "10.0.0.9:80");
     check(&own, None, Some(81), "10.0.0.9:81");
@@ -42,7 +42,7 @@ fn tasks_have_addresses_of_their_own_or_of_their_machine() {
 }
 
 #[test]
-fn addresses_of_machines_are_found() {
+fn ec2_private_ips_are_parsed() {
     let xml = "<item><instanceId>i-1</instanceId><privateIpAddress>10.0.0.1</privateIpAddress>\
                </item><item><instanceId>i-2</instanceId></item>";
     let expected = HashMap::from([("i-1".to_owned(), "10.0.0.1".to_owned())]);

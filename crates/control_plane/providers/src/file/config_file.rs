@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_of_the_program_is_mended_by_the_next_look() {
+    fn file_is_reread_after_a_panic() {
         let name = format!("providers-text-{}.yml", std::process::id());
         let path = std::env::temp_dir().join(name);
         fs::write(&path, "http: {routers: {r: {rule: Path(`/`), service: s}}}").expect("a file");

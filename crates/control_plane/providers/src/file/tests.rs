@@ -111,7 +111,7 @@ fn routers(names: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn a_directory_is_read_with_those_below() {
+async fn directory_is_read_recursively() {
     let folder = Folder::new();
     folder.write("b.yml", &routers(&["b"]));
     folder.write("a/deep/er.yaml", &routers(&["deep"]));
@@ -128,7 +128,7 @@ async fn a_directory_is_read_with_those_below() {
 }
 
 #[tokio::test]
-async fn the_first_of_two_with_one_name_wins() {
+async fn first_definition_wins_on_duplicate_name() {
     let folder = Folder::new();
     folder.write("a.yml", &routers(&["r"]));
     folder.write("b.yml", &routers(&["other", "r"]));
@@ -141,7 +141,7 @@ async fn the_first_of_two_with_one_name_wins() {
 }
 
 #[tokio::test]
-async fn every_file_stands_alone() {
+async fn broken_file_keeps_last_good_content_while_others_reload() {
     let folder = Folder::new();
     folder.write("a.yml", &routers(&["a"]));
     folder.write("b.yml", &routers(&["b"]));
@@ -160,7 +160,7 @@ async fn every_file_stands_alone() {
 }
 
 #[tokio::test]
-async fn a_file_that_never_was_good_gives_nothing() {
+async fn invalid_file_without_last_good_version_adds_no_objects() {
     let folder = Folder::new();
     folder.write("a.yml", "half");
     let update = folder.directory().read().await;
@@ -189,7 +189,7 @@ async fn an_emptied_file_keeps_its_objects_and_a_deliberately_empty_one_does_not
 }
 
 #[tokio::test]
-async fn a_path_that_is_gone_keeps_everything() {
+async fn missing_file_or_directory_keeps_last_good_content() {
     let folder = Folder::new();
     folder.write("a.yml", &routers(&["a"]));
     let mut file = folder.file("a.yml");
@@ -210,7 +210,7 @@ async fn a_path_that_is_gone_keeps_everything() {
 }
 
 #[tokio::test]
-async fn objects_of_an_unreadable_section_count_as_unreadable() {
+async fn objects_of_invalid_section_are_rejected_not_deleted() {
     let folder = Folder::new();
     folder.write("a.yml", &routers(&["a", "b"]));
     let mut provider = folder.file("a.yml");
@@ -239,7 +239,7 @@ async fn files_are_templates() {
 }
 
 #[tokio::test]
-async fn what_did_not_change_is_found_on_its_new_line() {
+async fn unchanged_objects_get_updated_line_numbers() {
     let folder = Folder::new();
     let text = "\
 http:
@@ -282,7 +282,7 @@ http:
 }
 
 #[tokio::test]
-async fn certificates_are_located_in_their_files() {
+async fn certificates_have_source_file_and_line() {
     let folder = Folder::new();
     folder.write(
         "a.yml",
@@ -358,7 +358,7 @@ async fn without_a_watch_only_a_reload_reads_again() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_called_wrongly_is_told() {
+async fn file_with_wrong_extension_warns() {
     let folder = Folder::new();
     folder.write("a.yml", &routers(&["a"]));
     folder.write("shop.yml.txt", &routers(&["shop"]));
@@ -372,7 +372,7 @@ async fn a_file_that_is_called_wrongly_is_told() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_text_are_located() {
+async fn invalid_utf8_error_has_line_and_column() {
     let folder = Folder::new();
     fs::write(folder.path("a.yml"), b"http: {}\n# caf\xe9\n").expect("a file");
     let update = folder.directory().read().await;

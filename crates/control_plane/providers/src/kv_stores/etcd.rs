@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_alone_is_not_enough_for_a_user() {
+    fn empty_user_name_error_suggests_username_and_password() {
         let refusal = |text: &str| clients::HttpRequestError::Status {
             address: "https://etcd:2379".to_owned(),
             status: http::StatusCode::BAD_REQUEST,

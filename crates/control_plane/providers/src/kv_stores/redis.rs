@@ -357,7 +357,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn strategies_order_the_nodes() {
+    async fn sentinel_latency_and_random_strategies_order_nodes() {
         let settings = Settings::default();
         let store = RedisKvStore { settings: &settings, root: String::new(), connections: None };
         let mut nodes = Vec::new();

@@ -27,7 +27,7 @@ async fn content(keys: &mut KvWatcher<Memory>) -> Result<Arc<DecodedConfig>, Dia
 }
 
 #[tokio::test]
-async fn a_mistake_disables_its_own_object() {
+async fn invalid_value_rejects_only_its_own_object() {
     let mut keys = keys(&[
         ("http/routers/good/rule", "Host(`a.org`)\n"),
         ("http/routers/good/service", "s"),
@@ -46,7 +46,7 @@ async fn a_mistake_disables_its_own_object() {
 }
 
 #[tokio::test]
-async fn an_empty_value_in_redis_is_none_and_a_finding() {
+async fn empty_redis_value_is_ignored_with_a_diagnostic() {
     let mut keys = keys(&[
         ("http/routers/a/rule", "Host(`a.org`)"),
         ("http/routers/a/tls", ""),
@@ -63,7 +63,7 @@ async fn an_empty_value_in_redis_is_none_and_a_finding() {
 }
 
 #[tokio::test]
-async fn a_store_that_lost_everything_is_not_believed() {
+async fn emptied_store_keeps_last_good_config() {
     let mut keys = keys(&[("http/routers/a/rule", "Path(`/`)")]);
     content(&mut keys).await.expect("readable");
     keys.store.0.clear();

@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_reading_that_is_broken_off_ends_its_session() {
+    async fn cancelled_fetch_drops_the_session() {
         let (stream, mut server) = tokio::io::duplex(1024);
         let session = Session {
             stream: Box::new(stream),

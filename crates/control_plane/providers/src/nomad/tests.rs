@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn registrations_are_instances() {
+fn registration_converts_to_service_instance() {
     let registration: Registration = serde_json::from_value(json!({
         "ID": "_nomad-task-1", "ServiceName": "web", "Namespace": "default", "Tags": ["a"],
         "Address": "10.0.0.1", "Port": 29702, "CreateIndex": 26, "JobID": "shop",
@@ -22,7 +22,7 @@ fn registrations_are_instances() {
 }
 
 #[test]
-fn namespaces_are_providers_of_their_own() {
+fn each_namespace_gets_its_own_provider() {
     let namespaces = ["default", "qa"].map(str::to_owned).into();
     let settings = Settings { namespaces, ..Settings::default() };
     let names: Vec<_> =
@@ -31,7 +31,7 @@ fn namespaces_are_providers_of_their_own() {
 }
 
 #[test]
-fn all_namespaces_at_once_are_refused() {
+fn wildcard_namespace_is_rejected() {
     let settings = Settings::default();
     let refusal = NomadWatcher::new(&settings, Some("*")).err().expect("a refusal");
     assert!(refusal.message.contains("one namespace at a time"), "{}", refusal.message);

@@ -31,7 +31,7 @@ fn check(stacks: &[Stack], rule: Option<&str>, urls: &[&str]) {
 }
 
 #[test]
-fn labels_of_traefik_1_make_a_route() {
+fn traefik_v1_labels_create_a_router() {
     let labels = json!({
         "traefik.domain": "local", "traefik.port": "8080", "traefik.enable": "true",
         "io.rancher.container.hostname_override": "container_name",
@@ -47,7 +47,7 @@ fn labels_of_traefik_1_make_a_route() {
 }
 
 #[test]
-fn labels_of_today_need_no_health_check() {
+fn traefik_v3_labels_need_no_health_check() {
     let labels = json!({"traefik.http.routers.a.rule": "Path(`/`)"});
     check(&web_test(&Value::Null, &labels), Some("Path(`/`)"), &["http://10.42.0.1:8080"]);
     let rule = Some("Host(`web-test-Proxy-Test`)");
@@ -55,7 +55,7 @@ fn labels_of_today_need_no_health_check() {
 }
 
 #[test]
-fn more_labels_of_traefik_1_are_understood() {
+fn traefik_v1_alias_and_path_labels_are_translated() {
     let labels = json!({
         "traefik.enable": "stack", "traefik.domain": "a.org, b.org", "traefik.port": "80",
         "traefik.alias": "www", "traefik.alias.fqdn": "c.org", "traefik.path.prefix": "/x",

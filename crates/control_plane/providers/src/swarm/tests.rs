@@ -121,7 +121,7 @@ fn a_service_has_the_addresses_of_its_tasks() {
 }
 
 #[test]
-fn swarm_itself_can_balance() {
+fn lbswarm_uses_virtual_ip_except_with_dnsrr() {
     let labels = [PORT, "traefik.swarm.lbswarm=true"];
     let expected =
         json!({"shop-web": {"rule": "Host(`shop-web`)", "servers": ["http://10.0.1.2:80"]}});
@@ -140,7 +140,7 @@ fn swarm_itself_can_balance() {
 }
 
 #[test]
-fn a_service_without_tasks_is_kept_if_that_is_wanted() {
+fn allow_empty_services_keeps_service_without_tasks() {
     let all = cluster(&[service("shop_web", &[PORT])], &[]);
     check(&Settings::default(), &all, json!({}), &[]);
     let settings = Settings { allow_empty_services: true, ..Settings::default() };
@@ -149,7 +149,7 @@ fn a_service_without_tasks_is_kept_if_that_is_wanted() {
 }
 
 #[test]
-fn mistakes_in_labels_are_named() {
+fn port_and_network_label_errors_are_reported() {
     let tasks = [task("shop_web", 3, &["front"]), task("shop_web", 4, &["front"])];
     check(
         &Settings::default(),

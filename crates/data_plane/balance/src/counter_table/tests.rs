@@ -30,7 +30,7 @@ fn number_of(table: &CounterTable<u64, impl EvictionPolicy<u64>>, key: u64) -> u
 }
 
 #[test]
-fn keys_have_numbers_of_their_own() {
+fn each_key_has_its_own_counter() {
     let table = CounterTable::new(100_000, Lowest);
     for key in (0..1000).chain(0..1000) {
         add(&table, key, key + 1);
@@ -41,7 +41,7 @@ fn keys_have_numbers_of_their_own() {
 }
 
 #[test]
-fn what_is_left_as_it_was_is_not_added() {
+fn no_op_update_inserts_no_entry() {
     let table = CounterTable::new(1024, Lowest);
     assert!(table.update(&1, |_| None).is_none());
     assert!(table.entries().is_empty());
@@ -51,7 +51,7 @@ fn what_is_left_as_it_was_is_not_added() {
 }
 
 #[test]
-fn a_full_table_forgets_what_is_worth_least() {
+fn full_table_evicts_lowest_counters() {
     let table = CounterTable::new(1024, Lowest);
     for key in 0..20_000 {
         // What is added first has the highest number.
@@ -63,7 +63,7 @@ fn a_full_table_forgets_what_is_worth_least() {
 }
 
 #[test]
-fn what_must_stay_does_and_its_room_is_given_back() {
+fn held_entries_exceed_capacity_until_released() {
     let table = CounterTable::new(1024, Nothing);
     let held: Vec<_> = (0..10_000).map(|key| table.update(&key, |_| Some(1))).collect();
     assert_eq!(table.entries().len(), 10_000);
@@ -77,7 +77,7 @@ fn what_must_stay_does_and_its_room_is_given_back() {
 /// Counts keys on several threads, far more of them than fit; tells whether what was ever counted
 /// is what is there and what was forgotten.
 #[test]
-fn threads_lose_no_number_and_count_none_twice() {
+fn concurrent_updates_count_exactly_during_eviction() {
     struct Told(AtomicUsize);
     impl EvictionPolicy<u64> for Told {
         fn eviction_cost(&self, _key: &u64, number: u64) -> Option<u64> {

@@ -82,7 +82,7 @@ fn counts(strategy: &BalancingStrategy, fleet: &Fleet, picks: u32) -> Vec<u32> {
 }
 
 #[test]
-fn nobody_usable_gives_nobody() {
+fn pick_returns_none_without_usable_servers() {
     let mut fleet = Fleet::new(2);
     fleet.down = [0, 1].into();
     for name in ["wrr", "p2c", "hrw", "leasttime", "leastconn", "source"] {
@@ -92,7 +92,7 @@ fn nobody_usable_gives_nobody() {
 }
 
 #[test]
-fn weight_zero_is_never_picked_where_weights_count() {
+fn weighted_strategies_never_pick_zero_weight() {
     let fleet = Fleet::new(3);
     for name in ["wrr", "hrw", "leasttime", "leastconn", "source"] {
         let counts = counts(&strategy(name, &[0, 1, -1]), &fleet, 50);
@@ -102,7 +102,7 @@ fn weight_zero_is_never_picked_where_weights_count() {
 }
 
 #[test]
-fn who_starts_slowly_gets_its_share_of_single_requests() {
+fn slow_start_reduces_share_of_sequential_requests() {
     for name in ["wrr", "p2c", "leasttime", "leastconn"] {
         let mut fleet = Fleet::new(2);
         let mut last = 0;
@@ -120,7 +120,7 @@ fn who_starts_slowly_gets_its_share_of_single_requests() {
 }
 
 #[test]
-fn who_starts_slowly_gets_its_share_of_many_requests() {
+fn slow_start_reduces_share_of_concurrent_requests() {
     let mut fleet = Fleet::new(2);
     fleet.shares[1] = 0.25;
     let strategy = strategy("leastconn", &[1, 1]);
@@ -133,7 +133,7 @@ fn who_starts_slowly_gets_its_share_of_many_requests() {
 }
 
 #[test]
-fn the_less_busy_of_two_is_taken() {
+fn p2c_picks_the_less_loaded_server() {
     let counts = counts(&strategy("p2c", &[1, 1, 1]), &Fleet::busy(&[9, 1, 5]), 3000);
     assert_eq!(counts[0], 0, "it is never the less busy of two");
     assert!((1800..2200).contains(&counts[1]), "{counts:?}");
@@ -155,7 +155,7 @@ fn check_filling(weights: &[i64], before: &[usize], picks: usize, expected: &[us
 }
 
 #[test]
-fn the_fewest_requests_under_way_are_filled_up_exactly() {
+fn leastconn_levels_in_flight_requests_by_weight() {
     check_filling(&[1, 1, 1], &[5, 0, 2], 8, &[5, 5, 5]);
     check_filling(&[1, 1, 1], &[0, 0, 0], 9, &[3, 3, 3]);
     check_filling(&[3, 1], &[0, 0], 8, &[6, 2]);
@@ -163,7 +163,7 @@ fn the_fewest_requests_under_way_are_filled_up_exactly() {
 }
 
 #[test]
-fn equals_take_turns_by_weight() {
+fn ties_use_weighted_round_robin() {
     assert_eq!(counts(&strategy("leastconn", &[1, 1, 1]), &Fleet::new(3), 9), [3, 3, 3]);
     assert_eq!(counts(&strategy("leastconn", &[3, 1]), &Fleet::new(2), 8), [6, 2]);
     assert_eq!(counts(&strategy("leasttime", &[2, 2]), &Fleet::new(2), 8), [4, 4]);
@@ -176,7 +176,7 @@ fn check_fastest(weights: &[i64], in_flight: &[usize], times_ms: &[u64], expecte
 }
 
 #[test]
-fn the_fastest_for_its_weight_and_load_is_taken() {
+fn leasttime_weighs_latency_load_and_weight() {
     check_fastest(&[1, 1], &[0, 0], &[20, 10], 1);
     check_fastest(&[1, 1], &[0, 3], &[20, 10], 0);
     check_fastest(&[5, 1], &[0, 0], &[20, 10], 0);
@@ -185,7 +185,7 @@ fn the_fastest_for_its_weight_and_load_is_taken() {
 }
 
 #[test]
-fn a_member_that_never_answered_does_not_get_everything() {
+fn leasttime_does_not_flood_an_unmeasured_server() {
     let (strategy, fleet) = (strategy("leasttime", &[1, 1]), Fleet::busy(&[0, 0]).answering(&[10]));
     let mut picks = 0;
     while strategy.pick(b"", &fleet) == Some(1) {
@@ -197,7 +197,7 @@ fn a_member_that_never_answered_does_not_get_everything() {
 }
 
 #[test]
-fn clients_are_mapped_as_traefik_maps_them() {
+fn hrw_maps_clients_like_traefik() {
     // Recorded from Traefik 3.7.15 with `strategy: hrw`.
     let names = ["http://127.0.0.1:9101", "http://127.0.0.1:9102", "http://127.0.0.1:9103"];
     let strategy = BalancingStrategy::new(BalancerStrategy::Hrw, &names, &[1, 1, 1], 0);
@@ -237,7 +237,7 @@ proptest! {
     }
 
     #[test]
-    fn who_goes_away_moves_only_its_own_clients(
+    fn hashing_remaps_only_clients_of_a_down_server(
         weights in prop::collection::vec(1_i64..9, 2..8),
         gone in any::<prop::sample::Index>(),
         clients in prop::collection::vec(any::<u32>(), 1..60),
@@ -275,7 +275,7 @@ proptest! {
     }
 
     #[test]
-    fn the_fewest_are_never_passed_over(
+    fn leastconn_always_picks_lowest_weighted_load(
         members in prop::collection::vec((1_i64..10, 0_usize..30, any::<bool>()), 1..9),
     ) {
         let weights: Vec<i64> = members.iter().map(|(weight, ..)| *weight).collect();

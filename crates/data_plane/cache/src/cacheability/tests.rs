@@ -32,7 +32,7 @@ fn check(status: u16, lines: &[(&'static str, &str)], expected: Result<u64, Unca
 }
 
 #[test]
-fn servers_say_how_long_a_response_is_good() {
+fn freshness_lifetime_comes_from_max_age_or_expires() {
     check(200, &[("cache-control", "max-age=60")], Ok(60));
     check(200, &[("cache-control", "max-age=60, s-maxage=5")], Ok(5));
     check(200, &[("cache-control", "max-age=60"), ("age", "20")], Ok(40));
@@ -45,7 +45,7 @@ fn servers_say_how_long_a_response_is_good() {
 }
 
 #[test]
-fn beside_a_field_for_such_caches_expires_does_not_count() {
+fn cdn_cache_control_overrides_expires() {
     let expires = ("expires", "Sun, 06 Nov 1994 08:50:37 GMT");
     check(200, &[expires, ("cdn-cache-control", "x")], Err(UncacheableReason::NoLifetime));
     check(200, &[expires, ("cdn-cache-control", "X")], Ok(60));
@@ -61,7 +61,7 @@ fn beside_a_field_for_such_caches_expires_does_not_count() {
 }
 
 #[test]
-fn a_response_that_has_not_changed_for_long_is_good_for_a_tenth_of_it() {
+fn heuristic_freshness_is_a_tenth_of_last_modified_age() {
     let modified = ("last-modified", "Sun, 06 Nov 1994 08:32:57 GMT");
     check(200, &[modified], Ok(100));
     check(404, &[modified], Ok(100));
@@ -72,7 +72,7 @@ fn a_response_that_has_not_changed_for_long_is_good_for_a_tenth_of_it() {
 }
 
 #[test]
-fn what_says_nothing_or_is_over_at_once_is_not_stored() {
+fn response_without_freshness_or_validator_is_not_stored() {
     check(200, &[], Err(UncacheableReason::NoLifetime));
     check(200, &[("expires", "0")], Err(UncacheableReason::NoLifetime));
     check(200, &[("cache-control", "max-age=0")], Err(UncacheableReason::NoLifetime));
@@ -83,7 +83,7 @@ fn what_says_nothing_or_is_over_at_once_is_not_stored() {
 }
 
 #[test]
-fn a_listed_time_takes_the_place_of_guesses_alone() {
+fn status_ttl_replaces_only_heuristic_freshness() {
     let judge = |status: u16, seconds: u64, line: (&'static str, &str), has_cookies: bool| {
         let policy = CachePolicy { ttl_for_status: Some(Duration::from_secs(seconds)), ..policy() };
         let circumstances = RequestPrivacyFlags { is_user_specific: false, has_cookies };
@@ -106,7 +106,7 @@ fn a_listed_time_takes_the_place_of_guesses_alone() {
 }
 
 #[test]
-fn what_is_somebodys_is_not_stored() {
+fn private_and_user_specific_responses_are_not_stored() {
     check(200, &[("cache-control", "private, max-age=9")], Err(UncacheableReason::Forbidden));
     check(200, &[("cache-control", "no-store, max-age=9")], Err(UncacheableReason::Forbidden));
     check(
@@ -128,7 +128,7 @@ fn what_is_somebodys_is_not_stored() {
 }
 
 #[test]
-fn what_may_be_somebodys_is_never_stale() {
+fn possibly_user_specific_responses_are_never_served_stale() {
     let windows = |directives: &str, circumstances| {
         let minute = Duration::from_secs(60);
         let policy =
@@ -147,7 +147,7 @@ fn what_may_be_somebodys_is_never_stale() {
 }
 
 #[test]
-fn what_nginx_must_not_store_is_not_stored() {
+fn zero_or_past_x_accel_expires_prevents_storing() {
     for (text, expected) in [
         ("0", Err(UncacheableReason::Forbidden)),
         ("@784111777", Err(UncacheableReason::Forbidden)),
@@ -160,7 +160,7 @@ fn what_nginx_must_not_store_is_not_stored() {
 }
 
 #[test]
-fn nothing_is_guessed_for_clients_with_cookies() {
+fn requests_with_cookies_get_no_heuristic_or_default_ttl() {
     let circumstances = RequestPrivacyFlags { is_user_specific: false, has_cookies: true };
     let policy = CachePolicy { ttl_default: Duration::from_secs(9), ..policy() };
     let judge = |circumstances| {
@@ -174,14 +174,14 @@ fn nothing_is_guessed_for_clients_with_cookies() {
 }
 
 #[test]
-fn caches_that_understand_a_status_may_store_it() {
+fn must_understand_overrides_no_store_for_known_status() {
     let directives = ("cache-control", "no-store, must-understand, max-age=9");
     check(200, &[directives], Ok(9));
     check(599, &[directives], Err(UncacheableReason::Forbidden));
 }
 
 #[test]
-fn stale_responses_have_their_own_terms() {
+fn cache_control_overrides_default_stale_windows() {
     let windows = |directives: &str| {
         let defaults = Duration::from_secs(7);
         let policy =
@@ -203,7 +203,7 @@ fn stale_responses_have_their_own_terms() {
 }
 
 #[test]
-fn ages_are_read_with_care() {
+fn initial_age_comes_from_age_and_date_headers() {
     let age = |lines: &[(&'static str, &str)]| {
         let lines = [&[("cache-control", "max-age=99999"), ("etag", "x")], lines].concat();
         judge(200, &lines).expect("a response that can be stored").initial_age.as_secs()
@@ -227,7 +227,7 @@ fn directive() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn nothing_private_is_ever_stored(
+    fn random_directives_never_store_a_private_response(
         directives in proptest::collection::vec(directive(), 0..6),
         is_personal in any::<bool>(),
         sets_cookie in any::<bool>(),

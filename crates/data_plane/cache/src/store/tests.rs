@@ -35,7 +35,7 @@ fn has(store: &CacheStore, target: &str) -> bool {
 }
 
 #[test]
-fn the_last_response_counts() {
+fn newer_response_replaces_cached_one() {
     let store = CacheStore::new(1 << 20);
     put(&store, "/a", "one");
     put(&store, "/b", "two");
@@ -46,7 +46,7 @@ fn the_last_response_counts() {
 }
 
 #[test]
-fn routers_schemes_and_variants_have_responses_of_their_own() {
+fn entries_are_keyed_by_router_scheme_and_vary() {
     let store = CacheStore::new(1 << 20);
     let vary = headers(&[("vary", "accept")]);
     let accept = |text| headers(&[("accept", text)]);
@@ -74,7 +74,7 @@ fn routers_schemes_and_variants_have_responses_of_their_own() {
 }
 
 #[test]
-fn an_address_has_so_many_variants_at_most() {
+fn variants_per_url_are_limited() {
     let store = CacheStore::new(1 << 24);
     let vary = headers(&[("vary", "accept")]);
     for number in 0..2 * VARIANTS_MAX {
@@ -85,7 +85,7 @@ fn an_address_has_so_many_variants_at_most() {
 }
 
 #[test]
-fn the_limit_of_memory_holds_and_what_is_wanted_stays() {
+fn eviction_enforces_memory_limit_and_keeps_popular_entries() {
     let store = CacheStore::new(1 << 20);
     let text = "x".repeat(4000);
     for number in 0..100 {
@@ -103,7 +103,7 @@ fn the_limit_of_memory_holds_and_what_is_wanted_stays() {
 }
 
 #[test]
-fn responses_under_way_keep_their_memory() {
+fn in_flight_responses_count_toward_memory_limit() {
     let store = CacheStore::new(100_000);
     let text = "x".repeat(10_000);
     let under_way: Vec<Bytes> =
@@ -115,7 +115,7 @@ fn responses_under_way_keep_their_memory() {
 }
 
 #[test]
-fn what_was_asked_for_before_a_change_is_not_stored() {
+fn response_fetched_before_invalidation_is_not_stored() {
     let store = CacheStore::new(1 << 20);
     let (asked, nothing) = (store.generation(), HeaderList::new());
     store.invalidate(&key("/a"));
@@ -131,7 +131,7 @@ fn what_was_asked_for_before_a_change_is_not_stored() {
 }
 
 #[test]
-fn responses_are_purged_by_address_beginning_and_tag() {
+fn responses_are_purged_by_url_prefix_and_tag() {
     let store = CacheStore::new(1 << 20);
     let nothing = HeaderList::new();
     let tagged = |tags| headers(&[("surrogate-key", tags)]);

@@ -84,7 +84,7 @@ fn chunks_are_joined() {
 }
 
 #[test]
-fn a_body_cut_off_has_no_end() {
+fn truncated_chunked_body_is_incomplete() {
     check(b"3", Ok(None));
     check(b"3\r\nab", Ok(None));
     check(b"3\r\nabc", Ok(None));
@@ -119,7 +119,7 @@ fn lines_end_in_crlf_only() {
 }
 
 #[test]
-fn extensions_are_read_over_within_a_limit() {
+fn chunk_extensions_are_skipped_up_to_a_limit() {
     check(b"1;a=b;c=\"d;e\" ; f\r\na\r\n0;x\r\n\r\n", Ok(Some("a")));
     check(b"1 ;a\r\na\r\n0\t;x\r\n\r\n", Ok(Some("a")));
     check(b"1;\r\na\r\n0\r\n\r\n", Ok(Some("a")));

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_of_scripts_become_heads_of_http() {
+    fn cgi_headers_convert_to_http_response_head() {
         check("Content-Type: a/b\r\n\r\nbody", Ok((200, "content-type=a/b", "body")));
         check("Status: 404 Not Found\r\nX: 1\r\n\r\n", Ok((404, "x=1", "")));
         check("X: 1\nstatus:500\n\n\n", Ok((500, "x=1", "\n")));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_be_read_differently_is_refused() {
+    fn malformed_or_oversized_cgi_headers_are_rejected() {
         check("Status: 101\r\n\r\n", Err(HeadError::InvalidStatusLine));
         check("Status: 100\r\n\r\n", Err(HeadError::InvalidStatusLine));
         check("Status: x\r\n\r\n", Err(HeadError::InvalidStatusLine));

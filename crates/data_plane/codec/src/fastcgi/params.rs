@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_read_what_was_written() {
+    fn encoded_params_round_trip() {
         check(&[]);
         check(&[("A", ""), ("SCRIPT_NAME", "/index.php")]);
         check(&[("A", &"x".repeat(127)), ("B", &"x".repeat(128)), ("C", "")]);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_have_the_names_of_cgi() {
+    fn headers_become_http_prefixed_cgi_variables() {
         let mut out = BytesMut::new();
         let mut params = FastCgiParamsWriter::begin(&mut out);
         params.put_field("user-agent", b"curl");

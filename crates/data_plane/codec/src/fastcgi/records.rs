@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_read_however_they_come() {
+    fn stdout_and_stderr_records_are_reassembled() {
         let end = || record(END_REQUEST, &[0; 8], 0);
         check(&[record(STDOUT, b"abc", 5), record(STDOUT, b"def", 0), end()], Ok(("abcdef", "")));
         let error = record(STDERR, b"warning", 1);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_an_answer_is_refused() {
+    fn invalid_or_refusing_records_are_errors() {
         check(&[b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()], Err(FastCgiRecordError::NotFastCgi));
         check(
             &[record(END_REQUEST, &[0, 0, 0, 0, 2, 0, 0, 0], 0)],

@@ -164,7 +164,7 @@ mod tests {
 
     /// Strings of RFC 7541, C.4 and C.6.
     #[test]
-    fn the_standards_examples_are_read() {
+    fn rfc_7541_examples_decode() {
         let www = [0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff];
         check(&www, Some(b"www.example.com"));
         check(&[0xa8, 0xeb, 0x10, 0x64, 0x9c, 0xbf], Some(b"no-cache"));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_is_read_wherever_it_stands() {
+    fn every_byte_round_trips_at_any_offset() {
         let all: Vec<u8> = (0..=255).collect();
         check(&encode(&all), Some(&all));
         for byte in 0..=255 {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn false_ends_are_refused() {
+    fn invalid_padding_and_eos_are_rejected() {
         // A whole byte too many, bits that are no ones, the end's own code (RFC 7541, 5.2).
         check(&[0x64, 0x02, 0xff], None);
         check(&[0b0000_0000], None);

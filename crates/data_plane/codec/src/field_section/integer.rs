@@ -54,7 +54,7 @@ mod tests {
 
     /// The examples of RFC 7541, C.1, and the edges.
     #[test]
-    fn integers_come_back() {
+    fn prefixed_integers_round_trip() {
         for (value, bits, bytes) in
             [(10, 5, &[0x0a][..]), (1337, 5, &[0x1f, 0x9a, 0x0a]), (42, 8, &[0x2a])]
         {
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_that_are_too_large_or_cut_off_are_refused() {
+    fn oversized_or_truncated_integers_are_rejected() {
         for bytes in [
             &[][..],
             &[0x7f],

@@ -24,7 +24,7 @@ fn check_limits(limits: ParseLimits, head: &[u8], expected: Result<bool, HeadErr
 }
 
 #[test]
-fn what_follows_the_head_stays_in_the_buffer() {
+fn pipelined_data_stays_in_the_buffer() {
     let mut reader = HeadReader::new(ParseLimits::default());
     let mut buffer = BytesMut::new();
     buffer.extend_from_slice(REQUEST);
@@ -73,7 +73,7 @@ fn limits_are_inclusive() {
 }
 
 #[test]
-fn an_endless_line_is_refused_at_the_limit() {
+fn endless_request_line_is_rejected_at_limit() {
     let limits = ParseLimits { head_bytes: 1000, ..ParseLimits::default() };
     let mut buffer = BytesMut::from(&[b'a'; 1000][..]);
     let mut reader = HeadReader::new(limits);
@@ -84,7 +84,7 @@ fn an_endless_line_is_refused_at_the_limit() {
 }
 
 #[test]
-fn a_name_too_long_for_the_library_is_no_panic() {
+fn oversized_header_name_is_rejected_without_panic() {
     let name = "x".repeat(70_000);
     let head = format!("GET / HTTP/1.1\r\nHost: a\r\n{name}: b\r\n\r\n");
     check_limits(ParseLimits::default(), head.as_bytes(), Err(HeadError::HeadTooLarge));
@@ -136,7 +136,7 @@ fn interim_responses_come_one_by_one() {
 }
 
 #[test]
-fn a_response_too_large_is_not_a_long_request_line() {
+fn oversized_status_line_is_head_too_large() {
     let limits = ParseLimits { head_bytes: 10, ..ParseLimits::default() };
     let mut buffer = BytesMut::from("HTTP/1.1 200 OK\r\n");
     let result = parse_response(&mut buffer, &Method::GET, &limits, HeaderList::new());

@@ -66,7 +66,7 @@ const V11: Version = Version::HTTP_11;
 const V10: Version = Version::HTTP_10;
 
 #[test]
-fn requests_are_framed_by_their_body_alone() {
+fn request_framing_headers_derive_from_body_length() {
     check_request(Method::GET, BodyLength::None, "");
     check_request(Method::GET, BodyLength::Fixed(0), "Content-Length: 0\r\n");
     check_request(Method::DELETE, BodyLength::None, "");
@@ -84,7 +84,7 @@ fn requests_are_framed_by_their_body_alone() {
 }
 
 #[test]
-fn nothing_breaks_out_of_the_request_line() {
+fn crlf_in_target_or_host_cannot_inject_headers() {
     check_request_line("/a", "h", "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
     check_request_line("", "", "GET / HTTP/1.1\r\nHost: \r\n\r\n");
     check_request_line(
@@ -96,7 +96,7 @@ fn nothing_breaks_out_of_the_request_line() {
 }
 
 #[test]
-fn responses_are_framed_by_their_body_alone() {
+fn response_framing_headers_derive_from_body_length() {
     check_response(
         V11,
         200,
@@ -128,7 +128,7 @@ fn responses_are_framed_by_their_body_alone() {
 }
 
 #[test]
-fn a_forwarded_length_survives_only_without_a_body() {
+fn upstream_content_length_is_kept_only_without_a_body() {
     check_response(
         V11,
         200,
@@ -216,7 +216,7 @@ fn check_reason(status: u16, expected: &str) {
 }
 
 #[test]
-fn reasons_are_those_of_go() {
+fn reason_phrases_match_go() {
     check_reason(200, "OK");
     check_reason(203, "Non-Authoritative Information");
     check_reason(413, "Request Entity Too Large");

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn only_stream_windows_change_however_the_writes_are_split() {
+    fn only_stream_window_frames_are_rewritten_across_split_writes() {
         let settings = |window| frame(SETTINGS, 0, 0, &[0, 2, 0, 0, 0, 0, 0, 4, 0, 0, 0, window]);
         let others =
             [update(0, 5), frame(HEADERS, 0, 1, b"x"), frame(DATA, 0, 1, &update(1, 5))].concat();
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn padding_returns_and_closed_streams_get_no_credit_however_the_reads_are_split() {
+    fn padding_is_credited_but_closed_streams_are_not() {
         let incoming = [
             frame(DATA, PADDED, 1, &[2, b'x', 0, 0]),
             frame(DATA, END_STREAM, 3, b""),

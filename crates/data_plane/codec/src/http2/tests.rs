@@ -112,7 +112,7 @@ impl Server {
 }
 
 #[test]
-fn a_request_is_answered() {
+fn response_sends_headers_data_and_trailers_frames() {
     let mut server = Server::new();
     let events = server.take(&frame(HEADERS, END_STREAM | END_HEADERS, 1, GET));
     assert_eq!(events, Ok(vec!["1 / {}".to_owned()]));
@@ -138,7 +138,7 @@ fn check(then: &[u8], expected: Result<(), Http2ErrorCode>) {
 }
 
 #[test]
-fn frames_that_have_no_place_end_the_connection() {
+fn invalid_frames_are_connection_errors() {
     let protocol = Err(Http2ErrorCode::ProtocolError);
     check(&frame(DATA, 0, 0, b"x"), protocol);
     check(&frame(DATA, 0, 3, b"x"), protocol);
@@ -180,7 +180,7 @@ fn check_reset(then: &[u8], expected: Http2ErrorCode) {
 }
 
 #[test]
-fn what_is_wrong_with_a_stream_ends_only_that() {
+fn stream_errors_reset_only_that_stream() {
     check_reset(&frame(WINDOW_UPDATE, 0, 1, &[0; 4]), Http2ErrorCode::ProtocolError);
     let overflow = frame(WINDOW_UPDATE, 0, 1, &[0x7f, 0xff, 0xff, 0xff]);
     check_reset(&overflow, Http2ErrorCode::FlowControlError);
@@ -192,7 +192,7 @@ fn what_is_wrong_with_a_stream_ends_only_that() {
 }
 
 #[test]
-fn bodies_come_however_they_are_cut() {
+fn data_frames_are_reassembled_byte_by_byte() {
     let mut server = Server::new();
     server.take(&frame(HEADERS, END_HEADERS, 1, GET)).expect("a request");
     let padded = [&[3][..], b"one ", &[0; 3]].concat();
@@ -212,7 +212,7 @@ fn bodies_come_however_they_are_cut() {
 }
 
 #[test]
-fn clients_get_room_back_as_data_is_taken() {
+fn receive_window_is_replenished_as_data_is_consumed() {
     let mut server = Server::new();
     let mut room = (100_000, 200_000);
     server.take(&frame(HEADERS, END_HEADERS, 1, GET)).expect("a request");
@@ -242,7 +242,7 @@ fn clients_get_room_back_as_data_is_taken() {
 }
 
 #[test]
-fn room_comes_back_from_streams_that_nobody_reads() {
+fn data_on_closed_streams_returns_connection_window() {
     let mut server = Server::new();
     let mut room = 200_000;
     for stream in (1..200).step_by(2) {
@@ -345,7 +345,7 @@ impl Wake for Woken {
 }
 
 #[test]
-fn room_for_all_goes_round() {
+fn connection_window_is_shared_round_robin() {
     let mut server = Server::new();
     let log = Arc::default();
     for stream in [1, 3, 5] {
@@ -432,7 +432,7 @@ fn an_urgent_download_starves_no_response() {
 }
 
 #[test]
-fn a_long_response_comes_after_every_short_one_and_still_continues() {
+fn long_responses_yield_to_short_ones_without_starving() {
     let mut server = Server::new();
     open_with_priorities(&mut server, ["u=0, i", "u=7", "u=0"]);
     server.http2.announce_long_response(1);
@@ -443,7 +443,7 @@ fn a_long_response_comes_after_every_short_one_and_still_continues() {
 }
 
 #[test]
-fn answers_to_data_are_no_flood() {
+fn ping_after_response_data_is_not_a_flood() {
     let mut server = Server::new();
     server.take(&frame(HEADERS, END_STREAM | END_HEADERS, 1, GET)).expect("a request");
     let idle = Ok(vec!["Idle".to_owned()]);
@@ -456,7 +456,7 @@ fn answers_to_data_are_no_flood() {
 }
 
 #[test]
-fn responses_keep_to_the_clients_windows() {
+fn responses_respect_client_flow_control_windows() {
     let mut server = Server::new();
     let window = |value: u32| frame(SETTINGS, 0, 0, &[&[0, 4][..], &value.to_be_bytes()].concat());
     server.take(&window(10)).expect("settings");
@@ -490,7 +490,7 @@ fn streams_beyond_the_limit_are_refused() {
 }
 
 #[test]
-fn heads_have_limits() {
+fn header_list_and_continuation_limits_are_enforced() {
     let literal = |name: &str, value: &str| {
         let lengths = [name.len() as u8, value.len() as u8];
         [&[0][..], &lengths[..1], name.as_bytes(), &lengths[1..], value.as_bytes()].concat()
@@ -520,7 +520,7 @@ fn heads_have_limits() {
 }
 
 #[test]
-fn a_connection_ends_in_two_steps() {
+fn graceful_shutdown_sends_two_goaway_frames() {
     let mut server = Server::new();
     let get = |stream| frame(HEADERS, END_STREAM | END_HEADERS, stream, GET);
     server.take(&get(1)).expect("a request");
@@ -568,7 +568,7 @@ fn decode(decoder: &mut Decoder, block: &[u8]) -> Vec<(String, String)> {
 
 /// RFC 7541, C.4: three requests of one connection.
 #[test]
-fn the_standards_examples_are_read() {
+fn hpack_decodes_rfc_7541_examples() {
     let mut decoder = Decoder::new(4096);
     let mut check = |block: &[u8], expected: &[(&str, &str)]| {
         let read = decode(&mut decoder, block);
@@ -587,7 +587,7 @@ fn the_standards_examples_are_read() {
 }
 
 #[test]
-fn what_comes_again_is_short() {
+fn hpack_indexes_only_repeated_headers() {
     let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new(4096));
     let mut lengths = Vec::new();
     for number in 0..100 {
@@ -605,7 +605,7 @@ fn what_comes_again_is_short() {
 }
 
 #[test]
-fn a_table_is_as_large_as_the_client_wants() {
+fn hpack_encoder_follows_client_table_size() {
     let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new(4096));
     let value = "x".repeat(60);
     for room in [4096, 0, 150, 4096, 100, 1 << 20] {
@@ -629,7 +629,7 @@ fn a_table_is_as_large_as_the_client_wants() {
 proptest! {
     /// However bytes are cut, the same comes of them, and never a panic.
     #[test]
-    fn anything_is_taken_the_same_way_however_it_is_cut(
+    fn random_frames_decode_the_same_however_split(
         frames in prop::collection::vec(
             (0_u8..12, any::<u8>(), 0_u32..9, prop::collection::vec(any::<u8>(), 0..20)),
             0..20,

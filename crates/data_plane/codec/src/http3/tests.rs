@@ -69,7 +69,7 @@ fn check_request(frames: &[(u64, &[u8])], expected: Result<usize, Http3ProtocolE
 }
 
 #[test]
-fn requests_have_their_order() {
+fn request_stream_frame_order_is_enforced() {
     let trailer = [0, 0, 0x21, b'a', 1, b'b'];
     let unexpected = Err(Http3ProtocolError::Connection(Http3ErrorCode::FrameUnexpected));
     check_request(&[(HEADERS, GET)], Ok(1));
@@ -106,7 +106,7 @@ fn malformed_heads_end_their_stream_only() {
 }
 
 #[test]
-fn sections_that_refer_to_more_than_there_is_end_the_connection() {
+fn invalid_qpack_references_are_connection_errors() {
     let unreadable = Err(Http3ProtocolError::Connection(Http3ErrorCode::DecompressionFailed));
     for section in [
         // A dynamic table is needed; one of its entries, one that came later, the name of either.
@@ -127,7 +127,7 @@ fn sections_that_refer_to_more_than_there_is_end_the_connection() {
 }
 
 #[test]
-fn large_heads_are_answered_and_huge_ones_are_not_read() {
+fn huge_headers_frame_is_rejected_before_buffering() {
     let field = |length: u8| {
         [&[0x21, b'a', 0x7f, length][..], &vec![b'x'; 127 + usize::from(length)]].concat()
     };
@@ -144,7 +144,7 @@ fn large_heads_are_answered_and_huge_ones_are_not_read() {
 }
 
 #[test]
-fn bodies_are_as_long_as_announced() {
+fn body_must_match_content_length() {
     let malformed = Err(Http3ProtocolError::Stream(Http3ErrorCode::MessageError));
     let request = |data: &[&[u8]]| {
         let data = data.iter().flat_map(|data| frame(DATA, data));
@@ -191,7 +191,7 @@ fn check_control(frames: &[(u64, &[u8])], expected: Result<&[Http3ControlEvent],
 }
 
 #[test]
-fn a_control_stream_begins_with_settings_and_has_its_own_frames() {
+fn control_stream_requires_settings_first_and_valid_frames() {
     let settings = (SETTINGS, &[0x6, 0x10, 0x21, 0x7][..]);
     let idle = Http3ControlEvent::Idle;
     check_control(&[settings, (GREASE, b""), (MAX_PUSH_ID, &[8])], Ok(&[idle; 3]));
@@ -225,7 +225,7 @@ fn a_control_stream_begins_with_settings_and_has_its_own_frames() {
 }
 
 #[test]
-fn there_is_one_stream_of_each_kind() {
+fn unidirectional_streams_are_unique_and_validated() {
     assert_eq!(control(&[vec![0], vec![0]], 1), Err(Http3ErrorCode::StreamCreationError));
     assert_eq!(control(&[vec![1]], 1), Err(Http3ErrorCode::StreamCreationError));
     assert_eq!(control(&[vec![0x40, 0x21]], 1), Ok(vec![Http3ControlEvent::Unknown]));
@@ -257,7 +257,7 @@ fn unpack(section: &[u8]) -> Vec<(String, String)> {
 }
 
 #[test]
-fn what_is_written_can_be_read() {
+fn response_headers_and_trailers_round_trip() {
     let fields = [
         ("content-type", "text/html; charset=utf-8"),
         ("content-type", "text/x"),
@@ -291,7 +291,7 @@ proptest! {
 
     /// However bytes are cut, the same comes of them, and never a panic.
     #[test]
-    fn anything_is_taken_the_same_way_however_it_is_cut(
+    fn random_frames_decode_the_same_however_split(
         frames in prop::collection::vec(
             (0_u64..0x22, prop::collection::vec(any::<u8>(), 0..20), any::<bool>()),
             0..12,
@@ -316,7 +316,7 @@ proptest! {
     }
 
     #[test]
-    fn changed_sections_do_no_harm(section in prop::collection::vec(any::<u8>(), 0..60)) {
+    fn arbitrary_qpack_input_does_not_panic(section in prop::collection::vec(any::<u8>(), 0..60)) {
         let _ = qpack::decode(&[&[0, 0], &section[..]].concat(), |_| Ok(()));
     }
 }

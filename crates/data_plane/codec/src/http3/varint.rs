@@ -30,7 +30,7 @@ mod tests {
 
     /// The examples of RFC 9000, A.1, and the edges.
     #[test]
-    fn integers_come_back() {
+    fn varints_round_trip() {
         let examples: [(u64, &[u8]); 4] = [
             (151_288_809_941_952_652, &[0xc2, 0x19, 0x7c, 0x5e, 0xff, 0x14, 0xe8, 0x8c]),
             (494_878_333, &[0x9d, 0x7f, 0x3e, 0x7d]),

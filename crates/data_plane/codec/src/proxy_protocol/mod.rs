@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_name_the_client() {
+    fn v1_header_is_parsed_and_validated() {
         check(
             b"PROXY TCP4 192.0.2.1 198.51.100.1 56324 443\r\n",
             Ok(Some(["192.0.2.1:56324", "198.51.100.1:443"])),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn binary_headers_name_the_client() {
+    fn v2_header_is_parsed_and_validated() {
         let header = |command: u8, family: u8, addresses: &[u8]| {
             let length = u16::try_from(addresses.len()).expect("short").to_be_bytes();
             [V2_SIGNATURE, &[command, family], &length, addresses].concat()

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_read_as_they_are_written() {
+    fn encoded_headers_round_trip() {
         check("192.0.2.1:5000", "198.51.100.1:443", "PROXY TCP4 192.0.2.1 198.51.100.1 5000 443");
         check(
             "[::ffff:192.0.2.1]:5000",
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_speak_for_themselves() {
+    fn local_header_uses_v2_local_command_or_v1_own_address() {
         let own = encode_local_header(
             ProxyProtocolVersion::V2,
             address("192.0.2.1:5"),

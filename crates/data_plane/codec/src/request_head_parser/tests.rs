@@ -47,7 +47,7 @@ fn check_host(host: &str, expected: Result<(), HeadError>) {
 }
 
 #[test]
-fn a_request_is_read_whole() {
+fn method_target_version_and_headers_are_parsed() {
     let head = served("PURGE /a?b HTTP/1.1\r\nHost: a:80\r\nX-A:1 \r\nx-a:\t2\r\nX-B:\r\n\r\n");
     assert_eq!(head.method, "PURGE");
     assert_eq!(head.target, "/a?b");
@@ -79,7 +79,7 @@ fn request_lines_follow_the_grammar() {
 }
 
 #[test]
-fn only_two_versions_are_served() {
+fn only_http_1_0_and_1_1_are_accepted() {
     check_line("GET / HTTP/1.1", Ok("/"));
     check_line("GET / HTTP/1.0", Ok("/"));
     check_line("GET / HTTP/1.9", Err(UnsupportedVersion));
@@ -95,7 +95,7 @@ fn only_two_versions_are_served() {
 }
 
 #[test]
-fn what_is_no_http_is_told_apart() {
+fn non_http_request_line_gets_a_distinct_error() {
     check_line("INVALID CONNECTION PREFACE", Err(NotHttp));
     check_line("USER a b", Err(NotHttp));
     check_line("BREW / HTT", Err(NotHttp));
@@ -105,7 +105,7 @@ fn what_is_no_http_is_told_apart() {
 }
 
 #[test]
-fn targets_fit_their_method() {
+fn request_target_form_is_validated_per_method() {
     check_line("GET /a/../b;c=%zz?d=[e]|\"f\" HTTP/1.1", Ok("/a/../b;c=%zz?d=[e]|\"f\""));
     check_line("GET // HTTP/1.1", Ok("//"));
     check_line("GET /é HTTP/1.1", Ok("/é"));
@@ -135,7 +135,7 @@ fn targets_fit_their_method() {
 }
 
 #[test]
-fn other_protocols_are_told_apart() {
+fn tls_hello_and_http2_preface_are_detected() {
     refused(b"\x16\x03\x01", TlsClientHello);
     refused(b"PRI * HTTP/2.0\r\n", Http2Preface);
     refused(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", Http2Preface);
@@ -145,7 +145,7 @@ fn other_protocols_are_told_apart() {
 }
 
 #[test]
-fn faults_of_the_request_line_do_not_wait_for_the_rest() {
+fn invalid_request_line_is_rejected_before_headers_arrive() {
     refused("GET /\r\n", InvalidRequestLine);
     refused("GET / HTTP/3.0\r\nHost:", UnsupportedVersion);
     assert!(matches!(parse(b"GET / HTTP/1.1\r\nHost:"), Ok(None)));
@@ -202,7 +202,7 @@ fn field_lines_follow_the_grammar() {
 }
 
 #[test]
-fn host_is_there_once_and_valid() {
+fn missing_duplicate_or_invalid_host_is_rejected() {
     refused("GET / HTTP/1.1\r\n\r\n", MissingHost);
     refused("GET http://a/ HTTP/1.1\r\n\r\n", MissingHost);
     refused("GET / HTTP/1.1\r\nHost: a\r\nhost: a\r\n\r\n", RepeatedHost);
@@ -221,7 +221,7 @@ fn host_is_there_once_and_valid() {
 }
 
 #[test]
-fn content_length_has_one_reading() {
+fn malformed_or_duplicate_content_length_is_rejected() {
     check_fields(b"Content-Length: 5", Ok(BodyLength::Fixed(5)));
     check_fields(b"content-length:\t007 ", Ok(BodyLength::Fixed(7)));
     check_fields(b"CONTENT-LENGTH: 0", Ok(BodyLength::Fixed(0)));
@@ -238,7 +238,7 @@ fn content_length_has_one_reading() {
 }
 
 #[test]
-fn transfer_encoding_is_one_chunked() {
+fn only_a_single_chunked_transfer_encoding_is_accepted() {
     check_fields(b"Transfer-Encoding: chunked", Ok(BodyLength::Chunked));
     check_fields(b"transfer-encoding:\t CHUNKED \t", Ok(BodyLength::Chunked));
     for value in [
@@ -314,7 +314,7 @@ fn check_expect(version: &str, fields: &str, expected: Result<bool, HeadError>) 
 }
 
 #[test]
-fn only_100_continue_can_be_expected() {
+fn expect_header_supports_only_100_continue() {
     let with_body = |expect: &str| format!("Expect: {expect}\r\nContent-Length: 1");
     check_expect("HTTP/1.1", &with_body("100-continue"), Ok(true));
     check_expect("HTTP/1.1", &with_body("100-Continue"), Ok(true));
@@ -328,7 +328,7 @@ fn only_100_continue_can_be_expected() {
 }
 
 #[test]
-fn refusals_have_the_status_that_fits() {
+fn parse_errors_map_to_status_codes() {
     assert_eq!(RequestLineTooLong.status(), StatusCode::URI_TOO_LONG);
     assert_eq!(HeadTooLarge.status().as_u16(), 431);
     assert_eq!(TooManyFields.status().as_u16(), 431);

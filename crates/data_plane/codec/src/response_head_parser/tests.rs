@@ -81,7 +81,7 @@ fn body_length_follows_the_steps_of_the_rfc() {
 }
 
 #[test]
-fn doubtful_framing_is_refused_whatever_the_status() {
+fn ambiguous_framing_is_rejected_for_any_status() {
     let gzip = "Transfer-Encoding: gzip, chunked\r\n";
     for (method, status) in
         [(Method::GET, 200), (Method::HEAD, 200), (Method::GET, 204), (Method::GET, 304)]
@@ -98,7 +98,7 @@ fn doubtful_framing_is_refused_whatever_the_status() {
 }
 
 #[test]
-fn what_breaks_the_grammar_and_has_one_meaning_ends_the_connection() {
+fn tolerated_syntax_errors_disable_keep_alive() {
     for (fields, body) in [
         (format!("{LENGTH}{CHUNKED}"), BodyLength::Chunked),
         (format!("{LENGTH}{LENGTH}"), BodyLength::Fixed(5)),
@@ -116,7 +116,7 @@ fn what_breaks_the_grammar_and_has_one_meaning_ends_the_connection() {
 }
 
 #[test]
-fn field_lines_are_held_to_the_grammar() {
+fn malformed_header_lines_are_rejected() {
     check_body(Method::GET, 200, "X: a\rb\r\n", Err(BareCarriageReturn));
     check_body(Method::GET, 200, "X: a\0\r\n", Err(InvalidFieldValue));
     check_body(Method::GET, 200, " X: a\r\n", Err(WhitespaceBeforeFields));
@@ -131,7 +131,7 @@ fn content_length_of_a_response_to_head_is_kept() {
 }
 
 #[test]
-fn connections_go_on_only_when_the_end_is_known() {
+fn keep_alive_requires_a_delimited_body() {
     check_keep_alive("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", true);
     check_keep_alive("HTTP/1.1 200 OK\r\n\r\n", false);
     check_keep_alive("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 5\r\n\r\n", false);
@@ -147,7 +147,7 @@ fn connections_go_on_only_when_the_end_is_known() {
 }
 
 #[test]
-fn tunnels_are_marked() {
+fn status_101_and_connect_200_start_a_tunnel() {
     let switched = parse(&Method::GET, "HTTP/1.1 101 x\r\n\r\n").expect("a valid head");
     assert!(switched.is_tunnel);
     let connected = parse(&Method::CONNECT, "HTTP/1.1 200 x\r\n\r\n").expect("a valid head");

@@ -12,7 +12,7 @@ fn denials(problems: &[Problem]) -> String {
 }
 
 #[test]
-fn anything_outside_the_table_denies_its_block() {
+fn unsupported_directive_fails_its_block_closed() {
     let check = |line: &str, expected: &str| {
         let maps = "map $b $a { } map $geoip_city $b { }";
         let found = analyzed(&format!("{maps} server {{ location /x {{ {line} }} }}"));
@@ -40,7 +40,7 @@ fn snippets_reach_no_files_or_services() {
 }
 
 #[test]
-fn addresses_are_found_through_variables() {
+fn upstream_addresses_resolve_through_variables() {
     let check = |lines: &str, expected: &[&str]| {
         let map = "map $host $m { default a; x b:81; }";
         let found = analyzed(&format!("{map} server {{ location / {{ {lines} }} }}"));

@@ -112,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frame_boundaries_hide_no_command(
+        fn ssi_commands_are_found_across_chunk_boundaries(
             page in "(<!--#|-->|<!-|[<#a>-]){0,12}",
             frame_bytes in 1..9_usize,
         ) {

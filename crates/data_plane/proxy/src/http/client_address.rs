@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn proxies_are_not_the_client() {
+    fn client_ip_is_rightmost_untrusted_forwarded_address() {
         let check = |values: &[&'static str], expected| {
             check(ClientIpSelection::Untrusted, values, expected);
         };
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn strictly_no_proxy_is_a_client() {
+    fn strict_mode_never_picks_a_trusted_proxy_as_client() {
         let check = |values: &[&'static str], expected| {
             check(ClientIpSelection::Strict, values, expected);
         };
@@ -100,14 +100,14 @@ mod tests {
     }
 
     #[test]
-    fn the_first_or_the_last_counts_whoever_it_is() {
+    fn first_and_last_modes_pick_client_ip_by_position() {
         check(ClientIpSelection::First, &["unknown, 1.1.1.1", "2.2.2.2"], Some("1.1.1.1"));
         check(ClientIpSelection::Last, &["1.1.1.1, [::1]:80"], Some("::1"));
         check(ClientIpSelection::Last, &["1.1.1.1, unknown"], None);
     }
 
     #[test]
-    fn a_client_cannot_hide_the_entry_that_a_proxy_appends() {
+    fn non_ascii_x_forwarded_for_cannot_hide_appended_ip() {
         let values = ["192.0.2.1", "é, 203.0.113.9"];
         check(ClientIpSelection::Strict, &values, Some("203.0.113.9"));
         check(ClientIpSelection::Last, &values, Some("203.0.113.9"));

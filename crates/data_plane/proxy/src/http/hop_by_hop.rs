@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_lose_what_http2_says_otherwise() {
+    fn framing_and_hop_by_hop_headers_are_stripped() {
         let taken = [
             "connection",
             "content-length",
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn trailers_lose_what_a_server_would_act_on() {
+    fn sensitive_headers_are_stripped_from_trailers() {
         let taken = ["authorization", "connection", "content-length", "te", "x-forwarded-for"];
         check(strip_trailers, &["grpc-status", "x-sum"], &taken);
     }

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_goes_on_sending_gets_more_time() {
+    fn upload_at_minimum_rate_extends_read_deadline() {
         let (pace, timer) = (MinimumRate::default(), DeadlineTimer::default());
         assert!(!pace.try_extend_deadline(&timer, 1_000_000));
         pace.start(&timer, Instant::now(), Some(Duration::from_secs(10)), 5);

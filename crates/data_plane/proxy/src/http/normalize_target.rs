@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_are_brought_into_traefiks_form() {
+    fn request_target_is_normalized_as_in_traefik() {
         check("/", Some("/"));
         check("/a/b?c=d", Some("/a/b?c=d"));
         check("/a%2fb/%41/../c//d?x=1;y=2", Some("/a%2Fb/c/d?x=1&y=2"));
@@ -202,14 +202,14 @@ mod tests {
     }
 
     #[test]
-    fn an_absolute_target_brings_its_authority() {
+    fn absolute_form_target_supplies_the_authority() {
         let raw = Bytes::from_static(b"http://Example.org:81/x");
         let (_, authority) = canonicalize(&raw, &HttpSettings::default()).expect("a good target");
         assert_eq!(authority.expect("an authority"), "Example.org:81");
     }
 
     #[test]
-    fn rules_compare_what_nginx_compares() {
+    fn routing_path_is_normalized_as_in_nginx() {
         let check = |raw: &str, expected: Option<&str>| {
             let target: RequestTarget = raw.parse().expect("a target");
             let found = resolve_for_routing(&target);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn semicolons_can_be_escaped_and_paths_left_alone() {
+    fn semicolon_encoding_and_path_sanitizing_are_configurable() {
         let settings = HttpSettings {
             encode_query_semicolons: true,
             sanitize_path: false,

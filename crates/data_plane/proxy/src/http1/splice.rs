@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_earns_room_in_the_kernel_by_what_it_takes() {
+    fn sendfile_unsent_limit_grows_with_bytes_sent() {
         let room = [0, 3 << 20, 4 << 20, 31 << 20, 32 << 20, u64::MAX].map(sendfile_unsent_limit);
         assert_eq!(room.map(|bytes| bytes >> 10), [256, 256, 512, 2048, 4096, 4096]);
     }

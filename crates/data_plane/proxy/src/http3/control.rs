@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_word_on_a_priority_counts() {
+    fn latest_priority_update_wins() {
         let mut control = ControlStreams::new();
         control.buffer_priority(4, ResponsePriority::parse(b"u=1"));
         control.buffer_priority(8, ResponsePriority::parse(b"u=2"));

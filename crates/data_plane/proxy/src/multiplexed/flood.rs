@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_goes_well_makes_up_for_what_does_not() {
+    fn successful_streams_offset_aborted_ones() {
         let now = Instant::now();
         let mut bucket = LeakyBucket::for_aborted_streams(now);
         for _ in 0..10 * ABORTED_STREAMS_BURST {
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn time_empties_a_bucket() {
+    fn leaky_bucket_drains_over_time() {
         let start = Instant::now();
         let mut bucket = LeakyBucket::for_aborted_streams(start);
         assert!((0..ABORTED_STREAMS_BURST).all(|_| bucket.try_add(start)));

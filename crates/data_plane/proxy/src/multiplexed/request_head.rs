@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_have_one_reading() {
+    fn missing_or_conflicting_host_and_authority_are_malformed() {
         let malformed = Err(HeadRejection::Malformed);
         check("a.org", "/x?y", &[], Ok("a.org /x?y"));
         check("", "/x", &[("host", "a.org:81")], Ok("a.org:81 /x"));
@@ -248,14 +248,14 @@ mod tests {
     }
 
     #[test]
-    fn paths_have_one_reading() {
+    fn invalid_path_pseudo_header_is_malformed() {
         for path in ["", "x", "*", "?x", "/#x", "/ x", "http://a.org/"] {
             check("a.org", path, &[], Err(HeadRejection::Malformed));
         }
     }
 
     #[test]
-    fn fields_have_one_reading() {
+    fn cookies_are_joined_and_content_length_is_validated() {
         let to = |more, expected| check("a.org", "/", more, expected);
         to(&[("cookie", "a=1"), ("x", "y"), ("cookie", "b=2")], Ok("a.org / cookie=a=1; b=2 x=y"));
         to(&[("content-length", "0")], Ok("a.org /"));
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn pseudo_fields_have_to_fit_each_other() {
+    fn missing_or_inconsistent_pseudo_headers_are_malformed() {
         let check = |change: fn(&mut FieldSection), expected| {
             let mut fields = fields("a.org", "/", &[]);
             change(&mut fields);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn websockets_become_upgrades() {
+    fn websocket_extended_connect_becomes_get_upgrade() {
         let connect = |protocol: Option<&'static str>| {
             let mut fields = fields("a.org", "/chat", &[("sec-websocket-version", "13")]);
             fields.method = Some(HeaderValue::from_static("CONNECT"));

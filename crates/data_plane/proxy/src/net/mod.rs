@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_silent_address_does_not_hold_up_the_next() {
+    async fn stalled_connect_falls_back_to_next_address() {
         // A full queue takes no more connections, and says nothing.
         let silent = socket2::Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
         silent.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).expect("a free port");
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_at_a_unix_socket_is_waited_for() {
+    async fn unix_connect_waits_while_backlog_is_full() {
         let path = std::env::temp_dir().join(format!("ferrovia-full-{}.sock", std::process::id()));
         let _ = std::fs::remove_file(&path);
         let listener = socket2::Socket::new(Domain::UNIX, Type::STREAM, None).expect("a socket");

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn data_before_a_pause_arrives() -> io::Result<()> {
+    async fn partial_batch_is_delivered_when_sender_pauses() -> io::Result<()> {
         let Some((mut batching, socket, _peer)) = incomplete_batch().await? else { return Ok(()) };
         // In its own task, so that the timeout cannot stand in for a lost wakeup.
         let readable = tokio::spawn(poll_fn(move |context| {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_a_body_and_other_readers_need_no_timer() -> io::Result<()> {
+    async fn batching_is_off_at_end_of_body_or_without_expected_length() -> io::Result<()> {
         for (expected, length) in [(200_000, 100_000), (0, 0)] {
             let Some((mut batching, socket, _peer)) = incomplete_batch().await? else {
                 return Ok(());

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_is_found_across_records_and_stays_printable_in_any_mutation() {
+    fn sni_is_parsed_across_records_and_always_printable() {
         let settings = tls::ClientSettings { insecure_skip_verify: true, ..Default::default() };
         let (mut config, _) = tls::build_client_config(&settings).expect("a TLS client");
         std::sync::Arc::make_mut(&mut config).max_fragment_size = Some(64);

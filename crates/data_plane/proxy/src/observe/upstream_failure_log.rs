@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thousand_servers_are_kept_at_most() {
+    fn tracked_servers_are_capped() {
         let log = FailureLog::default();
         let now = Instant::now();
         let logged =

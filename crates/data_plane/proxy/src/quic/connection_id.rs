@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_name_their_socket() {
+    fn connection_id_encodes_socket_index_and_generation() {
         for socket_count in [1, 2, 3, 7, 255] {
             for socket_index in [0, socket_count / 2, socket_count - 1] {
                 let mut ids = SteeringIdGenerator {

@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_of_a_client_stay_together_when_others_share_the_address() {
+    fn shared_port_keeps_client_packets_on_one_socket() {
         if !system::HAS_PACKET_STEERING {
             return;
         }
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_reach_the_socket_that_their_connection_has() {
+    fn packets_are_steered_by_connection_id() {
         if !system::HAS_PACKET_STEERING {
             return;
         }

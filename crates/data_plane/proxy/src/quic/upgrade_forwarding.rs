@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn datagrams_arrive_with_what_was_known_of_them() {
+    async fn forwarded_datagrams_keep_addresses_and_ecn() {
         let (from, to) = channel_pair().expect("a way");
         let (back, mut on) =
             (ForwardSender::new(to).expect("an end"), ForwardReceiver::new(from).expect("an end"));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_burst_has_room() {
+    async fn datagram_burst_is_forwarded_without_loss() {
         let (from, to) = channel_pair().expect("a way");
         let (back, mut on) =
             (ForwardSender::new(to).expect("an end"), ForwardReceiver::new(from).expect("an end"));

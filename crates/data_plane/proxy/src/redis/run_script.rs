@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_say_in_many_words_that_somebody_is_to_ask_again() {
+    fn redis_error_replies_are_classified_for_retry() {
         check("LOADING Redis is loading the dataset in memory", "lost");
         check("READONLY You can't write against a read only replica.", "lost");
         check("MASTERDOWN Link with MASTER is down", "lost");

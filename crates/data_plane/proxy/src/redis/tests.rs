@@ -2,7 +2,7 @@ use super::*;
 
 /// The slots that the specification and Redis itself give.
 #[test]
-fn slots_are_those_of_redis() {
+fn hash_slots_match_redis_cluster() {
     assert_eq!(hash_slot(b"123456789"), 0x31c3);
     assert_eq!(hash_slot(b""), 0);
     assert_eq!(hash_slot(b"foo"), 12_182);
@@ -38,7 +38,7 @@ fn check_redirection(to: &str, expected: Option<(u16, &str)>) {
 }
 
 #[test]
-fn redirections_lead_to_known_nodes_or_new_ones() {
+fn cluster_redirects_resolve_to_known_or_new_nodes() {
     check_redirection("other:1", Some((1, "other:1")));
     check_redirection("third:7", Some((2, "third:7")));
     check_redirection("::1:7", Some((2, "[::1]:7")));

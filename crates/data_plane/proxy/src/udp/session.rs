@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_server_took_goes_to_no_other() {
+    async fn replay_buffer_drops_sent_datagrams_after_its_window() {
         let local = SocketAddr::from(([127, 0, 0, 1], 0));
         let server = UdpSocket::bind(local).await.expect("a free port");
         let own = UdpSocket::bind(local).await.expect("a free port");

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn silent_sessions_make_room_for_new_ones() {
+    async fn full_table_evicts_idle_sessions() {
         let mut sessions = SessionTable::with_capacity(3);
         let mut begin = |port: u16| {
             let client = SocketAddr::from(([127, 0, 0, 1], port));

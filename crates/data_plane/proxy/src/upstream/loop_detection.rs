@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn other_addresses_and_ports_belong_to_other_processes() {
+    fn loop_requires_own_listen_address_and_port() {
         check("127.0.1.1:80", "127.0.1.1:80", true);
         check("0.0.0.0:80", "127.0.1.1:80", true);
         check("[::]:80", "127.0.1.1:80", true);

@@ -3,7 +3,7 @@
 use crate::support::{Answering, End, Rig, Server, get, ok, post};
 
 #[test]
-fn lengths_and_empty_bodies_arrive_as_sent() {
+fn content_length_and_empty_bodies_are_forwarded_unchanged() {
     let server = Answering::start(|request| ok(request.text()));
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(post("/", "hello"));
@@ -20,7 +20,7 @@ fn lengths_and_empty_bodies_arrive_as_sent() {
 }
 
 #[test]
-fn chunks_and_trailers_go_both_ways() {
+fn chunked_bodies_and_trailers_are_forwarded_both_ways() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(
@@ -45,7 +45,7 @@ fn chunks_and_trailers_go_both_ways() {
 }
 
 #[test]
-fn a_body_that_ends_with_its_connection_is_chunked_for_the_client() {
+fn close_delimited_response_is_chunked_for_the_client() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));
@@ -60,7 +60,7 @@ fn a_body_that_ends_with_its_connection_is_chunked_for_the_client() {
 }
 
 #[test]
-fn events_are_passed_on_one_by_one() {
+fn server_sent_events_are_not_buffered() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/events"));
@@ -80,7 +80,7 @@ fn events_are_passed_on_one_by_one() {
 }
 
 #[test]
-fn a_head_is_passed_on_before_its_body() {
+fn response_headers_are_forwarded_before_body_arrives() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));
@@ -186,7 +186,7 @@ fn an_early_413_reaches_a_client_that_is_still_sending() {
 }
 
 #[test]
-fn an_unread_body_of_moderate_length_does_not_cost_the_connection() {
+fn small_unread_request_body_keeps_connection_alive() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let body = "b".repeat(100_000);
@@ -204,7 +204,7 @@ fn an_unread_body_of_moderate_length_does_not_cost_the_connection() {
 }
 
 #[test]
-fn the_rest_of_an_unread_body_is_not_awaited_for_ever() {
+fn stalled_unread_request_body_closes_connection() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client =
@@ -214,7 +214,7 @@ fn the_rest_of_an_unread_body_is_not_awaited_for_ever() {
 }
 
 #[test]
-fn a_client_that_cuts_its_body_ends_the_request() {
+fn truncated_request_body_is_not_completed_upstream() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     for framing in
@@ -231,7 +231,7 @@ fn a_client_that_cuts_its_body_ends_the_request() {
 }
 
 #[test]
-fn a_client_that_leaves_takes_its_request_along() {
+fn client_disconnect_closes_upstream_connection() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let client = rig.client_sending(get("/"));
@@ -250,7 +250,7 @@ fn a_client_that_leaves_takes_its_request_along() {
 }
 
 #[test]
-fn both_bodies_flow_at_once() {
+fn request_and_response_bodies_stream_full_duplex() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client =
@@ -273,7 +273,7 @@ fn both_bodies_flow_at_once() {
 }
 
 #[test]
-fn one_byte_chunks_in_great_number() {
+fn many_one_byte_chunks_are_forwarded_intact() {
     let server = Answering::start(|request| ok(&request.text().len().to_string()));
     let rig = Rig::new(server.address);
     let count = 300_000;

@@ -20,7 +20,7 @@ fn check_canary(rig: &Rig, server: &Server, pooled: Option<&mut Peer>) {
 }
 
 #[test]
-fn a_body_that_looks_like_a_request_stays_a_body() {
+fn request_inside_post_body_is_not_smuggled() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let hidden = get("/smuggled");
@@ -32,7 +32,7 @@ fn a_body_that_looks_like_a_request_stays_a_body() {
 }
 
 #[test]
-fn a_body_of_get_stays_a_body() {
+fn request_inside_get_body_is_not_smuggled() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let hidden = get("/smuggled");
@@ -44,7 +44,7 @@ fn a_body_of_get_stays_a_body() {
 }
 
 #[test]
-fn requests_behind_a_last_chunk_are_requests_of_their_own() {
+fn request_after_last_chunk_is_parsed_separately() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let chunked = "POST /one HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -57,7 +57,7 @@ fn requests_behind_a_last_chunk_are_requests_of_their_own() {
 }
 
 #[test]
-fn a_server_that_takes_a_body_for_a_request_does_not_answer_another_client() {
+fn extra_upstream_response_never_reaches_another_client() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(post("/one", &get("/smuggled")));
@@ -70,7 +70,7 @@ fn a_server_that_takes_a_body_for_a_request_does_not_answer_another_client() {
 }
 
 #[test]
-fn a_server_that_answers_before_it_has_the_body_is_not_used_again() {
+fn upstream_connection_is_not_reused_after_early_response() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client =
@@ -86,7 +86,7 @@ fn a_server_that_answers_before_it_has_the_body_is_not_used_again() {
 }
 
 #[test]
-fn bytes_behind_a_response_end_its_connection() {
+fn excess_response_bytes_close_upstream_connection() {
     for surplus in ["x", "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nsmuggled"] {
         let server = Server::start();
         let rig = Rig::new(server.address);
@@ -101,7 +101,7 @@ fn bytes_behind_a_response_end_its_connection() {
 }
 
 #[test]
-fn a_body_that_head_must_not_have_ends_its_connection() {
+fn head_response_with_body_closes_upstream_connection() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending("HEAD /one HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -115,7 +115,7 @@ fn a_body_that_head_must_not_have_ends_its_connection() {
 }
 
 #[test]
-fn a_204_that_announces_a_body_ends_its_connection() {
+fn status_204_with_content_length_closes_upstream_connection() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/one"));
@@ -129,7 +129,7 @@ fn a_204_that_announces_a_body_ends_its_connection() {
 }
 
 #[test]
-fn responses_with_two_readings_are_refused() {
+fn ambiguous_response_framing_returns_500() {
     for head in [
         "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 6\r\n",
         "HTTP/1.1 200 OK\r\nContent-Length: +5\r\n",
@@ -158,7 +158,7 @@ fn responses_with_two_readings_are_refused() {
 }
 
 #[test]
-fn responses_out_of_form_end_their_connection() {
+fn tolerated_malformed_response_closes_upstream_connection() {
     for head in [
         "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 5\r\n",
         "HTTP/1.1 200 OK\r\nContent-Length : 5\r\n",
@@ -182,7 +182,7 @@ fn responses_out_of_form_end_their_connection() {
 }
 
 #[test]
-fn malformed_chunks_of_a_server_cut_the_response() {
+fn malformed_upstream_chunk_aborts_response() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/one"));
@@ -198,7 +198,7 @@ fn malformed_chunks_of_a_server_cut_the_response() {
 }
 
 #[test]
-fn an_empty_line_before_a_request_is_read_over() {
+fn empty_line_before_request_is_ignored() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(format!("\r\n{}\r\n{}", get("/one"), get("/two")));
@@ -207,7 +207,7 @@ fn an_empty_line_before_a_request_is_read_over() {
 }
 
 #[test]
-fn nothing_is_served_behind_a_request_that_closes() {
+fn request_pipelined_after_connection_close_is_ignored() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let closing = "GET /one HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
@@ -220,7 +220,7 @@ fn nothing_is_served_behind_a_request_that_closes() {
 }
 
 #[test]
-fn managed_headers_cannot_be_removed_by_naming_them() {
+fn connection_header_cannot_strip_forwarded_headers() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(

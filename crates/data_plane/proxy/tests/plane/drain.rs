@@ -12,7 +12,7 @@ use proxy::EntryPointSettings;
 use crate::support::{Answering, End, LIMIT, Peer, Rig, Server, Setup, get, ok};
 
 #[test]
-fn a_running_request_is_finished_and_says_that_it_is_the_last() {
+fn in_flight_request_finishes_with_connection_close() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));
@@ -51,7 +51,7 @@ fn idle_connections_are_closed_at_once() {
 }
 
 #[test]
-fn clients_that_said_nothing_yet_do_not_hold_a_drain_up() {
+fn connections_without_a_request_do_not_delay_drain() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut clients: Vec<Peer> = (0..20).map(|_| rig.client()).collect();
@@ -123,7 +123,7 @@ fn requests_in_the_accept_queue_are_served() {
 }
 
 #[test]
-fn requests_sent_right_after_the_drain_began_are_served_on_connections_accepted_before() {
+fn first_request_on_accepted_connection_is_served_during_drain() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.workers = 2;
@@ -143,7 +143,7 @@ fn requests_sent_right_after_the_drain_began_are_served_on_connections_accepted_
 }
 
 #[test]
-fn streams_get_their_grace_and_no_more() {
+fn drain_returns_after_grace_timeout_with_stream_still_open() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));
@@ -159,7 +159,7 @@ fn streams_get_their_grace_and_no_more() {
 }
 
 #[test]
-fn tunnels_get_their_grace() {
+fn upgraded_tunnel_keeps_working_during_drain() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let upgrade = "Connection: Upgrade\r\nUpgrade: x\r\n\r\n";
@@ -178,7 +178,7 @@ fn tunnels_get_their_grace() {
 }
 
 #[test]
-fn an_entry_point_closes_while_its_connections_and_the_others_live() {
+fn closing_entry_point_keeps_connections_and_other_listeners() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let other = EntryPointSettings::new("other", ([127, 0, 0, 1], 0).into());
@@ -203,7 +203,7 @@ fn an_entry_point_closes_while_its_connections_and_the_others_live() {
 }
 
 #[test]
-fn an_address_in_use_is_said() {
+fn address_in_use_is_reported() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let error = rig.plane.open_entry_point(EntryPointSettings::new("twice", server.address));
@@ -212,7 +212,7 @@ fn an_address_in_use_is_said() {
 }
 
 #[test]
-fn new_settings_hold_for_new_connections() {
+fn new_settings_apply_only_to_new_connections() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut before = rig.client_sending(get("/1"));
@@ -227,7 +227,7 @@ fn new_settings_hold_for_new_connections() {
 }
 
 #[test]
-fn new_configurations_cost_no_request() {
+fn config_reloads_drop_no_requests() {
     let server = Answering::with_paths();
     let setup = || {
         let mut setup = Setup::new(server.address);

@@ -31,8 +31,8 @@ const SERVER: &str = "FERROVIA_TEST_SERVER";
 
 /// Runs in a process of its own, which its parent ends by closing its standard input.
 #[test]
-#[ignore = "the other half of accepting_rests_without_descriptors_and_goes_on_with_them"]
-fn a_data_plane_with_few_descriptors() {
+#[ignore = "the other half of accept_pauses_on_fd_exhaustion_and_resumes"]
+fn child_process_runs_proxy_with_low_fd_limit() {
     let server = std::env::var(SERVER).expect("a server's address");
     let mut setup = Setup::new(server.parse().expect("an address"));
     setup.workers = 2;
@@ -55,7 +55,11 @@ impl Drop for Ended {
 /// Starts a data plane with few descriptors; gives its address.
 fn with_few_descriptors(server: SocketAddr) -> (Ended, SocketAddr) {
     let mut child = Command::new(std::env::current_exe().expect("this program"))
-        .args(["--exact", "fd_exhaustion_fairness::a_data_plane_with_few_descriptors", "--ignored"])
+        .args([
+            "--exact",
+            "fd_exhaustion_fairness::child_process_runs_proxy_with_low_fd_limit",
+            "--ignored",
+        ])
         .arg("--nocapture")
         .env(SERVER, server.to_string())
         .stdin(Stdio::piped())
@@ -73,7 +77,7 @@ fn with_few_descriptors(server: SocketAddr) -> (Ended, SocketAddr) {
 }
 
 #[test]
-fn who_was_accepted_finds_descriptors_for_a_server() {
+fn accepted_clients_have_fds_left_for_upstream_connections() {
     let server = Answering::with_paths();
     let (_child, address) = with_few_descriptors(server.address);
     let mut clients: Vec<Peer> = (0..2 * DESCRIPTORS).map(|_| Peer::connect(address)).collect();
@@ -87,7 +91,7 @@ fn who_was_accepted_finds_descriptors_for_a_server() {
 }
 
 #[test]
-fn accepting_rests_without_descriptors_and_goes_on_with_them() {
+fn accept_pauses_on_fd_exhaustion_and_resumes() {
     let server = Server::start();
     let (child, address) = with_few_descriptors(server.address);
     let mut clients: Vec<Peer> = (0..DESCRIPTORS + 20).map(|_| Peer::connect(address)).collect();
@@ -121,7 +125,7 @@ fn accepting_rests_without_descriptors_and_goes_on_with_them() {
 }
 
 #[test]
-fn idle_clients_make_room_for_new_ones() {
+fn fd_exhaustion_evicts_idle_connections() {
     let server = Server::start();
     let (_child, address) = with_few_descriptors(server.address);
     let mut clients = Vec::new();
@@ -145,7 +149,7 @@ fn processor_time(process: u32) -> Duration {
 }
 
 #[test]
-fn a_thousand_unfinished_heads_delay_nobody() {
+fn slowloris_does_not_delay_other_clients() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut slow: Vec<Peer> =
@@ -159,7 +163,7 @@ fn a_thousand_unfinished_heads_delay_nobody() {
 }
 
 #[test]
-fn a_client_that_sends_without_end_delays_nobody() {
+fn endless_upload_does_not_delay_other_clients() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let upload = "PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -183,7 +187,7 @@ fn a_client_that_sends_without_end_delays_nobody() {
 }
 
 #[test]
-fn pipelines_without_end_delay_nobody() {
+fn endless_pipelining_does_not_delay_other_clients() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let bulk = rig.client();
@@ -199,7 +203,7 @@ fn pipelines_without_end_delay_nobody() {
 }
 
 #[test]
-fn a_refused_client_that_sends_on_delays_nobody_and_is_cut_off() {
+fn rejected_client_that_keeps_sending_is_disconnected() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut bulk = rig.client_sending("nonsense\r\n\r\n");
@@ -213,7 +217,7 @@ fn a_refused_client_that_sends_on_delays_nobody_and_is_cut_off() {
 
 #[test]
 #[ignore = "prints a number, and judges nothing"]
-fn the_memory_of_idle_connections() {
+fn measure_memory_per_idle_connection() {
     const CONNECTIONS: u64 = 5000;
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);

@@ -12,7 +12,7 @@ const FRAME: usize = 16 * 1024;
 const ROUND_TRIP: Duration = Duration::from_millis(500);
 
 #[test]
-fn a_consumed_upload_gets_a_larger_window() {
+fn receive_window_grows_as_upload_is_consumed() {
     const LENGTH: usize = 8 << 20;
     let server = Server::start();
     let rig = Rig::new(server.address);
@@ -78,7 +78,7 @@ fn a_silent_client_gets_a_ping_for_each_stalled_upload() {
 }
 
 #[test]
-fn a_distant_upstream_gets_a_larger_window_for_one_response() {
+fn high_latency_upstream_gets_larger_stream_window() {
     let server = Server::start();
     let rig = Setup::h2c(server.address).start();
     let mut client = rig.client_sending(get("/"));

@@ -6,7 +6,7 @@ const EXPECTING: &str =
     "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n";
 
 #[test]
-fn the_servers_100_is_passed_on() {
+fn upstream_100_continue_is_forwarded() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(EXPECTING);
@@ -25,7 +25,7 @@ fn the_servers_100_is_passed_on() {
 }
 
 #[test]
-fn a_silent_server_is_not_awaited_for_ever() {
+fn proxy_sends_100_continue_if_upstream_stays_silent() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(EXPECTING);
@@ -39,7 +39,7 @@ fn a_silent_server_is_not_awaited_for_ever() {
 }
 
 #[test]
-fn a_final_answer_at_once_means_no_body_and_no_further_use() {
+fn final_response_instead_of_100_continue_closes_connections() {
     for status in ["417 Expectation Failed", "200 OK"] {
         let server = Server::start();
         let rig = Rig::new(server.address);
@@ -58,7 +58,7 @@ fn a_final_answer_at_once_means_no_body_and_no_further_use() {
 }
 
 #[test]
-fn no_100_stands_in_the_middle_of_a_slow_answer() {
+fn no_100_continue_is_sent_after_response_started() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(EXPECTING);
@@ -83,7 +83,7 @@ fn no_100_stands_in_the_middle_of_a_slow_answer() {
 }
 
 #[test]
-fn a_body_sent_without_waiting_is_passed_on_without_a_second_100() {
+fn eager_body_is_forwarded_with_only_one_100_continue() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(EXPECTING.to_owned() + "body" + &get("/next"));
@@ -121,7 +121,7 @@ fn early_hints_are_passed_on_but_not_to_http_10() {
 }
 
 #[test]
-fn an_unasked_100_is_read_over() {
+fn unsolicited_100_continue_is_ignored() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));

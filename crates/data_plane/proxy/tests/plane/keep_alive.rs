@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::support::{Answering, End, Rig, Server, Setup, get, ok};
 
 #[test]
-fn a_connection_serves_request_after_request() {
+fn sequential_requests_reuse_one_connection() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = rig.client();
@@ -45,7 +45,7 @@ fn requests_are_not_read_ahead_without_bound() {
 }
 
 #[test]
-fn requests_byte_by_byte() {
+fn request_sent_byte_by_byte_is_served() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = rig.client();
@@ -56,7 +56,7 @@ fn requests_byte_by_byte() {
 }
 
 #[test]
-fn the_last_of_so_many_requests_closes() {
+fn connection_closes_after_max_requests() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.http.keep_alive_requests_max = Some(2);
@@ -69,7 +69,7 @@ fn the_last_of_so_many_requests_closes() {
 }
 
 #[test]
-fn the_first_response_after_so_long_closes() {
+fn connection_closes_after_max_time() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.http.keep_alive_time_max = Some(Duration::ZERO);
@@ -80,7 +80,7 @@ fn the_first_response_after_so_long_closes() {
 }
 
 #[test]
-fn http_10_goes_on_only_when_asked_and_only_with_a_length() {
+fn http_1_0_keep_alive_is_opt_in() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending("GET /1 HTTP/1.0\r\nConnection: keep-alive\r\n\r\n");
@@ -94,7 +94,7 @@ fn http_10_goes_on_only_when_asked_and_only_with_a_length() {
 }
 
 #[test]
-fn http_10_gets_chunks_without_their_frames() {
+fn chunked_response_is_dechunked_for_http_1_0() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending("GET /1 HTTP/1.0\r\nConnection: keep-alive\r\n\r\n");
@@ -139,7 +139,7 @@ fn head_204_and_304_have_no_body() {
 }
 
 #[test]
-fn an_error_page_to_head_has_no_body() {
+fn error_response_to_head_request_has_no_body() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending("HEAD / HTTP/1.1\r\nHost: a\r\n\r\n");

@@ -40,7 +40,7 @@ fn long_downloads_arrive_as_sent_and_leave_clean_connections() {
 }
 
 #[test]
-fn a_long_download_that_breaks_off_never_looks_whole() {
+fn truncated_large_download_never_looks_complete() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));
@@ -59,7 +59,7 @@ fn a_long_download_that_breaks_off_never_looks_whole() {
 }
 
 #[test]
-fn more_than_was_announced_goes_to_nobody() {
+fn bytes_beyond_content_length_are_discarded() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));
@@ -114,7 +114,7 @@ fn long_uploads_arrive_as_sent_and_leave_clean_connections() {
 }
 
 #[test]
-fn a_long_upload_that_breaks_off_never_looks_whole() {
+fn truncated_large_upload_never_looks_complete() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let body = numbers(3_000_000);

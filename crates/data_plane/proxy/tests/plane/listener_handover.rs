@@ -23,7 +23,7 @@ fn transports(plane: &DataPlane) -> Vec<ListenerProtocol> {
 }
 
 #[test]
-fn an_entry_point_that_changes_its_protocol_leaves_its_old_socket() {
+fn switch_from_tcp_to_udp_closes_old_socket() {
     let plane = start();
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let address =

@@ -99,7 +99,7 @@ impl Middleware for Replace {
 }
 
 #[test]
-fn only_later_stages_run_again_and_begin_without_state() {
+fn retry_reruns_only_inner_middlewares_with_fresh_state() {
     let log = Log::default();
     let server = Server::start();
     let mut setup = Setup::new(server.address);
@@ -130,7 +130,7 @@ fn only_later_stages_run_again_and_begin_without_state() {
 }
 
 #[test]
-fn a_body_of_which_nothing_was_sent_is_there_for_the_next_try() {
+fn unsent_request_body_is_available_for_retry() {
     // Nobody listens on the address of a listener that is gone.
     let gone = TcpListener::bind("127.0.0.1:0").and_then(|gone| gone.local_addr());
     let server = Answering::start(|request| ok(request.text()));
@@ -148,7 +148,7 @@ fn a_body_of_which_nothing_was_sent_is_there_for_the_next_try() {
 }
 
 #[test]
-fn tries_have_an_end_whatever_a_middleware_says() {
+fn middleware_retries_are_capped() {
     let server = Answering::start(|_| "HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n".to_owned());
     let mut setup = Setup::new(server.address);
     setup.stages = vec![stage("again", Again(u32::MAX))];
@@ -159,7 +159,7 @@ fn tries_have_an_end_whatever_a_middleware_says() {
 }
 
 #[test]
-fn a_bad_status_does_not_take_a_client_away_from_its_server() {
+fn retry_on_error_status_keeps_sticky_server() {
     let is_bad = Arc::new(AtomicBool::new(false));
     let [one, other] = ["one", "other"].map(|name| {
         let is_bad = Arc::clone(&is_bad);
@@ -185,7 +185,7 @@ fn a_bad_status_does_not_take_a_client_away_from_its_server() {
 }
 
 #[test]
-fn a_dropped_response_does_not_hold_its_connection() {
+fn discarded_response_closes_its_upstream_connection() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.stages = vec![stage("again", Again(1))];
@@ -202,7 +202,7 @@ fn a_dropped_response_does_not_hold_its_connection() {
 }
 
 #[test]
-fn an_answer_on_the_way_in_is_seen_by_earlier_stages_only() {
+fn short_circuit_response_reaches_only_outer_middlewares() {
     let log = Log::default();
     let server = Server::start();
     let mut setup = Setup::new(server.address);
@@ -221,7 +221,7 @@ fn an_answer_on_the_way_in_is_seen_by_earlier_stages_only() {
 }
 
 #[test]
-fn a_replaced_response_leaves_no_trace_of_the_first() {
+fn replaced_response_drops_original_headers_and_body() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.stages = vec![stage("replace", Replace(|| Response::with_body(StatusCode::OK, "mine")))];

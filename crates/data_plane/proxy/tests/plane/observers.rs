@@ -84,7 +84,7 @@ fn answers(response: &str, told: &str) {
 }
 
 #[test]
-fn an_answer_is_told_with_its_size_and_fields() {
+fn response_is_recorded_with_size_and_headers() {
     answers(
         "HTTP/1.1 201 Created\r\nX-Field: y\r\nContent-Length: 5\r\n\r\nhello",
         "GET /a?b=c 201 HTTP/1.1 0 in, 5 out, router all@test, origin 201 5, X-Field \"y\"",
@@ -96,7 +96,7 @@ fn an_answer_is_told_with_its_size_and_fields() {
 }
 
 #[test]
-fn a_body_that_breaks_off_is_told_as_such() {
+fn truncated_upstream_body_is_recorded() {
     answers(
         "HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\nhello",
         "GET /a?b=c 200 HTTP/1.1 0 in, 5 out, router all@test, origin 200 5, upstream_cut_body",
@@ -104,7 +104,7 @@ fn a_body_that_breaks_off_is_told_as_such() {
 }
 
 #[test]
-fn a_response_of_ferrovias_own_has_a_reason() {
+fn proxy_generated_errors_record_a_reason() {
     answers(
         "",
         "GET /a?b=c 502 HTTP/1.1 0 in, 11 out, router all@test, origin 502 11, \
@@ -125,7 +125,7 @@ fn a_response_of_ferrovias_own_has_a_reason() {
 }
 
 #[test]
-fn what_cannot_be_read_is_told_of() {
+fn malformed_and_unsupported_requests_are_recorded() {
     let server = Server::start();
     let (rig, told) = observed(Setup::new(server.address));
     rig.client_sending("nonsense\r\n\r\n").head();
@@ -137,7 +137,7 @@ fn what_cannot_be_read_is_told_of() {
 }
 
 #[test]
-fn trusted_clients_are_told_the_reason() {
+fn only_trusted_clients_get_reason_header() {
     let port = ReservedPort::reserve().expect("a port that nobody listens on");
     let vacant: SocketAddr = ([127, 0, 0, 1], port.number()).into();
     let ask = |networks: &[&str], request: String| {
@@ -160,7 +160,7 @@ fn trusted_clients_are_told_the_reason() {
 }
 
 #[test]
-fn bodies_of_requests_are_counted() {
+fn request_body_size_is_recorded() {
     let server = Answering::start(|_| ok("x"));
     let (rig, told) = observed(Setup::new(server.address));
     let mut client =
@@ -173,7 +173,7 @@ fn bodies_of_requests_are_counted() {
 }
 
 #[test]
-fn a_client_that_leaves_is_told_of() {
+fn client_disconnect_is_recorded_as_499() {
     let server = Server::start();
     let (rig, told) = observed(Setup::new(server.address));
     let client = rig.client_sending(get("/slow"));
@@ -188,7 +188,7 @@ fn a_client_that_leaves_is_told_of() {
 }
 
 #[test]
-fn a_tunnel_is_told_of_when_it_ends() {
+fn tunnel_is_recorded_when_it_closes() {
     let server = Server::start();
     let (rig, told) = observed(Setup::new(server.address));
     let mut client = rig.client_sending(
@@ -224,7 +224,7 @@ fn cut_off(request: String, response: &str, expected: &str) {
 }
 
 #[test]
-fn what_outlives_the_grace_time_is_told_of() {
+fn requests_aborted_at_shutdown_are_recorded() {
     cut_off(
         get("/waiting"),
         "",
@@ -245,7 +245,7 @@ fn what_outlives_the_grace_time_is_told_of() {
 }
 
 #[test]
-fn streams_are_told_of_one_by_one() {
+fn each_http2_stream_is_recorded() {
     let server = Answering::start(|request| ok(request.path()));
     let (rig, told) = observed(Setup::new(server.address));
     let mut client = Frames::connect(rig.address);

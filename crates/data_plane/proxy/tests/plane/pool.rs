@@ -20,7 +20,7 @@ fn with_idle_connection() -> (Server, Rig, Peer, Peer) {
 }
 
 #[test]
-fn other_clients_use_an_idle_connection() {
+fn idle_upstream_connection_is_reused_across_clients() {
     let (server, rig, client, mut peer) = with_idle_connection();
     drop(client);
     let mut other = rig.client_sending(get("/second"));
@@ -49,7 +49,7 @@ fn workers_share_idle_connections_unless_they_are_pinned() {
 }
 
 #[test]
-fn a_closed_connection_of_another_worker_costs_no_request() {
+fn closed_connection_of_another_worker_fails_no_request() {
     let server = Server::start();
     let rig = Setup { workers: 2, ..Setup::new(server.address) }.start();
     let mut clients = [rig.client(), rig.client()];
@@ -63,7 +63,7 @@ fn a_closed_connection_of_another_worker_costs_no_request() {
 }
 
 #[test]
-fn requests_at_the_same_time_have_connections_of_their_own() {
+fn concurrent_requests_use_separate_connections() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut one = rig.client_sending(get("/one"));
@@ -79,7 +79,7 @@ fn requests_at_the_same_time_have_connections_of_their_own() {
 }
 
 #[test]
-fn a_connection_closed_while_idle_costs_no_request() {
+fn connection_closed_while_idle_fails_no_request() {
     let (server, _rig, mut client, mut peer) = with_idle_connection();
     for number in 0..100 {
         // Every other is closed without a word, every other with a reset.
@@ -120,7 +120,7 @@ fn an_idempotent_request_on_a_stale_connection_is_sent_once_more() {
 }
 
 #[test]
-fn a_second_failure_is_told() {
+fn failed_retry_of_stale_connection_returns_502() {
     let (server, _rig, mut client, mut peer) = with_idle_connection();
     client.send(get("/again"));
     peer.request();
@@ -133,7 +133,7 @@ fn a_second_failure_is_told() {
 }
 
 #[test]
-fn what_may_have_been_done_is_not_sent_again() {
+fn non_replayable_request_is_not_retried() {
     let requests = [
         post("/pay", "once"),
         post("/pay", ""),
@@ -153,7 +153,7 @@ fn what_may_have_been_done_is_not_sent_again() {
 }
 
 #[test]
-fn an_answer_that_began_is_not_asked_for_again() {
+fn request_is_not_retried_after_partial_response() {
     let (server, _rig, mut client, mut peer) = with_idle_connection();
     client.send(get("/once"));
     peer.request();
@@ -164,7 +164,7 @@ fn an_answer_that_began_is_not_asked_for_again() {
 }
 
 #[test]
-fn a_new_connection_that_is_closed_is_no_reason_to_try_again() {
+fn failure_on_fresh_connection_is_not_retried() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));
@@ -192,7 +192,7 @@ fn wave(rig: &Rig, server: &Server, count: usize) -> (Vec<Peer>, Vec<Peer>) {
 }
 
 #[test]
-fn connections_beyond_the_usual_limit_wait_for_the_next_wave_and_no_longer() {
+fn surplus_idle_connections_are_kept_only_briefly() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.transport.max_idle_conns_per_host = Some(200);
@@ -222,7 +222,7 @@ fn no_more_connections_than_allowed_stay_idle() {
 }
 
 #[test]
-fn idle_connections_are_closed_after_their_time() {
+fn idle_connections_close_after_idle_timeout() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.transport.forwarding_timeouts = Some(ForwardingTimeouts {

@@ -24,7 +24,7 @@ fn tunnel() -> (Server, Rig, Peer, Peer) {
 }
 
 #[test]
-fn bytes_go_both_ways_and_each_end_is_passed_on() {
+fn tunnel_forwards_data_and_client_half_close() {
     let (_server, _rig, mut client, mut peer) = tunnel();
     client.send("ping");
     assert_eq!(peer.text(4), "ping");
@@ -39,7 +39,7 @@ fn bytes_go_both_ways_and_each_end_is_passed_on() {
 }
 
 #[test]
-fn the_servers_end_is_passed_on_first() {
+fn tunnel_forwards_upstream_half_close() {
     let (_server, _rig, mut client, mut peer) = tunnel();
     peer.end_sending();
     assert_eq!(client.end(), End::Closed);
@@ -50,7 +50,7 @@ fn the_servers_end_is_passed_on_first() {
 }
 
 #[test]
-fn a_side_that_is_reset_ends_the_other() {
+fn reset_on_either_side_closes_tunnel() {
     let (_server, _rig, client, mut peer) = tunnel();
     client.reset();
     peer.end();
@@ -60,7 +60,7 @@ fn a_side_that_is_reset_ends_the_other() {
 }
 
 #[test]
-fn a_reset_in_the_middle_of_much_is_no_orderly_end() {
+fn upstream_reset_during_bulk_transfer_resets_client() {
     let (_server, _rig, mut client, mut peer) = tunnel();
     let much = vec![b'x'; 1 << 20];
     let mut writer = peer.clone_stream();
@@ -75,7 +75,7 @@ fn a_reset_in_the_middle_of_much_is_no_orderly_end() {
 }
 
 #[test]
-fn bytes_in_the_packet_of_the_101_are_not_lost() {
+fn data_sent_with_101_response_is_forwarded() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(ASKING);
@@ -87,7 +87,7 @@ fn bytes_in_the_packet_of_the_101_are_not_lost() {
 }
 
 #[test]
-fn much_goes_both_ways_at_once() {
+fn tunnel_carries_bulk_data_full_duplex() {
     let (_server, _rig, mut client, mut peer) = tunnel();
     let bytes: Vec<u8> = (0..1_500_000_u64).flat_map(u64::to_be_bytes).collect();
     let senders = [client.clone_stream(), peer.clone_stream()].map(|mut side| {
@@ -121,7 +121,7 @@ fn large_messages_pass_with_back_pressure() {
 }
 
 #[test]
-fn bytes_before_the_101_are_refused() {
+fn data_pipelined_with_upgrade_request_returns_400() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(ASKING.to_owned() + &get("/smuggled"));
@@ -133,7 +133,7 @@ fn bytes_before_the_101_are_refused() {
 }
 
 #[test]
-fn bytes_while_the_answer_is_awaited_do_not_reach_the_server() {
+fn data_sent_during_declined_upgrade_is_parsed_as_next_request() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(ASKING);
@@ -151,7 +151,7 @@ fn bytes_while_the_answer_is_awaited_do_not_reach_the_server() {
 }
 
 #[test]
-fn a_refused_upgrade_is_an_ordinary_answer() {
+fn rejected_upgrade_response_is_forwarded() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(ASKING);
@@ -167,7 +167,7 @@ fn a_refused_upgrade_is_an_ordinary_answer() {
 }
 
 #[test]
-fn a_switch_that_nobody_asked_for_is_an_error() {
+fn unsolicited_or_mismatched_101_returns_500() {
     for (request, switching) in [
         (get("/"), SWITCHING.to_owned()),
         (ASKING.to_owned(), SWITCHING.replace("websocket", "other")),
@@ -191,7 +191,7 @@ fn a_switch_that_nobody_asked_for_is_an_error() {
 }
 
 #[test]
-fn an_unasked_switch_on_a_pooled_connection_is_not_tried_again() {
+fn unsolicited_101_on_pooled_connection_is_not_retried() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/"));
@@ -207,7 +207,7 @@ fn an_unasked_switch_on_a_pooled_connection_is_not_tried_again() {
 }
 
 #[test]
-fn h2c_is_not_an_upgrade_here() {
+fn h2c_upgrade_headers_are_stripped() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(
@@ -223,7 +223,7 @@ fn h2c_is_not_an_upgrade_here() {
 }
 
 #[test]
-fn a_switch_before_the_request_is_whole_is_an_error() {
+fn status_101_before_request_body_ends_returns_500() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let asking = ASKING.replace("GET", "POST").replace("Host: a", "Host: a\r\nContent-Length: 9");

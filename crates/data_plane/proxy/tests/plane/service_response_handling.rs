@@ -60,7 +60,7 @@ fn a_response_that_is_still_arriving_keeps_its_server_busy() {
 }
 
 #[test]
-fn a_server_whose_requests_fail_is_out_for_a_while() {
+fn passive_health_check_ejects_failing_server_temporarily() {
     let server = Answering::start(|request| match request.path() {
         "/bad" => "HTTP/1.1 500 Bad\r\nContent-Length: 0\r\n\r\n".to_owned(),
         path => ok(path),
@@ -120,7 +120,7 @@ fn retries_try_every_server_before_they_repeat_one() {
 }
 
 #[test]
-fn a_server_that_cuts_its_answers_off_is_out_for_a_while() {
+fn passive_health_check_counts_truncated_responses() {
     let server = Server::start();
     let check = PassiveServerHealthCheck {
         failure_window: Duration::from_secs(60).into(),
@@ -145,7 +145,7 @@ fn a_server_that_cuts_its_answers_off_is_out_for_a_while() {
 }
 
 #[test]
-fn a_client_that_leaves_within_an_answer_says_nothing_of_the_server() {
+fn passive_health_check_ignores_client_disconnects() {
     let server = Server::start();
     let check = PassiveServerHealthCheck {
         failure_window: Duration::from_secs(60).into(),
@@ -181,7 +181,7 @@ fn gone() -> SocketAddr {
 }
 
 #[test]
-fn a_server_that_refuses_connections_costs_no_request() {
+fn refused_connection_fails_over_to_next_server() {
     let server = Answering::start(|request| ok(request.text()));
     for strategy in BalancerStrategy::ALL {
         let key = config::dynamic::HashKey { by: "path".into(), name: String::new() };
@@ -225,7 +225,7 @@ fn a_server_that_refused_connections_does_not_count_as_slow() {
 }
 
 #[test]
-fn without_a_server_that_accepts_connections_the_answer_is_502() {
+fn all_servers_refusing_connections_returns_502() {
     let settings = ServersLoadBalancer::default();
     let balancer = load_balancer(&[gone(), gone()], settings);
     let rig = Setup::with_services(vec![("app", balancer)]).start();
@@ -251,7 +251,7 @@ fn mirroring(main: SocketAddr, mirror: SocketAddr, settings: Mirroring) -> Rig {
 }
 
 #[test]
-fn mirrors_that_hang_delay_nobody() {
+fn hung_mirror_does_not_delay_requests() {
     let (main, mirror) = (Answering::with_paths(), Server::start());
     let rig = mirroring(main.address, mirror.address, Mirroring::default());
     let mut client = rig.client();
@@ -268,7 +268,7 @@ fn mirrors_that_hang_delay_nobody() {
 }
 
 #[test]
-fn bodies_have_a_limit_without_one_being_set() {
+fn mirroring_has_a_default_body_size_limit() {
     let (main, mirror) = (Answering::with_paths(), Answering::with_paths());
     let rig = mirroring(main.address, mirror.address, Mirroring::default());
     let mut client = rig.client_sending(post("/large", &"x".repeat((4 << 20) + 1)));
@@ -346,7 +346,7 @@ fn one_at_a_time(servers: &[SocketAddr], queue_timeout: Duration) -> Rig {
 }
 
 #[test]
-fn requests_wait_for_a_busy_server() {
+fn requests_queue_at_max_connections() {
     let server = Server::start();
     let rig = one_at_a_time(&[server.address], LIMIT);
     let mut first = rig.client_sending(get("/first"));
@@ -365,7 +365,7 @@ fn requests_wait_for_a_busy_server() {
 }
 
 #[test]
-fn requests_do_not_wait_for_ever() {
+fn queue_timeout_returns_503() {
     let servers = [half_answering(), half_answering()];
     let addresses = servers.each_ref().map(|server| server.address);
     let rig = one_at_a_time(&addresses, Duration::from_millis(20));
@@ -385,7 +385,7 @@ fn requests_do_not_wait_for_ever() {
 }
 
 #[test]
-fn a_long_upload_goes_by_the_files_to_the_application() {
+fn large_upload_fails_over_from_static_files_to_upstream() {
     let folder = testkit::temp_dir::TempDir::create("files").expect("a folder");
     let app = Answering::start(|request| ok(&request.text().len().to_string()));
     let failover = Failover {
@@ -410,7 +410,7 @@ fn a_long_upload_goes_by_the_files_to_the_application() {
 }
 
 #[test]
-fn a_download_that_is_held_back_ends_with_its_client() {
+fn client_disconnect_cancels_buffered_download() {
     let server = Server::start();
     let buffering = Middleware { buffering: Some(Buffering::default()), ..Middleware::default() };
     let mut setup = Setup::new(server.address);

@@ -133,22 +133,22 @@ fn plain(address: std::net::SocketAddr) -> TcpStream {
 }
 
 #[test]
-fn over_http1() {
+fn slow_http1_reader_gets_complete_response() {
     check(false, |address| Reader::http1(plain(address)));
 }
 
 #[test]
-fn over_http1_with_tls() {
+fn slow_http1_tls_reader_gets_complete_response() {
     check(true, |address| Reader::http1(connect(address, &["http/1.1"])));
 }
 
 #[test]
-fn over_http2() {
+fn slow_http2_reader_gets_complete_response() {
     check(false, |address| Reader::http2(plain(address)));
 }
 
 #[test]
-fn over_http2_with_tls() {
+fn slow_http2_tls_reader_gets_complete_response() {
     check(true, |address| Reader::http2(connect(address, &["h2"])));
 }
 
@@ -156,7 +156,7 @@ fn over_http2_with_tls() {
 const LAST_LENGTH: usize = 200 << 10;
 
 #[test]
-fn a_response_that_waits_when_its_connection_is_closed_is_whole() {
+fn buffered_tls_response_is_flushed_before_close() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.is_tls = true;

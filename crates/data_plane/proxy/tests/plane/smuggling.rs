@@ -37,7 +37,7 @@ fn check_body(body: &str) {
 }
 
 #[test]
-fn contradicting_lengths() {
+fn conflicting_body_lengths_return_400() {
     check_head("Host: a\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n", 400);
     check_head("Host: a\r\nTransfer-Encoding: chunked\r\nContent-Length: 5\r\n", 400);
     check_head("Host: a\r\nContent-Length: 5\r\nContent-Length: 6\r\n", 400);
@@ -46,7 +46,7 @@ fn contradicting_lengths() {
 }
 
 #[test]
-fn malformed_lengths() {
+fn malformed_content_length_returns_400() {
     check_head("Host: a\r\nContent-Length: +5\r\n", 400);
     check_head("Host: a\r\nContent-Length: -5\r\n", 400);
     check_head("Host: a\r\nContent-Length: 0x5\r\n", 400);
@@ -56,7 +56,7 @@ fn malformed_lengths() {
 }
 
 #[test]
-fn transfer_codings_that_servers_read_differently() {
+fn ambiguous_transfer_encoding_returns_400() {
     check_head("Host: a\r\nTransfer-Encoding: xchunked\r\n", 400);
     check_head("Host: a\r\nTransfer-Encoding: chunked, chunked\r\n", 400);
     check_head("Host: a\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n", 400);
@@ -75,7 +75,7 @@ fn transfer_codings_that_servers_read_differently() {
 }
 
 #[test]
-fn malformed_fields() {
+fn malformed_headers_return_400() {
     check_head("Host: a\r\nContent-Length : 5\r\n", 400);
     check_head("Host: a\r\nX: a\r\n b\r\n", 400);
     check_head("Host: a\r\nX: a\rb\r\n", 400);
@@ -88,7 +88,7 @@ fn malformed_fields() {
 }
 
 #[test]
-fn missing_repeated_and_malformed_hosts() {
+fn missing_duplicate_or_malformed_host_returns_400() {
     check_head("X: y\r\n", 400);
     check_head("Host: a\r\nHost: b\r\n", 400);
     check_head("Host: a\r\nhost: a\r\n", 400);
@@ -97,7 +97,7 @@ fn missing_repeated_and_malformed_hosts() {
 }
 
 #[test]
-fn malformed_chunks() {
+fn malformed_chunks_are_rejected() {
     check_body("5\nabcde\n0\n\n");
     check_body("5\r\nabcde\n0\r\n\r\n");
     check_body("0x1\r\na\r\n0\r\n\r\n");
@@ -113,7 +113,7 @@ fn malformed_chunks() {
 }
 
 #[test]
-fn other_protocols_versions_and_targets() {
+fn invalid_request_lines_return_400_or_505() {
     check(b"GET /x HTTP/1.9\r\nHost: a\r\n\r\n", 505);
     check(b"GET /x HTTP/2.0\r\nHost: a\r\n\r\n", 505);
     check(b"GET /a#b HTTP/1.1\r\nHost: a\r\n\r\n", 400);
@@ -137,7 +137,7 @@ fn answer_to_first_line(line: &str) -> String {
 }
 
 #[test]
-fn other_protocols_are_not_answered() {
+fn non_http_input_is_closed_silently_or_gets_400() {
     assert_eq!(answer_to_first_line("INVALID CONNECTION PREFACE"), "");
     assert_eq!(answer_to_first_line("USER anonymous x"), "");
     for line in ["GET / FOO", "BREW / http/1.1", "SSH-2.0-OpenSSH_9.2", "GET /"] {
@@ -147,7 +147,7 @@ fn other_protocols_are_not_answered() {
 }
 
 #[test]
-fn what_is_no_http_after_a_request_is_answered() {
+fn non_http_input_after_a_request_returns_400() {
     check(b"GET x FOO\r\nHost: a\r\n\r\n", 400);
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
@@ -158,7 +158,7 @@ fn what_is_no_http_after_a_request_is_answered() {
 }
 
 #[test]
-fn connect_is_refused_and_ends_the_connection() {
+fn connect_returns_501_and_closes_connection() {
     check(b"CONNECT example.org:443 HTTP/1.1\r\nHost: example.org:443\r\n\r\n", 501);
     check(
         b"CONNECT example.org:443 HTTP/1.1\r\nHost: example.org:443\r\nContent-Length: 3\r\n\r\nabc",
@@ -167,13 +167,13 @@ fn connect_is_refused_and_ends_the_connection() {
 }
 
 #[test]
-fn unknown_expectations() {
+fn unknown_expect_value_returns_417() {
     check_head("Host: a\r\nExpect: 200-ok\r\nContent-Length: 0\r\n", 417);
     check_head("Host: a\r\nExpect: y 100-continue\r\nContent-Length: 5\r\n", 417);
 }
 
 #[test]
-fn the_417_has_no_words_of_another_status() {
+fn status_417_has_empty_body() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending("GET / HTTP/1.1\r\nHost: a\r\nExpect: x\r\n\r\n");
@@ -182,7 +182,7 @@ fn the_417_has_no_words_of_another_status() {
 }
 
 #[test]
-fn heads_beyond_the_limits() {
+fn oversized_request_head_returns_431_or_414() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.http.head_bytes_max = 4096;
@@ -207,7 +207,7 @@ fn heads_beyond_the_limits() {
 }
 
 #[test]
-fn too_many_fields() {
+fn too_many_headers_return_431() {
     let fields = "X: y\r\n".repeat(4001);
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
@@ -218,7 +218,7 @@ fn too_many_fields() {
 }
 
 #[test]
-fn a_client_sees_the_whole_refusal_while_it_is_still_sending() {
+fn error_response_reaches_client_that_is_still_sending() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let client = rig.client_sending("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: x\r\n\r\n");

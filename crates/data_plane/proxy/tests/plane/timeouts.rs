@@ -18,14 +18,14 @@ fn rig(server: std::net::SocketAddr, change: impl FnOnce(&mut EntryPointSettings
 }
 
 #[test]
-fn a_client_that_says_nothing_is_closed() {
+fn read_timeout_closes_silent_connection() {
     let server = Server::start();
     let rig = rig(server.address, |settings| settings.read_timeout = Some(SHORT));
     assert_eq!(rig.client().end(), End::Closed);
 }
 
 #[test]
-fn a_head_that_does_not_end_is_closed_although_bytes_keep_coming() {
+fn endless_request_headers_close_connection() {
     let server = Server::start();
     let rig = rig(server.address, |settings| settings.read_timeout = Some(SHORT));
     let mut client = rig.client_sending("GET / HTTP/1.1\r\nHost: a\r\n");
@@ -38,7 +38,7 @@ fn a_head_that_does_not_end_is_closed_although_bytes_keep_coming() {
 }
 
 #[test]
-fn a_handshake_that_stops_anywhere_is_closed() {
+fn read_timeout_closes_stalled_tls_handshake() {
     let server = Server::start();
     let rig = rig(server.address, |settings| settings.read_timeout = Some(SHORT));
     // The start of a ClientHello: record header, message header, version, random.
@@ -52,7 +52,7 @@ fn a_handshake_that_stops_anywhere_is_closed() {
 }
 
 #[test]
-fn the_second_heads_time_runs_from_its_first_byte() {
+fn read_timeout_applies_to_partial_pipelined_request() {
     let server = Answering::with_paths();
     let rig = rig(server.address, |settings| settings.read_timeout = Some(SHORT));
     let mut client = rig.client_sending(get("/one") + "GET /two HTTP/1.1\r\n");
@@ -61,7 +61,7 @@ fn the_second_heads_time_runs_from_its_first_byte() {
 }
 
 #[test]
-fn a_body_that_does_not_come_ends_the_request() {
+fn request_body_timeout_returns_408() {
     let server = Server::start();
     let rig = rig(server.address, |settings| settings.read_timeout = Some(SHORT));
     let mut client =
@@ -99,7 +99,7 @@ fn a_connection_that_gave_its_buffers_back_still_serves_and_still_times_out() {
 }
 
 #[test]
-fn no_time_runs_while_a_server_thinks() {
+fn client_timeouts_pause_while_waiting_for_upstream() {
     let server = Server::start();
     let rig = rig(server.address, |settings| {
         settings.http.idle_timeout = Some(SHORT);
@@ -116,7 +116,7 @@ fn no_time_runs_while_a_server_thinks() {
 }
 
 #[test]
-fn a_server_that_does_not_answer_in_time_is_left() {
+fn response_header_timeout_returns_504() {
     let server = Server::start();
     let rig = Setup::new(server.address).response_header_timeout(SHORT).start();
     let mut client = rig.client_sending(get("/"));
@@ -135,7 +135,7 @@ fn a_server_that_does_not_answer_in_time_is_left() {
 }
 
 #[test]
-fn a_server_that_takes_no_connection_in_time_is_left() {
+fn dial_timeout_returns_504() {
     // The kernel takes a connection or two for a program that does not, and drops what else comes.
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
@@ -158,7 +158,7 @@ fn a_server_that_takes_no_connection_in_time_is_left() {
 }
 
 #[test]
-fn a_client_that_does_not_read_in_time_is_left() {
+fn write_timeout_resets_stalled_client() {
     let server = Server::start();
     let rig = rig(server.address, |settings| settings.http.write_timeout = Some(SHORT));
     let mut client = rig.client_sending(get("/"));
@@ -178,7 +178,7 @@ fn a_client_that_does_not_read_in_time_is_left() {
 }
 
 #[test]
-fn a_response_that_takes_too_long_is_cut() {
+fn write_timeout_aborts_slow_response() {
     let server = Server::start();
     let rig = rig(server.address, |settings| settings.http.write_timeout = Some(SHORT));
     let mut client = rig.client_sending(get("/"));

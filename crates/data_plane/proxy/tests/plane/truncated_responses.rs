@@ -202,37 +202,37 @@ fn looks_whole(seen: &str, end: End) -> bool {
 }
 
 #[test]
-fn a_body_with_a_length() {
+fn truncated_content_length_body_never_looks_complete() {
     check_all(Whole::Http1(WITH_LENGTH), &ALL);
 }
 
 #[test]
-fn a_chunked_body() {
+fn truncated_chunked_body_never_looks_complete() {
     check_all(Whole::Http1(CHUNKED), &ALL);
 }
 
 #[test]
-fn a_body_that_ends_with_its_connection() {
+fn truncated_close_delimited_body_never_looks_complete() {
     check_all(Whole::Http1(WITH_CONNECTION), &ALL);
 }
 
 #[test]
-fn data_frames_with_a_length() {
+fn truncated_http2_body_with_length_never_looks_complete() {
     check_all(Whole::Http2(frames_with_length), &ALL);
 }
 
 #[test]
-fn data_frames_without_a_length() {
+fn truncated_http2_body_without_length_never_looks_complete() {
     check_all(Whole::Http2(frames_without_length), &ALL);
 }
 
 #[test]
-fn data_frames_before_trailers() {
+fn truncated_http2_body_with_trailers_never_looks_complete() {
     check_all(Whole::Http2(frames_with_trailers), &ALL);
 }
 
 #[test]
-fn the_checks_own_judgement() {
+fn completeness_helper_detects_truncation() {
     assert!(looks_whole("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nab", End::Reset));
     assert!(!looks_whole("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\na", End::Closed));
     let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";

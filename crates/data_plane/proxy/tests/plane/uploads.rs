@@ -15,7 +15,7 @@ fn post(length: usize) -> String {
 }
 
 #[test]
-fn a_server_may_take_its_time_for_an_upload() {
+fn slow_upstream_does_not_trigger_client_read_timeout() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.settings.read_timeout = Some(3 * SHORT);
@@ -41,7 +41,7 @@ fn a_server_may_take_its_time_for_an_upload() {
 }
 
 #[test]
-fn a_slow_upload_after_a_large_one_goes_on() {
+fn slow_upload_after_a_large_one_does_not_time_out() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.settings.read_timeout = Some(3 * SHORT);
@@ -88,7 +88,7 @@ fn a_client_may_send_everything_before_it_reads() {
 }
 
 #[test]
-fn a_client_that_leaves_its_upload_after_the_response_began_is_noticed() {
+fn upload_aborted_after_response_start_closes_upstream() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(post(1000) + "the first");
@@ -117,7 +117,7 @@ impl Middleware for Reader {
 }
 
 #[test]
-fn a_body_that_was_read_before_arrives_behind_an_early_response() {
+fn buffered_upload_continues_after_early_response() {
     let server = Server::start();
     let length = 30 << 20;
     let mut setup = Setup::new(server.address);
@@ -148,7 +148,7 @@ impl Middleware for Guard {
 }
 
 #[test]
-fn a_refused_upload_in_chunks_ends_its_connection_only_with_notice() {
+fn rejected_chunked_upload_sends_connection_close_if_unfinished() {
     let mut setup = Setup::new(Server::start().address);
     setup.stages = vec![Stage::new(&"guard".into(), Guard)];
     let rig = setup.start();

@@ -109,7 +109,7 @@ mod tests {
     const GONE: Option<bool> = None;
 
     #[test]
-    fn routers_that_let_in_only_some_keep_their_requests() {
+    fn router_with_broken_access_middleware_fails_closed() {
         let check = |middlewares: &str, expected| {
             let objects = format!("}}\n  middlewares: {{{middlewares}}}");
             check("service: s, middlewares: [a]", &objects, expected);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_before_a_broken_service_still_keeps_people_out() {
+    fn protected_router_with_broken_service_fails_closed() {
         let login = "}\n  middlewares: {a@x: {basicAuth: {users: ['a:b']}}}";
         check("service: gone, middlewares: [a]", login, CLOSED);
         check("service: gone", login, GONE);

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_has_the_words_of_its_status_or_its_own() {
+    fn body_defaults_to_status_reason_phrase() {
         check(500, None, Ok((500, "Internal Server Error")));
         check(410, Some("gone\n"), Ok((410, "gone\n")));
         check(200, Some(""), Ok((200, "")));

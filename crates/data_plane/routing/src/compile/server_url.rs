@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_are_taken_apart() {
+    fn url_parses_to_scheme_host_port_and_path() {
         check("http://a:81/x", Some((ServerUrlScheme::Http, "a", 81, "/x")));
         check("https://a", Some((ServerUrlScheme::Https, "a", 443, "/")));
         check("http://[::1]:8080", Some((ServerUrlScheme::Http, "::1", 8080, "/")));

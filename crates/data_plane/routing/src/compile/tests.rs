@@ -32,7 +32,7 @@ fn check(objects: &str, of_router: [&str; 3], of_object: [&str; 3]) {
 }
 
 #[test]
-fn errors_know_their_code_the_value_at_fault_and_the_name_that_it_has() {
+fn reference_errors_carry_code_option_path_and_name() {
     const NONE: [&str; 3] = [""; 3];
     let broken = ["broken-reference", "service", "a@x"];
     check("services: {}", ["unknown-service", "service", "a@x"], NONE);
@@ -77,7 +77,7 @@ fn errors_know_their_code_the_value_at_fault_and_the_name_that_it_has() {
 }
 
 #[test]
-fn objects_are_completed_where_a_router_needs_them() {
+fn defaults_and_qualified_names_apply_only_to_used_objects() {
     let text = |entry_point: &str| {
         format!(
             "http:
@@ -104,7 +104,7 @@ fn objects_are_completed_where_a_router_needs_them() {
 }
 
 #[test]
-fn objects_of_a_cluster_read_nothing_from_the_machine() {
+fn kubernetes_middlewares_cannot_read_env_vars() {
     let errors = |provider: &str| {
         let runtime = runtime(&format!(
             "http: {{routers: {{r@{provider}: {{rule: Path(`/`), entryPoints: [web], service: a, middlewares: [a]}}}}, \

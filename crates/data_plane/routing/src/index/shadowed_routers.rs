@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_longer_rule_may_take_everything() {
+    fn longer_rule_can_shadow_a_narrower_one() {
         check(&["PathPrefix(`/`)", "Path(`/empty`)"], &["Path(`/empty`) < PathPrefix(`/`)"]);
         check(&["Host(`a`)", "HostRegexp(`^[a-z]+$`)"], &["Host(`a`) < HostRegexp(`^[a-z]+$`)"]);
         check(&["Host(`a`)", "Host(`a`) && PathPrefix(`/b`)"], &[]);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn several_may_do_it_together() {
+    fn several_routers_can_jointly_shadow_one() {
         check(
             &[
                 "Host(`a`)||Host(`b`)",
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn priority_decides() {
+    fn higher_priority_catch_all_shadows_specific_rule() {
         let first = entry("all", "PathPrefix(`/`)", Some(1000));
         let second = entry("api", "Host(`a.b`) && PathPrefix(`/api`)", None);
         let index = RouterIndex::build(vec![first, second]);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn thousands_of_routers_are_compared_in_no_time() {
+    fn shadow_detection_scales_to_thousands_of_routers() {
         let one_host = (0..2_000).map(|n| format!("Host(`a.b`) && PathPrefix(`/{n:04}/`)"));
         let hosts = (0..2_000).map(|n| format!("Host(`h{n}.b`) && Header(`X`, `{n}`)"));
         let alike = (0..2_000).map(|n| format!("Header(`X`, `{n}`)"));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_them_is_named() {
+    fn highest_priority_shadowing_router_is_reported() {
         let rules = ["PathPrefix(`/`)", "PathPrefix(`/`) ", "Path(`/`)"];
         let index = RouterIndex::build(
             rules.iter().map(|rule| entry(rule, rule, None)).collect::<Vec<_>>(),

@@ -88,7 +88,7 @@ fn check_first(rules: &[&str], host: &str, expected: &str) {
 }
 
 #[test]
-fn a_host_belongs_to_the_first_router_that_could_take_it() {
+fn host_lookup_returns_first_router_that_could_match() {
     let rules = [
         "Host(`a.org`) && PathPrefix(`/a/rather/long/path/that/goes/first`)",
         "HostRegexp(`^[a-z]+[.]shop[.]org$`) && !Host(`no.shop.org`)",
@@ -104,7 +104,7 @@ fn a_host_belongs_to_the_first_router_that_could_take_it() {
 }
 
 #[test]
-fn priority_decides_then_tie_then_name() {
+fn routers_sort_by_priority_then_tie_breaker_then_name() {
     let with = |name: &str, priority, tie| {
         let mut entry = entry(name, "PathPrefix(`/`)", Some(priority));
         entry.tie_breaker.0 = tie;
@@ -120,7 +120,7 @@ fn priority_decides_then_tie_then_name() {
 }
 
 #[test]
-fn the_longer_rule_wins_wherever_it_is_kept() {
+fn longest_rule_wins_across_host_and_path_indexes() {
     let index = RouterIndex::build(vec![
         entry("everything", "PathPrefix(`/`)", None),
         entry("empty", "Path(`/empty`)", None),
@@ -139,7 +139,7 @@ fn the_longer_rule_wins_wherever_it_is_kept() {
 }
 
 #[test]
-fn more_prefixes_than_are_walked_at_once() {
+fn deeply_nested_path_prefixes_match_longest() {
     let rules = (1..60).map(|depth| format!("PathPrefix(`{}`)", "/a".repeat(depth)));
     let index = index(rules);
     check(&index, "x", "/a", "PathPrefix(`/a`)");
@@ -156,7 +156,7 @@ fn shorter_prefixes_win_when_their_priority_is_higher() {
 }
 
 #[test]
-fn ten_thousand_routers_cost_what_one_costs() {
+fn lookup_in_10000_routers_evaluates_at_most_one_rule() {
     let hosts = index((0..10_000).map(|i| format!("Host(`h{i}.example.org`)")));
     assert_eq!(evaluations(&hosts, "h7777.example.org", "/"), 0);
     let both = |i| format!("Host(`h{i}.example.org`) && PathPrefix(`/api`)");
@@ -170,7 +170,7 @@ fn ten_thousand_routers_cost_what_one_costs() {
 }
 
 #[test]
-fn rules_of_equal_demands_are_asked_until_one_matches() {
+fn rules_with_same_index_key_are_evaluated_in_order() {
     let rule = |i| format!("Host(`a`) && PathPrefix(`/`) && Header(`x-version`, `{i}`)");
     let index = index((0..50).map(rule).chain(["Host(`a`)".to_owned()]));
     assert_eq!(evaluations(&index, "a", "/"), 50);
@@ -305,7 +305,7 @@ fn a_patched_index_releases_removed_routes() {
 }
 
 #[test]
-fn examples_skip_unrelated_host_regexes_and_find_the_same_router() {
+fn substring_search_skips_unrelated_host_regexes() {
     let forms = [
         r"Host(`sN.test`) || HostRegexp(`^.+\.sN\.test$`)",
         r"HostRegexp(`(?i)^(www[.])?SN\.TEST$`) && PathPrefix(`/`)",

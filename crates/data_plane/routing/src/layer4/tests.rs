@@ -76,7 +76,7 @@ http:
 }
 
 #[test]
-fn clients_keep_their_server_whatever_the_order_of_servers() {
+fn source_hash_is_independent_of_server_order() {
     let yaml = |servers: &str| {
         format!(
             "tcp:
@@ -93,7 +93,7 @@ fn clients_keep_their_server_whatever_the_order_of_servers() {
 }
 
 #[test]
-fn unchanged_services_live_on_and_services_without_servers_have_none() {
+fn reload_reuses_unchanged_services_and_empty_ones_pick_none() {
     let yaml = |more: &str| {
         format!(
             "tcp:
@@ -119,7 +119,7 @@ fn unchanged_services_live_on_and_services_without_servers_have_none() {
 }
 
 #[test]
-fn a_service_that_leads_back_to_itself_is_refused() {
+fn circular_service_reference_is_rejected() {
     let yaml = "tcp:
   routers: {r@x: {entryPoints: [web], rule: 'HostSNI(`*`)', service: a}}
   services:

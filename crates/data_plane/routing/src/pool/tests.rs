@@ -61,7 +61,7 @@ fn backups_take_over_in_order_with_every_strategy() {
 }
 
 #[test]
-fn a_lost_packet_moves_only_clients_without_affinity() {
+fn suspect_server_loses_only_clients_without_affinity() {
     for (options, second, moves) in [
         ("", "", true),
         ("", BACKUP, false),
@@ -79,7 +79,7 @@ fn a_lost_packet_moves_only_clients_without_affinity() {
 }
 
 #[test]
-fn a_silent_server_is_the_last_resort() {
+fn server_with_connect_timeout_is_last_resort() {
     let pool = pool("", &["", ""]);
     pool.endpoint(0).back_off(now(), ReasonCode::ConnectTimeout);
     let failed = [pool.endpoint(1).id];
@@ -155,7 +155,7 @@ fn the_retry_budget_grows_with_the_requests() {
 }
 
 #[test]
-fn invalid_options_are_named() {
+fn invalid_option_error_names_its_key() {
     for (options, key) in [
         ("strategy: hash", "strategy"),
         ("hash: {by: path}", "hash"),

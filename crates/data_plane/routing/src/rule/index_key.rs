@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_and_paths_that_decide() {
+    fn host_and_path_only_rules_need_no_evaluation() {
         check("Host(`A.b`)", &["a.b - decides"]);
         check("Host(`a.b.`)", &["a.b - decides"]);
         check("Host(`*.b`)", &["*.b - decides"]);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_demand_more_are_evaluated() {
+    fn rules_with_other_matchers_need_evaluation() {
         check("Host(`a`) && Method(`GET`)", &["a - evaluate"]);
         check("Host(`a`) && !Path(`/x`)", &["a - evaluate"]);
         check("Host(`a`) || Method(`GET`)", &["- - evaluate"]);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn demands_that_contradict_leave_nothing() {
+    fn contradictory_matchers_yield_no_index_key() {
         check("Host(`a`) && Host(`b`)", &[]);
         check("Host(`a.b`) && Host(`*.b`)", &["a.b - decides"]);
         check("Host(`a.c`) && Host(`*.b`)", &[]);

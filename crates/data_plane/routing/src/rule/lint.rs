@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn good_rules_have_no_faults() {
+    fn valid_rules_have_no_warnings() {
         check("Host(`a.example`) && PathPrefix(`/api`)", false, &[]);
         check("HostRegexp(`^[a-z]{3}\\.example$`)", false, &[]);
         check("Host(`::1`) || Host(`*.a.example`) || Host(`*`)", false, &[]);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_that_no_request_names() {
+    fn unmatchable_hosts_are_reported() {
         check(
             "Host(`a:80`)",
             true,
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_that_no_request_has() {
+    fn unmatchable_paths_are_reported() {
         check(
             "Path(`/a?b=c`)",
             true,
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_v2_are_found() {
+    fn v2_placeholders_in_v3_rules_are_reported() {
         check(
             "HostRegexp(`{sub:[a-z]+}.example`)",
             true,
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn demands_that_contradict() {
+    fn contradictory_matchers_are_reported() {
         check("Host(`a`) && Host(`b`)", true, &[]);
         check("Path(`/a`) && PathPrefix(`/b`)", true, &[]);
         check("Host(`a`) && !Host(`a`)", true, &[]);

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn every_matcher_says_what_it_saw() {
+    fn mismatch_message_includes_the_actual_value() {
         check("Host(`a.b`)", "Host(`a.b`) does not match host \"www.example.com\"");
         check("HostRegexp(`^a`)", "HostRegexp(`^a`) does not match host \"www.example.com\"");
         check("Path(`/a`)", "Path(`/a`) does not match path \"/a%2Fb\"");
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_those_are_told_who_decided() {
+    fn only_decisive_matchers_are_reported() {
         check("Host(`www.example.com`) && PathPrefix(`/a`)", "");
         check(
             "Host(`www.example.com`) && (Method(`PUT`) || Method(`POST`)) && Path(`/x`)",
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn matchers_of_version_2_speak_too() {
+    fn v2_matchers_explain_mismatches() {
         check_in(
             RuleSyntax::V2,
             "Host(`a.b`, `c.d`)",

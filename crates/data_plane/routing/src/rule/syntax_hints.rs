@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hints_follow_the_structure_of_the_rule() {
+    fn common_syntax_errors_get_specific_hints() {
         let check =
             |rule, expected| assert_eq!(syntax_hint(rule, RuleSyntax::V3), expected, "{rule}");
         check("Path(`/`) && !Headers(`a`, `b`)", Some("use Header in v3 rules"));

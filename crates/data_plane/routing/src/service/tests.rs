@@ -83,7 +83,7 @@ fn pick(balancer: &LoadBalancer, cookie: &str, avoid: Option<u64>) -> Option<(St
 }
 
 #[test]
-fn a_client_whose_server_is_down_moves_at_once_and_stays_there() {
+fn sticky_client_is_repinned_when_its_server_is_down() {
     let cookie = StickyCookie { name: "s".to_owned(), ..Default::default() };
     let sticky = Some(config::dynamic::Sticky { cookie: Some(cookie), source: None });
     let settings = settings(ServersLoadBalancer {
@@ -103,7 +103,7 @@ fn a_client_whose_server_is_down_moves_at_once_and_stays_there() {
 }
 
 #[test]
-fn a_refused_connection_moves_only_the_client_that_had_it() {
+fn refused_connection_moves_only_the_affected_sticky_client() {
     let cookie = StickyCookie { name: "s".to_owned(), ..Default::default() };
     let by_cookie = config::dynamic::Sticky { cookie: Some(cookie), source: None };
     let by_source =
@@ -129,7 +129,7 @@ fn a_refused_connection_moves_only_the_client_that_had_it() {
 }
 
 #[test]
-fn who_is_avoided_is_picked_only_where_nobody_else_is_up() {
+fn failed_server_is_retried_only_if_no_other_is_up() {
     for strategy in ["wrr", "p2c", "hrw", "leasttime", "leastconn", "source"] {
         let settings = settings(ServersLoadBalancer {
             strategy: strategy.into(),
@@ -149,7 +149,7 @@ fn who_is_avoided_is_picked_only_where_nobody_else_is_up() {
 }
 
 #[test]
-fn servers_keep_what_is_known_of_them_when_others_come_and_go() {
+fn server_health_state_survives_membership_changes() {
     let passive = PassiveServerHealthCheck {
         failure_window: Duration::from_secs(60).into(),
         max_failed_attempts: 2,
@@ -215,7 +215,7 @@ fn group(name: &str) -> ServiceSettings {
 }
 
 #[test]
-fn health_goes_up_through_every_kind_of_service() {
+fn health_propagates_through_every_service_type() {
     for kind in ["weighted", "highestRandomWeight", "mirroring", "failover"] {
         let services = [
             ("app", group(kind)),
@@ -239,7 +239,7 @@ fn health_goes_up_through_every_kind_of_service() {
 }
 
 #[test]
-fn a_parent_that_wants_to_know_needs_children_that_tell() {
+fn parent_health_check_requires_child_health_checks() {
     for (kind, word) in [("weighted", "WRR"), ("failover", "LeastConn")] {
         let silent = ServersLoadBalancer {
             strategy: if word == "WRR" { "wrr" } else { "leastconn" }.into(),
@@ -286,14 +286,14 @@ fn check_ordered_weight(configured: &[(i64, bool)], expected: Option<u32>) {
 }
 
 #[test]
-fn ordered_weights_last_until_another_one_is_configured() {
+fn weight_override_lasts_until_configured_weight_changes() {
     check_ordered_weight(&[(1, true)], Some(5));
     check_ordered_weight(&[(1, true), (1, false)], Some(5));
     check_ordered_weight(&[(1, true), (2, true)], None);
 }
 
 #[test]
-fn a_server_that_drains_keeps_who_is_there() {
+fn draining_server_keeps_only_sticky_clients() {
     let cookie = StickyCookie { name: "s".to_owned(), ..Default::default() };
     let sticky = Some(config::dynamic::Sticky { cookie: Some(cookie), source: None });
     let urls = ["http://10.0.0.1", "http://10.0.0.2"];
@@ -319,7 +319,7 @@ fn a_server_that_drains_keeps_who_is_there() {
 }
 
 #[test]
-fn clients_leave_a_service_that_drains_and_does_not_know_them() {
+fn draining_child_service_keeps_only_its_own_sticky_clients() {
     let cookie = |name: &str| {
         let cookie = StickyCookie { name: name.to_owned(), ..Default::default() };
         Some(config::dynamic::Sticky { cookie: Some(cookie), source: None })

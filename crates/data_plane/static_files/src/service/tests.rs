@@ -115,7 +115,7 @@ impl Site {
 }
 
 #[test]
-fn files_and_indexes_answer() {
+fn files_and_index_pages_are_served() {
     let site = Site::new("site", |_| {});
     site.folder.write("index.html", "home");
     site.folder.write("docs/index.html", "docs");
@@ -135,7 +135,7 @@ fn files_and_indexes_answer() {
 }
 
 #[test]
-fn what_is_tried_comes_in_its_order() {
+fn try_files_candidates_are_checked_in_order() {
     let site = Site::new("tries", |settings| {
         settings.try_files = ["{path}", "{path}.html", "/app.html"].map(str::to_owned).to_vec();
     });
@@ -166,7 +166,7 @@ fn absolute_redirects_keep_the_path_of_the_client_and_stay_on_the_host() {
 }
 
 #[test]
-fn a_stripped_prefix_is_put_back() {
+fn directory_redirect_restores_stripped_prefix() {
     let site = Site::new("stripped", |_| {});
     site.folder.write("index.html", "home");
     let location = |prefix: &'static str| {
@@ -180,7 +180,7 @@ fn a_stripped_prefix_is_put_back() {
 }
 
 #[test]
-fn a_change_shows_within_a_second() {
+fn file_cache_expires_after_one_second() {
     let mut site = Site::new("changes", |_| {});
     site.folder.write("a", "one");
     site.check("/a", 200, "one");
@@ -213,7 +213,7 @@ fn large_files_come_from_the_disk() {
 }
 
 #[test]
-fn a_new_release_has_new_tags_though_all_its_files_have_one_date() {
+fn deploy_with_same_mtimes_changes_etags() {
     let mut site = Site::new("releases", |settings| settings.root.push_str("/current"));
     let folder = site.folder.path().to_owned();
     let (date, long) =
@@ -243,7 +243,7 @@ fn a_new_release_has_new_tags_though_all_its_files_have_one_date() {
 }
 
 #[test]
-fn conditions_and_ranges_are_heeded() {
+fn conditional_and_range_requests_are_supported() {
     let site = Site::new("conditions", |_| {});
     site.folder.write("a", "0123456789");
     let tag = site.header("/a", &[], "etag");
@@ -265,7 +265,7 @@ fn conditions_and_ranges_are_heeded() {
 }
 
 #[test]
-fn only_reading_is_possible() {
+fn only_get_and_head_are_allowed() {
     let site = Site::new("methods", |_| {});
     site.folder.write("a", "text");
     let (response, _) = site.ask("POST", "/a", &[]);
@@ -278,7 +278,7 @@ fn only_reading_is_possible() {
 }
 
 #[test]
-fn compressed_files_go_to_those_who_take_them() {
+fn precompressed_files_follow_accept_encoding() {
     let site = Site::new("compressed", |settings| {
         settings.precompressed = ["zstd", "br", "gzip"].map(str::to_owned).to_vec();
     });
@@ -306,7 +306,7 @@ fn compressed_files_go_to_those_who_take_them() {
 }
 
 #[test]
-fn folders_are_listed_if_wanted() {
+fn directory_listing_is_served_when_enabled() {
     let site = Site::new("lists", |settings| settings.listing = true);
     site.folder.write("docs/a.txt", "");
     let (response, body) = site.ask("GET", "/docs/", &[]);
@@ -328,7 +328,7 @@ fn a_preview_names_the_file() {
 }
 
 #[test]
-fn settings_that_serve_nothing_are_refused() {
+fn invalid_settings_are_rejected() {
     let error = |change: fn(&mut Settings)| {
         let mut settings = Settings { root: "/srv".to_owned(), ..Settings::default() };
         change(&mut settings);
@@ -362,7 +362,7 @@ fn script(site: &Site, target: &str) -> Option<(String, String)> {
 }
 
 #[test]
-fn scripts_are_left_to_servers() {
+fn php_scripts_go_to_upstream_instead_of_being_served() {
     let site = Site::new("scripts", |settings| {
         settings.scripts = "php".to_owned();
         settings.hide = vec!["/uploads/**.php".to_owned()];
@@ -398,7 +398,7 @@ fn scripts_are_left_to_servers() {
 }
 
 #[test]
-fn a_script_may_get_the_path_that_no_file_has() {
+fn front_controller_gets_unmatched_path_as_path_info() {
     let site = Site::new("front", |settings| {
         settings.scripts = "php".to_owned();
         settings.try_files = ["{path}", "/app.php/{path}"].map(str::to_owned).to_vec();

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_found_behind_a_name_with_brackets() {
+    fn cpu_times_are_parsed_despite_parentheses_in_the_process_name() {
         let line = "77 (a) b (c)) S 12 77 77 0 -1 4194560 5 0 0 0 41 42 0 0 20 0 1 0 9 1 1";
         assert_eq!(parse_cpu_times(line), Some([410, 420].map(Duration::from_millis)));
         assert_eq!(parse_cpu_times("77 (short) S 12"), None);

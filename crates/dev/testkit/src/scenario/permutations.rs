@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn every_order_has_a_router() {
+    fn each_middleware_permutation_gets_a_router() {
         let three = "middlewares = ['x', 'y', 'z']\n";
         let router = "y.x: {rule: 'Host(`y.x`)', service: a, middlewares: [y, x]}";
         check(&format!("{three}lengths = [2]"), "x.y x.z y.x y.z z.x z.y", router);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn middlewares_defined_here_are_a_grid() {
+    fn each_inline_middleware_definition_gets_a_router() {
         let grid = "define = { x = 'addPrefix: {prefix: /x}', y = 'compress: {}' }";
         check(grid, "x y", "    x: {addPrefix: {prefix: /x}}\n    y: {compress: {}}\n");
         let tls = format!("router_yaml = 'tls: {{}}'\n{grid}");
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_may_be_chains_or_end_at_the_service() {
+    fn permutations_can_use_chains_or_service_middlewares() {
         let three = "middlewares = ['x', 'y', 'z']\nlengths = [3]\n";
         let names = "x.y.z x.z.y y.x.z y.z.x z.x.y z.y.x";
         let chained = format!("{three}written = 'chain'");

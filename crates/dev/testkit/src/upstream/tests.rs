@@ -18,7 +18,7 @@ fn body(answer: Result<CompleteResponse, RequestError>) -> String {
 }
 
 #[test]
-fn an_echo_names_the_request() {
+fn echo_response_contains_host_and_request_target() {
     let upstream = start(MockReply { echo: true, ..MockReply::default() });
     assert_eq!(body(connect(&upstream).get("b", "/c?d")), "a b /c?d 0");
     assert_eq!((upstream.connection_count(), upstream.request_count()), (1, 1));
@@ -35,7 +35,7 @@ fn the_port_and_the_connections_of_a_dropped_upstream_are_closed() {
 }
 
 #[test]
-fn an_upstream_that_leaves_answers_the_request_under_way() {
+fn graceful_shutdown_finishes_the_in_flight_request() {
     let upstream = start(MockReply { delay_ms: 50, ..MockReply::default() });
     let mut connection = connect(&upstream);
     connection.send(b"GET / HTTP/1.1\r\nHost: b\r\n\r\n");
@@ -48,7 +48,7 @@ fn an_upstream_that_leaves_answers_the_request_under_way() {
 }
 
 #[test]
-fn a_paused_upstream_answers_when_it_goes_on() {
+fn paused_upstream_responds_after_resuming() {
     let upstream = start(MockReply::default());
     upstream.set_paused(true);
     let mut connection = connect(&upstream);
@@ -60,7 +60,7 @@ fn a_paused_upstream_answers_when_it_goes_on() {
 }
 
 #[test]
-fn failures_say_whether_an_answer_began() {
+fn errors_distinguish_close_reset_and_truncated_response() {
     let upstream = start(MockReply::default());
     let fails_with = |reply: MockReply| {
         upstream.set_reply_override(Some(reply));

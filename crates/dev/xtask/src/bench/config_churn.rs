@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_router_is_added_to_the_others() {
+    fn inserting_a_router_keeps_existing_routers() {
         let changed = insert_router("http:\n  routers:\n    one: {}\n", 7);
         assert!(changed.starts_with("http:\n  routers:\n    other:\n"), "{changed}");
         assert!(changed.contains("other-7.test") && changed.ends_with("\n    one: {}\n"));

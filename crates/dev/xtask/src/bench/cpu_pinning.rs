@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_core_is_busy_with_all_but_idling() {
+    fn busy_ticks_exclude_idle_and_iowait() {
         let stat = "cpu 9 9 9 9 9 9 9 9 9 9\ncpu0 1 2 3 400 500 6 7 8 0 0\ncpu1 1 1\nintr 5\n";
         assert_eq!(busy_ticks(stat, 0), Some(27));
         assert_eq!(busy_ticks(stat, 1), None);

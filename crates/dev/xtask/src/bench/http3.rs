@@ -386,7 +386,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_and_answers_are_framed() {
+    fn request_frames_are_encoded_and_status_200_is_detected() {
         let request = BenchRequest { host: "a.b".to_owned(), path: "/".to_owned() };
         assert_eq!(encode_request_head(&request, 0), b"\x01\x0c\0\0\xd1\xd7\x50\x03a.b\x51\x01/");
         assert_eq!(&encode_request_head(&request, 300)[14..], b"\x54\x03300\x00\x80\x00\x01\x2c");

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn narrows_rows_and_peers() {
+    fn flags_select_workloads_and_peers() {
         let line = "--only tls,http1,tls --peers=nginx --seconds 3 --rounds=1";
         check(line, &[Workload::Tls, Workload::Http1], &[ProxyKind::Nginx], 3, 1);
     }

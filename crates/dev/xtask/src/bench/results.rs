@@ -177,7 +177,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn takes_the_middle_and_the_spread() {
+    fn computes_median_spread_and_ratio() {
         check(&[30.0, 10.0, 20.0], &[10.0, 10.0, 10.0], 20.0, 1.0, Some(2.0));
         check(&[1.0, 2.0, 3.0, 4.0], &[1.0, 1.0, 1.0, 1.0], 2.5, 1.2, Some(2.5));
     }

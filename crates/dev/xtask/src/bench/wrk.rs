@@ -159,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn reads_the_counted_line() {
+    fn parses_the_wrk_summary_line() {
         check("Running 1s test\ncounted: 1234 1000500 90 300 900 2 4000\n", Some((1234, 2)));
         check("unable to connect\n", None);
         check("counted: 1 2\n", None);
     }
 
     #[test]
-    fn scripts_name_every_request() {
+    fn lua_script_contains_every_request() {
         let request = |path: &str| BenchRequest { host: "bench.test".into(), path: path.into() };
         let script = build_lua_script(&[request("/a"), request("/b")], "", 0);
         assert!(script.contains(r#"wrk.format("GET", "/a", { Host = "bench.test" })"#));

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_of_a_table_differ() {
+    fn generated_rules_are_unique() {
         for routers in [RoutingTable::Hosts, RoutingTable::HostPaths, RoutingTable::Paths] {
             let rules: HashSet<_> =
                 (0..LARGE_ROUTER_COUNT).map(|index| routers.rule(index)).collect();

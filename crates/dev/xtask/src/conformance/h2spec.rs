@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn its_last_lines_are_counted() {
+    fn summary_counts_and_failures_are_parsed() {
         check(
             "Generic tests\n    \u{2714} 1: x\n\nFinished in 0.3 seconds\n\
              146 tests, 146 passed, 0 skipped, 0 failed\n",

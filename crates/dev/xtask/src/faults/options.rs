@@ -108,13 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn a_wide_run_can_still_be_narrowed() {
+    fn explicit_flags_override_the_wide_preset() {
         check("--wide", &Scenario::all(), 10, 10, 1800);
         check("--rounds=1 --wide --only mixed", &[Scenario::Mixed], 10, 1, 1800);
     }
 
     #[test]
-    fn groups_have_names_too() {
+    fn only_flag_accepts_groups_and_scenario_names_are_unique() {
         check("--only time", &[Scenario::Leaks, Scenario::Mixed], 2, 2, 60);
         let names: Vec<_> = Scenario::all().into_iter().map(Scenario::name).collect();
         for name in &names {

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_are_those_of_a_time_and_a_prefix() {
+    fn traffic_share_filters_by_time_range_and_path_prefix() {
         let mut events = UpstreamRequests::default();
         let before = Instant::now();
         for (server, path) in [("one", "/a/1"), ("two", "/a/2"), ("one", "/b/3"), ("one", "/a/4")] {

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directives_are_left_out_by_their_place() {
+    fn directives_are_removed_by_index() {
         let items =
             vec![line("a §"), block("b", vec![line("c"), block("d", vec![line("e")])]), line("f")];
         assert_eq!(count_directives(&items), 6);

@@ -3,7 +3,7 @@ use std::env;
 use super::*;
 
 #[test]
-fn seeds_repeat_their_configurations() {
+fn same_seed_generates_the_same_configuration() {
     for original in SourceProxy::ALL {
         let text = |seed| GeneratedConfig::new(original, seed, 3).render();
         assert_eq!(text(5), text(5));

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn sentences_with_a_meaning_of_their_own_are_taken_out() {
+    fn default_example_and_support_markers_are_extracted() {
         check(
             "Waits. Default: 1.5s. Example: `2s`. Not in Traefik. Then `a. b` goes on",
             DocComment {
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_may_be_marked_where_they_are_named() {
+    fn inline_default_marker_is_parsed() {
         let marked = |comment| DocComment::parse(comment).marked_default().map(str::to_owned);
         assert_eq!(marked("`keep` (default) or `drop`.").as_deref(), Some("keep"));
         assert_eq!(marked("Bytes. 0 (default): no limit.").as_deref(), Some("0"));

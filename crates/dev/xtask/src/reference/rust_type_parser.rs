@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn structures_are_read_with_the_names_of_serde() {
+    fn struct_fields_use_their_serde_names() {
         check(
             r#"#[derive(Serialize, Deserialize)]
                #[serde(rename_all = "camelCase", default)]
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn sections_are_read_around_their_defaults() {
+    fn section_macro_fields_with_defaults_are_parsed() {
         check(
             r#"section! {
                    /// A section.

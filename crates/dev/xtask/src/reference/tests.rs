@@ -22,7 +22,7 @@ fn paths(part: &ReferencePart) -> impl Iterator<Item = (&str, &OptionEntry)> {
 }
 
 #[test]
-fn every_option_says_what_the_page_needs() {
+fn every_option_is_fully_documented() {
     let problems = collected().problems;
     assert!(problems.is_empty(), "in crates/configuration/config/src:\n{}", problems.join("\n"));
 }
@@ -52,7 +52,7 @@ fn hand_written_files_are_left_alone() {
 }
 
 #[test]
-fn the_options_for_programs_are_up_to_date() {
+fn generated_json_schemas_are_up_to_date() {
     let written = fs::read_to_string(workspace_root().join(SCHEMA_PATH)).expect("the options");
     for (name, fresh) in render_schemas(&collected()).expect("the schemas") {
         let written = fs::read_to_string(workspace_root().join(name)).expect(name);
@@ -84,7 +84,7 @@ fn each_page_is_short_enough_to_read() {
 
 /// The reference finds the keys in the source; the decoder finds them in the compiled types.
 #[test]
-fn the_options_are_those_of_the_decoder() {
+fn documented_options_match_the_config_decoder() {
     let reference = collected();
     let walked = [
         schema::list_options::<config::static_config::StaticConfiguration>(),
@@ -138,7 +138,7 @@ fn every_example_can_be_decoded() {
 /// An option's type decides what the API redacts, what control nodes forward, what Kubernetes objects may reference, and where
 /// their Secrets may be used.
 #[test]
-fn secrets_and_files_have_types_of_their_own() {
+fn secret_and_file_options_are_not_plain_strings() {
     let reference = collected();
     let mut wrong = Vec::new();
     for (path, entry) in paths(&reference.parts[1]) {
@@ -246,7 +246,7 @@ fn yaml_at(path: &str, value: &str) -> String {
 
 /// "Not in Traefik." is written exactly where it is true: the names come from the Traefik binary.
 #[test]
-fn names_are_traefiks_unless_marked() {
+fn options_exist_in_traefik_unless_marked_ferrovia_only() {
     let reference = collected();
     let flags: BTreeSet<&str> =
         FLAGS.lines().filter_map(|line| Some(line.split_once('\t')?.0)).collect();

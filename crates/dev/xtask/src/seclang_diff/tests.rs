@@ -3,7 +3,7 @@ use std::{env, fs};
 use super::*;
 
 #[test]
-fn seeds_repeat_their_cases() {
+fn same_seed_generates_the_same_case() {
     assert_eq!(rule_sets::generate_case(5), rule_sets::generate_case(5));
     assert_ne!(
         rule_sets::generate_case(5).render_rules(),
@@ -24,7 +24,7 @@ fn the_manual_lists_exactly_the_known_differences() {
 
 /// Runs against the real ModSecurity for a few seconds.
 #[test]
-fn generated_rules_mean_what_they_mean_in_modsecurity() {
+fn generated_rules_behave_as_in_modsecurity() {
     // Cargo builds the binary for its own crate's tests, one directory above this test binary.
     let tests = env::current_exe().expect("a path");
     let ferrovia = tests.ancestors().nth(2).expect("a directory").join("ferrovia");

@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_a_file_ends_within_a_router() {
+    fn truncated_file_ends_inside_a_router() {
         let line = "    r: {rule: \"Host(`r`)\", service: a}\n";
         let text = format!("http:\n  routers:\n{}", line.repeat(10));
         let half = truncate_mid_router(&text);

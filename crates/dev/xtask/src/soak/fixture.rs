@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_router_asked_for_and_a_server_of_its_service_are_right() {
+    fn response_must_come_from_the_requested_router_and_its_service() {
         check(TargetRouter::Plain(205), 0, "b-17 plain-205.soak.test /p5/soak 0", true);
         check(TargetRouter::Plain(205), 0, "a-17 plain-205.soak.test /p5/soak 0", false);
         check(TargetRouter::Plain(205), 0, "b-17 plain-205.soak.test /p6/soak 0", false);
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_may_not_answer_with_a_version_that_is_over_or_was_never_written() {
+    fn response_with_a_stale_or_unwritten_config_version_is_rejected() {
         check(TargetRouter::Marker(3), 4, "d-1 marker-3.soak.test /v3/soak 0", false);
         check(TargetRouter::Marker(3), 4, "d-1 marker-3.soak.test /v4/soak 0", true);
         check(TargetRouter::Marker(3), 4, "d-1 marker-3.soak.test /v5/soak 0", true);

@@ -86,12 +86,12 @@ mod tests {
     }
 
     #[test]
-    fn proves_everything_by_default() {
+    fn all_soak_tests_run_by_default() {
         check("", Ok((&SoakTest::ALL, 1_000_000, 200)));
     }
 
     #[test]
-    fn proves_less_when_asked() {
+    fn flags_select_soak_tests_and_counts() {
         let parts = [SoakTest::Drain, SoakTest::Reload];
         check("--only drain,reload --requests=5 --changes 7", Ok((&parts, 5, 7)));
     }

@@ -9,7 +9,7 @@ use testkit::browser::Browser;
 use super::*;
 
 #[test]
-fn visitors_show_outages_of_all_kinds_but_denials_do_not() {
+fn failed_requests_trigger_outage_alerts_but_denials_do_not() {
     let [upstream, broken, hook] = [(); 3].map(|()| HttpReceiver::start());
     broken.respond_with(500);
     let [closed, database] = reserve_ports();

@@ -64,26 +64,26 @@ fn check_survives(broken: &str) {
 }
 
 #[test]
-fn an_unusable_file_survives() {
+fn last_good_version_of_an_unparsable_file_is_restored() {
     check_survives("http: [");
     check_survives("");
     check_survives("{{ end }}");
 }
 
 #[test]
-fn an_invalid_object_survives() {
+fn last_good_version_of_an_invalid_object_is_restored() {
     check_survives(&GUARDED.replace("sourceRange", "sourceRang"));
     check_survives(&GUARDED.replace("192.0.2.1", "no-address"));
     check_survives(&GUARDED.replace("Path(", "Pat("));
 }
 
 #[test]
-fn an_invalid_section_survives() {
+fn last_good_version_of_an_invalid_section_is_restored() {
     check_survives(&GUARDED.replace("routers:", "router:"));
 }
 
 #[test]
-fn a_referenced_object_that_was_renamed_survives() {
+fn last_good_version_of_a_renamed_dependency_is_restored() {
     check_survives(&GUARDED.replace("guard:", "other:"));
 }
 
@@ -123,7 +123,7 @@ fn a_deleted_object_does_not_come_back() {
 }
 
 #[test]
-fn another_directory_has_its_own_versions() {
+fn last_good_versions_are_stored_per_directory() {
     let site = prepare(GUARDED);
     site.start().stop().expect("it ends well");
     let root = &site.directory.0;
@@ -176,7 +176,7 @@ fn a_corrupt_record_is_ignored() {
 }
 
 #[test]
-fn an_upgrade_that_would_lose_it_fails() {
+fn upgrade_that_would_lose_the_last_good_version_fails() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

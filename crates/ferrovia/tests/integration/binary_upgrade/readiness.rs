@@ -29,7 +29,7 @@ fn hooks(site: &Site) -> String {
 }
 
 #[test]
-fn a_silent_catalog_holds_back_only_a_node_without_a_site() {
+fn hung_provider_delays_readiness_only_without_other_routes() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("a bound socket");
     for name in ["nomad", "consulCatalog"] {
@@ -81,7 +81,7 @@ fn a_file_that_fails_to_load_is_not_delivered_but_an_empty_one_is() {
 }
 
 #[test]
-fn a_provider_with_invalid_settings_has_not_delivered() {
+fn provider_with_invalid_settings_leaves_the_node_unready() {
     let site = without_a_site();
     let _proxy = start(&site, "kubernetesingress: {namespace: shop}");
     assert_eq!((site.status("/ping"), &*hooks(&site)), (Some(503), ""));

@@ -147,7 +147,7 @@ fn passive_failures_add_up_across_upgrades() {
 }
 
 #[test]
-fn a_server_stays_ejected() {
+fn outlier_ejection_survives_an_upgrade() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -165,7 +165,7 @@ fn a_server_stays_ejected() {
 }
 
 #[test]
-fn a_client_keeps_its_server_and_its_bucket() {
+fn sticky_sessions_and_rate_limits_survive_an_upgrade() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

@@ -12,7 +12,7 @@ fn address(browser: &mut Browser) -> String {
 }
 
 #[test]
-fn a_browser_comes_to_the_page_that_it_asked_for() {
+fn browser_solves_the_challenge_and_reaches_the_original_url() {
     let Some(mut browser) = Browser::start() else { return };
     let more = ", strip: {stripPrefix: {prefixes: [/forge]}}, \
                 policy: {headers: {contentSecurityPolicy: \"default-src 'self'\"}}";
@@ -31,7 +31,7 @@ fn a_browser_comes_to_the_page_that_it_asked_for() {
 }
 
 #[test]
-fn a_browser_without_scripts_waits() {
+fn browser_without_javascript_passes_after_a_delay() {
     let Some(mut browser) = Browser::start() else { return };
     let site = Checked::start(&options(&json!({"effort": 6})), "", "");
     browser.call("Emulation.setScriptExecutionDisabled", json!({"value": true}));
@@ -74,7 +74,7 @@ fn an_open_tab_keeps_working_when_its_network_becomes_busy() {
 }
 
 #[test]
-fn the_dashboard_sums_up() {
+fn dashboard_shows_challenge_statistics() {
     let Some(mut browser) = Browser::start() else { return };
     let site = Checked::start(&options(&json!({"refuse": ["SomeBot"]})), "", "");
     let page = site.ask("GET", "/", FIREFOX);

@@ -84,7 +84,7 @@ fn only_a_same_origin_link_arrives_as_same_origin() {
 }
 
 #[test]
-fn a_browser_that_keeps_no_pass_arrives_as_cross_site() {
+fn browser_without_a_pass_cookie_is_forwarded_as_cross_site() {
     let Some(mut browser) = Browser::start() else { return };
     let more = ", none: {headers: {customResponseHeaders: {Set-Cookie: ''}}}";
     let site = Checked::start(&options(&json!({"without": ["/open"]})), "none, ", more);
@@ -124,7 +124,7 @@ fn a_captcha_that_outlives_its_decision_is_not_posted_to_the_upstream() {
 }
 
 #[test]
-fn a_captcha_resumes_a_navigation_with_its_own_trust() {
+fn captcha_preserves_the_cross_site_status_of_a_navigation() {
     let Some(mut browser) = Browser::start() else { return };
     let decisions =
         mock(r#"[{"duration": "1h", "scope": "Ip", "type": "captcha", "value": "127.0.0.1"}]"#);

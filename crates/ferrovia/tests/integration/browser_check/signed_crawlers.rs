@@ -97,7 +97,7 @@ fn passes(site: &Checked, fields: &str) -> bool {
 }
 
 #[test]
-fn only_who_has_the_key_of_a_welcome_crawler_passes() {
+fn only_a_valid_signature_of_an_allowed_crawler_passes() {
     let (_folder, mut certificates, authorities) = certificates();
     let [own, other, stranger] = [(); 3].map(|()| Crawler::start(&mut certificates, None));
     let allow = options(&json!({"allow": [own.url(), other.url()]}));
@@ -142,7 +142,7 @@ fn only_who_has_the_key_of_a_welcome_crawler_passes() {
 }
 
 #[test]
-fn a_directory_that_shows_no_keys_lets_nobody_in() {
+fn unusable_key_directory_fails_closed() {
     let (_folder, mut certificates, authorities) = certificates();
     let good = Crawler::start(&mut certificates, None);
     let huge = |keys: &str| MockReply {

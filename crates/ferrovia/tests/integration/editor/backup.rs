@@ -43,7 +43,7 @@ fn log_in(node: &Node) -> String {
 }
 
 #[test]
-fn a_single_node_goes_back_but_keeps_its_logouts() {
+fn single_node_restore_reverts_edits_but_keeps_logouts() {
     let mut node = standalone();
     node.start();
     let (session, file) = (log_in(&node), node.path("backup.tar.gz"));
@@ -81,7 +81,7 @@ fn a_backup_has_whole_edits_with_their_history() {
 }
 
 #[test]
-fn a_backup_rebuilds_a_cluster_and_undoes_nothing_in_a_living_one() {
+fn restore_rebuilds_a_lost_cluster_but_does_not_revert_a_live_one() {
     let [mut one, two] = start(nodes());
     let (session, file) = (log_in(&one), one.path("backup.tar.gz"));
     edit(&one, "old");

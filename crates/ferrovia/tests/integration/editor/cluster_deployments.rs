@@ -88,7 +88,7 @@ fn a_new_node_gets_a_change_by_hand_that_builds_on_edits() {
 }
 
 #[test]
-fn an_overwritten_edit_stays_away_while_a_member_is_down() {
+fn overwritten_edit_is_not_reapplied_while_a_node_is_down() {
     let [one, two, mut three] = start(nodes());
     three.kill();
     deploy(&[&one], "second");
@@ -105,7 +105,7 @@ fn an_overwritten_edit_stays_away_while_a_member_is_down() {
 }
 
 #[test]
-fn a_broken_file_and_one_that_is_lost_with_the_disk_replace_no_edit() {
+fn invalid_or_missing_files_do_not_overwrite_replicated_edits() {
     let mut all = start(nodes::<2>());
     all[0].apply(set_body("edited"));
     all[0].apply(add_site("lost.yml", "lost", "kept"));

@@ -95,7 +95,7 @@ fn a_node_applies_missed_edits_before_its_first_request() {
 }
 
 #[test]
-fn a_replacement_does_not_repeat_an_edit_that_was_reverted_by_hand() {
+fn replacement_node_does_not_reapply_a_manually_reverted_edit() {
     let [one, mut two] = start(nodes());
     one.apply(set_body("reverted"));
     two.kill();
@@ -291,7 +291,7 @@ pub(super) fn add_site(file: &str, name: &str, body: &str) -> Value {
 }
 
 #[test]
-fn forks_merge_per_object_and_a_losing_edit_loses_whole() {
+fn diverged_edits_merge_per_object_and_conflicts_drop_a_whole_edit() {
     let [mut one, mut two] = start(nodes());
     two.kill();
     one.apply(add_password());
@@ -369,7 +369,7 @@ fn the_records_of_build_5b1dc4e0_become_revisions() {
 }
 
 #[test]
-fn the_author_of_an_edit_that_loses_at_once_restores_all_its_files() {
+fn conflicting_multi_file_edits_converge_on_all_nodes() {
     let all = start(nodes::<2>());
     for round in 0..4 {
         let edit = |(index, node): (usize, &Node)| {

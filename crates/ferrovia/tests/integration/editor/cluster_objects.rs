@@ -62,7 +62,7 @@ fn lose_password() -> ([Node; 2], Value) {
 }
 
 #[test]
-fn the_finding_of_a_lost_password_stays_until_an_owner_dismisses_it() {
+fn conflict_finding_stays_until_an_owner_dismisses_it() {
     let ([one, mut two], id) = lose_password();
     let unrelated = set("http.middlewares.login", json!({"compress": {}}));
     one.apply(json!([unrelated, set("http.routers.r.priority", json!(7))]));

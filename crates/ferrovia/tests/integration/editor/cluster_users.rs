@@ -22,7 +22,7 @@ fn names(node: &Node) -> Vec<String> {
 }
 
 #[test]
-fn the_first_owner_closes_the_link_of_every_node() {
+fn first_owner_invalidates_the_setup_link_on_every_node() {
     let mut all = nodes::<2>();
     all.iter_mut().for_each(|node| node.settings["api"]["token"] = "".into());
     let [one, two] = start(all);
@@ -40,7 +40,7 @@ fn the_first_owner_closes_the_link_of_every_node() {
 }
 
 #[test]
-fn restrictions_hold_on_all_nodes() {
+fn role_and_password_changes_apply_on_all_nodes() {
     let [one, two] = start(nodes());
     one.call("POST users", json!({"name": "ann", "password": PASSWORD, "role": "owner"}));
     one.call(

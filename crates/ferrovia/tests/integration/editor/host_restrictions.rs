@@ -253,7 +253,7 @@ fn own_objects_can_be_made_used_and_removed_in_separate_steps() {
 }
 
 #[test]
-fn a_secret_of_the_owner_goes_only_where_it_went() {
+fn restricted_editor_cannot_exfiltrate_an_owners_secret() {
     let lab = Lab::start();
     let elsewhere = || put("services/signed", balancer(&lab.url("/elsewhere")));
     let echo = json!({"X-Echo": "{request.header.Authorization}"});
@@ -275,7 +275,7 @@ fn a_secret_of_the_owner_goes_only_where_it_went() {
 }
 
 #[test]
-fn one_request_cannot_be_multiplied_without_limit() {
+fn request_amplification_by_retries_or_mirrors_is_limited() {
     let lab = Lab::start();
     let retry = || put("middlewares/x", json!({"retry": {"attempts": 20}}));
     lab.denied(&[retry(), put("routers/mine/middlewares", json!(["x", "x"]))]);

@@ -28,7 +28,7 @@ fn apply_unconfirmed(stage: &Stage, changes: &Value) -> Answer {
 }
 
 #[test]
-fn a_script_with_the_token_gets_a_finding_instead() {
+fn exposing_the_api_with_a_token_succeeds_with_a_finding() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let own = upstream(&format!("http://{}", stage.0.api()));
     let response = stage.applied(site("service: own", &own));

@@ -50,7 +50,7 @@ fn loopback_needs_a_login_by_default_but_commands_work() {
 }
 
 #[test]
-fn a_forwarding_header_ends_the_exemption() {
+fn forwarded_header_disables_the_loopback_exemption() {
     let stage = start();
     for header in [
         "X-Forwarded-For: 127.0.0.1",
@@ -92,7 +92,7 @@ fn every_endpoint_needs_a_login_except_for_exempt_scripts() {
 }
 
 #[test]
-fn a_route_to_the_api_does_not_count_as_loopback() {
+fn proxied_api_request_gets_no_loopback_exemption() {
     let mut stage = start();
     let api = stage.0.api();
     let routes = format!(

@@ -111,7 +111,7 @@ fn an_invalid_site_with_a_protected_path_fails_closed() {
 }
 
 #[test]
-fn a_request_to_a_path_counts_once() {
+fn request_to_a_child_router_is_counted_once_in_site_traffic() {
     let stage = Stage::with_token(&[("r.yml", &nested_site())]);
     assert_eq!(stage.0.get("a.test", "/api").0, "200");
     let request = format!("GET /api/traffic/history?site=a.test&days=1\n{TOKEN}");

@@ -34,7 +34,7 @@ fn send(site: &RunningProxy, request: &str) -> (u16, String) {
 }
 
 #[test]
-fn one_round_of_clicks_allows_a_request_and_no_other() {
+fn allow_button_adds_a_narrow_waf_exclusion() {
     let Some(mut desk) = Desk::start(json!({}), FILE) else { return };
     desk.begin();
     let (_, page) =

@@ -22,7 +22,7 @@ fn downloading(then: &[Value]) -> Value {
 }
 
 #[test]
-fn cancelled_requests_make_room_for_others() {
+fn cancelled_requests_free_their_stream_slots() {
     let Some(mut shop) = Shop::start(json!({})) else { return };
     let upload = json!({
         "method": "POST", "path": "/hello", "body": ["x"], "unfinished": true, "cancel": true,
@@ -41,7 +41,7 @@ fn cancelled_requests_make_room_for_others() {
 }
 
 #[test]
-fn more_requests_than_begin_in_one_turn_are_all_answered() {
+fn every_request_of_a_burst_gets_a_response() {
     let Some(shop) = Shop::start(json!({})) else { return };
     let pause = || vec![json!({"pause": true})];
     let wave = vec![json!({"path": "/hello", "leave": true}); 100];
@@ -61,7 +61,7 @@ fn more_requests_than_begin_in_one_turn_are_all_answered() {
 }
 
 #[test]
-fn downloads_are_finished_before_the_end() {
+fn graceful_shutdown_finishes_downloads() {
     let Some(mut shop) = Shop::start(json!({})) else { return };
     let finish = [json!({"hold": false}), json!({"rest": true})];
     let mut client = shop.begin(downloading(&finish));
@@ -77,7 +77,7 @@ fn downloads_are_finished_before_the_end() {
 }
 
 #[test]
-fn clients_hear_of_an_end_that_cuts_them() {
+fn grace_timeout_expiry_sends_h3_request_cancelled() {
     check_requests_are_canceled("100ms");
     check_requests_are_canceled("1h");
 }
@@ -99,7 +99,7 @@ fn check_requests_are_canceled(other_timeout: &str) {
 }
 
 #[test]
-fn http3_comes_back_while_old_connections_go_on() {
+fn disabling_and_enabling_http3_keeps_open_connections() {
     let Some(shop) = Shop::start(json!({})) else { return };
     let finish = [json!({"hold": false}), json!({"rest": true})];
     let mut client = shop.begin(downloading(&finish));
@@ -118,7 +118,7 @@ fn http3_comes_back_while_old_connections_go_on() {
 }
 
 #[test]
-fn an_entry_point_is_opened_wider_while_old_connections_go_on() {
+fn rebinding_to_a_wildcard_address_keeps_open_connections() {
     let Some(shop) = Shop::start(json!({})) else { return };
     let finish = [json!({"hold": false}), json!({"rest": true})];
     let mut client = shop.begin(downloading(&finish));
@@ -135,7 +135,7 @@ fn an_entry_point_is_opened_wider_while_old_connections_go_on() {
 }
 
 #[test]
-fn a_process_beside_another_goes_on_alone() {
+fn second_reuse_port_process_serves_after_the_first_exits() {
     let Some(mut shop) = Shop::start(json!({"reusePort": true})) else { return };
     let file = shop.site.dynamic_dir().join("r.yml");
     let file = std::fs::read_to_string(file).expect("a file");
@@ -150,7 +150,7 @@ fn a_process_beside_another_goes_on_alone() {
 }
 
 #[test]
-fn http3_is_tried_again_at_the_next_reload() {
+fn failed_udp_bind_is_retried_at_the_next_reload() {
     let Some(shop) = Shop::start(json!({})) else { return };
     shop.site.reload_with(json!({"entryPoints": {"web": {"http3": null}}}));
     let mut other = None;
@@ -168,7 +168,7 @@ fn http3_is_tried_again_at_the_next_reload() {
 }
 
 #[test]
-fn uploads_that_nobody_takes_keep_no_other_request_out() {
+fn stalled_uploads_do_not_block_other_requests() {
     let Some(mut shop) = Shop::start(json!({})) else { return };
     // The kernel accepts connections for it, and takes little of what comes.
     let server = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
@@ -199,7 +199,7 @@ fn uploads_that_nobody_takes_keep_no_other_request_out() {
 }
 
 #[test]
-fn clients_may_have_as_many_requests_as_the_settings_say() {
+fn raised_max_concurrent_streams_applies_to_http3() {
     let Some(shop) = Shop::start(json!({"http2": {"maxConcurrentStreams": 600}})) else { return };
     let waiting = json!({
         "method": "POST", "path": "/hello", "body": ["x"], "unfinished": true, "leave": true,
@@ -211,7 +211,7 @@ fn clients_may_have_as_many_requests_as_the_settings_say() {
 }
 
 #[test]
-fn a_client_keeps_the_address_that_it_has_proven() {
+fn connection_migration_keeps_the_original_client_ip() {
     let Some(shop) = Shop::start(json!({})) else { return };
     let get = json!({"path": "/hello"});
     let said = shop.ask(json!([get, {"move": "127.0.0.2"}, get]));
@@ -223,7 +223,7 @@ fn a_client_keeps_the_address_that_it_has_proven() {
 }
 
 #[test]
-fn the_end_of_a_response_has_its_time_too() {
+fn write_timeout_resets_a_response_blocked_by_flow_control() {
     let timeouts = json!({"transport": {"respondingTimeouts": {"writeTimeout": "200ms"}}});
     let Some(shop) = Shop::start(timeouts) else { return };
     // The first response uses up the credit at once, because it is less than the send window.

@@ -19,13 +19,13 @@ use crate::import::Folder;
 #[test]
 fn imports_keep_their_ip_families() {
     // In parallel they would share a temporary directory, because both run as PID 1.
-    in_own_network("nginx", "nginx_ip_families");
-    in_own_network("haproxy", "haproxy_ip_families");
+    in_own_network("nginx", "ipv4_and_ipv6_access_matches_nginx");
+    in_own_network("haproxy", "ipv4_and_ipv6_access_matches_haproxy");
 }
 
 #[test]
 #[ignore = "needs namespaces, which another test makes"]
-fn nginx_ip_families() {
+fn ipv4_and_ipv6_access_matches_nginx() {
     enable_loopback();
     let servers = [
         "listen PORT;",
@@ -46,7 +46,7 @@ fn nginx_ip_families() {
 
 #[test]
 #[ignore = "needs namespaces, which another test makes"]
-fn haproxy_ip_families() {
+fn ipv4_and_ipv6_access_matches_haproxy() {
     enable_loopback();
     let binds = [
         ":PORT",

@@ -185,7 +185,7 @@ fn a_fastcgi_param_replaces_the_header_of_the_client() {
 }
 
 #[test]
-fn a_proxy_is_not_taken_for_its_clients() {
+fn ip_rules_do_not_mistake_a_real_ip_proxy_for_the_client() {
     // The other server keeps the entry point from trusting the proxy.
     let site = Site::nginx(
         "set_real_ip_from 127.0.0.1; location /tenants/ { allow 127.0.0.0/8; deny all; }\n\
@@ -209,7 +209,7 @@ fn a_header_matcher_of_caddy_sees_the_host() {
 }
 
 #[test]
-fn a_proxy_header_is_not_believed_on_another_bind() {
+fn proxy_protocol_is_not_trusted_on_another_bind() {
     // The second address contains the port of the first.
     let text = "listen web\n mode http\n bind 127.0.0.1:PORT\n bind 127.0.0.2:PORT accept-proxy\n \
                 http-request deny if { path_beg /staff } !{ src 10.0.0.0/8 }\n server one APP\n";

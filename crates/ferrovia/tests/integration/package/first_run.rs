@@ -52,13 +52,16 @@ fn the_setup_link_leads_to_a_site_with_https_and_a_login() {
     if programs.into_iter().all(|name| testkit::require_program(name).is_some())
         && testkit::require_some("OWASP CRS (CORE_RULE_SET)", rules).is_some()
     {
-        crate::namespaces::run_test(module_path!(), "first_run");
+        crate::namespaces::run_test(
+            module_path!(),
+            "browser_setup_creates_an_https_site_with_basic_auth",
+        );
     }
 }
 
 #[test]
 #[ignore = "needs namespaces, which another test makes"]
-fn first_run() {
+fn browser_setup_creates_an_https_site_with_basic_auth() {
     let directory = TempDir::new("first-run");
     install(&directory);
     let link = read(&directory, "root/var/lib/ferrovia/setup-link");

@@ -50,7 +50,7 @@ fn check(app: &Application, request: &str, status: u16) -> CompleteResponse {
 const FILE: &str = "/in/a%20%C3%A9.txt";
 
 #[test]
-fn the_file_replaces_the_response() {
+fn x_accel_redirect_replaces_the_response_with_the_file() {
     let Some(app) = start() else { return };
     let whole = check(&app, &request("GET", "/in/a é.txt?x=1", ""), 200);
     assert_eq!(whole.body, "0123456789");
@@ -77,7 +77,7 @@ fn the_file_replaces_the_response() {
 }
 
 #[test]
-fn nothing_else_can_be_reached() {
+fn traversal_and_spoofed_x_accel_redirect_serve_no_file() {
     let Some(app) = start() else { return };
     for to in [
         "/in/../www/.env",
@@ -97,7 +97,7 @@ fn nothing_else_can_be_reached() {
 }
 
 #[test]
-fn without_the_option_only_a_trusted_proxy_gets_the_header_of_a_script() {
+fn unconfigured_x_accel_redirect_reaches_only_a_trusted_proxy() {
     let Some(mut app) = Application::start("", "", "") else { return };
     app.write("download.php", DOWNLOAD);
     check(&app, &request("GET", FILE, ""), 502);
@@ -112,7 +112,7 @@ fn without_the_option_only_a_trusted_proxy_gets_the_header_of_a_script() {
 }
 
 #[test]
-fn an_http_upstream_redirects_only_with_the_option() {
+fn x_accel_redirect_from_an_http_upstream_is_opt_in() {
     let upstream = start_proxy(
         "http:
   routers: {r: {rule: PathPrefix(`/`), service: app}}

@@ -60,7 +60,7 @@ fn request_uri_follows_rewrites_unless_they_name_a_script() {
 }
 
 #[test]
-fn the_client_and_the_user_come_from_ferrovia() {
+fn client_ip_user_and_scheme_are_passed_as_fastcgi_params() {
     let Some(mut app) = Application::start("", "", "") else { return };
     let trusted = json!({"trustedIPs": ["127.0.0.1"]});
     app.restart(
@@ -83,7 +83,7 @@ fn the_client_and_the_user_come_from_ferrovia() {
 }
 
 #[test]
-fn headers_may_exceed_a_record_together_but_not_alone() {
+fn headers_span_fastcgi_records_but_an_oversized_one_gets_431() {
     let Some(app) = Application::start("", "", "") else { return };
     let long = "x".repeat(40_000);
     let fields = format!("X-A: {long}\r\nX-B: {long}\r\n");

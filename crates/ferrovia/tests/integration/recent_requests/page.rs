@@ -11,7 +11,7 @@ fn wait_for_rows(browser: &mut Browser, rows: usize) {
 }
 
 #[test]
-fn a_chart_leads_to_requests_and_a_request_to_its_cause() {
+fn error_chart_links_to_requests_and_their_causes() {
     let Some(mut browser) = Browser::start() else { return };
     let proxy = Fixture::start();
     proxy.send(1, "a.test", "/");

@@ -8,7 +8,7 @@ use testkit::wait::eventually;
 use super::{Host, PROTOCOLS, answer, routes, send, service, start};
 
 #[test]
-fn a_rotation_continues_after_a_reload() {
+fn round_robin_position_survives_a_reload() {
     let hosts = ["a", "b", "c", "d"].map(Host::start);
     let servers = hosts.each_ref().map(|host| (host, json!({})));
     for protocol in PROTOCOLS {

@@ -103,7 +103,7 @@ fn only_safe_requests_are_resent_when_their_server_is_marked_down() {
 }
 
 #[test]
-fn an_idle_connection_of_any_service_prevents_the_confirmation_of_an_outage() {
+fn live_idle_connection_prevents_confirming_an_outage() {
     for witness in PROTOCOLS {
         let Some((a, b)) = pair() else { return };
         let options = json!({"serversTransport": "t"});
@@ -183,7 +183,7 @@ fn an_upload_detects_a_silent_server() {
 }
 
 #[test]
-fn a_probe_ends_the_passive_outage_that_probes_caused() {
+fn probe_restores_a_server_marked_down_by_the_passive_check() {
     let Some((a, b)) = pair() else { return };
     let options = json!({"passiveHealthCheck": {"failureWindow": "1h"}});
     let proxy = start(&routes("http", options, &[(&a, json!({})), (&b, json!({}))]));
@@ -195,7 +195,7 @@ fn a_probe_ends_the_passive_outage_that_probes_caused() {
 }
 
 #[test]
-fn a_forgotten_connection_is_replaced_and_its_sticky_client_stays() {
+fn silently_dropped_connection_is_replaced_and_keeps_stickiness() {
     let Some((a, b)) = pair() else { return };
     let proxy = start(&routes(
         "http",
@@ -209,7 +209,7 @@ fn a_forgotten_connection_is_replaced_and_its_sticky_client_stays() {
 }
 
 #[test]
-fn a_parent_service_chooses_another_child() {
+fn weighted_and_failover_services_skip_an_unresponsive_child() {
     let weighted =
         json!({"weighted": {"healthCheck": {}, "services": [{"name": "a"}, {"name": "b"}]}});
     for parent in [weighted, json!({"failover": {"service": "a", "fallback": "b"}})] {

@@ -23,7 +23,7 @@ fn repeated_paths() -> String {
 }
 
 #[test]
-fn no_field_hides_in_an_upload() {
+fn ambiguous_multipart_bodies_are_rejected() {
     let received = RequestLog::default();
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &received);
     let file = "name=\"f\"; filename=\"a.txt\"";
@@ -44,7 +44,7 @@ fn json_with_the_type_of_a_form_is_inspected() {
 }
 
 #[test]
-fn requests_that_multiply_themselves_are_rejected() {
+fn requests_that_amplify_when_parsed_are_rejected() {
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &RequestLog::default());
     let names = format!("name={}{}", "n".repeat(30_000), "\r\nA: b".repeat(2100));
     assert_eq!(guarded.post(MULTIPART, &upload("b", &names, "1")), 400);

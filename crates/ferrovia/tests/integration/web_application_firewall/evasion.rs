@@ -15,7 +15,7 @@ use crate::web_application_firewall::{Guarded, write_rules};
 const FORM: &str = "Content-Type: application/x-www-form-urlencoded\r\n";
 
 #[test]
-fn no_spelling_of_a_query_passes() {
+fn query_and_header_encodings_do_not_evade_rules() {
     let received = RequestLog::default();
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &received);
     for target in [
@@ -40,7 +40,7 @@ fn no_spelling_of_a_query_passes() {
 }
 
 #[test]
-fn no_form_of_a_body_passes() {
+fn body_encodings_and_framing_do_not_evade_rules() {
     let received = RequestLog::default();
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &received);
     let json = "{\"q\": \"attack\"}";
@@ -111,7 +111,7 @@ fn over_http2(guarded: &Guarded, fields: &[(&[u8], &[u8])], body: &[u8]) -> u16 
 
 /// The client says when the server gets the rest. Whatever changes meanwhile, some rules look at it.
 #[test]
-fn no_reload_lets_a_body_pass() {
+fn reload_during_an_upload_does_not_skip_body_inspection() {
     let received = RequestLog::default();
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &received);
     let mut connection = guarded.site.connect();
@@ -132,7 +132,7 @@ fn no_reload_lets_a_body_pass() {
 }
 
 #[test]
-fn a_refusal_is_kept_by_no_cache_and_shown_by_error_pages() {
+fn denial_is_not_cached_and_uses_error_pages() {
     let received = RequestLog::default();
     let reply =
         MockReply { headers: vec!["Cache-Control: max-age=60".to_owned()], ..MockReply::default() };
@@ -150,7 +150,7 @@ fn a_refusal_is_kept_by_no_cache_and_shown_by_error_pages() {
 }
 
 #[test]
-fn a_cache_behind_the_firewall_gives_attackers_nothing() {
+fn requests_for_cached_responses_are_still_inspected() {
     let reply =
         MockReply { headers: vec!["Cache-Control: max-age=60".to_owned()], ..MockReply::default() };
     let app = Guarded::app(vec![reply]);
@@ -161,7 +161,7 @@ fn a_cache_behind_the_firewall_gives_attackers_nothing() {
 }
 
 #[test]
-fn somebody_who_is_let_in_is_looked_at_all_the_same() {
+fn authenticated_requests_are_still_inspected() {
     let received = RequestLog::default();
     let more =
         ", login: {forwardAuth: {address: 'http://PAGES/verify', authResponseHeaders: [X-User]}}";
@@ -178,7 +178,7 @@ fn somebody_who_is_let_in_is_looked_at_all_the_same() {
 
 /// Servers pack what clients can unpack.
 #[test]
-fn a_compressed_response_is_looked_at() {
+fn compressed_responses_are_inspected() {
     let reply = |path: &str, body: &str, gzip| MockReply {
         path: Some(path.to_owned()),
         headers: vec!["Content-Type: text/html".to_owned()],

@@ -93,7 +93,7 @@ fn ordinary_requests_pass_and_attacks_do_not() {
 }
 
 #[test]
-fn the_first_denial_of_git_predicts_the_entries_for_clone_push_and_lfs() {
+fn waf_exclusions_suggested_for_git_allow_clone_push_and_lfs() {
     let Some(folder) = core_rule_set() else { return };
     let start = |mut waf: Value| {
         (waf["rules"], waf["mode"]) = (json!(folder), json!("block"));

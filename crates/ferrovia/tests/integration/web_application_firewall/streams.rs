@@ -152,7 +152,7 @@ fn a_rule_that_starts_blocking_sees_the_body_first() {
 }
 
 #[test]
-fn block_mode_streams_a_page_until_it_leaks() {
+fn block_mode_aborts_a_streamed_response_when_a_rule_matches() {
     let (site, listener) = scripted(json!({"mode": "block"}), &[]);
     let mut client = request(&site, "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     let mut upstream = accept(&listener);
@@ -253,7 +253,7 @@ fn later_phases_read_a_body_that_waited_in_a_file() {
 }
 
 #[test]
-fn a_redirect_has_its_location() {
+fn redirect_action_returns_302_with_location() {
     let rule = r#"SecRule ARGS:go "@rx ." "id:1,phase:1,redirect:https://example.org/blocked""#;
     let (site, ..) = &mocked(json!({"mode": "block"}), &[rule]);
     let mut client = request(site, "GET /?go=1 HTTP/1.1\r\nHost: a\r\n\r\n");

@@ -23,7 +23,7 @@ fn check(text: &str, expected: Result<(), &str>) {
 }
 
 #[test]
-fn functions_ask_for_one_claim() {
+fn condition_functions_match_claim_values() {
     for text in [
         "",
         "Equals(`grp`, `admin`)",
@@ -58,7 +58,7 @@ fn functions_ask_for_one_claim() {
 }
 
 #[test]
-fn the_part_that_is_not_true_is_told() {
+fn failing_subexpression_is_reported() {
     let admin = "Equals(`grp`, `admin`)";
     check(&format!("{admin} && Equals(`x`, `1`)"), Err("Equals(`x`, `1`)"));
     check(&format!("Equals(`x`, `1`) || {admin}"), Ok(()));
@@ -67,7 +67,7 @@ fn the_part_that_is_not_true_is_told() {
 }
 
 #[test]
-fn with_a_not_nothing_may_speak_against_it() {
+fn negation_fails_if_any_nested_value_matches() {
     for text in [
         "!Equals(`areas`, `lab`)",
         "!Contains(`areas`, `off`)",
@@ -96,7 +96,7 @@ fn with_a_not_nothing_may_speak_against_it() {
 }
 
 #[test]
-fn what_the_provider_has_left_out_speaks_for_nobody() {
+fn condition_on_omitted_claim_fails_closed() {
     let check = |claims: Value, text: &str, expected: Option<&str>| {
         let Value::Object(claims) = claims else { unreachable!() };
         let mut claims = Claims(claims);
@@ -124,7 +124,7 @@ fn what_the_provider_has_left_out_speaks_for_nobody() {
 }
 
 #[test]
-fn some_conditions_cannot_be_met_without_a_claim() {
+fn constrains_any_detects_required_claims() {
     let check = |text: &str, expected: bool| {
         let condition = ClaimCondition::parse(text).expect(text);
         assert_eq!(condition.constrains_any(&["aud", "azp"]), expected, "{text}");
@@ -138,7 +138,7 @@ fn some_conditions_cannot_be_met_without_a_claim() {
 }
 
 #[test]
-fn mistakes_are_named() {
+fn invalid_conditions_have_descriptive_errors() {
     for (text, expected) in [
         ("Equal(`a`, `b`)", "unknown function Equal"),
         ("Equals(`a`)", "Equals has 1 arguments, expected 2"),
@@ -152,7 +152,7 @@ fn mistakes_are_named() {
 }
 
 #[test]
-fn headers_have_claims_as_text() {
+fn claims_are_formatted_as_header_values() {
     let check = |path: &str, expected: &str| {
         assert_eq!(claims().header_value(&ClaimPath::parse(path)), expected, "{path}");
     };
@@ -282,7 +282,7 @@ proptest! {
     })]
 
     #[test]
-    fn who_is_not_surely_in_is_out(claims in some_claims(), condition in some_condition()) {
+    fn random_conditions_never_allow_ambiguous_claims(claims in some_claims(), condition in some_condition()) {
         let Value::Object(known) = claims.clone() else { unreachable!() };
         let known = Claims(known);
         let is_met = condition.evaluate(&known).is_ok();
@@ -296,7 +296,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn any_text_is_read_or_refused(text in r"[A-Za-z(),`&|! .\\]{0,40}") {
+    fn arbitrary_conditions_do_not_panic(text in r"[A-Za-z(),`&|! .\\]{0,40}") {
         if let Ok(condition) = ClaimCondition::parse(&text) {
             let _ = condition.evaluate(&claims());
         }

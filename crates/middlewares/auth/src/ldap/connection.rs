@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_count_for_their_question() {
+    fn response_must_match_message_id_and_operation() {
         assert!(matches!(bind(answer(1, BIND_RESPONSE, 0)), Ok(SUCCESS)));
         assert!(matches!(
             bind([answer(7, BIND_RESPONSE, 0), answer(1, BIND_RESPONSE, 49)].concat()),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn mutated_responses_succeed_only_with_two_success_codes() {
+    fn mutated_responses_cannot_fake_bind_and_search_success() {
         let values = [
             encode_element(ber::OCTET_STRING, b"staff"),
             encode_element(ber::OCTET_STRING, &[b'a'; 130]),
@@ -336,7 +336,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn nonsense_lets_nobody_in(bytes: Vec<u8>) {
+        fn arbitrary_bytes_never_bind_successfully(bytes: Vec<u8>) {
             prop_assert!(!matches!(bind(bytes.clone()), Ok(SUCCESS)));
             let _ = LdapEntry::decode(&bytes);
         }

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_are_written_as_the_standard_says() {
+    fn filters_encode_to_standard_ber() {
         check("(a=b)", &[0xa3, 6, 4, 1, b'a', 4, 1, b'b']);
         check("a=b", &[0xa3, 6, 4, 1, b'a', 4, 1, b'b']);
         check("(a=*)", &[0x87, 1, b'a']);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn malformed_filters_are_rejected() {
         for text in
             ["", "(", "(a)", "(a=b", "(a=b)(c=d)", "(!(a=b)(c=d))", r"(a=\zz)", "(a b=c)", "(=b)"]
         {
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_objects_are_escaped() {
+    fn dn_values_are_escaped() {
         assert_eq!(escape_dn_value("ann"), "ann");
         assert_eq!(escape_dn_value(" a,b=c# "), r"\ a\,b\=c#\ ");
         assert_eq!(escape_dn_value("#a\0"), r"\#a\00");
@@ -241,7 +241,7 @@ mod tests {
 
         /// Whatever somebody calls himself, the filter compares one attribute with that.
         #[test]
-        fn a_value_never_becomes_a_filter(name: String) {
+        fn escaped_value_cannot_inject_filter_syntax(name: String) {
             let filter = encode(&format!("(uid={})", escape_value(&name))).expect("a filter");
             let expected = encode_constructed(EQUAL, &[
                 encode_element(ber::OCTET_STRING, b"uid"),
@@ -251,7 +251,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_read(text in r"[a-z()&|!=*\\:<>~ 0-9]{0,40}") {
+        fn arbitrary_filters_do_not_panic(text in r"[a-z()&|!=*\\:<>~ 0-9]{0,40}") {
             let _ = encode(&text);
         }
     }

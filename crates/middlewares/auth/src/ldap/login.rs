@@ -280,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_of_inner_groups_are_looked_for_on_demand() {
+    fn nested_group_filter_is_opt_in() {
         let plain = "(|(member=cn=a\\2a)(uniqueMember=cn=a\\2a)(memberUid=\\2a)";
         let accounts = ["*".to_owned()];
         assert_eq!(membership_filter("cn=a*", &accounts, false), format!("{plain})"));

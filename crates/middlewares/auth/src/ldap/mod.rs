@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_wants_tls_says_nothing_of_the_password() {
+    async fn tls_required_result_is_not_treated_as_wrong_password() {
         for (code, expected) in [(49, None), (8, Some("8")), (13, Some("13")), (53, Some("53"))] {
             let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
             let settings = LdapSettings {
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_hangs_leaves_time_for_the_next() {
+    async fn hung_server_fails_over_within_timeout() {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
         let url = |it: &TcpListener| format!("ldap://{}", it.local_addr().expect("an address"));
         let settings = LdapSettings {

@@ -75,7 +75,7 @@ mod tests {
     const ID: &str = "9188040d-6c67-4c5b-b112-36a304b66dad";
 
     #[test]
-    fn a_provider_for_all_tenants_has_no_other_issuers() {
+    fn tenant_is_extracted_only_from_microsoft_issuers() {
         let provider = "https://login.microsoftonline.com/{tenantid}/v2.0";
         let check = |name: &str, expected: Option<&str>| {
             assert_eq!(extract_tenant(provider, name), expected)
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_has_two_names() {
+    fn tenant_issuer_maps_to_v1_issuer() {
         let first = format!("https://sts.windows.net/{ID}/");
         let check = |name: &str, expected: Option<&str>| {
             assert_eq!(v1_issuer(name).as_deref(), expected, "{name}");

@@ -137,7 +137,7 @@ async fn log_in(provider: &OidcClient) -> Result<TokenSet, TokenRequestError> {
 }
 
 #[tokio::test]
-async fn an_audience_is_that_of_access_tokens() {
+async fn audience_option_applies_only_to_access_tokens() {
     let fake = Fake::start();
     let provider = fake.provider(|it| it.audience = "api".to_owned());
     fake.gives(Some(ann()), json!({"aud": "other"}));
@@ -162,7 +162,7 @@ async fn an_audience_is_that_of_access_tokens() {
 }
 
 #[tokio::test]
-async fn a_program_has_tokens_that_others_made_for_the_client() {
+async fn bearer_token_needs_audience_and_must_not_be_foreign_id_token() {
     let fake = Fake::start();
     let provider = fake.provider(|_| {});
     let check = async |claims: Value| {
@@ -181,7 +181,7 @@ async fn a_program_has_tokens_that_others_made_for_the_client() {
 }
 
 #[tokio::test]
-async fn each_application_may_choose_to_have_tokens_signed_with_its_secret() {
+async fn hs256_id_token_is_accepted_only_if_provider_advertises_it() {
     let fake = Fake::start();
     fake.says("/.well-known/openid-configuration", 200, fake.description(&["RS256", "HS256"]));
     fake.gives(Some(ann()), json!({}));
@@ -196,7 +196,7 @@ async fn each_application_may_choose_to_have_tokens_signed_with_its_secret() {
 }
 
 #[tokio::test]
-async fn a_provider_for_all_tenants_needs_a_condition_on_them() {
+async fn multi_tenant_provider_requires_tenant_restriction() {
     const TENANT: &str = "9188040d-6c67-4c5b-b112-36a304b66dad";
     let fake = Fake::start();
     let mut description = fake.description(&["HS256"]);
@@ -218,7 +218,7 @@ async fn a_provider_for_all_tenants_needs_a_condition_on_them() {
 }
 
 #[tokio::test]
-async fn the_provider_knows_whether_an_access_token_still_counts() {
+async fn introspection_reports_whether_token_is_active() {
     let fake = Fake::start();
     let provider = fake.provider(|_| {});
     assert!(provider.check_token_active("any").await.is_err(), "there is nobody to ask");
@@ -237,7 +237,7 @@ async fn the_provider_knows_whether_an_access_token_still_counts() {
 }
 
 #[tokio::test]
-async fn nobody_comes_in_while_claims_are_unknown() {
+async fn userinfo_outage_fails_login() {
     let fake = Fake::start();
     let provider = fake.provider(|_| {});
     fake.gives(Some(ann()), json!({}));
@@ -252,7 +252,7 @@ async fn nobody_comes_in_while_claims_are_unknown() {
 }
 
 #[tokio::test]
-async fn a_provider_may_sign_what_it_tells() {
+async fn signed_userinfo_is_verified() {
     let fake = Fake::start();
     let provider = fake.provider(|it| it.fetches_user_info = true);
     fake.gives(Some(ann()), json!({}));
@@ -271,7 +271,7 @@ async fn a_provider_may_sign_what_it_tells() {
 }
 
 #[tokio::test]
-async fn a_refresh_keeps_its_tokens_and_says_whether_it_knows_all() {
+async fn refresh_keeps_tokens_and_flags_incomplete_identity() {
     let fake = Fake::start();
     let provider = fake.provider(|it| it.fetches_user_info = true);
     let refreshed = async |token: &str| {
@@ -289,7 +289,7 @@ async fn a_refresh_keeps_its_tokens_and_says_whether_it_knows_all() {
 }
 
 #[tokio::test]
-async fn a_refresh_names_the_claims_that_may_be_withdrawn() {
+async fn refresh_lists_refreshable_claims() {
     let fake = Fake::start();
     let told = async |provider: &OidcClient, token: &str| {
         let told = provider.refresh(token, 0).await.expect("tokens").refreshable_claims.clone()?;
@@ -308,7 +308,7 @@ async fn a_refresh_names_the_claims_that_may_be_withdrawn() {
 }
 
 #[tokio::test]
-async fn a_provider_may_have_another_name() {
+async fn trusted_issuer_option_accepts_another_issuer() {
     let fake = Fake::start();
     let provider = fake.provider(|_| {});
     let description = provider.metadata().await.expect("a description");

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_fit_their_hashes() {
+    fn key_must_match_a_configured_hash() {
         let plain = middleware(true);
         check(&plain, "foo", None);
         check(&plain, "bar", None);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_keys_in_the_configuration_are_refused() {
+    fn unhashed_keys_in_config_are_rejected() {
         let settings = config::dynamic::ApiKey {
             key_source: config::dynamic::TokenSource {
                 query: "k".to_owned(),

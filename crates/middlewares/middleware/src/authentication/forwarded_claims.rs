@@ -82,7 +82,7 @@ mod tests {
     use crate::fixture;
 
     #[test]
-    fn nobody_names_himself() {
+    fn client_cannot_spoof_claim_headers() {
         let fields = [("X-User", "sub"), ("X-None", "nothing"), ("X-Bad", "bad")];
         let fields = fields.map(|(name, claim)| (name.to_owned(), claim.to_owned())).into();
         let claims = ForwardedClaims::new(&fields, "sub").expect("settings");

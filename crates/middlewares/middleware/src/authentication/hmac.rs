@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_signed_passes() {
+    fn altered_path_body_or_digest_returns_401() {
         check("/a", "hello", Some(DIGEST), None);
         check("/a", "hullo", Some(DIGEST), Some(401));
         check("/b", "hello", Some(DIGEST), Some(401));

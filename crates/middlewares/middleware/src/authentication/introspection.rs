@@ -285,7 +285,7 @@ mod tests {
     use crate::fixture::{self, FakeBuildContext};
 
     #[test]
-    fn headers_may_have_parts_of_the_request() {
+    fn header_templates_render_request_values() {
         let mut exchange = fixture::exchange("GET", "http://shop.test/a?b");
         exchange.request.headers = fixture::headers(&[("X-Tenant", "blue")]);
         let check = |text: &str, expected: &str| {
@@ -304,7 +304,7 @@ mod tests {
         );
     }
     #[test]
-    fn tokens_stay_out_of_the_log() {
+    fn query_token_is_removed_from_access_log() {
         let settings = config::dynamic::OAuthIntrospection {
             token_source: config::dynamic::TokenSource {
                 query: "token".to_owned(),

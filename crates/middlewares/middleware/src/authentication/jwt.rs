@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preview_looks_for_tokens_where_requests_have_them() {
+    fn preview_uses_configured_token_source() {
         let none = preview("optional", &json!(true), "http://a.test/");
         assert_eq!(none, "the request has no token, and none is required");
         let source = json!({"query": "key"});

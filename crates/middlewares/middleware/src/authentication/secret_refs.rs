@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_stand_elsewhere_or_the_settings_are_refused() {
+    fn secret_references_resolve_or_fail_with_an_error() {
         let file = std::env::temp_dir().join(format!("ferrovia-secret-{}", std::process::id()));
         std::fs::write(&file, "geheim\n").expect("a file");
         check(&format!("file:{}", file.display()), Ok("geheim"));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_built_with_another_text_is_outdated() {
+    fn changed_secret_file_marks_middleware_outdated() {
         let location = WatchedPath::File("secret".into());
         let follow =
             |content: io::Result<Bytes>, built: Option<&BuildTimeFileContent>, _: &mut Vec<_>| {

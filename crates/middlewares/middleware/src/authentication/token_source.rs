@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_found_and_taken_out() {
+    fn token_is_extracted_from_header_query_or_cookie() {
         check("/a?x=1", &[("Authorization", "bearer abc")], Some("abc"), &["/a?x=1"]);
         check("/a?token=abc", &[("Authorization", "Basic x")], Some("abc"), &["/a"]);
         check("/a?x&token=a%2Fb", &[], Some("a/b"), &["/a?x"]);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_gets_no_token_that_nobody_has_checked() {
+    fn unverified_tokens_are_not_forwarded() {
         let check = |target: &str, fields: &[(&'static str, &str)], left: &[&str]| {
             let mut exchange = fixture::exchange("GET", &format!("http://a{target}"));
             exchange.request.headers = fixture::headers(fields);

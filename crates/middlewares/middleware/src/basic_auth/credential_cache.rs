@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_inserted_is_known() {
+    fn cache_matches_only_exact_credentials() {
         let proven = CredentialCache::new().expect("randomness");
         proven.insert(&credentials("user", "password"));
         assert!(proven.contains(&credentials("user", "password")));
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_are_forgotten() {
+    fn oldest_credentials_are_evicted() {
         let proven = CredentialCache::new().expect("randomness");
         for number in 0..3 * SET_COUNT * WAYS {
             proven.insert(&credentials("user", &number.to_string()));

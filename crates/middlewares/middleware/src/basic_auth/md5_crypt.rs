@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_are_those_of_crypt_and_htpasswd() {
+    fn hashes_match_crypt_and_htpasswd() {
         check("test", "abcdefgh", "$1$", "$1$abcdefgh$irWbblnpmw.5z7wgBnprh0");
         check("test", "H6uskkkW", "$apr1$", "$apr1$H6uskkkW$IgXLP6ewTrSuBkTrqE8wj/");
         let long = "a-password-longer-than-sixteen-bytes";

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn every_supported_hash_tells_right_from_wrong() {
+    fn supported_hashes_verify_passwords() {
         for hash in [
             "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=",
             "$1$x7xoFP3p$2Bgs5y3YZsNNQ7xEO0mTW0",
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn other_hashes_and_plain_text_fit_nothing() {
+    fn unsupported_hashes_and_plaintext_never_match() {
         check("password", "password", false);
         check("$5$salt$hash", "password", false);
         check("$2y$nonsense", "password", false);

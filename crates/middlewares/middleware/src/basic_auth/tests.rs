@@ -75,7 +75,7 @@ fn a_user_who_does_not_exist_takes_as_long_as_a_wrong_password() {
 }
 
 #[test]
-fn the_scheme_is_read_in_any_case_and_broken_headers_are_refused() {
+fn scheme_is_case_insensitive_and_malformed_header_is_denied() {
     let quick = format!("u:{SHA_PASSWORD}");
     let middleware = build(&settings(&[&quick])).expect("valid users");
     check(&middleware, &basic("u:password").replace("Basic", "basic"), Some("u"), true);
@@ -86,7 +86,7 @@ fn the_scheme_is_read_in_any_case_and_broken_headers_are_refused() {
 }
 
 #[test]
-fn the_refusal_is_traefiks() {
+fn unauthorized_response_matches_traefik() {
     let quick = format!("u:{SHA_PASSWORD}");
     let refusal = |realm: &str| {
         let settings =
@@ -105,7 +105,7 @@ fn the_refusal_is_traefiks() {
 }
 
 #[test]
-fn the_request_tells_the_user_and_hides_the_password() {
+fn user_header_is_set_and_authorization_removed() {
     let settings = config::dynamic::BasicAuth {
         header_field: "X-User".to_owned(),
         remove_header: true,
@@ -118,7 +118,7 @@ fn the_request_tells_the_user_and_hides_the_password() {
 }
 
 #[test]
-fn a_file_of_users_is_read_and_the_list_overrules_it() {
+fn inline_users_override_users_file() {
     let folder = TempDir::new("basic-auth");
     let file =
         folder.write("users", format!("# people\n\n  a:{SHA_PASSWORD}  \nb:{SHA_PASSWORD}\n"));
@@ -132,7 +132,7 @@ fn a_file_of_users_is_read_and_the_list_overrules_it() {
 }
 
 #[test]
-fn broken_settings_are_refused_with_traefiks_words() {
+fn invalid_settings_get_traefik_error_messages() {
     let error = |settings: &config::dynamic::BasicAuth| build(settings).err();
     assert_eq!(error(&settings(&[])).as_deref(), Some("no users found in "));
     assert_eq!(error(&settings(&["abc"])).as_deref(), Some("error parsing BasicUser: abc"));
@@ -180,7 +180,7 @@ fn flood(middleware: &BasicAuth, passwords: impl Iterator<Item = String>) -> Vec
 }
 
 #[test]
-fn a_flood_of_wrong_passwords_is_bounded_and_does_not_keep_the_proven_out() {
+fn wrong_password_flood_does_not_block_cached_users() {
     let hash = bcrypt::hash("secret", 4).expect("a hash");
     let mut middleware = build(&settings(&[&format!("u:{hash}")])).expect("valid users");
     middleware.hash_pool = Box::leak(Box::new(BlockingPool::new(1, 20)));
@@ -191,7 +191,7 @@ fn a_flood_of_wrong_passwords_is_bounded_and_does_not_keep_the_proven_out() {
 }
 
 #[test]
-fn a_wrong_password_is_computed_once() {
+fn wrong_password_result_is_cached() {
     let hash = bcrypt::hash("secret", 4).expect("a hash");
     let middleware = build(&settings(&[&format!("u:{hash}")])).expect("valid users");
     let authorization = basic("u:wrong");

@@ -222,7 +222,7 @@ pub(super) mod tests {
     const NOW: u64 = 1_766_400_000;
 
     #[test]
-    fn an_answer_is_good_at_any_node_for_ten_minutes() {
+    fn solution_is_valid_on_any_node_for_ten_minutes() {
         let (ann, seed_maker) = (visitor("a.test", "192.0.2.7"), proofs("one secret", 2));
         let seed = seed_maker.issue_seed(ann, NOW);
         let number = solve(&seed, 2);
@@ -269,7 +269,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_pass_is_for_one_host_and_network_and_its_effort() {
+    fn pass_cookie_is_bound_to_host_network_and_difficulty() {
         let (ann, node) = (visitor("a.test", "192.0.2.7"), proofs("one secret", 4));
         let pass = node.issue_pass(ann, SolutionStatus::Solved, NOW);
         assert!(pass.len() <= 100, "{pass}");
@@ -299,7 +299,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn seeds_and_passes_are_digits_and_a_seed_leaves_room_for_its_solution() {
+    fn seeds_and_passes_are_numeric_and_survive_time_wraparound() {
         let (ann, node) = (visitor("a.test", "192.0.2.7"), proofs("one secret", 1));
         // Around a time at which the seed's digits start over.
         for now in 1_766_999_900..1_767_000_100 {
@@ -337,7 +337,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_pass_for_waiting_counts_for_any_effort_unless_scripts_are_required() {
+    fn no_script_pass_is_valid_unless_scripts_are_required() {
         let ann = visitor("a.test", "192.0.2.7");
         let pass = proofs("one secret", 1).issue_pass(ann, SolutionStatus::Waited, NOW);
         assert!(proofs("one secret", 6).is_valid_pass(ann, &pass, NOW));

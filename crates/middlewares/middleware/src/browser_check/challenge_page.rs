@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_is_short_and_asks_for_nothing_else() {
+    fn challenge_page_is_small_and_self_contained() {
         let page = page("a=b", true);
         assert!(page.len() < 6 << 10, "{} bytes", page.len());
         let question =
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_runs_no_scripts_comes_back_with_the_query() {
+    fn noscript_refresh_keeps_escaped_query() {
         let page = page("a=\"><script>&ferrovia_check=old&b='", true);
         let later = "?a=&quot;&gt;&lt;script&gt;&amp;b=&#39;&amp;ferrovia_check=1766400000-abcdefghijklmnopqrstuv";
         assert!(page.contains(&format!("content=\"3;url={later}\"")), "{page}");
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_ones_own_has_a_place_for_the_check() {
+    fn custom_page_requires_check_placeholder() {
         let page = ChallengePage::new("<h1>Hold on</h1><!-- check --><p>Thanks {question}")
             .expect("a page");
         let question =

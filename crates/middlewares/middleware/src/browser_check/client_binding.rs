@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_near_each_other_are_one_network() {
+    fn clients_are_grouped_by_ipv4_24_and_ipv6_48_prefix() {
         let check = |address: &str, expected: &str| {
             let (first, prefix) =
                 ClientNetwork::from_ip(address.parse().expect("an address")).cidr();

@@ -339,7 +339,7 @@ mod tests {
         "mozilla/5.0 (compatible; googlebot/2.1; +http://www.google.com/bot.html)";
 
     #[tokio::test]
-    async fn only_who_has_the_name_and_the_address_is_a_crawler() {
+    async fn crawler_needs_matching_user_agent_and_reverse_dns() {
         let proofs = Arc::new(ReverseDnsCache::new(Some(vec![resolver(NAMES)])));
         let names = ["search-engines".to_owned()];
         let welcome = CrawlerAllowlist::new(&names, proofs).expect("a group");
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_impostor_does_not_keep_its_neighbour_out() {
+    async fn fake_crawler_only_delays_real_one_in_same_network() {
         let proofs = Arc::new(ReverseDnsCache::new(Some(vec![resolver(NAMES)])));
         let welcome =
             CrawlerAllowlist::new(&["googlebot.com".to_owned()], proofs).expect("a domain");
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_groups_are_told_to_who_misspells_one() {
+    fn unknown_group_error_lists_valid_groups() {
         let wrong = CrawlerAllowlist::new(
             &["searchengines".to_owned()],
             Arc::new(ReverseDnsCache::new(None)),

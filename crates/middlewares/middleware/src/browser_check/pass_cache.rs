@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_pass_of_the_same_visitor_needs_no_check() {
+    fn cache_hit_requires_same_pass_host_and_network() {
         let shown = PassCache::default();
         let check = |host: &str, address: [u8; 4], value, now, is_known| {
             let visitor = ClientBinding {

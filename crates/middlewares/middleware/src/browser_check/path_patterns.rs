@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_stands_for_itself_and_what_is_below() {
+    fn pattern_matches_path_and_its_subpaths() {
         check(&["/api"], "/api", true);
         check(&["/api"], "/api/x", true);
         check(&["/api"], "/apiary", false);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_takes_slashes_too() {
+    fn wildcard_matches_across_slashes() {
         check(&["*.rss"], "/a/b.rss", true);
         check(&["*.rss"], "/a/b.rss/c", false);
         check(&["*/info/refs"], "/a/b.git/info/refs", true);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_round_the_check_by_another_way_of_writing() {
+    fn encoded_or_traversal_paths_gain_no_exemption() {
         for path in [
             "/x%2Fapi/",
             "/x/..%2Fapi/",
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_meant_is_checked() {
+    fn protected_pattern_matches_any_encoding_of_path() {
         let wiki = paths(&["/wiki"]);
         for path in ["/wiki/a", "/x/../wiki", "/%77iki/a", "/x%2F..%2Fwiki", "/%2577iki", "/x%3F"] {
             assert!(wiki.matches_any_form(path), "{path}");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_is_no_path() {
+    fn pattern_without_slash_or_wildcard_is_rejected() {
         let wrong = PathPatterns::new("without", &["api".to_owned()]).expect_err("no path");
         assert_eq!(wrong, "without: invalid path \"api\": must start with / or contain *");
     }

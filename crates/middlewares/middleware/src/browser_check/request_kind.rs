@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn fetch_metadata_decides() {
+    fn sec_fetch_headers_classify_navigation_and_resource() {
         let empty = ("Sec-Fetch-Dest", "empty");
         check("", &[ANY, ("Sec-Fetch-Dest", "document")], Navigation);
         check("", &[HTML, empty, ("Sec-Fetch-Mode", "navigate")], Navigation);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_over_plain_http_is_not_a_navigation() {
+    fn requests_without_sec_fetch_are_classified_by_other_headers() {
         check("", &[HTML], Navigation);
         check("", &[HTML, FROM_PAGE, ("Upgrade-Insecure-Requests", "1")], Navigation);
         check("", &[HTML, FROM_PAGE], Ambiguous);

@@ -154,13 +154,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_has_to_be_said() {
+    fn all_settings_are_optional() {
         check(json!({}), Ok(()));
         check(json!({"busy": {"requests": 0, "period": "1h"}, "load": 0, "lasts": "12h"}), Ok(()));
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused() {
+    fn invalid_settings_are_rejected() {
         check(
             json!({"when": "often"}),
             Err("when: invalid value \"often\": expected report, busy or always"),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_secret_is_none() {
+    fn short_secret_is_rejected() {
         let settings = serde_json::from_value(json!({"secret": "short"})).expect("options");
         let built = BrowserCheck::new(&settings, &mut FakeBuildContext::default());
         assert!(built.is_err_and(|error| error.starts_with("secret has fewer than 16")));

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_previous_period_fades_out() {
+    fn previous_window_count_decays() {
         let counts = SlidingCounts::new(Duration::from_secs(60));
         let at = Duration::from_secs;
         assert_eq!(counts.get(1, at(0)), 0);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_do_not_count_for_each_other() {
+    fn hash_collisions_rarely_overcount_keys() {
         let counts = SlidingCounts::new(Duration::from_secs(60));
         let now = Duration::from_secs(1);
         let overcounted = (0..8000).filter(|key| counts.add(key, 20, now) > 100).count();

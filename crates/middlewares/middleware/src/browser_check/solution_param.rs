@@ -89,7 +89,7 @@ mod tests {
     use crate::fixture;
 
     #[test]
-    fn the_last_answer_counts_and_all_are_taken_off() {
+    fn last_solution_parameter_wins_and_all_are_stripped() {
         let check = |query: &str, expected: Option<&str>, rest: &str| {
             assert_eq!(find_solution(query).as_deref(), expected, "{query}");
             assert_eq!(query_without_solution(query), rest, "{query}");
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_never_get_it() {
+    fn solution_parameter_is_not_forwarded_upstream() {
         let mut exchange = fixture::exchange("GET", "http://a/b?c=d&ferrovia_check=1&e");
         let resolved = "/x/../b?ferrovia_check=1".parse().expect("a target");
         exchange.request.extensions.get_or_insert_default().routing_target = Some(resolved);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_sent_to_another_host() {
+    fn redirect_target_cannot_be_an_open_redirect() {
         let check = |target: &str, expected: &str| {
             let exchange = fixture::exchange("GET", &format!("http://a{target}"));
             assert_eq!(redirect_target(&exchange), expected);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_goes_on_to_the_address_that_it_sees() {
+    fn redirect_uses_original_url_before_rewrites() {
         let mut exchange = fixture::exchange("GET", "http://a/page?ferrovia_check=1");
         exchange.request.headers = fixture::headers(&[("X-Forwarded-Prefix", "/wiki")]);
         assert_eq!(redirect_target(&exchange), "/wiki/page");

@@ -62,7 +62,7 @@ fn seed(middleware: &BrowserCheck, target: &str) -> String {
 }
 
 #[test]
-fn a_browser_answers_and_is_not_asked_again() {
+fn solved_challenge_sets_reusable_pass_cookie() {
     let (one, other) = (middleware(json!({})), middleware(json!({})));
     let seed = seed(&one, "/wiki?a=b&c");
     let answer = format!("/wiki?a=b&c&ferrovia_check={seed}.{}", solve(&seed, 1));
@@ -87,7 +87,7 @@ fn a_browser_answers_and_is_not_asked_again() {
 }
 
 #[test]
-fn a_browser_without_cookies_passes_at_once() {
+fn cookieless_solution_passes_without_redirect() {
     let check = middleware(json!({}));
     let seed = seed(&check, "/");
     let answer = format!("/?a&ferrovia_check={seed}.{}.once", solve(&seed, 1));
@@ -98,7 +98,7 @@ fn a_browser_without_cookies_passes_at_once() {
 }
 
 #[test]
-fn a_wrong_answer_gets_the_page_again_and_no_cookie() {
+fn wrong_solution_gets_new_challenge_and_no_cookie() {
     let check = middleware(json!({}));
     let seed = seed(&check, "/");
     for answer in ["x", "", &seed, &format!("{seed}.x"), &format!("{seed}.1.twice")] {
@@ -119,7 +119,7 @@ fn a_wrong_answer_gets_the_page_again_and_no_cookie() {
 }
 
 #[test]
-fn the_page_is_for_nobody_else() {
+fn challenge_page_is_not_cacheable_or_indexable() {
     let (_, page) = ask(&middleware(json!({})), &mut request("GET", "/", OPENS));
     let mut page = page.expect("the page");
     assert_eq!(field(&page, "vary"), "Cookie");
@@ -135,7 +135,7 @@ fn the_page_is_for_nobody_else() {
 }
 
 #[test]
-fn a_pass_is_not_somebodys_session() {
+fn pass_cookie_alone_is_not_a_user_session() {
     let is_only_pass = |cookies| super::has_only_pass_cookie(&HeaderValue::from_static(cookies));
     assert!(is_only_pass("ferrovia_check=1-4-x"));
     assert!(!is_only_pass("ferrovia_check=1-4-x; session=y"));
@@ -144,7 +144,7 @@ fn a_pass_is_not_somebodys_session() {
 }
 
 #[test]
-fn only_what_a_person_opens_is_checked() {
+fn only_browser_navigations_are_challenged() {
     let always = middleware(json!({"without": ["/api/", "*.rss"]}));
     let browser = ("User-Agent", FIREFOX);
     check(&always, ("GET", "/"), OPENS, ("page", 200));
@@ -184,7 +184,7 @@ fn only_what_a_person_opens_is_checked() {
 }
 
 #[test]
-fn addresses_are_those_of_the_strategy() {
+fn ip_exemption_uses_ip_strategy() {
     let near = middleware(json!({"from": ["192.0.2.0/24"]}));
     check(&near, ("GET", "/"), OPENS, ("from", 0));
     let behind = middleware(json!({"from": ["192.0.2.0/24"], "ipStrategy": {"depth": 1}}));
@@ -197,7 +197,7 @@ fn addresses_are_those_of_the_strategy() {
 }
 
 #[test]
-fn nobody_is_checked_while_there_is_little_to_do() {
+fn busy_mode_challenges_only_under_load() {
     let busy = middleware(json!({"when": "busy", "busy": {"requests": 2}}));
     check(&busy, ("GET", "/"), OPENS, ("quiet", 0));
     check(&busy, ("GET", "/"), OPENS, ("quiet", 0));
@@ -224,7 +224,7 @@ fn nobody_is_checked_while_there_is_little_to_do() {
 }
 
 #[test]
-fn a_report_stops_nobody() {
+fn report_mode_never_blocks() {
     let settings = json!({"when": "report", "busy": {"requests": 0}, "refuse": ["ai-training"]});
     let report = middleware(settings);
     check(&report, ("GET", "/"), OPENS, ("would_page", 0));
@@ -238,7 +238,7 @@ fn a_report_stops_nobody() {
 }
 
 #[test]
-fn programs_of_a_name_are_refused_and_told_so_in_robots_txt() {
+fn denied_user_agents_get_403_and_robots_txt_entry() {
     let check_of = middleware(json!({"when": "busy", "refuse": ["ai-training"], "allow": []}));
     let gptbot =
         [("User-Agent", "Mozilla/5.0 (compatible; GPTBot/1.2; +https://openai.com/gptbot)")];
@@ -262,7 +262,7 @@ fn programs_of_a_name_are_refused_and_told_so_in_robots_txt() {
 }
 
 #[tokio::test]
-async fn a_crawler_that_is_not_verified_gets_503_and_stays_in_the_index() {
+async fn unverified_crawler_gets_503_without_noindex() {
     let mut always = middleware(json!({}));
     // Without a DNS server, every lookup fails.
     let names = Arc::new(crawlers::ReverseDnsCache::new(Some(Vec::new())));
@@ -282,7 +282,7 @@ async fn a_crawler_that_is_not_verified_gets_503_and_stays_in_the_index() {
 }
 
 #[test]
-fn a_preview_says_why_and_counts_nothing() {
+fn preview_explains_outcome_without_counting_request() {
     let busy = middleware(json!({"when": "busy", "busy": {"requests": 1}}));
     let preview = || busy.preview(&mut request("GET", "/", OPENS));
     for _ in 0..3 {

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_are_known_by_a_part_of_their_name_in_any_case() {
+    fn user_agent_matches_by_case_insensitive_substring() {
         let refused = UserAgentDenylist::new(&["ai-training".to_owned(), "SomeBot".to_owned()]);
         let refused = refused.expect("names");
         assert!(refused.matches("mozilla/5.0; compatible; gptbot/1.2; +https://openai.com/gptbot"));

@@ -28,7 +28,7 @@ fn check_request(method: &str, body: Body, expected: Result<(Option<u64>, &str),
 }
 
 #[test]
-fn requests_are_whole_and_no_larger_than_their_limit() {
+fn request_body_is_buffered_up_to_limit() {
     use ScriptedBodyStep::{Broken, Data};
     let too_large = Err("413\nRequest Entity Too Large");
     check_request("POST", Body::Empty, Ok((None, "")));
@@ -61,7 +61,7 @@ fn check_response(method: &str, response: Response, expected: &str) {
 }
 
 #[test]
-fn responses_are_whole_and_no_larger_than_their_limit() {
+fn response_body_is_buffered_up_to_limit() {
     let streamed = |steps| {
         let mut response = fixture::response(200, &[("X-A", "1")], "");
         response.body = ScriptedBody::build(None, steps);
@@ -105,7 +105,7 @@ fn check_retry(expression: &str, body: Body, statuses: &[u16], tries: usize) {
 }
 
 #[test]
-fn requests_are_tried_again_as_the_expression_says() {
+fn retry_expression_controls_retries() {
     let hello = || Body::Full("hello".into());
     check_retry("ResponseCode() == 503 && Attempts() < 3", hello(), &[503; 9], 3);
     check_retry("ResponseCode() == 503 && Attempts() < 3", hello(), &[503, 200], 2);
@@ -122,12 +122,12 @@ fn requests_are_tried_again_as_the_expression_says() {
 }
 
 #[test]
-fn tries_are_bounded_whatever_the_expression_says() {
+fn retries_are_capped_regardless_of_expression() {
     check_retry("Attempts() > 0", Body::Full("hello".into()), &[200; 20], 11);
 }
 
 #[test]
-fn what_was_upgraded_passes() {
+fn upgraded_connection_is_not_buffered() {
     let middleware = buffering(|_| {});
     let mut exchange = fixture::exchange("GET", "http://h/");
     exchange.response.upgrade = Some(exchange::UpgradedConnection(Box::new(())));
@@ -142,7 +142,7 @@ fn check_error(change: impl FnOnce(&mut Settings), expected: &str) {
 }
 
 #[test]
-fn broken_settings_are_refused_with_traefiks_words() {
+fn invalid_settings_get_traefik_error_messages() {
     check_error(|s| s.max_request_body_bytes = -1, "max bytes should be >= 0 got -1");
     check_error(|s| s.mem_response_body_bytes = -1, "mem bytes should be >= 0 got -1");
     for (expression, expected) in [

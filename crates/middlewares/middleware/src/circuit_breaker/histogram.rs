@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_are_as_fine_as_two_figures() {
+    fn buckets_have_two_significant_digits() {
         check(0, 0);
         check(1, 1);
         check(255, 255);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbouring_buckets_leave_no_value_out() {
+    fn buckets_are_contiguous() {
         let mut value = 0;
         for bucket in 0..=bucket_index(LATENCY_MAX) {
             assert_eq!(bucket_index(value), bucket);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_counted_from_below() {
+    fn quantile_returns_value_at_ascending_rank() {
         check_quantile(&[], 50.0, 0);
         check_quantile(&[1, 2, 3, 4], 50.0, 2);
         check_quantile(&[1, 2, 3, 4], 100.0, 4);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_is_remembered() {
+    fn rolling_window_covers_one_minute() {
         let rolling = RollingHistogram::new();
         for second in 0..120 {
             rolling.record(Duration::from_millis(second), Duration::from_secs(second));

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn ratios_are_of_the_last_ten_seconds() {
+    fn error_ratios_cover_last_ten_seconds() {
         check(&[], 0, 0.0, 0.0);
         check(&[(200, 0), (502, 0), (504, 1), (500, 1)], 1, 0.5, 0.75);
         check(&[(200, 0), (502, 9)], 9, 0.5, 0.5);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_end_before_their_ends_and_may_be_odd() {
+    fn status_ranges_are_half_open_and_may_be_empty() {
         let metrics = Metrics::new(false);
         for status in [499, 500, 599, 600] {
             metrics.record(status, None, Duration::ZERO);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_forgets_everything() {
+    fn reset_clears_all_metrics() {
         let metrics = Metrics::new(true);
         metrics.record(502, Some(Duration::from_millis(7)), Duration::ZERO);
         assert_eq!(metrics.latency_at_quantile_ms(50.0), 7);

@@ -42,13 +42,13 @@ mod tests {
     }
 
     #[test]
-    fn the_share_grows_to_a_half() {
+    fn admitted_traffic_ramps_up_to_half() {
         check(&[0, 0, 0, 10, 10, 10, 10], &[false, false, false, true, true, false, true]);
         check(&[0, 6, 6, 6, 6], &[false, false, false, true, false]);
     }
 
     #[test]
-    fn counts_do_not_run_over() {
+    fn counters_do_not_overflow() {
         let recovery = RecoveryRamp(AtomicU64::new(u64::MAX));
         assert!(!recovery.try_admit(1.0));
         assert_eq!(recovery.0.into_inner(), u64::MAX);

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_kept_with_their_times() {
+    fn state_transitions_preserve_deadlines() {
         let cell = StateCell::default();
         let mut before = CircuitState::Standby;
         let deadline = Duration::from_micros(1_234_567);

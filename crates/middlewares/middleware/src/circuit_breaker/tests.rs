@@ -42,7 +42,7 @@ fn a_circuit_opens_recovers_and_closes() {
 }
 
 #[test]
-fn a_failure_during_recovery_opens_it_again() {
+fn failure_during_recovery_reopens_circuit() {
     let circuit = circuit(&settings("ResponseCodeRatio(500, 600, 0, 600) > 0.5"));
     check(&circuit, &[(500, 0)], 0, false);
     check(&circuit, &[], 10, false);
@@ -52,7 +52,7 @@ fn a_failure_during_recovery_opens_it_again() {
 }
 
 #[test]
-fn latencies_open_it() {
+fn high_latency_opens_circuit() {
     check(&circuit(&settings("LatencyAtQuantileMS(50.0) > 99")), &[(200, 0)], 0, false);
     check(&circuit(&settings("LatencyAtQuantileMS(50.0) > 101")), &[(200, 0)], 0, true);
 }
@@ -66,14 +66,14 @@ fn the_request_threshold_counts_the_last_ten_seconds() {
 }
 
 #[test]
-fn the_condition_is_looked_at_once_a_period() {
+fn expression_is_evaluated_once_per_check_period() {
     let circuit = circuit(&settings("NetworkErrorRatio() > 0.5"));
     check(&circuit, &[(200, 0), (502, 0), (502, 0), (502, 0)], 0, true);
     check(&circuit, &[(502, 1)], 1, false);
 }
 
 #[test]
-fn the_answer_is_the_response_code_and_its_text() {
+fn open_circuit_returns_configured_response_code() {
     let settings = Settings { response_code: 418, ..settings("NetworkErrorRatio() > 0.5") };
     let circuit = circuit(&settings);
     let mut exchange = fixture::exchange("GET", "http://h/");
@@ -84,7 +84,7 @@ fn the_answer_is_the_response_code_and_its_text() {
 }
 
 #[test]
-fn durations_that_are_none_are_the_defaults() {
+fn non_positive_durations_use_defaults() {
     let none = config::Duration::from_secs(-1);
     let settings = Settings {
         check_period: none,
@@ -99,7 +99,7 @@ fn durations_that_are_none_are_the_defaults() {
 }
 
 #[test]
-fn threads_do_not_lose_the_failure_that_counts() {
+fn concurrent_failures_open_circuit() {
     let circuit = circuit(&settings("NetworkErrorRatio() > 0.5"));
     std::thread::scope(|scope| {
         for _ in 0..4 {
@@ -119,7 +119,7 @@ fn check_error(expression: &str, expected: &str) {
 }
 
 #[test]
-fn broken_expressions_are_refused_with_traefiks_words() {
+fn invalid_expressions_get_traefik_error_messages() {
     check_error("", "1:1: expected operand, found 'EOF'");
     check_error("1", "expected predicate, got int");
     check_error("NetworkErrorRatio()", "expected predicate, got cbreaker.toFloat64");
@@ -151,7 +151,7 @@ fn broken_expressions_are_refused_with_traefiks_words() {
 }
 
 #[test]
-fn codes_that_no_response_has_are_refused() {
+fn invalid_response_code_is_rejected() {
     for code in [-1, 0, 99, 100, 1000] {
         let settings = Settings { response_code: code, ..settings("NetworkErrorRatio() > 0.5") };
         let error = CircuitBreaker::new(&settings).err();
@@ -160,7 +160,7 @@ fn codes_that_no_response_has_are_refused() {
 }
 
 #[test]
-fn whole_expressions_are_understood() {
+fn valid_and_very_long_expressions_are_accepted() {
     for expression in [
         "(NetworkErrorRatio() > 0.5)",
         "NetworkErrorRatio() > (0.5)",

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_heaviest_wins_and_then_the_users_order() {
+    fn highest_q_value_wins_then_configured_order() {
         check(&["br, gzip, zstd"], "gzip");
         check(&["br;q=0.9, gzip;q=0.8"], "br");
         check(&["gzip;q=0, br;q=0.5, zstd;q=0.4"], "br");
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wildcard_takes_the_default_or_the_first() {
+    fn wildcard_selects_default_or_first_encoding() {
         check(&["*"], "vary");
         check(&["*, gzip"], "gzip");
         assert_eq!(told(&["br", "gzip"], "", &["*"]), "br");
@@ -206,14 +206,14 @@ mod tests {
     }
 
     #[test]
-    fn the_default_is_for_those_who_do_not_negotiate() {
+    fn default_encoding_applies_without_accept_encoding() {
         assert_eq!(told(&["gzip", "br"], "br", &[]), "br");
         assert_eq!(told(&["gzip", "br"], "gzip", &[]), "vary");
         assert_eq!(told(&["gzip", "br"], "br", &[""]), "none");
     }
 
     #[test]
-    fn gzip_must_stand_in_the_first_field() {
+    fn gzip_is_used_only_from_first_accept_encoding_header() {
         check(&["deflate", "gzip"], "vary");
     }
 
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_settings_are_refused_with_traefiks_words() {
+    fn invalid_settings_get_traefik_error_messages() {
         check_error(&[], "", "at least one encoding must be specified");
         check_error(&["gzip", "foo"], "", "unsupported encoding: foo");
         check_error(&["gzip"], "br", "unsupported default encoding: br");

@@ -97,7 +97,7 @@ fn large_and_streamed_bodies_are_encoded_while_they_pass() {
 }
 
 #[test]
-fn events_are_sent_on_when_their_source_pauses() {
+fn server_sent_events_are_flushed_when_upstream_pauses() {
     for encoding in ["gzip", "br", "zstd"] {
         let mut response = fixture::response(200, &[("Content-Type", "text/event-stream")], "");
         response.body = ScriptedBody::build(
@@ -116,7 +116,7 @@ fn events_are_sent_on_when_their_source_pauses() {
 }
 
 #[test]
-fn events_have_no_length_even_when_all_are_there() {
+fn server_sent_events_are_always_streamed() {
     for encoding in ["gzip", "br", "zstd"] {
         let response = fixture::response(200, &[("Content-Type", "text/event-stream")], BIG);
         assert!(matches!(accept(response, encoding).body, Body::Stream(_)), "{encoding}");
@@ -124,7 +124,7 @@ fn events_have_no_length_even_when_all_are_there() {
 }
 
 #[test]
-fn what_has_no_type_is_on_no_list() {
+fn missing_content_type_is_neither_included_nor_excluded() {
     let included = Settings { included_content_types: vec!["text/html".to_owned()], ..settings() };
     let request = [("Accept-Encoding", "gzip")];
     let sent = run(&included, "GET", &request, fixture::response(200, &[], BIG));
@@ -161,7 +161,7 @@ fn encoded_and_partial_responses_stay_as_they_are() {
 }
 
 #[test]
-fn responses_without_body_only_tell_caches() {
+fn head_and_304_are_not_compressed_and_304_gets_vary() {
     let mut response = fixture::response(304, &[], "");
     response.body = Body::Empty;
     check_plain("gzip", response, &[VARY_LINE]);
@@ -175,7 +175,7 @@ fn responses_without_body_only_tell_caches() {
 }
 
 #[test]
-fn what_else_a_response_says_is_kept() {
+fn compression_weakens_etag_keeps_vary_and_drops_accept_ranges() {
     let fields = [("Accept-Ranges", "bytes"), ("ETag", "\"abc\""), ("Vary", "X-Foo")];
     let lines = |encoding: &str| {
         let sent = accept(fixture::response(200, &fields, BIG), encoding);
@@ -215,7 +215,7 @@ fn content_types_can_be_excluded_or_chosen() {
 }
 
 #[test]
-fn requests_of_excluded_types_do_not_take_part() {
+fn grpc_requests_are_not_compressed() {
     let request = [("Accept-Encoding", "gzip"), ("Content-Type", "application/grpc")];
     let sent = run(&settings(), "POST", &request, fixture::response(200, &[], BIG));
     assert!(!sent.headers.contains_key(CONTENT_ENCODING));
@@ -254,7 +254,7 @@ fn trailers_and_broken_bodies_are_passed_on() {
 }
 
 #[test]
-fn streams_without_a_byte_can_be_unpacked() {
+fn empty_stream_compresses_to_valid_output() {
     for encoding in ["gzip", "br", "zstd"] {
         let mut response = fixture::response(200, &[], "");
         response.body = ScriptedBody::build(None, vec![ScriptedBodyStep::Pending]);
@@ -263,7 +263,7 @@ fn streams_without_a_byte_can_be_unpacked() {
 }
 
 #[test]
-fn broken_settings_are_refused_with_traefiks_words() {
+fn invalid_settings_get_traefik_error_messages() {
     let error = |excluded: &[&str], included: &[&str]| {
         let list = |items: &[&str]| items.iter().map(|item| (*item).to_owned()).collect();
         let settings = Settings {
@@ -365,14 +365,14 @@ fn a_stalled_body_of_known_length_is_flushed() {
 }
 
 #[test]
-fn digests_never_describe_another_body() {
+fn digest_header_is_dropped_and_digest_trailer_skips_compression() {
     let response = |name, value| fixture::response(200, &[(name, value)], BIG);
     check_plain("br", response("Content-Digest", "x"), &["content-encoding: br", VARY_LINE]);
     check_plain("br", response("Trailer", "Repr-Digest"), &["trailer: Repr-Digest", VARY_LINE]);
 }
 
 #[test]
-fn either_side_can_forbid_compression() {
+fn no_transform_in_request_or_response_disables_compression() {
     let forbids = ("Cache-Control", "max-age=1, No-Transform");
     for sent in [
         accept(fixture::response(200, &[forbids], BIG), "gzip"),
@@ -388,12 +388,12 @@ fn either_side_can_forbid_compression() {
 }
 
 #[test]
-fn a_compressible_response_varies_for_all_clients() {
+fn vary_is_set_even_when_client_gets_identity() {
     check_plain("identity", fixture::response(200, &[], BIG), &[VARY_LINE]);
 }
 
 #[test]
-fn a_304_has_the_tag_that_the_client_stored() {
+fn status_304_returns_the_etag_the_client_sent() {
     for tag in ["\"a\"", "W/\"a-compressed\""] {
         let request = [("Accept-Encoding", "gzip"), ("If-None-Match", tag)];
         let sent =
@@ -442,7 +442,7 @@ fn encode_suspended_events(encoding: Encoding) -> Vec<u8> {
 }
 
 #[test]
-fn suspended_gzip_refers_to_earlier_events() {
+fn suspended_gzip_keeps_its_history_window() {
     assert!(encode_suspended_events(Encoding::Gzip).len() < 3000);
 }
 

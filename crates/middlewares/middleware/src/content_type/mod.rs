@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_without_a_type_get_one() {
+    fn missing_content_type_is_detected() {
         let html = Some("text/html; charset=utf-8");
         check(None, fixture::response(200, &[], "<html>"), html);
         check(Some(true), fixture::response(404, &[], "<html>"), html);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_typed_by_what_comes_first_and_lose_nothing() {
+    fn stream_is_sniffed_from_first_bytes_without_data_loss() {
         use ScriptedBodyStep::{Data, Pending, Trailers};
         let html = Some("text/html; charset=utf-8");
         check_stream(None, vec![Pending, Data("<ht"), Data("ml>"), Data("!")], html, "<html>!");
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_breaks_stays_broken() {
+    fn body_error_is_propagated() {
         let body = ScriptedBody::build(None, vec![ScriptedBodyStep::Broken(BodyError::Cut)]);
         let mut body = respond(None, Response { body, ..Response::default() }).body;
         let frame = fixture::block_on(body.next_frame());

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn markup_is_known_behind_white_space_and_in_any_case() {
+    fn html_and_xml_are_detected_after_whitespace() {
         check(b" \r\n\t<!doctype html>", "text/html; charset=utf-8");
         check(b"<Br >", "text/html; charset=utf-8");
         check(b"<!-->", "text/html; charset=utf-8");
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_known_by_how_they_begin() {
+    fn types_are_detected_by_magic_bytes() {
         check(b"%PDF-1.7", "application/pdf");
         check(b" %PDF-1.7", "text/plain; charset=utf-8");
         check(b"\x89PNG\r\n\x1a\n", "image/png");
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn videos_are_known_by_their_brands() {
+    fn mp4_is_detected_by_ftyp_brand() {
         check(b"\0\0\0\x10ftypmp42\0\0\0\0", "video/mp4");
         check(b"\0\0\0\x14ftypisom\0\0\0\0mp41", "video/mp4");
         check(b"\0\0\0\x10ftypisommp41", "application/octet-stream");
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_text_or_bytes() {
+    fn fallback_is_text_plain_or_octet_stream() {
         check(b"", "text/plain; charset=utf-8");
         check("h\u{e4}llo\x1b".as_bytes(), "text/plain; charset=utf-8");
         check(b"hello\x01", "application/octet-stream");

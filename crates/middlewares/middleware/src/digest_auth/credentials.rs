@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_quoted_or_not() {
+    fn quoted_and_unquoted_parameters_are_parsed() {
         check("Digest username=\"me\", uri=\"/a,b\",algorithm=MD5", "me", "/a,b", Some("MD5"));
         check("Digest  username=me,uri=/a", "me", "/a", None);
         check(r#"Digest username="a\"b\\c", uri="/""#, "a\"b\\c", "/", None);
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn other_schemes_are_none() {
+    fn non_digest_schemes_are_not_parsed() {
         for text in ["", "Digest", "digest username=me", "Basic eDp5"] {
             assert_eq!(DigestCredentials::parse(text.as_bytes()), None, "{text}");
         }

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_must_grow() {
+    fn nonce_count_must_increase() {
         check(
             &[1, 2, 4, 3, 4, 5],
             &[
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn only_nonces_that_were_given_out_count() {
+    fn unissued_nonces_are_rejected() {
         let (ours, theirs) =
             (NonceTracker::new().expect("randomness"), NonceTracker::new().expect("randomness"));
         let nonce = theirs.issue().expect("randomness");
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_is_not_taken_again() {
+    fn evicted_nonce_cannot_be_replayed() {
         let nonces = NonceTracker::new().expect("randomness");
         let first = nonces.issue_at(0).expect("randomness");
         assert_eq!(nonces.check_and_record(&first, 1), NonceStatus::Fresh);
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn of_threads_with_the_same_count_one_is_let_in() {
+    fn concurrent_use_of_nonce_count_succeeds_once() {
         let nonces = NonceTracker::new().expect("randomness");
         let nonce = nonces.issue().expect("randomness");
         let fresh = || {

@@ -91,7 +91,7 @@ fn users_pass_with_their_password_only() {
 }
 
 #[test]
-fn the_uri_is_the_requests_or_a_path_before_it() {
+fn digest_uri_must_be_prefix_of_request_path() {
     check(|client| client.uri = "/a", true);
     check(|client| client.uri = "/", true);
     check(|client| client.uri = "/a?other", true);
@@ -102,7 +102,7 @@ fn the_uri_is_the_requests_or_a_path_before_it() {
 }
 
 #[test]
-fn users_that_do_not_exist_have_no_empty_hash() {
+fn unknown_user_cannot_authenticate_with_empty_hash() {
     let middleware = middleware(|_| {});
     let client = Client { user: "nobody", ..Client::of(&middleware) };
     let request = md5_hex("GET:/a?b");
@@ -115,7 +115,7 @@ fn users_that_do_not_exist_have_no_empty_hash() {
 }
 
 #[test]
-fn a_past_count_is_told_as_stale_and_a_replay_is_not() {
+fn old_nonce_count_is_stale_but_replay_is_not() {
     let middleware = middleware(|_| {});
     let mut client = Client { count: "00000002", ..Client::of(&middleware) };
     let challenge = |client: &Client| {
@@ -130,7 +130,7 @@ fn a_past_count_is_told_as_stale_and_a_replay_is_not() {
 }
 
 #[test]
-fn the_refusal_is_traefiks() {
+fn unauthorized_response_matches_traefik() {
     let middleware = middleware(|settings| settings.realm = "mine".to_owned());
     for authorization in ["", "Digest", "Basic eDp5", "Digest \"", "Digest username=\""] {
         let answer = ask(&middleware, authorization).1.expect("a refusal");
@@ -147,7 +147,7 @@ fn the_refusal_is_traefiks() {
 }
 
 #[test]
-fn the_request_tells_the_user_and_hides_the_credentials() {
+fn user_header_is_set_and_authorization_removed() {
     let middleware = middleware(|settings| {
         settings.header_field = "X-User".to_owned();
         settings.remove_header = true;
@@ -158,7 +158,7 @@ fn the_request_tells_the_user_and_hides_the_credentials() {
 }
 
 #[test]
-fn broken_settings_are_refused_with_traefiks_words() {
+fn invalid_settings_get_traefik_error_messages() {
     let error = |users: &[&str], file: &str| {
         let users = users.iter().map(|user| (*user).into()).collect();
         build(&Settings { users, users_file: file.into(), ..Settings::default() }).err()

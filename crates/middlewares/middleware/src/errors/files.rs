@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_have_the_types_of_their_names() {
+    fn content_type_comes_from_extension_or_sniffing() {
         let folder = TempDir::new("types");
         folder.write("404.html", "gone");
         folder.write("500.json", "{}");
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_follows_its_file() {
+    fn error_page_reloads_when_its_file_changes() {
         let folder = TempDir::new("changes");
         let page = load_page(&folder, "{status}.txt", StatusCode::NOT_FOUND);
         let told = |text: &str| format!("200\ncontent-type: text/plain; charset=utf-8\n{text}");

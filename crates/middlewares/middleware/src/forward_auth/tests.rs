@@ -74,7 +74,7 @@ fn check_asked(settings: &Settings, request: &[(&'static str, &str)], expected: 
 }
 
 #[test]
-fn without_a_choice_some_forwarding_headers_are_replaced() {
+fn unset_trust_forward_header_replaces_some_x_forwarded_headers() {
     check_asked(
         &settings(),
         &FORWARDED,
@@ -93,7 +93,7 @@ fn without_a_choice_some_forwarding_headers_are_replaced() {
 }
 
 #[test]
-fn without_trust_all_forwarding_headers_are_made_anew() {
+fn untrusted_x_forwarded_headers_are_all_replaced() {
     check_asked(
         &trusting(false),
         &FORWARDED,
@@ -110,7 +110,7 @@ fn without_trust_all_forwarding_headers_are_made_anew() {
 }
 
 #[test]
-fn with_trust_forwarding_headers_are_kept_and_completed() {
+fn trusted_x_forwarded_headers_are_kept_and_completed() {
     check_asked(
         &trusting(true),
         &FORWARDED,
@@ -149,7 +149,7 @@ fn only_chosen_headers_are_sent() {
 }
 
 #[test]
-fn hop_by_hop_headers_stay_behind_but_proxy_credentials_go_along() {
+fn hop_by_hop_headers_are_dropped_except_proxy_authorization() {
     let request = [("Te", "trailers"), ("Keep-Alive", "1"), ("Proxy-Authorization", "x")];
     let run = run(&settings(), &request, ok(&[]));
     assert!(run.asked.contains("\nproxy-authorization: x\n"), "{}", run.asked);
@@ -210,7 +210,7 @@ fn bodies_are_forwarded_within_their_limit() {
 }
 
 #[test]
-fn bodies_are_not_forwarded_unasked_or_out_of_a_tunnel() {
+fn body_is_forwarded_only_if_enabled_and_not_for_connect() {
     let sent = |method: &str, forward_body: bool| {
         let settings = Settings { forward_body, ..settings() };
         let mut exchange = fixture::exchange(method, "http://fa/");
@@ -225,7 +225,7 @@ fn bodies_are_not_forwarded_unasked_or_out_of_a_tunnel() {
 }
 
 #[test]
-fn servers_that_do_not_answer_refuse() {
+fn auth_server_failure_denies_request() {
     let told = |reason| run(&settings(), &[], Err(ProxyError::before_sending(reason))).answer;
     assert_eq!(told(ReasonCode::ConnectRefused).as_deref(), Some("500\n"));
     assert_eq!(told(ReasonCode::ResponseHeaderTimeout).as_deref(), Some("500\n"));
@@ -243,7 +243,7 @@ fn check_location(settings: &Settings, location: &str, expected: &str) {
 }
 
 #[test]
-fn refusals_pass_on_with_a_location_that_can_be_followed() {
+fn denial_location_is_made_absolute_unless_preserved() {
     let whole = "302\nlocation: http://auth:81/rel/x?y\nx-why: no\ngo";
     check_location(&settings(), "rel/x?y", whole);
     let preserving = Settings { preserve_location_header: true, ..settings() };
@@ -253,7 +253,7 @@ fn refusals_pass_on_with_a_location_that_can_be_followed() {
 }
 
 #[test]
-fn refusals_of_head_requests_keep_their_length() {
+fn denied_head_request_keeps_content_length() {
     let exchange = fixture::exchange("HEAD", "http://fa/");
     let answer = Ok(fixture::response(403, &[("Content-Length", "2")], "no"));
     let run = run_with(&settings(), exchange, answer);
@@ -261,13 +261,13 @@ fn refusals_of_head_requests_keep_their_length() {
 }
 
 #[test]
-fn refusals_announce_no_trailers() {
+fn denial_drops_trailer_header() {
     let answer = Ok(fixture::response(403, &[("Trailer", "X-T"), ("X-A", "b")], "no"));
     assert_eq!(run(&settings(), &[], answer).answer.as_deref(), Some("403\nx-a: b\nno"));
 }
 
 #[test]
-fn unauthorized_clients_are_sent_to_sign_in() {
+fn status_401_redirects_to_signin_url() {
     let told = |url: &str, status: u16| {
         let settings = Settings { auth_signin_url: url.to_owned(), ..settings() };
         let mut exchange = fixture::exchange("GET", "http://fa/a/b/c");
@@ -282,7 +282,7 @@ fn unauthorized_clients_are_sent_to_sign_in() {
 }
 
 #[test]
-fn clients_may_get_no_more_than_the_status_of_a_refusal() {
+fn refusal_option_limits_denial_to_status_or_redirect() {
     let fields = [("Location", "http://in/"), ("WWW-Authenticate", "Basic"), ("Set-Cookie", "a=1")];
     let check = |refusal: &str, status: u16, expected: &str| {
         let settings = Settings { refusal: refusal.to_owned(), ..settings() };
@@ -306,7 +306,7 @@ fn check_passed(settings: &Settings, answer: &[(&'static str, &str)], expected: 
 }
 
 #[test]
-fn chosen_headers_of_the_answer_replace_those_of_the_request() {
+fn auth_response_headers_replace_request_headers() {
     let answer = [("X-User", "a"), ("X-User", "b"), ("X-Other", "1")];
     let named = Settings { auth_response_headers: list(&["x-user"]), ..settings() };
     check_passed(&named, &answer, &["x-mine: 1", "x-user: a", "x-user: b"]);
@@ -318,14 +318,14 @@ fn chosen_headers_of_the_answer_replace_those_of_the_request() {
 }
 
 #[test]
-fn the_access_log_learns_the_user() {
+fn authenticated_user_is_recorded_for_access_log() {
     let settings = Settings { header_field: "X-User".to_owned(), ..settings() };
     let run = run(&settings, &[], Ok(fixture::response(403, &[("X-User", "me")], "no")));
     assert_eq!(run.exchange.record.user.as_deref(), Some("me"));
 }
 
 #[test]
-fn chosen_cookies_of_the_answer_replace_those_of_the_response() {
+fn listed_auth_cookies_override_upstream_cookies() {
     let settings = Settings { add_auth_cookies_to_response: list(&["a"]), ..settings() };
     let cookies = [("Set-Cookie", "a=auth; Path=/"), ("Set-Cookie", "c=auth")];
     let mut run = run(&settings, &[], ok(&cookies));
@@ -340,7 +340,7 @@ fn chosen_cookies_of_the_answer_replace_those_of_the_response() {
 }
 
 #[test]
-fn the_server_is_reached_through_an_endpoint_of_its_own() {
+fn auth_server_gets_dedicated_upstream_endpoint() {
     let mut context = FakeBuildContext::default();
     let settings = Settings { address: "https://us:pw@auth/x".to_owned(), ..settings() };
     assert!(ForwardAuth::new(&"m@file".into(), &settings, &mut context).is_ok());
@@ -353,7 +353,7 @@ fn check_error(settings: &Settings, expected: &str) {
 }
 
 #[test]
-fn broken_settings_are_refused() {
+fn invalid_settings_are_rejected() {
     let regex = Settings { auth_response_headers_regex: "(a".to_owned(), ..settings() };
     check_error(
         &regex,
@@ -431,7 +431,7 @@ impl exchange::BodyStream for Never {
 
 /// `X-Forwarded-Method` says HEAD, and some servers answer that.
 #[test]
-fn nobody_waits_for_a_body_that_head_does_not_get() {
+fn head_request_does_not_hang_on_auth_response_body() {
     let middleware = build(&settings()).expect("valid settings");
     for length in [Some(120), None] {
         let mut exchange = fixture::exchange("HEAD", "http://h/");
@@ -460,7 +460,7 @@ fn check_hanging(says_head: bool) {
 }
 
 #[test]
-fn a_server_that_hangs_is_waited_for_half_a_minute() {
+fn hung_auth_server_times_out_after_30_seconds() {
     check_hanging(false);
     check_hanging(true);
 }

@@ -50,7 +50,7 @@ fn check_malformed(body: &'static str) {
 }
 
 #[test]
-fn text_that_is_not_base64_is_refused() {
+fn invalid_base64_body_is_rejected() {
     check_malformed("aGVsb");
     check_malformed("a=VsbG8=");
     check_malformed("a!!!");
@@ -100,14 +100,14 @@ fn trailers_become_the_last_frame() {
 }
 
 #[test]
-fn what_has_a_length_keeps_it_unless_it_is_to_be_text() {
+fn sized_response_is_unchanged_unless_text_mode() {
     let whole = || fixture::response(200, &[("Grpc-Status", "5")], "hello");
     assert!(respond(GRPC_WEB, "", whole()).ends_with("\nhello"));
     assert!(respond(GRPC_WEB_TEXT, "", whole()).ends_with("\naGVsbG8=gAAAAAA="));
 }
 
 #[test]
-fn answers_of_the_proxy_stay_as_they_are() {
+fn proxy_error_responses_are_not_encoded() {
     let middleware = middleware(&[]);
     let (mut exchange, mut state) = (fixture::exchange("POST", "http://h/"), None);
     exchange.request.headers = fixture::headers(&[("Content-Type", GRPC_WEB_TEXT)]);
@@ -119,7 +119,7 @@ fn answers_of_the_proxy_stay_as_they_are() {
 }
 
 #[test]
-fn a_body_that_no_server_took_can_be_sent_again() {
+fn unsent_body_is_decoded_once_across_retries() {
     let middleware = middleware(&[]);
     let mut exchange = fixture::exchange("POST", "http://h/");
     exchange.request.body = ScriptedBody::build(
@@ -138,7 +138,7 @@ fn a_body_that_no_server_took_can_be_sent_again() {
 }
 
 #[test]
-fn only_allowed_origins_are_told_so() {
+fn cors_headers_are_sent_only_to_allowed_origins() {
     let allowed = respond(GRPC_WEB, "http://one.example", Response::default());
     assert!(allowed.contains("access-control-allow-origin: http://one.example\n"));
     assert!(allowed.contains("access-control-allow-credentials: true\n"));

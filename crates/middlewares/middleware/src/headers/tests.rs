@@ -65,7 +65,7 @@ fn custom_headers_are_set_and_removed() {
 
 /// As YAML's blocks have them.
 #[test]
-fn line_ends_of_values_are_spaces() {
+fn newlines_in_values_become_spaces() {
     let settings = Settings {
         content_security_policy: "default-src 'self';\nimg-src *\n".to_owned(),
         custom_response_headers: map(&[("X-A", "a\r\nX-B: b\n")]),
@@ -77,7 +77,7 @@ fn line_ends_of_values_are_spaces() {
 }
 
 #[test]
-fn headers_that_cannot_be_written_are_refused() {
+fn invalid_header_names_and_values_are_rejected() {
     let error = |name: &str, value: &str| {
         let custom_request_headers = map(&[(name, value)]);
         Headers::new(&Settings { custom_request_headers, ..Settings::default() }).err()
@@ -123,7 +123,7 @@ fn preflight_requests_are_answered_even_for_origins_that_are_not_allowed() {
 }
 
 #[test]
-fn wildcards_with_credentials_allow_what_was_asked() {
+fn cors_wildcards_with_credentials_echo_the_request() {
     let settings = Settings {
         access_control_allow_origin_list: list(&["*"]),
         access_control_allow_methods: list(&["*"]),
@@ -148,7 +148,7 @@ fn requests_that_only_look_like_a_preflight_are_forwarded() {
 }
 
 #[test]
-fn responses_tell_allowed_origins() {
+fn cors_allow_origin_is_set_only_for_allowed_origins() {
     let told = "200\naccess-control-allow-credentials: true\n";
     let rest = "access-control-expose-headers: A,B\nx-c: 1\nok";
     let response = |origin: &str| format!("{told}access-control-allow-origin: {origin}\n{rest}");
@@ -159,7 +159,7 @@ fn responses_tell_allowed_origins() {
 }
 
 #[test]
-fn the_wildcard_is_told_without_an_origin_and_vary_is_extended() {
+fn cors_wildcard_needs_no_origin_and_vary_is_extended() {
     let settings = Settings {
         access_control_allow_origin_list: list(&["*"]),
         add_vary_header: true,
@@ -179,7 +179,7 @@ fn the_wildcard_is_told_without_an_origin_and_vary_is_extended() {
 }
 
 #[test]
-fn a_broken_origin_expression_is_refused() {
+fn invalid_origin_regex_is_rejected() {
     let settings =
         Settings { access_control_allow_origin_list_regex: list(&["(a"]), ..Settings::default() };
     assert_eq!(
@@ -215,7 +215,7 @@ const OVER_TLS: &str = "200\ncontent-security-policy: c\npermissions-policy: p\n
                         x-xss-protection: 1; mode=block\nok";
 
 #[test]
-fn transport_security_is_told_only_over_tls() {
+fn hsts_is_sent_only_over_tls() {
     check_response(&security(), "http://h/", &[], &[], PLAIN);
     check_response(&security(), "https://h/", &[], &[], OVER_TLS);
     check_response(&security(), "http://h/", &[("X-Forwarded-Proto", "https")], &[], OVER_TLS);
@@ -227,7 +227,7 @@ fn transport_security_is_told_only_over_tls() {
 }
 
 #[test]
-fn forced_transport_security_is_told_always() {
+fn forced_hsts_is_sent_over_plain_http() {
     let settings = Settings { sts_seconds: Some(5), force_sts_header: true, ..Settings::default() };
     let told = "200\nstrict-transport-security: max-age=5\nok";
     check_response(&settings, "http://h/", &[], &[], told);
@@ -236,7 +236,7 @@ fn forced_transport_security_is_told_always() {
 }
 
 #[test]
-fn own_values_overrule_the_usual_ones_and_custom_headers_overrule_both() {
+fn custom_values_override_security_header_defaults() {
     let settings = Settings {
         frame_deny: true,
         custom_frame_options_value: "SAMEORIGIN".to_owned(),
@@ -250,7 +250,7 @@ fn own_values_overrule_the_usual_ones_and_custom_headers_overrule_both() {
 }
 
 #[test]
-fn nonces_are_fresh_and_the_same_in_both_policies() {
+fn csp_nonce_is_per_request_and_shared_by_both_policies() {
     let settings = Settings {
         content_security_policy: "x $NONCE y".to_owned(),
         content_security_policy_report_only: "$NONCE".to_owned(),
@@ -267,7 +267,7 @@ fn nonces_are_fresh_and_the_same_in_both_policies() {
 }
 
 #[test]
-fn other_hosts_are_refused_with_the_custom_response_headers() {
+fn disallowed_host_is_rejected_with_custom_response_headers() {
     let settings = Settings {
         allowed_hosts: list(&["Good"]),
         hosts_proxy_headers: list(&["X-Host"]),
@@ -286,7 +286,7 @@ fn other_hosts_are_refused_with_the_custom_response_headers() {
 
 /// Every byte that a value may have comes through as it is, wherever a value is looked at.
 #[test]
-fn values_of_every_byte_pass() {
+fn any_valid_header_byte_is_passed_through() {
     let settings = Settings {
         custom_request_headers: map(&[("X-Set", "1")]),
         custom_response_headers: map(&[("X-Gone", "")]),
@@ -329,7 +329,7 @@ fn values_of_every_byte_pass() {
 
 /// A name or value that no header can have is refused when the configuration is read.
 #[test]
-fn settings_of_every_byte_are_taken_or_refused() {
+fn configured_header_names_and_values_are_validated() {
     for byte in 0..=u8::MAX {
         let text = format!("a{}b", char::from(byte));
         let custom = |name: &str, value: &str| Settings {
@@ -376,7 +376,7 @@ fn values_with_variables_are_set_and_added() {
 }
 
 #[test]
-fn headers_can_be_kept_from_errors() {
+fn on_success_only_skips_error_responses() {
     let headers = templates(r#"{"setResponseHeaders": {"X-A": "1"}, "onSuccessOnly": true}"#);
     let told = |status| {
         let mut exchange = fixture::exchange("GET", "http://a.org/");
@@ -389,7 +389,7 @@ fn headers_can_be_kept_from_errors() {
 }
 
 #[test]
-fn responses_expire() {
+fn expires_option_sets_cache_control_and_expires() {
     let told = |expires: &str, status| {
         let settings = serde_json::from_str(&format!("{{\"expires\": \"{expires}\"}}"));
         let settings: config::dynamic::Headers = settings.expect("settings");
@@ -408,7 +408,7 @@ fn responses_expire() {
 }
 
 #[test]
-fn variables_without_a_meaning_are_refused() {
+fn invalid_header_templates_are_rejected() {
     let error = |settings: &str| {
         Headers::new(&serde_json::from_str(settings).expect("settings")).err().expect("an error")
     };

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn one_asks_and_the_others_wait_until_it_is_done() {
+    fn waiters_block_until_leader_fetch_ends() {
         let flights = Arc::<InFlightFetches>::default();
         let first = lead(&flights, None).expect("nobody asks yet");
         let FetchRole::Waits(mut waiting) = flights.lead_or_wait(7, None) else {
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_one_is_replaced_once() {
+    fn stalled_leader_is_replaced_once() {
         let flights = Arc::<InFlightFetches>::default();
         let first = lead(&flights, None).expect("nobody asks yet");
         let FetchRole::Waits(stalled_leader) = flights.lead_or_wait(7, None) else {

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wrong_settings_are_refused() {
+    fn invalid_settings_are_rejected() {
         let check = |settings: Settings, expected: &str| {
             assert_eq!(SharedCache::new(&settings).err().as_deref(), Some(expected));
         };

@@ -101,7 +101,7 @@ fn told(status: u16, outcome: &str, body: &str) -> Told {
 }
 
 #[test]
-fn the_second_client_gets_what_the_first_one_got() {
+fn response_is_a_cache_hit_until_max_age() {
     let site = Site::new(Settings::default());
     assert_eq!(site.get(0, &[], good("one")), told(200, "MISS", "one"));
     assert_eq!(site.get(59, &[], good("two")), told(200, "HIT", "one"));
@@ -111,7 +111,7 @@ fn the_second_client_gets_what_the_first_one_got() {
 }
 
 #[test]
-fn the_standard_header_can_say_what_became_of_a_request() {
+fn standard_cache_status_header_is_optional() {
     let site = Site::new(Settings { standard_status_header: true, ..Settings::default() });
     site.get(0, &[], good("one"));
     let mut exchange = request("GET", &[]);
@@ -122,7 +122,7 @@ fn the_standard_header_can_say_what_became_of_a_request() {
 }
 
 #[test]
-fn a_crowd_asks_one_question() {
+fn concurrent_misses_are_coalesced() {
     let site = Site::new(Settings::default());
     let body = || {
         ScriptedBody::build(
@@ -173,7 +173,7 @@ async fn join_all<F: Future + Unpin>(mut futures: Vec<F>) -> Vec<F::Output> {
 }
 
 #[test]
-fn nobody_gets_what_he_cannot_read() {
+fn coalesced_clients_get_only_encodings_they_accept() {
     let site = Site::new(Settings::default());
     let ask = |is_browser: bool| {
         let (accepted, fields, body): (_, &[_], _) = match is_browser {
@@ -195,7 +195,7 @@ fn nobody_gets_what_he_cannot_read() {
 }
 
 #[test]
-fn answers_that_are_for_nobody_else_hold_up_nobody() {
+fn private_responses_bypass_coalescing() {
     let site = Site::new(Settings::default());
     let own = || fixture::response(200, &[("cache-control", "private")], "own");
     let answers = run(async {
@@ -207,7 +207,7 @@ fn answers_that_are_for_nobody_else_hold_up_nobody() {
 }
 
 #[test]
-fn the_server_confirms_what_is_old() {
+fn stale_response_is_revalidated_with_304() {
     let site = Site::new(Settings::default());
     site.get(0, &[], good("one"));
     let confirmed =
@@ -220,7 +220,7 @@ fn the_server_confirms_what_is_old() {
 }
 
 #[test]
-fn clients_with_conditions_get_what_they_asked_for() {
+fn conditional_and_range_requests_are_served_from_cache() {
     let site = Site::new(Settings::default());
     let same = [("if-none-match", "\"a\"")];
     assert_eq!(site.get(0, &same, good("one")), told(304, "MISS", ""));
@@ -232,7 +232,7 @@ fn clients_with_conditions_get_what_they_asked_for() {
 }
 
 #[test]
-fn a_stale_response_answers_while_the_server_is_asked() {
+fn stale_while_revalidate_serves_stale_and_refreshes() {
     let settings =
         Settings { stale_while_revalidate: config::Duration::from_secs(30), ..Settings::default() };
     let site = Site::new(settings);
@@ -243,7 +243,7 @@ fn a_stale_response_answers_while_the_server_is_asked() {
 }
 
 #[test]
-fn a_stale_response_covers_errors() {
+fn stale_if_error_serves_stale_on_upstream_failure() {
     let settings =
         Settings { stale_if_error: config::Duration::from_secs(600), ..Settings::default() };
     let site = Site::new(settings);
@@ -257,7 +257,7 @@ fn a_stale_response_covers_errors() {
 }
 
 #[test]
-fn changes_forget_what_was_there() {
+fn successful_post_invalidates_cached_url() {
     let site = Site::new(Settings::default());
     site.get(0, &[], good("one"));
     let post = |status| site.send(1, request("POST", &[]), fixture::response(status, &[], ""));
@@ -268,7 +268,7 @@ fn changes_forget_what_was_there() {
 }
 
 #[test]
-fn what_is_somebodys_is_never_anybody_elses() {
+fn user_specific_responses_bypass_cache() {
     let check = |headers: &[(&'static str, &str)], has_user: bool| {
         let site = Site::new(Settings::default());
         let mut exchange = request("GET", headers);
@@ -292,7 +292,7 @@ fn what_is_somebodys_is_never_anybody_elses() {
 }
 
 #[test]
-fn what_an_attacker_claims_stays_with_the_attacker() {
+fn spoofed_headers_cannot_poison_cache() {
     let site = Site::new(Settings::default());
     let names = ["x-forwarded-host", "x-host", "x-original-url", "forwarded"];
     let odd = ["x_forwarded_host", "x_host", "x-original_url", "if_none_match", "accept_language"];
@@ -308,7 +308,7 @@ fn what_an_attacker_claims_stays_with_the_attacker() {
 }
 
 #[test]
-fn a_client_cannot_confirm_what_has_changed() {
+fn revalidation_ignores_client_validators() {
     let site = Site::new(Settings::default());
     let dated = |body: &str| {
         let modified = ("last-modified", "Sun, 06 Nov 1994 08:49:37 GMT");
@@ -325,7 +325,7 @@ fn a_client_cannot_confirm_what_has_changed() {
 }
 
 #[test]
-fn reloads_that_wait_take_what_came_meanwhile() {
+fn concurrent_max_age_0_requests_are_coalesced() {
     let site = Site::new(Settings::default());
     site.get(0, &[], good("old"));
     let reload = [("cache-control", "max-age=0")];
@@ -338,7 +338,7 @@ fn reloads_that_wait_take_what_came_meanwhile() {
 }
 
 #[test]
-fn clients_may_want_what_is_new_unless_that_is_ignored() {
+fn request_cache_control_is_honored_unless_ignored() {
     let reload = [("cache-control", "no-cache")];
     let site = Site::new(Settings::default());
     site.get(0, &[], good("one"));
@@ -352,7 +352,7 @@ fn clients_may_want_what_is_new_unless_that_is_ignored() {
 }
 
 #[test]
-fn a_body_that_is_too_large_reaches_its_client_whole() {
+fn oversized_body_is_served_complete_but_not_cached() {
     let limit = "64Ki".to_owned();
     let memory = Some(config::dynamic::HttpCacheMemory { limit });
     let store = Some(config::dynamic::HttpCacheStore { memory });
@@ -371,7 +371,7 @@ fn a_body_that_is_too_large_reaches_its_client_whole() {
 }
 
 #[test]
-fn a_body_that_breaks_off_is_not_kept() {
+fn truncated_body_is_not_cached() {
     let site = Site::new(Settings::default());
     for length in [None, Some(9)] {
         let steps =
@@ -384,7 +384,7 @@ fn a_body_that_breaks_off_is_not_kept() {
 }
 
 #[test]
-fn what_middlewares_make_for_one_client_is_not_for_others() {
+fn implicit_vary_from_middlewares_separates_variants() {
     let site = Site::new(Settings::default());
     let response = |body| {
         let mut response = good(body);
@@ -398,7 +398,7 @@ fn what_middlewares_make_for_one_client_is_not_for_others() {
 }
 
 #[test]
-fn responses_are_purged_by_those_who_may() {
+fn purge_is_limited_to_allowed_ips() {
     let purge = |site: &Site, headers: &[(&'static str, &str)]| {
         run(site.send(0, request("PURGE", headers), fixture::response(405, &[], "no")))
     };

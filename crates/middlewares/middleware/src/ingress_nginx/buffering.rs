@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_held_back_as_far_as_they_may_be_long() {
+    fn buffered_body_over_limit_returns_413() {
         check("123", None);
         check("1234", None);
         check("12345", Some(413));

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn some_addresses_are_refused() {
+    fn denylisted_ips_get_403() {
         check("192.0.2.0/24", 0, "", Some(403));
         check("10.0.0.0/8", 0, "10.1.2.3", None);
         check("10.0.0.0/8", 1, "1.2.3.4, 10.1.2.3", Some(403));

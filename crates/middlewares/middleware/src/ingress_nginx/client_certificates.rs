@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_must_be_what_is_asked_for() {
+    fn client_certificate_must_match_ca_and_subject() {
         let (exchange, own) = known_client();
         let other = known_client().1;
         let stranger = fixture::exchange("GET", "https://h/");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_learn_what_was_shown_and_nothing_that_clients_claim() {
+    fn ssl_client_headers_are_set_and_cannot_be_spoofed() {
         let middleware = |passes| {
             let settings = NginxPassClientCert { passes, ..Default::default() };
             ClientCertificate::new(&settings).expect("valid")

@@ -113,7 +113,7 @@ mod tests {
     use crate::fixture::{self, FakeBuildContext, FakeUpstreams};
 
     #[test]
-    fn the_service_learns_what_failed_and_says_the_status() {
+    fn error_backend_gets_failure_headers_and_sets_status() {
         let location = NginxIngressPath {
             namespace: "shop".to_owned(),
             ingress: "web".to_owned(),

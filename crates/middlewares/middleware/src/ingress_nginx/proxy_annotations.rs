@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_have_a_limit_whether_their_length_is_known_or_not() {
+    fn body_size_limit_applies_to_sized_and_chunked_bodies() {
         let chunked = |text| {
             ScriptedBody::build(
                 None,
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_servers_take_for_others_stay_behind() {
+    fn underscore_dot_and_proxy_headers_are_dropped() {
         let passed = |keeps_underscores| {
             let guard =
                 guard(&NginxProxySettings { keeps_underscores, ..NginxProxySettings::default() });
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_ends_where_it_seems_to() {
+    fn nul_byte_in_path_is_rejected() {
         let guard = guard(&NginxProxySettings::default());
         let answer =
             |url| fixture::run_request_phase(&guard, &mut fixture::exchange("GET", url)).is_some();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn load_balancers_learn_what_to_go_by() {
+    fn upstream_hash_by_sets_balancing_key() {
         let guard = guard(&NginxProxySettings {
             hash_by: "$uri".to_owned(),
             ..NginxProxySettings::default()
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn cookies_get_their_date() {
+    fn affinity_cookie_gets_expires_attribute() {
         let expiring = vec!["route".to_owned()];
         let guard = guard(&NginxProxySettings {
             expiring,

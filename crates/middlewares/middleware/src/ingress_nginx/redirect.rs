@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_have_variables_and_groups() {
+    fn target_expands_variables_and_capture_groups() {
         let all = NginxRedirectScope::All;
         check(
             all,
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn only_those_are_sent_away_who_are_meant() {
+    fn app_root_and_ssl_redirects_apply_only_to_matching_requests() {
         check(NginxRedirectScope::Root, "/", "/app", "http://o/", Some("/app"));
         check(NginxRedirectScope::Root, "/", "/app", "http://o/app", None);
         let to = "https://$host$request_uri";
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_of_the_client_cannot_add_header_fields() {
+    fn redirect_target_cannot_inject_headers() {
         let all = NginxRedirectScope::All;
         let answer = redirect_response(StatusCode::FOUND, "/a\r\nX-Evil: 1");
         assert_eq!(answer.status, StatusCode::BAD_REQUEST);

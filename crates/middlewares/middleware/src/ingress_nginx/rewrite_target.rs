@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_path_becomes_the_target() {
+    fn rewrite_target_replaces_whole_path() {
         let api = "/api(/|$)(.*)";
         check(api, "/$2", "/api/v1/users?x=1", Ok("/v1/users?x=1"));
         check(api, "/$2", "/api", Ok("/"));
@@ -158,14 +158,14 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_out_of_the_folder() {
+    fn rewrite_rejects_path_traversal() {
         check("/a/(.*)", "/b/$1", "/a/%2e%2e/c", Err(400));
         check("/a(.*)", "/b/.$1", "/a./c", Err(400));
         check("/a/(.*)", "$1", "/a/", Err(500));
     }
 
     #[test]
-    fn absolute_targets_redirect_if_the_user_wrote_them() {
+    fn only_configured_absolute_target_redirects() {
         check("/a", "https://n.test/b", "/a?x", Err(302));
         check("/a/(.*)", "$1", "/a/https://evil.test", Ok("/https://evil.test"));
     }

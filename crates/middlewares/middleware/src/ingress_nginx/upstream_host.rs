@@ -44,7 +44,7 @@ mod tests {
     use crate::fixture;
 
     #[test]
-    fn servers_get_the_other_name() {
+    fn upstream_vhost_sets_host_header() {
         let location =
             NginxIngressPath { service: "web".to_owned(), ..NginxIngressPath::default() };
         let middleware = UpstreamHost::new(&location, "$service_name.$host");

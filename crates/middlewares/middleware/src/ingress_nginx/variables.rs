@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_nginx_s() {
+    fn variables_expand_as_in_nginx() {
         check("$scheme://$host$request_uri", "http://shop.test/a%20b/c?x=1&y=%2F");
         check("$http_host $server_port", "Shop.test:81 81");
         check("$uri$is_args$args", "/a b/c?x=1&y=%2F");
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_variable_stays_as_it_is() {
+    fn unknown_variables_and_stray_dollars_stay_literal() {
         check("a$", "a$");
         check("$ $$ ${ ${a", "$ $$ ${ ${a");
         check("$never ${never}x", "$never ${never}x");

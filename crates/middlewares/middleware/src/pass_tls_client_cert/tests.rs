@@ -58,7 +58,7 @@ fn check_info(info: TlsClientCertificateInfo, chain: &[Vec<u8>], expected: &str)
 }
 
 #[test]
-fn the_chain_is_told_as_base64() {
+fn certificate_chain_is_forwarded_as_base64() {
     let settings = Settings { pem: true, info: None };
     let lines = ask(&settings, &[vec![1, 2, 3], vec![255; 3]]);
     assert_eq!(lines, ["x-forwarded-tls-client-cert: AQID,////"]);
@@ -71,7 +71,7 @@ fn without_a_certificate_nothing_changes() {
 }
 
 #[test]
-fn all_parts_are_told_in_traefiks_order() {
+fn certificate_info_order_matches_traefik() {
     let info = TlsClientCertificateInfo {
         not_after: true,
         not_before: true,
@@ -104,7 +104,7 @@ fn all_parts_are_told_in_traefiks_order() {
 }
 
 #[test]
-fn parts_that_are_not_there_are_left_out() {
+fn missing_certificate_info_is_omitted() {
     let none = TlsClientCertificateInfo {
         subject: Some(TlsClientCertificateSubject { province: true, ..Default::default() }),
         ..TlsClientCertificateInfo::default()

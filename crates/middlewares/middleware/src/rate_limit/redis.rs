@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_numbers_are_traefiks() {
+    fn redis_keys_and_arguments_match_traefik() {
         // As the real program wrote them.
         check(&settings(1, 2, 1), "rate:m@file:192.0.2.7 0.000001 2 2 500000");
         check(&settings(10, 1, 1), "rate:m@file:192.0.2.7 0.00001 1 2 50000");
@@ -293,13 +293,13 @@ mod tests {
     }
 
     #[test]
-    fn without_an_average_nobody_is_asked() {
+    fn zero_average_skips_redis() {
         check(&settings(0, 1, 1), "");
         check(&settings(-1, 1, 1), "");
     }
 
     #[test]
-    fn long_sources_are_named_by_their_digest() {
+    fn long_source_keys_are_hashed() {
         assert_eq!(bucket_key(b"a:", &[b'x'; SOURCE_BYTES_MAX]).len(), SOURCE_BYTES_MAX + 2);
         let long = bucket_key(b"a:", &[b'x'; SOURCE_BYTES_MAX + 1]);
         assert!(long.starts_with(b"a:sha256:") && long.len() == 9 + 64);
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_are_waited_for_up_to_half_a_token() {
+    fn delay_up_to_half_a_token_interval_is_allowed() {
         check_answer(false, Ok("0"), None);
         check_answer(false, Ok("5000"), None);
         let refused = "429\nretry-after: 1\nx-retry-in: 5.001ms\nToo Many Requests";
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_fails_refuses_as_traefik_does() {
+    fn redis_failure_returns_500_as_in_traefik() {
         let failed = "500\ncontent-type: text/plain; charset=utf-8\n\
                       x-content-type-options: nosniff\nCould not insert/update bucket\n";
         let timed_out = || Err(RedisScriptError::TimedOut { address: "redis:6379".into() });

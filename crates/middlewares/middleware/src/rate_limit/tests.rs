@@ -27,20 +27,20 @@ fn check(settings: &Settings, sources: &[&str], expected: &[bool]) {
 }
 
 #[test]
-fn a_burst_passes_and_no_more() {
+fn requests_beyond_burst_are_rejected() {
     check(&settings(1, 2), &["", "", "", ""], &[true, true, false, false]);
     check(&settings(1, 0), &["", ""], &[true, false]);
     check(&settings(1, -5), &["", ""], &[true, false]);
 }
 
 #[test]
-fn without_an_average_all_pass() {
+fn zero_average_disables_limit() {
     check(&settings(0, 1), &["", "", ""], &[true; 3]);
     check(&settings(-1, 1), &["", "", ""], &[true; 3]);
 }
 
 #[test]
-fn sources_have_buckets_of_their_own() {
+fn each_source_has_its_own_token_bucket() {
     let criterion =
         SourceCriterion { request_header_name: "X-Who".to_owned(), ..SourceCriterion::default() };
     let settings = Settings { source_criterion: Some(criterion), ..settings(1, 1) };
@@ -62,7 +62,7 @@ fn chains_do_not_share_their_buckets() {
 }
 
 #[test]
-fn a_refusal_tells_when_to_come_again() {
+fn status_429_includes_retry_after() {
     let middleware = limit(&settings(1, 1));
     assert!(ask(&middleware, "").is_none());
     let refused = ask(&middleware, "").expect("an empty bucket");
@@ -106,7 +106,7 @@ fn threads_together_get_no_more_than_the_burst() {
 }
 
 #[test]
-fn broken_settings_are_refused_with_traefiks_words() {
+fn invalid_settings_get_traefik_error_messages() {
     let error = |settings: &Settings| RateLimit::new(&"m@file".into(), settings).err();
     let criterion = SourceCriterion {
         ip_strategy: Some(config::dynamic::IpStrategy::default()),
@@ -132,7 +132,7 @@ fn an_imported_bucket_keeps_its_tokens() {
 }
 
 #[test]
-fn an_imported_bucket_is_at_most_empty() {
+fn imported_bucket_debt_is_capped_by_new_limit() {
     let (old, new) = (limit(&settings(1, 1)), limit(&settings(60, 1)));
     assert!(ask(&old, "").is_none());
     old.export().iter().for_each(|(key, remaining)| new.import(key, *remaining));

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn bursts_pass_and_then_the_average_does() {
+    fn burst_is_followed_by_average_rate() {
         check(
             1,
             1000,
@@ -144,14 +144,14 @@ mod tests {
     }
 
     #[test]
-    fn short_waits_are_waited_for() {
+    fn short_waits_delay_instead_of_rejecting() {
         check(1, 1000, 1, &[0, 500, 600, 1600], &[Some(0), Some(500), None, Some(400)]);
         check(10, 1000, 1, &[0, 40, 60, 150], &[Some(0), None, Some(40), Some(50)]);
         check(1, 10_000, 1, &[0, 9400, 9500], &[Some(0), None, Some(500)]);
     }
 
     #[test]
-    fn what_was_refused_does_not_count() {
+    fn rejected_requests_consume_no_tokens() {
         check(1, 1000, 1, &[0, 0, 0, 0, 1000], &[Some(0), None, None, None, Some(0)]);
     }
 
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn extreme_numbers_keep_their_meaning() {
+    fn extreme_rates_do_not_overflow() {
         check(u64::MAX, 1000, u64::MAX, &[0, 0], &[Some(0), Some(0)]);
         check(1, u64::MAX / 1_000_000, 1, &[0, 0, 1 << 40], &[Some(0), None, None]);
         check(1, 3_600_000_000, 3, &[0, 0, 0, 0], &[Some(0), Some(0), Some(0), None]);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_refusal_tells_the_wait() {
+    fn rejection_reports_wait_time() {
         let pace = TokenBucket::new(1, Duration::from_secs(10), 1);
         let TokenOutcome::Token { full_at, .. } = pace.take(0, 0) else { panic!("a full bucket") };
         let refused = pace.take(full_at, pace.duration_to_ticks(Duration::from_millis(12)));

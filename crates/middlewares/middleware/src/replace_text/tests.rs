@@ -54,7 +54,7 @@ fn a_large_frame_is_not_copied_at_once() {
 }
 
 #[test]
-fn texts_are_replaced_wherever_the_pieces_end() {
+fn replacement_works_across_chunk_boundaries() {
     let rules = settings(&[("http://app/", "{scheme}://{host}/"), ("aab", "X"), ("b", "-")]);
     check(&rules, "<a href=http://app/x>", "<a href=https://a.org/x>");
     check(&rules, "aaab aa b http://ap", "aX aa - http://ap");
@@ -63,14 +63,14 @@ fn texts_are_replaced_wherever_the_pieces_end() {
 }
 
 #[test]
-fn the_text_that_begins_first_wins_and_then_the_first_rule() {
+fn leftmost_match_wins_then_first_rule() {
     check(&settings(&[("bcd", "1"), ("b", "2"), ("abx", "3")]), "abcabcd abx", "a2ca1 3");
     check(&settings(&[("ab", "1"), ("abc", "2")]), "abcab", "1c1");
     check(&settings(&[("abc", "2"), ("ab", "1")]), "abcab", "21");
 }
 
 #[test]
-fn once_and_whatever_the_case() {
+fn once_and_ignore_case_options_apply() {
     let once = Settings { once: true, ..settings(&[("a", "1"), ("b", "2")]) };
     check(&once, "aabb", "1a2b");
     let any_case = Settings { ignore_case: true, ..settings(&[("</Head>", "!")]) };
@@ -78,7 +78,7 @@ fn once_and_whatever_the_case() {
 }
 
 #[test]
-fn a_body_that_breaks_off_stays_broken() {
+fn body_error_is_propagated() {
     let middleware = ReplaceText::new(&settings(&[("abc", "x")])).expect("good settings");
     let mut exchange = fixture::exchange("GET", "https://a.org/");
     exchange.response = fixture::response(200, &[("Content-Type", "text/html")], "");
@@ -92,7 +92,7 @@ fn a_body_that_breaks_off_stays_broken() {
 }
 
 #[test]
-fn validators_speak_of_the_new_text() {
+fn rewritten_response_gets_derived_weak_etag() {
     let middleware = ReplaceText::new(&settings(&[("a", "b")])).expect("good settings");
     let fields = |more| {
         let html = ("Content-Type", "text/html; charset=utf-8");
@@ -124,7 +124,7 @@ fn a_received_etag_works_in_preconditions() {
 }
 
 #[test]
-fn servers_are_asked_for_plain_text() {
+fn accept_encoding_is_removed_from_request() {
     let middleware = ReplaceText::new(&settings(&[("a", "b")])).expect("good settings");
     let mut exchange = fixture::exchange("GET", "https://a.org/");
     exchange.request.headers = fixture::headers(&[("Accept-Encoding", "gzip"), ("Accept", "*/*")]);
@@ -133,7 +133,7 @@ fn servers_are_asked_for_plain_text() {
 }
 
 #[test]
-fn what_finds_nothing_is_refused() {
+fn empty_or_invalid_rules_are_rejected() {
     let error = |settings| ReplaceText::new(&settings).err();
     assert!(error(settings(&[])).is_some());
     assert!(error(settings(&[("", "a")])).is_some());

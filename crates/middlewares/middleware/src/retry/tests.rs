@@ -90,7 +90,7 @@ fn check(
 }
 
 #[test]
-fn servers_that_cannot_be_reached_are_tried_again_with_any_method() {
+fn connect_failures_are_retried_for_any_method() {
     use ReasonCode::{ConnectRefused, ConnectTimeout, TlsVerifyFailed};
     let refused = Unsent(ConnectRefused);
     check(&settings(), "POST", &[refused, Unsent(ConnectTimeout), Status(200)], 1, 200);
@@ -100,20 +100,20 @@ fn servers_that_cannot_be_reached_are_tried_again_with_any_method() {
 }
 
 #[test]
-fn a_request_that_was_sent_is_not_sent_again() {
+fn sent_request_is_not_retried_by_default() {
     use ReasonCode::{UpstreamClosedBeforeHeaders, UpstreamResetBeforeHeaders};
     check(&settings(), "GET", &[Sent(UpstreamResetBeforeHeaders), Status(200)], 1, 502);
     check(&settings(), "GET", &[Sent(UpstreamClosedBeforeHeaders), Status(200)], 1, 502);
 }
 
 #[test]
-fn clients_that_left_and_services_without_servers_end_it() {
+fn no_retry_after_client_disconnect_or_without_healthy_server() {
     check(&settings(), "GET", &[Unsent(ReasonCode::NoHealthyServer), Status(200)], 0, 503);
     check(&settings(), "GET", &[Unsent(ReasonCode::ClientGone), Status(200)], 0, 499);
 }
 
 #[test]
-fn network_errors_can_be_left_alone() {
+fn retry_on_network_error_can_be_disabled() {
     let settings = config::dynamic::Retry { disable_retry_on_network_error: true, ..on_status() };
     check(&settings, "GET", &[Unsent(ReasonCode::TlsVerifyFailed), Status(200)], 1, 200);
     let refused = Unsent(ReasonCode::ConnectRefused);
@@ -122,7 +122,7 @@ fn network_errors_can_be_left_alone() {
 }
 
 #[test]
-fn chosen_statuses_are_tried_again_for_idempotent_methods() {
+fn listed_statuses_are_retried_for_idempotent_methods() {
     let outcomes = [Status(503), Status(500), Status(503), Status(200)];
     check(&on_status(), "GET", &outcomes, 3, 503);
     check(&on_status(), "DELETE", &[Status(503), Status(404), Status(200)], 2, 404);
@@ -150,7 +150,7 @@ fn bodies_over_the_limit_are_streamed_and_not_sent_again() {
 }
 
 #[test]
-fn a_client_that_breaks_off_its_body_is_no_error_of_the_server() {
+fn aborted_request_body_returns_499_without_retry() {
     let body = ScriptedBody::build(
         None,
         vec![ScriptedBodyStep::Data("bo"), ScriptedBodyStep::Broken(BodyError::Cut)],
@@ -159,13 +159,13 @@ fn a_client_that_breaks_off_its_body_is_no_error_of_the_server() {
 }
 
 #[test]
-fn requests_without_body_stay_without() {
+fn empty_body_stays_empty_on_retry() {
     let (bodies, status) = run(&on_status(), "GET", Body::Empty, &[Status(503), Status(200)]);
     assert_eq!((bodies, status), (vec![String::new(), String::new()], 200));
 }
 
 #[test]
-fn upgrades_are_never_tried_again() {
+fn upgrades_are_never_retried() {
     let settings = config::dynamic::Retry { status: vec!["100-599".to_owned()], ..settings() };
     check(&settings, "GET", &[Upgraded, Status(200)], 1, 101);
 }
@@ -177,7 +177,7 @@ fn one_attempt_means_no_retry() {
 }
 
 #[test]
-fn the_timeout_ends_the_tries() {
+fn timeout_stops_retries() {
     let timeout = config::Duration::from_nanos(1);
     check(&config::dynamic::Retry { timeout, ..on_status() }, "GET", &[Status(503)], 1, 503);
     let timeout = config::Duration::from_secs(3600);
@@ -234,7 +234,7 @@ fn a_minimum_interval_is_never_undercut() {
 }
 
 #[test]
-fn broken_settings_are_refused_with_traefiks_words() {
+fn invalid_settings_get_traefik_error_messages() {
     let error = |settings: &config::dynamic::Retry| Retry::new(settings).err();
     assert_eq!(
         error(&config::dynamic::Retry::default()).as_deref(),

@@ -145,12 +145,12 @@ mod tests {
     }
 
     #[test]
-    fn without_settings_the_peer_counts() {
+    fn client_ip_defaults_to_peer_address() {
         check(&IpStrategy::new(None).expect("valid"), Some("10.0.0.1"), Some("192.0.2.7"));
     }
 
     #[test]
-    fn depth_counts_from_the_right() {
+    fn depth_indexes_x_forwarded_for_from_the_right() {
         let list = Some("10.0.0.1, 10.0.0.2,10.0.0.3:80 ");
         check(&strategy(1, &[], None), list, Some("10.0.0.3"));
         check(&strategy(3, &["10.0.0.1"], None), list, Some("10.0.0.1"));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_settings_are_refused_with_traefiks_words() {
+    fn invalid_settings_get_traefik_error_messages() {
         let settings = |excluded: &[&str], ipv6_subnet| config::dynamic::IpStrategy {
             depth: 0,
             excluded_ips: excluded.iter().map(|text| (*text).to_owned()).collect(),

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_escapes_are_reported_with_gos_words() {
+    fn invalid_escapes_get_go_error_messages() {
         assert_eq!(decode("/n%zz"), Err("invalid URL escape \"%zz\"".to_owned()));
         assert_eq!(decode("/n%2"), Err("invalid URL escape \"%2\"".to_owned()));
     }

@@ -102,14 +102,14 @@ mod tests {
     use crate::fixture::FakeBuildContext;
 
     #[test]
-    fn passwords_do_not_show() {
+    fn parse_errors_omit_passwords() {
         assert_eq!(split_user_hash("ann geheim").unwrap_err(), "error parsing BasicUser: ann…");
         assert_eq!(split_user_hash("a:b:c").unwrap_err(), "error parsing BasicUser: a…");
         assert_eq!(split_user_hash("ann").unwrap_err(), "error parsing BasicUser: ann");
     }
 
     #[test]
-    fn a_list_follows_its_file() {
+    fn users_reload_when_file_changes() {
         let file = std::env::temp_dir().join(format!("ferrovia-users-{}", std::process::id()));
         fs::write(&file, "\u{feff}ann:1\r\nbob:2\n").expect("a file");
         let path = file.to_string_lossy();

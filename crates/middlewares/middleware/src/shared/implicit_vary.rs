@@ -40,13 +40,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_compressed_for_one_client_is_so_for_another() {
+    fn compress_varies_on_accept_encoding() {
         let compress = crate::compress::Compress::new(&Compress::default()).expect("settings");
         check(&compress, &["accept-encoding"]);
     }
 
     #[test]
-    fn who_may_read_a_response_depends_on_its_origin() {
+    fn cors_varies_on_origin_unless_plain_wildcard() {
         let check = |origins: &[&str], allows_credentials: bool, expected: &[&str]| {
             let settings = Headers {
                 access_control_allow_origin_list: origins.iter().map(|it| (*it).into()).collect(),

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_tell_of_all_requests_and_have_pauses_between_them() {
+    fn throttled_log_reports_count_of_suppressed_events() {
         let pauses = LogThrottle::new();
         let counts: Vec<Option<u64>> =
             [0, 0, 9, 10, 11, 30].map(|s| pauses.record_event_at(Duration::from_secs(s))).to_vec();

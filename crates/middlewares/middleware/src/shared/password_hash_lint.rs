@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn users_without_a_hash_are_found_in_lists_and_files() {
+    fn invalid_hashes_are_reported_in_lists_and_files() {
         let file = std::env::temp_dir().join(format!("ferrovia-locked-out-{}", std::process::id()));
         let good = "$apr1$H6uskkkW$IgXLP6ewTrSuBkTrqE8wj/";
         std::fs::write(&file, format!("# staff\nann:{good}\nbob:secret\ncat:$6$salt$hash\n"))
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_are_hashes_too() {
+    fn invalid_digest_auth_hashes_are_reported() {
         let users = ["ann:traefik:a2688e031edb4be6a3797f3882655c05", "bob:traefik:secret"];
         let digest_auth =
             DigestAuth { users: users.map(Account::from).to_vec(), ..DigestAuth::default() };

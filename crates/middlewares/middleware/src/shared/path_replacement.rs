@@ -55,7 +55,7 @@ mod tests {
 
     /// The table in the definition of `HTTPPathModifier`. What is empty is sent as a slash.
     #[test]
-    fn a_prefix_is_replaced_by_whole_elements() {
+    fn prefix_is_replaced_at_segment_boundaries() {
         check("/foo/bar", "/foo", "/xyz", "/xyz/bar");
         check("/foo/bar", "/foo", "/xyz/", "/xyz/bar");
         check("/foo/bar", "/foo/", "/xyz", "/xyz/bar");

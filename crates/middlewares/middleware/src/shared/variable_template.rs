@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_tell_of_the_request_and_the_response() {
+    fn request_and_response_variables_are_expanded() {
         check("{scheme}://{host}{uri}", "https://shop.example/a%20b?c=d&e");
         check("{method} {path} {query} {port}", "PUT /a%20b c=d&e 80");
         check("{client}", "192.0.2.7");
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_cookie_of_a_name_counts() {
+    fn first_duplicate_cookie_wins() {
         let mut exchange = fixture::exchange("GET", "http://a/");
         exchange.request.headers =
             fixture::headers(&[("Cookie", "ab=0; b=1;a = x"), ("Cookie", "a=2; a=3")]);
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_is_the_one_that_a_trusted_proxy_told() {
+    fn client_variable_uses_x_real_ip() {
         let mut exchange = fixture::exchange("GET", "http://a/");
         exchange.request.headers = fixture::headers(&[("X-Real-Ip", "198.51.100.9")]);
         assert_eq!(
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn braces_around_other_things_are_braces() {
+    fn non_variable_braces_stay_literal() {
         for text in ["", "{", "}{", "{}", r#"{"group":"a","max_age":1}"#, "{ host }", "a{2}"] {
             check(text, text);
             assert_eq!(VariableTemplate::new(text).expect("no variable").as_literal(), Some(text));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_are_refused() {
+    fn unknown_variable_is_rejected() {
         let error = VariableTemplate::new("{hots}").expect_err("no such variable");
         assert!(
             error.starts_with("unknown variable {hots}; available variables: {client}, "),

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn no_spelling_reaches_a_lax_limit() {
+    fn obfuscated_paths_cannot_gain_a_lax_limit() {
         let entries = [("/upload", 5000, ""), ("/*/*.git/git-receive-pack", 10, "pass")];
         check(&entries, "/upload/a", (5000, false));
         check(&entries, "/ann/app.git/git-receive-pack", (10, true));
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn no_spelling_avoids_a_strict_limit() {
+    fn obfuscated_paths_cannot_evade_a_strict_limit() {
         let entries = [("/", 10, "pass"), ("/api/login", 50, "reject")];
         check(&entries, "/files/100%25.txt /files/a;b /api/logins", (10, true));
         let paths = "/api/login /API/Login //api//login /api/./login /x/../api/login \

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_beginning_of_a_compressed_text_can_be_read() {
+    fn prefix_of_compressed_body_is_decompressed() {
         let text: String = (0..30_000).map(|number| format!("secret {number} ")).collect();
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(text.as_bytes()).expect("a compressed text");

@@ -47,7 +47,7 @@ fn check(settings: &Settings, form: &'static str, expected: (Option<u16>, &[&str
 }
 
 #[test]
-fn what_is_found_is_refused_or_only_noted() {
+fn block_mode_denies_and_detect_mode_only_records() {
     let folder = Folder::new("modes", RULE);
     check(&folder.settings("block"), "q=attack", (Some(403), &["ARGS:q"]));
     check(&folder.settings("detect"), "q=attack", (None, &["ARGS:q"]));
@@ -81,7 +81,7 @@ fn a_response_is_inspected_if_any_of_its_types_is_listed() {
 }
 
 #[test]
-fn a_rule_may_leave_a_value_alone() {
+fn exclusion_exempts_matching_variable_and_path() {
     let folder = Folder::new("allow", RULE);
     let allowance = |place: &str, path: &str| {
         let allow = vec![WafExclusion {
@@ -100,7 +100,7 @@ fn a_rule_may_leave_a_value_alone() {
 }
 
 #[test]
-fn rules_that_cannot_be_read_refuse_the_middleware_where_it_blocks() {
+fn invalid_rules_fail_build_only_in_block_mode() {
     let folder = Folder::new("broken", "SecRul ARGS \"@contains attack\" \"id:7,phase:2,deny\"");
     let mut context = FakeBuildContext::default();
     let error =
@@ -149,7 +149,7 @@ fn damaged_or_missing_files_fail_closed() {
 }
 
 #[test]
-fn a_list_can_have_any_name() {
+fn list_extension_is_restricted_only_for_inline_directives() {
     let folder = Folder::new("lists", "SecRule ARGS \"@pmf bad-words\" id:7,phase:2,deny");
     for name in ["bad-words", "other.txt", "private.key"] {
         fs::write(folder.0.join("rules").join(name), name).expect("a file");
@@ -193,7 +193,7 @@ fn an_empty_placeholder_loads_but_a_file_emptied_later_does_not() {
 }
 
 #[test]
-fn broken_rules_that_start_to_block_deny_requests() {
+fn invalid_rules_switched_to_blocking_fail_closed() {
     let folder = Folder::new("switched", "SecRuleEngine DetectionOnly\nSecRul typo");
     let mut context = FakeBuildContext::default();
     let waf = Waf::new("w@file", &folder.settings(""), &mut context).expect("a detecting WAF");
@@ -210,7 +210,7 @@ fn broken_rules_that_start_to_block_deny_requests() {
 }
 
 #[test]
-fn an_include_inside_an_entry_adds_to_the_folder() {
+fn inline_include_is_confined_to_rules_directory() {
     let folder = Folder::new("added", RULE);
     fs::write(folder.0.join("own.conf"), "SecRule ARGS own id:1,deny,status:418").expect("a file");
     let include = |file: &str| Settings {
@@ -229,7 +229,7 @@ fn an_include_inside_an_entry_adds_to_the_folder() {
 }
 
 #[test]
-fn rules_follow_their_folder_and_are_shared() {
+fn rules_reload_on_change_and_are_shared() {
     let folder = Folder::new("live", RULE);
     let mut context = FakeBuildContext::default();
     let waf = Waf::new("w@file", &folder.settings("block"), &mut context).expect("good settings");

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_that_nobody_has_to_send_need_their_claims_too() {
+    fn optional_token_keeps_required_claims() {
         let section =
             json!({"Keys": ["https://a.test/keys"], "Required": false, "PayloadFields": ["exp"]});
         let jwt = read(parse_traefik_jwt_plugin, &section).expect("a section");
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_can_be_in_any_header() {
+    fn jwt_sources_select_custom_token_header() {
         let check = |sources: Value, header: &str| {
             let section = json!({"Keys": ["https://a.test/keys"], "JwtSources": sources});
             let jwt = read(parse_traefik_jwt_plugin, &section).expect("a section");
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_are_taken_unseen_of_named_hosts_only() {
+    fn insecure_skip_verify_must_cover_all_issuers() {
         let mut section =
             json!({"issuers": ["https://in.test:8443/"], "insecureSkipVerify": ["in.test"]});
         let jwt = read(parse_jwt_middleware, &section).expect("a section");

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_password_for_searching_may_be_elsewhere() {
+    fn bind_password_falls_back_to_env_var_or_file() {
         let check = |variables: &[(&str, &str)], expected: &str| {
             let find = |name: &str| {
                 let found = variables.iter().find(|(known, _)| *known == name);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_in_groups_have_two_names() {
+    fn both_nested_group_option_names_are_accepted() {
         for name in ["enableNestedGroupsFilter", "enableNestedGroupFilter"] {
             let section = json!({"url": "ldap://a", name: true});
             let mut section = PluginSection::new(&section, "plugin.it".to_owned());
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn start_tls_needs_no_other_option() {
+    fn start_tls_and_use_tls_map_to_url_and_flag() {
         let check = |section: Value, url: &str, start_tls: bool| {
             assert_eq!(read(&section), Ok((url.to_owned(), start_tls)), "{section}");
         };

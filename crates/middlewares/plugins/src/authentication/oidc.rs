@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_json_path_leads_to_a_claim() {
+    fn json_path_converts_to_claim_path() {
         let check = |written: &str, expected: Option<&str>| {
             assert_eq!(convert_json_path(written).as_deref(), expected, "{written}");
         };

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queries_lose_what_is_secret() {
+    fn session_token_is_removed_from_query() {
         let query = Query::new(Some("a=1&p_session_request=x%2By&b=c+d&a=2-3"));
         assert_eq!(query.get("p_session_request"), Some("x+y"));
         assert_eq!(query.serialize_without(&["p_session_request", ""]), "a=1&b=c+d&a=2-3");

@@ -58,7 +58,7 @@ impl SubrequestClient for Pangolin {
 }
 
 #[tokio::test]
-async fn an_address_with_a_used_token_is_one_like_others() {
+async fn used_session_token_is_stripped_and_request_verified_normally() {
     let badger = badger(&mut StubService(200, ""));
     let open = async |verdict: &'static str| {
         let target = "/a?b=c&p_request=used";
@@ -78,7 +78,7 @@ async fn an_address_with_a_used_token_is_one_like_others() {
 }
 
 #[tokio::test]
-async fn nobody_poses_as_another_user() {
+async fn client_cannot_spoof_remote_user_headers() {
     let verdict = r#"{"data": {"valid": true, "username": "ann", "role": "guest"}}"#;
     let fields =
         [("Remote-User", "root"), ("Remote_User", "root"), ("Remote_Role", "admin"), ("A", "b")];
@@ -86,14 +86,14 @@ async fn nobody_poses_as_another_user() {
 }
 
 #[tokio::test]
-async fn cookies_of_others_stay_whatever_they_contain() {
+async fn only_session_cookie_is_stripped_beside_non_ascii_cookies() {
     let verdict = r#"{"data": {"valid": true}}"#;
     let fields = [("Cookie", "city=Köln; p_session=secret; a=b")];
     assert_eq!(passed(verdict, &fields).await, ["cookie: city=Köln; a=b"]);
 }
 
 #[test]
-fn escapes_hide_no_path_from_pangolin() {
+fn path_is_decoded_and_normalized_for_pangolin() {
     let check = |path: &str, expected: &str| assert_eq!(normalize_path(path), expected, "{path}");
     check("/a/b/", "/a/b/");
     check("/admin%2Fusers", "/admin/users");

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_stream_that_stays_open_is_unreadable() {
+    async fn only_unfinished_body_is_treated_as_unreadable() {
         assert_eq!(look(200, pieces(true), true).await, Ok(()));
         assert_eq!(look(403, pieces(true), true).await, Err(DANGEROUS));
         assert_eq!(look(200, pieces(false), true).await, Err(TECHNICAL_ISSUE));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_server_gets_what_came_of_an_open_stream() {
+    async fn partially_read_body_is_preserved_for_upstream() {
         let read = read_body_prefix_timeout(pieces(false), 1024, BODY_TIMEOUT).await;
         let (part, mut whole) = read.expect("no fault");
         assert!(part.is_none());
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_firewall_may_ask_for_a_proof() {
+    async fn challenge_captcha_and_ban_actions_are_applied() {
         let challenge = r#"{"action": "challenge", "http_status": 200, "user_body_content": "prove it",
             "user_headers": {"Content-Type": ["text/html"], "Content-Length": ["9"]}, "user_cookies": ["a=1", "b=2"]}"#;
         let Err(AppSecDenial::Own(response)) = told(403, challenge, Body::Empty, true).await else {
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_firewall_behind_a_proxy_can_be_away() {
+    async fn appsec_502_is_treated_as_unreachable() {
         assert_eq!(look(502, Body::Empty, false).await, Ok(()));
         assert_eq!(look(502, Body::Empty, true).await, Err(TECHNICAL_ISSUE));
         assert_eq!(look(403, Bytes::from("a=1").into(), false).await, Err(DANGEROUS));

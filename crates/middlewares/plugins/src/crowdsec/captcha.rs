@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn solutions_are_found_in_forms() {
+    fn captcha_response_is_parsed_from_form() {
         assert_eq!(
             form_field(b"a=1&h-captcha-response=x%2By+z", "h-captcha-response"),
             Some(b"x+y z".to_vec())

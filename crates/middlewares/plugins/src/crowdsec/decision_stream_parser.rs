@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_both_apis_are_read() {
+    fn local_and_central_api_decisions_are_parsed() {
         let mut list = DecisionList::default();
         check(
             &mut list,

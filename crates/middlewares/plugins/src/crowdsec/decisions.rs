@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_and_ranges_have_decisions_that_end() {
+    fn ip_and_range_decisions_apply_until_expiry() {
         let mut list = DecisionList::default();
         list.set("203.0.113.1", Remediation::Ban, 10);
         list.set("203.0.113.1", Remediation::Captcha, 20);

@@ -72,20 +72,20 @@ mod tests {
     }
 
     #[test]
-    fn all_is_asked_for_at_first_and_then_each_hour() {
+    fn full_sync_runs_at_startup_and_hourly() {
         assert_eq!(wholes(5, 1000, false), [0, 5, 10, 15, 3615]);
         assert_eq!(wholes(60, 70, false), [0, 60, 3660]);
     }
 
     #[test]
-    fn a_question_about_one_address_takes_news_away_only_after_a_minute() {
+    fn live_lookups_force_full_sync_only_at_minute_intervals() {
         assert_eq!(wholes(5, 100, true), [0, 5, 10, 15]);
         assert_eq!(wholes(60, 5, true), [0, 60, 120, 180, 240]);
         assert_eq!(wholes(60, 5, false), [0, 60]);
     }
 
     #[test]
-    fn what_failed_may_have_had_news() {
+    fn failed_poll_forces_full_sync() {
         let now = Instant::now();
         let mut whole = FullSyncSchedule::new(now);
         let later = now + Duration::from_secs(60);

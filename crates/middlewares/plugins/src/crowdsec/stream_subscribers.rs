@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_interval_counts_while_its_middleware_lives() {
+    fn shortest_interval_of_live_subscribers_applies() {
         let wants = Subscriptions::default();
         let shortest = || wants.min_interval(|want| want.update_interval).map(|it| it.as_secs());
         assert_eq!(shortest(), None);

@@ -250,7 +250,7 @@ mod tests {
     use crate::fixture::{self, StubService};
 
     #[test]
-    fn nobody_chooses_the_country_that_is_judged() {
+    fn country_lookup_uses_rightmost_non_proxy_ip() {
         let proxies = build_proxy_ranges(true, &[]).expect("ranges");
         let check = |all: &[&str], expected: &str| {
             let all: Vec<IpAddr> = all.iter().map(|it| it.parse().expect("an address")).collect();
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_no_country_is_not_of_a_refused_one() {
+    async fn unknown_country_passes_only_in_blacklist_mode() {
         for is_black_list in [true, false] {
             let settings = settings::Geoblock {
                 api: "http://geo/{ip}".to_owned(),

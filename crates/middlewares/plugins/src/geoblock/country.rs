@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_know_their_countries() {
+    fn country_codes_parse_and_match_case_insensitively() {
         let list = CountrySet::new(&["CH".to_owned(), " at".to_owned(), "ZZ".to_owned()]);
         let list = list.expect("countries");
         let has = |text| list.contains(CountryCode::parse(text).expect("a country"));

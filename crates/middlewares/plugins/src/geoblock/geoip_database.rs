@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn countries_are_found_in_files_of_ip2location() {
+    fn ip2location_lookup_returns_country() {
         let file = GeoIpDatabase::parse(bin().into()).expect("a file");
         check(&file, "1.2.3.4", Some("CH"));
         check(&file, "1.2.2.255", None);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn countries_are_found_however_a_file_names_them() {
+    fn mmdb_lookup_supports_several_record_layouts() {
         let check = |record: &[u8], expected| {
             check(&GeoIpDatabase::parse(mmdb(record).into()).expect("a file"), "1.2.3.4", expected);
         };
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_refused() {
+    fn truncated_databases_are_rejected() {
         for length in [0, 1, 30, 70] {
             assert!(
                 GeoIpDatabase::parse(bin()[..length].to_vec().into()).is_err(),

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn so_many_requests_have_an_instance() {
+    async fn concurrent_instances_are_limited() {
         let guest = guest("i64.const 0", "").expect("a guest");
         let mut places = Vec::new();
         for _ in 0..INSTANCES_MAX {
@@ -324,27 +324,27 @@ mod tests {
     }
 
     #[test]
-    fn tables_and_further_memories_have_a_limit() {
+    fn large_tables_and_extra_memories_are_rejected() {
         assert!(guest("i64.const 0", "(table 100 funcref)").is_ok());
         assert!(guest("i64.const 0", "(table 2000000 funcref)").is_err());
         assert!(guest("i64.const 0", "(memory 1)").is_err());
     }
 
     #[test]
-    fn a_guest_passes_a_request_on_or_answers_it() {
+    fn guest_return_value_continues_or_ends_request() {
         assert_eq!(run("i64.const 0x700000001").expect("no fault"), Some(7));
         assert_eq!(run("i64.const 0").expect("no fault"), None);
     }
 
     #[test]
-    fn a_guest_hears_what_it_has_enabled_so_far() {
+    fn enable_features_returns_accumulated_flags() {
         let both = "(drop (call $enable (i32.const 1)))
             (i64.or (i64.const 1) (i64.shl (i64.extend_i32_u (call $enable (i32.const 6))) (i64.const 32)))";
         assert_eq!(run(both).expect("no fault"), Some(3));
     }
 
     #[test]
-    fn a_guest_has_so_much_time_and_memory() {
+    fn guest_time_and_memory_are_limited() {
         let check = |does: &str, expected: &str| {
             let fault = run(does).expect_err("it is too much").to_string();
             assert!(fault.contains(expected), "{fault}");

@@ -28,7 +28,7 @@ fn check(kind: &str, body: &str, arguments: &[(&str, &str)]) {
 const FORM: &str = "multipart/form-data; boundary=x";
 
 #[test]
-fn forms_have_arguments() {
+fn urlencoded_and_multipart_forms_parse_to_args() {
     check(
         "application/x-www-form-urlencoded",
         "a=1+2&b&c=%3d=",
@@ -42,7 +42,7 @@ fn forms_have_arguments() {
 }
 
 #[test]
-fn json_has_names_for_its_places() {
+fn json_values_get_dotted_arg_names() {
     check(
         "application/json",
         r#"{"a": {"b": [1, "\u0041\n", null]}, "c": true}"#,
@@ -57,7 +57,7 @@ fn json_has_names_for_its_places() {
 }
 
 #[test]
-fn xml_has_texts_and_attributes() {
+fn xml_text_and_attributes_are_extracted() {
     let (contents, result) = read(
         "text/xml",
         "<?xml version='1.0'?><!DOCTYPE a [<!ENTITY x \"]>\">]><a b='1 &lt; 2'>x<c/><![CDATA[<y>]]></a>",
@@ -69,7 +69,7 @@ fn xml_has_texts_and_attributes() {
 
 /// Programs read a text as one, whatever divides it, and some join those of all elements.
 #[test]
-fn nothing_divides_a_text_of_xml() {
+fn xml_text_is_joined_across_comments_cdata_and_tags() {
     let check = |body: &str, expected: &[&str]| {
         let (contents, result) = read("text/xml", body);
         assert_eq!(result, Ok(()), "{body}");
@@ -99,7 +99,7 @@ fn xml_in_latin_1_is_read() {
 }
 
 #[test]
-fn every_prefix_of_a_body_is_truncated_and_shows_its_last_value() {
+fn truncated_body_still_exposes_its_partial_value() {
     let head = "--x\r\nContent-Disposition: form-data; name=a\r\nContent-Length: 7\r\n\r\n";
     for (kind, body) in [
         ("application/json", r#"{"a": [true, -1, "\ud83d\ude00\n"], "b": "attack!"}"#),
@@ -143,7 +143,7 @@ fn an_error_before_the_end_is_not_truncation() {
 }
 
 #[test]
-fn xml_that_means_something_else_elsewhere_is_refused() {
+fn xml_with_custom_entities_or_unsupported_encoding_is_ambiguous() {
     for body in [
         "<!DOCTYPE a [<!ENTITY x 'un'>]><a>&x;ion</a>",
         "<!DOCTYPE a SYSTEM 'http://a.test/b'><a b='&x;'/>",
@@ -156,7 +156,7 @@ fn xml_that_means_something_else_elsewhere_is_refused() {
 }
 
 #[test]
-fn files_are_no_arguments() {
+fn file_uploads_go_to_files_not_args() {
     let (contents, result) = read(
         FORM,
         "--x\r\nContent-Disposition: form-data; name=\"a\"; filename=\"b.txt\"\r\nContent-Type: text/plain\r\n\r\n123\r\n--x--",
@@ -168,7 +168,7 @@ fn files_are_no_arguments() {
 
 /// Go and others take such a part for a field.
 #[test]
-fn a_file_without_a_name_is_an_argument_too() {
+fn part_with_empty_filename_is_also_an_arg() {
     let part = |names: &str, data: &str| {
         format!("--x\r\nContent-Disposition: form-data; {names}\r\n\r\n{data}\r\n--x--")
     };
@@ -182,7 +182,7 @@ fn a_file_without_a_name_is_an_argument_too() {
 }
 
 #[test]
-fn parts_that_are_no_form_are_read_as_what_they_are() {
+fn multipart_related_parts_are_parsed_as_xml_or_json() {
     let body = "--x\r\nContent-Type: text/xml\r\n\r\n<a>1</a>\r\n--x\r\n\r\n{\"b\": 2}\r\n--x--";
     let (contents, result) = read("multipart/related; boundary=x", body);
     assert_eq!((result, &*contents.xml_texts), (Ok(()), &[b"1".to_vec()][..]));
@@ -191,7 +191,7 @@ fn parts_that_are_no_form_are_read_as_what_they_are() {
 }
 
 #[test]
-fn boundaries_may_be_called_boundary() {
+fn boundary_value_may_be_the_word_boundary() {
     let kind = "multipart/form-data; charset=utf-8; boundary=\"boundary\"";
     check(
         kind,
@@ -203,7 +203,7 @@ fn boundaries_may_be_called_boundary() {
 }
 
 #[test]
-fn what_can_be_read_in_two_ways_is_refused() {
+fn ambiguous_multipart_is_rejected() {
     for body in [
         "before\r\n--x\r\nContent-Disposition: form-data; name=a\r\n\r\n1\r\n--x--",
         "--x\r\nContent-Disposition: form-data; name=a; name=b\r\n\r\n1\r\n--x--",

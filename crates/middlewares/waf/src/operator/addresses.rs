@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn families_stay_apart() {
+    fn ipv4_and_ipv6_ranges_do_not_cross_match() {
         check("::/0", &["::1"], &["10.0.0.1"]);
         check("0.0.0.0/0", &["10.0.0.1"], &["::1"]);
         check("::ffff:10.0.0.0/104", &["10.9.9.9"], &["11.0.0.0"]);

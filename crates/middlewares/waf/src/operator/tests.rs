@@ -49,7 +49,7 @@ fn check_captures(operator: &str, value: &str, expected: &str) {
 }
 
 #[test]
-fn only_letters_continue_a_word() {
+fn contains_word_treats_non_letters_as_boundaries() {
     check("@containsWord or", &["or", "a or b", "1or_", "for or"], &["for", "ore", "OR", ""]);
     check("@containsWord a-a", &["ba-a-a"], &["ba-a-ab"]);
 }
@@ -61,7 +61,7 @@ fn phrases_decode_hex_notation() {
 }
 
 #[test]
-fn numbers_need_valid_digits() {
+fn verify_cc_and_verify_ssn_reject_invalid_numbers() {
     let cards = ["4111111111111111", "n=94111111111111111."];
     check(r"@verifyCC \d{16}", &cards, &["4111111111111112", "x"]);
     let invalid = ["666-05-1120", "123-45-6789", "111-11-1111", "078-00-1120", "740-05-1120"];
@@ -86,7 +86,7 @@ fn operators_capture_what_modsecurity_captures() {
 }
 
 #[test]
-fn numbers_are_read_as_c_does() {
+fn integers_parse_like_atoi() {
     assert_eq!(
         [
             parse_leading_int(b"12x"),

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_overlap_with_what_follows_changes_the_result() {
+    fn possessive_quantifier_is_flagged_only_if_it_overlaps_next_token() {
         for same in
             ["a+a", r"^\d++$", r#""[^"]*+""#, "(?:ab|cd)?+e", "a++", r"\s*+(?:x|y)", "[++]a"]
         {

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_read_bytes() {
+    fn regexes_match_bytes_not_characters() {
         check(r"^\x{e2}[\x80-\x{0bf}]$", b"\xe2\xa0", b"\xe2");
         check("^[é]{2}é+$", b"\xa9\xc3\xc3\xa9\xa9", "ééé".as_bytes());
         check("^a.$", b"a\n", b"ab\n");

@@ -86,7 +86,7 @@ fn ip_match_tests_the_value() {
 }
 
 #[test]
-fn ctl_waits_for_the_whole_chain() {
+fn ctl_applies_only_if_whole_chain_matches() {
     for ctl in [
         "ruleEngine=Off",
         "ruleEngine=DetectionOnly",
@@ -103,7 +103,7 @@ fn ctl_waits_for_the_whole_chain() {
 }
 
 #[test]
-fn an_exclusion_removes_the_count_of_the_same_target() {
+fn count_target_is_excluded_only_by_identical_selector() {
     let rule = |target| format!("SecRule {target} \"@ge 1\" id:9,phase:1,deny");
     for (counted, excluded, status) in [
         ("&ARGS:q", "ARGS:q", 200),
@@ -138,7 +138,7 @@ fn ctl_enables_blocking() {
 }
 
 #[test]
-fn limits_do_not_evade_ctl_that_enables_blocking() {
+fn exceeding_limits_cannot_evade_ctl_rule_engine_on() {
     let lines =
         ["SecRuleEngine DetectionOnly", "SecRule ARGS a id:2,phase:1,pass", ON_FOR_SHOP, DENY];
     let padding = "x&".repeat(2000);
@@ -153,7 +153,7 @@ fn limits_do_not_evade_ctl_that_enables_blocking() {
 }
 
 #[test]
-fn no_spelling_of_a_path_evades_a_rule_or_gains_an_exemption() {
+fn obfuscated_paths_neither_evade_rules_nor_gain_exemptions() {
     for variable in ["REQUEST_URI", "REQUEST_FILENAME"] {
         let deny = format!("SecRule {variable} ^/admin id:1,phase:1,deny,t:lowercase");
         for path in
@@ -193,7 +193,7 @@ fn rules_inherit_default_actions() {
 }
 
 #[test]
-fn updates_apply_wherever_they_are_written() {
+fn rule_updates_apply_regardless_of_directive_order() {
     check(&["SecRuleUpdateActionById 9 t:lowercase", DENY], &[("/?q=BAD", 403)]);
     check(&["SecRuleUpdateTargetById 9 ARGS_NAMES", DENY], &[("/?bad", 403)]);
     check(&["SecRuleRemoveById 9", DENY], &[("/?q=bad", 200)]);
@@ -227,7 +227,7 @@ fn a_reserved_id_does_not_weaken_a_custom_rule() {
 }
 
 #[test]
-fn doubtful_input_does_not_reduce_inspection() {
+fn questionable_directives_do_not_reduce_inspection() {
     let form = ("Content-Type", "application/x-www-form-urlencoded");
     for line in [
         "SecRequestBodyAccess true",
@@ -251,7 +251,7 @@ fn doubtful_input_does_not_reduce_inspection() {
 }
 
 #[test]
-fn doubtful_input_warns_with_file_and_line() {
+fn questionable_directives_warn_with_file_and_line() {
     for (line, expected) in [
         ("SecAuditEngine Off # a SecRuleEngine On", "part of a comment"),
         ("SecRuleUpdateActionById 77 deny", "matches no rule"),
@@ -287,7 +287,7 @@ fn one_line_can_hold_several_directives() {
 }
 
 #[test]
-fn input_that_hides_rules_is_rejected() {
+fn include_loops_open_chains_and_duplicate_ids_are_rejected() {
     for (lines, expected) in [
         (&["SecRule ARGS %{tx.a} id:1,deny"][..], "a.conf:1: rule 1: macros"),
         (&["Include self.conf"], "self.conf:1: Include is circular or nested too deeply"),
@@ -300,7 +300,7 @@ fn input_that_hides_rules_is_rejected() {
 }
 
 #[test]
-fn broken_rules_only_detect_if_that_is_certain() {
+fn invalid_rules_are_detection_only_when_mode_is_unambiguous() {
     let (detect, typo) = ("SecRuleEngine DetectionOnly", "SecRul ARGS a id:2");
     for (lines, expected) in [
         (&[detect, typo][..], true),
@@ -323,7 +323,7 @@ fn broken_rules_only_detect_if_that_is_certain() {
 }
 
 #[test]
-fn a_finding_copied_into_an_allowance_exempts_one_argument() {
+fn exclusion_copied_from_finding_exempts_only_that_arg() {
     for name in ["x|ARGS", "/./", "", "a,ARGS", "'q'", "q%20", "%ff", "gr%C3%B6%C3%9Fe"] {
         let target = format!("/b%C3%BCro?{name}=bad");
         let mut first = start(load(&[DENY]).expect("valid rules"), TransactionLimits::default());

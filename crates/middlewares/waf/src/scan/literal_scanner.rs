@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_literal_is_found_wherever_it_stands() {
+    fn literals_are_found_at_any_offset_and_case() {
         let literals = ["(", "x", "or", "ors", "select", "/etc/passwd", "passwd", "é"];
         let patterns: Vec<Vec<Vec<u8>>> =
             literals.iter().map(|text| vec![text.as_bytes().to_vec()]).collect();

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_are_those_that_every_match_has() {
+    fn required_literals_are_extracted_from_regex() {
         check("(?i)se(?:lect|t)[^x]+FROM", &["from"]);
         check("a+(?:bcd|efg)?x*", &[]);
         check("(?:union|select.*)all", &["select", "union"]);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_help_where_there_are_no_literals() {
+    fn required_bytes_are_used_without_literals() {
         let found = needs(r"\{[a-z]*,[a-z]*\}");
         assert!(found.literals.is_empty());
         assert!(

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commas_in_quotes_separate_nothing() {
+    fn quoted_commas_do_not_split_actions() {
         assert_eq!(split_actions("id:1,msg:'a, \\'b',pass"), ["id:1", "msg:'a, \\'b'", "pass"]);
     }
 

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn directives_go_over_lines() {
+    fn backslash_continues_directive_on_next_line() {
         check(
             "# first\nSecRule ARGS \"@rx \\\"\\d\" \\\n    \"id:1,\\\n    pass\"\n\nSecMarker END",
             &[&["SecRule", "ARGS", "@rx \"\\d", "id:1,pass"], &["SecMarker", "END"]],

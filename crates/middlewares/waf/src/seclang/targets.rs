@@ -211,12 +211,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_may_contain_what_separates_targets() {
+    fn pipe_inside_regex_does_not_split_targets() {
         assert_eq!(split_targets("ARGS:/a|b/|!XML:/*|&TX:x"), ["ARGS:/a|b/", "!XML:/*", "&TX:x"]);
     }
 
     #[test]
-    fn any_name_has_a_selector_for_itself_alone() {
+    fn exact_selector_matches_only_its_own_name() {
         let pieces: [&[u8]; 16] = [
             b"a",
             b"|",
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn names_have_no_case() {
+    fn selectors_are_case_insensitive() {
         let read = parse_targets("REQUEST_HEADERS:user-agent").expect("it can be read");
         assert!(read[0].selector.matches(b"User-Agent"));
     }

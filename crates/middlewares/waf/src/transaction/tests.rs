@@ -65,7 +65,7 @@ fn check(text: &str, target: &str, expected: &[(u32, &str)]) {
 }
 
 #[test]
-fn rules_name_where_they_match() {
+fn finding_names_the_matched_variable() {
     check(
         "SecRule ARGS \"@rx (?i)select\" \"id:1,t:urlDecodeUni\"",
         "/?a=x&b=SEL%2565ct",
@@ -74,14 +74,14 @@ fn rules_name_where_they_match() {
 }
 
 #[test]
-fn a_chain_matches_as_a_whole() {
+fn chain_matches_only_if_all_its_rules_match() {
     let text = "SecRule ARGS \"@rx ^(.)\" \"id:1,capture,chain\"\nSecRule TX:1 \"@streq b\" \"setvar:tx.n=+1\"\nSecRule TX:n \"@eq 1\" id:2";
     check(text, "/?q=a", &[]);
     check(text, "/?q=b", &[(1, "ARGS:q"), (2, "TX:N")]);
 }
 
 #[test]
-fn markers_are_jumped_to() {
+fn skip_after_jumps_to_marker() {
     let text = "SecRule ARGS:a \"@eq 1\" \"id:1,nolog,skipAfter:END\"\nSecAction id:2\nSecMarker END\nSecAction id:3";
     check(text, "/?a=1", &[(3, "")]);
     check(text, "/?a=2", &[(2, ""), (3, "")]);
@@ -91,7 +91,7 @@ const ATTACK: &str = "SecRule ARGS|ARGS_NAMES|XML:/* \"@contains attack\" id:1";
 
 /// Wherever a server may find an argument, the rules find it too.
 #[test]
-fn no_argument_of_a_query_is_hidden() {
+fn query_args_cannot_evade_inspection() {
     check(ATTACK, "http://a.test?q=attack", &[(1, "ARGS:q")]);
     check(ATTACK, "http://a.test?x=/&q=attack", &[(1, "ARGS:q")]);
     check(ATTACK, "/?q=1#attack", &[(1, "ARGS:q")]);
@@ -117,7 +117,7 @@ fn no_argument_of_a_query_is_hidden() {
 }
 
 #[test]
-fn a_body_is_looked_at_whatever_its_type_says() {
+fn body_is_inspected_regardless_of_content_type() {
     let check = |method: &str, fields: &[(&str, &str)], body: &str, expected: &[u32]| {
         let found = send(ATTACK, method, "/", fields, body.as_bytes()).findings;
         let found: Vec<u32> = found.iter().map(|finding| finding.id).collect();
@@ -150,7 +150,7 @@ fn a_body_is_looked_at_whatever_its_type_says() {
 
 /// Where such a path leads is up to the server.
 #[test]
-fn an_allowance_for_a_path_is_for_no_other() {
+fn path_exclusion_does_not_apply_to_other_paths() {
     let source = RuleSource { name: "test.conf".into(), text: ATTACK.into() };
     let exclusions = vec![RuleExclusion {
         rules: RuleSelector::Id(1),
@@ -192,7 +192,7 @@ fn an_allowance_for_a_path_is_for_no_other() {
 
 /// Such as those for forbidden header fields.
 #[test]
-fn a_chain_that_collects_names_the_value_that_is_bad() {
+fn chain_through_tx_reports_original_variable() {
     let text = "SecRule ARGS_NAMES \"@rx ^.*$\" \"id:1,capture,t:lowercase,setvar:'tx.found_%{tx.0}=/%{tx.0}/',chain\"\n\
                 SecRule TX:/^found_/ \"@within /bad/ /worse/\" t:none";
     check(text, "/?good=1&Bad=1&fine=1", &[(1, "ARGS_NAMES:Bad")]);

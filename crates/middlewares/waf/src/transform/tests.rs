@@ -12,13 +12,13 @@ fn check(steps: &str, input: &[u8], expected: &[u8]) {
 }
 
 #[test]
-fn escapes_of_addresses_are_decoded() {
+fn url_escapes_are_decoded() {
     check("urlDecodeUni", b"a+b%20c%zz%u0041%uff1cx%", b"a b c%zzA<x%");
     check("utf8toUnicode urlDecodeUni", "\u{ff1c}\u{e9}".as_bytes(), b"<\xe9");
 }
 
 #[test]
-fn escapes_of_languages_are_decoded() {
+fn js_css_and_html_escapes_are_decoded() {
     check("jsDecode", b"\\u0041\\x42\\103\\n\\q", b"ABC\nq");
     check("cssDecode", b"j\\61 va\\000073 cript", b"javascript");
     check("escapeSeqDecode", b"\\x41\\102\\q", b"ABq");
@@ -26,7 +26,7 @@ fn escapes_of_languages_are_decoded() {
 }
 
 #[test]
-fn commands_and_paths_are_read_as_a_shell_reads_them() {
+fn cmd_line_and_normalize_path_canonicalize_input() {
     check("cmdLine", b"C^aT  \"/etc\" ;,(x", b"cat/etc(x");
     check("normalizePath", b"/a/./b//../c/", b"/a/c/");
     check("normalizePath", b"../../a/../b", b"../../b");
@@ -43,14 +43,14 @@ fn comments_become_spaces() {
 }
 
 #[test]
-fn sums_are_those_of_others() {
+fn sha1_matches_known_vectors() {
     check("sha1 hexEncode", b"abc", b"a9993e364706816aba3e25717850c26c9cd0d89d");
     check("sha1 hexEncode", &[b'a'; 56], b"c2db330f6083854c99d4b5bfb6e8f29f201be699");
     check("sha1 hexEncode", &[b'a'; 120], b"f34c1488385346a55709ba056ddd08280dd4c6d6");
 }
 
 #[test]
-fn values_are_encoded() {
+fn md5_base64_url_and_parity_transforms_encode() {
     check("md5 hexEncode", b"abc", b"900150983cd24fb0d6963f7d28e17f72");
     check("base64Encode", b"ab?>", b"YWI/Pg==");
     check("urlEncode", b"a b*-\xff", b"a+b*%2d%ff");
@@ -60,7 +60,7 @@ fn values_are_encoded() {
 }
 
 #[test]
-fn invalid_input_does_not_hide_what_follows() {
+fn decoders_continue_after_invalid_input() {
     check("hexDecode", b"41zz424", b"ASB");
     check("base64DecodeExt", b"YWJj=-.ZGVm", b"abcdef");
     check("base64Decode", b"YW.I_Pg", b"ab?>");
@@ -88,7 +88,7 @@ fn sha1_is_right_around_block_boundaries() {
 
 /// A step may only change what has one of the bytes that it names.
 #[test]
-fn without_its_bytes_a_step_changes_nothing() {
+fn transforms_leave_plain_input_unchanged() {
     let value = b"ordinary=value_1";
     for name in [
         "urlDecodeUni",

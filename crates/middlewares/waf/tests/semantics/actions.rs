@@ -47,7 +47,7 @@ fn redirect_has_a_safe_location() {
 }
 
 #[test]
-fn denials_need_the_engine_and_a_phase_before_logging() {
+fn deny_has_no_effect_with_engine_off_or_in_logging_phase() {
     check(&["SecAction id:1,phase:1,drop"], &[(get("/"), 403)]);
     check(&["SecAction id:1,phase:1,deny,status:200"], &[(get("/"), 403)]);
     check(&["SecAction id:1,phase:1,deny,ctl:ruleEngine=Off"], &[(get("/"), 200)]);
@@ -112,13 +112,13 @@ fn own_setvar_runs_for_each_value_and_inherited_setvar_once() {
 }
 
 #[test]
-fn a_target_can_be_replaced() {
+fn update_target_by_id_can_replace_a_target() {
     let update = "SecRuleUpdateTargetById 9 ARGS_POST ARGS";
     check(&[DENY, update], &[(get("/?q=bad"), 200), (post(FORM, "q=bad"), 403)]);
 }
 
 #[test]
-fn constant_rules_can_be_bypassed_too() {
+fn ctl_and_allow_also_skip_constant_rules() {
     let set = "SecAction id:2,phase:1,pass,nolog,setvar:tx.on=1";
     let deny = "SecRule TX:on \"@eq 1\" id:3,phase:3,deny";
     for action in [
@@ -138,7 +138,7 @@ fn constant_rules_can_be_bypassed_too() {
 }
 
 #[test]
-fn one_mistake_is_one_error_with_its_line() {
+fn invalid_rule_gives_one_error_with_its_line() {
     for (text, expected) in [
         ("SecAction id:1,expirevar:ip.n=soon", "seconds"),
         ("SecAction id:1,allow:all", "phase or request"),

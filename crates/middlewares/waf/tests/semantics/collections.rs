@@ -53,7 +53,7 @@ fn variables_expire_and_can_be_removed() {
 }
 
 #[test]
-fn new_rules_find_the_records_of_their_application() {
+fn collections_survive_reload_per_web_app_id() {
     let old = Site::new(&[COUNT]);
     (0..3).for_each(|_| assert_eq!(old.status(get("/")), 200));
     let reloaded = |lines: &[&str]| Site { store: old.store.clone(), ..Site::new(lines) };
@@ -84,7 +84,7 @@ fn an_oversized_value_is_denied_but_counted() {
 }
 
 #[test]
-fn a_plugin_keeps_the_record_that_it_read_before_the_core_rule_set() {
+fn later_initcol_keeps_already_opened_collection() {
     let core = "SecAction id:901320,phase:1,pass,initcol:ip=%{REMOTE_ADDR}_agent";
     let expected = [200, 200, 200, 429].map(|status| (get("/"), status));
     check(&[LIMIT, &COUNT.replace("phase:1", "phase:5"), core], &expected);

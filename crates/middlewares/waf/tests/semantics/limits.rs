@@ -92,7 +92,7 @@ fn an_own_rule_replaces_the_check_with_its_id() {
 }
 
 #[test]
-fn a_removed_check_hides_no_argument() {
+fn args_are_inspected_even_with_limit_check_removed() {
     let padding = format!("/?{}", "a&".repeat(2500));
     let attack = format!("{padding}q=bad");
     check(

@@ -124,7 +124,7 @@ fn check_rejected(text: &str) {
 }
 
 #[test]
-fn lookaround_decides_access() {
+fn lookaround_regexes_are_enforced() {
     for (rule, allowed, denied) in [
         ("^[0-9]+(?=,|$) id:1,deny", "12x", "12,x"),
         ("^(?!.*public). id:1,deny", "a%0Apublic", "private"),

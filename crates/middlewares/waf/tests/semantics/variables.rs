@@ -96,7 +96,7 @@ fn selectors_accept_both_names_of_json_array_members() {
 }
 
 #[test]
-fn one_xml_element_earns_no_exemption() {
+fn allow_rule_must_match_whole_xml_text() {
     check(
         &["SecRule XML:/* \"@streq ok\" id:1,phase:2,allow", "SecAction id:2,phase:2,deny"],
         &[(post("text/xml", "<a>ok</a>"), 200), (post("text/xml", "<a><b>ok</b>x</a>"), 403)],

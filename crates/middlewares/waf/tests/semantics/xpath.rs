@@ -35,7 +35,7 @@ fn exemptions_and_counts_respect_namespaces() {
 }
 
 #[test]
-fn an_exclusion_names_the_same_path() {
+fn exclusion_matches_by_xpath() {
     let request = post(XML, "<a><b>bad</b></a>");
     let rule = "SecRule XML:/a/b bad id:1,phase:2,deny";
     check(&[rule, "SecRuleUpdateTargetById 1 !XML:/a/b"], &[(request, 200)]);
@@ -56,7 +56,7 @@ fn an_exclusion_names_the_same_path() {
 }
 
 #[test]
-fn truncation_and_size_hide_no_node() {
+fn truncated_or_deep_xml_cannot_evade_inspection() {
     let rule = "SecRule XML://a|XML://@k bad id:1,phase:2,deny";
     check(
         &[rule, "SecRuleRemoveById 200002"],
@@ -67,7 +67,7 @@ fn truncation_and_size_hide_no_node() {
 }
 
 #[test]
-fn random_input_matches_only_text_that_it_has() {
+fn random_xpath_and_xml_give_no_false_matches() {
     let mut random = fastrand::Rng::with_seed(1);
     let mut text = |pieces: &str, count| {
         let pieces: Vec<&str> = pieces.split('|').collect();

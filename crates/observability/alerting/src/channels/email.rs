@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_greeting_has_a_qualified_hostname() {
+    fn smtp_ehlo_uses_fully_qualified_hostname() {
         let name = |hostname| client_id(hostname, "proxy@example.org").to_string();
         assert_eq!(name("edge.example.net"), "edge.example.net");
         assert_eq!(name("edge"), "edge.example.org");

@@ -130,7 +130,7 @@ mod tests {
     use crate::{AlertKey, AlertKind, Problem};
 
     #[test]
-    fn a_refusal_has_its_reason_but_no_secret() {
+    fn rejection_reason_redacts_secrets() {
         let reason =
             |body: &str| refusal_reason(body.as_bytes(), "https://a.test/hunter2 tk_s3cret");
         assert_eq!(reason("channel_is_archived\n").as_deref(), Some("channel_is_archived"));
@@ -143,13 +143,13 @@ mod tests {
     }
 
     #[test]
-    fn chat_messages_have_no_entities() {
+    fn slack_message_has_no_html_entities() {
         let message = MessageView { text: "a && b > c".to_owned(), ..MessageView::for_test(0) };
         assert!(slack(&message).expect("a request").body().contains("a && b > c"));
     }
 
     #[test]
-    fn random_markup_stays_text() {
+    fn alert_text_cannot_inject_markup_or_mentions() {
         let parts =
             ["<!channel>", "@here", "```", "\r\nBcc: x", "=?utf-8?", "[a](b)", "é", "&", "a"];
         let mut random = fastrand::Rng::with_seed(1);

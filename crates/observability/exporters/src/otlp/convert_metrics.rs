@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn histograms_have_the_borders_that_are_wanted() {
+    fn histograms_use_configured_bucket_bounds() {
         let context = PushContext {
             start_times: &StartTimes::new(1),
             now_nanos: 2,
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_conventions_have_few_attributes() {
+    fn semantic_convention_metric_has_reduced_attributes() {
         let context = PushContext {
             start_times: &StartTimes::new(1),
             now_nanos: 2,
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_conventions_name_errors() {
+    fn error_type_attribute_is_set_only_for_5xx() {
         let context =
             PushContext { start_times: &StartTimes::new(1), now_nanos: 2, bucket_bounds: &[] };
         let check = |code: &str, is_error: bool| {

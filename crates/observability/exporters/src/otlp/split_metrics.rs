@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn little_goes_in_one_message() {
+    fn small_batch_is_not_split() {
         assert_eq!(split_by_size(Vec::new(), 10).len(), 1);
         assert_eq!(split_by_size(vec![gauge("a", 1), gauge("b", 1)], 10_000).len(), 1);
     }

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_series_that_was_gone_begins_anew() {
+    fn recreated_series_gets_new_start_time() {
         let mut starts = StartTimes::new(1);
         let labels = sorted_labels(&[("router", "a")]);
         let mut check = |now: u64, total: Option<f64>, expected: u64| {

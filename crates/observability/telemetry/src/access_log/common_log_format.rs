@@ -163,14 +163,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_cannot_end_its_field() {
+    fn quotes_and_backslashes_are_escaped() {
         let mut out = Vec::new();
         write_escaped(&mut out, br#"a\" b\"#);
         assert_eq!(out, br#"a\\\" b\\"#);
     }
 
     #[test]
-    fn a_value_cannot_end_its_line() {
+    fn newlines_and_control_characters_are_escaped() {
         for write in
             [write_token, |out: &mut Vec<u8>, text: &str| write_escaped(out, text.as_bytes())]
         {

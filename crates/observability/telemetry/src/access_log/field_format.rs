@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn authorities_are_split_as_go_does() {
+    fn host_and_port_are_split_as_in_go() {
         check("Example.ORG:8080", "Example.ORG", "8080");
         check("example.org", "example.org", "-");
         check("[::1]:80", "::1", "80");
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_have_authorities() {
+    fn authority_is_extracted_from_server_url() {
         assert_eq!(authority("http://127.0.0.1:80/base"), "127.0.0.1:80");
         assert_eq!(authority("https://me:secret@host"), "host");
         assert_eq!(authority("h2c://[::1]:8080?x"), "[::1]:8080");

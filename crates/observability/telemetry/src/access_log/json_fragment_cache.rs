@@ -174,7 +174,7 @@ mod tests {
     use crate::access_log::tests::{Client, record};
 
     #[test]
-    fn long_hosts_hold_no_memory() {
+    fn long_hostnames_are_not_retained_in_cache() {
         let mut routes = RouteCache::default();
         let client = Client::default();
         for host in ["a".repeat(1 << 20), "b".repeat(1 << 20), "short".to_owned()] {
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn every_route_has_its_own_members() {
+    fn cached_json_fields_are_correct_per_route() {
         let mut routes = RouteCache::default();
         let client = Client::default();
         let mut check = |names: [&Arc<str>; 3], host: &'static str, retries, expected: String| {

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn header_names_have_gos_case() {
+    fn header_names_use_go_canonical_case() {
         let name = HeaderName::from_static("x-real-ip");
         assert_eq!(canonical_case(&name).collect::<Vec<_>>(), b"X-Real-Ip");
     }

@@ -424,7 +424,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_stand_in_the_order_of_their_names() {
+    fn fields_are_sorted_by_name() {
         assert!(Field::ALL.is_sorted_by_key(|field| field.name()));
     }
 }

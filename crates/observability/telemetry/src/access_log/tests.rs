@@ -117,7 +117,7 @@ fn json_has_traefiks_fields_in_traefiks_order() {
 }
 
 #[test]
-fn json_of_what_ferrovia_answers_has_its_reason() {
+fn json_of_proxy_generated_error_includes_reason() {
     let mut record = record();
     record.request.host = None;
     record.route.child_routers =
@@ -179,7 +179,7 @@ fn traced() -> (AccessRecord, SpanContext) {
 }
 
 #[test]
-fn json_of_traced_requests_has_their_span_under_both_names() {
+fn json_has_trace_and_span_ids_in_both_spellings() {
     let mut settings = settings(LineFormat::Json);
     settings.fields = AccessLogFieldSet::new(false);
     for name in ["SpanId", "TraceId", "span_id", "trace_id"] {
@@ -196,7 +196,7 @@ fn json_of_traced_requests_has_their_span_under_both_names() {
 }
 
 #[test]
-fn entries_have_the_line_and_its_parts() {
+fn exported_entries_include_line_fields_and_span() {
     for (format, has_members) in [(LineFormat::Common, true), (LineFormat::Json, false)] {
         let taken = Arc::new(Mutex::new(Vec::new()));
         let taking = Arc::clone(&taken);
@@ -242,14 +242,14 @@ fn headers_are_kept_dropped_and_redacted() {
 }
 
 #[test]
-fn fields_that_are_all_dropped_leave_an_object() {
+fn json_stays_valid_with_all_fields_dropped() {
     let mut settings = settings(LineFormat::Json);
     settings.fields = AccessLogFieldSet::new(false);
     check(&settings, &record(), r#"{"level":"info","msg":"","time":"2026-11-21T04:16:47+01:00"}"#);
 }
 
 #[test]
-fn the_common_format_is_traefiks() {
+fn common_log_format_matches_traefik() {
     let mut settings = settings(LineFormat::Common);
     check(
         &settings,
@@ -294,7 +294,7 @@ fn check_filters(filters: LineFilters, expected: [bool; 3]) {
 }
 
 #[test]
-fn one_filter_that_is_met_is_enough() {
+fn request_is_logged_if_any_filter_matches() {
     check_filters(LineFilters::default(), [true; 3]);
     let statuses = vec![404..=404, 500..=502];
     check_filters(
@@ -314,7 +314,7 @@ fn one_filter_that_is_met_is_enough() {
 }
 
 #[test]
-fn what_is_not_to_be_logged_is_not() {
+fn internal_and_opted_out_requests_are_not_logged() {
     let path = std::env::temp_dir().join(format!("ferrovia-lines-{}", std::process::id()));
     let _ = std::fs::remove_file(&path);
     let log =
@@ -341,7 +341,7 @@ fn what_is_not_to_be_logged_is_not() {
 /// Not a test of behaviour: `cargo nextest run -p telemetry --run-ignored only --no-capture`.
 #[test]
 #[ignore = "measures"]
-fn cost_of_a_line() {
+fn measure_cpu_time_per_log_line() {
     for format in [LineFormat::Json, LineFormat::Common] {
         let settings = settings(format);
         let (client, record) = (Client::default(), record());

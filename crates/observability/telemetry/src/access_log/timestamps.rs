@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn times_have_gos_forms() {
+    fn timestamp_formats_match_go() {
         check(
             1_795_231_007_599_991_280,
             0,

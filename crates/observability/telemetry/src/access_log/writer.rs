@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_counted() {
+    fn write_errors_count_dropped_lines() {
         // Every write to it finds the device full.
         let writer = start("/dev/full");
         writer.enqueue(b"one\ntwo\n".to_vec(), 2);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_finds_no_room_is_dropped() {
+    fn full_queue_drops_lines() {
         let (queue, kept) = channel();
         let shared = Arc::new(Shared::default());
         let writer = Writer { queue, thread: thread::current(), shared, queue_bytes_max: 8 };

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_falls_into_the_first_bucket_whose_border_is_not_below_it() {
+    fn bucket_upper_bounds_are_inclusive() {
         check(&[&[0.1, 0.3]], 0, 0);
         check(&[&[0.1, 0.3]], 100_000, 0);
         check(&[&[0.1, 0.3]], 100_001, 1);
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_borders_of_all_readers_are_there_once_and_in_order() {
+    fn merged_bounds_are_sorted_and_deduplicated() {
         let borders =
             BucketBounds::merge([&[0.3, 0.1][..], &[0.1, 5.0, f64::NAN, -1.0, f64::INFINITY]]);
         let uppers: Vec<_> =
@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn every_reader_finds_its_own_borders_again() {
+    fn original_bounds_map_onto_merged_buckets() {
         let borders = BucketBounds::merge([&[0.1, 0.3][..], &[0.2]]);
         let up_to = [0.05, 0.1, 0.2, 0.3, 1.0, f64::INFINITY];
         assert_eq!(up_to.map(|seconds| borders.buckets_up_to(seconds)), [0, 1, 2, 3, 3, 4]);
     }
 
     #[test]
-    fn fine_borders_are_a_few_percent_apart() {
+    fn exponential_bounds_are_under_ten_percent_apart() {
         let fine = exponential_bounds(8);
         assert!(fine.windows(2).all(|pair| pair[1] / pair[0] < 1.1));
         assert!(fine[0] < 0.0005 && *fine.last().expect("there are borders") > 60.0);

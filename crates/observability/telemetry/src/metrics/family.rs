@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_the_middle_of_their_bucket() {
+    fn quantile_is_bucket_midpoint() {
         check_quantile(&[9, 1, 0], 0.5, 0.05);
         check_quantile(&[9, 1, 0], 0.99, 0.2);
         check_quantile(&[0, 0, 4], 0.5, 0.3);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_since_is_the_difference() {
+    fn histogram_delta_subtracts_bucket_counts() {
         let since = histogram(&[3, 2, 1]).delta_since(&histogram(&[1, 2, 0]));
         assert_eq!((&*since.bucket_counts, since.sum_nanos), (&[2, 0, 1][..], 0));
         assert_eq!(since.count_up_to(0.3), 2);

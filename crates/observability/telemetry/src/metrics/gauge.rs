@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_present_counts() {
+    fn gauge_decrements_on_drop() {
         let level = LiveGauge::default();
         let one = level.increment_scoped();
         let other = level.clone().increment_scoped();

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn methods_that_nobody_knows_share_one_label() {
+    fn unknown_methods_share_one_label() {
         check_method(b"GET", "GET");
         check_method(b"PRI", "PRI");
         check_method(b"get", "EXTENSION_METHOD");
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_protocol_is_read_from_the_header() {
+    fn protocol_label_comes_from_request_headers() {
         check_protocol(&[], false, "http");
         check_protocol(&[("accept", "text/event-stream")], true, "websocket");
         check_protocol(&[("accept", "text/html, Text/Event-Stream")], false, "sse");
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_code_of_grpc_is_its_status() {
+    fn grpc_code_label_comes_from_grpc_status() {
         check_code(Some("0"), 0);
         check_code(Some("16"), 16);
         check_code(Some("17"), 2);

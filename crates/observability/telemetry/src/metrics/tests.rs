@@ -55,7 +55,7 @@ fn read(registry: &MetricsRegistry, reader: &MetricsReader) -> PrometheusScrape 
 }
 
 #[test]
-fn the_page_is_traefiks() {
+fn prometheus_output_matches_traefik() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let mut recorder = registry.new_recorder();
@@ -90,7 +90,7 @@ traefik_entrypoint_responses_bytes_total{code=\"200\",entrypoint=\"web\",method=
 }
 
 #[test]
-fn workers_are_summed() {
+fn metrics_are_summed_across_workers() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
@@ -114,7 +114,7 @@ fn workers_are_summed() {
 }
 
 #[test]
-fn every_way_counts_for_all_on_it() {
+fn request_counts_for_entry_point_router_service_and_server() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
@@ -164,7 +164,7 @@ fn every_way_counts_for_all_on_it() {
 }
 
 #[test]
-fn a_name_is_found_again_wherever_it_stands() {
+fn equal_names_share_one_series() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
@@ -183,7 +183,7 @@ fn live(objects: &[SeriesOwner]) -> HashSet<SeriesOwner> {
 }
 
 #[test]
-fn what_is_gone_is_read_once_more_by_everybody() {
+fn removed_series_is_exported_once_more_to_each_reader() {
     let registry = MetricsRegistry::new(settings());
     let readers = [registry.register_reader(), registry.register_reader()];
     let headers = HeaderList::new();
@@ -203,7 +203,7 @@ fn what_is_gone_is_read_once_more_by_everybody() {
 }
 
 #[test]
-fn what_came_and_went_between_two_readings_ends_too() {
+fn series_created_and_removed_between_scrapes_expires() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
@@ -228,7 +228,7 @@ fn what_came_and_went_between_two_readings_ends_too() {
 }
 
 #[test]
-fn a_router_above_others_stays_although_its_service_is_none() {
+fn parent_router_series_is_kept_without_a_service() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
@@ -242,7 +242,7 @@ fn a_router_above_others_stays_although_its_service_is_none() {
 }
 
 #[test]
-fn what_comes_back_in_time_goes_on() {
+fn series_readded_before_scrape_is_kept() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
@@ -262,7 +262,7 @@ fn what_comes_back_in_time_goes_on() {
 }
 
 #[test]
-fn what_has_no_room_is_dropped_and_counted() {
+fn series_over_limit_are_dropped_and_counted() {
     let registry = MetricsRegistry::new(MetricsSettings { series_max: 2, ..settings() });
     let headers = HeaderList::new();
     let mut recorder = registry.new_recorder();
@@ -273,7 +273,7 @@ fn what_has_no_room_is_dropped_and_counted() {
 }
 
 #[test]
-fn a_server_with_all_statuses_does_not_fill_all_room() {
+fn series_per_service_are_capped() {
     let registry = MetricsRegistry::new(MetricsSettings { series_max: u64::MAX, ..settings() });
     let headers = HeaderList::new();
     let mut recorder = registry.new_recorder();
@@ -284,7 +284,7 @@ fn a_server_with_all_statuses_does_not_fill_all_room() {
 }
 
 #[test]
-fn header_fields_become_labels_of_requests_only() {
+fn header_labels_apply_only_to_request_counters() {
     let header_label = |label: &str, header| HeaderLabel {
         label: label.into(),
         header: HeaderName::from_static(header),
@@ -311,7 +311,7 @@ fn header_fields_become_labels_of_requests_only() {
 }
 
 #[test]
-fn values_of_header_fields_do_not_keep_errors_from_being_counted() {
+fn header_label_cardinality_does_not_hide_errors() {
     let tenant =
         HeaderLabel { label: "tenant".into(), header: HeaderName::from_static("x-tenant") };
     let registry = MetricsRegistry::new(MetricsSettings {
@@ -337,7 +337,7 @@ fn values_of_header_fields_do_not_keep_errors_from_being_counted() {
 }
 
 #[test]
-fn a_reader_sees_what_it_selects() {
+fn collect_returns_only_selected_metrics() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
@@ -351,7 +351,7 @@ fn a_reader_sees_what_it_selects() {
 }
 
 #[test]
-fn a_page_is_the_same_in_pieces() {
+fn chunked_exposition_equals_full_output() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_have_a_port_whether_it_is_written_or_not() {
+    fn server_port_defaults_by_scheme() {
         let check = |scheme, authority, host: &str, port| {
             assert_eq!(split_host_port(scheme, authority), (host, port));
         };

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn other_forms_are_read_where_they_are_listed() {
+    fn only_configured_propagators_extract_context() {
         let sampled = format!("{TRACE} {SPAN} 1");
         let short = format!("{}{} {SPAN} 0", "0".repeat(16), &TRACE[16..]);
         check("b3", &[("b3", &format!("{TRACE}-{SPAN}-1-{SPAN}"))], &sampled);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_of_b3_may_want_no_trace_at_all() {
+    fn b3_deny_sampling_is_honored_without_trace_id() {
         let read = |fields: &[(&'static str, &str)]| {
             let propagators = Propagators::parse("b3").expect("a known name");
             propagators.extract(&headers(fields)).map(|it| (it.span_id.0, it.flags))
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_forms_the_last_one_listed_counts() {
+    fn last_configured_propagator_wins() {
         let fields = [
             ("traceparent", &*format!("00-{}-{SPAN}-01", "1".repeat(32))),
             ("b3", &*format!("{TRACE}-{SPAN}-1")),
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again_and_can_be_taken_back() {
+    fn injected_context_round_trips_and_can_be_reverted() {
         let known = parse_context(TRACE, SPAN, true).expect("a context");
         for name in ["tracecontext", "b3", "b3multi", "jaeger", "xray"] {
             let propagators = Propagators::parse(name).expect("a known name");
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_are_told() {
+    fn unknown_propagator_is_an_error() {
         assert_eq!(Propagators::parse("tracecontext, b4"), Err("b4"));
     }
 }

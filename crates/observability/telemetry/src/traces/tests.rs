@@ -59,7 +59,7 @@ fn names(names: [&str; 3]) -> [Arc<str>; 3] {
 }
 
 #[test]
-fn minimal_traces_have_the_entry_point_and_the_servers() {
+fn minimal_trace_has_entry_point_and_upstream_spans() {
     let mut trace = traced(TraceSettings::new(1.0), &HeaderList::new(), false);
     let [router, rule, service] = names(["r@file", "Path(`/`)", "s@file"]);
     trace.enter_router(0, [&router, &rule, &service], Instant::now());
@@ -70,7 +70,7 @@ fn minimal_traces_have_the_entry_point_and_the_servers() {
 }
 
 #[test]
-fn detailed_traces_have_every_step() {
+fn detailed_trace_has_router_middleware_and_service_spans() {
     let mut trace = traced(TraceSettings::new(1.0), &HeaderList::new(), true);
     let [router, rule, service] = names(["r@file", "Path(`/`)", "s@file"]);
     trace.enter_router(0, [&router, &rule, &service], Instant::now());
@@ -111,7 +111,7 @@ fn detailed_traces_have_every_step() {
 }
 
 #[test]
-fn another_service_stands_beside_the_one_that_failed() {
+fn failover_service_gets_a_sibling_span() {
     let mut trace = traced(TraceSettings::new(1.0), &HeaderList::new(), true);
     let [router, rule, service] = names(["r@file", "Path(`/`)", "s@file"]);
     trace.enter_router(0, [&router, &rule, &service], Instant::now());
@@ -133,7 +133,7 @@ fn another_service_stands_beside_the_one_that_failed() {
 }
 
 #[test]
-fn who_refuses_a_request_is_marked() {
+fn denying_middleware_marks_span_as_error() {
     for (is_detailed, expected) in [(false, &["GET!"][..]), (true, &["GET", "GET/BasicAuth!"])] {
         let mut trace = traced(TraceSettings::new(1.0), &HeaderList::new(), is_detailed);
         trace.enter_middleware(0, "BasicAuth", &"auth@file".into(), Instant::now());
@@ -143,7 +143,7 @@ fn who_refuses_a_request_is_marked() {
 }
 
 #[test]
-fn callers_decide_what_is_recorded() {
+fn parent_sampling_flag_overrides_sample_rate() {
     let caller = |flags: &str| {
         let text = format!("00-{}-{}-{flags}", "a".repeat(32), "b".repeat(16));
         HeaderList::from_iter([(
@@ -163,7 +163,7 @@ fn callers_decide_what_is_recorded() {
 }
 
 #[test]
-fn a_share_of_the_traces_is_recorded() {
+fn sample_rate_is_respected() {
     let tracing = TraceSettings::new(0.25);
     let count = (0..10_000).filter(|_| tracing.should_sample(TraceId::random())).count();
     // Twenty standard deviations to either side.
@@ -171,7 +171,7 @@ fn a_share_of_the_traces_is_recorded() {
 }
 
 #[test]
-fn traces_that_are_not_recorded_go_on_all_the_same() {
+fn unsampled_trace_is_still_propagated() {
     let mut trace = traced(TraceSettings::new(0.0), &HeaderList::new(), true);
     let mut headers = HeaderList::new();
     let request = ClientSpanRequest {
@@ -187,7 +187,7 @@ fn traces_that_are_not_recorded_go_on_all_the_same() {
 }
 
 #[test]
-fn a_span_counts_the_texts_that_it_shares_with_others() {
+fn span_size_estimate_includes_shared_strings() {
     let mut trace = traced(TraceSettings::new(1.0), &HeaderList::new(), true);
     let rule = "Host(`a.org`) || ".repeat(1000);
     let [router, rule, service] = names(["r@file", &rule, "s@file"]);
@@ -197,7 +197,7 @@ fn a_span_counts_the_texts_that_it_shares_with_others() {
 }
 
 #[test]
-fn a_caller_may_name_the_trace_and_no_span() {
+fn trace_id_without_parent_span_starts_root_span() {
     let mut tracing = TraceSettings::new(1.0);
     tracing.propagators = Propagators::parse("xray,b3").expect("known names");
     let begin = |name: &'static str, value: &'static str| {

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_stay_for_a_day() {
+    fn request_counts_are_retained_for_a_day() {
         let archive = TrafficArchive::default();
         add(&archive, 0, "a", Outcome::Good);
         add(&archive, 1439, "a", Outcome::Good);

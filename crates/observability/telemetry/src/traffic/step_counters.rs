@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_are_narrow() {
+    fn latency_buckets_grow_by_under_26_percent() {
         assert!((1..BUCKET_COUNT - 1).all(|it| lower_bound_ms(it + 1) / lower_bound_ms(it) < 1.26));
     }
 
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_the_clients_or_the_servers() {
+    fn http_and_grpc_statuses_map_to_client_or_server_error() {
         check_outcome(304, None, Outcome::Good);
         check_outcome(404, None, Outcome::ClientError);
         check_outcome(502, None, Outcome::ServerError);

@@ -104,7 +104,7 @@ fn tell(worker: &mut TrafficObserver, sent: Sent<'_>) {
 }
 
 #[test]
-fn steps_show_what_was_counted_in_them() {
+fn requests_are_counted_per_time_step() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     stage.end_step();
@@ -134,7 +134,7 @@ fn steps_show_what_was_counted_in_them() {
 }
 
 #[test]
-fn a_request_keeps_its_time_although_steps_run_late() {
+fn late_steps_keep_their_actual_end_time() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
@@ -150,7 +150,7 @@ fn a_request_keeps_its_time_although_steps_run_late() {
 }
 
 #[test]
-fn times_are_the_clients_for_routers_and_the_servers_for_services() {
+fn routers_use_total_latency_and_services_upstream_latency() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     for _ in 0..95 {
@@ -178,7 +178,7 @@ fn times_are_the_clients_for_routers_and_the_servers_for_services() {
 }
 
 #[test]
-fn workers_are_added_up_even_if_one_is_late() {
+fn late_worker_counts_are_merged_into_original_step() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     let mut late = stage.traffic.observer(false);
@@ -192,7 +192,7 @@ fn workers_are_added_up_even_if_one_is_late() {
 }
 
 #[test]
-fn a_worker_that_has_slept_counts_in_the_current_step() {
+fn idle_worker_resumes_in_current_step() {
     let mut stage = Stage::new();
     stage.traffic.end_step();
     stage.send(sent(&names("r@file", "s@file")));
@@ -204,7 +204,7 @@ fn a_worker_that_has_slept_counts_in_the_current_step() {
 }
 
 #[test]
-fn calls_count_for_services_alone() {
+fn mirror_requests_count_only_for_their_service() {
     let mut stage = Stage::new();
     let call = IntermediateCallRecord {
         service: "mirror@file".into(),
@@ -223,7 +223,7 @@ fn calls_count_for_services_alone() {
 }
 
 #[test]
-fn who_is_left_out_of_metrics_is_left_out() {
+fn internal_and_opted_out_requests_are_not_counted() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     let internal = EnabledObservers { is_internal: true, ..EnabledObservers::default() };
@@ -236,7 +236,7 @@ fn who_is_left_out_of_metrics_is_left_out() {
 }
 
 #[test]
-fn old_steps_go_and_sums_stay() {
+fn old_steps_expire_but_totals_remain() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     stage.send(sent(&names));
@@ -258,7 +258,7 @@ fn old_steps_go_and_sums_stay() {
 }
 
 #[test]
-fn what_is_gone_is_forgotten() {
+fn removed_services_are_evicted() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     stage.send(sent(&names));
@@ -270,7 +270,7 @@ fn what_is_gone_is_forgotten() {
 }
 
 #[test]
-fn thousands_of_routers_take_a_limited_room() {
+fn memory_is_bounded_with_thousands_of_routers() {
     let mut stage = Stage::new();
     let busy = names("busy@file", "s@file");
     let others: Vec<_> = (0..20_000).map(|n| names(&format!("r{n}@file"), "s@file")).collect();

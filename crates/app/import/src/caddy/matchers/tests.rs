@@ -4,7 +4,7 @@ use crate::condition::RuleProtocol;
 use crate::source_files::SourceFiles;
 
 #[test]
-fn paths_are_compared_without_case() {
+fn path_matcher_is_case_insensitive() {
     let check = |pattern: &str, expected: &str| {
         let found = path_condition(pattern).map(|it| it.to_rule(RuleProtocol::Http));
         assert_eq!(found.as_deref(), Some(expected), "{pattern}");
@@ -35,7 +35,7 @@ fn definition(text: &str, client_ip_source: ClientIpSource) -> Option<String> {
 }
 
 #[test]
-fn lines_with_one_matcher_are_one() {
+fn same_matchers_join_with_or_and_different_ones_with_and() {
     let check = |text: &str, expected: Option<&str>| {
         assert_eq!(definition(text, ClientIpSource::Sender).as_deref(), expected, "{text}");
     };
@@ -51,7 +51,7 @@ fn lines_with_one_matcher_are_one() {
 }
 
 #[test]
-fn a_trusted_proxy_names_the_client() {
+fn client_ip_and_remote_ip_depend_on_trusted_proxies() {
     let check = |text: &str, client, expected: Option<&str>| {
         assert_eq!(definition(text, client).as_deref(), expected, "{text} {client:?}");
     };
@@ -64,7 +64,7 @@ fn a_trusted_proxy_names_the_client() {
 }
 
 #[test]
-fn headers_have_stars() {
+fn header_matcher_supports_wildcards_and_negation() {
     let check = |arguments: &[&str], expected: &str| {
         let found = header_condition(arguments).map(|it| it.to_rule(RuleProtocol::Http));
         assert_eq!(found.as_deref(), Some(expected));

@@ -37,7 +37,7 @@ fn check(text: &str, expected: &str) {
 }
 
 #[test]
-fn lines_have_words_and_blocks() {
+fn tokens_blocks_quotes_and_heredocs_are_parsed() {
     check("a.org, b.org {\n\trespond \"x { y\" 200 # z\n}", "a.org,|b.org [respond|x { y|200]");
     check("a.org,\nb.org {\n}", "a.org,|b.org []");
     check("a.org\nreverse_proxy :80 {\n to x\n}", "a.org [reverse_proxy|:80 [to|x]]");
@@ -48,12 +48,12 @@ fn lines_have_words_and_blocks() {
 }
 
 #[test]
-fn snippets_are_put_in_place() {
+fn snippet_import_is_expanded_with_arguments() {
     check("(s) {\n log {args[0]}\n}\na {\n import s x\n y\n}", "(s); a [log|x; y]");
 }
 
 #[test]
-fn mistakes_have_their_place() {
+fn parse_errors_have_line_and_column() {
     let check = |text: &str, start: &str| {
         let (_, parse_errors) = parse(text);
         let found = parse_errors.first().map(ToString::to_string).unwrap_or_default();
@@ -68,7 +68,7 @@ fn mistakes_have_their_place() {
 
 proptest! {
     #[test]
-    fn any_text_is_read(text in "([a-z(){}@/.]{1,4}|[ \\t\\n\\\\\"`#<{}$]|<<A|\\PC){0,60}") {
+    fn arbitrary_input_does_not_panic(text in "([a-z(){}@/.]{1,4}|[ \\t\\n\\\\\"`#<{}$]|<<A|\\PC){0,60}") {
         let _ = parse(&text);
     }
 }

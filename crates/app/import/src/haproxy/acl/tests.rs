@@ -19,7 +19,7 @@ fn check(text: &str, expected: Option<&str>) {
 }
 
 #[test]
-fn blanks_bind_stronger_than_or() {
+fn implicit_and_binds_tighter_than_or() {
     check(
         "use if { path /a } { method GET } or { path /b }",
         Some("Path(`/a`) && Method(`GET`) || Path(`/b`)"),
@@ -30,7 +30,7 @@ fn blanks_bind_stronger_than_or() {
 }
 
 #[test]
-fn lines_of_one_name_are_alternatives() {
+fn acls_with_the_same_name_are_joined_with_or() {
     check(
         "acl a hdr(host) -i A.org b.org / acl a path_end .php / use if a",
         Some(r"Host(`a.org`) || Host(`b.org`) || PathRegexp(`\.php$`)"),
@@ -38,7 +38,7 @@ fn lines_of_one_name_are_alternatives() {
 }
 
 #[test]
-fn samples_become_matchers() {
+fn sample_fetches_become_rule_matchers() {
     check("use if { hdr_beg(host) -i blog. }", Some(r"HostRegexp(`^blog\.`)"));
     check("use if { req.hdr(host),lower -m end .a.org }", Some(r"HostRegexp(`\.a\.org$`)"));
     check("use if { path_beg -i /A }", Some("PathRegexp(`(?i)^/A`)"));

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_method_of_certbot_becomes_a_challenge() {
+    fn certbot_authenticator_selects_the_acme_challenge() {
         let check = |notes: Option<&str>, expected| {
             assert_eq!(parse_renewal_method(notes), expected, "{notes:?}")
         };

@@ -15,14 +15,14 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_folder_is_a_store() {
+async fn directory_store_passes_conformance_suite() {
     let directory = TempDir::create("store").expect("a folder");
     let root = directory.0.join("not/there/yet");
     conformance::run_suite(&DirectoryStore::new(&root), &DirectoryStore::new(&root)).await;
 }
 
 #[test]
-fn reading_creates_nothing() {
+fn reads_do_not_create_store_directory() {
     let directory = TempDir::create("store").expect("a folder");
     let store = DirectoryStore::new(directory.0.join("state"));
     assert_eq!(store.list_blocking("").expect("a list"), []);
@@ -54,7 +54,7 @@ fn files_of_format_1_are_read_and_written() {
 
 #[cfg(unix)]
 #[test]
-fn only_the_owner_reads_what_is_stored() {
+fn stored_files_have_owner_only_permissions() {
     use std::os::unix::fs::PermissionsExt;
 
     let directory = TempDir::create("store").expect("a folder");
@@ -72,7 +72,7 @@ fn only_the_owner_reads_what_is_stored() {
 }
 
 #[test]
-fn a_damaged_file_is_kept_and_hides_no_other() {
+fn corrupt_file_is_quarantined_and_others_still_load() {
     let directory = TempDir::create("store").expect("a folder");
     let store = DirectoryStore::new(&directory.0);
     for key in ["a", "b"] {
@@ -93,7 +93,7 @@ fn a_damaged_file_is_kept_and_hides_no_other() {
 }
 
 #[test]
-fn files_of_a_later_release_are_left_alone() {
+fn newer_format_files_are_not_overwritten() {
     let directory = TempDir::create("store").expect("a folder");
     let store = DirectoryStore::new(&directory.0);
     let text = "{\"format\": 2, \"something\": \"else\"}";

@@ -51,7 +51,7 @@ fn suites(max_version: &str, names: &[&str]) -> TlsOptions {
 }
 
 #[test]
-fn what_rustls_lacks_is_left_out_with_a_warning() {
+fn unsupported_tls_options_are_ignored_with_a_warning() {
     let options = TlsOptions {
         min_version: "VersionTLS11".to_owned(),
         curve_preferences: strings(&["CurveP521", "secp384r1"]),
@@ -68,7 +68,7 @@ fn what_rustls_lacks_is_left_out_with_a_warning() {
 }
 
 #[test]
-fn options_that_leave_nothing_are_errors() {
+fn options_without_usable_version_suite_or_curve_are_errors() {
     let version =
         |min: &str, max: &str| TlsOptions { min_version: min.to_owned(), ..suites(max, &[]) };
     let curves = |names| TlsOptions { curve_preferences: strings(names), ..TlsOptions::default() };
@@ -114,7 +114,7 @@ fn suites_of_tls13_have_their_iana_names_and_cannot_be_configured() {
 }
 
 #[test]
-fn protocols_are_those_the_caller_speaks() {
+fn alpn_negotiates_only_protocols_the_listener_supports() {
     let alpn = |protocols: &[&str]| {
         let options = TlsOptions { alpn_protocols: strings(protocols), ..TlsOptions::default() };
         let client = client(&insecure().with_alpn(&["h2", "http/1.1"]));

@@ -57,7 +57,7 @@ fn check(mode: &str, with_authorities: bool, expected: [bool; 4]) {
 }
 
 #[test]
-fn modes_let_in_whom_go_lets_in() {
+fn client_auth_types_accept_the_same_clients_as_go() {
     check("NoClientCert", false, [true, true, true, true]);
     check("RequestClientCert", false, [true, true, true, true]);
     check("RequireAnyClientCert", false, [false, true, true, true]);
@@ -80,7 +80,7 @@ fn check_signs(change: impl FnOnce(&mut CertificateParams), expected: bool) {
 }
 
 #[test]
-fn who_may_not_sign_lets_nobody_in() {
+fn client_certificate_from_invalid_ca_is_rejected() {
     check_signs(|_| {}, true);
     check_signs(|listed| listed.is_ca = IsCa::NoCa, false);
     check_signs(|listed| listed.is_ca = IsCa::ExplicitNoCa, false);
@@ -100,7 +100,7 @@ fn who_may_not_sign_lets_nobody_in() {
 }
 
 #[test]
-fn authorities_say_how_many_may_stand_below_them() {
+fn ca_path_length_constraint_is_enforced() {
     for (most, expected) in [(0, false), (1, true)] {
         let constraints = IsCa::Ca(BasicConstraints::Constrained(most));
         let authority = TestCa::with_params("first", |params| params.is_ca = constraints);
@@ -112,7 +112,7 @@ fn authorities_say_how_many_may_stand_below_them() {
 }
 
 #[test]
-fn an_authority_may_be_a_client() {
+fn ca_certificate_is_accepted_as_client_certificate() {
     let authority = TestCa::new("clients");
     let mut params = params(&["client"]);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -128,7 +128,7 @@ fn an_authority_may_be_a_client() {
 
 /// As `openssl x509 -req -CA` makes them.
 #[test]
-fn certificates_of_version_1_will_do() {
+fn x509_v1_client_certificate_is_accepted() {
     let shown = TestCertificate {
         certificate: include_str!("data/version-1.pem").to_owned(),
         key: include_str!("data/version-1.key").to_owned(),
@@ -166,7 +166,7 @@ fn unusable_modes_are_errors() {
 }
 
 #[test]
-fn a_client_without_the_key_of_its_certificate_is_refused() {
+fn client_certificate_with_wrong_private_key_is_rejected() {
     let clients = clients();
     let trusted = clients.trusted.clone();
     let settings =
@@ -186,7 +186,7 @@ fn a_client_without_the_key_of_its_certificate_is_refused() {
 }
 
 #[test]
-fn missing_authorities_refuse_unless_there_were_some_before() {
+fn missing_ca_file_keeps_previous_cas_or_fails_closed() {
     let directory = TempDir::new("tls");
     let clients = clients();
     let path = directory.write("ca.pem", clients.authority.pem());

@@ -109,7 +109,7 @@ impl Pki {
 }
 
 #[test]
-fn a_partition_covers_only_certificates_that_name_it_for_all_reasons() {
+fn partitioned_crl_requires_matching_distribution_point() {
     for (points, expected) in [
         (String::new(), false),
         ("crlDistributionPoints=URI:http://ca.test/2".to_owned(), false),
@@ -124,7 +124,7 @@ fn a_partition_covers_only_certificates_that_name_it_for_all_reasons() {
 }
 
 #[test]
-fn a_partial_list_needs_a_complete_one_and_can_still_revoke() {
+fn partial_crl_can_revoke_but_needs_a_complete_crl() {
     let Some(pki) = Pki::new("") else { return };
     let complete = pki.list("team", 2005, AKI, "");
     pki.check(&[&pki.scoped("onlyuser=true", "")], true);
@@ -140,7 +140,7 @@ fn a_partial_list_needs_a_complete_one_and_can_still_revoke() {
 }
 
 #[test]
-fn the_list_of_a_retired_key_neither_admits_nor_denies() {
+fn crl_signed_by_retired_key_is_ignored() {
     let Some(pki) = Pki::new("") else { return };
     for (extensions, year) in [(AKI, 2005), (AKI, 2015), ("", 2005)] {
         let retired = |reason| pki.list("retired", year, extensions, reason);
@@ -151,7 +151,7 @@ fn the_list_of_a_retired_key_neither_admits_nor_denies() {
 }
 
 #[test]
-fn an_old_list_does_not_stand_in_for_a_damaged_update() {
+fn corrupt_crl_does_not_fall_back_to_older_one() {
     let Some(pki) = Pki::new("") else { return };
     for extensions in [AKI, ""] {
         let mut der =
@@ -163,7 +163,7 @@ fn an_old_list_does_not_stand_in_for_a_damaged_update() {
 }
 
 #[test]
-fn only_a_newer_current_list_in_scope_lifts_a_hold() {
+fn only_newer_valid_crl_lifts_certificate_hold() {
     let Some(pki) = Pki::new("") else { return };
     let hold = pki.list("team", 2005, AKI, "certificateHold");
     let empty = |year| pki.list("team", year, AKI, "");

@@ -71,7 +71,7 @@ fn sessions_do_not_outlive_their_options() {
 }
 
 #[test]
-fn nothing_resumes_without_tickets() {
+fn disabled_session_tickets_prevent_resumption() {
     let options = TlsOptions { disable_session_tickets: true, ..TlsOptions::default() };
     let (configs, _) = build(&options, &no_certificates(), None);
     check(&config(&configs, "a@file"), &config(&configs, "a@file"), false);

@@ -49,7 +49,7 @@ fn check_error(options: &TlsOptions, expected: &str) {
 }
 
 #[test]
-fn every_list_of_the_issuer_can_revoke() {
+fn any_crl_of_the_issuer_can_revoke() {
     let ca = TestCa::new("staff");
     let (ann, bob) = (ca.issue(&["ann"]), ca.issue(&["bob"]));
     let (old, new) = (ca.issue_crl(&[], FUTURE), ca.issue_crl(&[&bob.certificate], FUTURE));
@@ -61,7 +61,7 @@ fn every_list_of_the_issuer_can_revoke() {
 }
 
 #[test]
-fn an_issuer_needs_a_current_list() {
+fn missing_or_expired_crl_rejects_client() {
     let (ca, other) = (TestCa::new("staff"), TestCa::new("guests"));
     let (ann, expired) = (ca.issue(&["ann"]), ca.issue_crl(&[], PAST));
     check(&ann, &[&ca.pem()], &[&expired], Some("expired at 2002-01-01"));
@@ -110,7 +110,7 @@ fn certificates_that_webpki_rejects_are_checked_too() {
 }
 
 #[test]
-fn cas_of_the_same_name_have_their_own_lists() {
+fn cas_with_same_name_need_separate_crls() {
     let (old, new) = (TestCa::new("staff"), TestCa::new("staff"));
     let (ann, of_old) = (new.issue(&["ann"]), old.issue_crl(&[], FUTURE));
     check(&ann, &[&old.pem(), &new.pem()], &[&of_old, &new.issue_crl(&[], FUTURE)], None);
@@ -118,7 +118,7 @@ fn cas_of_the_same_name_have_their_own_lists() {
 }
 
 #[test]
-fn unusable_lists_are_errors() {
+fn unusable_crl_files_are_errors() {
     let ca = TestCa::new("staff");
     let (pem, list) = (ca.pem(), ca.issue_crl(&[], FUTURE));
     let forged = TestCa::new("staff").issue_crl(&[], FUTURE);
@@ -135,7 +135,7 @@ fn unusable_lists_are_errors() {
 }
 
 #[test]
-fn no_damaged_list_is_accepted() {
+fn corrupt_crl_never_admits_revoked_client() {
     let (directory, ca) = (TempDir::new("tls"), TestCa::new("staff"));
     let bob = ca.issue(&["bob"]);
     let list = ca.issue_crl(&[&bob.certificate], FUTURE);
@@ -156,7 +156,7 @@ fn no_damaged_list_is_accepted() {
 }
 
 #[test]
-fn a_changed_list_ends_resumption_and_a_lost_one_fails_closed() {
+fn changed_crl_ends_resumption_and_missing_crl_fails_closed() {
     let (directory, ca) = (TempDir::new("tls"), TestCa::new("staff"));
     let bob = ca.issue(&["bob"]);
     let path = directory.write("list.pem", ca.issue_crl(&[], FUTURE));

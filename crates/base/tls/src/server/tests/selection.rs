@@ -41,7 +41,7 @@ fn check(
 }
 
 #[test]
-fn options_go_by_server_name() {
+fn tls_options_are_selected_by_sni() {
     let settings = settings(&all(), &no_certificates());
     check(&settings, Some("exact.org"), Ok("exact@file"));
     check(&settings, Some("EXACT.org."), Ok("exact@file"));
@@ -55,7 +55,7 @@ fn options_go_by_server_name() {
 }
 
 #[test]
-fn broken_options_refuse_only_their_hosts() {
+fn broken_tls_options_reject_only_their_hosts() {
     let settings = settings(&all(), &no_certificates());
     for host in ["broken.org", "unknown.org", "refused.org", "BROKEN.org."] {
         check(&settings, Some(host), Err(HandshakeRejection::BrokenOptions));
@@ -65,7 +65,7 @@ fn broken_options_refuse_only_their_hosts() {
 }
 
 #[test]
-fn broken_default_refuses_what_no_host_matches() {
+fn broken_default_options_reject_only_unmatched_sni() {
     let options = [("default", broken()), ("exact@file", TlsOptions::default())];
     let settings = settings(&options, &no_certificates());
     check(&settings, Some("exact.org"), Ok("exact@file"));
@@ -93,7 +93,7 @@ fn served(settings: &ServerSettings, name: Option<&str>, ip: &str) -> Vec<u8> {
 }
 
 #[test]
-fn certificates_go_by_server_name_else_by_address() {
+fn certificate_is_selected_by_sni_or_else_local_ip() {
     let authority = TestCa::new("ca");
     let exact = authority.issue(&["exact.org"]);
     let wild = authority.issue(&["*.wild.org"]);
@@ -110,7 +110,7 @@ fn certificates_go_by_server_name_else_by_address() {
 }
 
 #[test]
-fn strict_options_refuse_names_without_a_certificate() {
+fn sni_strict_rejects_names_without_certificate() {
     let exact = TestCa::new("ca").issue(&["exact.org", "127.0.0.1"]);
     let strict = TlsOptions { sni_strict: true, ..TlsOptions::default() };
     let options = [("default", strict.clone()), ("exact@file", strict)];
@@ -123,7 +123,7 @@ fn strict_options_refuse_names_without_a_certificate() {
 }
 
 #[test]
-fn refused_names_are_told_by_an_alert() {
+fn rejected_sni_gets_unrecognized_name_alert() {
     let name = rustls::pki_types::ServerName::try_from("a.org").unwrap();
     let mut client = rustls::ClientConnection::new(client(&insecure()), name).unwrap();
     let mut alert = HandshakeRejection::UnrecognizedName.alert().unwrap();
@@ -152,7 +152,7 @@ fn acme_challenges_get_only_their_certificate() {
 }
 
 #[test]
-fn strict_configurations_have_no_default_certificate() {
+fn sni_strict_serves_no_default_certificate() {
     let exact = TestCa::new("ca").issue(&["exact.org"]);
     let options = TlsOptions { sni_strict: true, ..TlsOptions::default() };
     let (server, _) = build_server_config(&options, certificates(&[&exact]), HTTP).unwrap();

@@ -35,7 +35,7 @@ fn an_empty_value_of_any_type_keeps_the_default() {
 }
 
 #[test]
-fn an_empty_value_of_any_type_enables_a_switch() {
+fn empty_value_of_any_type_enables_optional_section() {
     check("http.routers.a.tls", EMPTY, "true");
     check("tcp.routers.a.tls", EMPTY, "true");
     check("http.middlewares.a.compress", EMPTY, "true");
@@ -44,7 +44,7 @@ fn an_empty_value_of_any_type_enables_a_switch() {
 }
 
 #[test]
-fn whole_floats_are_booleans() {
+fn float_zero_decodes_as_false() {
     check("http.services.a.loadBalancer.passHostHeader", &["0.0"], "false");
 }
 

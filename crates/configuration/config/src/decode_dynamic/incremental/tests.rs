@@ -87,7 +87,7 @@ fn line_of(decoded: &DecodedConfig, name: &str, path: &str) -> Option<u32> {
 }
 
 #[test]
-fn what_stands_below_a_change_is_found_where_it_moved() {
+fn line_numbers_shift_after_an_edit_above() {
     let decoded = check_alone("      middlewares: [m]\n", "      middlewares:\n        - m\n");
     assert_eq!(line_of(&decoded, "two", "service"), Some(12));
     assert_eq!(line_of(&decoded, "three", ""), Some(14));
@@ -99,7 +99,7 @@ fn what_stands_below_a_change_is_found_where_it_moved() {
 }
 
 #[test]
-fn objects_come_go_and_are_renamed() {
+fn added_removed_and_renamed_objects_decode_incrementally() {
     check_alone("    three:", "    tree:");
     check_alone("      rul:", "      rule:");
     check_alone("    four:", "    new: {rule: Path(`/`)}\n    four:");
@@ -112,7 +112,7 @@ fn objects_come_go_and_are_renamed() {
 }
 
 #[test]
-fn an_object_that_is_mended_is_not_rejected_any_more() {
+fn fixed_object_is_no_longer_rejected() {
     let decoded = check_alone("      rul:", "      rule:");
     let names: Vec<_> = decoded.rejected.iter().map(|found| found.name.as_str()).collect();
     assert_eq!(names, ["app", "1"]);
@@ -120,7 +120,7 @@ fn an_object_that_is_mended_is_not_rejected_any_more() {
 }
 
 #[test]
-fn an_equal_object_is_the_same_value() {
+fn unchanged_object_is_reused_after_full_decode() {
     let before = decode(TEXT, None).expect("a good sample");
     // The whole text moves by a space, and nothing of it can be read alone.
     let shifted = TEXT.replace("\n", "\n ");
@@ -130,7 +130,7 @@ fn an_equal_object_is_the_same_value() {
 }
 
 #[test]
-fn changes_that_reach_beyond_objects_are_seen() {
+fn structural_edits_match_a_full_decode() {
     let changes = [
         ("    three:", "    two:"),
         ("      middlewares: [m]", "      middlewares: ["),
@@ -163,7 +163,7 @@ fn changes_that_reach_beyond_objects_are_seen() {
 }
 
 #[test]
-fn what_an_anchor_stands_for_may_change_elsewhere() {
+fn edited_yaml_anchor_updates_its_aliases() {
     let old = "http:\n  routers:\n    a: &a\n      rule: x\n    b: *a\n    c:\n      <<: *a\n";
     let new = old.replace("rule: x", "rule: longer");
     let decoded = check_same(old, &new).expect("a good text");
@@ -172,7 +172,7 @@ fn what_an_anchor_stands_for_may_change_elsewhere() {
 }
 
 #[test]
-fn other_formats_are_read_as_a_whole() {
+fn json_and_toml_edits_are_decoded_in_full() {
     let json = "{\n  \"http\": {\n    \"routers\": {\n      \"a\": {\"rule\": \"x\"},\n      \"b\": \
                 {\"rule\": \"y\"}\n    }\n  }\n}\n";
     check_same(json, &json.replace("\"x\"", "\"z\""));
@@ -223,7 +223,7 @@ const LINES: &[&str] = &[
 
 proptest! {
     #[test]
-    fn any_change_means_what_it_says(
+    fn random_edits_match_a_full_decode(
         edits in proptest::collection::vec(
             (0..38_usize, 0..4_usize, proptest::collection::vec(0..LINES.len(), 0..4)),
             1..4,

@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_have_the_names_that_users_write() {
+    fn middleware_kind_names_match_config_keys() {
         let named = |name: &str| serde_json::from_value::<Middleware>(json!({name: {}}));
         for kind in MIDDLEWARE_KINDS {
             let text = match kind.name {
@@ -321,14 +321,14 @@ mod tests {
     }
 
     #[test]
-    fn path_rewrites_and_caches_run_per_path() {
+    fn path_rewrite_and_cache_middlewares_are_marked_per_path() {
         for kind in MIDDLEWARE_KINDS.iter().filter(|kind| kind.changes_path || kind.is_cache) {
             assert!(kind.is_per_path, "{}", kind.name);
         }
     }
 
     #[test]
-    fn settings_say_whom_a_middleware_admits() {
+    fn access_restriction_is_derived_from_middleware_settings() {
         let check = |text: serde_json::Value, expected| {
             let middleware: Middleware = serde_json::from_value(text.clone()).expect("settings");
             assert_eq!(middleware.access_restriction(), expected, "{text}");

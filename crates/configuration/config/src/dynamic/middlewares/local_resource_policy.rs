@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_read_nothing_from_the_machine() {
+    fn references_to_local_files_and_env_vars_are_rejected() {
         let realm =
             |text: &str| json!({"ldap": {"baseDN": "dc=x", "wwwAuthenticateHeaderRealm": text}});
         let option = Some("ldap.wwwAuthenticateHeaderRealm");

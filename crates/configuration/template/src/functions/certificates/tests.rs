@@ -12,7 +12,7 @@ fn der(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn an_authority_signs_a_certificate_for_names_and_addresses() {
+fn gen_signed_cert_issues_certificate_with_dns_and_ip_sans() {
     let text = rendered(concat!(
         r#"{{ $ca := genCA "my-ca" 365 }}"#,
         r#"{{ $cert := genSignedCert "leaf" (list "10.0.0.1") (list "a.test" "b.test") 30 $ca }}"#,
@@ -34,7 +34,7 @@ fn an_authority_signs_a_certificate_for_names_and_addresses() {
 }
 
 #[test]
-fn given_keys_are_used_and_given_back() {
+fn with_key_functions_use_the_supplied_private_key() {
     let text = rendered(concat!(
         r#"{{ $key := genPrivateKey "ecdsa" }}"#,
         r#"{{ $ca := genCAWithKey "ca" 1 $key }}"#,
@@ -47,7 +47,7 @@ fn given_keys_are_used_and_given_back() {
 }
 
 #[test]
-fn private_keys_have_the_forms_of_their_kinds() {
+fn gen_private_key_uses_pem_format_of_key_type() {
     assert!(
         rendered(r#"{{ genPrivateKey "ecdsa" }}"#).starts_with("-----BEGIN EC PRIVATE KEY-----")
     );
@@ -58,7 +58,7 @@ fn private_keys_have_the_forms_of_their_kinds() {
 }
 
 #[test]
-fn what_cannot_be_a_certificate_is_refused() {
+fn invalid_certificate_arguments_are_errors() {
     for source in [
         r#"{{ genSelfSignedCert "x" (list "not an address") nil 1 }}"#,
         r#"{{ genSelfSignedCert "x" nil (list 1) 1 }}"#,

@@ -45,7 +45,7 @@ fn wait(
 }
 
 #[tokio::test]
-async fn however_many_wait_there_is_one_wish_and_all_get_the_certificate() {
+async fn concurrent_handshakes_share_one_certificate_request() {
     let Stage { on_demand_cache, mut wished, _folder } = stage(Duration::from_secs(60));
     let all: Vec<_> =
         (0..200).map(|number| wait(on_demand_cache.find("a.example", client(number)))).collect();
@@ -64,7 +64,7 @@ async fn however_many_wait_there_is_one_wish_and_all_get_the_certificate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_waits_for_ever_and_who_comes_back_waits_again() {
+async fn certificate_wait_times_out_and_can_be_retried() {
     let Stage { on_demand_cache, mut wished, _folder } = stage(Duration::from_secs(15));
     assert!(wait(on_demand_cache.find("a.example", client(0))).await.is_none());
     assert!(!on_demand_cache.has_waiters("a.example"));
@@ -80,7 +80,7 @@ async fn nobody_waits_for_ever_and_who_comes_back_waits_again() {
 }
 
 #[tokio::test]
-async fn refused_names_end_at_once_until_their_time_is_over() {
+async fn denied_hostname_is_negatively_cached_until_expiry() {
     let Stage { on_demand_cache, mut wished, _folder } = stage(Duration::from_secs(60));
     let waiting = wait(on_demand_cache.find("a.example", client(0)));
     on_demand_cache.deny("a.example", NegativeCacheEntry::new(DenialReason::Status(404)));
@@ -94,7 +94,7 @@ async fn refused_names_end_at_once_until_their_time_is_over() {
 }
 
 #[tokio::test]
-async fn one_client_cannot_take_all_places() {
+async fn pending_domains_are_limited_per_client_network() {
     let Stage { on_demand_cache, wished: _wished, _folder } = stage(Duration::from_secs(60));
     let mut waiting = Vec::new();
     for number in 0..DOMAINS_PER_NETWORK_MAX {
@@ -126,7 +126,7 @@ async fn one_client_cannot_take_all_places() {
 }
 
 #[tokio::test]
-async fn all_places_together_have_an_end() {
+async fn total_waiting_handshakes_are_limited() {
     let Stage { on_demand_cache, wished: _wished, _folder } = stage(Duration::from_secs(60));
     let all: Vec<_> =
         (0..1000).map(|number| wait(on_demand_cache.find("a.example", client(number)))).collect();

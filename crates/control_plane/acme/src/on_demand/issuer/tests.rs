@@ -15,7 +15,7 @@ fn issuer(folder: &TempDir) -> OnDemandIssuer {
 }
 
 #[tokio::test]
-async fn an_order_that_outlasts_its_client_is_dropped() {
+async fn order_delayed_beyond_handshake_wait_is_abandoned() {
     let folder = TempDir::create("acme-abandon").expect("a folder");
     let (issuer, now) = (issuer(&folder), SystemTime::now());
     let names = ["a.example.org".to_owned()];
@@ -32,7 +32,7 @@ async fn an_order_that_outlasts_its_client_is_dropped() {
 }
 
 #[tokio::test]
-async fn an_order_of_an_operator_waits_for_any_limit() {
+async fn operator_order_is_not_abandoned_when_delayed() {
     let folder = TempDir::create("acme-operator").expect("a folder");
     let issuer = issuer(&folder);
     let names = vec!["a.example.org".to_owned()];

@@ -24,7 +24,7 @@ const WEB: &str = "entryPoints: {web: {address: ':80'}}";
 const UNUSED: &str = "http: {middlewares: {old: {compress: {}}}}";
 
 #[test]
-fn what_others_may_use_is_not_called_unused() {
+fn possibly_referenced_middleware_is_not_reported_unused() {
     check(WEB, UNUSED, &["unused-middleware middleware \"old@file\""]);
     // Labels of containers may name it.
     check(&format!("{WEB}\nproviders: {{docker: {{}}}}"), UNUSED, &[]);
@@ -34,7 +34,7 @@ fn what_others_may_use_is_not_called_unused() {
 }
 
 #[test]
-fn a_router_is_in_the_shade_only_if_it_is_so_everywhere() {
+fn router_is_shadowed_only_if_shadowed_on_all_entry_points() {
     let static_text = "entryPoints: {a: {address: ':1'}, b: {address: ':2'}}";
     let text = |entry_points: &str| {
         format!(
@@ -49,7 +49,7 @@ fn a_router_is_in_the_shade_only_if_it_is_so_everywhere() {
 }
 
 #[test]
-fn servers_without_weight_work_where_weights_do_not_count() {
+fn zero_weight_warns_only_for_weighted_strategies() {
     let text = |strategy: &str| {
         format!(
             "http: {{routers: {{r: {{rule: PathPrefix(`/`), service: s}}}}, services: {{s: {{loadBalancer: \
@@ -61,7 +61,7 @@ fn servers_without_weight_work_where_weights_do_not_count() {
 }
 
 #[test]
-fn thousands_of_findings_are_cut_short() {
+fn findings_are_capped_per_code() {
     let names = (0..500).map(|n| format!("m{n}: {{compress: {{}}}}")).collect::<Vec<_>>();
     let found = advice(WEB, &format!("http: {{middlewares: {{{}}}}}", names.join(", ")));
     assert_eq!(found.len(), FINDINGS_MAX + 1);
@@ -72,7 +72,7 @@ fn thousands_of_findings_are_cut_short() {
 /// Ten thousand routers take well under a second in an optimised build; what this holds against is an
 /// algorithm that compares each with each, which takes minutes.
 #[test]
-fn advice_about_thousands_of_routers_takes_no_time() {
+fn lint_scales_to_thousands_of_routers() {
     let routers = (0..5_000).map(|n| {
         let rule = match n % 4 {
             0 => format!("Host(`h{n}.example`)"),
@@ -88,7 +88,7 @@ fn advice_about_thousands_of_routers_takes_no_time() {
 }
 
 #[test]
-fn only_ports_and_weights_that_apply_are_reported() {
+fn lint_ignores_unused_ports_and_reports_zero_tcp_weight() {
     let codes = |protocol: &str, rule: &str, server: &str| -> Vec<_> {
         let text = format!(
             "{protocol}: {{routers: {{r: {{rule: '{rule}', service: s}}}}, \

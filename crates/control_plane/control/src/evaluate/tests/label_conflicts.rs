@@ -228,7 +228,7 @@ fn a_router_uses_its_own_containers_middleware() {
 }
 
 #[test]
-fn names_stay_without_a_conflict() {
+fn identical_middleware_definitions_are_not_renamed() {
     let mut cluster = Cluster::with("{}", USES_SECURE);
     cluster.run(&[secured("a", ALLOW_1), secured("b", ALLOW_2)]);
     let containers = [secured("a-1", ALLOW_1), secured("a-2", ALLOW_1), secured("b", ALLOW_1)];
@@ -275,7 +275,7 @@ fn entry_point_defaults_never_use_the_routers_own_definition() {
 }
 
 #[test]
-fn the_oldest_wins_other_references_if_no_definition_decides_access() {
+fn oldest_definition_wins_conflicts_without_access_control() {
     Cluster::with("{}", USES_SECURE).check(
         &[secured("a", HEADERS), secured("b", "compress=true")],
         &["a [headers] [a]", "b [compress] [b]", "f@file [headers] []"],
@@ -336,7 +336,7 @@ fn a_container_gets_no_requests_from_a_router_that_lacks_its_access_control() {
 }
 
 #[test]
-fn a_container_gets_no_such_requests_through_another_providers_service() {
+fn file_service_cannot_bypass_container_access_control() {
     let file =
         "http: {services: {both: {weighted: {services: [{name: a@docker}, {name: b@docker}]}}}}";
     let version = |name: &str, labels: &str| {
@@ -391,7 +391,7 @@ fn a_service_keeps_its_own_access_control() {
 }
 
 #[test]
-fn a_broken_middleware_does_not_roll_back_to_an_unrelated_containers() {
+fn broken_middleware_never_falls_back_to_another_container() {
     for broken in ["ipallowlist.sourcerange=x", "basicauth.usres=a:b"] {
         Cluster::new()
             .check(&[secured("a", HEADERS)], &["a [headers] [a]"])
@@ -408,7 +408,7 @@ fn a_broken_middleware_does_not_roll_back_to_an_unrelated_containers() {
 }
 
 #[test]
-fn a_broken_router_does_not_roll_back_to_an_unrelated_containers() {
+fn broken_router_never_falls_back_to_another_container() {
     let broken = web("b", "http.routers.web.rule=Host(`b`) http.routers.web.middlewares=missing");
     Cluster::new().check(&[web("a", ""), broken.clone()], &["web [] [a]"]).check(&[broken], &[]);
 }

@@ -44,7 +44,7 @@ async fn check(settings: Value, scripts: &[Script<'_>], expected: &str) {
 }
 
 #[tokio::test]
-async fn expect_without_steps_is_a_prefix() {
+async fn plain_expect_matches_response_prefix() {
     let ping = || json!({"send": "PING", "expect": "+PONG"});
     check(ping(), &[&[("PING", b"+PONG\r\n")]], "").await;
     let error = |start| format!("the response starts with {start:?}, expected \"+PONG\"");
@@ -70,7 +70,7 @@ async fn patterns_match_bytes() {
 }
 
 #[tokio::test]
-async fn a_response_lasts_until_the_next_send() {
+async fn expect_steps_share_response_until_next_send() {
     let steps = json!({"steps": [
         {"sendLine": "A", "expect": {"string": "two"}},
         {"expect": {"string": "one"}},
@@ -103,7 +103,7 @@ async fn each_http_request_has_its_own_connection() {
 }
 
 #[tokio::test]
-async fn the_proxy_header_follows_the_transport_unless_overridden() {
+async fn proxy_protocol_follows_transport_unless_overridden() {
     for (protocol, server, settings, expected) in [
         ("tcp", json!(null), json!({"http": {}}), "PROXY"),
         ("tcp", json!(null), json!({"http": {}, "port": "PORT"}), "GET /"),

@@ -108,7 +108,7 @@ fn check(path: &str, value: Value, named: &str, expected: &[&str]) {
 }
 
 #[test]
-fn an_unknown_field_closes_the_routers_that_use_it() {
+fn unknown_field_fails_dependent_routers_closed() {
     let check = |path: &str, expected: &[&str]| {
         check(&format!("{path}.future"), json!(false), "future", expected);
     };
@@ -130,7 +130,7 @@ fn an_unknown_field_closes_the_routers_that_use_it() {
 }
 
 #[test]
-fn an_unknown_value_closes_the_routers_that_use_it() {
+fn unknown_value_fails_dependent_routers_closed() {
     let step = json!({"ingressNGINX": {"step": {"future": {}}}});
     check("http.middlewares.m", step, "future", &["chained"]);
     check("http.middlewares.m", json!({"Compress": {}}), "Compress", &["chained"]);
@@ -145,7 +145,7 @@ fn an_unknown_value_closes_the_routers_that_use_it() {
 }
 
 #[test]
-fn every_kind_of_reference_to_an_unsupported_object_closes_the_router() {
+fn any_reference_to_unsupported_object_fails_router_closed() {
     let check = |path: &str, value: Value| {
         let site = with(site(), "http.routers.other.service", json!("user"));
         let site = with(
@@ -179,14 +179,14 @@ fn every_kind_of_reference_to_an_unsupported_object_closes_the_router() {
 }
 
 #[test]
-fn a_required_feature_closes_all_routers() {
+fn unknown_required_feature_fails_all_routers_closed() {
     let all =
         decode_providers(message(site()), WireFormatVersion(4), Some("future")).expect("a list");
     assert_eq!(closed(&evaluate(&all, Some(&serve(site(), None)))).len(), 10);
 }
 
 #[test]
-fn a_router_that_the_control_node_cannot_build_either_is_treated_as_there() {
+fn router_disabled_on_control_node_is_not_failed_closed() {
     let mut list = message(with(site(), "http.routers.other.service", json!("gone")));
     let is_closed = |list: &Value, format| {
         let all = decode_providers(list.clone(), format, None).expect("a list");
@@ -201,7 +201,7 @@ fn a_router_that_the_control_node_cannot_build_either_is_treated_as_there() {
 }
 
 #[test]
-fn limits_that_are_not_set_stay_so() {
+fn unset_mirroring_limits_round_trip() {
     let service = json!({"mirroring": {"service": "plain"}});
     let list = message(with(site(), "http.services.copy", service));
     let all = decode_providers(list, WireFormatVersion::CURRENT, None).expect("a list");
@@ -252,7 +252,7 @@ fn nginx(step: Value) -> Value {
 }
 
 #[test]
-fn access_checks_of_the_first_format_become_steps() {
+fn first_format_nginx_access_checks_are_migrated() {
     let check = |old: Value, expected: Value| {
         let list = |middlewares| message(json!({"http": {"middlewares": middlewares}}));
         let migrated = decode_earlier(list(json!({"m": nginx(old)})), WireFormatVersion::FIRST);
@@ -323,7 +323,7 @@ fn an_older_data_node_gets_valid_replacements_for_what_it_would_ignore() {
 }
 
 #[test]
-fn a_new_field_with_its_default_value_closes_nothing() {
+fn new_field_at_default_value_does_not_fail_closed() {
     let closed = |introspection: bool| {
         let mut oidc = json!({"oidc": {"introspection": introspection}});
         let list = message(json!({"http": {"middlewares": {"m": oidc}}}));
@@ -354,7 +354,7 @@ fn peer_cert_sans_keep_their_form_and_earlier_formats_get_only_plain_ones() {
 }
 
 #[test]
-fn an_older_data_node_never_selects_servers_by_other_rules() {
+fn new_balancing_options_fail_closed_on_older_data_nodes() {
     let check = |protocol: &str, option: &str, value: Value, closed_count: usize| {
         let path = format!("{protocol}.services.s.loadBalancer.{option}");
         let decode =

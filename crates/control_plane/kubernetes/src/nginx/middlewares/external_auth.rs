@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_host_of_auth_url_is_known_beforehand() {
+    fn auth_url_host_must_resolve_to_a_fixed_value() {
         let check = |url, host, expected: Option<&str>| {
             assert_eq!(substitute_host(url, host, true).ok().as_deref(), expected, "{url}");
         };

@@ -134,7 +134,7 @@ fn nothing() -> (Vec<String>, Vec<&'static str>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_bring_changes_and_a_daemon_may_be_away() {
+async fn provider_applies_events_and_reconnects_after_outage() {
     let daemon = StandIn::start("docker", json!([]));
     let mut running = provider_api::ProviderSupervisor::start(daemon.provider(), Arc::default());
     assert_eq!(next(&mut running).await, nothing());
@@ -154,7 +154,7 @@ async fn events_bring_changes_and_a_daemon_may_be_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn podman_is_asked_for_ports_and_health() {
+async fn podman_ports_and_health_come_from_inspect() {
     let listed = |name: &str| with(with(local(name), "Ports", json!([])), "HostConfig", json!({}));
     let details = |health: &str| {
         json!({
@@ -208,7 +208,7 @@ async fn check_paths(name: &str, allows: Allows) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn paths_have_a_version_that_daemon_and_guard_know() {
+async fn api_version_adapts_to_old_daemons_and_socket_proxies() {
     check_paths("guard", |path| if path.starts_with("/v1.") { 200 } else { 403 }).await;
     check_paths("old-docker", |path| match path.split('/').nth(1) {
         Some("v1.41") => 200,
@@ -219,7 +219,7 @@ async fn paths_have_a_version_that_daemon_and_guard_know() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_ends_by_the_signal_that_its_image_names() {
+async fn only_configured_stop_signal_removes_container() {
     let containers = json!({
         "/containers/json?all=1": [local("java"), local("httpd")],
         "/containers/id-of-java/json": {"Config": {"StopSignal": ""}},

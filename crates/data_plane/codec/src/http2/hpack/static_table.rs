@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_those_of_the_table() {
+    fn name_and_status_indices_match_static_table() {
         for (at, entry) in STATIC_TABLE.iter().enumerate() {
             if let FieldName::Field(name) = &entry.name
                 && let Some(found) = name_index(name)

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_those_of_the_table() {
+    fn name_and_status_indices_match_static_table() {
         for entry in &STATIC_TABLE {
             if let FieldName::Field(name) = &entry.name {
                 let places =

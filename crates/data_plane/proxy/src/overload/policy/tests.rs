@@ -66,7 +66,7 @@ impl Node {
 }
 
 #[test]
-fn overload_keeps_most_of_the_busy_site_and_all_of_the_quiet_one() {
+fn load_shedding_trims_busy_site_and_spares_quiet_one() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut node = Node::start(&mut random, 5 + seed % 25);
@@ -113,7 +113,7 @@ fn a_configuration_that_fills_most_memory_causes_no_shedding() {
 }
 
 #[test]
-fn growing_traffic_passes_the_steps_in_order() {
+fn memory_pressure_levels_escalate_in_order() {
     let mut node = Node::start(&mut fastrand::Rng::with_seed(1), 10);
     let mut steps = Vec::new();
     for percent in 0..95 {
@@ -125,7 +125,7 @@ fn growing_traffic_passes_the_steps_in_order() {
 }
 
 #[test]
-fn one_body_on_a_tmpfs_counts_as_traffic() {
+fn body_spooled_to_tmpfs_raises_memory_pressure() {
     let mut policy = MemoryPolicy::default();
     let first_refusal = (0..100).find(|mebibytes| {
         let decision = policy.decide(Sample {

@@ -11,7 +11,7 @@ use crate::support::{Answering, Rig, Server, ok};
 const STREAM_WINDOW: usize = 128 * 1024;
 
 #[test]
-fn a_body_of_unknown_length_becomes_chunks_with_its_trailers() {
+fn unknown_length_body_is_forwarded_chunked_with_trailers() {
     let server = Answering::start(|request| ok(request.text()));
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -32,7 +32,7 @@ fn a_body_of_unknown_length_becomes_chunks_with_its_trailers() {
 }
 
 #[test]
-fn a_body_of_known_length_keeps_it() {
+fn request_content_length_is_preserved() {
     let server = Answering::start(|request| ok(request.text()));
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -45,7 +45,7 @@ fn a_body_of_known_length_keeps_it() {
 }
 
 #[test]
-fn a_small_body_that_came_with_its_head_goes_on_as_a_whole() {
+fn small_complete_body_is_forwarded_with_content_length() {
     let server = Answering::start(|request| ok(request.text()));
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -75,7 +75,7 @@ fn trailers_of_a_response_come_after_its_data() {
 }
 
 #[test]
-fn a_client_sends_no_more_than_the_server_takes() {
+fn slow_upstream_applies_backpressure_to_client() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -112,7 +112,7 @@ fn a_client_sends_no_more_than_the_server_takes() {
 }
 
 #[test]
-fn a_server_sends_no_more_than_the_client_takes() {
+fn slow_client_applies_backpressure_to_upstream() {
     const LENGTH: usize = 64 << 20;
     let server = Server::start();
     let rig = Rig::new(server.address);
@@ -159,7 +159,7 @@ fn data_frames_respect_the_size_limit_and_the_last_ends_the_stream() {
 }
 
 #[test]
-fn a_response_that_breaks_off_is_reset() {
+fn truncated_upstream_response_resets_stream() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -184,7 +184,7 @@ fn a_response_that_breaks_off_is_reset() {
 }
 
 #[test]
-fn a_client_that_resets_takes_its_request_off_the_server() {
+fn client_rst_stream_cancels_upstream_request() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -248,7 +248,7 @@ fn a_body_that_ends_soon_after_its_response_needs_no_reset() {
 }
 
 #[test]
-fn a_body_longer_or_shorter_than_announced_reaches_no_server_whole() {
+fn content_length_mismatch_resets_stream() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);

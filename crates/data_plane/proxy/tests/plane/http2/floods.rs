@@ -31,7 +31,7 @@ fn check(attack: impl FnOnce(&mut Frames) + Send) -> (AbuseCounts, Vec<u32>) {
     let mut attacker = Frames::connect(rig.address);
     // What comes back is read by somebody else, so that the attacker is never held up by it.
     let mut reader = Frames { peer: attacker.peer.clone_stream() };
-    let reading = thread::spawn(move || reader.farewells());
+    let reading = thread::spawn(move || reader.read_goaways());
     let attacked = thread::scope(|scope| {
         let attacking = scope.spawn(|| attack(&mut attacker));
         let mut served = 0;
@@ -78,7 +78,7 @@ fn streams() -> impl Iterator<Item = u32> {
 }
 
 #[test]
-fn rapid_reset_at_once() {
+fn batched_rapid_reset_closes_connection() {
     let (counts, errors) = check(|attacker| {
         for stream in streams().take(20_000) {
             let mut pair = encode_get_request(stream, "/attack");
@@ -93,7 +93,7 @@ fn rapid_reset_at_once() {
 }
 
 #[test]
-fn rapid_reset_in_step() {
+fn paced_rapid_reset_closes_connection() {
     // A ping's answer shows that the stream was begun before it is reset.
     let server = Server::start();
     let rig = Rig::new(server.address);
@@ -114,7 +114,7 @@ fn rapid_reset_in_step() {
 }
 
 #[test]
-fn made_you_reset() {
+fn made_you_reset_by_zero_window_update_closes_connection() {
     // CVE-2025-8671: the client makes the server reset streams that it has begun to serve.
     let (counts, errors) = check(|attacker| {
         for stream in streams().take(20_000) {
@@ -130,7 +130,7 @@ fn made_you_reset() {
 }
 
 #[test]
-fn made_you_reset_by_windows_that_overflow() {
+fn made_you_reset_by_window_overflow_closes_connection() {
     let (counts, _) = check(|attacker| {
         for stream in streams().take(20_000) {
             let mut pair = encode_get_request(stream, "/attack");
@@ -144,7 +144,7 @@ fn made_you_reset_by_windows_that_overflow() {
 }
 
 #[test]
-fn malformed_requests_without_end() {
+fn malformed_request_flood_closes_connection() {
     let (counts, _) = check(|attacker| {
         for stream in streams().take(20_000) {
             let head = encode_get_block("/attack", &[(b"x", b" padded")]);
@@ -159,7 +159,7 @@ fn malformed_requests_without_end() {
 }
 
 #[test]
-fn continuation_flood() {
+fn empty_continuation_flood_closes_connection() {
     let (counts, _) = check(|attacker| {
         attacker.send(encode_frame(HEADERS, END_STREAM, 1, &encode_get_block("/attack", &[])));
         repeat(attacker, &encode_frame(CONTINUATION, 0, 1, b""), 200_000);
@@ -168,7 +168,7 @@ fn continuation_flood() {
 }
 
 #[test]
-fn continuation_flood_with_content() {
+fn large_continuation_flood_closes_connection() {
     let (counts, _) = check(|attacker| {
         attacker.send(encode_frame(HEADERS, END_STREAM, 1, &encode_get_block("/attack", &[])));
         let piece =
@@ -189,37 +189,37 @@ fn check_frames(frame: &[u8]) {
 }
 
 #[test]
-fn settings_flood() {
+fn settings_flood_closes_connection() {
     check_frames(&settings_frame(&[(0x4, 65_535)]));
 }
 
 #[test]
-fn empty_settings_flood() {
+fn empty_settings_flood_closes_connection() {
     check_frames(&settings_frame(&[]));
 }
 
 #[test]
-fn ping_flood() {
+fn ping_flood_closes_connection() {
     check_frames(&encode_frame(PING, 0, 0, &[7; 8]));
 }
 
 #[test]
-fn priority_storm() {
+fn priority_flood_closes_connection() {
     check_frames(&encode_frame(PRIORITY, 0, 1, &[0, 0, 0, 3, 7]));
 }
 
 #[test]
-fn window_update_flood() {
+fn window_update_flood_closes_connection() {
     check_frames(&window_update_frame(0, 1));
 }
 
 #[test]
-fn unknown_frame_flood() {
+fn unknown_frame_flood_closes_connection() {
     check_frames(&encode_frame(0xfa, 0, 0, b""));
 }
 
 #[test]
-fn empty_data_flood() {
+fn empty_data_flood_closes_connection() {
     let (counts, errors) = check(|attacker| {
         attacker.send(encode_post_headers(1, "/attack", &[]));
         repeat(attacker, &encode_frame(DATA, 0, 1, b"").repeat(1_000), 500);
@@ -229,7 +229,7 @@ fn empty_data_flood() {
 }
 
 #[test]
-fn control_frames_that_are_not_answered_for() {
+fn unread_ping_acks_use_bounded_memory() {
     // The attacker reads no answer: what waits to be written must not grow.
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
@@ -257,7 +257,7 @@ fn bomb(references: usize) -> Vec<u8> {
 }
 
 #[test]
-fn hpack_bombs() {
+fn hpack_bomb_streams_are_refused() {
     // Just within what a head may be: each unpacks to almost 1 MiB.
     let (counts, _) = check(|attacker| {
         for stream in streams().take(2_000) {
@@ -271,7 +271,7 @@ fn hpack_bombs() {
 }
 
 #[test]
-fn hpack_bombs_of_small_fields() {
+fn hpack_bombs_of_small_headers_close_connection() {
     let (counts, _) = check(|attacker| {
         for stream in streams().take(2_000) {
             let mut head = encode_get_block("/attack", &[]);
@@ -287,7 +287,7 @@ fn hpack_bombs_of_small_fields() {
 }
 
 #[test]
-fn hpack_bombs_beyond_all_bounds() {
+fn huge_hpack_bomb_is_a_protocol_error() {
     let (counts, _) = check(|attacker| {
         let bytes = encode_frame(HEADERS, END_STREAM | END_HEADERS, 1, &bomb(10_000));
         attacker.peer.try_send(bytes);
@@ -296,7 +296,7 @@ fn hpack_bombs_beyond_all_bounds() {
 }
 
 #[test]
-fn stalled_readers() {
+fn stalled_readers_use_bounded_memory() {
     // Every stream asks for a large response and takes nothing of it, by its own window or by not
     // reading at all.
     const LENGTH: usize = 256 << 10;

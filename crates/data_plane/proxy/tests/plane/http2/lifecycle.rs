@@ -13,26 +13,26 @@ use crate::support::{Answering, End, LIMIT, Peer, Server, Setup, get, ok};
 const SHORT: Option<Duration> = Some(Duration::from_millis(200));
 
 /// The last stream and the error of a GOAWAY.
-fn farewell(frame: &Http2Frame) -> (u32, u32) {
+fn parse_goaway(frame: &Http2Frame) -> (u32, u32) {
     let number =
         |at: usize| u32::from_be_bytes(frame.payload[at..at + 4].try_into().expect("four"));
     (number(0), number(4))
 }
 
 /// Reads up to the end of the connection, answering what must be; gives all GOAWAYs.
-fn farewells(client: &mut Frames) -> Vec<(u32, u32)> {
+fn read_goaways(client: &mut Frames) -> Vec<(u32, u32)> {
     let mut all = Vec::new();
     while let Some(frame) = client.next() {
         client.answer(&frame);
         if frame.kind == GOAWAY {
-            all.push(farewell(&frame));
+            all.push(parse_goaway(&frame));
         }
     }
     all
 }
 
 #[test]
-fn settings_are_announced() {
+fn settings_frame_advertises_configured_limits() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.http.http2.concurrent_streams_max = 7;
@@ -54,7 +54,7 @@ fn settings_are_announced() {
 }
 
 #[test]
-fn more_streams_than_announced_are_refused() {
+fn streams_over_max_concurrent_streams_are_refused() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.settings.http.http2.concurrent_streams_max = 2;
@@ -79,7 +79,7 @@ fn more_streams_than_announced_are_refused() {
 }
 
 #[test]
-fn small_heads_leave_room_for_all_streams() {
+fn low_header_size_limit_allows_max_concurrent_streams() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.settings.http.head_bytes_max = 4096;
@@ -106,7 +106,7 @@ fn small_heads_leave_room_for_all_streams() {
 }
 
 #[test]
-fn a_body_has_to_come_in_time() {
+fn request_body_timeout_returns_408() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.settings.read_timeout = SHORT;
@@ -144,7 +144,7 @@ fn check_unfinished(begun: &[u8]) {
 }
 
 #[test]
-fn a_head_has_to_come_in_time() {
+fn incomplete_headers_time_out() {
     let whole = encode_get_request(3, "/");
     check_unfinished(&whole[..5]);
     check_unfinished(&whole[..whole.len() - 1]);
@@ -155,7 +155,7 @@ fn a_head_has_to_come_in_time() {
 }
 
 #[test]
-fn a_response_has_to_be_taken_in_time() {
+fn write_timeout_resets_stalled_stream() {
     let server = Answering::start(|_| ok(&"x".repeat(200_000)));
     let mut setup = Setup::new(server.address);
     setup.settings.http.write_timeout = SHORT;
@@ -168,7 +168,7 @@ fn a_response_has_to_be_taken_in_time() {
 }
 
 #[test]
-fn a_client_that_reads_nothing_is_dropped_in_time() {
+fn write_timeout_closes_connection_of_stalled_client() {
     let server = Answering::start(|_| ok(&"x".repeat(32 << 20)));
     let mut setup = Setup::new(server.address);
     setup.settings.http.write_timeout = SHORT;
@@ -184,18 +184,18 @@ fn a_client_that_reads_nothing_is_dropped_in_time() {
 }
 
 #[test]
-fn an_idle_connection_ends_in_good_order() {
+fn idle_timeout_sends_graceful_goaway() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.http.idle_timeout = SHORT;
     let rig = setup.start();
     let mut client = Frames::connect(rig.address);
     assert_eq!(client.get(1, "/x").text(), "/x");
-    assert_eq!(farewells(&mut client), [(0x7fff_ffff, NO_ERROR), (1, NO_ERROR)]);
+    assert_eq!(read_goaways(&mut client), [(0x7fff_ffff, NO_ERROR), (1, NO_ERROR)]);
 }
 
 #[test]
-fn a_stream_under_way_keeps_a_connection() {
+fn active_stream_prevents_idle_timeout() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.settings.http.idle_timeout = SHORT;
@@ -215,7 +215,7 @@ fn a_stream_under_way_keeps_a_connection() {
 }
 
 #[test]
-fn a_connection_ends_after_so_many_requests() {
+fn keep_alive_max_requests_sends_goaway() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.http.keep_alive_requests_max = Some(2);
@@ -223,20 +223,20 @@ fn a_connection_ends_after_so_many_requests() {
     let mut client = Frames::connect(rig.address);
     assert_eq!(client.get(1, "/one").text(), "/one");
     client.send(encode_get_request(3, "/two"));
-    let last = farewells(&mut client).pop().expect("a farewell");
+    let last = read_goaways(&mut client).pop().expect("a GOAWAY");
     assert_eq!(last, (3, NO_ERROR));
     assert_eq!(server.whole_paths(), ["/one", "/two"]);
 }
 
 #[test]
-fn a_connection_ends_after_some_time() {
+fn keep_alive_max_time_sends_goaway() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.http.keep_alive_time_max = SHORT;
     let rig = setup.start();
     let mut client = Frames::connect(rig.address);
     assert_eq!(client.get(1, "/one").text(), "/one");
-    let last = farewells(&mut client).pop().expect("a farewell");
+    let last = read_goaways(&mut client).pop().expect("a GOAWAY");
     assert_eq!(last, (1, NO_ERROR));
 }
 
@@ -250,16 +250,16 @@ fn a_drain_lets_streams_finish() {
     peer.request();
     let left = std::thread::scope(|scope| {
         let draining = scope.spawn(|| rig.drain(LIMIT));
-        // The first farewell says that the end is near: what is on its way is still served.
-        let first = client.until(GOAWAY).expect("a farewell");
-        assert_eq!(farewell(&first), (0x7fff_ffff, NO_ERROR));
+        // The first GOAWAY announces the shutdown. Requests in flight are still served.
+        let first = client.until(GOAWAY).expect("a GOAWAY");
+        assert_eq!(parse_goaway(&first), (0x7fff_ffff, NO_ERROR));
         client.send(encode_get_request(3, "/late"));
         let ping = client.until(PING).expect("a ping");
         let mut late = server.accept();
         late.request();
         client.answer(&ping);
-        let last = client.until(GOAWAY).expect("another farewell");
-        assert_eq!(farewell(&last), (3, NO_ERROR));
+        let last = client.until(GOAWAY).expect("another GOAWAY");
+        assert_eq!(parse_goaway(&last), (3, NO_ERROR));
         peer.send(ok("early"));
         assert_eq!(client.streamed(1).text(), "early");
         late.send(ok("late"));
@@ -271,7 +271,7 @@ fn a_drain_lets_streams_finish() {
 }
 
 #[test]
-fn a_drain_does_not_wait_for_clients_that_do_not_answer() {
+fn drain_does_not_wait_for_unresponsive_clients() {
     let server = Answering::with_paths();
     let rig = Setup::new(server.address).start();
     let mut client = Frames::connect(rig.address);
@@ -285,7 +285,7 @@ fn a_drain_does_not_wait_for_clients_that_do_not_answer() {
 }
 
 #[test]
-fn a_preface_has_to_come_whole_and_in_time() {
+fn incomplete_or_invalid_preface_closes_connection() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.read_timeout = SHORT;
@@ -304,18 +304,18 @@ fn a_preface_has_to_come_whole_and_in_time() {
 }
 
 #[test]
-fn a_broken_frame_ends_the_connection_with_its_reason() {
+fn invalid_frame_gets_goaway_with_protocol_error() {
     let server = Answering::with_paths();
     let rig = Setup::new(server.address).start();
     let mut client = Frames::connect(rig.address);
     // DATA on the connection itself (RFC 9113, 6.1).
     client.send(encode_frame(DATA, END_STREAM, 0, b"x"));
-    assert_eq!(farewells(&mut client), [(0, PROTOCOL_ERROR)]);
+    assert_eq!(read_goaways(&mut client), [(0, PROTOCOL_ERROR)]);
     assert_eq!(rig.http2_counts(0).protocol_errors, 1);
 }
 
 #[test]
-fn a_client_hello_may_come_in_any_pieces() {
+fn fragmented_client_hello_negotiates_h2() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.is_tls = true;
@@ -340,7 +340,7 @@ fn check_tls(offered: &[&str], expected: Option<&[u8]>, ask: impl FnOnce(Tls)) {
 }
 
 #[test]
-fn tls_settles_the_protocol() {
+fn alpn_selects_the_http_version() {
     use std::io::{Read, Write};
     let ask_http2 = |mut stream: Tls| {
         let mut hello = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();

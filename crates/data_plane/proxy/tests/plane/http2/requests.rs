@@ -42,7 +42,7 @@ fn a_request_reaches_the_server_in_canonical_form() {
 }
 
 #[test]
-fn host_stands_in_for_authority() {
+fn host_header_is_used_without_authority() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -74,7 +74,7 @@ fn streams_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn responses_without_a_body_end_with_their_head() {
+fn head_204_and_304_responses_have_no_body() {
     let server = Answering::start(|request| match request.path() {
         "/204" => "HTTP/1.1 204 No Content\r\n\r\n".to_owned(),
         "/304" => "HTTP/1.1 304 Not Modified\r\nContent-Length: 7\r\n\r\n".to_owned(),
@@ -109,7 +109,7 @@ fn interim_responses_are_passed_on() {
 }
 
 #[test]
-fn a_client_that_waits_to_continue_is_told_to() {
+fn upstream_100_continue_is_forwarded() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -134,7 +134,7 @@ fn a_client_that_waits_to_continue_is_told_to() {
 }
 
 #[test]
-fn connect_and_unknown_expectations_are_answered() {
+fn connect_returns_501_and_unknown_expect_417() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -152,7 +152,7 @@ fn connect_and_unknown_expectations_are_answered() {
 }
 
 #[test]
-fn heads_that_are_too_large_are_answered() {
+fn oversized_headers_return_431() {
     let server = Answering::with_paths();
     let mut setup = Setup::new(server.address);
     setup.settings.http.head_bytes_max = 4096;
@@ -165,7 +165,7 @@ fn heads_that_are_too_large_are_answered() {
 }
 
 #[test]
-fn heads_with_too_many_fields_are_answered() {
+fn too_many_headers_return_431() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -177,7 +177,7 @@ fn heads_with_too_many_fields_are_answered() {
 }
 
 #[test]
-fn a_failed_server_is_answered_for() {
+fn refused_upstream_connection_returns_502() {
     let refused = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = refused.local_addr().expect("an address");
     drop(refused);
@@ -188,7 +188,7 @@ fn a_failed_server_is_answered_for() {
 }
 
 #[test]
-fn the_preface_after_a_request_is_refused() {
+fn http2_preface_after_http1_request_returns_505() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(crate::support::get("/first"));

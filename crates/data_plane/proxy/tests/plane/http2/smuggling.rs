@@ -69,7 +69,7 @@ fn refused(client: &mut Frames) -> Streamed {
 }
 
 #[test]
-fn line_ends_and_control_characters_in_values() {
+fn crlf_and_control_bytes_in_header_values_are_rejected() {
     check_field(b"x-evil", b"a\r\nX-Smuggled: 1");
     check_field(b"x-evil", b"a\nb");
     check_field(b"x-evil", b"a\rb");
@@ -83,7 +83,7 @@ fn line_ends_and_control_characters_in_values() {
 }
 
 #[test]
-fn names_that_are_none() {
+fn invalid_header_names_are_rejected() {
     check_field(b"X-Upper", b"a");
     check_field(b"x-evil\r\nx", b"a");
     check_field(b"x-evil: a\r\nx", b"a");
@@ -96,7 +96,7 @@ fn names_that_are_none() {
 }
 
 #[test]
-fn fields_of_a_connection() {
+fn connection_specific_headers_are_rejected() {
     check_field(b"connection", b"close");
     check_field(b"connection", b"x-real-ip");
     check_field(b"keep-alive", b"timeout=5");
@@ -108,7 +108,7 @@ fn fields_of_a_connection() {
 }
 
 #[test]
-fn false_lengths() {
+fn invalid_or_mismatched_content_length_is_rejected() {
     check_field(b"content-length", b"5");
     check_field(b"content-length", b"-1");
     check_field(b"content-length", b"+0");
@@ -178,7 +178,7 @@ fn check_trailer(name: &[u8], value: &[u8]) {
 }
 
 #[test]
-fn trailers_that_are_none_or_come_too_late() {
+fn invalid_or_forbidden_trailers_do_not_reach_upstream() {
     check_trailer(b"x-evil", b"a\r\nX-Smuggled: 1");
     check_trailer(b"x-evil", b"a\r\n\r\nGET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n");
     check_trailer(b"x-evil", b"a\nb");
@@ -202,7 +202,7 @@ fn trailers_that_are_none_or_come_too_late() {
 }
 
 #[test]
-fn tunnels_that_are_none() {
+fn invalid_connect_requests_are_rejected() {
     const CONNECT: Field<'_> = (b":method", b"CONNECT");
     const WEBSOCKET: Field<'_> = (b":protocol", b"websocket");
     let protocol = |name| [CONNECT, (b":protocol", name), SCHEME, AUTHORITY, PATH];
@@ -235,7 +235,7 @@ fn check_refused(fields: &[Field<'_>]) {
 }
 
 #[test]
-fn odd_pseudo_header_fields() {
+fn missing_duplicate_or_invalid_pseudo_headers_are_rejected() {
     check_head(&[SCHEME, AUTHORITY, PATH]);
     check_head(&[METHOD, AUTHORITY, PATH]);
     check_head(&[METHOD, SCHEME, PATH]);
@@ -255,7 +255,7 @@ fn odd_pseudo_header_fields() {
 }
 
 #[test]
-fn paths_that_are_none() {
+fn invalid_paths_are_rejected() {
     check_path(b"");
     check_path(b"x");
     check_path(b"*");
@@ -272,7 +272,7 @@ fn paths_that_are_none() {
 }
 
 #[test]
-fn hosts_that_are_none() {
+fn invalid_authority_or_host_is_rejected() {
     check_authority(b"");
     check_authority(b"user@example.org");
     check_authority(b"user:password@example.org");
@@ -320,7 +320,7 @@ const PIECES: [&[u8]; 18] = [
 ];
 
 #[test]
-fn whatever_is_put_together_stays_one_request() {
+fn random_headers_cannot_smuggle_a_request() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut random = 0x2545_f491_4f6c_dd1d_u64;

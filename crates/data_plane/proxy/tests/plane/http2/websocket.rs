@@ -43,7 +43,7 @@ fn opened(server: &Server, client: &mut Frames) -> Peer {
 }
 
 #[test]
-fn bytes_go_both_ways_until_both_sides_are_done() {
+fn tunnel_is_bidirectional_and_supports_half_close() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -63,7 +63,7 @@ fn bytes_go_both_ways_until_both_sides_are_done() {
 }
 
 #[test]
-fn a_reset_tunnel_ends_at_the_server() {
+fn rst_stream_closes_upstream_tunnel() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -74,7 +74,7 @@ fn a_reset_tunnel_ends_at_the_server() {
 }
 
 #[test]
-fn a_server_that_does_not_want_to_answers_as_usual() {
+fn rejected_upgrade_response_is_forwarded() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -87,7 +87,7 @@ fn a_server_that_does_not_want_to_answers_as_usual() {
 }
 
 #[test]
-fn other_protocols_are_not_served() {
+fn non_websocket_extended_connect_returns_501() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);

@@ -19,7 +19,7 @@ fn tls_rig(server: SocketAddr, protocols: &[&str], disable_http2: bool) -> (TlsF
 }
 
 #[test]
-fn http2_is_spoken_with_servers_that_choose_it() {
+fn http2_is_used_when_upstream_selects_h2() {
     let server = Server::start();
     let (front, rig) = tls_rig(server.address, &["h2", "http/1.1"], false);
     let mut clients: Vec<_> = (0..5).map(|_| rig.client_sending(get("/"))).collect();
@@ -36,7 +36,7 @@ fn http2_is_spoken_with_servers_that_choose_it() {
 }
 
 #[test]
-fn http1_is_spoken_with_servers_that_do_not() {
+fn http1_is_used_when_upstream_selects_http1() {
     let server = Answering::with_paths();
     let (front, rig) = tls_rig(server.address, &["http/1.1"], false);
     let mut clients: Vec<_> = (0..5).map(|_| rig.client_sending(get("/one"))).collect();
@@ -55,7 +55,7 @@ fn http1_is_spoken_with_servers_that_do_not() {
 }
 
 #[test]
-fn http1_is_spoken_with_servers_that_know_no_alpn() {
+fn http1_is_used_when_upstream_lacks_alpn() {
     let server = Server::start();
     let (front, rig) = tls_rig(server.address, &[], false);
     let mut client = rig.client_sending(get("/"));
@@ -79,7 +79,7 @@ fn a_transport_may_forbid_http2() {
 }
 
 #[test]
-fn upgrades_go_over_http1_and_the_rest_does_not() {
+fn only_upgrade_requests_use_http1() {
     let server = Server::start();
     let (front, rig) = tls_rig(server.address, &["h2", "http/1.1"], false);
     let mut client = rig.client_sending(UPGRADE);

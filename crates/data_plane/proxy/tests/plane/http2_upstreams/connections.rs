@@ -71,7 +71,7 @@ fn a_busy_connection_stays_with_its_worker_and_a_retry_dials() {
 }
 
 #[test]
-fn a_full_connection_gets_a_neighbour() {
+fn max_concurrent_streams_opens_another_connection() {
     let server = Server::start();
     let rig = rig(&server);
     let mut first = rig.client_sending(get("/"));
@@ -93,7 +93,7 @@ fn a_full_connection_gets_a_neighbour() {
 }
 
 #[test]
-fn a_request_waits_for_room_while_a_connection_is_made() {
+fn queued_request_takes_freed_stream_while_dial_is_pending() {
     let server = Server::start();
     let rig = rig(&server);
     let mut first = rig.client_sending(get("/"));
@@ -110,7 +110,7 @@ fn a_request_waits_for_room_while_a_connection_is_made() {
 }
 
 #[test]
-fn a_client_that_leaves_resets_its_stream_and_no_other() {
+fn client_disconnect_resets_only_its_stream() {
     let server = Server::start();
     let rig = rig(&server);
     let leaving = rig.client_sending(get("/"));
@@ -126,7 +126,7 @@ fn a_client_that_leaves_resets_its_stream_and_no_other() {
 }
 
 #[test]
-fn a_server_that_does_not_answer_in_time_is_left() {
+fn response_header_timeout_returns_504_and_resets_stream() {
     let server = Server::start();
     let rig =
         Setup::h2c(server.address).response_header_timeout(Duration::from_millis(200)).start();
@@ -199,7 +199,7 @@ fn idle_connections_are_closed() {
 }
 
 #[test]
-fn a_server_that_left_the_configuration_finishes_what_it_has() {
+fn removed_upstream_finishes_in_flight_streams() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));
@@ -220,7 +220,7 @@ fn a_server_that_left_the_configuration_finishes_what_it_has() {
 }
 
 #[test]
-fn a_silent_server_is_pinged_and_left_if_it_does_not_answer() {
+fn ping_timeout_closes_connection_and_returns_502() {
     let server = Server::start();
     let read_idle_timeout = Duration::from_millis(100).into();
     let ping_timeout = Duration::from_millis(300).into();

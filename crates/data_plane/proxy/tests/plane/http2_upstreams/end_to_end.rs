@@ -17,7 +17,7 @@ fn start() -> (Server, Rig, Client) {
 }
 
 #[test]
-fn a_call_goes_both_ways_piece_by_piece() {
+fn bidirectional_streaming_forwards_data_and_trailers() {
     let (server, _rig, mut client) = start();
     client.send(encode_post_headers(1, "/", &[(b"te", b"trailers")]));
     let mut frames = Frames::accept(&server, &[]);
@@ -39,7 +39,7 @@ fn a_call_goes_both_ways_piece_by_piece() {
 }
 
 #[test]
-fn interim_responses_pass() {
+fn early_hints_are_forwarded() {
     let (server, _rig, mut client) = start();
     client.send(encode_get_request(1, "/"));
     let mut frames = Frames::accept(&server, &[]);
@@ -60,7 +60,7 @@ fn interim_responses_pass() {
 }
 
 #[test]
-fn bodies_wait_for_the_servers_100() {
+fn request_body_waits_for_upstream_100_continue() {
     let (server, _rig, mut client) = start();
     client.send(encode_post_headers(1, "/", &[(b"expect", b"100-continue")]));
     let mut frames = Frames::accept(&server, &[]);
@@ -76,7 +76,7 @@ fn bodies_wait_for_the_servers_100() {
 }
 
 #[test]
-fn a_client_that_resets_resets_the_server() {
+fn client_rst_stream_is_forwarded_upstream() {
     let (server, _rig, mut client) = start();
     client.send(encode_get_request(1, "/"));
     let mut frames = Frames::accept(&server, &[]);
@@ -87,7 +87,7 @@ fn a_client_that_resets_resets_the_server() {
 }
 
 #[test]
-fn a_response_that_breaks_off_is_reset() {
+fn upstream_reset_mid_body_resets_client_stream() {
     for code in [NO_ERROR, INTERNAL_ERROR, REFUSED_STREAM] {
         let (server, _rig, mut client) = start();
         client.send(encode_get_request(1, "/"));

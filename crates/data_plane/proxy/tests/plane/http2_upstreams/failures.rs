@@ -7,7 +7,7 @@ use crate::support::raw_http2_server::{
 use crate::support::{Server, get, post};
 
 #[test]
-fn a_server_that_takes_no_requests_is_told() {
+fn zero_max_concurrent_streams_returns_502() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));
@@ -18,7 +18,7 @@ fn a_server_that_takes_no_requests_is_told() {
 }
 
 #[test]
-fn a_server_of_http1_is_told_apart() {
+fn http1_only_upstream_returns_500() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));
@@ -42,7 +42,7 @@ fn check_broken(request: &str, breaks: impl FnOnce(&mut Frames, u32), expected: 
 }
 
 #[test]
-fn what_a_server_may_have_processed_is_not_sent_again() {
+fn possibly_processed_request_is_not_retried() {
     for request in [get("/"), post("/", "body")] {
         check_broken(&request, |frames, stream| frames.reset(stream, CANCEL), Some(502));
         check_broken(&request, |frames, stream| frames.reset(stream, INTERNAL_ERROR), Some(502));
@@ -55,7 +55,7 @@ fn what_a_server_may_have_processed_is_not_sent_again() {
 }
 
 #[test]
-fn what_breaks_in_a_body_never_looks_complete() {
+fn truncated_response_never_looks_complete() {
     let begins = |frames: &mut Frames, stream| {
         frames.head(stream, 200, &[], false);
         frames.data(stream, b"half", false);
@@ -103,7 +103,7 @@ fn check_sent_again(body: &str, refuses: impl FnOnce(&mut Frames, u32), on_new_c
 }
 
 #[test]
-fn what_a_server_did_not_process_is_sent_again() {
+fn unprocessed_request_is_retried_after_refused_stream_or_goaway() {
     let long = "x".repeat(30_000);
     for body in ["", "body", &long] {
         check_sent_again(body, |frames, stream| frames.reset(stream, REFUSED_STREAM), false);
@@ -113,7 +113,7 @@ fn what_a_server_did_not_process_is_sent_again() {
 }
 
 #[test]
-fn a_server_that_refuses_everything_is_left() {
+fn refused_stream_retries_end_in_502() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));
@@ -126,7 +126,7 @@ fn a_server_that_refuses_everything_is_left() {
 }
 
 #[test]
-fn streams_before_goaway_end_well_and_new_ones_go_elsewhere() {
+fn goaway_finishes_open_streams_and_new_ones_reconnect() {
     let server = Server::start();
     let rig = rig(&server);
     let mut first = rig.client_sending(get("/"));
@@ -145,7 +145,7 @@ fn streams_before_goaway_end_well_and_new_ones_go_elsewhere() {
 }
 
 #[test]
-fn a_connection_that_was_closed_meanwhile_is_replaced() {
+fn closed_idle_connection_is_replaced() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));
@@ -162,7 +162,7 @@ fn a_connection_that_was_closed_meanwhile_is_replaced() {
 }
 
 #[test]
-fn those_who_wait_for_one_connection_share_its_failure() {
+fn requests_waiting_on_a_failed_dial_all_get_502() {
     let server = Server::start();
     let rig = rig(&server);
     let mut first = rig.client_sending(get("/"));

@@ -12,7 +12,7 @@ fn answer(peer: &mut Peer, text: &str) -> String {
 }
 
 #[test]
-fn they_get_it_and_further_ones_so() {
+fn current_and_later_requests_fall_back_to_http1() {
     let server = Server::start();
     let front = TlsFront::start(server.address, &["h2", "http/1.1"]);
     let mut setup = Setup::with_url(&format!("https://{}", front.address));
@@ -40,7 +40,7 @@ fn they_get_it_and_further_ones_so() {
 }
 
 #[test]
-fn bodies_go_along() {
+fn http1_fallback_resends_request_body() {
     for length in [0, 4, 30_000] {
         let body = "x".repeat(length);
         let server = Server::start();
@@ -58,7 +58,7 @@ fn bodies_go_along() {
 }
 
 #[test]
-fn a_whole_connection_may_be_refused_so() {
+fn goaway_also_triggers_http1_fallback() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));
@@ -70,7 +70,7 @@ fn a_whole_connection_may_be_refused_so() {
 }
 
 #[test]
-fn those_that_do_not_speak_it_keep_http2() {
+fn failed_http1_fallback_keeps_http2() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));
@@ -88,7 +88,7 @@ fn those_that_do_not_speak_it_keep_http2() {
 }
 
 #[test]
-fn a_response_that_has_begun_is_not_asked_for_again() {
+fn no_http1_fallback_after_response_started() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));

@@ -24,7 +24,7 @@ fn trailers_and_interim_responses_pass_from_server_to_client() {
 }
 
 #[test]
-fn a_response_of_trailers_only_is_one_without_body() {
+fn trailers_only_response_has_empty_body() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));
@@ -55,7 +55,7 @@ fn trailers_pass_from_client_to_server() {
 }
 
 #[test]
-fn the_end_of_a_body_of_known_length_goes_with_its_last_frame() {
+fn last_data_frame_of_sized_body_sets_end_stream() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(post("/", "hello"));
@@ -68,7 +68,7 @@ fn the_end_of_a_body_of_known_length_goes_with_its_last_frame() {
 }
 
 #[test]
-fn bodies_wait_for_the_servers_100() {
+fn request_body_waits_for_upstream_100_continue() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(
@@ -85,7 +85,7 @@ fn bodies_wait_for_the_servers_100() {
 }
 
 #[test]
-fn an_answer_in_place_of_100_means_no_body() {
+fn final_response_instead_of_100_continue_cancels_upload() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(
@@ -103,7 +103,7 @@ fn an_answer_in_place_of_100_means_no_body() {
 }
 
 #[test]
-fn a_server_may_answer_without_the_whole_body() {
+fn early_response_before_upload_ends_is_forwarded() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client =
@@ -117,7 +117,7 @@ fn a_server_may_answer_without_the_whole_body() {
 }
 
 #[test]
-fn a_server_that_reads_nothing_stops_the_client() {
+fn upstream_flow_control_applies_backpressure_to_client() {
     let server = Server::start();
     let rig = rig(&server);
     let length = 64 << 20;
@@ -139,7 +139,7 @@ fn a_server_that_reads_nothing_stops_the_client() {
 }
 
 #[test]
-fn a_client_that_reads_nothing_stops_its_stream_alone() {
+fn stalled_client_blocks_only_its_own_stream() {
     let server = Server::start();
     let rig = rig(&server);
     let slow = rig.client_sending(get("/"));
@@ -187,7 +187,7 @@ fn a_client_that_reads_nothing_stops_its_stream_alone() {
 }
 
 #[test]
-fn answers_to_head_and_without_body_have_none() {
+fn head_and_304_responses_have_no_body() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending("HEAD / HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -204,7 +204,7 @@ fn answers_to_head_and_without_body_have_none() {
 }
 
 #[test]
-fn a_head_may_come_in_pieces_with_others_between() {
+fn fragmented_headers_and_empty_data_frames_are_accepted() {
     let server = Server::start();
     let rig = rig(&server);
     let mut client = rig.client_sending(get("/"));

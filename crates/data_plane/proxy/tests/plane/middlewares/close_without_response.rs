@@ -6,7 +6,7 @@ use crate::support::raw_http2_client::Frames;
 use crate::support::{End, Server, Setup, get};
 
 #[test]
-fn a_connection_can_end_without_an_answer() {
+fn respond_close_drops_connection_or_resets_stream() {
     let server = Server::start();
     let respond = Respond { close: true, ..Respond::default() };
     let middleware = Middleware { respond: Some(respond), ..Middleware::default() };

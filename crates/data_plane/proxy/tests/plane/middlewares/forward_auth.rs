@@ -31,7 +31,7 @@ fn check_broken(sent: &str, expected: u16) {
 }
 
 #[test]
-fn broken_answers_let_nobody_in() {
+fn malformed_auth_response_fails_closed() {
     check_broken("HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf", 500);
     check_broken("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", 500);
     check_broken("HTTP/1.1 200 OK\r\nX-", 500);
@@ -39,7 +39,7 @@ fn broken_answers_let_nobody_in() {
 }
 
 #[test]
-fn a_reset_lets_nobody_in() {
+fn auth_connection_reset_fails_closed() {
     let server = Answering::with_paths();
     let auth = Server::start();
     let rig = rig(&server, auth.address, ForwardAuth::default());
@@ -52,7 +52,7 @@ fn a_reset_lets_nobody_in() {
 }
 
 #[test]
-fn a_client_that_leaves_ends_a_question_that_hangs() {
+fn client_disconnect_cancels_auth_request() {
     let server = Answering::with_paths();
     let auth = Server::start();
     let rig = rig(&server, auth.address, ForwardAuth::default());
@@ -66,7 +66,7 @@ fn a_client_that_leaves_ends_a_question_that_hangs() {
 
 /// A consent of 100 MB is not read, and a refusal of 100 MB not kept.
 #[test]
-fn large_answers_are_not_kept() {
+fn large_auth_responses_are_not_buffered() {
     let server = Answering::with_paths();
     let auth = Server::start();
     let rig = rig(&server, auth.address, ForwardAuth::default());
@@ -90,7 +90,7 @@ fn large_answers_are_not_kept() {
 }
 
 #[test]
-fn answers_over_the_limit_let_nobody_in() {
+fn auth_response_over_size_limit_denies_request() {
     let server = Answering::with_paths();
     let auth = Answering::start(|_| ok("too much"));
     let limited = |max| ForwardAuth { max_response_body_size: Some(max), ..ForwardAuth::default() };
@@ -101,7 +101,7 @@ fn answers_over_the_limit_let_nobody_in() {
 }
 
 #[test]
-fn large_bodies_are_asked_about_and_sent_whole() {
+fn large_body_reaches_both_auth_server_and_upstream() {
     let server = Answering::start(|request| ok(&request.text().len().to_string()));
     let auth = Answering::start(|_| ok(""));
     let settings = ForwardAuth { forward_body: true, ..ForwardAuth::default() };

@@ -37,7 +37,7 @@ fn check(middleware: Middleware) {
 }
 
 #[test]
-fn headers_cannot_frame() {
+fn headers_middleware_cannot_change_framing() {
     let fields = FRAMING.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let headers = Headers {
         custom_request_headers: fields.clone().into(),
@@ -48,7 +48,7 @@ fn headers_cannot_frame() {
 }
 
 #[test]
-fn an_authentication_server_cannot_frame() {
+fn forward_auth_response_cannot_change_framing() {
     let auth = Answering::start(|_| {
         "HTTP/1.1 200 OK\r\nHost: other\r\nContent-Length: 1\r\nUpgrade: websocket\r\n\
          X-Forwarded-For: 9.9.9.9\r\n\r\n."

@@ -21,7 +21,7 @@ fn clients(rig: &Rig, count: usize) -> Vec<Peer> {
 }
 
 #[test]
-fn workers_share_a_bucket() {
+fn rate_limit_is_shared_across_workers() {
     let server = Answering::with_paths();
     let rig = rig(server.address, 4, rate_limit(10, None));
     let mut clients = clients(&rig, 8);
@@ -35,7 +35,7 @@ fn workers_share_a_bucket() {
 }
 
 #[test]
-fn workers_share_places_and_give_them_back() {
+fn in_flight_limit_is_shared_across_workers_and_released() {
     let server = Server::start();
     let limit = InFlightReq { amount: 3, ..InFlightReq::default() };
     let middleware = Middleware { in_flight_req: Some(limit), ..Middleware::default() };
@@ -61,7 +61,7 @@ fn workers_share_places_and_give_them_back() {
 
 /// Far more sources than are remembered, on connections that stay: each passes once.
 #[test]
-fn ten_thousand_sources_have_a_bucket_each() {
+fn rate_limit_tracks_10000_sources_separately() {
     let server = Answering::with_paths();
     let criterion =
         SourceCriterion { request_header_name: "X-Who".to_owned(), ..SourceCriterion::default() };

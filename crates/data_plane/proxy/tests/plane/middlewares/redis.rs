@@ -55,7 +55,7 @@ fn ask_until_there(rig: &Rig) -> u16 {
 }
 
 #[test]
-fn instances_share_their_buckets_and_keys_are_traefiks() {
+fn instances_share_rate_limit_under_traefik_keys() {
     let Some(redis) = Redis::start(&[]) else { return };
     let server = Answering::with_paths();
     let [one, other] = [1, 2].map(|workers| rig(&server, workers, limit(settings(redis.address))));
@@ -77,7 +77,7 @@ fn instances_share_their_buckets_and_keys_are_traefiks() {
 
 /// What Traefik left in a bucket counts, and what a clock that is ahead wrote does not fill it.
 #[test]
-fn buckets_of_others_go_on() {
+fn existing_token_buckets_are_honored() {
     let Some(redis) = Redis::start(&[]) else { return };
     let server = Answering::with_paths();
     let rig = rig(&server, 1, limit(settings(redis.address)));
@@ -96,7 +96,7 @@ fn buckets_of_others_go_on() {
 }
 
 #[test]
-fn a_clock_that_is_ahead_neither_fills_a_bucket_nor_stops_it_for_good() {
+fn clock_skew_neither_refills_nor_freezes_token_bucket() {
     let Some(redis) = Redis::start(&[]) else { return };
     let server = Answering::with_paths();
     let rig = rig(&server, 1, limit(settings(redis.address)));
@@ -156,7 +156,7 @@ fn redis_is_reached_over_tls() {
 }
 
 #[test]
-fn without_redis_requests_are_refused_and_it_is_found_again() {
+fn redis_outage_returns_500_until_reconnect() {
     let address = free_address();
     let server = Answering::with_paths();
     let rig = rig(&server, 2, limit(settings(address)));
@@ -171,7 +171,7 @@ fn without_redis_requests_are_refused_and_it_is_found_again() {
 }
 
 #[test]
-fn a_redis_that_hangs_is_not_waited_for() {
+fn hung_redis_times_out_with_500() {
     let hanging = Server::start();
     let server = Answering::with_paths();
     let short = Some(config::Duration::from_millis(200));
@@ -188,7 +188,7 @@ fn a_redis_that_hangs_is_not_waited_for() {
 }
 
 #[test]
-fn connections_are_no_more_than_allowed() {
+fn redis_connections_respect_pool_limits() {
     let Some(redis) = Redis::start(&[]) else { return };
     let server = Answering::with_paths();
     let connections = |redis_settings: Settings| {
@@ -208,7 +208,7 @@ fn connections_are_no_more_than_allowed() {
 }
 
 #[test]
-fn a_cluster_is_followed_to_the_node_that_has_the_key() {
+fn redis_cluster_redirects_are_followed() {
     // The port among nodes would else be 10,000 above the other one, where anybody may be.
     let [one_bus, other_bus] = [(); 2].map(|()| ReservedPort::reserve().expect("a free port"));
     let start = |bus: &ReservedPort| {

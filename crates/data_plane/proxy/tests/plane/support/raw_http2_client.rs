@@ -100,7 +100,7 @@ impl Frames {
 
     /// Reads to the end of the connection; tells the errors of all GOAWAYs. Answers nothing: an answer could
     /// stand in the middle of a frame that somebody else sends meanwhile.
-    pub(crate) fn farewells(&mut self) -> Vec<u32> {
+    pub(crate) fn read_goaways(&mut self) -> Vec<u32> {
         let mut errors = Vec::new();
         while let Some(frame) = self.next() {
             if frame.kind == GOAWAY {

@@ -417,7 +417,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_taken_apart() {
+    fn address_parses_to_host_and_port() {
         assert_eq!(parse_host_port("db:5432"), Some(("db", 5432)));
         assert_eq!(parse_host_port("[::1]:53"), Some(("::1", 53)));
         for wrong in ["db", "::1:53", ":80", "db:", "db:99999", "[::1:53", "db:http"] {

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_have_the_priority_of_their_length_unless_they_take_everything() {
+    fn default_priority_is_rule_length_except_for_catch_all() {
         check("HostSNI(`*`)", -1);
         check("HostSNI( \"*\" )", -1);
         check("HostSNI(`c.org`)", 16);

@@ -69,7 +69,7 @@ fn run(test: impl Future<Output = ()>) {
 }
 
 #[test]
-fn requests_get_their_turns_in_order() {
+fn queued_requests_are_served_fifo() {
     run(async {
         let service = service(&compiled(1, None));
         let (_a, b) = (ask(&service, "a").server().unwrap(), ask(&service, "b").server().unwrap());
@@ -87,7 +87,7 @@ fn requests_get_their_turns_in_order() {
 }
 
 #[test]
-fn who_waits_for_one_server_keeps_nobody_from_the_others() {
+fn queued_sticky_request_does_not_block_other_servers() {
     run(async {
         let service = service(&compiled(1, None));
         let a = ask(&service, "a").server().expect("room");
@@ -110,7 +110,7 @@ fn who_waits_for_one_server_keeps_nobody_from_the_others() {
 }
 
 #[test]
-fn who_waits_finds_servers_that_come_back_and_new_limits() {
+fn queued_requests_use_recovered_servers_and_raised_limits() {
     run(async {
         let before = compiled(1, None);
         let service = service(&before);
@@ -132,7 +132,7 @@ fn who_waits_finds_servers_that_come_back_and_new_limits() {
 }
 
 #[test]
-fn clients_of_a_server_and_new_ones_take_turns() {
+fn sticky_and_new_requests_alternate_for_free_slots() {
     run(async {
         let service = service(&compiled(1, None));
         let a = ask(&service, "a").server().expect("room");
@@ -151,7 +151,7 @@ fn clients_of_a_server_and_new_ones_take_turns() {
 }
 
 #[test]
-fn who_is_sent_to_and_fro_lets_others_work() {
+fn request_bouncing_between_full_servers_does_not_spin() {
     run(async {
         let service = service(&compiled(1, None));
         let balancer = service.load_balancer().expect("a load balancer");
@@ -170,7 +170,7 @@ fn who_is_sent_to_and_fro_lets_others_work() {
 }
 
 #[test]
-fn clients_of_a_drained_server_do_not_wait_for_others() {
+fn sticky_requests_to_draining_server_skip_the_queue() {
     run(async {
         let service = service(&compiled(1, None));
         let [a, _] = &*service.load_balancer().expect("a load balancer").servers else { panic!() };
@@ -186,7 +186,7 @@ fn clients_of_a_drained_server_do_not_wait_for_others() {
 }
 
 #[test]
-fn a_periodic_pick_does_not_overtake_the_oldest_request() {
+fn periodic_poll_preserves_fifo_order() {
     run(async {
         let service = service(&compiled(1, None));
         let [a, _b] = ["a", "b"].map(|host| ask(&service, host).server().expect("room"));

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_every_match_begins_with() {
+    fn literal_prefix_is_extracted_from_anchored_regex() {
         check("^/api/v1", "/api/v1");
         check("^/api/[0-9]+$", "/api/");
         check(r"^/a\.b\d", "/a.b");

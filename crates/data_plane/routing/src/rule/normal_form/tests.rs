@@ -18,7 +18,7 @@ fn check(first: &str, second: &str, expected: bool) {
 }
 
 #[test]
-fn what_asks_for_less_takes_more() {
+fn broader_rule_covers_narrower_rule() {
     check("PathPrefix(`/`)", "Host(`a`) && Method(`GET`)", true);
     check("Host(`a`)", "Host(`a`) && PathPrefix(`/b`)", true);
     check("Host(`a`) && PathPrefix(`/b`)", "Host(`a`)", false);
@@ -31,7 +31,7 @@ fn what_asks_for_less_takes_more() {
 }
 
 #[test]
-fn patterns_take_what_they_are_found_in() {
+fn regex_matcher_covers_literals_it_matches() {
     check("HostRegexp(`.+`)", "Host(`a`)", true);
     check("HostRegexp(`.+`)", "PathPrefix(`/`)", false);
     check("HostRegexp(`^[a-z]+\\.b$`)", "Host(`a.b`)", true);
@@ -45,7 +45,7 @@ fn patterns_take_what_they_are_found_in() {
 }
 
 #[test]
-fn negation_turns_it_round() {
+fn negation_reverses_coverage() {
     check("!Host(`b`)", "Host(`a`)", true);
     check("!PathPrefix(`/a`)", "!PathPrefix(`/`)", true);
     check("!PathPrefix(`/a/b`)", "!PathPrefix(`/a`)", true);
@@ -98,7 +98,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn what_is_said_of_rules_holds_for_requests(first in rules(), second in rules()) {
+    fn coverage_analysis_agrees_with_request_matching(first in rules(), second in rules()) {
         let (one, two) = (rule(&first), rule(&second));
         let (form, other) = (NormalForm::new(&one), NormalForm::new(&two));
         let covers = other.clauses().is_some_and(|clauses| clauses.iter().all(|clause| form.covers(clause)));

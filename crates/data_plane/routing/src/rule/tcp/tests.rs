@@ -26,7 +26,7 @@ fn check(rule: &str, taken: &[&str], left: &[&str]) {
 }
 
 #[test]
-fn servers_are_found_by_name() {
+fn host_sni_matches_exact_wildcard_and_regex() {
     check("HostSNI(`*`)", &["", "a.org"], &[]);
     check("HostSNI(`A.org`)", &["a.org", "a.org."], &["", "b.a.org", "org"]);
     check("HostSNI(`a.org.`)", &["a.org"], &["b.org"]);
@@ -36,7 +36,7 @@ fn servers_are_found_by_name() {
 }
 
 #[test]
-fn clients_and_protocols_count_too() {
+fn client_ip_and_alpn_matchers_apply() {
     check("ClientIP(`192.0.2.0/24`)", &["", "a.org"], &[]);
     check("ClientIP(`192.0.2.8`) || HostSNI(`a.org`)", &["a.org"], &[""]);
     let rule = ConnectionRule::parse("ALPN(`imap`)", RuleSyntax::V3).expect("a good rule");
@@ -48,7 +48,7 @@ fn clients_and_protocols_count_too() {
 }
 
 #[test]
-fn rules_of_version_2_have_several_names_and_variables() {
+fn v2_rules_accept_multiple_values_and_placeholders() {
     check_in(RuleSyntax::V2, "HostSNI(`a.org`, `b.org`)", &["a.org", "b.org"], &["c.org", ""]);
     check_in(RuleSyntax::V2, "HostSNI(`*`, `a.org`)", &["a.org", ""], &[]);
     check_in(
@@ -61,7 +61,7 @@ fn rules_of_version_2_have_several_names_and_variables() {
 }
 
 #[test]
-fn variables_of_version_2_are_found_where_they_mean_nothing() {
+fn v2_placeholders_in_v3_rules_are_reported() {
     let templates = |rule, syntax| {
         let faults = ConnectionRule::parse(rule, syntax).expect("good").lints();
         faults.into_iter().map(|fault| fault.matcher).collect::<Vec<_>>()
@@ -72,7 +72,7 @@ fn variables_of_version_2_are_found_where_they_mean_nothing() {
 }
 
 #[test]
-fn certificates_are_ordered_for_names_that_are_asked_for() {
+fn certificate_names_exclude_negated_and_catch_all_sni() {
     let names =
         |rule| ConnectionRule::parse(rule, RuleSyntax::V3).expect("good").certificate_names();
     assert_eq!(names("HostSNI(`B.org`) || HostSNI(`a.org`)"), ["b.org", "a.org"]);
@@ -85,7 +85,7 @@ proptest! {
 
     /// Whatever a user writes is a rule or has a reason, and a name that is asked for is found.
     #[test]
-    fn any_text_is_a_rule_or_has_a_reason(text in ".{0,40}", name in "[a-z]{1,8}(\\.[a-z]{1,8}){0,3}") {
+    fn arbitrary_rules_do_not_panic(text in ".{0,40}", name in "[a-z]{1,8}(\\.[a-z]{1,8}){0,3}") {
         let _ = ConnectionRule::parse(&text, RuleSyntax::V3);
         let _ = ConnectionRule::parse(&text, RuleSyntax::V2);
         let rule = ConnectionRule::parse(&format!("HostSNI(`{name}`)"), RuleSyntax::V3).expect("good");

@@ -67,7 +67,7 @@ fn host_is_compared_without_case_and_port() {
 }
 
 #[test]
-fn host_takes_one_trailing_dot_for_none() {
+fn host_ignores_one_trailing_dot() {
     matches("Host(`a.b`)", get("a.b.", "/"));
     matches("Host(`a.b.`)", get("a.b", "/"));
     matches("Host(`a.b.`)", get("a.b.", "/"));
@@ -76,7 +76,7 @@ fn host_takes_one_trailing_dot_for_none() {
 }
 
 #[test]
-fn an_asterisk_stands_for_one_whole_label() {
+fn host_wildcard_matches_exactly_one_label() {
     matches("Host(`*.B`)", get("a.b", "/"));
     matches("Host(`*.b`)", get("a.b.", "/"));
     matches("Host(`*.b.`)", get("a.b", "/"));
@@ -92,7 +92,7 @@ fn an_asterisk_stands_for_one_whole_label() {
 }
 
 #[test]
-fn host_patterns_are_searched_in_the_lowered_name() {
+fn host_regexp_matches_lowercased_hostname() {
     matches(r"HostRegexp(`^a\.b$`)", get("A.B:80", "/"));
     rejects("HostRegexp(`A`)", get("a.b", "/"));
     rejects("HostRegexp(`^x+$`)", get("a.b", "/"));
@@ -100,13 +100,13 @@ fn host_patterns_are_searched_in_the_lowered_name() {
 }
 
 #[test]
-fn host_patterns_that_match_nothing_match_everything() {
+fn host_regexp_matching_empty_string_matches_any_host() {
     matches("HostRegexp(`^$`)", get("a.b", "/"));
     matches("HostRegexp(`^(x)?$`)", get("a.b", "/"));
 }
 
 #[test]
-fn paths_are_compared_decoded_but_for_what_means_something() {
+fn path_is_percent_decoded_except_reserved_characters() {
     matches("Path(`/foo bar`)", get("a.b", "/foo%20bar"));
     rejects("Path(`/a/b`)", get("a.b", "/a%2Fb"));
     matches("Path(`/a%2Fb`)", get("a.b", "/a%2Fb"));
@@ -123,7 +123,7 @@ fn paths_are_compared_decoded_but_for_what_means_something() {
 }
 
 #[test]
-fn path_prefixes_are_of_text_not_of_segments() {
+fn path_prefix_ignores_segment_boundaries() {
     matches("PathPrefix(`/a`)", get("a.b", "/ab"));
     matches("PathPrefix(`/`)", get("a.b", "/"));
     rejects("PathPrefix(`/ab`)", get("a.b", "/a"));
@@ -131,7 +131,7 @@ fn path_prefixes_are_of_text_not_of_segments() {
 }
 
 #[test]
-fn path_patterns_see_bytes_that_are_not_text_as_one_character_each() {
+fn path_regexp_treats_each_invalid_utf8_byte_as_one_char() {
     matches("PathRegexp(`b`)", get("a.b", "/abc"));
     matches("PathRegexp(`^/.$`)", get("a.b", "/%ff"));
     matches("PathRegexp(`^/..$`)", get("a.b", "/%e2%82"));
@@ -139,13 +139,13 @@ fn path_patterns_see_bytes_that_are_not_text_as_one_character_each() {
 }
 
 #[test]
-fn methods_are_compared_exactly_once_raised() {
+fn method_argument_is_uppercased() {
     matches("Method(`get`)", get("a.b", "/"));
     rejects("Method(`POST`)", get("a.b", "/"));
 }
 
 #[test]
-fn any_value_of_a_query_parameter_counts() {
+fn query_matches_any_value_of_repeated_parameter() {
     matches("Query(`a`,`1`)", get("a.b", "/?a=2&a=1"));
     matches("Query(`a`,`1`)", get("a.b", "/?a=2;a=1"));
     rejects("Query(`a`,`1`)", get("a.b", "/?A=1"));
@@ -157,21 +157,21 @@ fn any_value_of_a_query_parameter_counts() {
 }
 
 #[test]
-fn patterns_find_path_and_query_as_they_were_sent() {
+fn uri_regexp_matches_raw_path_and_query() {
     matches("URIRegexp(`^/a%2Fb\\?x=1$`)", get("a.b", "/a%2Fb?x=1"));
     matches("URIRegexp(`\\?.*union`)", get("a.b", "/?a=2&b=union"));
     rejects("URIRegexp(`\\?.*union`)", get("a.b", "/union"));
 }
 
 #[test]
-fn patterns_find_host_and_port_as_they_were_sent() {
+fn authority_regexp_matches_raw_host_and_port() {
     matches("AuthorityRegexp(`^A\\.b:81$`)", get("A.b:81", "/"));
     rejects("AuthorityRegexp(`^a\\.b$`)", get("a.b:81", "/"));
     rejects("AuthorityRegexp(`^a\\.b$`)", get("A.b", "/"));
 }
 
 #[test]
-fn rules_compare_the_resolved_path_where_there_is_one() {
+fn path_matchers_use_normalized_routing_target() {
     let resolved = || {
         let mut asked = get("a.b", "/x/..%2Fstaff%2Fc%2B%2B");
         let target = Some("/staff/c%2B%2B".parse().expect("a target"));
@@ -212,14 +212,14 @@ fn queries_are_decoded_and_bad_escapes_dropped() {
 }
 
 #[test]
-fn a_query_of_too_many_parameters_has_none() {
+fn query_over_parameter_limit_never_matches() {
     let query = |count: usize| format!("/?{}a=1", "x&".repeat(count));
     matches("Query(`a`,`1`)", get("a.b", &query(9_999)));
     rejects("Query(`a`,`1`)", get("a.b", &query(10_000)));
 }
 
 #[test]
-fn any_value_of_a_header_field_counts() {
+fn header_matches_any_value_of_repeated_header() {
     matches("Header(`x-a`,`1`)", with(&[("X-A", b"2"), ("x-a", b"1")]));
     rejects("Header(`x-a`,`A`)", with(&[("X-A", b"a")]));
     matches("Header(`x-a`,`a,b`)", with(&[("X-A", b"a,b")]));
@@ -231,7 +231,7 @@ fn any_value_of_a_header_field_counts() {
 }
 
 #[test]
-fn facts_of_the_connection_are_seen_as_header_fields() {
+fn header_matcher_sees_upgrade_connection_te_and_expect() {
     let mut asked = get("a.b", "/");
     asked.request.upgrade = Some(HeaderValue::from_static("websocket"));
     asked.request.accepts_trailers = true;
@@ -243,7 +243,7 @@ fn facts_of_the_connection_are_seen_as_header_fields() {
 }
 
 #[test]
-fn a_proxy_that_names_the_client_is_still_the_peer() {
+fn peer_ip_ignores_forwarded_client_ip() {
     let address = "10.0.0.1:9".parse().expect("an address");
     let direct = ClientConnectionInfo::new(address, address, "web".into(), None);
     let named = direct.with_client_ip("1.2.3.4".parse().expect("an address"));
@@ -263,7 +263,7 @@ fn a_proxy_that_names_the_client_is_still_the_peer() {
 }
 
 #[test]
-fn client_addresses_are_those_of_the_connection() {
+fn client_ip_matches_connection_address_by_cidr() {
     matches("ClientIP(`127.0.0.1`)", from("127.0.0.1:9"));
     matches("ClientIP(`127.0.0.1`)", from("[::ffff:127.0.0.1]:9"));
     matches("ClientIP(`127.0.0.9/08`)", from("127.0.0.1:9"));
@@ -288,7 +288,7 @@ fn operators_bind_as_in_go() {
 }
 
 #[test]
-fn hosts_of_v2_are_alternatives_without_asterisks() {
+fn v2_host_takes_multiple_names_without_wildcards() {
     matches_v2("Host(`x`,`A.b`)", get("a.b", "/"));
     matches_v2("HostHeader(`a.b`)", get("a.b.", "/"));
     rejects_v2("Host(`*.b`)", get("a.b", "/"));
@@ -296,7 +296,7 @@ fn hosts_of_v2_are_alternatives_without_asterisks() {
 }
 
 #[test]
-fn host_patterns_of_v2_are_whole_templates() {
+fn v2_host_regexp_is_an_anchored_template() {
     matches_v2("HostRegexp(`{x:[a-z]+}.b`)", get("a.b", "/"));
     matches_v2("HostRegexp(`{x}.b`)", get("A.B:80", "/"));
     matches_v2("HostRegexp(`{x:[A-Z]}.b`)", get("a.b", "/"));
@@ -308,7 +308,7 @@ fn host_patterns_of_v2_are_whole_templates() {
 }
 
 #[test]
-fn paths_of_v2_are_templates() {
+fn v2_path_supports_placeholders() {
     matches_v2("Path(`/{x}`)", get("a.b", "/abc"));
     rejects_v2("Path(`/{x}`)", get("a.b", "/abc/d"));
     rejects_v2("!Path(`/{x}`)", get("a.b", "/abc"));
@@ -322,7 +322,7 @@ fn paths_of_v2_are_templates() {
 }
 
 #[test]
-fn headers_of_v2_must_all_be_there() {
+fn v2_headers_requires_all_pairs() {
     matches_v2("Headers(`x-a`,`1`)", with(&[("X-A", b"1")]));
     rejects_v2("Headers(`x-a`,`1`,`x-b`,`2`)", with(&[("X-A", b"1"), ("X-B", b"3")]));
     matches_v2("Headers(`x-a`,`1`,`x-a`,`2`)", with(&[("X-A", b"2")]));
@@ -333,7 +333,7 @@ fn headers_of_v2_must_all_be_there() {
 }
 
 #[test]
-fn queries_of_v2_are_templates_for_the_first_value() {
+fn v2_query_matches_template_against_first_value() {
     matches_v2("Query(`a=b`)", get("a.b", "/?a=b&a=c"));
     rejects_v2("Query(`a=b`)", get("a.b", "/?a=c&a=b"));
     matches_v2("Query(`a`,`b`)", get("a.b", "/?a=b"));
@@ -352,7 +352,7 @@ fn queries_of_v2_are_templates_for_the_first_value() {
 }
 
 #[test]
-fn hosts_are_all_arguments_of_host() {
+fn host_arguments_lists_every_host_matcher_value() {
     let hosts = |rule: &str, syntax| {
         Rule::parse(rule, syntax).expect("a good rule").host_arguments().to_vec()
     };

@@ -27,12 +27,12 @@ fn check(table: &str, syntax: RuleSyntax) {
 }
 
 #[test]
-fn v3_rules_are_refused_in_the_words_of_traefik() {
+fn v3_parse_errors_match_traefik() {
     check(include_str!("v3.txt"), RuleSyntax::V3);
 }
 
 #[test]
-fn v2_rules_are_refused_in_the_words_of_traefik() {
+fn v2_parse_errors_match_traefik() {
     check(include_str!("v2.txt"), RuleSyntax::V2);
 }
 
@@ -41,7 +41,7 @@ fn refuses(rule: &str) -> String {
 }
 
 #[test]
-fn go_types_and_composite_literals_are_refused() {
+fn go_types_and_composite_literals_are_rejected() {
     assert!(refuses("func(){}").ends_with("1:1: expected operand, found 'func'"));
     assert!(refuses("[]string{`a`}").ends_with("1:1: expected operand, found '['"));
     assert!(refuses("Host{`a`}").ends_with("1:5: expected 'EOF', found '{'"));
@@ -63,7 +63,7 @@ fn depth_is_bounded_and_length_is_not() {
 }
 
 #[test]
-fn a_rule_full_of_faults_is_refused_quickly() {
+fn error_output_is_capped_for_rule_with_many_errors() {
     let faults = refuses(&("Host(".to_owned() + &"`a` ".repeat(100_000)));
     assert!(
         faults.ends_with("1:10: missing ',' in argument list"),

@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_differ_and_are_of_one_length() {
+    fn case_hostnames_are_unique_and_equally_long() {
         let mut hosts: HashSet<String> = CASES.iter().map(Case::host).collect();
         hosts.insert(Case::baseline("").host());
         assert_eq!(hosts.len(), CASES.len() + 1);

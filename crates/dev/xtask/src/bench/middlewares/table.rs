@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_are_summed_up_by_their_middle() {
+    fn rounds_are_summarized_by_median_and_spread() {
         check(&[5.0], 5.0, 0.0);
         check(&[9.0, 1.0, 2.0, 3.0, 100.0], 3.0, 3.5);
     }

@@ -164,14 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn a_write_runs_before_its_response() {
+    fn write_must_reach_the_upstream_before_its_response() {
         check(|_| {}, &[]);
         check(|exchange| exchange.finished_at = Some(Duration::ZERO), &[Guarantee::WritesRunOnce]);
         check(|exchange| exchange.arrivals.clear(), &[Guarantee::WritesRunOnce]);
     }
 
     #[test]
-    fn requests_stay_on_their_servers() {
+    fn leaving_a_live_server_violates_a_guarantee() {
         check(|exchange| exchange.sticky_server = Some(1), &[Guarantee::LiveServersStay]);
         check(|exchange| exchange.arrivals[0].server = 1, &[Guarantee::LiveServersStay]);
     }

@@ -98,7 +98,7 @@ mod tests {
     use crate::faults::mixed::generate;
 
     #[test]
-    fn only_the_cause_of_a_failure_remains() {
+    fn shrinking_keeps_only_the_cause_of_the_failure() {
         let mut case = generate::case(1);
         case.site.is_sticky = true;
         let deadline = Instant::now() + Duration::from_secs(600);

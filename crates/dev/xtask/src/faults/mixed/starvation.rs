@@ -140,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn a_long_response_may_share_the_link_but_not_take_it() {
+    fn long_response_monopolizing_the_link_is_starvation() {
         let long = "a".repeat(25);
         check(&format!("{long}|{}", "av".repeat(30)), false);
         check(&format!("{long}|{}", "aaaaaaaaaav".repeat(4)), true);
     }
 
     #[test]
-    fn short_responses_may_overtake_but_not_forever() {
+    fn endless_overtaking_by_short_responses_is_starvation() {
         let turn = "abc".repeat(4);
         check(&format!("|{turn}v{turn}v{turn}v"), false);
         check(&format!("|{turn}{turn}{turn}v"), true);

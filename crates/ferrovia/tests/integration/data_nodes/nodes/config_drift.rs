@@ -15,7 +15,7 @@ fn get(port: &ReservedPort, path: &str) -> String {
 }
 
 #[test]
-fn a_missing_password_and_another_users_file_are_named_until_they_agree() {
+fn config_drift_is_reported_until_the_nodes_agree() {
     let [mut one, mut two] = ["one", "two"].map(Node::control);
     let (peers, api) = ([one.address(), two.address()], ReservedPort::reserve().expect("a port"));
     one.settings["entryPoints"]["traefik"] = json!({"address": api.address()});

@@ -50,7 +50,7 @@ fn holds_back(control: &Node, name: &str, router: &str) -> bool {
 }
 
 #[test]
-fn a_control_node_that_was_left_has_current_routes_at_the_return() {
+fn failback_to_a_control_node_serves_no_stale_routes() {
     let [one, mut two, data] = start();
     one.signal("STOP");
     publish(&two, Value::Null, "second");
@@ -69,7 +69,7 @@ fn a_control_node_that_was_left_has_current_routes_at_the_return() {
 }
 
 #[test]
-fn a_control_node_that_was_frozen_catches_up_before_it_offers() {
+fn resumed_control_node_sends_no_stale_configuration() {
     let [mut one, two, data] = start();
     two.signal("STOP");
     publish(&two, password(), "third");
@@ -220,7 +220,7 @@ fn a_failover_to_a_control_node_that_was_cut_off_keeps_overrides() {
 }
 
 #[test]
-fn the_first_offer_of_an_earlier_release_is_not_trusted() {
+fn stale_first_configuration_from_an_old_control_node_is_ignored() {
     let documents = [(Value::Null, "first"), (password(), "second"), (password(), "third")];
     let [stale, stored, fresh] = documents.map(|(middleware, marker)| {
         message(&sites(&[("app", middleware), (marker, Value::Null)])).to_string()

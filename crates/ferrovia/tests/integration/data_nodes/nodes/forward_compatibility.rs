@@ -13,7 +13,7 @@ use super::{Node, OPEN, message, password, sites};
 use crate::data_nodes::LIMIT;
 
 #[test]
-fn a_later_release_closes_only_the_routers_that_need_it() {
+fn only_routers_with_unknown_future_options_fail_closed() {
     let mut configuration = sites(&[
         ("known", password()),
         ("field", json!({"compress": {"futureField": true}})),
@@ -51,7 +51,7 @@ fn a_later_release_closes_only_the_routers_that_need_it() {
 }
 
 #[test]
-fn no_other_router_takes_the_connections_or_datagrams_of_a_closed_one() {
+fn failed_tcp_or_udp_router_does_not_fall_through_to_another() {
     let (stream_upstream, datagram_upstream) =
         (TcpListener::bind("127.0.0.1:0"), UdpSocket::bind("127.0.0.1:0"));
     let stream_upstream = stream_upstream.expect("a free port");

@@ -4,10 +4,10 @@
 //! `stored/releases/sites.json`, and the status of each site. With the program of a commit,
 //!
 //! ```text
-//! FERROVIA_RELEASE=<commit>=<program> cargo test -p ferrovia --test integration -- --ignored releases::record
+//! FERROVIA_RELEASE=<commit>=<program> cargo test -p ferrovia --test integration -- --ignored record_release_fixture
 //! ```
 //!
-//! records that file, and `--ignored releases::real` runs both orders of a rolling upgrade with the program.
+//! records that file, and `--ignored in_both_orders` runs both orders of a rolling upgrade with the program.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -72,7 +72,7 @@ fn a_data_node_serves_what_an_earlier_control_node_sends() {
 }
 
 #[test]
-fn a_control_node_sends_earlier_data_nodes_only_what_they_understand() {
+fn control_node_sends_old_data_nodes_a_compatible_configuration() {
     let sites = Sites::start();
     let mut control = sites.control_node();
     control.start();
@@ -138,7 +138,7 @@ fn fields(document: &Value) -> BTreeSet<String> {
 
 #[test]
 #[ignore = "needs the program of an earlier commit, and rewrites its recording"]
-fn record() {
+fn record_release_fixture() {
     let (commit, program) = release();
     let sites = Sites::start();
     let mut control = sites.control_node();
@@ -174,7 +174,7 @@ fn record() {
 
 #[test]
 #[ignore = "needs the program of an earlier commit"]
-fn real_programs_work_together_in_both_orders() {
+fn old_and_new_binaries_interoperate_in_both_orders() {
     let (commit, program) = release();
     let (sites, statuses) = (Sites::start(), &Recording::all()[&commit].statuses);
     for is_control_old in [true, false] {

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_comes_from_the_request() {
+    fn missing_scheme_and_host_default_to_the_request() {
         check("/cback", "http://expl.co", "http://expl.co/cback");
         check("expl.co/cback", "https://scur.co", "https://expl.co/cback");
         check("http://expl.co/cback", "https://scur.co", "http://expl.co/cback");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn usual_ports_need_no_word() {
+    fn default_port_is_ignored_when_matching() {
         let address = EndpointUrl::parse("redirectUrl", "https://a.test/x").expect("an address");
         assert!(address.matches(&site("https://a.test:443"), "/x"));
         assert!(!address.matches(&site("https://a.test:444"), "/x"));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_has_its_own_hosts_only() {
+    fn cookie_domain_applies_only_to_its_own_subdomains() {
         let check = |host: &str, expected: &str| {
             assert_eq!(site(&format!("https://{host}")).cookie_scope("a.test"), expected);
         };
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn backslashes_stay_in_an_address_but_lead_nowhere_else() {
+    fn backslashes_cannot_cause_open_redirect() {
         let check = |target: &str, expected: &str| {
             assert_eq!(same_origin_path(target), expected, "{target}")
         };
@@ -222,7 +222,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(300))]
 
         #[test]
-        fn nobody_is_sent_elsewhere(target in r"[/\\a.:@?\n ]{0,20}") {
+        fn arbitrary_targets_cannot_cause_open_redirect(target in r"[/\\a.:@?\n ]{0,20}") {
             let local = same_origin_path(&target);
             prop_assert!(local.starts_with('/') && !local.starts_with("//"));
             prop_assert!(!local.contains(['\\', '\n', ' ']));

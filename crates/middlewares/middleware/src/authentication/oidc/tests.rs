@@ -50,7 +50,7 @@ fn request(login: &Oidc, session: &UserSession) -> Exchange {
 }
 
 #[test]
-fn a_session_is_for_its_provider_and_has_what_all_need() {
+fn session_is_per_issuer_and_holds_all_required_claims() {
     let mut context = FakeBuildContext::default();
     let staff = login(&mut context, "staff", json!({"forwardHeaders": {"X-User": "email"}}));
     let admins = json!({"claims": "Contains(`groups`, `staff`) && !Exists(`left`)"});
@@ -72,7 +72,7 @@ fn a_session_is_for_its_provider_and_has_what_all_need() {
 }
 
 #[test]
-fn a_login_asks_for_the_scopes_of_all_who_share_it() {
+fn shared_session_requests_union_of_scopes() {
     let mut context = FakeBuildContext::default();
     let all = login(&mut context, "all", json!({"scopes": ["openid"]}));
     let options = json!({"scopes": ["openid", "groups"], "claims": "Contains(`groups`, `staff`)"});
@@ -93,7 +93,7 @@ fn a_login_asks_for_the_scopes_of_all_who_share_it() {
 }
 
 #[test]
-fn logins_with_parameters_have_sessions_of_their_own() {
+fn different_auth_params_use_separate_sessions() {
     let mut context = FakeBuildContext::default();
     let mut login = |params: Value, session: &str| {
         let session = json!({"name": session, "secret": "a secret of sessions"});
@@ -134,7 +134,7 @@ fn withdrawn_claims_leave_a_session() {
 }
 
 #[test]
-fn who_is_in_too_many_groups_to_name_is_not_taken_for_one_without_any() {
+fn group_overage_is_not_treated_as_no_groups() {
     let options = json!({"claims": "!Contains(`groups`, `banned`)"});
     let login = login(&mut FakeBuildContext::default(), "login", options);
     let check = |claims: Value, has_omission_markers: bool, expected: Option<bool>| {
@@ -157,7 +157,7 @@ fn who_is_in_too_many_groups_to_name_is_not_taken_for_one_without_any() {
 }
 
 #[test]
-fn copies_of_a_session_stay_over() {
+fn revocation_invalidates_copies_of_session_cookie() {
     fixture::block_on(async {
         let login = login(&mut FakeBuildContext::default(), "login", json!({}));
         let mut session = session(&login);
@@ -175,7 +175,7 @@ fn copies_of_a_session_stay_over() {
 }
 
 #[test]
-fn tokens_end_with_their_session() {
+fn logout_revokes_bearer_tokens_of_the_session() {
     fixture::block_on(async {
         let options = json!({"claims": "SplitContains(`access_token.scope`, ` `, `write`)"});
         let login = login(&mut FakeBuildContext::default(), "login", options);
@@ -195,7 +195,7 @@ fn tokens_end_with_their_session() {
 }
 
 #[test]
-fn middlewares_find_the_session_that_another_began() {
+fn middlewares_with_same_secret_share_sessions() {
     let mut context = FakeBuildContext::default();
     let secret = json!({"session": {"secret": "a secret of sessions"}});
     let staff = login(&mut context, "staff", secret.clone());
@@ -206,7 +206,7 @@ fn middlewares_find_the_session_that_another_began() {
 }
 
 #[test]
-fn browsers_keep_the_session_of_a_host_outside_the_domain() {
+fn cookie_domain_is_omitted_for_host_outside_it() {
     let session_of = |domain: &str| {
         let options = json!({"session": {"secret": "a secret of sessions", "domain": domain}});
         let login = login(&mut FakeBuildContext::default(), "login", options);
@@ -221,7 +221,7 @@ fn browsers_keep_the_session_of_a_host_outside_the_domain() {
 }
 
 #[test]
-fn nobody_brings_a_token_in_the_place_of_his_own() {
+fn client_cannot_spoof_templated_authorization_header() {
     let options = json!({
         "claims": "Equals(`email`, `bob`)", "publicPaths": ["/"],
         "headers": [{"name": "Authorization", "value": "Bearer {{ .claims.email }}"}],
@@ -234,7 +234,7 @@ fn nobody_brings_a_token_in_the_place_of_his_own() {
 }
 
 #[test]
-fn a_server_gets_the_token_that_was_checked_and_no_other() {
+fn only_verified_bearer_token_is_forwarded() {
     let login = login(&mut FakeBuildContext::default(), "login", json!({}));
     let mut exchange = fixture::exchange("GET", "https://shop.test/");
     for token in ["Bearer good", "Bearer forged"] {
@@ -247,7 +247,7 @@ fn a_server_gets_the_token_that_was_checked_and_no_other() {
 }
 
 #[test]
-fn a_preview_knows_who_needs_no_session() {
+fn preview_describes_requests_without_session() {
     let check = |options: Value, fields: &[(&'static str, &str)], expected: &str| {
         let login = login(&mut FakeBuildContext::default(), "login", options);
         let mut exchange = fixture::exchange("GET", "https://shop.test/open/x");
@@ -265,7 +265,7 @@ fn a_preview_knows_who_needs_no_session() {
 }
 
 #[test]
-fn who_is_refused_gets_new_cookies_too() {
+fn forbidden_response_still_renews_session_cookie() {
     let options = json!({"claims": "Equals(`email`, `bob`)"});
     let login = login(&mut FakeBuildContext::default(), "login", options);
     // It was written long ago, and lasts longer from now on.
@@ -285,7 +285,7 @@ fn button(page: &Response) -> String {
 }
 
 #[test]
-fn who_may_not_pass_can_go_on_as_somebody_else() {
+fn forbidden_user_can_switch_account() {
     let options = json!({"claims": "Equals(`email`, `bob`)"});
     let login = login(&mut FakeBuildContext::default(), "login", options);
     let refused = |mark: &str, accept: &'static str| {
@@ -320,7 +320,7 @@ fn who_may_not_pass_can_go_on_as_somebody_else() {
 }
 
 #[test]
-fn a_session_that_cannot_be_kept_is_an_error() {
+fn session_save_failure_returns_503() {
     let store = json!({"session": {"store": {"redis": {}}}});
     let login = login(&mut FakeBuildContext::default(), "login", store);
     let mut exchange = fixture::exchange("GET", "https://shop.test/callback");
@@ -341,7 +341,7 @@ fn random_text() -> String {
 }
 
 #[test]
-fn tokens_stay_out_of_the_log() {
+fn query_token_is_removed_from_access_log() {
     let options = json!({"tokenSource": {"query": "token"}});
     let login = login(&mut FakeBuildContext::default(), "login", options);
     let mut exchange = fixture::exchange("GET", "https://shop.test/a?token=abc&x=1");

@@ -48,7 +48,7 @@ fn served(check: &BrowserCheck, address: [u8; 4], fields: Fields, content_type: 
 }
 
 #[test]
-fn a_served_page_has_a_quota_that_depends_on_what_it_loads() {
+fn subresource_quota_depends_on_content_type() {
     for (fields, content_type, expected) in [
         (IMAGE, "image/png", 5_000),
         (ANYTHING, "application/json", 1_000),
@@ -75,7 +75,7 @@ fn a_scraper_does_not_use_up_the_quota_of_its_neighbor() {
 }
 
 #[test]
-fn more_identities_do_not_raise_the_limit() {
+fn rotating_ips_does_not_raise_quota() {
     let check = middleware(json!({"when": "busy"}));
     let in_network = (0..100).map(|host| [192, 0, 2, host]);
     for address in in_network.clone() {
@@ -88,7 +88,7 @@ fn more_identities_do_not_raise_the_limit() {
 }
 
 #[test]
-fn ambiguous_requests_earn_no_quota_and_no_challenge_with_status_200() {
+fn ambiguous_request_earns_no_quota_and_gets_403_under_load() {
     let check = middleware(json!({"when": "busy"}));
     assert_eq!(get(&check, ANN, ANYTHING, "text/html"), UPSTREAM);
     let _load = overload(&check);
@@ -120,7 +120,7 @@ fn clients_stay_known_when_the_options_change() {
 }
 
 #[test]
-fn always_limits_unknown_clients_without_load() {
+fn always_mode_limits_unknown_clients_even_without_load() {
     for fields in [IMAGE, &[BROWSER, ("Accept", "*/*"), ("Authorization", "x")]] {
         let check = middleware(json!({"when": "always"}));
         assert_eq!(served(&check, ANN, fields, "text/html"), 10);

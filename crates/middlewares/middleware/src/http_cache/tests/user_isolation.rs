@@ -310,7 +310,7 @@ async fn first_leak(visits: &[Visit], settings: &Settings, shared: &Cell<usize>)
 }
 
 #[test]
-fn what_is_for_one_user_never_reaches_another() {
+fn private_responses_never_leak_between_users() {
     let minute = config::Duration::from_secs(60);
     // A table for more would take most of the time.
     let memory = HttpCacheMemory { limit: "1Mi".to_owned() };

@@ -55,7 +55,7 @@ fn check(configuration: &str, url: &str, expected: Result<(&str, &str), &str>) {
 }
 
 #[test]
-fn header_fields_are_changed_in_both_directions() {
+fn request_and_response_headers_are_modified() {
     check(
         "more_set_headers \"X-Frame-Options: DENY\"; more_clear_headers X-Sec*;
          proxy_set_header X-Script-Name /app; add_header X-Path $uri always;
@@ -70,7 +70,7 @@ fn header_fields_are_changed_in_both_directions() {
 }
 
 #[test]
-fn paths_are_rewritten_and_clients_sent_away() {
+fn rewrite_directive_rewrites_or_redirects() {
     let unchanged = "content-type: a/b\nx-secret: 1";
     check(
         "rewrite ^/old/(.*)$ /new/$1 permanent;",
@@ -92,7 +92,7 @@ fn paths_are_rewritten_and_clients_sent_away() {
 }
 
 #[test]
-fn conditions_decide() {
+fn if_allow_and_deny_control_access() {
     let refused = "403\ncontent-type: text/plain; charset=utf-8\nForbidden";
     let unchanged = "content-type: a/b\nx-secret: 1";
     let script =
@@ -107,7 +107,7 @@ fn conditions_decide() {
 }
 
 #[test]
-fn those_of_the_host_come_first() {
+fn server_snippet_runs_before_configuration_snippet() {
     let settings = NginxSnippet {
         server: "location = /robots.txt { return 200 \"none\"; } more_set_headers \"X-Server: 1\";
                  add_header X-From server;"
@@ -124,7 +124,7 @@ fn those_of_the_host_come_first() {
 }
 
 #[test]
-fn what_is_not_served_is_named() {
+fn unsupported_directives_are_reported_with_line() {
     let check = |text: &str, expected: &str| {
         let settings = NginxSnippet { server: text.to_owned(), ..Default::default() };
         let error = snippet(&settings).err().unwrap_or_default();
@@ -165,7 +165,7 @@ fn a_body_size_replaces_that_of_the_ingress() {
 }
 
 #[test]
-fn rewrites_leave_neither_the_directory_nor_the_host() {
+fn rewrite_prevents_path_traversal_and_open_redirect() {
     check_both("", "rewrite ^/a(.*) /public/$1 break;", "http://h/a../secret", Err(400));
     check_both("location ~ php$ { deny all; }", "", "http://h/a.php%0A", Err(400));
     check_both("", "add_header X-Upstream $proxy_upstream_name;;", "http://h/a%0A", Ok(()));
@@ -190,7 +190,7 @@ fn auth() -> (NginxSnippet, NginxExternalAuth) {
 }
 
 #[test]
-fn who_is_asked_learns_what_the_client_asked_for() {
+fn auth_request_gets_original_url_and_method() {
     let mut exchange = fixture::exchange("POST", "http://h/a?b");
     let forged =
         [("X-User", "forged"), ("X_Original_URL", "http://h/open"), ("X-Original-URI", "/")];
@@ -245,7 +245,7 @@ fn check_both(server: &str, configuration: &str, url: &str, expected: Result<(),
 }
 
 #[test]
-fn one_location_holds_as_in_nginx() {
+fn location_precedence_matches_nginx() {
     let closed =
         "location /secret { deny all; } location /sec { allow all; } location / { allow all; }";
     check_both(closed, "", "http://h/secret/x", Err(403));
@@ -263,14 +263,14 @@ fn one_location_holds_as_in_nginx() {
 }
 
 #[test]
-fn what_ends_the_rewriting_of_a_host_ends_no_other() {
+fn server_rewrite_break_does_not_skip_access_checks() {
     let refuses = "if ($http_x_key = \"\") { return 403; }";
     check_both("rewrite ^/old/(.*)$ /new/$1 break;", refuses, "http://h/old/x", Err(403));
     check_both("rewrite ^/old/(.*)$ /new/$1 last; deny all;", "", "http://h/old/x", Err(403));
 }
 
 #[test]
-fn a_rewrite_does_not_lead_past_the_login_of_others() {
+fn rewrite_cannot_bypass_auth_of_another_path() {
     check_both("rewrite ^/old/(.*)$ /admin/$1 last;", "", "http://h/old/x", Err(403));
     check_both("rewrite ^/old$ /admin last;", "", "http://h/%2Fold", Err(403));
     check_both("rewrite ^/old/(.*)$ /new/$1 last;", "", "http://h/old/x", Ok(()));
@@ -279,7 +279,7 @@ fn a_rewrite_does_not_lead_past_the_login_of_others() {
 }
 
 #[test]
-fn logs_and_buffers_close_nothing() {
+fn logging_directives_do_not_fail_closed() {
     check_both(
         "server_tokens off; location = /a { access_log off; allow all; }",
         "",
@@ -289,7 +289,7 @@ fn logs_and_buffers_close_nothing() {
 }
 
 #[test]
-fn directives_of_the_host_count_for_the_question_too() {
+fn server_snippet_also_applies_to_auth_subrequest() {
     let server = "rewrite ^/a$ /b break; if ($http_x_role = guest) { return 403; }";
     let status = |url: &str, role: &str, has_auth: bool| {
         let (mut snippet, mut auth) = auth();
@@ -323,7 +323,7 @@ fn a_second_snippet_keeps_the_headers_and_request_id_of_the_first() {
 }
 
 #[test]
-fn an_unknown_variable_is_rejected_wherever_it_can_decide() {
+fn unknown_variable_is_rejected_if_it_can_affect_access() {
     for text in [
         "if ($geoip_country_code = CN) { return 403; }",
         "if ($host = ${From_Map}) { return 403; }",
@@ -359,7 +359,7 @@ fn every_supplied_variable_has_a_value() {
 }
 
 #[test]
-fn an_auth_snippet_decides_only_by_variables_that_a_snippet_defines() {
+fn auth_snippet_with_undefined_condition_variable_returns_500() {
     let status = |configuration: &str| {
         let snippet = "if ($blocked) { return 403; } proxy_set_header X-A $other;".to_owned();
         let auth = NginxExternalAuth { snippet, ..auth().1 };

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_told_apart_whatever_their_length() {
+    fn keys_of_any_length_are_distinct_and_round_trip() {
         let names: Vec<Vec<u8>> = (0..200).map(|length| vec![b'a'; length]).collect();
         let keys: Vec<SourceKey> = names.iter().map(|name| SourceKey::new(name)).collect();
         for (at, key) in keys.iter().enumerate() {

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn sources_are_addresses_headers_or_hosts() {
+    fn source_is_client_ip_header_or_host() {
         check(&settings(true, "", false), &[192, 0, 2, 7], "192.0.2.7");
         check(&settings(false, "x-who", false), b"me", "me");
         check(&settings(false, "X-Missing", false), b"", "");
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn criteria_exclude_each_other_with_traefiks_words() {
+    fn conflicting_criteria_get_traefik_error_messages() {
         let error = |settings: &Settings| LimitSource::new(Some(settings), LimitSource::Host).err();
         assert_eq!(
             error(&settings(true, "X-Who", true)).as_deref(),

@@ -107,7 +107,7 @@ fn ambiguous_part_headers_are_rejected() {
 }
 
 #[test]
-fn what_an_upstream_may_take_for_a_field_is_an_argument() {
+fn ambiguous_file_parts_are_inspected_as_args() {
     for (kind, parameters) in [
         (FORM, "name=q; filename=\" \""),
         (FORM, "name=q; filename="),

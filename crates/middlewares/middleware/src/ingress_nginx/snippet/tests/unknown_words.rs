@@ -16,7 +16,7 @@ fn check(text: &str, expected: &str) {
 }
 
 #[test]
-fn an_unknown_variable_is_empty_where_it_decides_nothing() {
+fn unknown_variable_is_empty_outside_access_decisions() {
     check("location = /p { return 200 'from $geoip_city.'; }", "\nfrom .|");
     check("set $a x$Map; set $b ${a}y; add_header X-B $b;", "x-b: xy\n");
     check("return 302 https://$host/$lang?c=$map;", "location: https://h/?c=\n");
@@ -25,7 +25,7 @@ fn an_unknown_variable_is_empty_where_it_decides_nothing() {
 }
 
 #[test]
-fn a_header_without_its_value_is_not_left_to_the_client() {
+fn header_set_from_unknown_variable_drops_client_value() {
     check("more_set_input_headers 'X-Country: $geoip_country_code';", "GET /p|");
     check("more_set_input_headers -r 'X-Country: $map';", "GET /p|");
     check("set $c $map; proxy_set_header X-Country $c;", "GET /p|");
@@ -33,19 +33,19 @@ fn a_header_without_its_value_is_not_left_to_the_client() {
 }
 
 #[test]
-fn an_unknown_condition_grants_no_header() {
+fn condition_on_unknown_variable_adds_no_header() {
     check("if ($map !~ no) { add_header Access-Control-Allow-Origin *; }", "B|content-type");
 }
 
 #[test]
-fn a_redirect_to_an_unknown_host_fails_alone() {
+fn redirect_with_unknown_host_variable_fails_only_that_request() {
     check("return 302 https://$portal$request_uri;", "500\n");
     check("set $a $portal; rewrite ^ $a$uri permanent;", "500\n");
     check("location /login { return 302 https://$portal/; }", "GET /p");
 }
 
 #[test]
-fn malformed_directives_that_decide_nothing_load() {
+fn harmless_malformed_directives_are_tolerated() {
     check("gzip_static always; gzip on; gzip off; access_log; proxy_buffering;", "GET /p");
     check("add_header X-A a b always; return 404;", "x-a: a\n");
     check("expires 1d; expires 1h 2m;", "max-age=120\n");
