@@ -11,7 +11,7 @@ use super::{
 use crate::diagnostic::Diagnostic;
 use crate::editable_name::validate_editable_name;
 use crate::keyword_enums::{
-    ClientIpSelection, CongestionControl, HeadersStrategy, LogFormat, LogLevel, MonitoredSites,
+    ClientIpSelection, CongestionControl, HeadersStrategy, LogLevel, MonitoredSites,
 };
 use crate::located_tree::ConfigTreeNode;
 
@@ -442,8 +442,7 @@ fn check_observability(configuration: &StaticConfiguration, findings: &mut Findi
                 format!("{:?} is not one of {}; ERROR is used", log.level, LogLevel::list());
             findings.report_warning("log.level", message);
         }
-        // Only the exact spelling is accepted without a warning.
-        if log.format.known().map(LogFormat::word) != Some(log.format.as_str()) {
+        if log.format.known().is_none() {
             let message = format!("{:?} is neither common nor json; common is used", log.format);
             findings.report_warning("log.format", message);
         }
