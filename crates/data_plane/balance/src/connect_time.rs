@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn connect_delay_tracks_typical_time_and_ignores_one_outlier() {
+    fn hedge_delay_follows_connect_time_and_ignores_one_outlier() {
         assert_eq!(delay_ms(&[]), 250);
         assert_eq!(delay_ms(&[1, 1, 1000]), 250);
         assert_eq!(delay_ms(&[200, 200]), 600);

@@ -204,7 +204,7 @@ fn containers_of_other_projects_may_provide_the_network() {
 }
 
 #[test]
-fn an_application_may_name_files_of_its_proxy() {
+fn check_accepts_missing_users_file_in_application_labels() {
     let users = "login\n      - traefik.http.middlewares.login.basicauth.usersfile=/nowhere/users";
     check(&[("compose.yml", &APP.replace("login", users))], &["compose.yml"], 0, &["no errors"]);
 }

@@ -25,7 +25,7 @@ fn rules_are_parenthesized_only_where_needed() {
 }
 
 #[test]
-fn over_approximation_widens_unknown_conditions_except_load() {
+fn over_approximation_assumes_unknown_conditions_match_but_load_does_not() {
     let unknown = Condition::Unknown(UnknownCondition::Other);
     let load = Condition::Unknown(UnknownCondition::Load);
     assert_eq!(path("/a").and(&unknown).over_approximate(), path("/a"));

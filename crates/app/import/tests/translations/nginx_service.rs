@@ -106,7 +106,7 @@ fn standard_mime_types_collapse_into_an_include() {
 }
 
 #[test]
-fn unreached_lines_are_not_reported_as_unsupported() {
+fn unreachable_nginx_directive_is_reported_as_unneeded() {
     translated("server { return 404;\nlocation / { try_files $uri /a; } }")
         .line(4, LineOutcome::Unneeded);
 }

@@ -150,7 +150,7 @@ fn a_file_server_needs_a_root_only_if_requests_reach_it() {
 }
 
 #[test]
-fn the_report_has_the_status_of_failing_requests() {
+fn untranslatable_redirect_is_reported_as_denied_with_404() {
     let translation = haproxy("http-request redirect location /%[rand]");
     let line = translation.import.report.lines().find(|it| it.line == 4).expect("a line");
     assert_eq!(Vec::from_iter(&line.denied_with), [&404]);

@@ -90,7 +90,7 @@ fn priority(http: &HttpConfiguration, router: &str) -> i64 {
 }
 
 #[test]
-fn a_path_has_a_router_with_tls_and_one_without() {
+fn ingress_path_creates_http_and_https_routers() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("site", json!({}), "a.test", ROOT);
     let (http, told) = rig.read();

@@ -115,7 +115,7 @@ fn the_recycled_map_is_cleared_and_used() {
 }
 
 #[test]
-fn a_map_that_grew_large_is_not_recycled() {
+fn oversized_header_list_is_not_reused_for_next_request() {
     let mut buffer = BytesMut::from(REQUEST);
     let recycled = HeaderList::with_capacity(5000);
     let head = parse_request(&mut buffer, &ParseLimits::default(), recycled);

@@ -8,7 +8,7 @@ fn numbers(length: usize) -> Vec<u8> {
 }
 
 #[test]
-fn long_downloads_arrive_as_sent_and_leave_clean_connections() {
+fn large_downloads_arrive_intact_and_connections_are_reused() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/0"));

@@ -101,7 +101,7 @@ fn only_a_new_connection_triggers_a_failback() {
 }
 
 #[test]
-fn verified_servers_are_preferred_within_their_tier() {
+fn server_that_passed_health_check_is_preferred_unless_it_is_a_backup() {
     let pool = pool("healthCheck: {path: /}", &["", "", BACKUP]);
     pool.endpoint(2).health.mark_verified();
     assert_eq!(reached(&pool), "ab");

@@ -183,7 +183,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn compares_runs_of_the_same_round() {
+    fn ratio_uses_only_rounds_where_both_proxies_have_a_result() {
         check(&[10.0, 20.0, 30.0], &[20.0, 40.0, 60.0], 20.0, 1.0, Some(0.5));
         check(&[10.0, 0.0, 30.0], &[0.0, 40.0, 60.0], 20.0, 1.0, Some(0.5));
         check(&[10.0, 0.0], &[0.0, 40.0], 10.0, 0.0, None);

@@ -125,7 +125,7 @@ fn a_php_site_becomes_static_goes_into_maintenance_and_is_deleted() {
 }
 
 #[test]
-fn exposing_the_api_needs_confirmation_and_certificate_upload_works() {
+fn site_exposing_api_saves_after_confirmation_and_certificate_can_be_uploaded() {
     let Some(mut desk) = start(SHOP) else { return };
     desk.type_in(&["admin.localhost", &desk.site.api().to_string()]);
     desk.browser.press_key("Enter");

@@ -97,7 +97,7 @@ fn traversal_and_spoofed_x_accel_redirect_serve_no_file() {
 }
 
 #[test]
-fn unconfigured_x_accel_redirect_reaches_only_a_trusted_proxy() {
+fn unconfigured_x_accel_redirect_returns_502_except_to_trusted_proxy() {
     let Some(mut app) = Application::start("", "", "") else { return };
     app.write("download.php", DOWNLOAD);
     check(&app, &request("GET", FILE, ""), 502);

@@ -111,7 +111,7 @@ fn response_is_a_cache_hit_until_max_age() {
 }
 
 #[test]
-fn standard_cache_status_header_is_optional() {
+fn standard_status_header_replaces_x_cache_status_with_cache_status() {
     let site = Site::new(Settings { standard_status_header: true, ..Settings::default() });
     site.get(0, &[], good("one"));
     let mut exchange = request("GET", &[]);

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_unsafe_parameters_are_left_out() {
+    fn query_values_are_redacted_unless_listed_as_safe() {
         check("", "");
         check("b=1&a=2&safe=3&a=4", "a=REDACTED&b=REDACTED&safe=3");
         check("safe=1&safe=2", "safe=1&safe=2");

@@ -283,7 +283,7 @@ fn oldest_definition_wins_conflicts_without_access_control() {
 }
 
 #[test]
-fn a_rolling_update_of_a_shared_login_causes_no_outage() {
+fn shared_middleware_keeps_old_settings_until_old_container_stops() {
     let old = secured("login-1", ALLOW_1);
     let new = secured("login-2", ALLOW_2);
     Cluster::with("{}", USES_SECURE)

@@ -63,7 +63,7 @@ fn subresource_quota_depends_on_content_type() {
 }
 
 #[test]
-fn a_scraper_does_not_use_up_the_quota_of_its_neighbor() {
+fn exhausted_quota_does_not_affect_known_client_in_same_subnet() {
     let check = middleware(json!({"when": "busy"}));
     let (known, unknown) = ([192, 0, 2, 66], [192, 0, 2, 67]);
     for address in [ANN, known] {
