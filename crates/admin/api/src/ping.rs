@@ -146,7 +146,7 @@ mod tests {
     /// Expects the statuses without a condition, for `ready`, and for `serving`.
     #[track_caller]
     #[test]
-    fn a_stalled_listener_fails_every_condition() {
+    fn stalled_listener_makes_every_ping_check_return_503() {
         let stalled = LiveGauge::default();
         let ping =
             ready_ping(ShutdownState::default(), 200).with_stalled_listeners(stalled.clone());
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_condition_is_rejected() {
+    fn unknown_condition_query_parameter_gets_400() {
         let ping = ready_ping(ShutdownState::default(), 503);
         assert_eq!(ping.respond(Some("condition=redy")).status, StatusCode::BAD_REQUEST);
     }

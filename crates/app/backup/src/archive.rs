@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_files_are_rejected_from_their_first_bytes() {
+    fn non_backup_file_is_rejected_without_reading_it_all() {
         let mut header = tar::Header::new_gnu();
         header.set_path("disk.img").expect("a name");
         header.set_size(FILE_BYTES_MAX);

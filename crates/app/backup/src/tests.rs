@@ -113,7 +113,7 @@ fn restore_on_a_new_machine_copies_only_state_files() {
 }
 
 #[test]
-fn format_1_stays_readable() {
+fn backup_in_format_version_1_can_be_restored() {
     let restored = restore_to_new_machine(include_bytes!("../testdata/format-1.tar.gz"));
     assert_eq!(contents(&restored), contents(&node()));
 }
@@ -141,7 +141,7 @@ fn backup_has_the_configured_filename() {
 }
 
 #[test]
-fn files_that_cannot_be_stored_are_named_and_never_deleted() {
+fn file_with_newline_or_non_utf8_name_warns_and_survives_restore() {
     let root = node();
     let complete = back_up(&root);
     let names = [&b"a\nb.yml"[..], b"m\xfcller.yml"];
@@ -157,7 +157,7 @@ fn files_that_cannot_be_stored_are_named_and_never_deleted() {
 }
 
 #[test]
-fn complete_backup_deletes_newer_files_and_undo_returns_them() {
+fn restore_deletes_files_added_after_the_backup_and_undo_recovers_them() {
     let root = node();
     let backup = back_up(&root);
     SERVED_NAMES.iter().for_each(|name| _ = root.write(name, "site"));
@@ -169,7 +169,7 @@ fn complete_backup_deletes_newer_files_and_undo_returns_them() {
 }
 
 #[test]
-fn older_backup_keeps_and_names_the_files_that_it_omitted() {
+fn restore_keeps_and_warns_about_files_the_old_backup_format_omitted() {
     let root = node();
     let paths = SERVED_NAMES.map(|name| root.write(name, "site"));
     let expected = contents(&root);
@@ -339,7 +339,7 @@ fn invalid_backups_change_nothing() {
 }
 
 #[test]
-fn root_restores_for_the_service_user_and_distrusts_its_links() {
+fn restore_as_root_sets_file_owner_and_rejects_symlink_to_another_users_files() {
     if !testkit::require_condition("root", system::effective_uid_gid().0 == 0) {
         return;
     }

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn candidates_depend_on_the_earlier_words() {
+    fn shell_completions_depend_on_the_preceding_arguments() {
         let check = |line: &str, expected: &str| {
             assert_eq!(offered(&format!("ferrovia {line}")).join(" "), expected, "{line}");
         };

@@ -94,12 +94,12 @@ mod tests {
     }
 
     #[test]
-    fn static_options_and_their_values_pass() {
+    fn static_config_flags_are_not_reported_as_unknown() {
         check("--configfile a.yml --API --datadir -x --log.level DEBUG -- --form", None);
     }
 
     #[test]
-    fn other_flags_get_the_nearest_name() {
+    fn unknown_flag_error_suggests_the_closest_flag() {
         check("--api --form=1", Some("unknown flag --form (did you mean --from?)"));
         check("-jsno --configFile a.yml", Some("unknown flag --jsno (did you mean --json?)"));
         check("--conf=a.yml", Some("unknown flag --conf (did you mean --configFile?)"));

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn operands_without_a_known_extension_are_returned() {
+    fn arguments_without_a_config_extension_are_not_treated_as_files() {
         check(&["a.yml", "b.yaml"], &["a.yml", "b.yaml"], &[]);
         check(&["stack", "a.yml"], &["a.yml"], &["stack"]);
     }

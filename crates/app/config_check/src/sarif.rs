@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_in_rendered_templates_belong_to_the_template() {
+    fn sarif_result_for_a_rendered_template_points_to_line_1_of_its_source() {
         let check = |file: &str, line: u32| {
             let place = Some(SourceLocation::new(file, 7, 3));
             let found = Diagnostic::error("unknown-key", "unknown key").with_location(place);

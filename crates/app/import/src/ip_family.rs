@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mapped_range_trusts_no_ipv4_proxy() {
+    fn ipv4_mapped_ipv6_range_trusts_no_ipv4_proxy() {
         let ranges = ["::ffff:10.0.0.1", "::FFFF:a00:0/104", "10.0.0.0/8", "::/0"];
         assert_eq!(ranges.map(trusted_range), ["::/128", "::/128", "10.0.0.0/8", "::/0"]);
     }

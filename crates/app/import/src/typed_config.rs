@@ -215,14 +215,14 @@ mod tests {
     }
 
     #[test]
-    fn writes_only_what_differs_from_the_defaults() {
+    fn generated_yaml_omits_default_values() {
         check(&ServersLoadBalancer::default(), "{}");
         check(&EntryPoint { http3: Some(Http3::default()), ..Default::default() }, "http3: {}");
         check(&FileServer { index: Vec::new(), ..Default::default() }, "index: []");
     }
 
     #[test]
-    fn shortens_durations_but_not_strings() {
+    fn durations_drop_zero_units_but_lookalike_strings_are_unchanged() {
         let (interval, body) = (Duration::from_secs(60), "1m0s".to_owned());
         check(
             &ServerHealthCheck { interval, body, ..Default::default() },

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn other_metrics_are_a_bypass_only_where_none_were_served() {
+    fn serving_metrics_is_a_bypass_only_if_the_original_proxy_served_none() {
         let request = || ask("http://a.org/metrics", &[], false);
         let page = |kind: &str, body: &str| {
             let headers = [("Content-Type".to_owned(), kind.to_owned())];

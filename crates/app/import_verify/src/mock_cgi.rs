@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_variables_across_records_and_rejects_truncated_requests() {
+    fn fastcgi_params_may_span_records_and_truncated_requests_are_rejected() {
         let records = b"\x01\x04\0\x01\0\x0b\x01\0\x0f\x80\0\0\x06SCRIPT-\
             \x01\x04\0\x01\0\x0f\0\0_FILENAME/a.php\x01\x05\0\x01\0\0\0\0";
         let read = |length| CgiRequest::read_fastcgi(&mut &records[..length]);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_uwsgi_headers() {
+    fn uwsgi_http_variables_are_parsed_as_request_headers() {
         let request = CgiRequest::read_uwsgi(&mut &b"\0\x0d\0\0\x08\0HTTP_X_A\x01\0b"[..]);
         assert_eq!(request.expect("a request").headers(), [("x-a".to_owned(), "b".to_owned())]);
     }

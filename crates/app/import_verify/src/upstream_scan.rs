@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_the_addresses_of_all_proxies() {
+    fn upstream_urls_ports_and_unix_sockets_parse_to_server_addresses() {
         let check = |text, expected: Option<&str>| {
             assert_eq!(ServerAddress::parse(text, 80).map(|it| it.name()).as_deref(), expected);
         };

@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(transports, [Some(ListenerProtocol::Tcp), Some(ListenerProtocol::Udp)]);
     }
     #[test]
-    fn sockets_for_http3_keep_their_order_and_their_generation() {
+    fn http3_socket_handover_preserves_socket_order_and_generation_number() {
         let sockets: Vec<OwnedFd> =
             (0..4).map(|_| UdpSocket::bind("127.0.0.1:0").expect("a free port").into()).collect();
         let ports = |sockets: &[OwnedFd]| -> Vec<u16> {

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_silent_previous_process_does_not_block_the_new_one() {
+    async fn receiving_state_times_out_if_the_old_process_sends_nothing() {
         let (_old, new) = channel();
         let error = new.receive(Duration::ZERO).await.err().expect("a timeout");
         assert_eq!(error.to_string(), "timed out");

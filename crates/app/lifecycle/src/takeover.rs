@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_provider_with_invalid_settings_is_not_taken_for_removed() {
+    async fn upgrade_is_refused_if_a_provider_with_routes_has_invalid_settings() {
         let invalid = "routes would be missing, because these providers have invalid settings (see \
                        `ferrovia check`): kubernetes";
         check("kubernetes", Err(invalid)).await;

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_may_be_urls() {
+    fn endpoint_parses_from_host_port_or_full_url() {
         let read = |endpoint: &str| parse_endpoint(endpoint, "http").expect(endpoint).to_string();
         assert_eq!(read("consul.internal:8500"), read("http://consul.internal:8500"));
         assert!(read(" https://consul.internal").starts_with("https://consul.internal"));

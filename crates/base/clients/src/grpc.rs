@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_delay_keeps_its_fraction() {
+    fn grpc_retry_delay_is_decoded_with_fractional_seconds() {
         check(&[], 0);
         check(&[0x08, 0xac, 0x02], 300_000);
         check(&[0x10, 0x80, 0xca, 0xb5, 0xee, 0x01], 500);

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn zones_follow_only_ipv6_addresses() {
+    fn zone_id_is_split_only_from_ipv6_addresses() {
         check("fe80::1%25eth0", "fe80::1", Some("eth0"));
         check("fe80::1%eth0", "fe80::1", Some("eth0"));
         check("fe80::1%253", "fe80::1", Some("3"));

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn v2_counts_sockets_and_tmpfs_but_no_page_cache() {
+    fn cgroup_v2_usage_counts_sockets_and_tmpfs_but_not_page_cache() {
         let stat = "anon 100\nfile 650\nsock 200\nshmem 50\ninactive_file 400\nactive_file 200\n\
                     slab_reclaimable 40\n";
         let files = [
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn v1_is_found_below_the_root_of_a_container_mount() {
+    fn cgroup_v1_memory_limit_and_usage_are_read_inside_a_container() {
         let mounts = "8 1 0:3 / /unified rw - cgroup2 none rw\n\
                       9 1 0:4 /docker/a\\134x2d /cg ro master:1 - cgroup cgroup rw,memory\n";
         let files = [

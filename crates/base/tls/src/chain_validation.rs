@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn usage_constraints_apply() {
+    fn chain_with_non_ca_issuer_or_client_only_key_usage_is_invalid() {
         let ca = TestCa::with_params("ca", |it| it.is_ca = rcgen::IsCa::ExplicitNoCa);
         assert!(matches!(check(&ca.issue(&["a.test"]), &[&ca]).trust, ChainTrust::Invalid(_)));
         let mut client = params(&["a.test"]);

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn supported_sizes_are_no_error() {
+    fn only_rsa_keys_of_2048_to_8192_bits_are_accepted() {
         let sizes =
             [255, 256, 1024, 1025].map(|bytes| RsaSizeError::from_modulus(&vec![255; bytes]));
         let excess = sizes.map(|size| size.map(RsaSizeError::short_or_long));

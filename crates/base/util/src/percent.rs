@@ -144,7 +144,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn all_decoders_agree(text in "(%[02][5eEfF]|[%+/2fgé]){0,8}") {
+        fn strict_and_lenient_percent_decoders_agree_on_valid_input(text in "(%[02][5eEfF]|[%+/2fgé]){0,8}") {
             let bytes = text.as_bytes();
             let expected: Vec<u8> = percent_decode(bytes).collect();
             let is_valid = expected.len() + 2 * text.matches('%').count() == text.len();

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_has_no_fragment() {
+    fn hash_sign_does_not_end_the_authority_of_a_request_target() {
         assert_eq!(locate_authority(b"http://a#b?c"), 7..10);
         assert_eq!(locate_authority(b"a/http://b"), 0..1);
     }
@@ -127,7 +127,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn the_parts_add_up_to_the_url(text in r"(://|[aé]|[:/?#@\[\]\\]){0,8}") {
+        fn split_url_parts_concatenate_to_the_original_url(text in r"(://|[aé]|[:/?#@\[\]\\]){0,8}") {
             let url = UrlParts::split(&text);
             let scheme = url.scheme.map(|it| format!("{it}://")).unwrap_or_default();
             let userinfo = url.userinfo().map(|it| format!("{it}@")).unwrap_or_default();

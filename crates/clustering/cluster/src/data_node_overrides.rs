@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_data_node_carries_overrides_but_cannot_forge_or_replay_them() {
+    async fn data_node_relays_server_overrides_but_cannot_forge_or_replay_them() {
         let (one, two) = (control_node("secret").await, control_node("secret").await);
         let maint = json!({"state": "maint"});
         one.store.put("servers/a", maint.clone()).await.expect("a write");

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_restart_neither_postpones_nor_hastens_an_eviction() {
+    fn member_eviction_uses_stored_downtime_but_waits_briefly_after_a_restart() {
         let check = |down_since, silence, expected| {
             let member = Member { down_since, ..Member::default() };
             let step = next_step(&member, Duration::from_secs(silence), || CONTROL_NODE_TTL, 1000);

@@ -103,7 +103,7 @@ async fn removed_peer_is_fenced_and_no_longer_blocks_gc() {
 }
 
 #[tokio::test]
-async fn a_data_node_carries_a_removal_but_not_the_changes_of_the_removed_node() {
+async fn data_node_tells_a_removed_node_of_its_removal_and_drops_its_config() {
     let hosts = ["one", "two"].map(|name| Host::new(name, None));
     let (kept, removed) = (hosts[0].start().await, hosts[1].start().await);
     for (node, key) in [(&kept, "file/http.services/a"), (&removed, "file/http.services/late")] {
@@ -163,7 +163,7 @@ async fn a_revoked_token_obtains_no_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_empty_node_does_not_start_without_its_store() {
+async fn node_without_local_state_blocks_startup_while_etcd_is_unreachable() {
     let (mut host, store) = (Host::new("one", None), ReservedPort::reserve().expect("a port"));
     host.peers().addresses.clear();
     host.peers().store_url = Some(format!("etcd://127.0.0.1:{}", store.number()));

@@ -210,7 +210,7 @@ fn unknown_node_status_is_treated_as_down() {
 }
 
 #[tokio::test]
-async fn a_process_that_was_replaced_serves_no_data_nodes() {
+async fn old_process_returns_503_to_data_nodes_after_handover() {
     let folder = TempDir::create("cluster").expect("a folder");
     let settings = NodeSettings { data_dir: folder.0.clone(), ..NodeSettings::default() };
     let cluster = Cluster::start(settings, Arc::default()).await.expect("a node");

@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_conflict_names_both_changes_and_no_password() {
+    fn conflict_diagnostic_shows_both_values_and_hides_the_url_password() {
         let maint = json!({"service": "app@file", "server": "http://u:secret@a", "state": "maint"});
         let conflict = Conflict {
             key: "servers/8d5e".to_owned(),

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn all_differences_are_counted_and_the_first_are_listed() {
+    fn drift_report_has_the_total_count_and_a_capped_object_list() {
         let objects: Vec<String> = (0..100).map(|number| format!("router {number}")).collect();
         let objects: Vec<&str> = objects.iter().map(String::as_str).collect();
         let mut comparison = Comparison::default();

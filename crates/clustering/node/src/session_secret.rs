@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_secret_is_stored_once_it_is_used() {
+    async fn session_secret_is_persisted_on_first_use() {
         let folder = TempDir::new("sessions");
         let store = DirectoryStore::new(folder.path());
         assert_eq!(load_secret(&store, STORAGE_KEY).await.expect("no fault"), None);

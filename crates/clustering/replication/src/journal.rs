@@ -222,7 +222,7 @@ mod tests {
     const STORED: &str = r#"4d18a9e5 {"key":"servers/8d5e","version":2,"node":"edge1","value":{"state":"maint"},"causality":{"id":[4,1],"seen":[[4,1],[6,1]],"concurrent":[{"id":[6,1],"node":"edge2","value":null}]}}"#;
 
     #[test]
-    fn lines_of_format_1_are_read_and_written() {
+    fn journal_line_in_format_version_1_round_trips() {
         let record = decode_line(STORED.as_bytes()).expect("a record");
         assert_eq!(record.conflict().expect("a conflict").losers[0].0, "edge2");
         let mut line = Vec::new();

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_gets_only_the_changes_unless_it_is_far_behind() {
+    fn replica_read_is_incremental_unless_the_cursor_is_stale() {
         let (mut replica, mut cursor) = (Replica::new(2), None);
         add(&mut replica, 0..5000);
         assert_eq!(read(&replica, &mut cursor), 5000);

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn compaction_spares_running_processes_and_unread_lines() {
+    async fn journal_compaction_keeps_unread_lines_and_files_of_running_processes() {
         let directory = TempDir::new("journal");
         let (exited, late, running) = (open(&directory), open(&directory), open(&directory));
         for (disk, line) in [(&exited, "a"), (&late, "b"), (&running, "c")] {
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_later_format_is_an_error() {
+    async fn journal_file_from_a_newer_release_is_an_error() {
         let directory = TempDir::new("journal");
         append(&open(&directory), "a").await;
         fs::write(directory.join("journal/a.log2"), "").expect("a file");

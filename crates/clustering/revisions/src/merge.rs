@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn both_sides_keep_their_comments() {
+    fn three_way_merge_keeps_yaml_comments_from_both_sides() {
         let base = render("a.yml", "\n", [1, 2, 3, 0, 0]);
         let ours = base.replace("priority: 1", "priority: 7 # ours");
         let theirs = |text: &str| text.replace("priority: 3", "priority: 8 # theirs");

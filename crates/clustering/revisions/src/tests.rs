@@ -76,7 +76,7 @@ fn a_deletion_conflicts_with_a_new_reference_in_both_orders() {
 }
 
 #[test]
-fn a_reference_to_a_moved_or_unedited_object_merges() {
+fn new_reference_to_a_moved_or_unchanged_object_merges_without_conflict() {
     for (target, source) in REFERENCES {
         let reference = [["source.yml", "", source]];
         check_lost(&[["old.yml", target, ""], ["new.yml", "", target]], &reference, &[]);
@@ -96,7 +96,7 @@ fn conflict_also_discards_edits_that_depend_on_the_loser() {
 }
 
 #[test]
-fn access_control_is_found_through_references() {
+fn edit_is_classified_as_access_control_also_through_middleware_chains() {
     let chains = "http: {middlewares: {x: {basicAuth: {users: ['a:b']}}, zip: {compress: {}}, \
         closed: {chain: {middlewares: [zip, x]}}, open: {chain: {middlewares: [zip, open]}}}}";
     let docker = decode("docker.yml", chains).configuration;

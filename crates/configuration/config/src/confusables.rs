@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn syntax_errors_point_at_the_character() {
+    fn syntax_error_names_the_invisible_or_lookalike_unicode_character() {
         let space = Some("a no-break space (U+00A0)");
         check("log:\n  level:\u{a0}INFO\n\n  format: json\n", FileFormat::Yaml, 2, space);
         check("[log]\nlevel =\u{a0}'INFO'\n", FileFormat::Toml, 2, space);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_that_did_not_cause_the_error_are_not_named() {
+    fn syntax_error_does_not_blame_an_unrelated_no_break_space() {
         check("[log]\nlevel = 'a\u{a0}b'\nformat = \n", FileFormat::Toml, 3, None);
     }
 }

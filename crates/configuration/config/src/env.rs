@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_sections_have_indices() {
+    fn indexed_env_vars_decode_to_an_ordered_list() {
         let main = |c: &StaticConfiguration| {
             let tls = c.entry_points["web"].http.tls.clone().unwrap_or_default();
             tls.domains.into_iter().map(|domain| domain.main).collect::<Vec<_>>()
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn underscores_in_keys_of_maps_of_scalars_are_dots() {
+    fn underscores_in_env_var_map_keys_become_dots() {
         let keys = |c: &StaticConfiguration| {
             let attributes = c.tracing.iter().flat_map(|it| it.resource_attributes.keys());
             attributes.cloned().collect::<Vec<_>>()

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_sections_have_indices() {
+    fn indexed_flags_decode_to_an_ordered_list() {
         let main = |c: &StaticConfiguration| {
             let tls = c.entry_points["web"].http.tls.clone().unwrap_or_default();
             tls.domains.into_iter().map(|domain| (domain.main, domain.sans)).collect::<Vec<_>>()
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_maps_of_scalars_keep_their_dots() {
+    fn dots_in_resource_attribute_flag_keys_are_preserved() {
         let attributes = |c: &StaticConfiguration| {
             let attributes = c.tracing.iter().flat_map(|it| &it.resource_attributes);
             attributes.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")

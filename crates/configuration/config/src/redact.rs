@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_and_users_of_urls_are_hidden() {
+    fn password_hashes_and_url_credentials_are_redacted() {
         check("  usrs: [\"a:$2y$05$abc\"]", "  ***");
         check("- url: http://me:pass@10.0.0.1/x", "- url: http://***@10.0.0.1/x");
     }

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folded_edit_equals_an_edit_of_the_whole_text() {
+    fn edit_with_unrelated_objects_elided_equals_an_edit_of_the_full_file() {
         for seed in 0..60 {
             let mut random = fastrand::Rng::with_seed(seed);
             let (text, name) = (random_file(&mut random), format!("m{}", random.u8(..70)));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_with_anchors_is_not_folded() {
+    fn objects_are_not_elided_from_yaml_with_anchors() {
         let text = random_file(&mut fastrand::Rng::with_seed(1)).replace("rule: a", "rule: &a a");
         assert!(fold(&text, "m1").is_none());
     }

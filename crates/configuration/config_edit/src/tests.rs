@@ -52,7 +52,7 @@ http:
 ";
 
 #[test]
-fn a_value_keeps_its_style() {
+fn edited_yaml_value_keeps_its_quoting_or_block_style() {
     let rule = json!(["http", "routers", "shop", "rule"]);
     let old = "                Host(`shop.example.org`)\n                && PathPrefix(`/`)\n";
     check("a.yml", SITE, rule, json!("Host(`a.org`)"), old, "                Host(`a.org`)\n");

@@ -73,7 +73,7 @@ mod tests {
 
     // All as Traefik 3.7 does with `defaultRule`.
     #[test]
-    fn templates_select_fields_and_labels() {
+    fn templates_can_read_container_name_and_labels() {
         check("Host(`{{ normalize .ContainerName }}.{{ .Name }}`)", "Host(`my-app-v2.my-app-v2`)");
         check(
             "{{ index .Labels \"tier\" }}|{{ index .Labels \"a.b\" }}|{{ .Labels.tier }}",

@@ -44,7 +44,7 @@ fn white_space_is_trimmed_where_marked() {
 }
 
 #[test]
-fn with_and_else_choose_and_set_the_dot() {
+fn with_and_else_with_bind_dot_to_the_first_non_empty_value() {
     check("{{ with \"x\" }}{{ . }}{{ else }}none{{ end }}", "x");
     check("{{ with \"\" }}{{ . }}{{ else with \"y\" }}{{ . }}{{ else }}none{{ end }}!", "y!");
     check("{{ with \"\" }}{{ else with \"\" }}{{ else }}none{{ end }}!", "none!");

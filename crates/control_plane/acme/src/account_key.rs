@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_written_and_read_back() {
+    fn account_key_round_trips_through_pkcs1_der() {
         let key = AccountKey::generate().expect("a key");
         let read = AccountKey::from_der(key.pkcs1()).expect("the same key");
         assert_eq!(read.thumbprint(), key.thumbprint());

@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn restart_shortens_backoff_less_after_ca_rejections() {
+    fn restart_cuts_order_backoff_to_10_seconds_or_15_minutes_after_ca_rejection() {
         for (error, expected) in [(AcmeError::rejected("no token"), 10), (counted(), 15 * 60)] {
             let mut order_state = OrderState::default();
             let now = NOW + WEEK;

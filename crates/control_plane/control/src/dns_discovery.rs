@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_held_as_long_as_configured() {
+    fn stale_dns_addresses_are_kept_for_configured_hold_times() {
         let seconds = |seconds| Duration::from_secs(seconds).into();
         let hold = DnsHoldTimes {
             nx: seconds(10),

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_is_resolved_before_it_is_served() {
+    async fn registering_an_upstream_resolves_its_hostname_immediately() {
         let resolver = Arc::new(UpstreamResolver::default());
         let endpoint = endpoint("localhost", 81);
         resolver.register_endpoints(&[Arc::clone(&endpoint)], Duration::from_secs(60)).await;

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn sections_have_a_name_and_a_length() {
+    fn handover_section_serializes_as_name_length_and_json() {
         let mut handover = Handover::default();
         handover.insert_section("a", &12);
         handover.insert_section("b", &[1]);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_rejected() {
+    fn unknown_handover_format_version_is_rejected() {
         assert!(Handover::from_bytes(b"ferrovia-handover 2\na 1\n1".to_vec()).is_err());
     }
 }

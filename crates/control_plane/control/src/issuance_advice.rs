@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn connection_refused_blames_site_only_during_validation() {
+    fn connection_refused_means_ca_cannot_reach_host_only_in_validation_errors() {
         assert_eq!(cause("a.example", "Connection refused"), "the CA cannot connect to a.example");
         assert!(IssuanceFailure::from_problem("Connection refused", None).is_unknown());
     }

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn providers_do_not_wait_for_each_other() {
+    fn throttling_one_provider_does_not_delay_updates_of_another() {
         let start = Instant::now();
         let mut throttle = UpdateThrottle::new(Duration::from_secs(2));
         throttle.enqueue(update("file", "a"));

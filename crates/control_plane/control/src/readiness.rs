@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kubernetes_providers_count_as_one() {
+    fn readiness_treats_kubernetes_ingress_and_crd_as_one_provider() {
         check("kubernetes", "s", "kubernetescrd", false);
         check("kubernetes", "s", "nomad", true);
         check("file", "s", "kubernetescrd", true);

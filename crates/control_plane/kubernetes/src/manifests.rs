@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_may_be_null() {
+    fn null_manifest_fields_parse_as_defaults() {
         let mut manifests = Manifests::default();
         let service = "apiVersion: v1\nkind: Service\nmetadata: {name: a, labels: null}\nspec:\n  ports:\n  - port: 80\n    nodePort: null\n";
         manifests.add_file(service, "a.yml");

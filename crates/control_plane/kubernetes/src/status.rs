@@ -535,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_other_controllers_stay() {
+    fn status_update_preserves_parent_entries_of_other_controllers() {
         let entry = |controller: &str, parent: &str| json!({"controllerName": controller, "parentRef": parent});
         let wanted = |entries| DesiredStatus::Entries {
             list_field: "parents",
@@ -550,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_another_instance_stay() {
+    fn status_update_preserves_parent_entries_of_another_instances_gateways() {
         let entry = |gateway: &str| json!({"controllerName": "us", "parentRef": {"name": gateway}});
         let ids = Arc::new(BTreeSet::from(["shop/theirs".to_owned()]));
         let foreign_gateways = ForeignGateways { default_namespace: "shop".to_owned(), ids };

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_of_other_controllers_keep_their_place() {
+    fn status_update_preserves_conditions_of_other_controllers_in_order() {
         check(
             &["Accepted", "Programmed"],
             &["dns.example.org/Ready", "Accepted"],

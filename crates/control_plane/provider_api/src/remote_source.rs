@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_instances_that_the_catalog_does_not_list_are_retained() {
+    fn grace_period_keeps_missing_instances_but_not_critical_or_unexposed_ones() {
         let mut memory = RetainedSources::default();
         let now = Instant::now();
         let mut before = delivery(&[]);

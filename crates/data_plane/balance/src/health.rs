@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_start_continues_after_an_import() {
+    fn slow_start_progress_survives_snapshot_and_restore() {
         let (now, minute) =
             (CoarseInstant::from_instant(std::time::Instant::now()), Duration::from_secs(60));
         let (old, new) = (HealthState::for_new_member(), HealthState::default());
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn an_import_does_not_end_a_detected_outage() {
+    fn restoring_healthy_snapshot_does_not_mark_down_server_up() {
         let now = CoarseInstant::from_instant(std::time::Instant::now());
         let new = HealthState::default();
         new.mark_down(now);

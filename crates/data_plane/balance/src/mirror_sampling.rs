@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn every_percentage_is_spread_as_traefik_spreads_it() {
+    fn mirror_percentage_selects_same_requests_as_traefik() {
         for percent in 0..=100 {
             let share = MirrorShare::new(percent.into(), 100).expect("a share");
             let mirrored: Vec<u64> = (1..=1000).filter(|turn| share.is_sampled(*turn)).collect();
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fraction_below_one_percent_is_exact() {
+    fn one_in_1000_share_mirrors_exactly_every_1000th_request() {
         let share = MirrorShare::new(1, 1000).expect("a share");
         let mirrored: Vec<u64> = (1..=3000).filter(|turn| share.is_sampled(*turn)).collect();
         assert_eq!(mirrored, [1, 1001, 2001]);

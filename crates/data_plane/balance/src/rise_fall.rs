@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn one_result_changes_state_by_default() {
+    fn default_rise_and_fall_flip_health_after_one_check() {
         check(0, 0, "+-+-", "UDUD");
         check(1, 1, "--++", "DDUU");
     }

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_imported_entry_keeps_its_expiry() {
+    fn restored_stick_table_entry_keeps_its_remaining_ttl() {
         let (now, minute) =
             (CoarseInstant::from_instant(std::time::Instant::now()), Duration::from_secs(60));
         let (table, client) = (StickTable::new(10, 10 * minute), IpAddr::from([192, 0, 2, 1]));

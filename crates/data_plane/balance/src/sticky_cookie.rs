@@ -329,14 +329,14 @@ mod tests {
     }
 
     #[test]
-    fn the_default_name_is_the_one_traefik_makes() {
+    fn default_sticky_cookie_name_matches_traefik() {
         let sticky =
             StickyCookies::new(&StickyCookie::default(), "stk@file", &["http://a"], |_| None);
         assert_eq!(sticky.name(), "_28d6d");
     }
 
     #[test]
-    fn older_values_are_fnv_hashes() {
+    fn legacy_cookie_hash_matches_fnv64_test_vector() {
         assert_eq!(fnv64("a"), 0xaf63_bd4c_8601_b7be);
     }
 

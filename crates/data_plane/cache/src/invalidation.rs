@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invalidation_affects_only_earlier_generations() {
+    fn url_counts_as_invalidated_only_for_fetches_started_before_invalidation() {
         let changes = InvalidationLog::new();
         let before = changes.generation();
         changes.invalidate(7);

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_compared_in_full() {
+    fn different_cache_keys_do_not_match_despite_equal_hash() {
         let hasher = RandomState::default();
         let key_of_a = key("a", "/b", "http", 1);
         let hash = key_of_a.url_hash(&hasher);

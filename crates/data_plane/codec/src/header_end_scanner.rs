@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_empty_line_ends_the_section() {
+    fn scanner_returns_offset_after_first_empty_line() {
         check(b"", Ok(None));
         check(b"\r", Ok(None));
         check(b"\r\n", Ok(Some(2)));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn both_limits_are_inclusive() {
+    fn headers_at_byte_or_line_limit_pass_and_above_are_rejected() {
         check(b"0123456789012345\r\n\r\n", Ok(Some(20)));
         check(b"01234567890123456\r\n\r\n", Err(ScanError::TooLarge));
         check(b"012345678901234567890", Err(ScanError::TooLarge));

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn low_priority_responses_get_one_turn_per_interval() {
+    fn low_priority_response_is_sent_first_once_in_16_rounds() {
         let state =
             |priority: &[u8], since| SendState::new(ResponsePriority::parse(priority), since);
         let mut partly_sent = state(b"u=7", 0);

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn other_preconditions_are_unchanged() {
+    fn if_match_without_the_etag_suffix_is_forwarded_unchanged() {
         for value in ["*", "", "\"", "\"a-compressed", "\"a\"-compressed\"b\"", "\"a-rewritten\""] {
             let request = [("if-match", value), ("range", "bytes=9-")];
             check(&request, &request);

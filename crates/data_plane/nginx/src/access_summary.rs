@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn only_client_dependent_checks_are_access_control() {
+    fn summary_counts_allowlist_auth_and_header_checks_but_not_path_denials() {
         check("location /.git { deny all; } if ($uri ~ a) { return 403; }", "public");
         check("deny 10.0.0.1;", "public varies");
         check("satisfy any; allow all; auth_request /a;", "public");

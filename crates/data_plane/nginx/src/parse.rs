@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn directives_have_words_and_blocks() {
+    fn directives_parse_into_arguments_and_nested_blocks() {
         check("a b 'c d' \"e\\\"f\"; # x", "a|b|c d|e\"f");
         check("s{l /{r 404;}}", "s[l|/[r|404]]");
         check(r"location ~ \.php$ { x ${a}b; }", r"location|~|\.php$[x|${a}b]");

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn syntax_has_its_pcre_meaning() {
+    fn escapes_classes_quantifiers_and_lookahead_match_as_in_pcre() {
         check(r"\<script\>", "<script>", Ok(true));
         check(r"\<script\>", "script", Ok(false));
         check(r"^[][a&&b]+{x}$", "][&{x}", Ok(true));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn syntax_with_another_meaning_is_rejected() {
+    fn unsupported_pcre_syntax_is_rejected() {
         for text in [r"a\Kb", r"\R", r"\pL", "a(?R)?", "(a)(?1)", "(?iu)a", "(?~a)", "a{,2}", "\\"]
         {
             assert!(Pattern::new(text).is_none(), "{text}");
@@ -171,12 +171,12 @@ mod tests {
     }
 
     #[test]
-    fn backtracking_has_a_limit() {
+    fn catastrophic_backtracking_returns_step_limit_error() {
         check(r"^(a|aa(?=a))*(?!a)b\1", &"a".repeat(100), Err(StepLimitError));
     }
 
     #[test]
-    fn long_subjects_stay_within_the_limit() {
+    fn leading_wildcard_on_long_url_does_not_hit_step_limit() {
         let long = format!("/public?{}", "tag=news&".repeat(800));
         for start in [".*", "(.+)", "x|[^#]*"] {
             let pattern = format!(r"{start}/(?!public).*\.php");
@@ -192,7 +192,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn the_fallback_agrees_with_backtracking(
+        fn linear_lookaround_engine_captures_same_groups_as_backtracking_engine(
             text in r"([ab.][*+?]?|\(a\|b\)|\(\?[=!][ab.]\+?[ab$]\)|\(\?<[=!][ab]\)){1,5}",
             subject in "[ab/]{0,6}",
         ) {
@@ -204,7 +204,7 @@ mod tests {
         }
 
         #[test]
-        fn both_engines_agree(
+        fn plain_and_backtracking_regex_engines_match_same_inputs(
             text in r"([ab/é.*+?|$]|\\[.w/]|\[\^?[ab/.]{1,2}\]|\(a\|b?\)|\{2\}){1,5}",
             subject in "[ab/.é]{0,5}",
         ) {

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_follows_the_rate_of_consumption() {
+    fn receive_window_estimate_grows_and_shrinks_with_read_rate() {
         let (mut estimator, mut now) = (WindowEstimator::default(), Instant::now());
         for (bytes_per_ms, expected) in
             [(100, 40_000), (10_000, 4_000_000), (1_000_000, WINDOW_MAX), (100, 40_000)]
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn reservations_stay_within_the_budget_and_converge_on_equal_parts() {
+    fn receive_windows_stay_within_memory_budget_and_converge_to_fair_shares() {
         static USED: AtomicU32 = AtomicU32::new(0);
         let mut all: Vec<_> =
             (0..100).map(|_| Reservation { used_bytes: &USED, bytes: 0 }).collect();

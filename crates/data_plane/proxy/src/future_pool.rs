@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn connections_share_the_pool_of_a_job_type() {
+    fn same_job_type_gets_same_future_pool() {
         let pools = RunnerPools::default();
         assert!(Rc::ptr_eq(&pools.for_job::<Count>(), &pools.for_job()));
     }
 
     #[test]
-    fn sequential_jobs_reuse_one_runner() {
+    fn sequential_jobs_reuse_one_pooled_future() {
         let runners = RunnerPool::default();
         let seen = Rc::new(Cell::new(0));
         let job = |waits| Count { seen: Rc::clone(&seen), waits };

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn trend_follows_the_latest_failure_kind() {
+    fn latest_connect_error_means_unreachable_and_latest_5xx_means_failing() {
         assert_eq!(trend("..5c"), RequestTrend::Unreachable);
         assert_eq!(trend("..c55"), RequestTrend::Failing(3));
         assert_eq!(trend(&"5".repeat(40)), RequestTrend::Failing(32));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn intermittent_trend_clears_after_enough_successes() {
+    fn intermittent_failure_status_clears_after_a_run_of_successes() {
         assert_eq!(trend("5..55..5."), RequestTrend::Intermittent(4));
         assert_eq!(trend(&format!("5.5.5{}", ".".repeat(28))), RequestTrend::NotFailing);
     }

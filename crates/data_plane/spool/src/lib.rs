@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn large_bodies_are_written_and_read_in_pieces() {
+    fn spooled_body_spanning_several_chunks_reads_back_intact() {
         static LARGE: &str = include_str!("lib.rs");
         let steps = |count| (0..count).map(|_| ScriptedBodyStep::Data(LARGE)).collect();
         let count = 3 * CHUNK_BYTES / LARGE.len();

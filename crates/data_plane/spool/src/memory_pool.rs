@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_pool_allows_only_minimal_unpooled_buffer() {
+    fn pool_under_memory_pressure_refuses_reservations_but_allows_small_buffer() {
         static POOL: MemoryPool = MemoryPool::new(1, usize::MAX).open_until(MemoryPressure::None);
         assert!(POOL.try_reserve(1).is_none() && !POOL.is_half_free());
         assert_eq!(PooledBuffer::new(&POOL, usize::MAX).append(&[0; 99_000]), UNPOOLED_BYTES);

@@ -126,13 +126,13 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_client_gets_the_body_and_its_end_in_order() {
+    fn stalled_client_later_receives_buffered_body_then_eof_or_error() {
         check(false, None);
         check(false, Some(BodyError::Cut));
     }
 
     #[test]
-    fn without_a_disk_the_source_waits_for_the_client() {
+    fn read_ahead_applies_backpressure_when_disk_is_unavailable() {
         check(true, None);
     }
 }

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_cannot_take_more_than_is_free() {
+    fn reserving_more_than_free_disk_space_returns_storage_full() {
         static QUOTA: DiskQuota = DiskQuota::new(u64::MAX, 1);
         let file = SpoolFile::create(&QUOTA).expect("a file");
         let Err(SpoolError::Disk(error)) = file.reserve(1 << 62) else { panic!("no disk has it") };

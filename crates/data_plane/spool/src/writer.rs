@@ -211,7 +211,7 @@ mod tests {
     use crate::tests::{block_on, read};
 
     #[test]
-    fn a_body_stays_intact_wherever_its_parts_are_stored() {
+    fn body_split_between_memory_and_disk_reads_back_intact() {
         static SMALL_QUOTA: DiskQuota = DiskQuota::new(100_000, 0);
         static NO_QUOTA: DiskQuota = DiskQuota::new(0, 0);
         static NO_POOL: MemoryPool = MemoryPool::new(1, 0);

@@ -99,13 +99,13 @@ const EXCEPTIONS: &str = include_str!("../../../../.ci/exceptions");
 mod tests {
     use super::*;
 
-    /// Runs `skips_the_named_requirement` in a child process. Returns whether it passed, and its summary.
+    /// Runs `require_program_returns_none_for_a_missing_program` in a child process. Returns whether it passed, and its summary.
     fn run_child(requirement: &str, in_ci: bool) -> (bool, String) {
         let directory = crate::temp_dir::TempDir::create("requirements").expect("a directory");
         let summary = directory.0.join("skipped");
         let mut command = Command::new(env::current_exe().expect("a path"));
         command.args([
-            "host_prerequisites::tests::skips_the_named_requirement",
+            "host_prerequisites::tests::require_program_returns_none_for_a_missing_program",
             "--exact",
             "--ignored",
         ]);
@@ -119,15 +119,18 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "the child process of a_missing_program_fails_in_ci_and_is_listed_elsewhere"]
-    fn skips_the_named_requirement() {
+    #[ignore = "the child process of missing_program_fails_the_test_in_ci_and_records_a_skip_locally"]
+    fn require_program_returns_none_for_a_missing_program() {
         assert_eq!(require_program(&env::var("REQUIREMENT").expect("a name")), None);
     }
 
     #[test]
-    fn a_missing_program_fails_in_ci_and_is_listed_elsewhere() {
-        let listed =
-            |name| format!("{name}\thost_prerequisites::tests::skips_the_named_requirement\n");
+    fn missing_program_fails_the_test_in_ci_and_records_a_skip_locally() {
+        let listed = |name| {
+            format!(
+                "{name}\thost_prerequisites::tests::require_program_returns_none_for_a_missing_program\n"
+            )
+        };
         assert_eq!(run_child("no-such-program", true), (false, String::new()));
         assert_eq!(run_child("no-such-program", false), (true, listed("no-such-program")));
         assert_eq!(run_child("portable build", true), (true, listed("portable build")));

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn normalization_selects_objects_and_sorts_lists() {
+    fn rawdata_is_filtered_to_requested_objects_with_sorted_error_lists() {
         let b = json!({"error": ["a", "z"]});
         check(&[], &json!({"routers": {"a@file": {}, "b@file": b}, "services": {"s@file": {}}}));
         check(&["services"], &json!({"services": {"s@file": {}}}));

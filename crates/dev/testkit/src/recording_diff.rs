@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_does_not_exist_is_an_error() {
+    fn expectation_override_with_an_unknown_field_name_is_an_error() {
         let overrides = ExpectationOverride {
             reason: String::new(),
             refuse: None,

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_paths_in_the_header_are_checked() {
+    fn file_paths_are_extracted_only_from_module_doc_comments() {
         let source = "//! `a.rs`, `Type`, `/ping`\n//! `b/` and `crates/c.js`\n\n/// `d.rs`\n";
         assert!(paths_in_header(source).eq(["a.rs", "b/", "crates/c.js"]));
     }

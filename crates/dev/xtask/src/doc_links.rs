@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headings_have_the_anchors_that_links_name() {
+    fn markdown_headings_convert_to_anchor_slugs() {
         let text = "# `entryPoints.<name>.http`\n## HTTP/2 and gRPC\n### unknown-key\n";
         let expected = ["entrypointsnamehttp", "http2-and-grpc", "unknown-key"];
         assert_eq!(anchors(text).collect::<Vec<_>>(), expected);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn word_limits_exempt_the_reference() {
+    fn doc_word_limits_apply_to_all_but_reference_pages() {
         let page = |name: &str, words: usize| (PathBuf::from(name), "word ".repeat(words));
         let mut pages = BTreeMap::from([page("docs/reference/a.md", 9_000)]);
         pages.extend((0..20).map(|number| page(&format!("docs/{number}.md"), 2_500)));

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn siblings_tests_and_comments_are_exempt() {
+    fn cycle_check_ignores_sibling_imports_test_modules_and_comments() {
         check_count("use super::peer::Peer;", "", 0);
         check_count("// crate::A\nmod tests {\nuse crate::A;\n}", "/** import(\"../a.js\") */", 0);
     }

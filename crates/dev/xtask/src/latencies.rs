@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_come_from_all_that_was_added() {
+    fn latency_quantiles_count_and_max_cover_all_samples() {
         let mut latencies = Latencies::default();
         assert_eq!(latencies.quantile(0.5), Duration::ZERO);
         for micros in (1..=50).rev() {

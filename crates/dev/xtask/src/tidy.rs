@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_for_a_missing_crate_fails() {
+    fn lint_rule_naming_a_nonexistent_crate_is_an_error() {
         let mut crates = find_crates(&workspace_root().join("crates")).expect("the crates");
         check_rule_targets(&crates).expect("all crates exist");
         crates.remove("waf");
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn crates_without_a_clock_may_read_it_in_tests_only() {
+    fn lint_rejects_instant_now_in_clock_free_crates_except_in_tests() {
         let text = "// Instant::now\nfn f() { Instant::now(); }\nmod tests {\nInstant::now();\n}\n";
         let problem = "/crates/data_plane/balance/src/a.rs: uses Instant::now, which ARCHITECTURE.md forbids here";
         check("/crates/data_plane/balance/src/a.rs", text, &[problem]);
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn files_have_a_limited_length() {
+    fn lint_rejects_source_files_over_500_lines() {
         check("/a.rs", &"x\n".repeat(501), &["/a.rs: 501 lines"]);
     }
 }

@@ -100,7 +100,7 @@ fn webhook(receiver: &HttpReceiver) -> Value {
 }
 
 #[test]
-fn an_outage_has_one_message_and_one_recovery_across_a_restart_and_an_upgrade() {
+fn outage_and_recovery_alerts_are_sent_once_across_restart_and_upgrade() {
     let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
     let mut node = Node::start(&upstream, webhook(&hook), json!({}));
     node.wait_for("/metrics", "ferrovia_alerts{kind=\"site\"} 0");
@@ -119,7 +119,7 @@ fn an_outage_has_one_message_and_one_recovery_across_a_restart_and_an_upgrade() 
 }
 
 #[test]
-fn a_pair_sends_each_message_once_and_the_survivor_takes_over() {
+fn two_node_cluster_sends_each_alert_once_even_after_a_node_fails() {
     let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
     let ports = reserve_ports();
     let peers = ports.each_ref().map(ReservedPort::address);
@@ -146,7 +146,7 @@ fn a_pair_sends_each_message_once_and_the_survivor_takes_over() {
 }
 
 #[test]
-fn an_outage_that_only_a_data_node_of_the_peer_sees_is_reported() {
+fn outage_seen_only_by_a_peers_data_node_triggers_an_alert() {
     let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
     let ports = reserve_ports();
     let peers = ports.each_ref().map(ReservedPort::address);
@@ -222,7 +222,7 @@ fn rejected_configurations_and_certificates_are_reported_without_the_api() {
 }
 
 #[test]
-fn slack_and_ntfy_get_their_formats() {
+fn slack_alert_is_json_and_ntfy_alert_has_title_and_token_headers() {
     let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
     let url = format!("{}/topic", hook.url());
     let destinations = json!({
@@ -241,7 +241,7 @@ fn slack_and_ntfy_get_their_formats() {
 }
 
 #[test]
-fn email_verifies_the_server_and_survives_a_closed_mailbox() {
+fn email_alert_reports_tls_and_login_errors_and_skips_a_rejected_recipient() {
     let [Some(tls), Some(plain)] = ["tls", "none"].map(SmtpServer::start) else { return };
     let valid = json!({
         "type": "email", "host": "localhost", "port": tls.port.number(), "encryption": "tls",
@@ -272,7 +272,7 @@ fn email_verifies_the_server_and_survives_a_closed_mailbox() {
 }
 
 #[test]
-fn a_deferred_recipient_gets_the_mail_later_and_alone() {
+fn alert_email_is_retried_only_for_the_temporarily_rejected_recipient() {
     let Some(server) = SmtpServer::start("starttls") else { return };
     let destinations = json!({"mail": {
         "type": "email", "host": "localhost", "port": server.port.number(), "ca": server.ca,

@@ -160,7 +160,7 @@ fn entry_point_with_access_logs_off_logs_no_tcp_connections() {
 }
 
 #[test]
-fn a_circuit_breaker_names_its_router_or_service() {
+fn circuit_breaker_log_line_includes_its_router_or_service() {
     let routes = "
 http:
   routers:

@@ -178,7 +178,7 @@ fn upgrade_under_load_loses_no_request() {
 
 #[test]
 #[ignore = "needs FERROVIA_BASELINES=<binary>:<binary>"]
-fn a_baseline_upgrades_and_rolls_back_without_a_lost_request() {
+fn upgrade_from_and_rollback_to_an_older_release_lose_no_request() {
     let binaries = std::env::var("FERROVIA_BASELINES").expect("FERROVIA_BASELINES");
     binaries.split(':').for_each(check_upgrades_under_load);
 }

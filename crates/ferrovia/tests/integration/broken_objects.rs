@@ -34,7 +34,7 @@ fn damaged_objects_admit_no_denied_request_after_a_reload_or_a_cold_start() {
 }
 
 #[test]
-fn a_users_file_that_arrives_after_its_reference_ends_the_rollback() {
+fn basic_auth_activates_once_its_missing_users_file_appears() {
     let routes = |login: Value| {
         let router =
             json!({"rule": "Host(`a`)", "service": "noop@internal", "middlewares": ["login"]});

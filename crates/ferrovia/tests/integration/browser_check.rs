@@ -371,7 +371,7 @@ fn high_worker_load_triggers_challenges_for_all_networks() {
 }
 
 #[test]
-fn a_download_gets_its_file_or_an_error_status() {
+fn download_gets_the_file_or_403_instead_of_a_challenge_page_with_200() {
     let site = Checked::start(&options(&json!({})), "", "");
     let check = |more: &str, expected: (&str, bool)| {
         let fields = "User-Agent: Mozilla/5.0\r\nSec-Fetch-Mode: navigate\r\nSec-Fetch-Dest: empty";
@@ -387,7 +387,7 @@ fn a_download_gets_its_file_or_an_error_status() {
 }
 
 #[test]
-fn headers_of_other_protocols_do_not_exempt_a_page_load() {
+fn grpc_or_upgrade_headers_on_a_page_load_do_not_bypass_the_challenge() {
     let site = Checked::start(&options(&json!({})), "", "");
     for disguise in [
         "Content-Type: application/grpc",

@@ -155,7 +155,7 @@ fn failing() -> MockReply {
 }
 
 #[test]
-fn the_dashboard_and_metrics_show_what_the_cache_does() {
+fn cache_statistics_report_hits_misses_entries_and_bytes() {
     let stage = Stage::start("", good(&[]));
     stage.check("/", "MISS");
     stage.check("/", "HIT");

@@ -509,7 +509,7 @@ fn ecs_anywhere_instance_lookup_follows_pagination() {
 }
 
 #[test]
-fn routes_come_from_a_url() {
+fn http_provider_polls_routes_and_ignores_an_empty_response() {
     let one = named("one");
     let body = Arc::new(Mutex::new(String::new()));
     let known = Arc::clone(&body);
@@ -556,7 +556,7 @@ fn rest_provider_accepts_routes_by_put() {
 }
 
 #[test]
-fn service_definitions_can_be_checked() {
+fn check_command_validates_tags_in_consul_service_definitions() {
     let folder = TempDir::new("definitions");
     let check = |tag: &str| {
         let service = json!({"name": "shop", "port": 80, "tags": ["traefik.enable=true", tag]});

@@ -184,7 +184,7 @@ fn valid_configurations_have_no_findings() {
 
 /// What SARIF 2.1.0 asks for beyond being JSON, and what GitHub asks for beyond SARIF.
 #[test]
-fn code_scanning_tools_can_read_findings() {
+fn sarif_output_has_valid_rules_levels_and_locations() {
     for case in Case::all("") {
         let log = case.run("sarif");
         let run = &log["runs"][0];

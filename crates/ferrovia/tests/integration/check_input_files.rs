@@ -118,7 +118,7 @@ fn unavailable_mounted_proxy_files_are_not_errors() {
 }
 
 #[test]
-fn findings_name_the_service_of_a_container() {
+fn unreachable_container_diagnostic_names_its_compose_service() {
     let file = "\
 services:
   proxy: {image: traefik, command: --providers.docker, networks: [front]}
@@ -176,7 +176,7 @@ fn rule_syntax_errors_include_a_hint() {
 }
 
 #[test]
-fn containers_of_other_projects_may_provide_the_network() {
+fn check_accepts_compose_network_mode_container_and_service() {
     let app = |mode: &str| {
         format!(
             "  app:\n    image: app\n    network_mode: {mode}\n    labels:\n      \
@@ -210,7 +210,7 @@ fn check_accepts_missing_users_file_in_application_labels() {
 }
 
 #[test]
-fn a_shared_proxy_may_name_objects_of_other_projects() {
+fn check_accepts_undefined_docker_references_only_with_an_external_network() {
     let run = |networks: &str, label: &str, code: i32, text: &str| {
         let file = format!(
             "{PROXY}    labels: ['traefik.http.routers.a.rule=Host(`a`)', traefik.http.routers.a.{label}]\n{networks}"

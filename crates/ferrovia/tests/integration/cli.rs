@@ -292,7 +292,7 @@ fn proxy_forwards_without_any_file() {
 }
 
 #[test]
-fn quickstart_writes_routes_and_balances() {
+fn quickstart_writes_a_routes_file_and_load_balances_two_demo_servers() {
     let folder = TempDir::new("cli");
     let mut running = Running::start(&folder.0, &["quickstart", "--port=0"]);
     let line = running.wait_for("──►  server one");
@@ -329,7 +329,7 @@ fn compose_files_in_the_manual_pass_check() {
 }
 
 #[test]
-fn json_may_precede_the_command() {
+fn json_flag_is_accepted_before_the_subcommand() {
     let folder = TempDir::new("cli");
     check(&folder.0, &["--json", "version"], 0, "rustVersion", "");
 }

@@ -26,7 +26,7 @@ fn nodes(folder: &Path) -> Value {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "each step needs the state that the last one left")]
-fn a_pair_orders_each_certificate_once() {
+fn two_node_cluster_orders_each_acme_certificate_once() {
     let Some(authority) = Authority::start("cluster", 7_776_000, 0) else { return };
     let secret = authority.directory.join("secret");
     fs::write(&secret, "0123456789abcdef0123456789abcdef\n").expect("a file");

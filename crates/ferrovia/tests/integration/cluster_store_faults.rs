@@ -68,7 +68,7 @@ fn start_etcd(
 }
 
 #[test]
-fn etcd_gets_a_client_certificate_and_a_silent_member_is_skipped() {
+fn etcd_store_connects_with_mtls_and_skips_unresponsive_endpoints() {
     let Some(etcd) = testkit::require_program("etcd") else { return };
     let (directory, (_port, address)) = (TempDir::new("etcd"), reserve_port());
     let mut pki = TestPki::new(&directory.0);
@@ -93,7 +93,7 @@ fn etcd_gets_a_client_certificate_and_a_silent_member_is_skipped() {
 }
 
 #[test]
-fn a_full_etcd_is_no_outage_and_gets_the_missed_writes() {
+fn full_etcd_reports_a_quota_error_and_receives_missed_writes_after_recovery() {
     let Some(etcd) = testkit::require_program("etcd") else { return };
     let (directory, (_port, address)) = (TempDir::new("etcd"), reserve_port());
     let _etcd = start_etcd(&etcd, &directory, "http", address, &[]);

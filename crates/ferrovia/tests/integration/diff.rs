@@ -110,7 +110,7 @@ fn check_without(test: &str, old: &str, line: &str, expected: &[&str]) {
 }
 
 #[test]
-fn a_broken_router_still_chooses_tls_options() {
+fn removing_a_broken_router_is_reported_as_a_tls_options_change() {
     let old = "
 http:
   routers:
@@ -171,7 +171,7 @@ fn missing_or_invalid_input_exits_with_2() {
 }
 
 #[test]
-fn two_static_configurations_use_the_files_beside_them() {
+fn diff_loads_dynamic_files_relative_to_each_static_config() {
     let (old, new) = (dynamic("", URL, ""), dynamic(", tls: {}", URL, ""));
     let static_of_new = STATIC.replace(":80'}", ":8080'}");
     let folder = Folder::new(

@@ -140,7 +140,7 @@ fn company_example_forms_a_cluster_and_serves_while_draining() {
 }
 
 #[test]
-fn the_carp_demotion_follows_the_checks() {
+fn nomad_example_adjusts_carp_demotion_to_proxy_health() {
     if !can_run(&[]) {
         return;
     }

@@ -31,7 +31,7 @@ fn floating_ip_prefers_ready_over_drained_over_dead_nodes() {
 }
 
 #[test]
-fn forwarding_needs_only_a_live_peer_and_never_loops() {
+fn connection_is_forwarded_to_a_live_peer_after_ip_move_or_else_reset() {
     let expected = "after the move: 200\nunknown to both: reset\nafter a power loss: reset\n";
     check("forwarding.sh", expected);
 }

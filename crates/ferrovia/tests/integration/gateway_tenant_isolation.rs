@@ -303,7 +303,7 @@ fn missing_client_ca_fails_closed() {
 }
 
 #[test]
-fn middlewares_of_a_reference_to_a_traefik_service_apply() {
+fn middlewares_on_a_traefik_service_backend_reference_are_enforced() {
     let street = Street::open();
     let apply = |kind: &str, name: &str, spec: Value| {
         let mut object = object(kind, &format!("shop/{name}"), 5, spec);

@@ -17,7 +17,7 @@ fn invalid_values_warn_and_keep_access_restrictions() {
 }
 
 #[test]
-fn generated_files_are_current() {
+fn generated_helm_chart_files_are_up_to_date() {
     run("GeneratedFiles");
 }
 

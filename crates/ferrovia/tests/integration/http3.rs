@@ -137,7 +137,7 @@ fn a_stalled_upload_does_not_block_its_connection() {
 }
 
 #[test]
-fn a_new_request_passes_more_stalled_uploads_than_the_budget_covers() {
+fn new_request_succeeds_while_stalled_uploads_exceed_the_flow_control_budget() {
     let Some(shop) = Shop::start(json!({})) else { return };
     let stalled = json!({"method": "POST", "path": "/stalled", "body": [300_000], "leave": true});
     let mut steps = vec![stalled; 12];

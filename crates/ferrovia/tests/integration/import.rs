@@ -167,7 +167,7 @@ fn can_prove(program: &str) -> bool {
 }
 
 #[test]
-fn prove_requests_files_and_mocks_every_upstream() {
+fn prove_flag_requests_document_root_files_and_reports_a_hidden_dotfile() {
     if !can_prove("nginx") {
         return;
     }
@@ -200,7 +200,7 @@ fn prove_requests_files_and_mocks_every_upstream() {
 }
 
 #[test]
-fn prove_finds_no_difference_from_haproxy() {
+fn prove_flag_finds_no_response_difference_between_haproxy_and_its_import() {
     if !can_prove("haproxy") {
         return;
     }
@@ -221,7 +221,7 @@ fn prove(name: &str, text: &str) -> Value {
 }
 
 #[test]
-fn prove_compares_failover_and_server_selection() {
+fn prove_flag_tests_failover_and_reports_untranslated_hash_balancing() {
     if !can_prove("nginx") {
         return;
     }
@@ -244,7 +244,7 @@ fn prove_compares_failover_and_server_selection() {
 }
 
 #[test]
-fn prove_compares_checks_of_tcp_servers() {
+fn prove_flag_confirms_tcp_health_checks_and_failover_match_haproxy() {
     if !can_prove("haproxy") {
         return;
     }

@@ -221,7 +221,7 @@ fn login_by(attribute: &str, filter: &str, more: &str) -> String {
 const OPS: &str = "allowedGroups: ['cn=ops,dc=example,dc=org']";
 
 #[test]
-fn a_posix_group_contains_entries_not_typed_names() {
+fn posix_group_membership_uses_the_ldap_uid_not_the_login_name() {
     for (access, member) in
         [("* read", PASSES), ("self read", PASSES), ("* search", 401), ("* none", 401)]
     {
@@ -242,7 +242,7 @@ fn a_posix_group_contains_entries_not_typed_names() {
 }
 
 #[test]
-fn the_server_confirms_a_uid_that_is_only_searchable() {
+fn user_and_group_allowlists_work_if_uid_is_searchable_but_not_readable() {
     let Some(slapd) = Slapd::with_uid_access("* search") else { return };
     for allowed in [OPS, "allowedUsers: [cyd]"] {
         let site = site(&slapd, &login_by("uid", "(uid=%s)", allowed));

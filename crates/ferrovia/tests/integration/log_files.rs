@@ -16,7 +16,7 @@ fn start(directory: TempDir, settings: Value) -> RunningProxy {
 }
 
 #[test]
-fn both_logs_are_rotated_and_the_logs_command_reads_on() {
+fn logs_rotate_with_gzip_and_the_logs_command_reads_across_rotation() {
     let directory = TempDir::new("test");
     let logs = directory.join("logs");
     fs::create_dir(&logs).expect("a directory");

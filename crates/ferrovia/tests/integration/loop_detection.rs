@@ -47,7 +47,7 @@ fn detected_loop_does_not_trigger_failover() {
 }
 
 #[test]
-fn a_loop_through_other_local_addresses_ends() {
+fn proxy_loop_through_other_loopback_addresses_is_detected() {
     let is_local = std::net::UdpSocket::bind("127.0.1.1:0").is_ok();
     if !testkit::require_condition("Linux", is_local) {
         return;

@@ -22,7 +22,7 @@ fn a_tcp_connection_is_reset_when_the_check_on_another_port_fails() {
 }
 
 #[test]
-fn a_new_server_is_down_at_once_and_up_soon_after_it_starts() {
+fn new_server_is_down_after_one_failed_check_and_rechecked_before_the_interval() {
     let (database, agent) = (Upstream::start(), Upstream::start());
     agent.fail();
     let file = tcp_file(&database, &agent, "").replace("interval: 50ms", "interval: 1h, fall: 3");
@@ -70,7 +70,7 @@ fn a_removed_server_is_checked_while_it_has_connections() {
 }
 
 #[test]
-fn tunnels_streams_and_requests_end_with_their_server() {
+fn close_when_down_aborts_tunnels_streams_and_pending_requests() {
     let upstream = Upstream::start();
     let site = start_proxy(&format!(
         "http:

@@ -40,7 +40,7 @@ fn stalled_downloads_from_an_http2_upstream_do_not_block_another() {
 }
 
 #[test]
-fn buffered_uploads_share_a_pool() {
+fn buffered_uploads_spill_to_disk_beyond_a_shared_memory_limit() {
     let site = Site::start(
         UpstreamSpec::default(),
         json!({"buffering": {"maxRequestBodyBytes": 2 << 20}}),
@@ -54,7 +54,7 @@ fn buffered_uploads_share_a_pool() {
 }
 
 #[test]
-fn without_a_temporary_directory_uploads_work_and_their_memory_returns() {
+fn uploads_without_a_temp_directory_are_buffered_in_memory_and_then_freed() {
     let site = Site::start(
         UpstreamSpec::default(),
         json!({"buffering": {"maxRequestBodyBytes": 2 << 20}}),
@@ -68,7 +68,7 @@ fn without_a_temporary_directory_uploads_work_and_their_memory_returns() {
 }
 
 #[test]
-fn bodies_beyond_the_pool_are_retried_whole() {
+fn retry_resends_full_bodies_when_uploads_exceed_the_buffer_memory_limit() {
     for temp_dir in [".", "missing"] {
         let retry = json!({"retry": {"attempts": 2, "status": ["200"]}});
         let site = Site::start(UpstreamSpec::default(), retry, temp_dir);

@@ -42,7 +42,7 @@ fn proxying_works_as_in_nginx() {
 }
 
 #[test]
-fn locations_that_skip_the_interpreter_work_as_in_nginx() {
+fn fast_path_locations_respond_as_in_nginx() {
     compare("direct");
 }
 
@@ -57,7 +57,7 @@ fn php_gets_the_same_variables_as_from_nginx() {
 }
 
 #[test]
-fn unsupported_directives_deny_and_secrets_stay_hidden() {
+fn unsupported_nginx_directives_return_403_and_api_hides_config_secrets() {
     let config = r"server {
         error_page 403 =200 /open;
         location /open { return 200 hunter2; }

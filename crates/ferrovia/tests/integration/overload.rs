@@ -145,7 +145,7 @@ fn memory_pressure_sheds_a_hung_upstream_and_blocks_upgrades() {
 }
 
 #[test]
-fn a_lowered_limit_aborts_requests_without_blaming_their_upstream() {
+fn lowering_the_memory_limit_aborts_requests_without_logging_upstream_timeouts() {
     if !is_linux() {
         return;
     }

@@ -133,7 +133,7 @@ fn debian_package_installs_starts_and_uninstalls() {
 }
 
 #[test]
-fn the_last_release_updates_with_its_data_and_edited_files() {
+fn package_upgrade_from_the_last_release_keeps_state_and_edited_config() {
     // It was drained before, and has a certificate from an authority that cannot be asked now.
     check(
         UPDATE,

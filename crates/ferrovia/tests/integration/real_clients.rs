@@ -166,7 +166,7 @@ fn a_websocket_that_is_half_closed_still_receives() {
 }
 
 #[test]
-fn python_speaks_websocket() {
+fn python_websocket_client_connects_and_closes_cleanly_over_ws_and_wss() {
     let shop = Shop::start();
     let Some(python) = testkit::require_python("websockets.sync.client") else { return };
     let authority = shop.authority.display().to_string();

@@ -99,7 +99,7 @@ impl Fixture {
 }
 
 #[test]
-fn requests_are_found_with_their_route_and_reason() {
+fn request_search_applies_filters_and_returns_router_and_failure_reason() {
     let proxy = Fixture::start();
     proxy.send(1, "private.test", "/");
     proxy.send(1, "A.Test:80", "/cart");

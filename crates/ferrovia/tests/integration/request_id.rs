@@ -76,7 +76,7 @@ fn generated_id(response: &CompleteResponse) -> &str {
 }
 
 #[test]
-fn an_id_replaces_the_clients_and_is_forwarded_returned_and_logged() {
+fn generated_request_id_overrides_the_clients_and_is_forwarded_returned_and_logged() {
     let fixture = Fixture::start(json!({"requestId": {}}), "json");
     let response =
         fixture.get("/", "X-Request-Id: a\r\nX_Request_Id: b\r\nConnection: x-request-id\r\n");

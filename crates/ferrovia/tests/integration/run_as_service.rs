@@ -101,7 +101,7 @@ fn check_expands_the_variables_of_the_service() {
 }
 
 #[test]
-fn the_suggested_command_names_the_unreadable_file() {
+fn check_suggests_a_chmod_command_for_each_unreadable_file() {
     if !can_run() {
         return;
     }

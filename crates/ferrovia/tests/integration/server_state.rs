@@ -46,7 +46,7 @@ fn a_queue_shows_in_the_api_the_metrics_and_the_log() {
 }
 
 #[test]
-fn the_api_and_explain_show_the_check_of_each_server() {
+fn api_and_explain_command_show_per_server_health_check_settings() {
     for protocol in ["http", "tcp"] {
         let [a, b] = upstreams();
         let servers = [(&a, "healthCheck: {interval: 7s}"), (&b, "healthCheck: {disabled: true}")];
@@ -102,7 +102,7 @@ fn explain_skips_a_full_server_with_strategy_first() {
 }
 
 #[test]
-fn an_ejected_server_is_no_candidate() {
+fn outlier_server_shows_as_ejected_in_the_api_and_ineligible_in_explain() {
     let [a, b] = upstreams();
     a.set_reply_override(Some(MockReply { status: Some(500), ..MockReply::default() }));
     let proxy = start_proxy(&routes("http", "outlierDetection: {},", [(&a, ""), (&b, "")]));

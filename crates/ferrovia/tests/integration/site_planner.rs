@@ -38,7 +38,7 @@ fn form_values_produce_the_expected_routers() {
 }
 
 #[test]
-fn access_after_random_saves_depends_only_on_the_last() {
+fn site_access_control_depends_only_on_the_last_of_random_form_saves() {
     run("histories.mjs");
 }
 

@@ -115,7 +115,7 @@ fn sites_are_listed_by_hostname() {
 }
 
 #[test]
-fn sites_with_an_unknown_key_or_in_maintenance_are_listed_and_not_green() {
+fn site_status_reports_config_error_for_unknown_key_and_maintenance_for_503() {
     let mut fixture = Fixture::start();
     let routes = "
 http:
@@ -131,7 +131,7 @@ http:
 }
 
 #[test]
-fn a_health_check_a_site_check_or_traffic_verifies_a_site() {
+fn site_status_becomes_ok_after_a_health_check_probe_or_successful_request() {
     let fixture = Fixture::start();
     eventually("the check passes", || fixture.code("checked.localhost") == "upstream-verified");
     assert_eq!(fixture.code("shop.localhost"), "upstream-unchecked");
@@ -166,7 +166,7 @@ fn access_control_in_an_nginx_block_is_shown() {
 }
 
 #[test]
-fn a_site_that_rejects_every_request_is_not_verified() {
+fn site_that_fails_every_request_is_not_reported_as_healthy() {
     let mut fixture = Fixture::start();
     let routes = "
 http:
@@ -215,7 +215,7 @@ fn an_alert_survives_reloads_and_clears_without_traffic() {
 }
 
 #[test]
-fn the_overview_shows_each_cause_and_leads_to_the_actions() {
+fn dashboard_overview_shows_failure_causes_and_links_to_server_drain() {
     let Some(mut browser) = Browser::start() else { return };
     let fixture = Fixture::start();
     assert_eq!(fixture.proxy.get("stopped.localhost", "/").0, "502");
@@ -269,7 +269,7 @@ fn a_failed_order_names_its_cause_and_can_be_retried() {
 }
 
 #[test]
-fn the_overview_lists_all_errors_first_and_maintenance_has_one_name() {
+fn dashboard_lists_errors_first_and_does_not_label_maintenance_as_failure() {
     let Some(mut browser) = Browser::start() else { return };
     let mut fixture = Fixture::start();
     let routes = "

@@ -53,7 +53,7 @@ fn servers_follow_the_records_and_outlast_a_dns_outage() {
 }
 
 #[test]
-fn the_certificate_and_host_are_those_of_the_domain() {
+fn srv_upstream_uses_the_service_domain_for_tls_verification_and_host_header() {
     let Some(mut dns) = Bind::new() else { return };
     let (mut pki, log) = (TestPki::new(dns.directory.path()), RequestLog::default());
     let spec = UpstreamSpec {

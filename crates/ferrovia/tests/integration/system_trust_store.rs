@@ -7,7 +7,7 @@ use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
 use crate::binary::ferrovia;
 
 #[test]
-fn a_listed_leaf_is_trusted_for_its_own_name() {
+fn leaf_certificate_in_ssl_cert_file_is_trusted_only_for_its_own_hostname() {
     let directory = TempDir::new("test");
     let mut pki = TestPki::new(&directory);
     let spec = UpstreamSpec { tls: Some("a.test".to_owned()), ..UpstreamSpec::default() };

@@ -544,7 +544,7 @@ fn check_after_greeting(trusted: &str, read_timeout: &str, cases: &[(&[u8], &str
 }
 
 #[test]
-fn silent_clients_are_greeted_and_late_proxy_headers_are_not_forwarded() {
+fn server_greeting_is_sent_first_and_late_proxy_protocol_header_is_not_forwarded() {
     // An untrusted header is discarded. A trusted one comes too late for allowlists.
     for (trusted, timeout, after_header) in
         [("192.0.2.1", "0s", "EHLO"), ("192.0.2.1", "200ms", "EHLO"), ("127.0.0.1", "200ms", "")]
@@ -563,7 +563,7 @@ fn silent_clients_are_greeted_and_late_proxy_headers_are_not_forwarded() {
 }
 
 #[test]
-fn a_silent_client_is_not_greeted_if_the_proxy_header_is_required() {
+fn client_without_required_proxy_protocol_header_gets_no_server_greeting() {
     let server = serve(|mut stream| stream.write_all(b"220"));
     let options = json!({
         "proxyProtocol": {"insecure": true, "required": true},

@@ -251,7 +251,7 @@ fn check_outer_layer(site: &mut Layers, outer: &ProxyProcess, address: SocketAdd
 }
 
 #[test]
-fn both_layers_work_with_the_example_files() {
+fn two_tier_example_keeps_stickiness_and_client_ip_and_blocks_direct_access() {
     let mut site = Layers::start();
     let (outer, address) = site.outer();
     check_outer_layer(&mut site, &outer, address);

@@ -81,7 +81,7 @@ fn sessions_are_sticky_and_balanced_round_robin() {
 }
 
 #[test]
-fn a_session_leaves_only_a_server_that_was_removed() {
+fn udp_session_stays_on_a_zero_weight_server_and_moves_when_it_is_removed() {
     let (a, b) = (datagrams("a"), datagrams("b"));
     let (mut site, _port, address) = udp_site(&[a], "30s");
     let client = client(address);

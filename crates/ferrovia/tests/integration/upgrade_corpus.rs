@@ -25,17 +25,17 @@ fn dynamic_configurations_and_manifests_keep_loading() {
 }
 
 #[test]
-fn seclang_keeps_loading() {
+fn seclang_rules_accepted_by_older_releases_still_load() {
     check(Corpus::SecLang);
 }
 
 #[test]
-fn snippets_keep_loading() {
+fn nginx_snippets_accepted_by_older_releases_still_load() {
     check(Corpus::Snippets);
 }
 
 #[test]
-fn each_documented_entry_matches_exactly_one_corpus_case() {
+fn each_documented_breaking_change_has_exactly_one_corpus_case() {
     let cases: Vec<Case> = Corpus::ALL.into_iter().flat_map(Corpus::cases).collect();
     for name in documented() {
         assert_eq!(cases.iter().filter(|case| case.name == name).count(), 1, "{name}");
@@ -44,7 +44,7 @@ fn each_documented_entry_matches_exactly_one_corpus_case() {
 
 #[test]
 #[ignore = "needs FERROVIA_BASELINES=<binary>:<binary>"]
-fn a_baseline_accepts_each_case() {
+fn every_corpus_case_loads_in_at_least_one_older_release() {
     let binaries = std::env::var("FERROVIA_BASELINES").expect("FERROVIA_BASELINES");
     let cases = Corpus::ALL.into_iter().flat_map(Corpus::cases);
     let rejected = cases.filter(|case| binaries.split(':').all(|it| case.load(it).is_err()));

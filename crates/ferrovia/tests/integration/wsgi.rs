@@ -140,7 +140,7 @@ fn an_empty_header_variable_removes_the_header() {
 }
 
 #[test]
-fn unfinished_uploads_occupy_no_process() {
+fn unfinished_uploads_do_not_block_uwsgi_workers() {
     let Some(app) = Application::start("") else { return };
     let _uploads = [(); 3].map(|()| crate::php::begin_upload(&app.site, "/in", 10));
     assert_eq!(app.get("/").body, "/ GET 0");

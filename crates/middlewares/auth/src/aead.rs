@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_value_verifies_only_for_its_input() {
+    fn value_derived_from_secret_fails_verification_for_other_input() {
         let seals = CookieCipher::new("one secret");
         let value = seals.derive(SESSION, b"x").expect("a value");
         assert!(seals.verify_derived(SESSION, b"x", &value));

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_realm_may_be_named_common() {
+    fn issuer_with_realm_named_common_is_not_treated_as_multi_tenant() {
         let realm = "https://login.example.org/realms/common";
         assert!(IssuerNames::new(realm).without_tenants().matches(&claims(realm, "")));
     }

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_signs_only_for_the_tenants_of_its_issuer() {
+    fn jwk_with_tenant_issuer_rejects_tokens_of_other_tenants() {
         const ONE: &str = "11111111-1111-1111-1111-111111111111";
         const TWO: &str = "22222222-2222-2222-2222-222222222222";
         let url = |tenant: &str| format!("https://login.microsoftonline.com/{tenant}/v2.0");

@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_used_within_their_validity_and_the_example_key_never() {
+    fn jwks_ignores_expired_not_yet_valid_and_published_example_keys() {
         let read =
             |keys: &str| CrawlerKeySet::from_jwks(format!("{{\"keys\": [{keys}]}}").as_bytes());
         let key = |x: &str, more: &str| {

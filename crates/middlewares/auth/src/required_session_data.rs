@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requirements_are_dropped_with_their_owner() {
+    fn dropped_registration_no_longer_adds_scopes_to_shared_session() {
         let needed = |scopes: &[&str], lifetime_seconds: u64| {
             let scopes = scopes.iter().map(|&scope| scope.to_owned()).collect();
             Arc::new(RequiredSessionData {

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_added_and_removed_one_by_one() {
+    fn removing_revocation_entries_leaves_other_entries_revoked() {
         let keys: Vec<_> = (0..10_000).map(|number| key(&format!("user{number}"))).collect();
         keys.iter().for_each(|key| insert(*key, 7));
         keys.iter().step_by(2).for_each(|key| remove(*key));

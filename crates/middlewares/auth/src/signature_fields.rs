@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_keep_their_raw_text() {
+    fn dictionary_split_preserves_raw_member_values_and_quoted_commas() {
         let found = split_dictionary(" a=( \"x\\\", b=\"  01 ); p ,\tb=\", \" ");
         assert_eq!(found, Some(vec![("a", "( \"x\\\", b=\"  01 ); p"), ("b", "\", \"")]));
     }

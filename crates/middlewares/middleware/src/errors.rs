@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_comes_with_the_original_status_and_its_own_headers() {
+    fn error_page_keeps_original_status_and_uses_error_service_headers() {
         let (asked, told) =
             run(&settings("page/{status}?o={originalStatus}&u={url}"), "POST", 404, page())
                 .expect("a page");
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_are_rewritten() {
+    fn status_rewrite_applies_to_error_page_url_and_response() {
         let (asked, told) =
             run(&settings("/{status}/{originalStatus}"), "GET", 503, page()).expect("a page");
         assert!(asked.starts_with("GET err:81/418/503\n"), "{asked}");
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn only_chosen_headers_are_sent() {
+    fn error_service_receives_only_listed_request_headers() {
         let settings = config::dynamic::ErrorPage {
             error_request_headers: vec!["x-z".to_owned(), "X-Z".to_owned(), "X-None".to_owned()],
             ..settings("/x")

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn one_kind_builds_a_stage_with_the_middlewares_name() {
+    fn middleware_with_one_type_builds_under_its_configured_name() {
         let settings = Middleware {
             add_prefix: Some(config::dynamic::AddPrefix { prefix: "/a".to_owned() }),
             ..Middleware::default()
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn chain_builds_to_its_member_names() {
+    fn building_chain_middleware_returns_names_of_its_members() {
         let chain = config::dynamic::Chain { middlewares: vec!["a".into(), "b@docker".into()] };
         check(&Middleware { chain: Some(chain), ..Middleware::default() }, Ok("chain a,b@docker"));
     }

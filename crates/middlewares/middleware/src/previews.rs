@@ -40,7 +40,7 @@ fn assert_preview(settings: &str, expected: &str) {
 }
 
 #[test]
-fn rewrites_and_redirects_have_no_description() {
+fn preview_applies_rewrites_and_redirects_with_empty_description() {
     assert_preview(r#"{"addPrefix": {"prefix": "/a"}}"#, "passes: ");
     assert_preview(r#"{"stripPrefix": {"prefixes": ["/api"]}}"#, "passes: ");
     assert_preview(r#"{"replacePath": {"path": "/a"}}"#, "passes: ");
@@ -84,7 +84,7 @@ fn denials_include_a_reason() {
 }
 
 #[test]
-fn passing_middlewares_describe_their_effect() {
+fn preview_describes_effect_of_middlewares_that_allow_the_request() {
     assert_preview(
         r#"{"ipWhiteList": {"sourceRange": ["192.0.2.0/24"]}}"#,
         "passes: allows the request (the client IP is 192.0.2.7, the peer address)",

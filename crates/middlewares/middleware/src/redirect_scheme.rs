@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chosen_scheme_and_port_pass() {
+    fn request_already_on_target_scheme_and_port_is_not_redirected() {
         check(("https", ""), "https://h/a", "https", None);
         check(("https", ""), "https://h:443/a", "wss", None);
         check(("https", "8443"), "https://h:8443/a", "https", None);

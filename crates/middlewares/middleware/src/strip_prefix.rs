@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn other_paths_pass_untouched() {
+    fn path_without_matching_prefix_is_unchanged() {
         check("/other?q", "/other?q", &[]);
     }
 

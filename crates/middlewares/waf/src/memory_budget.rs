@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lowered_limit_caps_input_based_budget() {
+    fn lowering_memory_limit_caps_budget_but_not_below_base_size() {
         for (limit, expected) in [(0, BASE_BYTES), (20 << 20, 20 << 20), (usize::MAX, 96 << 20)] {
             let mut budget = MemoryBudget::new(96 << 20);
             budget.lower_limit(limit);
@@ -146,14 +146,14 @@ mod tests {
     }
 
     #[test]
-    fn lists_stop_growing_at_the_limit() {
+    fn push_beyond_memory_budget_drops_item_and_marks_budget_exceeded() {
         let (budget, mut list) = (MemoryBudget::new(8000), Vec::new());
         (0..2000_u64).for_each(|number| budget.push(&mut list, number));
         assert_eq!((list.len(), list.capacity(), budget.is_exceeded()), (1000, 1000, true));
     }
 
     #[test]
-    fn input_raises_the_budget_up_to_the_limit() {
+    fn memory_budget_grows_with_input_size_up_to_the_limit() {
         let mut budget = MemoryBudget::new(2 * BASE_BYTES);
         budget.add_input(1);
         assert_eq!(budget.remaining(), BASE_BYTES + BYTES_PER_INPUT_BYTE);

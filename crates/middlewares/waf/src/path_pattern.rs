@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn subpaths_may_be_limited_to_a_file_name() {
+    fn double_star_matches_any_depth_with_optional_file_name_pattern() {
         check("/*/b/**", "/a/b /a/b/c/d", "/a/bc /b");
         let others = "/a /a.sql /a/.sql /a/b.sql/c.bak /a/b.sql/ /a/b.bak;.sql /a/b.bak%00.sql";
         check("/a/**/*.sql", "/a/b.sql /a/b/c/d.sql", others);

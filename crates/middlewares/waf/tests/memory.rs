@@ -75,7 +75,7 @@ fn refusal(report: &TransactionReport) -> Option<u32> {
 }
 
 #[test]
-fn parsers_do_not_multiply_their_input() {
+fn body_and_cookie_parser_memory_is_linear_in_input_size() {
     let rules = load_rules("SecRule VALUES \"@contains attack\" \"id:ID,t:normalizePath\"", 1);
     let field = |name: usize, lines: usize| {
         let (name, lines) = ("n".repeat(name), "A: b\r\n".repeat(lines));
@@ -97,7 +97,7 @@ fn parsers_do_not_multiply_their_input() {
 }
 
 #[test]
-fn rules_that_multiply_values_exhaust_the_budget() {
+fn memory_amplifying_rules_deny_request_with_limit_exceeded() {
     let body = format!("big={}&{}", "a".repeat(20_000), "a=1&".repeat(1990));
     for (template, count) in [
         (&*format!("SecRule ARGS \"@rx x\" \"id:ID{}\"", ",t:hexEncode".repeat(20)), 1),
@@ -115,7 +115,7 @@ fn rules_that_multiply_values_exhaust_the_budget() {
 }
 
 #[test]
-fn findings_do_not_repeat_long_names() {
+fn many_matches_on_huge_argument_name_use_under_2_mib() {
     let rules = load_rules("SecRule ARGS \"@streq attack\" id:ID", 300);
     let (report, peak) = check(&rules, FORM, "", &format!("{}=attack", "%ff".repeat(50_000)));
     assert_eq!((report.findings.len(), refusal(&report)), (300, None));
@@ -170,7 +170,7 @@ fn generated_bodies_stay_within_the_budget() {
 }
 
 #[test]
-fn a_released_body_leaves_only_the_head_and_the_variables() {
+fn releasing_request_body_frees_memory_but_keeps_query_cookies_and_tx() {
     let text = "SecRule ARGS:small \"@rx (.+)\" \"id:1,phase:2,capture,setvar:tx.%{tx.1}=%{tx.1}\"\n\
                 SecRule VALUES \"@contains x\" id:2,phase:2,t:urlDecodeUni,t:lowercase\n\
                 SecRule TX:/^kept$/|REQUEST_COOKIES:c|ARGS_GET \"@streq kept\" id:3,phase:3,log";

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_cannot_write_wildcards() {
+    fn wildcard_characters_in_request_path_are_percent_encoded_in_pattern() {
         check("/**/{id}/ö$", "/%2A%2A/%7Bid%7D/%C3%B6%24", "/%2A%2A/%7Bid%7D/%C3%B6%24");
         check("/a/../b", "", "/a/../b");
         check("*", "", "%2A");

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_random_text_is_masked() {
+    fn tokens_uuids_and_card_numbers_are_masked_but_identifiers_are_not() {
         let check = |text: &str, expected: &str| assert_eq!(mask_tokens(text.as_bytes()), expected);
         check("a ghp_16C7e42F292c6912E7710c838347Ae178B4a'", "a ghp_…'");
         check("f058ebd6-02f7-4d3f-942e-904344e8cde5", "…");

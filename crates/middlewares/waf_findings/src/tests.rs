@@ -34,7 +34,7 @@ fn check_fragment(path: &str, variable: &str, value: &str, expected: Option<&str
 }
 
 #[test]
-fn an_exclusion_names_rule_variable_and_path() {
+fn suggested_exclusion_contains_rule_id_variable_and_path() {
     check_remedy(1, "ARGS:q", "/a", Some(r#"{id: 1, in: "ARGS:q", path: "/a"}"#));
     check_remedy(1, "ARGS:q", "/", Some(r#"{id: 1, in: "ARGS:q", pathPattern: "/"}"#));
     check_remedy(1, "ARGS:q", "/a/7", Some(r#"{id: 1, in: "ARGS:q", pathPattern: "/a/{id}"}"#));
@@ -83,7 +83,7 @@ fn git_repository_is_inferred_only_from_git_protocol_paths() {
 }
 
 #[test]
-fn anomaly_score_hit_is_reported_only_alone_and_has_no_fix() {
+fn anomaly_score_rule_is_reported_only_without_other_hits_and_suggests_no_fix() {
     let verdict =
         RuleHit { rule_id: 9, variable: "TX:SCORE", is_disruptive: true, ..RuleHit::default() };
     let cause = RuleHit { rule_id: 1, variable: "ARGS:q", ..RuleHit::default() };
@@ -106,7 +106,7 @@ fn fragments_that_may_be_credentials_are_withheld() {
 }
 
 #[test]
-fn macros_in_a_message_reveal_no_more_than_the_sample() {
+fn rule_message_macros_redact_passwords_and_unmatched_variables() {
     let message = "%{matched_var} in %{MATCHED_VAR_NAME} (%{rule.id}, %{ARGS.pw}) %{TX.cut";
     let check = |variable: &str, expected: &str| {
         let hit = RuleHit { rule_id: 1, message, variable, fragment: b"x", ..RuleHit::default() };
@@ -159,7 +159,7 @@ fn random_input_yields_injection_safe_exclusions() {
 }
 
 #[test]
-fn a_flood_does_not_evict_earlier_findings() {
+fn flood_of_denied_requests_does_not_evict_earlier_findings() {
     let check = |attacker: fn(u32) -> IpAddr| {
         let recorder = FindingsRecorder::new(0);
         for number in 0..50 {
@@ -183,7 +183,7 @@ fn a_flood_does_not_evict_earlier_findings() {
 }
 
 #[test]
-fn two_processes_add_to_the_stored_table() {
+fn finding_counts_of_two_recorders_merge_without_double_counting() {
     let (old, new) = (FindingsRecorder::new(1), FindingsRecorder::new(2));
     let mut stored = FindingsTable::default();
     for recorder in [&old, &new, &old] {

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn indexes_and_tokens_become_wildcards() {
+    fn array_indexes_and_random_ids_in_variable_names_become_regex_selectors() {
         check("ARGS:wpTextbox1", "ARGS:wpTextbox1");
         check("ARGS:json.cells.12.source", r"ARGS:/^json\.cells\.\d+\.source$/");
         check("ARGS:json.array_0", r"ARGS:/^json\.array_\d+$/");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn unusual_names_are_escaped() {
+    fn special_characters_in_variable_names_are_escaped_in_regex_selector() {
         check("ARGS:größe", "ARGS:größe");
         check(r"ARGS:/^x\x7cARGS$/", r"ARGS:/^x\x7cARGS$/");
         check("ARGS:{{env}}$", r"ARGS:/^\x7b\x7benv\x7d\x7d\x24$/");

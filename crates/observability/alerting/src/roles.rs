@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sender_role_rotates_among_nodes_with_the_destination() {
+    fn alert_delivery_rotates_among_nodes_that_share_the_destination() {
         let (mut roles, now) = (Roles::new("b", Duration::ZERO), Instant::now());
         let destinations = ["shared".to_owned()].into();
         roles.peers.insert("a".into(), Announcement { destinations, ..Announcement::default() });

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_field() {
+    fn invalid_alert_destination_error_names_the_field() {
         check("ntfy", &[("url", "https://a.test/")], "Topic URL must end with the topic");
         check("email", &[], "valid");
         check("email", &[("host", "m.test:25")], "SMTP server must");

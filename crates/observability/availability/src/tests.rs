@@ -45,7 +45,7 @@ fn is_down(phases: &[(u64, &str)]) -> bool {
 const WORKING: (u64, &str) = (20, "1/200 1a200 1b200 1c200");
 
 #[test]
-fn assets_neither_hide_nor_end_an_outage() {
+fn site_with_failing_pages_stays_down_despite_successful_asset_requests() {
     assert!(is_down(&[WORKING, (40, "1/500 1A200 1B200 1C200")]));
     assert!(is_down(&[WORKING, (40, "1/500 2a500"), (60, "3R200")]));
     assert!(!is_down(&[WORKING, (40, "1/500 2a500"), (2, "3a200"), (10, "")]));
@@ -75,7 +75,7 @@ fn three_distinct_assets_mark_site_working_until_page_fails() {
 }
 
 #[test]
-fn single_client_or_url_errors_are_outage_unless_others_succeed() {
+fn errors_from_one_client_or_url_mark_site_down_unless_others_succeed() {
     assert!(is_down(&[WORKING, (40, "1a500 1b500")]));
     assert!(is_down(&[WORKING, (40, "1a500 2a500")]));
     assert!(is_down(&[WORKING, (40, "1/200 1a500 1b500 1c500")]));
@@ -109,7 +109,7 @@ fn checked(grades: &[CheckGrade], signals: Signals) -> Decision {
 }
 
 #[test]
-fn real_traffic_overrides_only_a_check_that_never_passed() {
+fn successful_traffic_overrides_failing_probe_only_if_probe_never_passed() {
     let visited = || Signals { has_served: true, ..Signals::default() };
     assert_eq!(checked(&[Broken; 3], visited()).check, CheckSignal::Outranked);
     assert_eq!(checked(&[Broken; 3], Signals::default()).check, CheckSignal::Failing);

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn datadog_has_tags_and_seconds() {
+    fn datadog_lines_include_tags_and_durations_in_seconds() {
         let expected = [
             "edge.open.connections:2.000000|g|#entrypoint:web,protocol:TCP",
             "edge.open.connections:3.000000|g|#entrypoint:x__,protocol:TCP",

@@ -63,7 +63,7 @@ async fn push_once(metrics: Metrics) {
 }
 
 #[test]
-fn statsd_gets_datagrams() {
+fn statsd_exporter_sends_metrics_over_udp() {
     check(async {
         let agent = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let address = agent.local_addr().expect("an address").to_string();

@@ -50,7 +50,7 @@ fn kept(host: &str, path: &str) -> String {
 }
 
 #[test]
-fn userinfo_and_parameters_are_not_kept() {
+fn url_credentials_and_path_parameters_are_not_logged() {
     let check = |host, path, expected| assert_eq!(kept(host, path), expected);
     check("a:80", "/@kim/Talk:B%C3%A4r", "a:80/@kim/Talk:B%C3%A4r");
     check("kim:horse@a", "/", "/");
@@ -72,13 +72,13 @@ fn path_parameters_are_stripped_at_any_offset() {
 }
 
 #[test]
-fn a_filter_cannot_guess_a_masked_token() {
+fn path_search_does_not_match_original_text_of_masked_token() {
     let snapshot = logged(&[(record("a", "/s/f058ebd6-02f7-4d3f-942e-904344e8cde5/x", 200), 1)]);
     assert_eq!((count_path(&snapshot, "/s/f0"), count_path(&snapshot, "/s/…/x")), (0, 1));
 }
 
 #[test]
-fn a_flood_evicts_neither_errors_nor_quiet_sites() {
+fn request_flood_does_not_evict_logged_errors_or_low_traffic_sites() {
     let snapshot = logged(&[
         (record("quiet", "/quiet", 200), 3),
         (record("busy", "/failed", 502), 500),
@@ -98,7 +98,7 @@ fn low_traffic_sites_can_use_the_whole_buffer() {
 }
 
 #[test]
-fn the_largest_requests_stay_within_the_limit() {
+fn oversized_entries_are_truncated_and_log_stays_within_16_mib() {
     let long = "ö".repeat(5000);
     let mut large = record(&"h".repeat(260), &"/p".repeat(5000), 502);
     large.request.method = Method::from_bytes(&[b'M'; 5000]).expect("a method");

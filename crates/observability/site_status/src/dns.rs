@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_addresses_of_this_machine_are_verified() {
+    fn dns_status_is_verified_only_if_all_addresses_belong_to_this_host() {
         let code = |result| evaluate("a.localhost", result).code;
         let (local, blocked) = (Ipv4Addr::LOCALHOST.into(), Ipv4Addr::UNSPECIFIED.into());
         assert_eq!(code(Ok(vec![local])), "dns-verified");

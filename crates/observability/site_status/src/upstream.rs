@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_passed_check_expires() {
+    fn upstream_status_returns_to_unchecked_when_passed_probe_expires() {
         let endpoint = endpoint();
         endpoint.outcomes.set_probe_passed_at(Some(Instant::now()));
         assert_eq!(verdict_after(0, &endpoint).state, State::Ok);

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn incoming_ids_must_be_short_and_harmless() {
+    fn request_id_over_128_bytes_or_with_unsafe_characters_is_rejected() {
         let check = |text: &str, is_valid: bool| {
             assert_eq!(RequestId::parse(text.as_bytes()).is_some(), is_valid, "{text}");
         };

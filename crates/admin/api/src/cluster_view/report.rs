@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_fits_its_limit_and_keeps_the_first_items() {
+    fn node_report_drops_trailing_items_to_fit_its_byte_limit() {
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..500 {
             let items: Vec<_> =

@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_shown() {
+    fn entry_point_json_includes_default_values() {
         check(
             "address: ':1'",
             r#"{"address":":1","transport":{"lifeCycle":{"graceTimeOut":"10s"},"respondingTimeouts":{"readTimeout":"1m0s","idleTimeout":"3m0s"}},"forwardedHeaders":{},"http":{"sanitizePath":true,"maxHeaderBytes":1048576},"http2":{"maxConcurrentStreams":250,"maxDecoderHeaderTableSize":4096,"maxEncoderHeaderTableSize":4096},"udp":{"timeout":"3s"},"name":"web"}"#,

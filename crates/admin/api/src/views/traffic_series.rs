@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_line_up_despite_phases_and_clock_offsets() {
+    fn traffic_series_intervals_align_despite_clock_offsets() {
         check(-1000, 0, &[11, 20, 30]);
         check(1000, 0, &[21, 30, 40]);
         check(-3000, 0, &[1, 10, 20]);

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_year_allows_fewer_than_400_guesses() {
+    fn totp_lockout_backoff_allows_fewer_than_400_guesses_per_year() {
         let (mut lockout, mut now, mut delays) = (Lockout::default(), 0, Vec::new());
         while now < 365 * 86_400 {
             lockout.record_failure(now);

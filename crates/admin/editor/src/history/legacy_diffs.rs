@@ -148,7 +148,7 @@ tls:
     }
 
     #[test]
-    fn public_options_stay_readable_without_the_file() {
+    fn legacy_diff_shows_non_secret_values_without_the_source_file() {
         let lines = shown("");
         for text in ["10.0.0.0/16", "10.1.0.0/16", "realm: realm1"] {
             assert!(lines.contains(text), "{lines}");

@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn listed_options_exist() {
+    fn every_allowlisted_option_is_a_known_config_option() {
         let known: BTreeSet<_> =
             known_options().iter().map(|(kind, it)| (*kind, dotted(it))).collect();
         assert_eq!(
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn unlisted_options_are_found_in_any_spelling() {
+    fn options_outside_the_allowlist_are_denied_case_insensitively() {
         let unlisted = |written: Value| find_denied_option(ConfigObjectKind::Service, &written);
         assert_eq!(
             unlisted(json!({"LOADBALANCER": {"servers": [{"URL": "a"}], "sticky": {}}})),

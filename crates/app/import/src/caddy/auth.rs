@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_may_be_in_base64() {
+    fn base64_password_hashes_are_decoded() {
         assert_eq!(decode_base64("JDJhJDEwJA=="), "$2a$10$");
         assert_eq!(decode_base64("JDJhJDE="), "$2a$1");
         assert_eq!(decode_base64("JDJhJDEw"), "$2a$10");

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn evaluates_conditions() {
+    fn if_directive_predicates_and_boolean_operators_are_evaluated() {
         let files = SourceFiles::new("/".as_ref(), BTreeMap::from([("DEV".into(), "".into())]));
         let check =
             |text, expected| assert_eq!(evaluate_condition(text, &files), expected, "{text}");

@@ -160,7 +160,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn status_and_body_survive_any_headers(
+        fn errorfile_status_and_body_are_parsed_regardless_of_headers(
             status in 200..600_u16,
             headers in "(\n\\PC{1,9}){0,3}",
             body in "(\\PC|\n){0,20}",

@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_fixed_or_relative_to_the_clients() {
+    fn server_port_parses_as_fixed_or_as_offset_from_the_frontend_port() {
         for (text, address, offset) in [
             ("10.0.0.1", "10.0.0.1:81", Some(0)),
             ("[::1]", "[::1]:81", Some(0)),

@@ -76,13 +76,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_end_anchors_accept_a_trailing_dot() {
+    fn optional_trailing_dot_is_added_before_end_anchor_but_not_literal_dollar() {
         let pattern = to_go_regex(r"^[]$]\Q$\E\z").expect("a portable regex");
         assert_eq!(allow_trailing_dot(&pattern), r"^[\]$]\$\.?$");
     }
 
     #[test]
-    fn a_superset_drops_lookarounds_or_matches_everything() {
+    fn unsupported_regex_is_widened_by_dropping_lookarounds_or_to_match_all() {
         assert_eq!(superset_regex(r"^(?!(w)[])]\Q)\E)a$"), "^a$");
         assert_eq!(["a(?!b){2}", "a(?(?=b)i)", "a++", "a(?!b"].map(superset_regex), ["^"; 4]);
     }

@@ -30,7 +30,7 @@ fn caddy(lines: &str) -> Translation {
 }
 
 #[test]
-fn an_unsupported_regex_denies_all_that_it_may_match() {
+fn unsupported_server_name_regex_denies_every_host_it_could_match() {
     nginx(r"server_name a.org ~^(?!www\.).+\.b\.org$;")
         .is_closed_by(4)
         .has(&[r"HostRegexp(`^.+\.b\.org\.?$`)", "[refused]"]);
@@ -97,7 +97,7 @@ fn conditions_on_special_headers_are_translated_or_fail_closed() {
 }
 
 #[test]
-fn the_proxy_protocol_belongs_to_its_own_bind() {
+fn proxy_protocol_is_enabled_only_on_the_listener_that_declares_it() {
     let count = |translation: Translation| translation.text.matches("proxyProtocol:").count();
     assert_eq!(count(haproxy("bind :8080 accept-proxy")), 1);
     assert_eq!(count(haproxy("bind 127.0.0.1:80 accept-proxy")), 1);
@@ -166,7 +166,7 @@ fn unknown_subdirectives_of_caddy_deny_their_directive() {
 }
 
 #[test]
-fn use_server_denies_only_where_it_diverts_requests() {
+fn untranslatable_use_server_fails_closed_only_for_backup_or_zero_weight_server() {
     let translate = |options: &str| {
         let text = format!(
             "listen in\n mode http\n bind :80\n use-server b if {{ lua.is_guest }}\n server a a:80\n server b b:80 {options}\n"
@@ -180,7 +180,7 @@ fn use_server_denies_only_where_it_diverts_requests() {
 }
 
 #[test]
-fn an_unknown_condition_that_defeats_valid_passwords_is_reported() {
+fn untranslatable_acl_that_locks_out_valid_users_is_reported_as_breaking() {
     for rule in [
         "http-request auth unless !{ query -m sub a } { http_auth(people) }",
         "http-request del-header Authorization if { query -m sub a }",
@@ -191,7 +191,7 @@ fn an_unknown_condition_that_defeats_valid_passwords_is_reported() {
 }
 
 #[test]
-fn rules_after_an_auth_rule_do_not_assume_a_wrong_password() {
+fn unknown_action_for_authenticated_users_fails_closed() {
     let rules = "http-request auth unless { http_auth(people) }\n http-request unheard-of if { http_auth(people) }";
     assert!(haproxy(rules).import.report.lines().any(|it| it.line == 5 && it.closed));
 }

@@ -746,7 +746,7 @@ fn set_path_after_an_untranslatable_allow_fails_closed() {
 }
 
 #[test]
-fn a_page_for_503_reports_that_refused_connections_get_502() {
+fn importing_a_503_error_page_notes_that_refused_connections_get_502() {
     for page in ["errorfile 503 /page", "http-error status 503 errorfile /page"] {
         let text = format!("listen web\n {page}\n mode http\n bind :80\n server a 10.0.0.1:80\n");
         let files = [("/haproxy.cfg", &*text), ("/page", "HTTP/1.0 503 Down\n\nback soon")];

@@ -46,7 +46,7 @@ fn expect_rules_replace_the_default_statuses() {
 }
 
 #[test]
-fn a_section_replaces_the_rules_of_its_defaults() {
+fn backend_health_check_rules_replace_those_of_the_defaults_section() {
     let defaults = "option httpchk GET /a;http-check expect status 201";
     check(defaults, "server a a:1 check", &["path: /a", "201"]);
     check(defaults, "option httpchk /b;server a a:1 check", &["path: /b"]).lacks("201");
@@ -63,14 +63,14 @@ fn per_server_check_options_become_overrides() {
 }
 
 #[test]
-fn a_tracking_server_gets_the_check_at_the_end_of_the_chain() {
+fn chained_track_options_resolve_to_the_last_servers_health_check() {
     let lines = "server a a:1 track x/b;backend x;option httpchk GET /up;\
         server b b:2 track c;server c checked:3 check inter 7s";
     check("", lines, &["a:1", "address: checked", "port: 3", "path: /up", "interval: 7s"]);
 }
 
 #[test]
-fn an_untranslated_check_breaks_the_import() {
+fn untranslatable_health_check_is_reported_as_breaking() {
     for lines in [
         "option external-check",
         "default-server agent-check agent-port 2",

@@ -32,7 +32,7 @@ fn works(mode: &str, lines: &str) -> Translation {
 }
 
 #[test]
-fn a_backend_is_one_load_balancer() {
+fn backend_becomes_a_load_balancer_with_its_weights_and_backup_servers() {
     for mode in ["http", "tcp"] {
         let servers = "option allbackups; default-server check slowstart 9s; server b b:82 backup; \
             server a a:81 weight 3 maxconn 7 on-marked-up shutdown-backup-sessions; \
@@ -59,7 +59,7 @@ fn a_backend_is_one_load_balancer() {
 }
 
 #[test]
-fn strategies_and_affinity_have_equivalents() {
+fn balance_stickiness_and_idle_timeout_directives_are_translated() {
     for (mode, lines, expected) in [
         ("http", "balance uri; hash-type consistent", "by: path"),
         ("http", "balance rdp-cookie; balance uri whole", "by: uri"),
@@ -138,7 +138,7 @@ fn srv_records_use_their_resolver() {
 }
 
 #[test]
-fn rules_on_availability_become_failover() {
+fn use_server_nbsrv_and_srv_is_up_rules_become_failover_services() {
     works("http", &format!("use-server b if {{ path /b }}; {PAIR} weight 0"))
         .has(&["Path(`/b`)", "service: in-b-or-in"]);
     works("http", &format!("monitor-uri /up; monitor fail if {{ nbsrv(in) lt 1 }}; {PAIR}"))
@@ -185,7 +185,7 @@ fn use_backend_supports_computed_names_maps_and_alpn() {
 }
 
 #[test]
-fn an_error_file_is_a_whole_response() {
+fn errorfile_supplies_response_status_headers_and_body() {
     for lines in [
         "errorfile 503 /page.http",
         "errorfile 403 /page.http; http-request deny",
@@ -201,7 +201,7 @@ fn an_error_file_is_a_whole_response() {
 }
 
 #[test]
-fn common_haproxy_idioms_are_translated() {
+fn prometheus_exporter_rewrites_abns_sockets_and_crt_store_are_translated() {
     for (lines, expected) in [
         ("http-request use-service prometheus-exporter", "manualRouting: true"),
         ("http-request replace-header Host .* b.org", "Host: b.org"),
@@ -232,7 +232,7 @@ fn gpc_ban_fails_closed_unless_it_is_rate_based() {
 }
 
 #[test]
-fn an_unset_variable_is_empty_unless_it_protects() {
+fn unset_env_var_fails_closed_only_in_access_rules_and_passwords() {
     translate("http", "server a a:81 \"$X\"").line(5, LineOutcome::Missing).denies_nothing();
     translate("http", &format!("http-request deny if {{ path_beg \"$X/a\" }}; {PAIR}"))
         .is_closed_by(5);
@@ -245,7 +245,7 @@ fn an_unset_variable_is_empty_unless_it_protects() {
 }
 
 #[test]
-fn a_directory_is_read_in_order() {
+fn cfg_files_of_a_directory_are_imported_in_name_order() {
     let files = [
         ("/d/2.cfg", "listen in\n bind :80\n server a a:81\n"),
         ("/d/1.cfg", "defaults\n mode http\n"),
@@ -293,7 +293,7 @@ fn connections_are_retried_as_by_haproxy() {
 }
 
 #[test]
-fn statuses_are_retried_but_no_write_that_haproxy_sends_once() {
+fn retry_on_status_retries_non_idempotent_requests_only_if_haproxy_does() {
     let backend = |lines: &str| translate("http", &format!("{lines}; {PAIR}"));
     backend("retry-on 503 404; retries 2")
         .line(5, LineOutcome::Same)
@@ -310,7 +310,7 @@ fn statuses_are_retried_but_no_write_that_haproxy_sends_once() {
 }
 
 #[test]
-fn the_report_announces_only_denials_that_happen() {
+fn report_marks_a_rule_as_denying_exactly_when_the_output_returns_403() {
     for rule in [
         "http-response return status 404 if { status 404 }",
         "http-response redirect location /login if { status 401 }",

@@ -115,7 +115,7 @@ fn caddy_reverse_proxy_options_are_translated_or_reported() {
 }
 
 #[test]
-fn a_status_page_breaks_no_site_but_a_lost_security_header_does() {
+fn lost_security_header_is_reported_as_breaking_but_lost_status_page_is_not() {
     for found in [translated("server { location /s { stub_status; } }"), caddy("metrics /m")] {
         assert_eq!(found.import.report.verdict(), Verdict::Incomplete);
     }

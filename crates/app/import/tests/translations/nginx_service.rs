@@ -57,7 +57,7 @@ fn server_beyond_plain_proxying_becomes_an_nginx_service() {
 }
 
 #[test]
-fn a_service_has_only_what_its_server_uses() {
+fn generated_nginx_service_omits_unused_maps_and_listener_directives() {
     let expected = "config: |
           map $host $inner {
             default a;

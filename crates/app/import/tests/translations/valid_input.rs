@@ -27,7 +27,7 @@ fn setenv_applies_to_later_lines() {
 }
 
 #[test]
-fn haproxy_defines_variables_features_and_acls() {
+fn haproxy_predefined_variables_features_and_acls_are_recognized() {
     haproxy("log-format \"${HAPROXY_HTTP_LOG_FMT} ${OTHER}\"").line(4, LineOutcome::Unneeded);
     haproxy(".if feature(QUIC)\n http-response set-header A b\n.endif")
         .line(4, LineOutcome::Close)
@@ -92,7 +92,7 @@ fn a_site_without_braces_may_follow_options_and_snippets() {
 }
 
 #[test]
-fn unset_variables_are_empty_except_as_secrets() {
+fn unset_caddy_env_var_is_empty_but_fails_closed_in_an_auth_matcher() {
     caddy("{$EXTRA}").line(2, LineOutcome::Close).lacks("403");
     caddy("@other not header X-Key \"Bearer {$KEY}\"\n respond @other 401")
         .is_closed_by(3)
@@ -118,7 +118,7 @@ fn header_down_replaces_text() {
 }
 
 #[test]
-fn expressions_keep_their_quotes() {
+fn quoted_strings_in_caddy_expression_matchers_are_parsed_as_literals() {
     let site = |it| caddy(&format!("@a expression {it}\n respond @a 418"));
     site("{method} == \"PUT\"").mentions("Method(`PUT`)");
     site("\"https://a.org\".contains({host})").mentions("418").lacks("http://app");
@@ -137,7 +137,7 @@ fn header_up_overrides_the_value_of_a_trusted_proxy() {
 }
 
 #[test]
-fn a_stats_uri_with_a_query_leaves_its_path_to_the_servers() {
+fn stats_uri_with_a_query_does_not_capture_its_whole_path_prefix() {
     haproxy("stats uri /admin?stats")
         .mentions("PathPrefix(`/admin/dashboard/`)")
         .lacks("PathPrefix(`/admin`)");
@@ -164,7 +164,7 @@ fn a_server_with_a_revocation_list_fails_closed() {
 }
 
 #[test]
-fn a_copy_of_a_repeatable_header_is_approximated() {
+fn set_header_from_a_multi_value_header_is_reported_as_approximated() {
     haproxy("http-request set-header X-A %[hdr(x-forwarded-for)]").line(4, LineOutcome::Close);
     haproxy("http-response set-header X-A %[hdr(x-b,2)]").line(4, LineOutcome::Close);
     haproxy("http-request set-header X-A %[hdr(host)]").line(4, LineOutcome::Same);

@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn the_journal_gets_priorities_and_no_time() {
+    fn journald_lines_have_a_priority_prefix_and_text_format_omits_the_time() {
         let line = |level| LogEvent {
             level,
             time: UNIX_EPOCH,

@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failed_process_runs_again() {
+    async fn failed_credential_process_is_rerun_on_the_next_call() {
         let directory = TempDir::create("aws").expect("a directory");
         let marker = directory.0.join("ran").display().to_string();
         let command = format!("echo '{KEYS}'; [ -e {marker} ] || ! touch {marker}");

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_failure_quotes_only_the_standard_error() {
+    async fn failed_command_error_includes_stderr_but_not_stdout() {
         let result = run("echo secret; echo locked >&2; exit 3", Duration::from_secs(60)).await;
         assert_eq!(result, Err(r#"failed with exit status: 3: "locked""#.to_owned()));
     }

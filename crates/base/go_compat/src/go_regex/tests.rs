@@ -85,7 +85,7 @@ fn braces_outside_a_repetition_are_literal() {
 }
 
 #[test]
-fn escapes_are_go_escapes() {
+fn regex_escape_sequences_match_as_in_go() {
     check(r"^\Qa.b\E.$", &["a.bx"], &["axbx"]);
     check(r"^\Qa+", &["a+"], &["aa"]);
     check(r"^\Qab\E+$", &["abb"], &["abab"]);

@@ -68,7 +68,7 @@ mod tests {
     use testkit::temp_dir::TempDir;
 
     #[test]
-    fn a_file_that_just_changed_is_not_settled() {
+    fn file_fingerprint_is_not_trusted_right_after_a_write() {
         let folder = TempDir::create("files").expect("a folder");
         let file = folder.0.join("a.yml");
         fs::write(&file, "a").expect("a written file");

@@ -76,7 +76,7 @@ fn certificate_matches_by_ip_san() {
 
 /// The index must find what a scan over all certificates finds, in Traefik's order but names before wildcards.
 #[test]
-fn index_agrees_with_the_scan() {
+fn indexed_certificate_lookup_matches_a_linear_search() {
     let universe = ["a.org", "b.a.org", "*.a.org", "c.b.a.org", "*.b.a.org", "*", "z", "10.0.0.1"];
     let key = generate_key();
     let mut issued: BTreeMap<String, Vec<u8>> = BTreeMap::new();

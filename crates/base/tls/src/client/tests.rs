@@ -178,7 +178,7 @@ fn peer_cert_sans_replace_the_hostname_check() {
 }
 
 #[test]
-fn typed_alternative_names_add_to_the_hostname_check() {
+fn peer_cert_san_with_a_type_is_required_in_addition_to_the_hostname() {
     let authority = TestCa::new("ca");
     let mut with_uri = params(&["a.org", "b.org"]);
     with_uri.subject_alt_names.push(SanType::URI("spiffe://org/web".try_into().unwrap()));
@@ -259,7 +259,7 @@ fn check_error(settings: Result<ClientSettings, crate::Error>, expected: &str) {
 }
 
 #[test]
-fn unusable_settings_are_errors() {
+fn missing_ca_file_key_or_spiffe_config_and_unknown_cipher_are_errors() {
     let missing = "/nonexistent/ca.pem".to_owned();
     let error = "/nonexistent/ca.pem: No such file or directory (os error 2)";
     check_error(Ok(trusting(&missing)), error);

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_keep_their_numbers() {
+    fn lookarounds_preserve_capture_group_numbering() {
         check("(a)(?!(x))(?=(b+))(?<last>.)", "abb", &["ab", "a", "-", "bb", "b"]);
     }
 

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn dialects_differ_in_anchors_and_possessive_quantifiers() {
+    fn pcre_anchors_and_possessive_quantifiers_are_translated_per_target_engine() {
         check(Dialect::Linear, r"\xe9+(?#c)+\Z", r"\xe9+(?:\n??\z)");
         check(Dialect::Backtracking, r"\xe9++\1\Q0", r"\xe9++\1\x30");
         check(Dialect::Go, r"(?<a>[a-z.-]+)\/\\/", r"(?P<a>[a-z.-]+)/\\/");
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn extended_mode_ends_with_its_group_and_spares_classes() {
+    fn x_flag_is_scoped_to_its_group_and_keeps_spaces_in_character_classes() {
         check(
             Dialect::Linear,
             "((?x) a[ ]#[\n) (?x: b(?-x) )",

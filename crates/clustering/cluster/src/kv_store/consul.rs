@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn change_markers_with_a_gap_are_incomplete() {
+    fn consul_watch_detects_missed_changes_after_trim_restore_or_wipe() {
         let (known, new) = (marker("changes/a", 10, 0), marker("changes/b", 20, 0));
         let state = WatchState { newest_marker: Some(known.clone()), ..WatchState::default() };
         let both = [known, new.clone()];

@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tls_settings_are_never_ignored() {
+    fn store_tls_with_a_missing_ca_file_or_plain_http_url_is_an_error() {
         let tls = ClientTls { ca: "/missing.pem".to_owned(), ..ClientTls::default() };
         let error = |url: &str| KvStore::new(url, Some(&tls)).err().unwrap_or_default();
         for url in ["etcd://a", "consul://a", "kubernetes://a", "kubernetes"] {

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn only_newer_routes_of_another_node_replace_the_current_ones() {
+    fn peer_config_replaces_the_current_one_only_if_it_is_not_older() {
         let current = history("a", &[("open", 10), ("login", 20)]);
         let check = |changes: &[(&str, u64)], expected: bool| {
             assert_eq!(
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_never_had_the_current_routes_cannot_expose_or_remove_them() {
+    fn config_from_a_stale_node_is_rejected_if_it_drops_auth_or_most_routers() {
         let current = history("a", &[("1:abc", 10), ("2:Abc", 20)]);
         let check = |changes: &[(&str, u64)], expected: Result<(), Rollback>| {
             for node in ["a", "b"] {
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_do_not_depend_on_the_clock_of_the_sender() {
+    fn config_change_time_is_unaffected_by_the_senders_clock_skew() {
         let at = |second| SystemTime::UNIX_EPOCH + Duration::from_secs(second);
         let message = history("a", &[("open", 9000)]).to_message(None, at(9005));
         assert_eq!(ConfigRevision::from_message(message, at(100)).changed, at(95));

@@ -113,7 +113,7 @@ fn lagging_node_replay_is_ignored_but_revert_applies() {
 }
 
 #[test]
-fn a_node_that_missed_a_change_does_not_undo_it() {
+fn node_with_stale_files_does_not_revert_a_peers_config_change() {
     let (one, mut two) = pair("a0 b0 m0", &["a1! m1"]);
     assert_eq!(two.read("a0 b0 c0 m0", Some(&one)), "a1! c0 m1");
     assert_eq!(two.read("a0 b0 c0 m0", None), "a1! c0 m1");
@@ -121,7 +121,7 @@ fn a_node_that_missed_a_change_does_not_undo_it() {
 }
 
 #[test]
-fn the_files_of_a_new_node_do_not_win_after_it_has_missed_a_change() {
+fn stale_files_of_a_new_node_do_not_override_a_later_cluster_change() {
     let mut old = Node::after(&["a0 m1"]);
     let mut new = Node::default();
     new.read("a0 m0", Some(&old));
@@ -153,7 +153,7 @@ fn conflicting_file_does_not_block_other_files() {
 }
 
 #[test]
-fn catalog_applies_unless_peers_disagree_or_it_starts_empty() {
+fn discovered_config_applies_unless_peers_disagree_or_it_is_initially_empty() {
     let old = Node::after(&["u0! v0"]);
     let mut new = Node::default();
     new.read("", Some(&old));
@@ -164,7 +164,7 @@ fn catalog_applies_unless_peers_disagree_or_it_starts_empty() {
 }
 
 #[test]
-fn only_a_fresh_node_removes_objects_of_unconfigured_provider() {
+fn objects_of_an_unconfigured_provider_are_removed_only_by_a_node_without_state() {
     let (one, mut two) = pair("a0", &["a0 u0"]);
     two.merge(&one.head);
     let mut output = output("a0");
@@ -176,7 +176,7 @@ fn only_a_fresh_node_removes_objects_of_unconfigured_provider() {
 }
 
 #[test]
-fn only_newly_broken_file_blocks_object_removal() {
+fn objects_are_kept_when_a_file_becomes_invalid_but_not_if_it_already_was() {
     assert_eq!(Node::after(&["a0 b0!"]).read("a1?", None), "a0 b0!");
     assert_eq!(Node::after(&["a0 b0!?"]).read("a1?", None), "a1");
 }
@@ -190,7 +190,7 @@ fn stale_catalog_poll_does_not_remove_access_control() {
 }
 
 #[test]
-fn forks_merge_per_object_and_keep_access_control() {
+fn diverged_configs_merge_per_object_and_keep_access_control() {
     let (mut one, mut two) = pair("a0 b0 c0", &["a1! b1 c0"]);
     two.read("a2 b0 c2", None);
     two.read("a3 b0 c2", None);
@@ -343,7 +343,7 @@ fn ongoing_rollout_reports_no_missing_access_rule() {
 }
 
 #[test]
-fn new_nodes_take_over_when_the_last_old_one_is_gone() {
+fn config_of_new_nodes_applies_once_the_last_old_node_is_gone() {
     let (old, mut one, mut two) = (Node::after(&["a0 b0"]), Node::default(), Node::default());
     assert_eq!(one.read("a1 c1", Some(&old)), "a0 b0");
     assert_eq!(two.read("a1 c1", Some(&one)), "a1 c1");
@@ -360,7 +360,7 @@ fn containers_of_all_engines_are_served_until_their_node_is_removed() {
 }
 
 #[test]
-fn an_object_stays_deleted_without_its_tombstone() {
+fn deleted_object_does_not_reappear_after_its_tombstone_is_pruned() {
     let (mut one, mut two) = pair("a0 b0", &["a0"]);
     one.head = one.head.limit_tombstones(0);
     assert!(one.head.entries().all(|it| split_object_key(&it.key).2 != "b"));
@@ -371,7 +371,7 @@ fn an_object_stays_deleted_without_its_tombstone() {
 }
 
 #[test]
-fn random_forks_converge_and_the_next_rollout_arrives() {
+fn randomly_diverged_nodes_converge_and_apply_the_next_deployed_config() {
     for seed in 0..40 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut nodes: [Node; 3] = std::array::from_fn(|_| Node::after(&["a0"]));
@@ -428,7 +428,7 @@ fn sync_transfers_only_changed_objects() {
 }
 
 #[test]
-fn the_file_survives_a_torn_append_and_detects_damage() {
+fn revision_log_ignores_a_partial_append_and_rejects_corruption() {
     let (directory, [old, new]) = (TempDir::new("revisions"), large_revisions());
     let mut file = LogFile::new(directory.path(), "head");
     file.store(&old, 1);
@@ -444,7 +444,7 @@ fn the_file_survives_a_torn_append_and_detects_damage() {
 }
 
 #[test]
-fn a_mutated_delta_never_gives_other_objects_under_the_same_id() {
+fn corrupt_delta_cannot_change_objects_while_keeping_the_revision_id() {
     let (head, empty) = (Node::after(&["a0 b0", "a1! m0"]).head, Revision::default());
     let (bytes, mut random) = (encode_between(&empty, &head, ()), fastrand::Rng::with_seed(1));
     for _ in 0..1000 {
@@ -456,7 +456,7 @@ fn a_mutated_delta_never_gives_other_objects_under_the_same_id() {
 }
 
 #[tokio::test]
-async fn a_data_node_can_relay_a_revision_but_not_make_one() {
+async fn data_node_can_relay_a_config_revision_but_not_forge_one() {
     let directories = [(); 2].map(|()| TempDir::new("revisions"));
     let start = async |directory: &TempDir, text: &str| {
         let settings = NodeSettings { data_dir: directory.0.clone(), ..NodeSettings::default() };

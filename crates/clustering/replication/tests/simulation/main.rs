@@ -54,7 +54,7 @@ fn clusters_converge_and_keep_acknowledged_writes() {
 }
 
 #[test]
-fn a_seed_determines_its_run() {
+fn simulation_is_deterministic_for_the_same_seed() {
     for seed in 0..24 {
         assert_eq!(block_on(scenario::run(seed)), block_on(scenario::run(seed)));
     }

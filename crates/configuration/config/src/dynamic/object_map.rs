@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_and_their_diffs_match_a_btree_map() {
+    fn object_map_contents_and_diffs_match_a_btree_map_under_random_edits() {
         let mut random = fastrand::Rng::with_seed(1);
         let mut versions = vec![(ObjectMap::<u8>::default(), BTreeMap::<String, u8>::new())];
         for step in 0..2000_usize {

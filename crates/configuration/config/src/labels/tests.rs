@@ -34,7 +34,7 @@ fn check_findings(labels: &[&str], findings: &[&str], rejected: &[(ConfigObjectK
 }
 
 #[test]
-fn health_checks_have_steps_and_overrides() {
+fn health_check_steps_and_per_server_overrides_decode_from_labels() {
     let labels = [
         "traefik.tcp.services.s.loadbalancer.healthcheck.steps[0].connect=true",
         "traefik.tcp.services.s.loadbalancer.healthcheck.steps[1].sendhex=0010",

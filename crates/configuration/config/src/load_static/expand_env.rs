@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn references_are_replaced_once() {
+    fn env_vars_expand_with_defaults_and_escapes_but_not_recursively() {
         check("x${A}${A}y", Ok("xaay"));
         check("${NESTED}{A}${A}", Ok("${A}${A}a"));
         check("${B:-:80}/${EMPTY:-b}/${A:-c}/${B:-}", Ok(":80/b/a/"));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_values_and_other_syntax_are_errors() {
+    fn unset_empty_or_malformed_env_var_reference_is_an_error() {
         check("${B}", Err(ExpandError::Unset("B".to_owned())));
         check("${EMPTY}", Err(ExpandError::Empty("EMPTY".to_owned())));
         for text in ["${A", "${}", "${1}", "${ A }", "${A-b}", "${A:?b}", "${B:-${A}}", "${é}"] {

@@ -354,7 +354,7 @@ fn errors_name_the_variable_and_not_its_value() {
 }
 
 #[test]
-fn commands_need_only_the_variables_of_their_options() {
+fn partial_config_load_requires_only_env_vars_of_the_requested_options() {
     let text = "global: {expandEnv: true}\ndataDir: ${DIR}\napi: {token: '${TOKEN}'}\n";
     let folder = Folder::new(&[("traefik.yml", text)]);
     let args = [format!("--configFile={}", folder.file("traefik.yml"))];

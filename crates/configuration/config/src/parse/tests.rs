@@ -159,7 +159,7 @@ fn an_anchor_cannot_contain_itself() {
 }
 
 #[test]
-fn json_is_yaml() {
+fn yaml_parser_accepts_json_and_keeps_source_positions() {
     check(
         "{\n\t\"a\": {\"b\": [1, \"2\", null, true]}\n}",
         "{a@2:2={b@2:8=[1(Integer)@2:14, 2(Text)@2:17, ~, true(Boolean)@2:28]}}",

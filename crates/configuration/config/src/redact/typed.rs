@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn only_file_names_and_public_keys_are_shown() {
+    fn private_keys_count_as_secret_but_paths_certificates_and_public_jwks_do_not() {
         for text in ["/etc/a.key", "-----BEGIN CERTIFICATE-----\nAA\n", r#"{"keys": [{"n": "a"}]}"#]
         {
             assert!(!is_private_content(text), "{text}");

@@ -89,7 +89,7 @@ fn decode_text(text: &str, format: FileFormat) -> DecodeOutput<StaticConfigurati
 }
 
 #[test]
-fn every_flag_of_traefik_is_a_key() {
+fn every_traefik_flag_is_a_known_static_option() {
     let options = options();
     let missing: Vec<_> = traefik_flags()
         .into_iter()

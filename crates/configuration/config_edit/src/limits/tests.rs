@@ -84,7 +84,7 @@ fn alias_limit_also_applies_to_files_on_disk() {
 }
 
 #[test]
-fn a_change_that_needs_too_many_steps_is_rejected_before_the_first() {
+fn edit_with_15000_keys_is_rejected_as_too_large_in_bounded_memory() {
     let entries: serde_json::Map<_, _> =
         (0..15_000).map(|at| (format!("key{at}"), json!(1))).collect();
     let change = set(vec!["a".into()], entries.into());
@@ -92,7 +92,7 @@ fn a_change_that_needs_too_many_steps_is_rejected_before_the_first() {
 }
 
 #[test]
-fn random_edits_take_memory_in_proportion() {
+fn peak_memory_of_random_edits_is_proportional_to_input_size() {
     let mut dice = fastrand::Rng::with_seed(61);
     let mut made = 0;
     for _ in 0..150 {

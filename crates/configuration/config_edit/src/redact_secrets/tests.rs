@@ -78,7 +78,7 @@ fn unparsable_text_still_has_secrets_redacted() {
 }
 
 #[test]
-fn secrets_are_restored_only_where_they_were() {
+fn redacted_secret_is_not_restored_if_its_placeholder_was_moved() {
     let old =
         "a: {users: ['ann:s3cret'], url: 'http://a:s3cret@h', token: s3cret}\n# password: s3cret\n";
     let old = &old.replace(
@@ -105,7 +105,7 @@ fn secrets_are_restored_only_where_they_were() {
 }
 
 #[test]
-fn a_restored_secret_is_never_split() {
+fn restored_secret_with_a_comma_is_quoted_in_a_flow_mapping() {
     let back = restore_all_secrets(
         "a: {token: '***'}",
         "a:\n  token: x,s3cret\n",
@@ -117,7 +117,7 @@ fn a_restored_secret_is_never_split() {
 }
 
 #[test]
-fn a_removed_item_does_not_pass_its_secret_on() {
+fn secret_of_a_removed_list_item_is_not_restored_into_the_next_item() {
     let old = middleware("hmac: {keys: [{id: a, key: one}, {id: b, key: two}]}");
     let new = middleware("hmac: {keys: [{id: b, key: '***'}]}");
     assert!(restore_all_secrets(&new, &old, "a", FileFormat::Yaml, &DYNAMIC_SCHEMA).is_err());

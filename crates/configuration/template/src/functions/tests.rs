@@ -116,7 +116,7 @@ fn get_host_by_name_resolves_loopback_ip() {
 }
 
 #[test]
-fn times_have_methods_and_a_printed_form() {
+fn time_values_support_year_weekday_year_day_and_unix_methods() {
     check("{{ (toDate \"2006-01-02\" \"2024-02-29\").Year }}", "2024");
     check(
         "{{ $t := toDate \"2006-01-02\" \"2024-02-29\" }}{{ $t.Weekday }} {{ $t.YearDay }}",

@@ -184,7 +184,7 @@ async fn certificate_with_fewer_domains_replaces_old_on_all_nodes() {
 
 /// Stored orders have the fingerprint. With another one, an upgrade would skip their backoff.
 #[test]
-fn fingerprints_are_those_of_earlier_releases() {
+fn resolver_settings_hash_is_stable_across_releases() {
     let folder = TempDir::create("fingerprints").expect("a directory");
     let check = |settings: serde_json::Value, expected: &str| {
         let settings = Acme {

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_has_the_variables_that_its_provider_reads() {
+    fn dns_provider_form_fields_match_env_vars_the_provider_reads() {
         // These need a real key.
         let has_key = |id| ["gcloud", "transip", "yandexcloud"].contains(&id);
         for EntryKind { id, fields, .. } in FORMS.iter().filter(|it| !has_key(it.id)) {

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_certificate_may_have_several_names() {
+    async fn ask_response_names_must_include_requested_host_and_no_wildcard() {
         let both = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 47\r\n\r\n\
                     {\"names\": [\"Shop.example.com\", \"shop.example\"]}";
         let names = ["shop.example.com", "shop.example"].map(str::to_owned);

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_limit_pauses_the_registered_domain_that_it_names() {
+    fn ca_rate_limit_error_pauses_orders_for_the_domain_in_its_message() {
         let (now, end) = (UNIX_EPOCH, UNIX_EPOCH + Duration::from_secs(60));
         let pauses = |message: &str, name: &str, at: SystemTime| {
             let pace = OrderRateLimiter::new("customers", 3, None);

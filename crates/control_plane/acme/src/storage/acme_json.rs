@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_keeps_the_main_name() {
+    fn renewal_with_reordered_domains_keeps_stored_main_domain() {
         let directory = TempDir::create("acme-names").expect("a folder");
         let path = directory.0.join("acme.json");
         let storage = AcmeJson::open(&path);
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_read_is_kept() {
+    fn corrupt_acme_json_is_backed_up_before_overwrite() {
         let directory = TempDir::create("acme-broken").expect("a folder");
         let path = directory.0.join("acme.json");
         fs::write(&path, "{\"le\": {").expect("a file");
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_stays_until_there_is_a_copy() {
+    fn corrupt_acme_json_is_not_overwritten_until_backup_succeeds() {
         let directory = TempDir::create("acme-no-copy").expect("a folder");
         let path = directory.0.join("acme.json");
         fs::write(&path, "{\"le\": {").expect("a file");

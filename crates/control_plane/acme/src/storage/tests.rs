@@ -134,7 +134,7 @@ fn only_certificates_of_required_domains_are_loaded() {
 }
 
 #[test]
-fn an_account_that_cannot_be_read_stays() {
+fn corrupt_account_file_is_reported_and_not_overwritten() {
     let folder = TempDir::create("acme-account").expect("a folder");
     fs::write(folder.0.join("account.json"), "{\"Email\": ").expect("a file");
     let storage = open(&folder.0);

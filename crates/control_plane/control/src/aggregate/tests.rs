@@ -90,7 +90,7 @@ http:
 }
 
 #[test]
-fn encoded_characters_and_rule_syntax_defaults_split_routers() {
+fn encoded_character_or_rule_syntax_default_copies_router_per_entry_point() {
     check(
         "entryPoints: {a: {address: ':1', http: {encodedCharacters: {allowEncodedSlash: false}}}, b: {address: ':2'}}",
         &[("file", "http: {routers: {r: {rule: x}}}")],

@@ -277,7 +277,7 @@ async fn identical_update_does_not_notify_status_watchers() {
 }
 
 #[tokio::test]
-async fn broken_router_stays_active_with_a_warning() {
+async fn router_updated_with_invalid_rule_stays_active_with_a_warning() {
     let mut fixture = Fixture::start();
     fixture.file.say(&router("Path(`/a`)"));
     fixture.check(&["r@file enabled"]).await;
@@ -384,7 +384,7 @@ async fn malformed_provider_config_does_not_affect_other_providers() {
 }
 
 #[tokio::test]
-async fn only_providers_with_other_settings_are_replaced() {
+async fn static_reload_restarts_only_providers_whose_settings_changed() {
     let docker = Script::new("docker");
     let mut fixture = Fixture::start_with(&[&docker], |publisher| Arc::new(publisher));
     fixture.file.say("{}");

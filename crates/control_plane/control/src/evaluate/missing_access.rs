@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn only_routers_that_would_bypass_a_missing_one_are_restricted() {
+    fn router_is_restricted_if_it_would_expose_urls_of_missing_protected_router() {
         let http =
             |router: &str| format!("http: {{routers: {{{router}, service: noop@internal}}}}}}");
         let admin =
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_child_restricts_only_its_own_site() {
+    fn missing_protected_child_router_restricts_only_routers_matching_its_host() {
         let http = |routers: &[&str]| format!("http: {{routers: {{{}}}}}", routers.join(", "));
         let site = "site: {rule: Host(`a`)}";
         let admin = "admin: {rule: Path(`/in`), parentRefs: [site], middlewares: [pw], service: s}";
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_does_not_lose_the_protection_of_a_missing_router() {
+    fn unprotected_path_router_is_restricted_if_site_auth_router_is_missing() {
         let http = |router: &str| {
             format!("http: {{routers: {{a: {{rule: Host(`a`)}}, {router}, service: s}}}}}}")
         };

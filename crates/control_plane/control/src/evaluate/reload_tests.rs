@@ -12,7 +12,7 @@ use super::*;
 use crate::testing::{built_in_services, parse_static_config, provider_update};
 
 #[test]
-fn reloads_equal_evaluations_from_scratch() {
+fn incremental_reload_gives_same_result_as_full_config_evaluation() {
     let seeds = std::env::var("RELOAD_SEEDS").map_or(6, |it| it.parse().expect("a number"));
     (0..seeds).for_each(check);
 }

@@ -414,7 +414,7 @@ fn invalid_certificate_entry_keeps_previous_certificates() {
 }
 
 #[test]
-fn an_unusable_revocation_list_does_not_restore_options_without_it() {
+fn missing_crl_file_disables_router_instead_of_restoring_old_tls_options() {
     let directory = TempDir::new("control-crl");
     let authority = testkit::certificates::TestPki::new(&directory.0).ca_path("ca");
     let authority = authority.expect("a CA");
@@ -513,7 +513,7 @@ fn changed_entry_point_defaults_apply_to_unchanged_routers() {
 }
 
 #[test]
-fn router_regains_its_name_when_colliding_copy_is_removed() {
+fn router_hidden_by_generated_router_of_same_name_returns_after_its_removal() {
     let settings = parse_static_config(
         "entryPoints: {a: {address: ':80', http: {middlewares: [m@file]}}, b: {address: ':81'}}",
     );

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_have_eight_digits_at_most() {
+    fn grpc_timeout_header_picks_unit_that_fits_eight_digits() {
         check_timeout(Duration::ZERO, "0n");
         check_timeout(Duration::from_nanos(99_999_999), "99999999n");
         check_timeout(Duration::from_nanos(100_000_001), "100001u");

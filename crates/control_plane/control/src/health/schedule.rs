@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_starting_server_is_rechecked_between_fixed_slots() {
+    fn server_failing_at_startup_gets_extra_probes_before_regular_interval() {
         assert_eq!(probe_times(0), [30_000, 60_000, 90_000]);
         assert_eq!(probe_times(900), [250, 500, 750, 1000, 30_000, 60_000, 90_000]);
         let dead = probe_times(u128::MAX);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_interval_depends_on_the_state() {
+    fn probe_interval_differs_for_healthy_unhealthy_and_transitioning_servers() {
         let [unhealthy_interval, transition_interval] =
             [7, 1].map(|seconds| Some(Duration::from_secs(seconds).into()));
         let settings =

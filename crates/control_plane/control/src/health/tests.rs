@@ -122,7 +122,7 @@ async fn status_below_400_or_expected_status_is_healthy() {
 }
 
 #[tokio::test]
-async fn the_request_is_as_configured() {
+async fn health_check_sends_configured_method_path_host_and_headers() {
     let settings = ServerHealthCheck {
         method: "HEAD".to_owned(),
         hostname: "app.example".to_owned(),
@@ -151,7 +151,7 @@ async fn redirects_are_followed_unless_disabled() {
 }
 
 #[tokio::test]
-async fn an_absolute_path_is_an_error() {
+async fn absolute_url_as_health_check_path_is_rejected() {
     let error =
         "create HTTP request: health check path must be a relative URL, got: \"http://x/y\"";
     check(settings("http://x/y"), Vec::new(), Err(error)).await;

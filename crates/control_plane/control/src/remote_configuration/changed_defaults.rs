@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn data_nodes_get_the_default_idle_limit_unless_one_is_set() {
+    fn exported_transport_defaults_to_200_max_idle_connections_unless_set() {
         let check = |it, expected| check(write_changed_defaults, "serversTransports", it, expected);
         check(json!({}), json!({MAX_IDLE_FIELD: 200}));
         check(json!({MAX_IDLE_FIELD: 0}), json!({MAX_IDLE_FIELD: 0}));
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn inventories_match_those_of_earlier_releases() {
+    fn idle_limit_and_encoding_defaults_normalize_as_in_earlier_releases() {
         check(normalize, "serversTransports", json!({MAX_IDLE_FIELD: 0}), json!({}));
         check(
             normalize,

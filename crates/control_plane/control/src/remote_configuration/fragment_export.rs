@@ -235,7 +235,7 @@ mod tests {
     };
 
     #[test]
-    fn fragments_add_up_to_the_whole_export_after_each_change() {
+    fn incremental_config_export_equals_full_export_after_each_change() {
         let settings = parse_static_config("entryPoints: {web: {address: ':80'}}");
         let (mut exporter, mut decoder) = (FragmentExporter::default(), FragmentDecoder::default());
         let mut check = |rule: &str, [one, two]: [&str; 2]| {

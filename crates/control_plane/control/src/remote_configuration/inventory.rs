@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_names_the_object_and_its_options() {
+    fn config_diff_lists_added_and_removed_objects_and_changed_options() {
         let site = |middlewares: &str, definitions: &str| {
             format!(
                 "http: {{routers: {{app: {{rule: 'Path(`/`)', service: noop@internal, \
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_order_of_servers_is_irrelevant() {
+    fn config_diff_ignores_server_order_but_not_middleware_order() {
         let service = |one: u16, two: u16| {
             format!(
                 "tcp: {{services: {{db: {{loadBalancer: {{servers: \

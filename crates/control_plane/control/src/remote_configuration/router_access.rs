@@ -46,7 +46,7 @@ mod tests {
     use crate::testing::{built_in_services, parse_static_config, provider_update};
 
     #[test]
-    fn required_client_certificates_are_access_control() {
+    fn router_counts_as_protected_only_if_client_certificate_is_required() {
         let settings =
             parse_static_config("entryPoints: {web: {address: ':443', http: {tls: {}}}}");
         for (kind, expected) in [("RequireAnyClientCert", true), ("RequestClientCert", false)] {

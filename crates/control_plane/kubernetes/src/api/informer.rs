@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_listing_skips_only_absent_and_optional_kinds() {
+    fn initial_sync_tolerates_list_errors_only_for_missing_or_optional_kinds() {
         check(Kind::Secret, StatusCode::SERVICE_UNAVAILABLE, false);
         check(Kind::Secret, StatusCode::UNAUTHORIZED, false);
         check(Kind::Secret, StatusCode::FORBIDDEN, true);

@@ -105,7 +105,7 @@ mod tests {
         assert!(versions.advance(Kind::Ingress, "v1"));
     }
     #[tokio::test]
-    async fn a_kind_in_another_version_is_found() {
+    async fn kind_served_only_in_unsupported_api_version_is_reported() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound socket").to_string();
         let api = KubernetesClient::for_address(address, "http", "", HttpClientOptions::default())

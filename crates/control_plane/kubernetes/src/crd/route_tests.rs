@@ -26,7 +26,7 @@ fn undecodable_route_fails_closed() {
 }
 
 #[test]
-fn a_route_has_its_own_timeouts() {
+fn route_responding_timeouts_are_copied_to_its_router() {
     let route = json!({
         "match": "Path(`/admin`)", "services": [{"name": "web", "port": 80}],
         "respondingTimeouts": {"readTimeout": 0, "writeTimeout": "1m"}
@@ -108,7 +108,7 @@ fn routes_with_different_service_options_get_separate_services() {
 }
 
 #[test]
-fn a_child_is_not_served_without_a_parent() {
+fn ingress_route_whose_parent_has_no_routes_warns_and_creates_no_router() {
     let routes = json!([{"match": "Path(`/`)", "services": [{"name": "web", "port": 80}]}]);
     let parent = object(Kind::IngressRoute, "parent", json!({"routes": []}));
     let spec = json!({"parentRefs": [{"name": "parent"}], "routes": routes});

@@ -270,7 +270,7 @@ fn basic_auth_users_load_only_from_secrets() {
 }
 
 #[test]
-fn plugins_get_values_of_secrets() {
+fn secret_urns_in_plugin_options_resolve_to_values_or_warn() {
     let check = |named: &str, expected: Result<&str, &str>| {
         let plugin = json!({"plugin": {"demo": {"keys": [{"key": named}], "size": 3}}});
         let middleware = object(Kind::Middleware, "demo", plugin);

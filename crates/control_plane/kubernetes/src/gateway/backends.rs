@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_name_selects_tls_if_the_default_transport_trusts_pods() {
+    fn port_named_https_uses_tls_if_default_transport_skips_verification() {
         let port = ServicePort { name: "https".to_owned(), ..ServicePort::default() };
         let transport = ServersTransport { insecure_skip_verify: true, ..Default::default() };
         assert_eq!(upstream_scheme(Kind::HttpRoute, &port, &transport), Ok("https"));

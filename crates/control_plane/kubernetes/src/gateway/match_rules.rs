@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn grpc_methods_are_paths() {
+    fn grpc_method_match_translates_to_path_regexp_rule() {
         let read = |of: Value| serde_json::from_value::<GrpcMatch>(of).expect("a match");
         let rule = |of: Value| read(of).rule().0;
         let get = read(json!({"method": {"service": "shop.Cart", "method": "Get"}}));

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn requested_addresses_are_checked_against_available_ones() {
+    fn unavailable_gateway_address_is_reported_with_status_reason() {
         let both = Some(&["10.0.0.1", "10.0.0.2"][..]);
         check(json!([]), both, false, (Some(2), ""));
         check(json!([{"type": "IPAddress"}]), both, false, (Some(2), ""));

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_gateway_tracks_the_timeout_of_a_session_cookie() {
+    fn absolute_timeout_sets_sticky_cookie_max_life_but_not_max_age() {
         let absolute_timeout = Duration::from_secs(3600);
         let sessions = SessionPersistence { absolute_timeout, ..SessionPersistence::default() };
         let cookie = sessions.server_sticky("shop/web 0", true).expect("valid").cookie;

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn selectors_choose_by_labels() {
+    fn label_selector_evaluates_match_labels_and_match_expressions() {
         check(json!({}), Ok(true));
         check(json!({"matchLabels": {"team": "shop"}}), Ok(true));
         check(json!({"matchLabels": {"team": "shop", "tier": "web"}}), Ok(false));

@@ -136,7 +136,7 @@ fn endpoint_slice_change_affects_only_routes_of_its_service() {
 }
 
 #[test]
-fn the_more_specific_route_goes_first() {
+fn route_with_more_specific_host_or_match_gets_higher_priority() {
     let check = |first: (&[&str], Value), second: (&[&str], Value)| {
         let route = |name: &str, (hostnames, of): (&[&str], Value)| {
             let rules = json!([{"matches": [of], "backendRefs": [{"name": name, "port": 80}]}]);
@@ -232,7 +232,7 @@ fn an_older_tls_route_keeps_its_host() {
 }
 
 #[test]
-fn routes_of_another_service_do_not_change_the_order() {
+fn routes_with_distinct_prefixes_of_equal_length_get_equal_priority() {
     let rules = |path: &str| json!([{"backendRefs": [{"name": "web", "port": 80}], "matches": [{"path": {"type": "PathPrefix", "value": path}}]}]);
     let cluster = cluster([route("a", rules("/one")), route("b", rules("/two"))]);
     let routers = translated(Settings::default(), &cluster).0.http.routers;
@@ -446,7 +446,7 @@ fn gateways_of_other_controllers_are_ignored() {
 }
 
 #[test]
-fn tcp_needs_the_experimental_channel() {
+fn tcp_route_creates_tcp_router_with_experimental_channel_enabled() {
     let listener = json!({"name": "db", "port": 5432, "protocol": "TCP"});
     let spec = json!({"parentRefs": [{"name": "tcp"}], "rules": [{"backendRefs": [{"name": "web", "port": 80}, {"name": "gone", "port": 80}]}]});
     let cluster = cluster([
@@ -477,7 +477,7 @@ fn rules_of(configuration: &Configuration, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn each_host_belongs_to_the_most_exact_listener() {
+fn route_rule_excludes_hosts_of_more_specific_listeners() {
     let listener = |name: &str, hostname: &str| json!({"name": name, "port": 80, "protocol": "HTTP", "hostname": hostname});
     let listeners =
         json!([listener("all", ""), listener("wild", "*.a.test"), listener("one", "x.a.test")]);
@@ -719,7 +719,7 @@ fn a_class_with_parameters_is_not_accepted() {
 }
 
 #[test]
-fn a_backend_tls_policy_chooses_the_tls_version() {
+fn backend_tls_policy_option_sets_upstream_min_tls_version() {
     let translate = |options: Value| {
         let policy = json!({
             "targetRefs": [{"group": "", "kind": "Service", "name": "web"}],
@@ -742,7 +742,7 @@ fn a_backend_tls_policy_chooses_the_tls_version() {
 }
 
 #[test]
-fn a_listener_chooses_the_tls_version() {
+fn listener_tls_option_sets_router_min_tls_version() {
     let options = json!({"traefik.io/tls-min-version": "VersionTLS13"});
     let secret = json!({"group": "", "kind": "Secret", "name": "site"});
     let tls = json!({"certificateRefs": [secret], "options": options});

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_may_have_spaces_and_line_ends() {
+    fn curve_preference_list_ignores_spaces_and_newlines() {
         let curves = read("traefik.io/tls-curve-preferences", "X25519,\n CurveP256\n");
         assert_eq!(curves.expect("valid options").curve_preferences, ["X25519", "CurveP256"]);
     }

@@ -139,7 +139,7 @@ fn router_names_do_not_collide_within_namespace() {
 }
 
 #[test]
-fn partial_manifests_need_no_ingress_class_object() {
+fn missing_ingress_class_object_is_tolerated_only_for_partial_manifests() {
     let object = json!({"metadata": {"name": "a"}, "spec": {"ingressClassName": "ferrovia"}});
     let object = Object::parse(Kind::Ingress, object).expect("an Ingress");
     let is_ours = |is_partial: bool| {

@@ -137,14 +137,14 @@ mod tests {
     }
 
     #[test]
-    fn what_nginx_would_reject_stays_as_written() {
+    fn rule_with_quoting_invalid_in_nginx_is_not_unescaped() {
         for line in [r#"SecRule A "\\d" "id:1,msg:'a'""#, r#"SecRule A "a\\" id:1"#] {
             check(line, &[line]);
         }
     }
 
     #[test]
-    fn lines_are_joined_and_unfolded() {
+    fn snippet_splits_into_one_directive_each_without_comments() {
         check("SecRule A \\\r\n# b\r\n  c id:1\r\n", &["SecRule A \\\nc id:1"]);
         let rule = r#"SecRule ARGS include "id:1,msg:' Include a'""#;
         let folded = format!("SecRuleEngine On {rule} Include a # Include b");

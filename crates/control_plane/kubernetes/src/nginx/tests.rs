@@ -288,7 +288,7 @@ fn missing_auth_tls_secret_fails_whole_host_closed() {
 }
 
 #[test]
-fn an_alias_has_all_paths_of_its_host() {
+fn server_alias_applies_to_paths_of_other_ingresses_on_same_host() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({"server-alias": "b.test,*.b.test"}), "a.test", ROOT);
     rig.ingress("2", json!({"auth-url": "http://auth/"}), "a.test", &[("/admin", "Prefix")]);
@@ -461,7 +461,7 @@ fn ingress_class_matches_unless_owned_by_another_controller() {
 }
 
 #[test]
-fn snippets_must_be_allowed() {
+fn snippet_annotation_fails_closed_unless_allow_snippet_annotations_is_set() {
     let snippet = json!({"configuration-snippet": "return 403;"});
     let mut rig = Rig::new(Settings::default());
     rig.ingress("a", snippet, "a.test", ROOT);
@@ -563,7 +563,7 @@ fn aliases_and_www_redirects_outrank_hostless_rules() {
 }
 
 #[test]
-fn the_older_ingress_keeps_a_path_and_an_alias() {
+fn older_ingress_wins_duplicate_path_or_server_alias() {
     let mut rig = Rig::new(Settings::default());
     rig.ingress("1", json!({"server-alias": "b.test, c.test"}), "a.test", ROOT);
     rig.ingress("2", json!({"server-alias": "c.test,d.test"}), "b.test", ROOT);

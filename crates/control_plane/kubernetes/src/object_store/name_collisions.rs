@@ -124,7 +124,7 @@ mod tests {
     use crate::object_store::ObjectChange;
 
     #[test]
-    fn the_older_object_keeps_its_name() {
+    fn service_name_collision_gives_newer_service_a_hashed_name() {
         let mut cluster = ClusterState::default();
         for (namespace, name, created) in [("shop", "eu-web", "2"), ("shop-eu", "web", "1")] {
             let metadata =
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn portless_service_reserves_only_numeric_port_names() {
+    fn service_without_ports_collides_only_with_names_with_numeric_suffix() {
         let mut cluster = ClusterState::default();
         let external = json!({"type": "ExternalName", "externalName": "a.test"});
         let services = [("web", external), ("web-api", json!({"ports": [{"port": 80}]}))];

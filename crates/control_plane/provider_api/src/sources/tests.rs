@@ -45,7 +45,7 @@ const CONFLICT: &str =
     "warning: b:1:18: router \"r\": is already defined at a:1:18; this definition is ignored";
 
 #[test]
-fn every_source_keeps_its_last_good_version() {
+fn unreadable_config_source_keeps_its_last_good_content() {
     let mut sources = SourceSet::default();
     let mut merge = |contents: &[(&str, Content<'_>)]| {
         sources.merge("test".into(), delivery(contents, DuplicateNamePolicy::Conflict))
@@ -121,7 +121,7 @@ fn replicas_merge_their_servers_into_one_service() {
 }
 
 #[test]
-fn a_replica_that_is_not_ready_is_no_conflict() {
+fn replica_without_servers_merges_into_service_without_conflict() {
     let ready =
         "http: {services: {s: {loadBalancer: {passHostHeader: true, servers: [{url: a}]}}}}";
     let starting = "http: {services: {s: {loadBalancer: {passHostHeader: true}}}}";

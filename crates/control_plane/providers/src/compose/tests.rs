@@ -196,7 +196,7 @@ async fn missing_remote_and_circular_includes_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_extend_others() {
+async fn extends_inherits_labels_and_reports_cycles_and_missing_services() {
     let main = "\
 services:
   shop:
@@ -303,7 +303,7 @@ fn unavailable_proxy_config_file_is_detected() {
 }
 
 #[test]
-fn http3_needs_its_port_over_udp() {
+fn http3_port_published_without_udp_is_reported() {
     let check = |ports: &str, is_closed: bool| {
         let file = format!("services: {{proxy: {{image: 'traefik:v3', ports: [{ports}]}}}}");
         let folder = Folder::new("http3", &[("compose.yml", &file)]);

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_without_permission_names_user_and_group() {
+    fn socket_permission_hint_names_user_and_suggests_group_add() {
         let hint = permission_hint(65532, Some(998));
         assert!(hint.contains("user 65532") && hint.contains("group_add: [\"998\"]"), "{hint}");
     }
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_are_reached_by_ssh() {
+    fn ssh_endpoint_is_validated_and_becomes_dial_stdio_command() {
         const SSH: &str = "ssh -o ConnectTimeout=30 -o BatchMode=yes -T";
         const DIAL: &str = "system dial-stdio";
         check("unix:///var/run/docker.sock", Ok(""));

@@ -109,7 +109,7 @@ fn a_container_without_labels_has_the_default_rule() {
 }
 
 #[test]
-fn labels_name_rule_port_and_scheme() {
+fn labels_set_router_rule_and_server_port_and_scheme() {
     let labels = [
         "traefik.http.routers.shop.rule=Host(`shop.example`)",
         "traefik.http.services.cart.loadbalancer.server.port=8443",
@@ -347,7 +347,7 @@ fn docker_and_podman_events_are_classified() {
 }
 
 #[tokio::test]
-async fn a_check_with_the_same_outcome_changes_nothing() {
+async fn health_event_with_unchanged_status_triggers_no_update() {
     let settings = Settings::default();
     let daemon = DockerClient::new(&DaemonSettings {
         section: "providers.docker",
@@ -373,7 +373,7 @@ async fn a_check_with_the_same_outcome_changes_nothing() {
 }
 
 #[test]
-fn containers_are_instances_of_their_compose_or_swarm_service() {
+fn service_name_comes_from_compose_or_swarm_labels_else_container_name() {
     let compose = ["com.docker.compose.service=web", "com.docker.compose.project=shop"];
     let containers = [
         container("replica", &compose),

@@ -225,7 +225,7 @@ async fn objects_of_invalid_section_are_rejected_not_deleted() {
 }
 
 #[tokio::test]
-async fn files_are_templates() {
+async fn config_file_renders_as_go_template_and_keeps_last_good_on_error() {
     let folder = Folder::new();
     let text = "http:\n  routers:\n{{ range $i := until 2 }}\n    r{{ $i }}: {rule: Path(`/`), service: s}\n{{ end }}";
     folder.write("a.yml", text);
@@ -320,7 +320,7 @@ async fn written_renamed_and_removed_files_are_noticed() {
 }
 
 #[tokio::test]
-async fn swapped_links_are_noticed() {
+async fn config_map_symlink_swap_triggers_reload() {
     let folder = Folder::new();
     // As Kubernetes mounts a ConfigMap.
     folder.write("..1/a.yml", &routers(&["a"]));
@@ -338,7 +338,7 @@ async fn swapped_links_are_noticed() {
 }
 
 #[tokio::test]
-async fn a_file_that_comes_later_is_noticed() {
+async fn config_file_created_after_startup_is_loaded() {
     let folder = Folder::new();
     let mut running = Running::start(&folder.file_settings("later/a.yml"));
     let update = running.wait_for(&[]).await;
@@ -348,7 +348,7 @@ async fn a_file_that_comes_later_is_noticed() {
 }
 
 #[tokio::test]
-async fn without_a_watch_only_a_reload_reads_again() {
+async fn explicit_read_picks_up_changed_config_file() {
     let folder = Folder::new();
     folder.write("a.yml", &routers(&["a"]));
     let mut running = folder.file("a.yml");

@@ -99,7 +99,7 @@ fn check(settings: &Settings, cluster: &Cluster, expected: Value, findings: &[&s
 const PORT: &str = "traefik.http.services.shop-web.loadbalancer.server.port=80";
 
 #[test]
-fn a_service_has_the_addresses_of_its_tasks() {
+fn service_gets_one_server_per_running_task() {
     let mut waiting = task("shop_web", 9, &["front"]);
     waiting["Status"]["State"] = "starting".into();
     let tasks = [
@@ -180,7 +180,7 @@ fn port_and_network_label_errors_are_reported() {
 }
 
 #[test]
-fn tasks_on_the_network_of_their_node_have_its_address() {
+fn host_network_task_uses_node_ip() {
     let mut on_host = task("shop_web", 3, &["host"]);
     on_host["NetworksAttachments"][0]["Addresses"] = json!([]);
     let all = cluster(&[service("shop_web", &[PORT])], &[on_host]);

@@ -219,7 +219,7 @@ fn check_shares(name: &str, weights: &[i64]) {
 }
 
 #[test]
-fn clients_are_spread_by_weight() {
+fn source_and_hrw_hashing_distribute_clients_by_server_weight() {
     check_shares("source", &[1, 1, 1]);
     check_shares("source", &[1, 2, 5]);
     check_shares("source", &[100; 10]);
@@ -228,7 +228,7 @@ fn clients_are_spread_by_weight() {
 
 proptest! {
     #[test]
-    fn round_robin_is_exact_over_a_cycle(weights in prop::collection::vec(0_i64..20, 1..8)) {
+    fn weighted_round_robin_pick_counts_equal_weights_per_cycle(weights in prop::collection::vec(0_i64..20, 1..8)) {
         let sum: i64 = weights.iter().sum();
         let fleet = Fleet::new(weights.len());
         let found = counts(&strategy("wrr", &weights), &fleet, (sum * 2) as u32);
@@ -259,7 +259,7 @@ proptest! {
     }
 
     #[test]
-    fn the_order_of_servers_does_not_matter(
+    fn source_and_hrw_hashing_pick_same_server_regardless_of_list_order(
         order in Just((0..6_usize).collect::<Vec<_>>()).prop_shuffle(),
         client in any::<u32>(),
         name in prop::sample::select(vec!["hrw", "source"]),

@@ -157,7 +157,7 @@ fn responses_are_purged_by_url_prefix_and_tag() {
 }
 
 #[test]
-fn requests_are_counted_over_all_threads() {
+fn hit_and_miss_counters_sum_across_threads() {
     let store = CacheStore::new(1 << 20);
     std::thread::scope(|scope| {
         for _ in 0..4 {

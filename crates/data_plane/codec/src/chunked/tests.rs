@@ -75,7 +75,7 @@ fn check_trailers(input: &[u8], expected: &[(&str, &str)]) {
 }
 
 #[test]
-fn chunks_are_joined() {
+fn chunked_body_decodes_to_concatenated_chunk_data() {
     check(b"0\r\n\r\n", Ok(Some("")));
     check(b"000\r\n\r\n", Ok(Some("")));
     check(b"3\r\nabc\r\n0\r\n\r\n", Ok(Some("abc")));
@@ -148,7 +148,7 @@ fn trailers_are_returned_without_the_forbidden_ones() {
 }
 
 #[test]
-fn trailers_are_as_strict_as_fields_and_bounded() {
+fn malformed_oversized_or_too_many_trailers_are_rejected() {
     let invalid = |error| Err(InvalidTrailer(error));
     check(b"0\r\nX : a\r\n\r\n", invalid(HeadError::SpaceBeforeColon));
     check(b"0\r\nX: a\r\n b\r\n\r\n", invalid(HeadError::ObsoleteFold));

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_must_fit_a_record() {
+    fn param_larger_than_one_fastcgi_record_is_rejected() {
         let mut out = BytesMut::new();
         let mut params = FastCgiParamsWriter::begin(&mut out);
         params.put("A", &vec![b'x'; 65_530]);

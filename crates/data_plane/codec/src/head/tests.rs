@@ -37,7 +37,7 @@ fn pipelined_data_stays_in_the_buffer() {
 }
 
 #[test]
-fn the_preface_of_http_2_stays_in_the_buffer() {
+fn http2_preface_is_detected_without_being_consumed() {
     let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     let mut buffer = BytesMut::from(preface);
     let result = parse_request(&mut buffer, &ParseLimits::default(), HeaderList::new());
@@ -46,7 +46,7 @@ fn the_preface_of_http_2_stays_in_the_buffer() {
 }
 
 #[test]
-fn an_empty_line_alone_leaves_an_empty_buffer() {
+fn leading_crlf_is_consumed_while_waiting_for_request_line() {
     let mut reader = HeadReader::new(ParseLimits::default());
     let mut buffer = BytesMut::from("\r\n");
     let result = reader.read_request(&mut buffer, HeaderList::new());
@@ -55,7 +55,7 @@ fn an_empty_line_alone_leaves_an_empty_buffer() {
 }
 
 #[test]
-fn limits_are_inclusive() {
+fn request_head_at_size_or_header_limit_passes_and_above_is_rejected() {
     let head_bytes = |head_bytes| ParseLimits { head_bytes, ..ParseLimits::default() };
     check_limits(head_bytes(27), REQUEST, Ok(true));
     check_limits(head_bytes(26), REQUEST, Err(HeadError::HeadTooLarge));
@@ -100,7 +100,7 @@ fn a_large_head_dripped_byte_by_byte_costs_linear_time() {
 }
 
 #[test]
-fn the_recycled_map_is_cleared_and_used() {
+fn reused_header_list_is_cleared_and_keeps_its_capacity() {
     let mut recycled = HeaderList::with_capacity(100);
     recycled.insert(HeaderName::from_static("old"), "1".parse().unwrap());
     let capacity = recycled.capacity();
@@ -123,7 +123,7 @@ fn oversized_header_list_is_not_reused_for_next_request() {
 }
 
 #[test]
-fn interim_responses_come_one_by_one() {
+fn buffered_103_and_200_responses_parse_as_separate_heads() {
     let mut reader = HeadReader::new(ParseLimits::default());
     let mut buffer = BytesMut::from(
         "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nx",

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn only_stream_window_frames_are_rewritten_across_split_writes() {
+    fn filter_rewrites_only_initial_window_and_stream_window_updates() {
         let settings = |window| frame(SETTINGS, 0, 0, &[0, 2, 0, 0, 0, 0, 0, 4, 0, 0, 0, window]);
         let others =
             [update(0, 5), frame(HEADERS, 0, 1, b"x"), frame(DATA, 0, 1, &update(1, 5))].concat();
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn padding_is_credited_but_closed_streams_are_not() {
+    fn window_update_refunds_padding_and_is_not_sent_for_closed_streams() {
         let incoming = [
             frame(DATA, PADDED, 1, &[2, b'x', 0, 0]),
             frame(DATA, END_STREAM, 3, b""),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_ignores_the_window_fails() {
+    fn upstream_data_far_beyond_flow_control_window_is_an_error() {
         let mut filter = with_streams(&[1]);
         let data = frame(DATA, 0, 1, &[0; 16 << 10]);
         assert_eq!((0..99).take_while(|_| filter.handle_incoming(&data).is_ok()).count(), 64);

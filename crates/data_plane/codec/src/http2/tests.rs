@@ -296,7 +296,7 @@ fn a_stream_needs_no_receive_window_after_its_body_is_consumed() {
 }
 
 #[test]
-fn stalled_streams_cannot_strand_released_connection_credit() {
+fn deferred_window_update_is_sent_when_stalled_streams_fill_connection_window() {
     let mut server = Server::new();
     for (stream, frames) in [(1, 2), (3, 9), (5, 9)] {
         server.take(&frame(HEADERS, END_HEADERS, stream, GET)).expect("a request");
@@ -408,7 +408,7 @@ fn blocked_responses_continue_by_priority() {
 }
 
 #[test]
-fn updates_and_response_headers_change_a_priority() {
+fn priority_update_frame_and_priority_response_header_reorder_streams() {
     let mut server = Server::new();
     server.take(&frame(0x10, 0, 0, b"\0\0\0\x05u=2")).expect("an early update");
     open_with_priorities(&mut server, ["u=3", "u=3", "u=7"]);

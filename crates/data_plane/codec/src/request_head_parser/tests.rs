@@ -60,7 +60,7 @@ fn method_target_version_and_headers_are_parsed() {
 }
 
 #[test]
-fn request_lines_follow_the_grammar() {
+fn request_line_with_bad_whitespace_method_or_missing_parts_is_rejected() {
     check_line("GET /  HTTP/1.1", Err(InvalidTarget));
     check_line("GET  / HTTP/1.1", Err(InvalidTarget));
     check_line("GET / x HTTP/1.1", Err(InvalidTarget));
@@ -175,7 +175,7 @@ fn lines_end_in_crlf_only() {
 }
 
 #[test]
-fn field_lines_follow_the_grammar() {
+fn header_line_with_invalid_name_value_or_folding_is_rejected() {
     check_fields(b"X :a", Err(SpaceBeforeColon));
     check_fields(b"X\t:a", Err(SpaceBeforeColon));
     check_fields(b"Content-Length : 5", Err(SpaceBeforeColon));
@@ -290,7 +290,7 @@ fn check_connection(version: &str, connection: &str, keep_alive: bool, upgrade: 
 }
 
 #[test]
-fn connection_options_are_a_list_of_tokens() {
+fn connection_header_tokens_determine_keep_alive_and_upgrade() {
     check_connection("HTTP/1.1", "", true, false);
     check_connection("HTTP/1.1", "keep-alive", true, false);
     check_connection("HTTP/1.1", "Close", false, false);

@@ -35,7 +35,7 @@ const EMPTY: &str = "Content-Length: 0\r\n";
 const CHUNKED: &str = "Transfer-Encoding: chunked\r\n";
 
 #[test]
-fn status_lines_follow_the_grammar() {
+fn status_line_requires_http_version_and_three_digit_code() {
     check_status_line("HTTP/1.1 200 OK", Ok(200));
     check_status_line("HTTP/1.1 200 ", Ok(200));
     check_status_line("HTTP/1.1 200", Ok(200));
@@ -60,7 +60,7 @@ fn status_lines_follow_the_grammar() {
 }
 
 #[test]
-fn body_length_follows_the_steps_of_the_rfc() {
+fn response_body_length_derives_from_method_status_and_framing_headers() {
     check_body(Method::GET, 200, LENGTH, Ok(BodyLength::Fixed(5)));
     check_body(Method::GET, 200, EMPTY, Ok(BodyLength::Fixed(0)));
     check_body(Method::GET, 200, CHUNKED, Ok(BodyLength::Chunked));

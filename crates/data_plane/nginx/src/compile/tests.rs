@@ -31,7 +31,7 @@ fn unsupported_directive_fails_its_block_closed() {
 }
 
 #[test]
-fn snippets_reach_no_files_or_services() {
+fn file_proxy_pass_and_ssi_directives_are_rejected_in_snippets() {
     for line in ["root /;", "try_files a b;", "proxy_pass http://a;", "if (-f /a) { }", "ssi on;"] {
         let source = SnippetSource { location: ("b", line), ..SnippetSource::default() };
         let error = Server::from_snippets(source).err().expect("an error");

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_has_a_size_limit() {
+    fn oversized_ssi_command_is_rejected() {
         assert_eq!(scan(&format!("<!--#{}-->", " ".repeat(COMMAND_BYTES_MAX)), 9000), None);
     }
 

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn successful_streams_offset_aborted_ones() {
+    fn successful_streams_refund_stream_reset_flood_budget() {
         let now = Instant::now();
         let mut bucket = LeakyBucket::for_aborted_streams(now);
         for _ in 0..10 * ABORTED_STREAMS_BURST {

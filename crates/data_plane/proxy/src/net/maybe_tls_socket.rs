@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_read_ahead_that_ends_inside_a_record_keeps_reading() -> io::Result<()> {
+    async fn partial_tls_record_does_not_stall_the_read() -> io::Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let socket = TcpStream::connect(listener.local_addr()?).await?;
         listener.accept()?.0.write_all(b"part of a record")?;

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cause_is_logged_once_per_interval_up_to_a_limit() {
+    fn certificate_rejection_logs_once_per_cause_and_interval_with_capped_causes() {
         let (mut recent, now) = (RecentCauses::default(), Instant::now());
         assert!(recent.try_record("revoked", now));
         assert!(!recent.try_record("revoked", now + WARNING_INTERVAL / 2));

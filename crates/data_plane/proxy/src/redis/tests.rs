@@ -49,7 +49,7 @@ fn cluster_redirects_resolve_to_known_or_new_nodes() {
 }
 
 #[test]
-fn nodes_are_bounded() {
+fn number_of_tracked_redis_cluster_nodes_is_capped() {
     let many = nodes(&[("one", 1), ("other", 1)]);
     let by = Arc::clone(&many.nodes.load()[0]);
     let added = (1..5000).filter(|port| many.find_or_add(&by, &format!("more:{port}")).is_some());

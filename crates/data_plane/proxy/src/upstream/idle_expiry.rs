@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_sweep_is_at_the_earliest_expiry_ahead() {
+    fn idle_connection_sweep_is_scheduled_for_earliest_future_expiry() {
         let (now, next) = (Instant::now(), NextSweep::default());
         let expiry = |ticks: u32| IdleExpiry::from_timeout(Some(ticks * TICK), now);
         let kept = [expiry(9), IdleExpiry::NEVER, expiry(1), expiry(4), expiry(6)];

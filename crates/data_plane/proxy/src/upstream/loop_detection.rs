@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn loop_requires_own_listen_address_and_port() {
+    fn proxy_loop_is_detected_only_if_upstream_is_own_listen_address_and_port() {
         check("127.0.1.1:80", "127.0.1.1:80", true);
         check("0.0.0.0:80", "127.0.1.1:80", true);
         check("[::]:80", "127.0.1.1:80", true);

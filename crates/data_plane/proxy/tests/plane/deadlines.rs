@@ -155,7 +155,7 @@ fn a_body_that_times_out_in_a_middleware_is_a_client_timeout() {
 }
 
 #[test]
-fn equal_router_timeouts_are_one_deadline() {
+fn stalled_upload_returns_504_if_router_read_and_write_timeouts_are_equal() {
     let server = Server::start();
     let rig = with_router(Setup::new(server.address), Some(SHORT), Some(SHORT)).start();
     assert_eq!(rig.client_sending(UPLOAD).answer().status, 504);

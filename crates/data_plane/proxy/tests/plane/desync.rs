@@ -255,7 +255,7 @@ fn scheme_headers_cannot_be_spoofed_or_removed() {
 }
 
 #[test]
-fn an_absolute_target_decides_the_host() {
+fn absolute_form_target_overrides_host_header() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending("GET http://b.org/x HTTP/1.1\r\nHost: a.org\r\n\r\n");

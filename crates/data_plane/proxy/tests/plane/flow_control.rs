@@ -46,7 +46,7 @@ fn receive_window_grows_as_upload_is_consumed() {
 }
 
 #[test]
-fn the_connection_window_covers_a_stalled_body_on_every_stream() {
+fn connection_window_equals_max_streams_times_stream_window() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);

@@ -33,7 +33,7 @@ fn pipelined_requests_are_answered_in_order() {
 }
 
 #[test]
-fn requests_are_not_read_ahead_without_bound() {
+fn pipelined_input_gets_backpressure_while_a_request_is_pending() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client_sending(get("/one"));

@@ -81,7 +81,7 @@ fn bytes_beyond_content_length_are_discarded() {
 }
 
 #[test]
-fn long_uploads_arrive_as_sent_and_leave_clean_connections() {
+fn large_uploads_arrive_intact_and_connections_are_reused() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client();
@@ -134,7 +134,7 @@ fn truncated_large_upload_never_looks_complete() {
 }
 
 #[test]
-fn bytes_behind_a_long_upload_are_the_next_request() {
+fn request_pipelined_after_large_upload_is_served() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client();

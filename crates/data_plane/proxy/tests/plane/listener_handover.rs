@@ -37,7 +37,7 @@ fn switch_from_tcp_to_udp_closes_old_socket() {
 }
 
 #[test]
-fn a_socket_is_inherited_by_a_listener_of_its_transport() {
+fn inherited_tcp_socket_is_reused_for_tcp_but_not_udp_entry_point() {
     let (before, after) = (start(), start());
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let address =

@@ -292,7 +292,7 @@ impl Middleware for Feed {
 }
 
 #[test]
-fn a_request_body_that_is_not_as_long_as_announced_ends_the_servers_connection() {
+fn request_body_length_mismatch_returns_500_and_closes_upstream_connection() {
     for announced in [9, 3] {
         let server = Server::start();
         let mut setup = Setup::new(server.address);

@@ -239,7 +239,7 @@ fn idle_connections_close_after_idle_timeout() {
 }
 
 #[test]
-fn an_expired_connection_gets_no_request() {
+fn upstream_connection_is_not_reused_after_idle_timeout() {
     let server = Server::start();
     let mut setup = Setup::new(server.address);
     setup.transport.forwarding_timeouts = Some(ForwardingTimeouts {
@@ -268,7 +268,7 @@ fn connections_to_a_server_that_is_gone_from_the_configuration_are_closed() {
 }
 
 #[test]
-fn connections_that_a_server_ends_are_not_kept() {
+fn connection_close_or_http_1_0_response_closes_only_upstream_connection() {
     for head in ["HTTP/1.1 200 OK\r\nConnection: close\r\n", "HTTP/1.0 200 OK\r\n"] {
         let server = Server::start();
         let rig = Rig::new(server.address);

@@ -111,7 +111,7 @@ fn tunnel_carries_bulk_data_full_duplex() {
 }
 
 #[test]
-fn large_messages_pass_with_back_pressure() {
+fn tunnel_applies_backpressure_without_losing_data() {
     let (_server, _rig, mut client, mut peer) = tunnel();
     let sent = client.send_until_blocked(100 << 20);
     assert!(sent < 40 << 20, "{sent} bytes were taken unread");

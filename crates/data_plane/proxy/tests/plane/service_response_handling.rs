@@ -54,7 +54,7 @@ fn check_under_way(strategy: &str) {
 }
 
 #[test]
-fn a_response_that_is_still_arriving_keeps_its_server_busy() {
+fn leastconn_and_p2c_count_streaming_response_as_in_flight() {
     check_under_way("leastconn");
     check_under_way("p2c");
 }
@@ -308,7 +308,7 @@ fn check_failover(limit: Option<i64>, large: usize, expected: [&str; 2]) {
 }
 
 #[test]
-fn failover_keeps_bodies_up_to_a_limit() {
+fn failover_resends_request_body_only_within_size_limit() {
     check_failover(Some(100), 101, ["second", "Request body too large\n"]);
     check_failover(Some(-1), (4 << 20) + 1, ["second", "second"]);
     check_failover(None, 4 << 20, ["second", "second"]);

@@ -86,7 +86,7 @@ fn an_idle_connection_is_closed() {
 }
 
 #[test]
-fn a_connection_that_gave_its_buffers_back_still_serves_and_still_times_out() {
+fn keep_alive_connection_stays_open_until_multi_second_idle_timeout() {
     let server = Answering::with_paths();
     let rig = rig(server.address, |settings| {
         settings.http.idle_timeout = Some(Duration::from_millis(2500));

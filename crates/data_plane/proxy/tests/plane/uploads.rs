@@ -65,7 +65,7 @@ fn slow_upload_after_a_large_one_does_not_time_out() {
 }
 
 #[test]
-fn a_client_may_send_everything_before_it_reads() {
+fn large_upload_does_not_deadlock_if_client_reads_response_only_afterwards() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = rig.client();

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn depth_and_expansion_are_limited() {
+    fn too_deep_or_exponentially_expanding_references_are_detected() {
         assert_eq!(first_oversized(DEPTH_MAX, 1), None);
         assert_eq!(first_oversized(50_000, 1), Some(DEPTH_MAX + 1));
         assert_eq!(first_oversized(200, 2), Some(13));

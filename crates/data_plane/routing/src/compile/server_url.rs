@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_is_not_part_of_the_host_header() {
+    fn ipv6_zone_id_is_omitted_from_host_header() {
         let url = ServerUrl::parse("http://[fe80::1%25eth0]:8080").expect("a valid URL");
         assert_eq!((&*url.host, &*url.authority), ("fe80::1", "[fe80::1]:8080"));
         assert_eq!(url.zone, Ipv6Zone::split("fe80::1%eth0").1);

@@ -77,7 +77,7 @@ fn reference_errors_carry_code_option_path_and_name() {
 }
 
 #[test]
-fn defaults_and_qualified_names_apply_only_to_used_objects() {
+fn effective_settings_add_defaults_and_provider_suffix_only_if_object_is_used() {
     let text = |entry_point: &str| {
         format!(
             "http:

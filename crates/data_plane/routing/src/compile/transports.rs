@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reused_configuration_keeps_its_warnings() {
+    fn reused_upstream_tls_config_reports_its_warnings_again() {
         let settings = ClientSettings { insecure_skip_verify: true, ..Default::default() };
         let subject = || DiagnosticSubject::ServersTransport("a".to_owned());
         let (mut found, mut files) = (Vec::new(), Vec::new());

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_their_option() {
+    fn invalid_health_check_error_includes_option_path() {
         let check = |settings: Value, overrides: Value, option: &str| {
             assert_eq!(compile(&settings, &overrides).expect_err(option).option, option);
         };

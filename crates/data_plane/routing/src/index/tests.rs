@@ -236,7 +236,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn the_index_finds_what_a_scan_finds(
+    fn index_lookup_returns_same_router_as_linear_scan(
         routers in prop::collection::vec(router(), 0..40),
         requests in prop::collection::vec(asked(), 1..12),
     ) {
@@ -262,7 +262,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn every_version_of_a_patched_index_equals_a_new_one(
+    fn incrementally_updated_index_matches_like_rebuilt_index(
         steps in prop::collection::vec(
             prop::collection::btree_map(0..40, prop::option::weighted(0.8, router()), 0..25),
             1..6,

@@ -61,7 +61,7 @@ fn backups_take_over_in_order_with_every_strategy() {
 }
 
 #[test]
-fn suspect_server_loses_only_clients_without_affinity() {
+fn server_suspected_down_is_skipped_unless_sticky_hashed_or_ordered() {
     for (options, second, moves) in [
         ("", "", true),
         ("", BACKUP, false),
@@ -90,7 +90,7 @@ fn server_with_connect_timeout_is_last_resort() {
 }
 
 #[test]
-fn only_a_new_connection_triggers_a_failback() {
+fn failback_from_backup_requires_new_successful_connection_to_primary() {
     let pool = pool("closeConnectionsOnFailback: true", &["", BACKUP]);
     let (primary, later) = (pool.endpoint(0), now().saturating_add(Duration::from_secs(60)));
     primary.back_off(now(), ReasonCode::ConnectRefused);
@@ -110,14 +110,14 @@ fn server_that_passed_health_check_is_preferred_unless_it_is_a_backup() {
 }
 
 #[test]
-fn first_fills_servers_in_order_and_leaves_backups_idle() {
+fn first_strategy_fills_servers_in_order_and_leaves_backups_idle() {
     let pool = pool("strategy: first", &["maxConnections: 2", "maxConnections: 1", BACKUP]);
     let slots = [(); 4].map(|()| pool.try_acquire_slot(&pick(&pool)?, &[]));
     assert_eq!(slots.map(|slot| Some(slot?.0)), [Some(0), Some(0), Some(1), None]);
 }
 
 #[test]
-fn errors_on_all_servers_eject_no_more_than_the_cap() {
+fn outlier_detection_respects_max_ejection_percent_when_all_servers_fail() {
     for (percent, servers, left) in
         [(50, &[""; 4][..], "cd"), (10, &[""; 4], "abcd"), (100, &["", "", BACKUP], "b")]
     {
@@ -130,7 +130,7 @@ fn errors_on_all_servers_eject_no_more_than_the_cap() {
 }
 
 #[test]
-fn ejection_needs_enough_requests_and_errors() {
+fn outlier_ejection_requires_minimum_request_count_and_error_rate() {
     let pool = pool("outlierDetection: {}", &["", ""]);
     assert!((0..90).all(|count| pool.record_outcome(0, count % 3 != 0, now()).is_none()));
     assert!((0..9).all(|_| pool.record_outcome(1, false, now()).is_none()));

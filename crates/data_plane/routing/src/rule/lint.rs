@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn matchers_with_another_meaning_in_v2_are_found() {
+    fn v2_style_query_and_host_regexp_arguments_warn_in_v3_rules() {
         check("Query(`a=b`)", false, &["Query(`a=b`): QueryPair"]);
         check("Path(`/`) && !query(`a={b}`, `c=d`)", false, &["Query(`a={b}`, `c=d`): QueryPair"]);
         check("HOSTREGEXP(`a.example`)", false, &["HostRegexp(`a.example`): HostnameAsRegex"]);

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_decisive_matchers_are_reported() {
+    fn mismatch_message_lists_only_matchers_that_made_the_rule_fail() {
         check("Host(`www.example.com`) && PathPrefix(`/a`)", "");
         check(
             "Host(`www.example.com`) && (Method(`PUT`) || Method(`POST`)) && Path(`/x`)",

@@ -197,7 +197,7 @@ fn file_cache_expires_after_one_second() {
 }
 
 #[test]
-fn large_files_come_from_the_disk() {
+fn large_file_is_served_whole_and_as_single_or_multipart_ranges() {
     let site = Site::new("large", |_| {});
     let text = "0123456789".repeat(50_000);
     site.folder.write("a", &text);
@@ -316,7 +316,7 @@ fn directory_listing_is_served_when_enabled() {
 }
 
 #[test]
-fn a_preview_names_the_file() {
+fn request_preview_reports_which_file_is_served_or_that_it_is_missing() {
     let site = Site::new("preview", |_| {});
     site.folder.write("a.txt", "");
     let told = |target| {
@@ -414,7 +414,7 @@ fn front_controller_gets_unmatched_path_as_path_info() {
 }
 
 #[test]
-fn a_script_need_not_be_readable() {
+fn php_script_without_read_permission_still_resolves_as_script() {
     let site = Site::new("unreadable", |settings| settings.scripts = "php".to_owned());
     site.folder.write("x.php", "<?php");
     let path = site.folder.path().join("x.php");

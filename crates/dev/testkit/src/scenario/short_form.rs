@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn short_forms_become_requests() {
+    fn request_shorthand_expands_to_raw_http_requests() {
         check("GET /", "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
         check("GET / HTTP/1.0 | @nohost", "GET / HTTP/1.0\r\n\r\n");
         check("GET / | Host: a | X: y", "GET / HTTP/1.1\r\nHost: a\r\nX: y\r\n\r\n");

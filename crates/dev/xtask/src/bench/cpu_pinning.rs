@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_ranges_and_single_cores() {
+    fn cpu_list_parses_ranges_and_single_cores() {
         check("\t0-3,8\n", Some(&[0, 1, 2, 3, 8]));
         check("5", Some(&[5]));
         check("x-2", None);

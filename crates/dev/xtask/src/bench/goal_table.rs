@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_goal_is_missed_beyond_its_tolerance_or_by_failing() {
+    fn benchmark_goal_is_missed_if_the_run_fails_or_exceeds_the_tolerance() {
         let mut table = GoalTable { ferrovia_column: Some(0), missed: Vec::new() };
         for (name, figures) in [
             ("close", [5.4, 10.0]),

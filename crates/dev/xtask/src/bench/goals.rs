@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn compares_the_ratio_with_the_goal() {
+    fn benchmark_goal_is_reached_only_if_the_ratio_to_nginx_is_within_target() {
         check(&[9.0], &[10.0], "reached: tls to nginx 0.900 ≤ 0.92");
         check(&[10.0], &[10.0], "missed: tls to nginx 1.000 > 0.92");
         let rounds = "reached: tls to nginx 0.850 ≤ 0.92 (rounds from 0.80 to 0.90)";

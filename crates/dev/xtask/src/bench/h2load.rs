@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_a_line_per_request() {
+    fn h2load_log_parses_to_request_count_error_count_and_latency() {
         let log = "1\t200\t30\t1\t1\n2\t502\t10\t1\t1\n3\t200\t20\t1\t1\n";
         check(log, Some((3, 1, 20)));
         check("1\t-1\t30\n", Some((1, 1, 30)));

@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn the_function_that_serves_connections_exists() {
+    fn profiled_worker_symbol_names_an_existing_function() {
         let [krate, module, function] = WORKER_SYMBOL.split("::").collect::<Vec<_>>()[..] else {
             panic!("{WORKER_SYMBOL} has no module")
         };
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn bulk_rows_move_at_most_32_mib_in_a_run() {
+    fn bulk_workloads_transfer_at_most_32_mib_per_run() {
         for row in &ROWS {
             let load = CountedLoad::new(Workload::Everyday(row), None);
             let bytes = (load.warm_up_requests + load.requests) * row.bulk_bytes().unwrap_or(0);
@@ -316,14 +316,14 @@ mod tests {
     }
 
     #[test]
-    fn selects_only_rows_that_can_be_counted() {
+    fn workload_selection_rejects_those_without_instruction_counting() {
         assert_eq!(select_rows("everyday,http1").expect("rows").len(), ROWS.len() + 1);
         assert_eq!(select_rows("grpc").expect("rows"), [Workload::Grpc]);
         assert!(select_rows("tls-memory").is_err());
     }
 
     #[test]
-    fn reads_the_total_of_a_profile() {
+    fn instruction_total_is_parsed_from_callgrind_output() {
         check("events: Ir\nsummary: 12\n\nfn=(1)\n1 12\ntotals: 345\n", Some(345));
         check("events: Ir\nsummary: 12\n", Some(12));
         check("events: Ir\n", None);

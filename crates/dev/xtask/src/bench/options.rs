@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn measures_everything_by_default() {
+    fn all_workloads_and_proxies_are_benchmarked_by_default() {
         check("", &Workload::all(), &ProxyKind::ALL, 2, 7);
     }
 

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_fails_when_it_grows_beyond_the_tolerance() {
+    fn instruction_count_more_than_5_percent_above_the_baseline_fails() {
         let same = build("x86_64", "1.95.0");
         check(&same, "api", 800, Ok("-20.0% from 1000"));
         check(&same, "api", 1050, Ok("+5.0% from 1000"));
@@ -106,19 +106,19 @@ mod tests {
     }
 
     #[test]
-    fn a_row_fails_without_a_count_for_this_architecture() {
+    fn instruction_check_fails_without_a_baseline_for_workload_and_architecture() {
         check(&build("x86_64", "1.95.0"), "post", 1, Err("no recorded count; run with --record"));
         check(&build("aarch64", "1.95.0"), "api", 1, Err("the recorded count is for x86_64"));
     }
 
     #[test]
-    fn a_comparison_names_a_different_compiler() {
+    fn comparison_mentions_the_baseline_rustc_version_if_it_differs() {
         let expected = "+1.0% from 1000, recorded with rustc 1.95.0";
         check(&build("x86_64", "1.96.0"), "api", 1010, Ok(expected));
     }
 
     #[test]
-    fn recording_keeps_only_the_rows_of_the_same_build() {
+    fn recording_with_another_rustc_version_discards_old_instruction_counts() {
         let mut recorded = RecordedCounts::default();
         recorded.record(&build("x86_64", "1.95.0"), "api", 1);
         recorded.record(&build("x86_64", "1.96.0"), "post", 2);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checked_in_file_parses() {
+    fn checked_in_instruction_count_baseline_parses() {
         RecordedCounts::read().expect("the recorded counts");
     }
 }

@@ -309,7 +309,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spread_requests_reach_different_routers() {
+    fn workload_with_10k_routers_requests_many_distinct_hosts() {
         let requests = Workload::Routers10kHostpath.requests(RoutingTable::HostPaths);
         let hosts: HashSet<_> = requests.iter().map(|request| &request.host).collect();
         assert_eq!(requests.len(), TARGET_ROUTER_COUNT);

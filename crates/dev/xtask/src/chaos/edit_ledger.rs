@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edit_stays_or_loses_whole_in_a_reported_conflict() {
+    fn checker_requires_each_edit_fully_applied_or_fully_lost_in_a_reported_conflict() {
         assert!(allows(&[("1", 1), ("2", 2), ("shared", 2)], &[]));
         assert!(allows(&[("1", 1), ("shared", 1)], &["2"]));
         assert!(!allows(&[("1", 1), ("shared", 1)], &[]));

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_conflict_or_a_wipe_excuses_the_loss_of_an_acknowledged_write() {
+    fn checker_allows_losing_an_acknowledged_write_only_by_conflict_or_disk_wipe() {
         check(&[], None, &[0]);
         check(&[(0, 2, OnDisk)], None, &[2]);
         check(&[(0, 2, Unacknowledged)], None, &[0, 2]);

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_run_of_everything_is_the_default() {
+    fn all_fault_scenarios_run_briefly_by_default() {
         check("", &Scenario::all(), 2, 2, 60);
     }
 

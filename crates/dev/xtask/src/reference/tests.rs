@@ -28,7 +28,7 @@ fn every_option_is_fully_documented() {
 }
 
 #[test]
-fn the_pages_are_up_to_date() {
+fn generated_reference_pages_are_up_to_date() {
     let (written, fresh) =
         (read_generated_pages(&workspace_root().join(DOCS_DIR)), page::render(&collected()));
     let written = written.expect("pages");

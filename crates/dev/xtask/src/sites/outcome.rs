@@ -137,21 +137,21 @@ mod tests {
     }
 
     #[test]
-    fn the_gap_covers_partial_outages_but_not_requests_in_flight() {
+    fn outage_duration_spans_intermittent_failures_but_not_in_flight_requests() {
         for (requests, gap) in [("11", 1), ("1xxx1", 4), ("1x1x1x1x1", 6), ("1X1X1x1", 2)] {
             assert_eq!(outcome(requests).gap().as_secs(), gap, "{requests}");
         }
     }
 
     #[test]
-    fn goals_reject_planned_failures_and_outages_without_an_end() {
+    fn failover_check_fails_on_errors_in_planned_maintenance_or_no_recovery() {
         let gap = Some(Duration::from_secs(60));
         assert!(outcome("11").meets(None) && !outcome("1X1").meets(None));
         assert!(outcome("1x1").meets(gap) && !outcome("1x").meets(gap));
     }
 
     #[test]
-    fn open_http2_connections_may_fail_for_one_timeout_in_unplanned_drills() {
+    fn failover_check_tolerates_brief_http2_errors_only_in_unplanned_outages() {
         let gap = Some(Duration::from_secs(3));
         assert!(outcome(&"1m1".repeat(5)).meets(gap));
         assert!(!outcome(&"1m1".repeat(6)).meets(gap));
@@ -159,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn planned_drills_may_close_the_endless_websocket_but_not_hang_it() {
+    fn planned_maintenance_check_allows_websocket_close_but_not_timeout() {
         let meets = |interruptions| Outcome { interruptions, ..outcome("11") }.meets(None);
         assert!(meets(Interruptions { closes: 2, timeouts: 0 }));
         assert!(!meets(Interruptions { closes: 0, timeouts: 1 }));
     }
 
     #[test]
-    fn a_rollout_must_replace_the_version() {
+    fn rollout_counts_as_done_only_if_the_last_response_has_a_new_version() {
         assert!(outcome("1212").has_new_version() && !outcome("121").has_new_version());
     }
 }

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_syntax_error_is_not_yaml_any_more() {
+    fn syntax_error_injection_adds_an_unmatched_bracket() {
         assert_eq!(
             inject_syntax_error("  middlewares:\n    a: b\n"),
             "  middlewares: ]\n    a: b\n"

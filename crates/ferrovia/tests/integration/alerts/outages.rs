@@ -95,7 +95,7 @@ fn invalid_settings_are_rejected_and_valid_ones_survive_a_restart() {
 }
 
 #[test]
-fn the_dashboard_mutes_a_site_lists_its_outage_and_sets_its_check() {
+fn dashboard_can_mute_alerts_list_outages_and_configure_the_uptime_check() {
     let Some(mut browser) = Browser::start() else { return };
     let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
     let node = Node::start(&upstream, webhook(&hook), json!({}));

@@ -137,7 +137,7 @@ fn last_good_versions_are_stored_per_directory() {
 }
 
 #[test]
-fn records_are_private_and_written_only_after_a_change() {
+fn last_good_config_files_have_mode_0600_and_are_rewritten_only_on_change() {
     let site = prepare(GUARDED);
     site.start().stop().expect("it ends well");
     let stamps = || {
@@ -199,7 +199,7 @@ fn upgrade_that_would_lose_the_last_good_version_fails() {
 }
 
 #[test]
-fn an_object_waits_for_its_dependency_from_a_late_provider() {
+fn last_good_router_is_restored_once_a_late_provider_supplies_its_service() {
     let good = GUARDED.replace("service: s", "service: far@http");
     let site = prepare(&good);
     let is_away = Arc::new(AtomicBool::new(false));

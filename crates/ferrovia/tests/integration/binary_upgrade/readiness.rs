@@ -70,7 +70,7 @@ fn a_node_becomes_ready_once_and_stays_ready() {
 }
 
 #[test]
-fn a_file_that_fails_to_load_is_not_delivered_but_an_empty_one_is() {
+fn unparsable_config_file_blocks_readiness_but_one_without_routes_does_not() {
     let site = Site::prepare();
     site.write("d.yml", "http: [");
     let _proxy = start(&site, "rest: {}");

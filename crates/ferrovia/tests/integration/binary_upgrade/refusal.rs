@@ -73,7 +73,7 @@ fn a_router_that_fails_to_build_blocks_the_upgrade_unless_it_is_forced() {
 }
 
 #[test]
-fn a_restart_after_a_crash_is_never_refused() {
+fn restart_after_a_crash_proceeds_even_if_a_router_fails_to_build() {
     let Some(site) = prepare() else { return };
     let proxy = start(&site);
     let pid = command(&site, &[CONFIG]).expect("an upgrade");
@@ -90,7 +90,7 @@ fn a_restart_after_a_crash_is_never_refused() {
 }
 
 #[test]
-fn a_removed_router_does_not_block_even_beside_a_new_invalid_file() {
+fn deleted_router_and_new_invalid_file_do_not_block_the_upgrade() {
     let Some(site) = prepare() else { return };
     let proxy = start(&site);
     fs::remove_file(site.directory.join("routes/x.yml")).expect("a file");
@@ -101,7 +101,7 @@ fn a_removed_router_does_not_block_even_beside_a_new_invalid_file() {
 }
 
 #[test]
-fn a_file_that_fails_to_load_is_not_taken_for_removed() {
+fn unparsable_file_of_an_active_router_blocks_the_upgrade() {
     let Some(site) = prepare() else { return };
     // Prevents a stored last known good version.
     site.write("data/last-good", "");

@@ -95,7 +95,7 @@ fn a_server_stays_down_until_its_check_passes() {
 }
 
 #[test]
-fn fall_applies_to_the_first_check_after_an_upgrade() {
+fn health_check_failure_threshold_still_applies_right_after_an_upgrade() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -183,7 +183,7 @@ fn sticky_sessions_and_rate_limits_survive_an_upgrade() {
 }
 
 #[test]
-fn a_circuit_stays_open() {
+fn open_circuit_breaker_stays_open_after_an_upgrade() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

@@ -61,7 +61,7 @@ fn requests_of_all_generations_finish_after_sigterm() {
 }
 
 #[test]
-fn ctrl_c_counts_once_although_every_generation_gets_it() {
+fn sigint_to_both_old_and_new_process_still_shuts_down_gracefully() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -73,7 +73,7 @@ fn ctrl_c_counts_once_although_every_generation_gets_it() {
 }
 
 #[test]
-fn no_generation_outlives_the_grace_period() {
+fn old_and_new_processes_abort_requests_when_the_grace_period_ends() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -112,7 +112,7 @@ fn a_draining_process_forwards_sighup() {
 }
 
 #[test]
-fn a_crash_behind_a_draining_process_is_recovered() {
+fn crashed_new_process_is_restarted_while_the_old_one_drains() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

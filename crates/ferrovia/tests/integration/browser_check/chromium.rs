@@ -43,7 +43,7 @@ fn browser_without_javascript_passes_after_a_delay() {
 }
 
 #[test]
-fn a_browser_without_cookies_passes_each_time() {
+fn browser_without_cookies_solves_a_challenge_for_each_page() {
     let Some(mut browser) = Browser::start() else { return };
     // What a browser does not get, it cannot keep.
     let more = ", none: {headers: {customResponseHeaders: {Set-Cookie: ''}}}";
@@ -57,7 +57,7 @@ fn a_browser_without_cookies_passes_each_time() {
 }
 
 #[test]
-fn an_open_tab_keeps_working_when_its_network_becomes_busy() {
+fn earlier_visitor_is_not_challenged_when_its_subnet_exceeds_the_threshold() {
     let Some(mut browser) = Browser::start() else { return };
     let busy = json!({"when": "busy", "load": 0, "busy": {"requests": 2}});
     let site = Checked::start(&options(&busy), "", "");

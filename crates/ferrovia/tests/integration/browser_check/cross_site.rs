@@ -60,7 +60,7 @@ fn mock(body: &str) -> MockUpstream {
 }
 
 #[test]
-fn only_a_same_origin_link_arrives_as_same_origin() {
+fn challenge_does_not_turn_a_cross_site_navigation_into_same_origin() {
     let Some(mut browser) = Browser::start() else { return };
     let site = Checked::start(&options(&json!({"without": ["/open"]})), "policy, ", POLICY);
     for (from, expected) in [
@@ -104,7 +104,7 @@ fn captcha(decisions: &MockUpstream, provider: &MockUpstream) -> String {
 }
 
 #[test]
-fn a_captcha_that_outlives_its_decision_is_not_posted_to_the_upstream() {
+fn captcha_solved_after_its_crowdsec_decision_ended_is_not_posted_upstream() {
     let Some(mut browser) = Browser::start() else { return };
     let decision =
         r#"[{"duration": "1h", "scope": "Ip", "type": "captcha", "value": "127.0.0.1"}]"#;

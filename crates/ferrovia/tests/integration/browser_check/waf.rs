@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::browser_check::{Checked, FIREFOX, answer, code, cookie, options};
 
 #[test]
-fn the_waf_passes_solutions_and_cookies_but_no_attack_under_their_name() {
+fn waf_allows_challenge_tokens_but_blocks_sql_injection_in_the_challenge_cookie() {
     let rules = std::env::var("CORE_RULE_SET").ok();
     let Some(rules) = testkit::require_some("OWASP CRS (CORE_RULE_SET)", rules) else { return };
     // The WAF comes first, so it sees the challenge page and the solution too.

@@ -40,7 +40,7 @@ fn wait_for_status(directory: &TempDir, code: i32, pointer: &str, expected: &str
 }
 
 #[test]
-fn status_follows_sites_and_errors_without_an_api() {
+fn status_command_reports_site_and_config_errors_with_the_api_disabled() {
     let (directory, (_port, closed)) = (TempDir::new("status"), reserve_port());
     write_config(&directory, "127.0.0.1:0", json!({}));
     check(&directory.0, &["status", "-c", "s.yml"], 2, "", "Check that Ferrovia is running");
@@ -58,7 +58,7 @@ fn status_follows_sites_and_errors_without_an_api() {
 }
 
 #[test]
-fn status_fails_for_a_silent_node() {
+fn status_command_exits_with_1_if_a_cluster_node_is_unresponsive() {
     let ports = [reserve_port(), reserve_port()];
     let [one, two] = [0, 1].map(|at: usize| {
         let directory = TempDir::new("status");
@@ -137,7 +137,7 @@ fn misspellings_get_a_suggestion() {
 }
 
 #[test]
-fn a_flag_without_effect_stops_only_commands_that_change_a_node() {
+fn unknown_flag_fails_restore_but_only_warns_for_read_only_commands() {
     let directory = TempDir::new("extra-flags");
     write_config(&directory, "127.0.0.1:0", json!({}));
     for (line, is_rejected) in [
@@ -156,7 +156,7 @@ fn a_flag_without_effect_stops_only_commands_that_change_a_node() {
 }
 
 #[test]
-fn a_help_topic_takes_the_help_flag() {
+fn help_topic_followed_by_help_flag_exits_with_0() {
     let directory = TempDir::new("topics");
     for topic in ["flags", "unused-service"] {
         assert_eq!(run_json(&directory.0, &format!("{topic} --help")).0, 0, "{topic}");

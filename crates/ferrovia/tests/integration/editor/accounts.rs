@@ -85,7 +85,7 @@ pub(super) fn code(steps_ahead: u64) -> String {
 }
 
 #[test]
-fn wrong_codes_lock_the_account_until_an_owner_resets_the_password() {
+fn wrong_totp_codes_lock_the_account_and_a_password_reset_unlocks_it() {
     let stage = start();
     let cookie = add_user(&stage, "tom", "editor");
     let factor = json!({"password": PASSWORD, "secret": TOTP_SECRET, "code": code(0)});
@@ -102,7 +102,7 @@ fn wrong_codes_lock_the_account_until_an_owner_resets_the_password() {
 }
 
 #[test]
-fn a_code_may_have_spaces_and_clock_skew_is_explained() {
+fn totp_code_may_contain_spaces_and_skewed_code_gets_a_clock_hint() {
     let stage = start();
     let cookie = add_user(&stage, "tom", "editor");
     let enable = |mut code: String| {

@@ -25,7 +25,7 @@ http:
 const JSON: &str = "Content-Type: application/json";
 
 #[test]
-fn actions_follow_roles_hosts_and_csrf_rules() {
+fn drain_and_purge_endpoints_enforce_roles_allowed_hosts_and_csrf_checks() {
     let port = testkit::ports::ReservedPort::reserve().expect("a free port");
     let url = format!("http://127.0.0.1:{}", port.number());
     let mut stage = Stage::with_token(&[("r.yml", &ROUTES.replace("URL", &url))]);

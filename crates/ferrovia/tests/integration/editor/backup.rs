@@ -62,7 +62,7 @@ fn single_node_restore_reverts_edits_but_keeps_logouts() {
 }
 
 #[test]
-fn a_backup_has_whole_edits_with_their_history() {
+fn backup_during_edits_has_consistent_files_and_history() {
     let (mut node, mut copy) = (standalone(), standalone());
     node.start();
     edit(&node, "1");

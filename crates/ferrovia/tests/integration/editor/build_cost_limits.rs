@@ -46,7 +46,7 @@ fn text(file: &Value) -> String {
 }
 
 #[test]
-fn nesting_is_limited_in_previews() {
+fn preview_of_config_over_the_nesting_limit_gets_422() {
     let stage = Stage::with_token(&[("r.yml", crate::editor::SHOP)]);
     for file in oversized() {
         let edit = json!({"changes": [{"file": "big.yml", "text": text(&file)}]});
@@ -57,7 +57,7 @@ fn nesting_is_limited_in_previews() {
 }
 
 #[test]
-fn nesting_is_limited_in_plain_files() {
+fn router_over_the_nesting_limit_gets_404_while_other_files_are_served() {
     for file in oversized() {
         let stage = Stage::with_token(&[("r.yml", crate::editor::SHOP), ("big.yml", &text(&file))]);
         assert_eq!(
@@ -80,7 +80,7 @@ fn a_deep_router_tree_is_compared_in_bounded_memory() {
 }
 
 #[test]
-fn shared_services_within_the_limit_take_little_memory() {
+fn preview_of_12_nested_weighted_services_uses_under_40_mib() {
     if !testkit::require_condition("/proc", std::path::Path::new("/proc/self/status").exists()) {
         return;
     }

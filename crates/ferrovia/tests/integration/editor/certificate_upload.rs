@@ -23,7 +23,7 @@ fn upload(certificate: &str, key: &str) -> Value {
 }
 
 #[test]
-fn errors_name_their_cause_and_untidy_files_read_like_clean_ones() {
+fn certificate_upload_explains_rejections_and_accepts_combined_or_swapped_pem() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let ([certificate, key], old, early) = (issue(-2, 90), issue(-9, -2), issue(2, 9));
     let files = stage.files();
@@ -50,7 +50,7 @@ fn errors_name_their_cause_and_untidy_files_read_like_clean_ones() {
 }
 
 #[test]
-fn every_node_gets_a_renewed_key_in_a_private_file_and_shows_none() {
+fn uploaded_key_replicates_with_mode_0600_and_stays_out_of_api_and_logs() {
     let nodes = start(nodes::<2>());
     let pairs = [issue(-2, 60), issue(-2, 90)];
     let secrets = pairs.each_ref().map(|[_, key]| key.lines().nth(2).expect("a line"));

@@ -32,7 +32,7 @@ fn run_cluster_command(node: &Node, words: &[&str]) -> Vec<u8> {
 }
 
 #[test]
-fn a_node_that_reaches_only_the_store_fails_closed_until_it_publishes() {
+fn node_missing_access_rules_stored_in_etcd_fails_closed_until_cluster_publish() {
     let Some(etcd) = testkit::require_program("etcd") else { return };
     let (directory, ports) = (TempDir::new("etcd"), [reserve_port(), reserve_port()]);
     let _store = start_etcd(&etcd, &directory.0, [ports[0].1, ports[1].1]);

@@ -44,7 +44,7 @@ fn reinstall(node: &mut Node) {
 }
 
 #[test]
-fn a_new_node_keeps_its_deployed_files_once_the_edits_are_replaced() {
+fn reinstalled_node_does_not_replay_edits_overwritten_by_a_deployment() {
     let [one, mut two] = start(nodes());
     one.apply(set_body("edited"));
     one.apply(add_site("gone.yml", "gone", "gone"));
@@ -64,7 +64,7 @@ fn a_new_node_keeps_its_deployed_files_once_the_edits_are_replaced() {
 }
 
 #[test]
-fn a_new_node_gets_a_change_by_hand_that_builds_on_edits() {
+fn reinstalled_node_receives_manual_changes_made_after_editor_changes() {
     let [one, mut two] = start(nodes());
     one.apply(add_site("r.yml", "blog", "draft"));
     one.apply(add_site("new.yml", "wiki", "draft"));

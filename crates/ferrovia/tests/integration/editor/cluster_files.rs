@@ -129,7 +129,7 @@ fn edits_and_users_in_the_store_outlive_all_nodes() {
 }
 
 #[test]
-fn a_file_that_differs_is_kept_until_an_owner_chooses() {
+fn manually_changed_file_is_not_overwritten_until_an_owner_resolves_the_conflict() {
     let [one, two] = start(nodes());
     let by_hand = SHOP.replace("shop", "by hand");
     eventually("the editor has a snapshot to compare with", || {
@@ -176,7 +176,7 @@ pub(super) fn open_cluster_page(browser: &mut Browser, node: &Node) {
 }
 
 #[test]
-fn the_dashboard_applies_the_version_of_another_node() {
+fn dashboard_resolves_a_file_mismatch_with_another_nodes_version() {
     let Some(mut browser) = Browser::start() else { return };
     let [one, two] = nodes();
     two.write("r.yml", &SHOP.replace("shop", "other"));
@@ -189,7 +189,7 @@ fn the_dashboard_applies_the_version_of_another_node() {
 }
 
 #[test]
-fn a_node_that_cannot_apply_an_edit_is_named() {
+fn edit_response_lists_nodes_that_could_not_write_the_change() {
     let [one, two, mut three] = nodes();
     three.settings["api"].as_object_mut().expect("a section").remove("editor");
     let [one, two, three] = start([one, two, three]);
@@ -215,7 +215,7 @@ fn a_node_that_cannot_apply_an_edit_is_named() {
 }
 
 #[test]
-fn the_loser_of_concurrent_edits_can_be_restored() {
+fn edit_discarded_in_a_conflict_can_be_restored_by_undo() {
     let [mut one, mut two] = start(nodes());
     two.kill();
     one.apply(set_body("first"));
@@ -256,7 +256,7 @@ fn simultaneous_edits_on_all_nodes_converge() {
 }
 
 #[test]
-fn any_node_confirms_or_rolls_back_a_lockout() {
+fn edit_that_risks_admin_lockout_is_confirmed_or_rolled_back_on_another_node() {
     let mut all = nodes::<2>();
     for node in &mut all {
         node.settings["api"]["editor"]["confirm"] = "2s".into();
@@ -315,7 +315,7 @@ fn diverged_edits_merge_per_object_and_conflicts_drop_a_whole_edit() {
 }
 
 #[test]
-fn an_edit_without_the_store_is_refused_or_marked() {
+fn edit_during_etcd_outage_gets_503_only_with_require_store() {
     let Some(etcd) = testkit::require_program("etcd") else { return };
     let (directory, ports) = (TempDir::new("etcd"), [reserve_port(), reserve_port()]);
     let start_empty_store =
@@ -342,7 +342,7 @@ fn an_edit_without_the_store_is_refused_or_marked() {
 }
 
 #[test]
-fn a_new_partner_gets_the_edits_of_a_single_node() {
+fn joining_node_receives_edits_made_before_clustering_was_enabled() {
     let [mut one, mut two] = nodes();
     let cluster = one.settings.as_object_mut().and_then(|it| it.remove("cluster"));
     one.start();
@@ -356,7 +356,7 @@ fn a_new_partner_gets_the_edits_of_a_single_node() {
 }
 
 #[test]
-fn the_records_of_build_5b1dc4e0_become_revisions() {
+fn edits_in_a_legacy_journal_are_migrated_and_replicated() {
     let [one, two] = nodes();
     one.write("../data/journal/1.log1", include_str!("5b1dc4e0.log1"));
     let [one, two] = start([one, two]);

@@ -17,7 +17,7 @@ fn set(path: &str, value: Value) -> Value {
 }
 
 #[test]
-fn a_node_that_cannot_build_an_object_is_named() {
+fn edit_response_lists_nodes_that_rejected_the_resulting_config() {
     let [one, two] = nodes();
     fs::write(one.path("users"), format!("kim:{HASH}\n")).expect("a file");
     one.write(

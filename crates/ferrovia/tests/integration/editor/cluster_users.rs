@@ -104,7 +104,7 @@ fn of_concurrent_changes_the_more_restrictive_wins() {
 }
 
 #[test]
-fn users_from_before_the_upgrade_stay_until_an_owner_chooses() {
+fn conflicting_legacy_accounts_are_kept_until_an_owner_picks_a_version() {
     let all = nodes::<3>();
     let kim = old_account(PASSWORD, "editor");
     let tom = old_account(PASSWORD, "owner");

@@ -122,7 +122,7 @@ fn no_spelling_of_a_unix_socket_is_accepted() {
 }
 
 #[test]
-fn files_and_variables_are_denied_before_they_are_read() {
+fn restricted_editor_cannot_make_the_proxy_read_files_or_env_vars() {
     let lab = Lab::start();
     let pipe = lab.pipe();
     for settings in [
@@ -146,7 +146,7 @@ fn files_and_variables_are_denied_before_they_are_read() {
 }
 
 #[test]
-fn objects_of_others_cannot_be_used_directly_or_nested() {
+fn restricted_editor_cannot_reference_other_users_services_or_middlewares() {
     let lab = Lab::start();
     for name in ["bearer", "bearer@file", "wrapped", "internal", "unused", "login", "a@docker"] {
         let attach = put("routers/mine/middlewares", json!(["x"]));
@@ -216,7 +216,7 @@ fn a_child_router_belongs_to_the_editor_of_its_parent() {
 }
 
 #[test]
-fn a_grandchild_router_needs_all_its_ancestors_in_one_own_site() {
+fn restricted_editor_can_nest_routers_only_under_its_own_site() {
     let lab = Lab::start();
     let site = |gate_parent: &str, gate_rule: &str, parents: &[&str]| {
         let leaf = json!({"parentRefs": parents, "rule": "PathPrefix(`/`)", "service": "mine"});
@@ -286,7 +286,7 @@ fn request_amplification_by_retries_or_mirrors_is_limited() {
 }
 
 #[test]
-fn masks_of_other_secrets_are_not_filled_in() {
+fn redaction_placeholder_in_a_response_body_is_rejected_not_expanded() {
     let lab = Lab::start();
     let before = lab.stage.files();
     for masked in ["ann:***", &lab.url("").replace("//", "//***@"), "***", "# ***"] {
@@ -301,7 +301,7 @@ fn masks_of_other_secrets_are_not_filled_in() {
 }
 
 #[test]
-fn an_owners_transport_stays_through_other_edits_and_gets_no_new_address() {
+fn restricted_editor_can_keep_but_not_retarget_an_owners_servers_transport() {
     let lab = Lab::start();
     let mut service = balancer(&lab.url("/"));
     service["loadBalancer"]["serversTransport"] = json!("internal");

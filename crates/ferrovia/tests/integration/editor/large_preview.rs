@@ -29,7 +29,7 @@ fn large_file() -> String {
 }
 
 #[test]
-fn a_preview_reports_what_saving_reports() {
+fn preview_and_apply_return_the_same_status_diagnostics_and_diff() {
     let stage = Stage::with_token(&[("r.yml", &large_file())]);
     let router = |rule: &str| json!({"rule": rule, "service": "noop@internal", "priority": 99});
     for (path, value) in [

@@ -141,7 +141,7 @@ fn a_cache_does_not_share_an_authenticated_response() {
 }
 
 #[test]
-fn a_viewer_reads_until_the_logout() {
+fn viewer_session_is_read_only_and_gets_401_after_logout() {
     let stage = start();
     let api = stage.0.api();
     for (name, role) in [("ann", "owner"), ("tom", "viewer")] {
@@ -159,7 +159,7 @@ fn a_viewer_reads_until_the_logout() {
 }
 
 #[test]
-fn a_mistyped_address_does_not_use_up_the_setup_link() {
+fn invalid_email_does_not_consume_the_single_use_setup_link() {
     let acme = json!({"caServer": "https://127.0.0.1:9", "tlsChallenge": {}});
     let settings = json!({"api": {"editor": {}}, "certificatesResolvers": {"ca": {"acme": acme}}});
     let stage = Stage(ferrovia().with_data_dir().settings(settings).routes(SHOP).start());

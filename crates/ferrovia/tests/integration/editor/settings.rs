@@ -38,7 +38,7 @@ fn add_user(node: &Node, name: &str, role: &str) -> String {
 }
 
 #[test]
-fn a_dns_provider_is_a_resolver_on_all_nodes_and_keeps_its_secret() {
+fn saved_dns_provider_becomes_a_cert_resolver_on_all_nodes_and_hides_its_key() {
     let [one, mut two] = start(nodes());
     let provider = |path: &str| {
         let url = format!("http://{}/{path}", one.api());
@@ -74,7 +74,7 @@ fn a_dns_provider_is_a_resolver_on_all_nodes_and_keeps_its_secret() {
 }
 
 #[test]
-fn settings_are_for_owners_and_a_backup_needs_the_password() {
+fn settings_require_the_owner_role_and_backup_also_requires_the_password() {
     let node = standalone();
     let (owner, editor) = (add_user(&node, "ann", "owner"), add_user(&node, "kim", "editor"));
     for call in ["GET settings/dns-providers", SAVE, "POST settings/a/b/test", "POST backup"] {
@@ -113,7 +113,7 @@ fn a_session_alone_cannot_obtain_a_password_that_unlocks_the_backup() {
 }
 
 #[test]
-fn a_reset_changes_one_user_of_a_running_or_stopped_node() {
+fn reset_password_changes_only_the_named_user_on_a_running_or_stopped_node() {
     let mut node = standalone();
     let (ann, kim) = (add_user(&node, "ann", "owner"), add_user(&node, "kim", "editor"));
     let factor = json!({"password": PASSWORD, "secret": TOTP_SECRET, "code": code(0)});
@@ -131,7 +131,7 @@ fn a_reset_changes_one_user_of_a_running_or_stopped_node() {
 }
 
 #[test]
-fn a_reset_reaches_the_other_nodes() {
+fn password_reset_replicates_and_ends_sessions_on_other_nodes() {
     let [mut one, two] = start(nodes());
     let first = add_user(&two, "ann", "owner");
     run(&one, "reset-password ann", "second password").expect("a reset");

@@ -42,7 +42,7 @@ http:
 }
 
 #[test]
-fn protection_that_is_added_by_hand_reaches_the_paths() {
+fn access_control_added_manually_to_a_site_also_covers_its_path_routers() {
     let (flat, nested) = (flat_site(), nested_site());
     let stage = Stage::with_token(&[("r.yml", &flat)]);
     let cases = [
@@ -80,7 +80,7 @@ http:
 }
 
 #[test]
-fn an_exemption_skips_only_a_login_whose_headers_it_removes() {
+fn auth_exempt_path_fails_closed_if_it_skips_other_rules_or_allows_spoofing() {
     let site = gated_site();
     let stage = Stage::with_token(&[("r.yml", &site)]);
     assert_eq!(statuses(&stage), ["401", "200"]);
@@ -121,7 +121,7 @@ fn request_to_a_child_router_is_counted_once_in_site_traffic() {
 }
 
 #[test]
-fn a_change_that_leaves_a_path_open_is_rejected() {
+fn edit_that_leaves_a_path_less_protected_than_its_site_gets_422() {
     let stage = Stage::with_token(&[("r.yml", SITE)]);
     let files = stage.files();
     for (old, new) in [
@@ -142,7 +142,7 @@ fn a_change_that_leaves_a_path_open_is_rejected() {
 }
 
 #[test]
-fn a_manual_edit_is_reported_and_blocks_no_other_change() {
+fn existing_unprotected_path_is_reported_but_does_not_block_other_edits() {
     let stage = Stage::with_token(&[("r.yml", &SITE.replace("[office]}", "[office, login]}"))]);
     let get = |path: &str| send(stage.0.api(), &format!("GET /api/{path}\n{TOKEN}"), "").0.1;
     eventually("the finding", || get("diagnostics").to_string().contains("unprotected-path"));

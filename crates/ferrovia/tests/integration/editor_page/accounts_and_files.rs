@@ -9,7 +9,7 @@ pub(super) const EDITOR: &str =
     "document.querySelector('.code-editor')?.shadowRoot.querySelector('.cm-content')";
 
 #[test]
-fn a_link_from_outside_opens_after_the_login() {
+fn dashboard_deep_link_opens_after_login() {
     let Some(mut desk) = Desk::start(json!({"requireLogin": false}), SHOP) else { return };
     desk.site.reload_with(json!({"api": {"editor": {"requireLogin": true}}}));
     desk.begin();

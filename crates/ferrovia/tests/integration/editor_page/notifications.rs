@@ -8,7 +8,7 @@ use crate::alerts::{DOWN, RECOVERED, routes, short_timers};
 use crate::binary::ferrovia;
 
 #[test]
-fn an_owner_adds_a_mailbox_that_gets_an_outage_and_its_recovery() {
+fn email_destination_added_in_the_dashboard_gets_outage_and_recovery_alerts() {
     let Some(smtp) = SmtpServer::start("starttls") else { return };
     let upstream = HttpReceiver::start();
     let builder = ferrovia().settings(short_timers()).routes(&routes(&upstream));

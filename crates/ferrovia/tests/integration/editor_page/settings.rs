@@ -18,7 +18,7 @@ use crate::external_programs::reserve_port;
 const TSIG_SECRET: &str = "c2VjcmV0LXNlY3JldC1zZWNyZXQ=";
 
 #[test]
-fn a_dns_provider_gets_a_wildcard_certificate_and_is_in_the_backup() {
+fn dns_provider_added_in_settings_yields_a_wildcard_cert_that_backup_restores() {
     if ["named", "pebble", "curl"].into_iter().any(|it| testkit::require_program(it).is_none()) {
         return;
     }

@@ -42,7 +42,7 @@ impl Desk {
 }
 
 #[test]
-fn a_canary_gets_its_share_and_a_drained_upstream_gets_its_weight_back() {
+fn site_form_weights_split_traffic_and_are_restored_after_draining() {
     let Some(mut desk) = start(SHOP) else { return };
     let (stable, canary) = (upstream(), upstream());
     let shares = |desk: &Desk| {
@@ -75,7 +75,7 @@ fn a_canary_gets_its_share_and_a_drained_upstream_gets_its_weight_back() {
 }
 
 #[test]
-fn a_path_has_its_own_upstream_and_the_protection_of_its_site() {
+fn path_added_in_the_site_form_uses_its_own_upstream_and_inherits_auth() {
     let Some(mut desk) = start(SHOP) else { return };
     let (_api, address, log) = upstream();
     let statuses = |desk: &Desk| ["/api/users", "/apiary"].map(|it| desk.site.get(HOST, it).0);
@@ -138,7 +138,7 @@ http:
 ";
 
 #[test]
-fn a_top_level_path_becomes_a_child_and_is_deleted_with_its_site() {
+fn saving_a_site_turns_path_routers_into_children_that_are_deleted_with_it() {
     let Some(mut desk) = start(TOP_LEVEL_PATH) else { return };
     desk.open("editor/sites/r-path-api%40file");
     desk.browser.wait_for_text("Saving turns these paths into child routers");
@@ -194,7 +194,7 @@ fn a_redirect_site_keeps_the_path_and_cannot_loop() {
 }
 
 #[test]
-fn a_save_outlasts_its_page_and_a_slow_page_shows_that_it_is_loading() {
+fn save_completes_after_navigating_away_and_slow_page_shows_a_loading_state() {
     let Some(mut desk) = start(SHOP) else { return };
     for (range, outcome, status) in
         [("nonsense", "was not saved", "502"), ("10.0.0.0/8", "was saved", "403")]

@@ -39,7 +39,7 @@ fn local(text: &str) -> String {
 }
 
 #[test]
-fn a_reopened_site_keeps_what_was_written_by_hand() {
+fn saving_the_site_form_preserves_manually_written_config() {
     let Some(mut desk) = start(TUNED) else { return };
     desk.reopen_site("r");
     desk.fill("Upstream", "127.0.0.1:2");

@@ -67,7 +67,7 @@ fn allow_button_adds_a_narrow_waf_exclusion() {
 }
 
 #[test]
-fn without_the_editor_the_button_shows_the_text_to_paste() {
+fn allow_button_shows_a_waf_exclusion_snippet_if_the_editor_is_disabled() {
     let Some(axe) = browser::require_axe_core() else { return };
     let Some(mut browser) = Browser::start() else { return };
     let site = start_proxy(FILE);

@@ -17,7 +17,7 @@ use crate::binary::ferrovia;
 use crate::import::Folder;
 
 #[test]
-fn imports_keep_their_ip_families() {
+fn imported_ipv4_and_ipv6_access_matches_nginx_and_haproxy() {
     // In parallel they would share a temporary directory, because both run as PID 1.
     in_own_network("nginx", "ipv4_and_ipv6_access_matches_nginx");
     in_own_network("haproxy", "ipv4_and_ipv6_access_matches_haproxy");
@@ -62,7 +62,7 @@ fn ipv4_and_ipv6_access_matches_haproxy() {
 }
 
 #[test]
-fn haproxy_upstreams_are_verified_against_the_same_name() {
+fn imported_upstream_certificate_verification_matches_haproxy() {
     let servers = [
         "server a NAMED verifyhost app.test",
         "server a NUMBERED verifyhost app.test",
@@ -85,7 +85,7 @@ fn haproxy_upstreams_are_verified_against_the_same_name() {
 }
 
 #[test]
-fn nginx_upstreams_are_verified_against_the_same_name() {
+fn imported_upstream_certificate_verification_matches_nginx() {
     let targets = [
         "app.test",
         "other.test",
@@ -104,7 +104,7 @@ fn nginx_upstreams_are_verified_against_the_same_name() {
 }
 
 #[test]
-fn caddy_upstreams_are_verified_against_the_same_name() {
+fn imported_upstream_certificate_verification_matches_caddy() {
     let sites = [("NAMED", "app.test"), ("NUMBERED", "app.test"), ("NUMBERED", "{host}")].map(
         |(to, name)| {
             let transport = format!("tls_trusted_ca_certs ROOT\n tls_server_name {name}");

@@ -20,14 +20,14 @@ use crate::binary::ferrovia;
 use crate::import::Folder;
 
 #[test]
-fn imported_servers_respond_as_recorded() {
+fn imported_server_blocks_match_recorded_nginx_responses() {
     let sites = Sites::new();
     let config_file = sites.folder.import("nginx.conf", 1).0;
     sites.check(ferrovia().config_file(config_file).spawn_in(&sites.folder.0));
 }
 
 #[test]
-fn nginx_responds_as_recorded() {
+fn real_nginx_matches_the_recorded_responses() {
     let Some(program) = testkit::require_program("nginx") else { return };
     let sites = Sites::new();
     // A worker would outlive the test.

@@ -148,7 +148,7 @@ fn unsupported_directives_deny_only_their_location() {
 }
 
 #[test]
-fn upstreams_get_nothing_that_nginx_withheld() {
+fn request_bodies_and_headers_stripped_by_nginx_stay_stripped_after_import() {
     let site = Site::nginx(
         "server_name a.org; if ($host = a.org) { return 403; }\n\
          location /body { proxy_set_body a; proxy_pass http://APP; }\n\
@@ -221,7 +221,7 @@ fn proxy_protocol_is_not_trusted_on_another_bind() {
 }
 
 #[test]
-fn uploads_keep_the_type_that_nginx_gave_them() {
+fn imported_location_keeps_its_types_and_default_type() {
     let site = Site::nginx(
         "location /uploads/ { types { image/png png; } default_type application/octet-stream; }",
         0,
@@ -234,7 +234,7 @@ fn uploads_keep_the_type_that_nginx_gave_them() {
 }
 
 #[test]
-fn pages_keep_the_headers_of_their_own_location() {
+fn try_files_and_error_page_use_add_header_of_the_target_location() {
     let site = Site::nginx(
         "location / { try_files $uri $uri/ /index.html; }\n\
          location /uploads/ { error_page 404 /missing.html; }\n\
@@ -288,7 +288,7 @@ fn only_the_scripts_that_nginx_passes_to_fastcgi_run() {
 }
 
 #[test]
-fn try_files_of_caddy_keeps_path_info_from_scripts() {
+fn path_info_cannot_bypass_a_script_denial_with_imported_caddy_try_files() {
     let Some(_) = testkit::require_some("php-fpm", PhpFpm::find_binary()) else { return };
     let directory = TempDir::new("import-php");
     let php = PhpFpm::start(&directory.0, "").expect("php-fpm starts");

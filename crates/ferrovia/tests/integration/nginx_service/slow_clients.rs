@@ -37,7 +37,7 @@ fn without_a_temporary_directory_only_large_pages_are_refused() {
 }
 
 #[test]
-fn a_proxied_page_can_include_from_an_upstream_with_one_process() {
+fn ssi_include_from_a_single_process_upstream_does_not_deadlock() {
     let (site, _root) = start(".");
     let page = format!("<!--#include virtual='/app/part' -->{0}{0}", rows());
     let head = "POST /app/ HTTP/1.1\r\nHost: a\r\nSend-Content-Type: text/html\r\nContent-Length";

@@ -46,7 +46,7 @@ const ACTIONS: [(&str, Option<&str>); 10] = [
 ];
 
 #[test]
-fn the_setup_link_leads_to_a_site_with_https_and_a_login() {
+fn fresh_package_install_can_set_up_an_https_site_with_basic_auth() {
     let programs = ["dpkg-deb", "pebble", "chromium", "curl", "python3"];
     let rules = std::env::var("CORE_RULE_SET").ok();
     if programs.into_iter().all(|name| testkit::require_program(name).is_some())

@@ -24,7 +24,7 @@ fn truncate(mut upload: TcpStream, more: usize) {
 }
 
 #[test]
-fn an_unfinished_upload_occupies_no_process_and_runs_no_script() {
+fn unfinished_upload_blocks_no_php_worker_and_runs_no_script() {
     let Some(app) = Application::start(ONE_PROCESS, "", "") else { return };
     app.write("save.php", SAVE);
     for length in [10, 3_000_000] {
@@ -73,7 +73,7 @@ fn without_a_temporary_directory_uploads_stay_in_memory_or_fail() {
 }
 
 #[test]
-fn a_stalled_download_occupies_no_process() {
+fn stalled_download_does_not_block_a_php_worker() {
     let Some(app) = Application::start(ONE_PROCESS, "", "") else { return };
     let mut download = testkit::client::connect(app.site.web()).expect("a connection");
     download.write_all(b"GET /?bytes=20000000 HTTP/1.0\r\nHost: a.org\r\n\r\n").expect("a request");

@@ -17,7 +17,7 @@ fn check(app: &Application, path: &str, fields: &str, expected: &[(&str, Option<
 }
 
 #[test]
-fn request_uri_follows_rewrites_unless_they_name_a_script() {
+fn request_uri_is_the_rewritten_path_unless_rewritten_to_a_fixed_php_script() {
     let Some(mut app) = Application::start("", "", "") else { return };
     let configuration = |source: &str| {
         "http:

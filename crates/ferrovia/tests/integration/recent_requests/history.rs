@@ -56,7 +56,7 @@ fn each_request_counts_once_after_an_upgrade_and_a_restart() {
 }
 
 #[test]
-fn an_upgrade_needs_no_data_directory() {
+fn traffic_history_survives_an_upgrade_without_a_data_directory() {
     let mut site = start(None);
     site.get("a", "/");
     upgrade(&site);
@@ -66,7 +66,7 @@ fn an_upgrade_needs_no_data_directory() {
 }
 
 #[test]
-fn format_1_is_read_beside_corrupt_newer_and_expired_files() {
+fn traffic_history_loads_v1_files_and_skips_corrupt_newer_and_expired_ones() {
     let data = TempDir::new("test");
     let directory = data.path().join("data/traffic");
     fs::create_dir_all(&directory).expect("a directory");

@@ -34,7 +34,7 @@ fn round_robin_position_survives_a_reload() {
 }
 
 #[test]
-fn connect_retries_outwait_a_restart_and_are_limited() {
+fn connect_is_retried_until_the_upstream_starts_or_retries_run_out() {
     for (protocol, key, scheme, failure) in
         [("http", "url", "http://", "502"), ("tcp", "address", "", "closed")]
     {

@@ -28,7 +28,7 @@ fn a_failback_closes_the_connections_of_a_backup() {
 }
 
 #[test]
-fn the_queue_is_limited_and_follows_a_reload() {
+fn full_queue_rejects_clients_and_queued_ones_use_the_new_server_after_reload() {
     for (protocol, refusal) in [("http", "503"), ("tcp", "closed")] {
         let [a, b] = ["a", "b"].map(Host::start);
         let limited = |host| {
@@ -91,7 +91,7 @@ fn a_hash_key_selects_the_server() {
 }
 
 #[test]
-fn tcp_servers_have_weights_and_an_idle_timeout() {
+fn tcp_connections_are_balanced_by_weight_and_closed_after_the_idle_timeout() {
     let [a, b, c] = ["a", "b", "c"].map(Host::start);
     let hosts = [(&a, json!({"weight": 3})), (&b, json!({})), (&c, json!({"weight": 0}))];
     let proxy = start(&routes("tcp", json!({"idleTimeout": "1s"}), &hosts));
@@ -100,7 +100,7 @@ fn tcp_servers_have_weights_and_an_idle_timeout() {
 }
 
 #[test]
-fn the_port_of_the_client_is_kept() {
+fn use_client_port_dials_the_upstream_on_the_port_the_client_connected_to() {
     for protocol in PROTOCOLS {
         let configured = Host::start_at("a", "[::1]:0".parse().expect("an address"));
         let proxy =

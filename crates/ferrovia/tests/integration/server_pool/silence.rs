@@ -18,7 +18,7 @@ fn pair() -> Option<(Host, Host)> {
 }
 
 #[test]
-fn new_connections_avoid_silent_servers_until_they_return() {
+fn new_connections_skip_unresponsive_servers_until_they_recover() {
     for protocol in PROTOCOLS {
         let (Some((a, b)), c) = (pair(), Host::start("c")) else { return };
         let proxy = start(&routes(protocol, json!({}), &[&a, &b, &c].map(|it| (it, json!({})))));
@@ -32,7 +32,7 @@ fn new_connections_avoid_silent_servers_until_they_return() {
 }
 
 #[test]
-fn requests_on_pooled_connections_are_resent() {
+fn get_on_a_pooled_connection_to_a_dead_server_is_retried_on_another() {
     for scheme in ["http", "https", "h2c"] {
         let (directory, log) =
             (TempDir::create("silence").expect("a directory"), RequestLog::default());
@@ -103,7 +103,7 @@ fn only_safe_requests_are_resent_when_their_server_is_marked_down() {
 }
 
 #[test]
-fn live_idle_connection_prevents_confirming_an_outage() {
+fn server_dropping_syns_is_not_declared_dead_while_an_idle_connection_is_alive() {
     for witness in PROTOCOLS {
         let Some((a, b)) = pair() else { return };
         let options = json!({"serversTransport": "t"});
@@ -131,7 +131,7 @@ fn live_idle_connection_prevents_confirming_an_outage() {
 }
 
 #[test]
-fn a_full_backlog_is_not_mistaken_for_a_power_loss() {
+fn in_flight_request_is_retried_if_the_server_dies_but_not_if_it_only_drops_syns() {
     for (is_gone, expected) in [(false, "a"), (true, "b")] {
         let Some((a, b)) = pair() else { return };
         let options = json!({"strategy": "first", "serversTransport": "t"});
@@ -153,7 +153,7 @@ fn a_full_backlog_is_not_mistaken_for_a_power_loss() {
 }
 
 #[test]
-fn only_silent_tcp_connections_end_when_their_server_is_marked_down() {
+fn marking_a_server_down_closes_only_its_unresponsive_tcp_connections() {
     let Some((a, b)) = pair() else { return };
     let options =
         json!({"strategy": "first", "healthCheck": {"interval": "100ms", "timeout": "1s"}});
@@ -171,7 +171,7 @@ fn only_silent_tcp_connections_end_when_their_server_is_marked_down() {
 }
 
 #[test]
-fn an_upload_detects_a_silent_server() {
+fn unresponsive_server_is_detected_during_an_unfinished_upload() {
     let Some((a, b)) = pair() else { return };
     let proxy =
         start(&routes("http", json!({"strategy": "first"}), &[(&a, json!({})), (&b, json!({}))]));
@@ -224,7 +224,7 @@ fn weighted_and_failover_services_skip_an_unresponsive_child() {
 }
 
 #[test]
-fn a_dial_timeout_still_ends_the_wait() {
+fn dial_timeout_returns_504_when_all_servers_are_unresponsive() {
     let Some((a, b)) = pair() else { return };
     let mut routes =
         routes("http", json!({"serversTransport": "t"}), &[(&a, json!({})), (&b, json!({}))]);

@@ -52,7 +52,7 @@ fn start_misleading(directory: &TempDir) -> Fixture {
 }
 
 #[test]
-fn a_check_finds_the_failure_at_each_step_of_the_path() {
+fn site_probe_distinguishes_tls_routing_auth_and_upstream_failures() {
     let directory = TempDir::new("checks");
     let fixture = start_misleading(&directory);
     let check = |name: &str, state: &str, code: &str| {
@@ -74,7 +74,7 @@ fn a_check_finds_the_failure_at_each_step_of_the_path() {
 }
 
 #[test]
-fn access_and_status_follow_the_router_that_wins() {
+fn site_status_and_access_summary_reflect_the_router_that_takes_precedence() {
     let directory = TempDir::new("checks");
     let fixture = start_misleading(&directory);
     let access = |name: &str| fixture.read(&format!("sites/{name}.localhost"))["access"].take();
@@ -101,7 +101,7 @@ fn access_and_status_follow_the_router_that_wins() {
 }
 
 #[test]
-fn marked_sites_are_checked_without_counting_as_traffic() {
+fn probes_of_monitored_sites_count_toward_neither_traffic_nor_rate_limits() {
     let mut fixture = Fixture::start();
     let [marked, other] = [(); 2].map(|()| {
         MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default())
@@ -137,7 +137,7 @@ fn marked_sites_are_checked_without_counting_as_traffic() {
 }
 
 #[test]
-fn a_check_cannot_be_steered_past_the_login_of_another_router() {
+fn site_probe_cannot_be_redirected_past_another_routers_access_control() {
     let mut fixture = Fixture::start();
     let routes = "
 http:

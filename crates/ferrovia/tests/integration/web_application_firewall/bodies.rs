@@ -44,7 +44,7 @@ fn json_with_the_type_of_a_form_is_inspected() {
 }
 
 #[test]
-fn requests_that_amplify_when_parsed_are_rejected() {
+fn requests_that_expand_excessively_when_parsed_get_400_or_413() {
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &RequestLog::default());
     let names = format!("name={}{}", "n".repeat(30_000), "\r\nA: b".repeat(2100));
     assert_eq!(guarded.post(MULTIPART, &upload("b", &names, "1")), 400);
@@ -62,7 +62,7 @@ fn an_announced_length_over_the_limit_is_rejected_at_once() {
 }
 
 #[test]
-fn detect_mode_passes_a_request_over_the_budget_with_a_finding() {
+fn detect_mode_logs_but_forwards_a_body_over_the_parsing_limit() {
     let more =
         ", watch: {waf: {rules: '', mode: detect, directives: ['SecRule ARGS \"@streq a\" id:1']}}";
     let guarded = Guarded::start("watch", more, Guarded::app(Vec::new()), &RequestLog::default());

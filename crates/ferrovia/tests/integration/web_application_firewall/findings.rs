@@ -48,7 +48,7 @@ fn counts(site: &RunningProxy) -> Vec<u64> {
 }
 
 #[test]
-fn the_id_on_the_block_page_finds_the_finding_and_the_log_line() {
+fn block_page_request_id_appears_in_waf_findings_search_and_access_log() {
     let state = TempDir::new("test");
     let site = start(&state, "mode: block");
     assert_eq!(firewall(&site)["blocks"], true);
@@ -67,7 +67,7 @@ fn the_id_on_the_block_page_finds_the_finding_and_the_log_line() {
 }
 
 #[test]
-fn a_denial_in_phase_1_also_shows_what_the_body_would_hit() {
+fn request_denied_in_phase_1_also_reports_matching_body_rules() {
     let rule = json!("SecRule REQUEST_METHOD POST \"id:1,phase:1,deny\"");
     let site = start_proxy(
         &file("mode: block").replace("directives: [", &format!("directives: [{rule}, ")),
@@ -81,7 +81,7 @@ fn a_denial_in_phase_1_also_shows_what_the_body_would_hit() {
 }
 
 #[test]
-fn a_denial_in_phase_1_also_shows_the_body_limit() {
+fn request_denied_in_phase_1_also_reports_an_exceeded_body_limit() {
     let rule = json!("SecRule REQUEST_METHOD POST \"id:1,phase:1,deny\"");
     let file = file("mode: block, bodyLimits: [{maxBytes: 4}]");
     let site = start_proxy(&file.replace("directives: [", &format!("directives: [{rule}, ")));
@@ -91,7 +91,7 @@ fn a_denial_in_phase_1_also_shows_the_body_limit() {
 }
 
 #[test]
-fn a_tag_exempts_one_argument_from_its_rules_only() {
+fn waf_exclusion_by_tag_applies_only_to_its_rules_argument_and_path() {
     let rules = [("a", 1, "set"), ("b", 2, "set"), ("c", 3, "own")].map(|(word, id, tag)| {
         json!(format!("SecRule ARGS \"@streq {word}\" \"id:{id},phase:2,deny,tag:{tag}\""))
             .to_string()

@@ -96,7 +96,7 @@ fn a_rule_enables_blocking_unless_the_mode_is_detect() {
 }
 
 #[test]
-fn a_rule_for_a_path_covers_its_other_spellings() {
+fn request_uri_rule_matches_percent_encoded_and_unnormalized_paths() {
     let waf = Protected::with_directives(
         "block",
         &["SecRule REQUEST_URI ^/(admin|büro) id:1,phase:1,deny"],

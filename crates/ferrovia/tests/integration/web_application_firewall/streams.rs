@@ -105,7 +105,7 @@ fn expect_findings(site: &RunningProxy, expected: &Value) {
 }
 
 #[test]
-fn detect_mode_holds_nothing_back_and_logs_both_directions() {
+fn detect_mode_streams_bodies_and_logs_request_and_response_matches() {
     let (site, listener) = scripted(json!({"mode": "detect"}), &[]);
     let mut client = request(&site, &format!("{CHUNKED_JSON}{}", chunk(r#"{"q": "att"#)));
     let mut upstream = accept(&listener);
@@ -137,7 +137,7 @@ fn detect_mode_forwards_what_block_mode_would_reject() {
 }
 
 #[test]
-fn a_rule_that_starts_blocking_sees_the_body_first() {
+fn ctl_rule_engine_on_blocks_a_malicious_body_despite_detection_only() {
     let body = format!(r#"{{"q": "attack", "r": "{}"}}"#, "x".repeat(100_000));
     for phase in [1, 2] {
         let enable = format!(
@@ -206,7 +206,7 @@ fn compressed_and_oversized_responses_are_denied() {
 }
 
 #[test]
-fn a_path_passes_large_bodies_but_not_an_attack_in_their_start() {
+fn body_limit_action_pass_forwards_large_bodies_after_inspecting_their_prefix() {
     let limits =
         json!([{"maxBytes": 200}, {"path": "/*/upload", "action": "pass", "maxBytes": 100}]);
     let (site, _upstream, received) = mocked(json!({"mode": "block", "bodyLimits": limits}), &[]);
@@ -240,7 +240,7 @@ fn a_path_passes_large_bodies_but_not_an_attack_in_their_start() {
 }
 
 #[test]
-fn later_phases_read_a_body_that_waited_in_a_file() {
+fn phase_3_and_5_rules_inspect_a_request_body_spooled_to_disk() {
     let late = [
         r#"SecRule ARGS:json.q "@streq late" "id:1,phase:3,deny,status:418""#,
         r#"SecRule ARGS_POST "@streq logged" "id:2,phase:5,pass,log""#,

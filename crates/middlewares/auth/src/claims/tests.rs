@@ -124,7 +124,7 @@ fn condition_on_omitted_claim_fails_closed() {
 }
 
 #[test]
-fn constrains_any_detects_required_claims() {
+fn claim_counts_as_constrained_only_if_every_branch_requires_a_value() {
     let check = |text: &str, expected: bool| {
         let condition = ClaimCondition::parse(text).expect(text);
         assert_eq!(condition.constrains_any(&["aud", "azp"]), expected, "{text}");

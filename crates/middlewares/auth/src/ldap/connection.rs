@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_value_does_not_hide_later_ones() {
+    fn malformed_attribute_value_fails_the_whole_search() {
         let values =
             [encode_element(ber::INTEGER, &[1]), encode_element(ber::OCTET_STRING, b"banned")];
         assert_eq!(bind_and_search(&login_responses(0, &values)), None);

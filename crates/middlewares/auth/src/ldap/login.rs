@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_rdn_yields_its_whole_value_or_none() {
+    fn uid_extracted_from_escaped_dn_is_never_truncated() {
         for bytes in testkit::mutation::mutants(b"ann,uid=b+c", 2000) {
             let uid = String::from_utf8_lossy(&bytes);
             let dn = format!("uid={},dc=org", escape_dn_value(&uid));

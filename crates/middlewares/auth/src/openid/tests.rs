@@ -271,7 +271,7 @@ async fn signed_userinfo_is_verified() {
 }
 
 #[tokio::test]
-async fn refresh_keeps_tokens_and_flags_incomplete_identity() {
+async fn refresh_without_id_token_or_userinfo_returns_tokens_but_no_identity() {
     let fake = Fake::start();
     let provider = fake.provider(|it| it.fetches_user_info = true);
     let refreshed = async |token: &str| {
@@ -289,7 +289,7 @@ async fn refresh_keeps_tokens_and_flags_incomplete_identity() {
 }
 
 #[tokio::test]
-async fn refresh_lists_refreshable_claims() {
+async fn token_refresh_lists_rechecked_claim_names_unless_userinfo_is_down() {
     let fake = Fake::start();
     let told = async |provider: &OidcClient, token: &str| {
         let told = provider.refresh(token, 0).await.expect("tokens").refreshable_claims.clone()?;

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn other_locations_cannot_be_reached() {
+    fn x_accel_redirect_rejects_traversal_unknown_prefix_and_repeated_header() {
         for value in
             ["/files/../x", "/files/%2e%2e%2fx", "/files/..%5Cx", "/files/..;/x", "/files/%00"]
         {
@@ -175,7 +175,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn no_target_has_a_parent_segment(rest in "(/|[.]|%2[eEfF5]|%|2e|a|[?]){0,12}") {
+        fn random_x_accel_redirect_never_resolves_to_dot_dot_segment(rest in "(/|[.]|%2[eEfF5]|%|2e|a|[?]){0,12}") {
             if let Ok((_, target)) = find(&[&format!("/files/{rest}")]) {
                 let path = target.split('?').next().unwrap_or_default();
                 let decoded: Vec<u8> = percent_decode(path.as_bytes()).collect();

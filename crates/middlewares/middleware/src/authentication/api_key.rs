@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_key_does_not_reach_the_server() {
+    fn duplicate_api_key_header_forwards_only_the_verified_key() {
         let mut exchange = fixture::exchange("GET", "http://a/");
         exchange.request.headers = fixture::headers(&[("X-Key", "bar"), ("x-key", "other")]);
         let answer = fixture::run_async_request_phase(&middleware(true), &mut exchange, &mut None);

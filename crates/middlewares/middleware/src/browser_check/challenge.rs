@@ -299,7 +299,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn seeds_and_passes_are_numeric_and_survive_time_wraparound() {
+    fn challenge_and_pass_tokens_are_numeric_and_valid_across_time_wraparound() {
         let (ann, node) = (visitor("a.test", "192.0.2.7"), proofs("one secret", 1));
         // Around a time at which the seed's digits start over.
         for now in 1_766_999_900..1_767_000_100 {

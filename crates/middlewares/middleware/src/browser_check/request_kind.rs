@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn feed_readers_and_sync_clients_do_not_navigate() {
+    fn feed_readers_and_sync_clients_are_not_classified_as_navigation() {
         check("", &[("Accept", "text/html, application/RSS+xml")], Resource);
         check("", &[ANY, ("Authorization", "Basic YTpi")], Resource);
         check("mozilla/5.0 (compatible; reader/2)", &[HTML], Ambiguous);

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_saturates() {
+    fn counter_saturates_at_maximum_instead_of_overflowing() {
         let counts = SlidingCounts::new(Duration::from_secs(1));
         let add = |amount| counts.add(7, amount, Duration::from_secs(9));
         assert_eq!([COUNT_MAX - 1, 1, 1].map(add), [COUNT_MAX - 1, COUNT_MAX, COUNT_MAX]);

@@ -135,7 +135,7 @@ fn challenge_page_is_not_cacheable_or_indexable() {
 }
 
 #[test]
-fn pass_cookie_alone_is_not_a_user_session() {
+fn cookie_header_with_only_the_browser_check_cookie_is_detected() {
     let is_only_pass = |cookies| super::has_only_pass_cookie(&HeaderValue::from_static(cookies));
     assert!(is_only_pass("ferrovia_check=1-4-x"));
     assert!(!is_only_pass("ferrovia_check=1-4-x; session=y"));

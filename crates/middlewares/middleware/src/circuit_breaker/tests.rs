@@ -175,7 +175,7 @@ fn valid_and_very_long_expressions_are_accepted() {
 }
 
 #[test]
-fn an_imported_circuit_stays_open() {
+fn open_circuit_stays_open_after_state_export_and_import() {
     let settings = settings("NetworkErrorRatio() > 0.5");
     let (old, new) = (circuit(&settings), circuit(&settings));
     check(&old, &[(502, 0)], 0, false);

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn types_are_read_without_their_parameters() {
+    fn media_type_parses_without_parameters_and_rejects_bad_syntax() {
         check(" Text/HTML ; charset=utf-8", Ok("Text/HTML"));
         check("inline", Ok("inline"));
         check("", Err("no media type"));
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_have_a_name_and_a_value() {
+    fn malformed_or_duplicate_media_type_parameters_are_rejected() {
         check_parameters("a/b", Ok(()));
         check_parameters("a/b; charset=utf-8 ; x = \"y;\\\"z\"", Ok(()));
         check_parameters("a/b;", Ok(()));

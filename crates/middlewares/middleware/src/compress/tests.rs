@@ -66,7 +66,7 @@ fn check_plain(encoding: &str, response: Response, expected: &[&str]) {
 const VARY_LINE: &str = "vary: Accept-Encoding";
 
 #[test]
-fn small_bodies_in_memory_are_encoded_in_one_go() {
+fn small_buffered_body_is_compressed_with_known_length() {
     for encoding in ["gzip", "br", "zstd"] {
         let text = &BIG[..2000];
         let response = fixture::response(200, &[("Content-Length", "2000")], text);
@@ -78,7 +78,7 @@ fn small_bodies_in_memory_are_encoded_in_one_go() {
 }
 
 #[test]
-fn large_and_streamed_bodies_are_encoded_while_they_pass() {
+fn large_or_streamed_body_is_compressed_as_a_stream() {
     let large = BIG.repeat(40);
     for encoding in ["gzip", "br", "zstd"] {
         let response = fixture::response(200, &[], &large);
@@ -194,7 +194,7 @@ fn check_type(settings: &Settings, encoding: &str, content_type: &str, expected:
 }
 
 #[test]
-fn content_types_can_be_excluded_or_chosen() {
+fn compression_respects_included_and_excluded_content_types() {
     let types = |types: &[&str]| types.iter().map(|text| (*text).to_owned()).collect();
     let excluding = Settings { excluded_content_types: types(&["Image/PNG; q=1"]), ..settings() };
     let including = Settings { included_content_types: types(&["text/html"]), ..settings() };
@@ -222,7 +222,7 @@ fn grpc_requests_are_not_compressed() {
 }
 
 #[test]
-fn services_can_switch_gzip_off() {
+fn no_gzip_compression_response_header_disables_gzip() {
     check_plain("gzip", fixture::response(200, &[("No-Gzip-Compression", "1")], BIG), &[VARY_LINE]);
 }
 
@@ -403,7 +403,7 @@ fn status_304_returns_the_etag_the_client_sent() {
 }
 
 #[test]
-fn a_stream_can_be_suspended_at_any_point() {
+fn encoder_output_decodes_intact_after_random_flushes_and_suspends() {
     let mut random = fastrand::Rng::with_seed(1);
     let noise: String = (0..40_000).map(|_| random.alphanumeric()).collect();
     let source = [BIG, &" ".repeat(9000), &noise, &"abcd".repeat(3000), BIG].concat();

@@ -130,7 +130,7 @@ fn trusted_x_forwarded_headers_are_kept_and_completed() {
 }
 
 #[test]
-fn only_chosen_headers_are_sent() {
+fn auth_server_receives_only_listed_and_forwarding_headers() {
     let request = [("X-Keep", "1"), ("X-Drop", "1"), ("X-Real-Ip", "1.1.1.1")];
     let made = [
         "x-forwarded-for: 192.0.2.7",
@@ -167,7 +167,7 @@ fn user_and_password_of_the_address_become_credentials() {
 }
 
 #[test]
-fn the_method_can_be_preserved() {
+fn preserve_request_method_sends_original_method_to_auth_server() {
     let settings = Settings { preserve_request_method: true, ..settings() };
     assert!(run(&settings, &[], ok(&[])).asked.starts_with("PUT auth:81/check?z=1\n"));
 }
@@ -190,7 +190,7 @@ fn check_body(max_body_size: Option<i64>, body: Body, expected: Result<&str, &st
 }
 
 #[test]
-fn bodies_are_forwarded_within_their_limit() {
+fn body_is_sent_to_auth_server_up_to_limit_and_returns_401_above() {
     let body = || {
         ScriptedBody::build(
             None,

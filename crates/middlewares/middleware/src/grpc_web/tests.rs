@@ -21,7 +21,7 @@ fn check_request(content_type: &str, body: Vec<ScriptedBodyStep>, expected: (&st
 }
 
 #[test]
-fn requests_become_grpc() {
+fn binary_and_base64_grpc_web_requests_are_converted_to_grpc() {
     use ScriptedBodyStep::{Data, Pending};
     check_request("application/grpc-web", vec![Data("hello")], (GRPC, "hello"));
     let expected = ("application/grpc+proto", "hello");

@@ -420,7 +420,7 @@ fn invalid_header_templates_are_rejected() {
 }
 
 #[test]
-fn add_vary_header_alone_passes_preflights_on() {
+fn cors_preflight_is_forwarded_if_only_add_vary_header_is_set() {
     let settings = Settings { add_vary_header: true, ..Settings::default() };
     let request = [("Origin", "http://o"), ("Access-Control-Request-Method", "PUT")];
     let policy = [("Access-Control-Allow-Origin", "http://o")];

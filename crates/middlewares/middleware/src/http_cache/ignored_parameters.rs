@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_parameters_keep_their_order_and_spelling() {
+    fn stripping_ignored_query_parameters_keeps_order_and_encoding_of_others() {
         let ignored = IgnoredParameters::new(&["utm_*".into(), "gclid".into()]).expect("names");
         let check = |target, expected| assert_eq!(ignored.strip(target).as_deref(), expected);
         check("/?utm_a=1&gclid", Some("/"));

@@ -65,7 +65,7 @@ fn certificate_chain_is_forwarded_as_base64() {
 }
 
 #[test]
-fn without_a_certificate_nothing_changes() {
+fn request_without_client_certificate_keeps_existing_cert_header() {
     let settings = Settings { pem: true, info: Some(TlsClientCertificateInfo::default()) };
     assert_eq!(ask(&settings, &[]), ["x-forwarded-tls-client-cert: from a trusted proxy"]);
 }

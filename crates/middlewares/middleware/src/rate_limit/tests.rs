@@ -76,7 +76,7 @@ fn status_429_includes_retry_after() {
 }
 
 #[test]
-fn a_flood_of_sources_stays_bounded() {
+fn number_of_tracked_rate_limit_sources_is_capped() {
     let pace = TokenBucket::new(1, Duration::from_secs(3600), 1);
     let buckets = limit(&settings(1, 1));
     for number in 0..200_000_u32 {
@@ -90,7 +90,7 @@ fn a_flood_of_sources_stays_bounded() {
 }
 
 #[test]
-fn threads_together_get_no_more_than_the_burst() {
+fn concurrent_threads_take_exactly_burst_tokens_in_total() {
     let pace = TokenBucket::new(1, Duration::from_secs(3600), 1000);
     let buckets = limit(&settings(1, 1000));
     let source = SourceKey::new(b"one");
@@ -123,7 +123,7 @@ fn invalid_settings_get_traefik_error_messages() {
 }
 
 #[test]
-fn an_imported_bucket_keeps_its_tokens() {
+fn token_count_survives_state_export_and_import() {
     let (old, new) = (limit(&settings(1, 3)), limit(&settings(1, 3)));
     assert!(ask(&old, "").is_none() && ask(&old, "").is_none());
     old.export().iter().for_each(|(key, remaining)| new.import(key, *remaining));

@@ -37,7 +37,7 @@ fn check(settings: &Settings, page: &'static str, expected: &str) {
 }
 
 #[test]
-fn a_large_frame_is_not_copied_at_once() {
+fn large_body_is_rewritten_in_chunks_of_bounded_size() {
     let middleware = ReplaceText::new(&settings(&[("abc", "x")])).expect("good settings");
     let mut exchange = fixture::exchange("GET", "https://a.org/");
     exchange.response = fixture::response(200, &[("Content-Type", "text/html")], "");
@@ -111,7 +111,7 @@ fn rewritten_response_gets_derived_weak_etag() {
 }
 
 #[test]
-fn a_received_etag_works_in_preconditions() {
+fn etag_suffix_is_stripped_from_if_none_match_and_restored_on_304() {
     let middleware = ReplaceText::new(&settings(&[("a", "b")])).expect("good settings");
     let mut exchange = fixture::exchange("GET", "https://a.org/");
     exchange.request.headers = fixture::headers(&[("If-None-Match", "\"1-rewritten\"")]);

@@ -207,7 +207,7 @@ fn retries_are_counted_and_waits_grow_within_their_jitter() {
 }
 
 #[test]
-fn unanswered_requests_are_retried_only_if_that_is_set_and_safe() {
+fn retry_unanswered_retries_timeouts_and_resets_for_get_but_not_post() {
     let unanswered = config::dynamic::Retry { retry_unanswered: true, ..settings() };
     let (late, lost) = (ReasonCode::AttemptTimeout, ReasonCode::UpstreamResetBeforeHeaders);
     check(&unanswered, "GET", &[Sent(late), Sent(lost), Status(200)], 3, 200);
@@ -218,7 +218,7 @@ fn unanswered_requests_are_retried_only_if_that_is_set_and_safe() {
 }
 
 #[test]
-fn a_minimum_interval_is_never_undercut() {
+fn interval_is_minimum_keeps_backoff_at_or_above_initial_interval() {
     let initial_interval = config::Duration::from_secs(90);
     let settings = config::dynamic::Retry {
         attempts: 100,

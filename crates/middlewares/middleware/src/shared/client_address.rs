@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv6_addresses_are_masked() {
+    fn ipv6_client_address_is_truncated_to_configured_subnet() {
         let subnet = strategy(1, &[], Some(64));
         check(&subnet, Some("2001:db8:1:2:3:4:5:6"), Some("2001:db8:1:2::"));
         check(&subnet, Some("10.0.0.1"), Some("10.0.0.1"));

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_are_compared_decoded() {
+    fn prefix_matches_percent_decoded_path_and_remainder_stays_encoded() {
         assert_eq!(strip_decoded_prefix("/a%20b/c%2Fd", b"/a b"), Some("/c%2Fd"));
         assert_eq!(strip_decoded_prefix("/a%2Fb", b"/a/"), Some("b"));
         assert_eq!(strip_decoded_prefix("/%C3%A9/x", "/é".as_bytes()), Some("/x"));

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_stay_as_they_are() {
+    fn prefix_replacement_preserves_percent_encoding_of_remaining_path() {
         check("/a%20b/c%2Fd", "/a b", "/x y", "/x%20y/c%2Fd");
         check("/a%20b/c%2Fd", "", "/x y", "/x%20y");
         assert!(PathReplacement::new(Some("/%zz"), "").is_err());

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_entry_applies() {
+    fn body_limit_of_most_specific_matching_path_applies() {
         let entries = [("", 1, ""), ("/a/", 2, "pass"), ("/a/*", 3, ""), ("/a/b*c*d", 0, "Pass")];
         check(&entries, "/ /ab /x/a *", (1, false));
         check(&entries, "/a /a/ /%61", (2, true));
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_entries_are_errors() {
+    fn body_limit_with_invalid_path_size_or_action_is_rejected() {
         for (entry, expected) in [
             (("upload", 0, ""), "[1].path: invalid"),
             (("/a/../b", 0, ""), "[1].path: invalid"),

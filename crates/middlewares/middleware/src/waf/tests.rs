@@ -58,7 +58,7 @@ fn block_mode_denies_and_detect_mode_only_records() {
 }
 
 #[test]
-fn a_response_is_inspected_if_any_of_its_types_is_listed() {
+fn response_body_is_inspected_if_any_content_type_value_is_listed() {
     let rules = "SecResponseBodyAccess On\nSecResponseBodyMimeType text/html\n\
                  SecRule RESPONSE_BODY \"@contains secret\" \"id:7,phase:4,deny\"";
     let folder = Folder::new("response-types", rules);
@@ -149,7 +149,7 @@ fn damaged_or_missing_files_fail_closed() {
 }
 
 #[test]
-fn list_extension_is_restricted_only_for_inline_directives() {
+fn pmf_file_needs_data_list_or_txt_extension_only_in_inline_rules() {
     let folder = Folder::new("lists", "SecRule ARGS \"@pmf bad-words\" id:7,phase:2,deny");
     for name in ["bad-words", "other.txt", "private.key"] {
         fs::write(folder.0.join("rules").join(name), name).expect("a file");
@@ -177,7 +177,7 @@ fn a_glob_does_not_skip_an_unreadable_file() {
 }
 
 #[test]
-fn an_empty_placeholder_loads_but_a_file_emptied_later_does_not() {
+fn empty_rule_file_loads_but_emptying_a_loaded_file_keeps_old_rules() {
     let folder = Folder::new("placeholder", RULE);
     fs::write(folder.0.join("rules/placeholder.conf"), "").expect("a file");
     fs::write(folder.0.join("rules/b.conf"), "SecAction id:1").expect("a file");

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn optional_token_keeps_required_claims() {
+    fn required_false_makes_jwt_optional_but_keeps_payload_field_checks() {
         let section =
             json!({"Keys": ["https://a.test/keys"], "Required": false, "PayloadFields": ["exp"]});
         let jwt = read(parse_traefik_jwt_plugin, &section).expect("a section");

@@ -125,7 +125,7 @@ fn truncated_body_still_exposes_its_partial_value() {
 }
 
 #[test]
-fn an_error_before_the_end_is_not_truncation() {
+fn syntax_error_mid_body_is_not_reported_as_truncation() {
     let inner = "--x\r\nContent-Type: a/json\r\n\r\n[\r\n--x\r\n\r\nattack";
     for (kind, body) in [
         ("application/json", "[NaN, \"a"),
@@ -216,7 +216,7 @@ fn ambiguous_multipart_is_rejected() {
 }
 
 #[test]
-fn depth_has_a_limit() {
+fn json_or_xml_nested_beyond_depth_limit_is_rejected() {
     let deep = |depth: usize| "[".repeat(depth) + "1" + &"]".repeat(depth);
     assert_eq!(read("application/json", &deep(DEPTH_MAX)).1, Ok(()));
     assert!(read("application/json", &deep(100_000)).1.is_err());

@@ -69,7 +69,7 @@ fn verify_cc_and_verify_ssn_reject_invalid_numbers() {
 }
 
 #[test]
-fn overlapping_candidates_count_against_the_work_limit() {
+fn verify_cc_on_long_digit_run_exceeds_work_limit() {
     let rule = r#"SecRule REQUEST_HEADERS:V "@verifyCC [0-9]+" id:1,phase:1"#;
     assert_eq!(matched(rule, &("0".repeat(10_000) + "1")), [LIMIT_EXCEEDED_ID]);
 }

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_possessive_quantifier_is_not_a_second_repetition() {
+    fn possessive_plus_is_not_parsed_as_one_or_more_quantifier() {
         check("^a?+b{2}+c++$", b"abbcc", b"aabbc");
         check("^b{2}+$", b"bb", b"bbbb");
     }

@@ -66,7 +66,7 @@ fn check(lines: &[&str], expected: &[(&str, u16)]) {
 }
 
 #[test]
-fn ip_match_tests_the_value() {
+fn ip_match_compares_target_variable_with_ipv4_and_ipv6_ranges() {
     for operator in ["@ipMatch ::ffff:203.0.113.9,2001:db8::/32", "@ipMatchFromFile list.data"] {
         check(
             &[&format!("SecRule ARGS:ip \"{operator}\" id:1,deny")],
@@ -209,7 +209,7 @@ fn custom_rules_see_every_request_body() {
 }
 
 #[test]
-fn a_reserved_id_does_not_weaken_a_custom_rule() {
+fn rule_is_treated_as_core_rule_set_only_with_both_crs_id_and_version() {
     let json = ("Content-Type", "application/json");
     for (metadata, status) in [
         ("id:999001", 403),
@@ -227,7 +227,7 @@ fn a_reserved_id_does_not_weaken_a_custom_rule() {
 }
 
 #[test]
-fn questionable_directives_do_not_reduce_inspection() {
+fn tolerated_malformed_directives_still_block_attacks() {
     let form = ("Content-Type", "application/x-www-form-urlencoded");
     for line in [
         "SecRequestBodyAccess true",
@@ -300,7 +300,7 @@ fn include_loops_open_chains_and_duplicate_ids_are_rejected() {
 }
 
 #[test]
-fn invalid_rules_are_detection_only_when_mode_is_unambiguous() {
+fn invalid_rule_set_counts_as_detection_only_if_nothing_could_enable_blocking() {
     let (detect, typo) = ("SecRuleEngine DetectionOnly", "SecRul ARGS a id:2");
     for (lines, expected) in [
         (&[detect, typo][..], true),
@@ -349,7 +349,7 @@ fn exclusion_copied_from_finding_exempts_only_that_arg() {
 }
 
 #[test]
-fn a_line_break_evades_no_anchor_and_earns_no_exemption() {
+fn newline_in_value_neither_evades_anchored_deny_nor_matches_anchored_exemption() {
     let suffix = "SecRule REQUEST_URI \\.env$ id:1,phase:1,deny";
     check(&[suffix], &[("/.env%0a", 403), ("/.env%0ax", 403), ("/.envx", 200)]);
     check(&["SecRule ARGS !^[0-9]+$ id:1,deny"], &[("/?a=1", 200), ("/?a=1%0ax", 403)]);

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_several_literals_is_the_one_that_ends_first() {
+    fn first_match_returns_the_literal_that_ends_earliest() {
         let scanner =
             LiteralScanner::new(&[vec![b"bcd".to_vec(), b"bc".to_vec(), b"abcdef".to_vec()]]);
         assert_eq!(scanner.first_match(0, b"xABCDEF"), Some(&b"BC"[..]));

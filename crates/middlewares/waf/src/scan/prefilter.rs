@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn required_bytes_are_used_without_literals() {
+    fn regex_without_literal_substrings_is_prefiltered_by_required_bytes() {
         let found = needs(r"\{[a-z]*,[a-z]*\}");
         assert!(found.literals.is_empty());
         assert!(

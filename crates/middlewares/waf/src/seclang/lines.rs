@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn actions_can_follow_without_a_backslash() {
+    fn action_list_on_next_line_joins_rule_without_backslash() {
         check(
             "SecRule ARGS \"a\"\n  \"id:1,\\\n  deny\"\n\"other\"",
             &[&["SecRule", "ARGS", "a", "id:1,deny"], &["other"]],

@@ -28,7 +28,7 @@ fn an_allowed_request_is_not_reported_as_denied() {
 }
 
 #[test]
-fn redirect_has_a_safe_location() {
+fn redirect_action_escapes_location_and_returns_403_if_empty_or_too_long() {
     let redirect = |actions: &str, target: &str| {
         let rule = format!("SecRule ARGS . id:1,phase:2,{actions}");
         let site = Site::new(&["SecDefaultAction phase:2,redirect:/default", &rule]);
@@ -55,7 +55,7 @@ fn deny_has_no_effect_with_engine_off_or_in_logging_phase() {
 }
 
 #[test]
-fn skip_counts_rules_of_its_phase_after_the_marker() {
+fn skip_with_skip_after_skips_same_phase_rules_following_the_marker() {
     let site = Site::new(&[
         "SecRule ARGS a id:1,phase:1,pass,nolog,skipAfter:END,skip:1",
         "SecAction id:2,phase:1,pass",
@@ -100,7 +100,7 @@ fn ctl_removes_rules_and_targets_by_id_tag_and_message() {
 }
 
 #[test]
-fn own_setvar_runs_for_each_value_and_inherited_setvar_once() {
+fn setvar_in_rule_runs_per_match_but_inherited_setvar_runs_once() {
     let status = "SecRule TX:n \"@eq 1\" id:2,phase:3,deny,status:401\n\
                   SecRule TX:n \"@eq 2\" id:3,phase:3,deny,status:402";
     let request = get("/?a=1&b=1");
@@ -118,7 +118,7 @@ fn update_target_by_id_can_replace_a_target() {
 }
 
 #[test]
-fn ctl_and_allow_also_skip_constant_rules() {
+fn ctl_rule_removal_and_allow_also_skip_unconditional_sec_actions() {
     let set = "SecAction id:2,phase:1,pass,nolog,setvar:tx.on=1";
     let deny = "SecRule TX:on \"@eq 1\" id:3,phase:3,deny";
     for action in [

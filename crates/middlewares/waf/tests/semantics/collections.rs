@@ -8,7 +8,7 @@ fn from(client: u8, seconds: u64) -> Request<'static> {
 }
 
 #[test]
-fn each_client_has_its_own_record() {
+fn ip_collection_counts_per_client_unless_initcol_sets_shared_key() {
     let (a, b) = (from(1, 0), from(2, 0));
     let expected = [(a, 200), (a, 200), (b, 200), (a, 429), (b, 200)];
     check(&[COUNT, LIMIT], &expected);
@@ -18,7 +18,7 @@ fn each_client_has_its_own_record() {
 }
 
 #[test]
-fn every_collection_is_opened_before_the_setvar_that_follows() {
+fn initcol_setsid_setuid_and_setrsc_apply_before_setvar_in_same_rule() {
     for (open, name) in [
         ("initcol:global=", "global"),
         ("initcol:resource=", "resource"),
@@ -62,7 +62,7 @@ fn collections_survive_reload_per_web_app_id() {
 }
 
 #[test]
-fn no_increment_is_lost() {
+fn concurrent_setvar_increments_are_all_counted() {
     let site = Site::new(&[COUNT, "SecRule ARGS:n \"@streq %{ip.n}\" id:3,phase:1,deny"]);
     std::thread::scope(|scope| {
         for _ in 0..4 {
@@ -73,7 +73,7 @@ fn no_increment_is_lost() {
 }
 
 #[test]
-fn an_oversized_value_is_denied_but_counted() {
+fn oversized_collection_value_returns_413_and_still_increments_counter() {
     let store = "SecAction id:1,phase:2,pass,setvar:ip.last=%{ARGS.a}";
     let large = format!("/?a={}", "a".repeat(9000));
     let expected = [413, 413, 413, 429].map(|status| (get(&large), status));

@@ -55,7 +55,7 @@ fn parser_limits_are_configurable() {
 }
 
 #[test]
-fn built_in_checks_are_removed_like_rules() {
+fn built_in_body_checks_can_be_removed_or_updated_by_rule_id() {
     let limit = "SecRequestBodyLimit 9";
     for (id, place, request, status) in [
         (200_002, "REQBODY_ERROR", post(JSON, "{"), 400),
@@ -84,7 +84,7 @@ fn built_in_checks_are_removed_like_rules() {
 }
 
 #[test]
-fn an_own_rule_replaces_the_check_with_its_id() {
+fn custom_reqbody_error_rule_overrides_built_in_check_with_same_id() {
     let own = "SecRule REQBODY_ERROR \"!@eq 0\" id:200002,phase:2,deny,status:422";
     check(&[own], &[(post(JSON, "{"), 422)]);
     check(&["SecRule ARGS a id:200002,phase:2,deny"], &[(post(JSON, "{"), 400)]);
@@ -118,7 +118,7 @@ fn args_are_inspected_even_with_limit_check_removed() {
 }
 
 #[test]
-fn without_the_work_limit_a_large_body_does_not_hide_the_query() {
+fn query_is_still_inspected_with_large_body_and_limit_rule_removed() {
     let rules =
         ["SecRuleRemoveById 200005", "SecRule ARGS \"@contains x\" id:1,phase:2,pass", DENY];
     let limits = TransactionLimits { work_bytes: 500, ..TransactionLimits::default() };

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn input_that_decides_no_access_loads_with_a_warning() {
+fn unsupported_feature_that_cannot_affect_blocking_loads_with_warning() {
     let score = "SecRule TX:score \"@gt 4\" id:8,phase:2,deny";
     for text in [
         "SecXmlExternalEntity On",
@@ -43,7 +43,7 @@ fn input_that_decides_no_access_loads_with_a_warning() {
 }
 
 #[test]
-fn a_condition_that_access_depends_on_fails_to_load() {
+fn unsupported_condition_that_can_affect_blocking_fails_to_load() {
     for condition in [
         "GEO:COUNTRY_CODE a",
         "ARGS|ENV:a a",
@@ -86,7 +86,7 @@ fn a_condition_that_access_depends_on_fails_to_load() {
 }
 
 #[test]
-fn a_value_that_access_depends_on_fails_to_load() {
+fn unsupported_value_read_by_deny_or_allow_rule_fails_to_load() {
     for text in [
         "SecRule ENV:a 1 id:1,phase:2,deny\nSecAction id:2,phase:1,setenv:a=1",
         "SecAction id:1,setvar:tx.a=%{DURATION}\nSecRule TX:a \"@gt 1\" id:2,deny",
@@ -109,7 +109,7 @@ fn a_value_that_access_depends_on_fails_to_load() {
 }
 
 #[test]
-fn a_skipped_rule_still_counts_for_skip() {
+fn ignored_unsupported_rule_still_counts_toward_skip_action() {
     let lines = ["SecAction id:1,phase:2,skip:1", "SecRule ENV:a a id:2,phase:2,pass", DENY];
     check(&lines, &[(get("/?q=bad"), 403)]);
 }

@@ -16,7 +16,7 @@ fn check_values(request: Request<'_>, expected: &[(&str, &str)]) {
 }
 
 #[test]
-fn variables_describe_the_request_and_its_environment() {
+fn request_connection_response_and_time_variables_are_populated() {
     let headers = &[("Authorization", "Basic YW5uOnNlY3JldA==")];
     check_values(
         Request { headers, response: "hello", ..get("/a%20b?c=%zz") },
@@ -52,7 +52,7 @@ fn variables_describe_the_request_and_its_environment() {
 }
 
 #[test]
-fn variables_describe_the_body() {
+fn request_body_and_multipart_error_variables_are_populated() {
     check_values(post(JSON, "{"), &[("REQBODY_PROCESSOR_ERROR", "1"), ("REQUEST_BODY", "{")]);
     check_values(
         post(MULTIPART, UPLOAD),
@@ -84,7 +84,7 @@ fn variables_describe_the_body() {
 }
 
 #[test]
-fn selectors_accept_both_names_of_json_array_members() {
+fn json_array_selector_accepts_index_with_or_without_array_prefix() {
     let body = |name: &str| format!(r#"{{"a": [{{"{name}": "bad"}}]}}"#);
     let (html, title) = (body("html"), body("title"));
     for selector in ["json.a.0.html", "json.a.array_0.html", r"/^json\.a\.array_\d+\.html$/"] {

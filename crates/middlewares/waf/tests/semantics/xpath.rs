@@ -5,7 +5,7 @@ use waf::{RuleExclusion, RuleSelector};
 use super::*;
 
 #[test]
-fn a_path_selects_its_nodes_and_no_others() {
+fn xpath_target_inspects_only_the_selected_nodes() {
     for (path, denied, allowed) in [
         ("/a/b", "<a><b>b<i>&#97;</i><![CDATA[d]]></b></a>", "<a><b/><c>bad</c></a>"),
         ("/a/b", "<p:a xmlns:p='u'><b xmlns='v'>bad</b></p:a>", "<a><B>bad</B></a>"),
@@ -27,7 +27,7 @@ fn a_path_selects_its_nodes_and_no_others() {
 }
 
 #[test]
-fn exemptions_and_counts_respect_namespaces() {
+fn xpath_in_allow_or_count_rule_ignores_elements_in_other_namespace() {
     let send = |body| Request { target: "/?q=bad", ..post(XML, body) };
     let expected = [(send("<a><b>ok</b></a>"), 200), (send("<a><b xmlns='u'>ok</b></a>"), 403)];
     check(&["SecRule XML:/a/b ok id:1,phase:2,allow", DENY], &expected);

@@ -57,7 +57,7 @@ fn check(kind: AlertKind, timeline: &str, expected: &[&str]) {
 const DOWN: &str = "30 Site a is down";
 
 #[test]
-fn an_outage_has_two_messages_and_a_blip_has_none() {
+fn outage_sends_down_and_recovery_alerts_but_brief_failure_sends_none() {
     check(AlertKind::Site, "xxxxxx........", &[DOWN, "90 Site a has recovered"]);
     check(AlertKind::Site, "xxxx----", &[DOWN, "70 Site a was removed"]);
     check(AlertKind::Site, "xx....xx....", &[]);
@@ -109,7 +109,7 @@ fn ten_thousand_sites_that_fail_within_a_check_interval_are_one_message() {
 }
 
 #[test]
-fn both_sides_of_a_partition_get_their_recovery() {
+fn node_alerts_from_both_sides_of_network_partition_resolve_after_merge() {
     let [mut one, mut other] = [Simulation::new(), Simulation::new()];
     other.tick.unix_millis = 1;
     one.run(80, &[AlertKey::new(AlertKind::Node, "b")], Condition::Unknown);
@@ -122,7 +122,7 @@ fn both_sides_of_a_partition_get_their_recovery() {
 }
 
 #[test]
-fn random_problems_fit_in_a_record_and_all_resolve() {
+fn many_random_alerts_stay_within_state_size_limit_and_all_resolve() {
     let (mut random, mut node) = (fastrand::Rng::with_seed(1), Simulation::new());
     for _ in 0..10 {
         let key = |_| {
@@ -137,7 +137,7 @@ fn random_problems_fit_in_a_record_and_all_resolve() {
 }
 
 #[test]
-fn a_blip_does_not_join_the_message_of_another_site() {
+fn briefly_failing_site_is_not_included_in_another_sites_down_alert() {
     let sites = ["a", "b"].map(|name| AlertKey::new(AlertKind::Site, name));
     let mut node = Simulation::new();
     node.run(25, &sites[..1], Condition::Recovered);

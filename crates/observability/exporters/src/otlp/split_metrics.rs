@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn no_message_is_too_large_and_no_point_is_lost() {
+    fn split_metric_batches_fit_size_limit_and_keep_all_data_points() {
         let parts = split_by_size(vec![gauge("a", 1), gauge("b", 1000), gauge("c", 2)], 10_000);
         assert!(parts.len() > 3);
         let bytes = |part: &Vec<Metric>| part.iter().map(Message::encoded_len).sum::<usize>();

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_name_cannot_forge_a_line() {
+    fn sni_is_escaped_to_prevent_log_injection() {
         check(
             &settings(LineFormat::Common),
             "a\" 0\n1.2.3.4 - admin [",
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_are_dropped_are_in_no_line() {
+    fn dropped_fields_are_logged_as_placeholders_in_common_log_format() {
         let settings = AccessLogOptions {
             fields: AccessLogFieldSet::new(false),
             ..settings(LineFormat::Common)

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_written_in_full() {
+    fn integers_up_to_u64_max_are_formatted_as_exact_decimals() {
         for number in 0..10_000 {
             check_number(number);
             check_number(number * 10_000 + 9_999 - number);

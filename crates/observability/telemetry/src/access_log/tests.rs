@@ -370,7 +370,7 @@ fn processor_time() -> Duration {
 }
 
 #[test]
-fn statuses_are_numbers_and_ranges() {
+fn status_filter_parses_codes_and_ranges_and_rejects_malformed_ones() {
     let parse = |text: &str| LineFilters::parse_statuses(&[text.to_owned()]).ok()?.pop();
     let parsed = ["404", "500-599", "abc", "500-"].map(parse);
     assert_eq!(parsed, [Some(404..=404), Some(500..=599), None, None]);

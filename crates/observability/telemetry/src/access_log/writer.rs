@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn buffers_are_used_again() {
+    fn flushed_log_buffer_is_reused_unless_oversized() {
         let writer = start("/dev/null");
         let mut buffer = writer.take_buffer();
         let place = buffer.as_ptr();

@@ -77,7 +77,7 @@ fn two_writers_lose_no_line() {
 }
 
 #[test]
-fn a_link_is_not_rotated() {
+fn symlinked_log_file_is_not_rotated() {
     let (directory, log) = directory("log-link");
     symlink("target", &log).expect("a link");
     write(&mut LogFile::open(&log, Some(TINY)).expect("a file"), &["12345678\n", "12345678\n"]);

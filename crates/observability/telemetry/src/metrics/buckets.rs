@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn original_bounds_map_onto_merged_buckets() {
+    fn buckets_up_to_counts_merged_buckets_at_or_below_a_bound() {
         let borders = BucketBounds::merge([&[0.1, 0.3][..], &[0.2]]);
         let up_to = [0.05, 0.1, 0.2, 0.3, 1.0, f64::INFINITY];
         assert_eq!(up_to.map(|seconds| borders.buckets_up_to(seconds)), [0, 1, 2, 3, 3, 4]);

@@ -114,7 +114,7 @@ fn metrics_are_summed_across_workers() {
 }
 
 #[test]
-fn request_counts_for_entry_point_router_service_and_server() {
+fn request_increments_entry_point_router_service_and_server_metrics() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();
@@ -164,7 +164,7 @@ fn request_counts_for_entry_point_router_service_and_server() {
 }
 
 #[test]
-fn equal_names_share_one_series() {
+fn separately_allocated_equal_service_names_share_one_metric_series() {
     let registry = MetricsRegistry::new(settings());
     let reader = registry.register_reader();
     let headers = HeaderList::new();

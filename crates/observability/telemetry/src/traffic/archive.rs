@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_from_both_the_disk_and_a_handover_counts_once() {
+    fn importing_overlapping_traffic_exports_does_not_double_count_requests() {
         let (old, new) = (TrafficArchive::default(), TrafficArchive::default());
         let export = || old.export().into_iter().map(Arc::unwrap_or_clone).collect();
         add(&old, 0, "a", Outcome::Good);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_block_keeps_the_total_and_failing_routers() {
+    fn archive_over_router_limit_keeps_total_count_and_failing_routers() {
         let archive = TrafficArchive::default();
         (0..4000).for_each(|it| add(&archive, 0, &(it / 2).to_string(), Outcome::Good));
         add(&archive, 0, "failing", Outcome::ServerError);

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn times_fall_into_four_buckets_for_each_doubling() {
+    fn latency_histogram_has_four_buckets_per_power_of_two() {
         check_bucket(0, 0);
         check_bucket(65, 0);
         check_bucket(66, 1);

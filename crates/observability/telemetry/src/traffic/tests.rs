@@ -134,7 +134,7 @@ fn requests_are_counted_per_time_step() {
 }
 
 #[test]
-fn late_steps_keep_their_actual_end_time() {
+fn delayed_sampling_interval_records_its_actual_end_time() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
@@ -192,7 +192,7 @@ fn late_worker_counts_are_merged_into_original_step() {
 }
 
 #[test]
-fn idle_worker_resumes_in_current_step() {
+fn request_on_previously_idle_worker_counts_in_current_interval() {
     let mut stage = Stage::new();
     stage.traffic.end_step();
     stage.send(sent(&names("r@file", "s@file")));

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_ignores_ids_and_values() {
+    fn url_pattern_ignores_path_ids_and_query_values() {
         assert_eq!(get("/item/7", "a=x").pattern, get("/item/f3a9", "a=y").pattern);
         assert_ne!(get("/item/7", "").url, get("/item/8", "").url);
         assert_ne!(get("/sync", "").pattern, get("/sync", "since=x").pattern);

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sample_is_bounded_and_fair_to_each_step_of_a_periodic_client() {
+    fn sampler_limits_rate_and_samples_periodic_requests_evenly() {
         let sampler = VisitSampler::default();
         let mut random = fastrand::Rng::with_seed(1);
         let mut counts = [0; 4];

@@ -141,13 +141,13 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn statuses_round_trip(set in prop::collection::btree_set(200..230_u16, 1..20)) {
+        fn status_code_list_round_trips_through_format_and_parse(set in prop::collection::btree_set(200..230_u16, 1..20)) {
             let statuses = Vec::from_iter(set);
             prop_assert_eq!(parse_statuses(&format_statuses(&statuses).join(",")), Some(statuses));
         }
 
         #[test]
-        fn a_parsed_rule_has_a_pattern(
+        fn parsed_expect_rule_never_has_an_empty_pattern(
             line in "((!|!?r?string|binary|f?hdr name|value|-m|beg|min-recv|0a|7|\\(|) ){0,6}"
         ) {
             let words: Vec<_> = line.split_terminator(' ').collect();

@@ -33,7 +33,7 @@ fn reads_do_not_create_store_directory() {
 
 /// Files like this one are read by every later release.
 #[test]
-fn files_of_format_1_are_read_and_written() {
+fn store_reads_and_writes_file_format_version_1() {
     let directory = TempDir::create("store").expect("a folder");
     let store = DirectoryStore::new(&directory.0);
     fs::create_dir(directory.0.join("certificates")).expect("a directory");

@@ -155,7 +155,7 @@ fn check_error(options: &TlsOptions, expected: &str) {
 }
 
 #[test]
-fn unusable_modes_are_errors() {
+fn unknown_client_auth_type_and_missing_or_invalid_ca_are_errors() {
     check_error(
         &options("RequireAndVerifyClientCert", &[]),
         "invalid clientAuthType: RequireAndVerifyClientCert, CAFiles is required",

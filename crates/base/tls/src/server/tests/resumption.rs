@@ -55,7 +55,7 @@ fn sessions_resume_over_reloads_that_leave_the_options_alone() {
 }
 
 #[test]
-fn sessions_do_not_outlive_their_options() {
+fn tls_session_does_not_resume_after_client_auth_changes() {
     let certificates = no_certificates();
     let options = TlsOptions::default();
     let (first, _) = build(&options, &certificates, None);
@@ -78,7 +78,7 @@ fn disabled_session_tickets_prevent_resumption() {
 }
 
 #[test]
-fn warnings_are_repeated_at_each_reload() {
+fn tls_option_warnings_are_reported_again_on_reload() {
     let options = TlsOptions { min_version: "VersionTLS10".to_owned(), ..TlsOptions::default() };
     let certificates = no_certificates();
     let (first, problems) = build(&options, &certificates, None);

@@ -76,7 +76,7 @@ fn missing_or_expired_crl_rejects_client() {
 }
 
 #[test]
-fn intermediates_are_checked_whether_sent_or_listed() {
+fn intermediate_ca_revocation_is_checked_whether_client_sent_or_configured() {
     let root = TestCa::new("root");
     let team = root.issue_intermediate("team");
     let mut ann = team.issue(&["ann"]);
@@ -97,7 +97,7 @@ fn intermediates_are_checked_whether_sent_or_listed() {
 }
 
 #[test]
-fn certificates_that_webpki_rejects_are_checked_too() {
+fn crl_also_revokes_pinned_and_ca_flagged_client_certificates() {
     let ca = TestCa::new("staff");
     let mut as_ca = params(&["ann"]);
     as_ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -239,7 +239,7 @@ fn identical_middleware_definitions_are_not_renamed() {
 }
 
 #[test]
-fn other_references_to_an_ambiguous_middleware_deny_requests() {
+fn router_using_middleware_that_other_containers_define_differently_is_denied() {
     let user = site("c", "http.routers.c.middlewares=secure");
     let mut cluster = Cluster::with("{}", USES_SECURE);
     cluster.check(
@@ -265,7 +265,7 @@ fn an_ambiguous_tcp_middleware_in_use_is_an_error() {
 }
 
 #[test]
-fn entry_point_defaults_never_use_the_routers_own_definition() {
+fn entry_point_middleware_with_conflicting_definitions_denies_requests() {
     for name in ["secure", "secure@docker"] {
         Cluster::with(&format!("{{middlewares: [{name}]}}"), "{}").check(
             &[secured("a", ALLOW_1), secured("b", HEADERS)],
@@ -292,7 +292,7 @@ fn shared_middleware_keeps_old_settings_until_old_container_stops() {
 }
 
 #[test]
-fn containers_with_the_same_routers_and_services_are_one_service() {
+fn containers_with_same_routers_share_load_balancer_and_oldest_middleware() {
     let version = |name, settings| web(name, &format!("http.middlewares.secure.{settings}"));
     Cluster::with("{}", USES_SECURE).check(
         &[version("blue", ALLOW_1), version("green", ALLOW_2)],
@@ -313,7 +313,7 @@ fn a_replica_with_other_headers_stays_in_the_load_balancer() {
 }
 
 #[test]
-fn an_instance_without_a_server_yields_to_its_successor() {
+fn running_replica_wins_middleware_conflict_over_replica_without_server() {
     Cluster::new()
         .check(&[secured("a-down", ALLOW_1), secured("a-2", ALLOW_2)], &["a [::2] [a-2]"]);
 }
@@ -364,7 +364,7 @@ fn a_protected_path_does_not_fall_through_to_its_containers_open_router() {
 }
 
 #[test]
-fn a_path_that_its_service_protects_does_not_fall_through() {
+fn router_with_service_level_allowlist_is_renamed_not_dropped_on_conflict() {
     let labels = format!(
         "http.routers.web.rule=Host(`b`)&&Path(`/admin`) http.routers.web.service=admin \
          http.services.admin.middlewares=lan http.middlewares.lan.{ALLOW_2}"
@@ -374,7 +374,7 @@ fn a_path_that_its_service_protects_does_not_fall_through() {
 }
 
 #[test]
-fn a_service_keeps_its_own_access_control() {
+fn same_named_services_with_different_allowlists_are_not_merged() {
     let user = |name: &str, labels: &str| {
         let router = format!("http.routers.{}", service_of(name));
         let own = format!(
@@ -414,14 +414,14 @@ fn broken_router_never_falls_back_to_another_container() {
 }
 
 #[test]
-fn a_broken_middleware_rolls_back_within_one_service() {
+fn new_replica_with_invalid_middleware_uses_last_good_version() {
     Cluster::new()
         .check(&[secured("a-1", ALLOW_1)], &["a [::1] [a-1]"])
         .check(&[secured("a-2", "ipallowlist.sourcerange=x")], &["a [::1] [a-2]"]);
 }
 
 #[test]
-fn a_circular_chain_is_ambiguous() {
+fn name_conflict_with_circular_chain_denies_requests_of_outside_router() {
     Cluster::with("{}", USES_SECURE).check(
         &[secured("a", "chain.middlewares=secure,secure"), secured("b", HEADERS)],
         &["b [headers] [b]", "f@file [denied] []"],

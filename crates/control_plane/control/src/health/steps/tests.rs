@@ -53,7 +53,7 @@ async fn plain_expect_matches_response_prefix() {
 }
 
 #[tokio::test]
-async fn patterns_match_bytes() {
+async fn expect_step_matches_binary_response_by_string_hex_or_regex() {
     for (expect, error) in [
         (json!({"string": "ok"}), ""),
         (json!({"hex": "00Ff"}), ""),
@@ -125,7 +125,7 @@ async fn proxy_protocol_follows_transport_unless_overridden() {
 }
 
 #[tokio::test]
-async fn a_check_may_have_its_own_address_and_tls_setting() {
+async fn health_check_can_override_server_address_port_and_tls() {
     let own = json!({"address": "127.0.0.1", "port": "PORT", "tls": false});
     for settings in [json!({"path": "/"}), json!({"steps": [{"http": {}}]})] {
         let servers = json!([{"url": "https://127.0.0.2:PORT", "healthCheck": own}]);

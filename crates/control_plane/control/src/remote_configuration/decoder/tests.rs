@@ -301,7 +301,7 @@ fn check_downgrade(path: &str, value: Value, format: WireFormatVersion, expected
 }
 
 #[test]
-fn an_older_data_node_gets_valid_replacements_for_what_it_would_ignore() {
+fn export_to_older_data_node_replaces_objects_with_unsupported_options() {
     let first =
         |path, value, expected| check_downgrade(path, value, WireFormatVersion::FIRST, expected);
     first("http.middlewares.m", json!({"waf": {}}), &["m"]);
@@ -338,7 +338,7 @@ fn new_field_at_default_value_does_not_fail_closed() {
 }
 
 #[test]
-fn peer_cert_sans_keep_their_form_and_earlier_formats_get_only_plain_ones() {
+fn peer_cert_sans_round_trip_and_typed_sans_are_removed_for_older_format() {
     let typed = json!({"type": "URI", "value": "spiffe://org/web"});
     for (sans, is_known) in [(json!(["a.org"]), true), (json!(["a.org", typed]), false)] {
         let mut transport = json!({"peerCertSANs": sans});

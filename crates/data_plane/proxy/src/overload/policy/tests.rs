@@ -84,7 +84,7 @@ fn load_shedding_trims_busy_site_and_spares_quiet_one() {
 }
 
 #[test]
-fn requests_that_grow_after_admission_are_aborted_before_the_limit() {
+fn growing_in_flight_requests_are_aborted_before_memory_limit_is_reached() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut node = Node::start(&mut random, 10);

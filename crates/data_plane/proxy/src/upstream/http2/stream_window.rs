@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_burst_on_a_short_path_adds_little_credit() {
+    fn short_burst_at_low_rtt_keeps_window_below_twice_initial_size() {
         assert!(credit_after(1, &[(16, 1, u32::MAX)]) < 2 * INITIAL_WINDOW);
     }
 

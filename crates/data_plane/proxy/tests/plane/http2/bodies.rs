@@ -214,7 +214,7 @@ fn client_rst_stream_cancels_upstream_request() {
 }
 
 #[test]
-fn a_response_before_the_whole_body_ends_the_upload() {
+fn early_response_is_followed_by_rst_stream_no_error() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);
@@ -263,7 +263,7 @@ fn content_length_mismatch_resets_stream() {
 }
 
 #[test]
-fn a_client_may_send_everything_before_it_reads() {
+fn large_upload_completes_while_response_is_blocked_by_flow_control() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);

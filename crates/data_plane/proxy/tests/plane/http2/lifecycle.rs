@@ -377,7 +377,7 @@ fn alpn_selects_the_http_version() {
 }
 
 #[test]
-fn http1_on_the_same_port_is_not_disturbed() {
+fn http1_and_http2_clients_are_served_concurrently_on_one_port() {
     let server = Answering::with_paths();
     let rig = Setup::new(server.address).start();
     let mut old: Peer = rig.client_sending(get("/old"));

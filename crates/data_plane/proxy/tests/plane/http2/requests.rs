@@ -12,7 +12,7 @@ fn sends(client: &mut Frames, stream: u32, block: &[u8]) -> Streamed {
 }
 
 #[test]
-fn a_request_reaches_the_server_in_canonical_form() {
+fn http2_request_is_forwarded_with_normalized_path_and_joined_cookies() {
     let server = Answering::start(|request| ok(request.path()));
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);

@@ -288,7 +288,7 @@ fn invalid_authority_or_host_is_rejected() {
 }
 
 #[test]
-fn fragments_do_not_reach_a_server() {
+fn url_fragment_in_path_is_not_forwarded_upstream() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);

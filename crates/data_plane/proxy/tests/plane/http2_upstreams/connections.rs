@@ -48,7 +48,7 @@ fn an_idle_connection_moves_between_workers() {
 }
 
 #[test]
-fn a_busy_connection_stays_with_its_worker_and_a_retry_dials() {
+fn busy_connection_is_not_shared_across_workers_and_retry_opens_new_one() {
     let server = Server::start();
     let rig = Setup { workers: 2, ..Setup::h2c(server.address) }.start();
     let mut exchanges = [rig.client(), rig.client()].map(|mut client| {
@@ -162,7 +162,7 @@ fn a_connection_that_stays_silent_until_the_timeout_is_replaced() {
 }
 
 #[test]
-fn an_expired_connection_gets_no_request() {
+fn upstream_connection_is_not_reused_after_idle_timeout() {
     let server = Server::start();
     let idle_conn_timeout = Duration::from_millis(1).into();
     let rig = timeouts(&server, ForwardingTimeouts { idle_conn_timeout, ..Default::default() });

@@ -114,7 +114,7 @@ fn clock_skew_neither_refills_nor_freezes_token_bucket() {
 }
 
 #[test]
-fn users_passwords_and_databases_are_used() {
+fn redis_client_authenticates_and_selects_configured_database() {
     let user = ["--user", "ferrovia", "on", ">secret", "~rate:*", "+@all"];
     let options = ["--requirepass", "other"];
     let Some(redis) = Redis::start(&[&options[..], &user[..]].concat()) else { return };

@@ -45,7 +45,7 @@ fn regex_matcher_covers_literals_it_matches() {
 }
 
 #[test]
-fn negation_reverses_coverage() {
+fn negated_narrow_rule_covers_negated_broad_rule_but_not_vice_versa() {
     check("!Host(`b`)", "Host(`a`)", true);
     check("!PathPrefix(`/a`)", "!PathPrefix(`/`)", true);
     check("!PathPrefix(`/a/b`)", "!PathPrefix(`/a`)", true);

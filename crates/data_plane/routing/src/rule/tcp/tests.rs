@@ -36,7 +36,7 @@ fn host_sni_matches_exact_wildcard_and_regex() {
 }
 
 #[test]
-fn client_ip_and_alpn_matchers_apply() {
+fn tcp_rule_matches_by_client_ip_range_and_alpn_protocol() {
     check("ClientIP(`192.0.2.0/24`)", &["", "a.org"], &[]);
     check("ClientIP(`192.0.2.8`) || HostSNI(`a.org`)", &["a.org"], &[""]);
     let rule = ConnectionRule::parse("ALPN(`imap`)", RuleSyntax::V3).expect("a good rule");

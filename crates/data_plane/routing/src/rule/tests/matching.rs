@@ -277,7 +277,7 @@ fn client_ip_matches_connection_address_by_cidr() {
 }
 
 #[test]
-fn operators_bind_as_in_go() {
+fn operator_precedence_is_not_then_and_then_or() {
     matches("Host(`x`) && Host(`y`) || Host(`a.b`)", get("a.b", "/"));
     matches("Host(`a.b`) || Host(`x`) && Host(`y`)", get("a.b", "/"));
     rejects("(Host(`a.b`) || Host(`x`)) && Host(`y`)", get("a.b", "/"));
@@ -362,7 +362,7 @@ fn host_arguments_lists_every_host_matcher_value() {
 }
 
 #[test]
-fn priority_is_the_length_in_bytes() {
+fn default_priority_is_rule_length_in_bytes() {
     assert_eq!(default_priority("PathPrefix(`/`)"), 15);
     assert_eq!(default_priority("Host(`é`)"), 10);
 }

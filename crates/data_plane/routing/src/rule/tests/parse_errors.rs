@@ -48,7 +48,7 @@ fn go_types_and_composite_literals_are_rejected() {
 }
 
 #[test]
-fn depth_is_bounded_and_length_is_not() {
+fn deeply_nested_rule_is_rejected_but_long_flat_rule_parses() {
     let deep =
         |open: &str, close: &str| open.repeat(100_000) + "Host(`a`)" + &close.repeat(100_000);
     for rule in [deep("(", ")"), deep("!", ""), deep("", "()"), deep("", ".a"), deep("*", "")] {

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_goal_bounds_time_and_size_against_the_fastest_peer() {
+    fn benchmark_goal_is_missed_if_time_ratio_or_response_size_is_too_high() {
         check(40.0, 104.0, "| caddy | 100.0 | 0.40 (baseline 0.80) | 0.45 reached |");
         check(70.0, 100.0, "| 0.70 (baseline 0.80) | 0.45 missed |");
         check(40.0, 106.0, "| 0.45 missed: larger response |");

@@ -309,7 +309,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_printed_case_parses_to_the_same_case() {
+    fn generated_fault_case_round_trips_through_json() {
         for seed in 0..200 {
             let parsed: Case = serde_json::from_str(&case(seed).to_string()).expect("a case");
             assert_eq!(parsed, case(seed));

@@ -171,13 +171,13 @@ mod tests {
     }
 
     #[test]
-    fn leaving_a_live_server_violates_a_guarantee() {
+    fn checker_flags_a_request_moved_away_from_a_healthy_server() {
         check(|exchange| exchange.sticky_server = Some(1), &[Guarantee::LiveServersStay]);
         check(|exchange| exchange.arrivals[0].server = 1, &[Guarantee::LiveServersStay]);
     }
 
     #[test]
-    fn every_failure_violates_a_guarantee() {
+    fn checker_flags_unfinished_response_wrong_body_and_rejected_etag() {
         check(|exchange| exchange.finished_at = None, &[Guarantee::BodiesProgress]);
         check(
             |exchange| exchange.failure = Some(Failure::WrongBody),

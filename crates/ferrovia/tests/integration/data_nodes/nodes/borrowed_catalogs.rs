@@ -54,7 +54,7 @@ fn is_open_over_tls(node: &Node, host: &str) -> bool {
 }
 
 #[test]
-fn borrowed_routes_keep_their_protection_until_the_provider_delivers() {
+fn node_serves_a_peers_routes_with_access_control_until_its_provider_recovers() {
     let servers = [(); 2].map(|()| MockKubernetes::start(true));
     let [mut one, mut two] = pair(&servers);
     let [working, failing] = &servers;
@@ -93,7 +93,7 @@ fn borrowed_routes_keep_their_protection_until_the_provider_delivers() {
 }
 
 #[test]
-fn a_node_that_cannot_build_a_borrowed_route_stays_unready() {
+fn node_stays_unready_if_it_cannot_build_a_route_received_from_a_peer() {
     let servers = [(); 2].map(|()| MockKubernetes::start(true));
     let [mut one, mut two] = pair(&servers);
     one.settings["entryPoints"]["extra"] = json!({"address": "127.0.0.1:0"});
@@ -107,7 +107,7 @@ fn a_node_that_cannot_build_a_borrowed_route_stays_unready() {
 }
 
 #[test]
-fn nodes_that_start_together_without_their_catalog_become_ready() {
+fn all_nodes_become_ready_if_none_can_reach_the_kubernetes_api() {
     let servers = [(); 2].map(|()| MockKubernetes::start(true));
     servers.iter().for_each(|server| server.set_down(true));
     let mut nodes = pair(&servers);

@@ -126,7 +126,7 @@ fn requests_traffic_and_findings_of_all_nodes_are_merged() {
 }
 
 #[test]
-fn frozen_nodes_are_named_and_the_others_stay_visible() {
+fn cluster_api_lists_hung_nodes_as_unreachable_and_returns_the_others_data() {
     let fleet = Fleet::start();
     for (node, names) in
         [(&fleet.near, &["near"][..]), (&fleet.far, &["far"]), (&fleet.two, &["far", "two"])]
@@ -141,7 +141,7 @@ fn frozen_nodes_are_named_and_the_others_stay_visible() {
 }
 
 #[test]
-fn the_dashboard_selects_a_node_and_names_a_missing_one() {
+fn dashboard_filters_requests_by_node_and_flags_an_unreachable_node() {
     let Some(mut browser) = Browser::start() else { return };
     let mut fleet = Fleet::start();
     let shown = "[...document.querySelectorAll('td.of-node')].map(it => it.innerText).join()";

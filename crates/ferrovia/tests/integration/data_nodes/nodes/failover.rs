@@ -84,7 +84,7 @@ fn resumed_control_node_sends_no_stale_configuration() {
 }
 
 #[test]
-fn a_control_node_that_missed_a_change_does_not_undo_it() {
+fn failover_to_a_stale_control_node_does_not_revert_a_config_change() {
     let [mut one, mut two, mut data] = start();
     publish(&one, password(), "second");
     data.wait_for_status("app", 401);
@@ -105,7 +105,7 @@ fn a_control_node_that_missed_a_change_does_not_undo_it() {
 }
 
 #[test]
-fn the_files_of_a_reinstalled_control_node_win_unless_they_are_empty() {
+fn reinstalled_control_node_replaces_the_cluster_config_unless_its_own_is_empty() {
     let mut control = Node::control("one");
     publish(&control, password(), "first");
     let mut data = Node::data(&[control.address()]);
@@ -139,7 +139,7 @@ fn the_files_of_a_reinstalled_control_node_win_unless_they_are_empty() {
 }
 
 #[test]
-fn a_new_control_node_with_only_edited_files_removes_no_site() {
+fn control_node_that_lost_its_deployed_files_removes_no_routes_from_data_nodes() {
     let (mut control, api) = (Node::control("one"), crate::external_programs::reserve_port());
     control.settings["providers"] = json!({"file": {"directory": "dynamic"}});
     control.settings["entryPoints"]["traefik"] = json!({"address": api.1});

@@ -125,7 +125,7 @@ fn files_of_a_data_node_take_precedence_and_deny_lists_add_up() {
 }
 
 #[test]
-fn a_secret_that_was_not_stored_is_read_on_the_data_node() {
+fn data_node_reads_a_secret_from_its_environment_if_no_copy_is_cached() {
     let mut control = Node::control("control");
     let mut data = Node::data(&[control.address()]);
     let token = json!({"jwt": {"signingSecret": "env:SIGNING"}});

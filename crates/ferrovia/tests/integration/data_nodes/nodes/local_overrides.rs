@@ -64,7 +64,7 @@ fn a_local_override_survives_reloads_and_restarts_and_needs_no_control_node() {
 }
 
 #[test]
-fn the_later_change_of_a_field_wins() {
+fn latest_server_override_wins_per_field_between_control_and_data_node() {
     let [control, data] = start();
     set(&control, json!({"weight": 4711}));
     eventually_within("the weight", LIMIT, || {

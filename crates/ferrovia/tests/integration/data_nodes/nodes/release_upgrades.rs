@@ -25,7 +25,7 @@ use super::{Node, protocol_replay};
 use crate::data_nodes::LIMIT;
 
 #[test]
-fn every_kind_of_middleware_is_in_a_recording() {
+fn release_fixtures_cover_every_middleware_type() {
     let mut kinds = BTreeSet::new();
     for recording in Recording::all().values() {
         let message: Value = serde_json::from_str(&recording.message).expect("JSON");

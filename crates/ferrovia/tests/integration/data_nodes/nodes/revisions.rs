@@ -7,7 +7,7 @@ use super::{Node, OPEN, password, sites};
 use crate::data_nodes::LIMIT;
 
 #[test]
-fn the_control_node_lists_what_a_data_node_rejects_or_hides() {
+fn control_node_reports_rejected_routers_and_differing_files_of_a_data_node() {
     let mut control = Node::control("one");
     let mut data = Node::data(&[control.address()]);
     let mut routes = sites(&[("app", json!({"jwt": {"signingSecret": "file:key"}}))]);
@@ -58,7 +58,7 @@ fn a_data_node_gets_the_changes_of_control_nodes_that_do_not_see_each_other() {
 }
 
 #[test]
-fn a_control_node_without_a_protecting_file_never_serves_its_requests() {
+fn node_missing_a_protected_router_returns_404_instead_of_using_the_catch_all() {
     let [mut one, mut two] = ["one", "two"].map(Node::control);
     two.settings["cluster"]["peers"] = json!([one.address()]);
     let rest = json!({"rule": "PathPrefix(`/`)", "service": "noop@internal"});

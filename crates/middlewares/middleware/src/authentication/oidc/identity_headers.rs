@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_select_claims_and_tokens() {
+    fn header_templates_render_claims_and_tokens_and_reject_invalid_syntax() {
         check("{{ .claims.email }}", "ann@example.org");
         check("{{.Claims.user.name}}!", "Ann!");
         check("{{{{.Claims.email}}}}", "ann@example.org");

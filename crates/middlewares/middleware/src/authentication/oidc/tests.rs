@@ -111,7 +111,7 @@ fn different_auth_params_use_separate_sessions() {
 }
 
 #[test]
-fn withdrawn_claims_leave_a_session() {
+fn token_refresh_clears_session_claims_the_provider_no_longer_returns() {
     let options = json!({"claims": "Contains(`groups`, `staff`) && Exists(`email`)"});
     let login = login(&mut FakeBuildContext::default(), "login", options);
     let mut session = session(&login);
@@ -247,7 +247,7 @@ fn only_verified_bearer_token_is_forwarded() {
 }
 
 #[test]
-fn preview_describes_requests_without_session() {
+fn request_preview_explains_how_request_without_session_is_handled() {
     let check = |options: Value, fields: &[(&'static str, &str)], expected: &str| {
         let login = login(&mut FakeBuildContext::default(), "login", options);
         let mut exchange = fixture::exchange("GET", "https://shop.test/open/x");

@@ -88,7 +88,7 @@ fn rotating_ips_does_not_raise_quota() {
 }
 
 #[test]
-fn ambiguous_request_earns_no_quota_and_gets_403_under_load() {
+fn client_without_prior_page_navigation_gets_403_under_load() {
     let check = middleware(json!({"when": "busy"}));
     assert_eq!(get(&check, ANN, ANYTHING, "text/html"), UPSTREAM);
     let _load = overload(&check);
@@ -96,7 +96,7 @@ fn ambiguous_request_earns_no_quota_and_gets_403_under_load() {
 }
 
 #[test]
-fn a_client_with_a_pass_loads_resources_without_cookies() {
+fn client_that_solved_challenge_can_load_subresources_without_cookie() {
     let (issuer, other) = (middleware(json!({})), middleware(json!({})));
     let seed = seed(&issuer, "/");
     let solution = format!("/?ferrovia_check={seed}.{}", solve(&seed, 1));
@@ -109,7 +109,7 @@ fn a_client_with_a_pass_loads_resources_without_cookies() {
 }
 
 #[test]
-fn clients_stay_known_when_the_options_change() {
+fn previously_seen_client_is_still_allowed_after_config_reload() {
     let mut context = FakeBuildContext::default();
     let [before, after] = ["busy", "always"].map(|when| {
         let settings = serde_json::from_value(json!({"when": when})).expect("options");

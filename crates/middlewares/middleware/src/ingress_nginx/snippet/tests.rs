@@ -143,7 +143,7 @@ fn unsupported_directives_are_reported_with_line() {
 }
 
 #[test]
-fn a_later_if_does_not_lift_a_denial() {
+fn deny_in_if_block_returns_403_even_if_a_later_if_matches() {
     let script = "if ($arg_a) { deny all; } if ($arg_b) { set $b 1; }";
     check_both("", script, "http://h/?a=1&b=1", Err(403));
     check_both(script, "", "http://h/?a=1&b=1", Err(403));
@@ -151,7 +151,7 @@ fn a_later_if_does_not_lift_a_denial() {
 }
 
 #[test]
-fn a_body_size_replaces_that_of_the_ingress() {
+fn snippet_client_max_body_size_overrides_ingress_limit() {
     let limit = |size: &str| {
         let configuration = format!("proxy_read_timeout 1h; proxy_buffering off; {size}");
         let mut exchange = fixture::exchange("POST", "http://h/");
@@ -349,7 +349,7 @@ fn unknown_variable_is_rejected_if_it_can_affect_access() {
 }
 
 #[test]
-fn every_supplied_variable_has_a_value() {
+fn every_declared_ingress_variable_resolves_to_a_value() {
     let (exchange, location) = (&fixture::exchange("GET", "http://h/"), &Default::default());
     let scope = VariableScope { exchange, location, values: &VariableValues::default() };
     assert_eq!(
@@ -374,7 +374,7 @@ fn auth_snippet_with_undefined_condition_variable_returns_500() {
 }
 
 #[test]
-fn a_request_must_pass_as_sent_and_as_normalized() {
+fn snippet_access_checks_apply_to_both_raw_and_normalized_uri() {
     let check = |text: &str, expected: &str| {
         let mut exchange = fixture::exchange("GET", "http://h/admin?a=1&b=2");
         let (raw, normalized) = ("/x/%2e%2e/admin?a=1;b=2".into(), exchange.request.target.clone());

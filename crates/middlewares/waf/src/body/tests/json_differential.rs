@@ -6,7 +6,7 @@ use serde_json::{Number, Value};
 use super::{check, read};
 
 #[test]
-fn serde_json_finds_the_same_values_and_errors() {
+fn json_parser_agrees_with_serde_json_on_random_documents() {
     let mut valid = 0;
     for seed in 0..10_000 {
         let random = &mut Rng::with_seed(seed);
@@ -23,7 +23,7 @@ fn serde_json_finds_the_same_values_and_errors() {
 
 /// `serde_json` rejects lone surrogates, but Go, Python and JavaScript accept them.
 #[test]
-fn a_lone_surrogate_hides_no_character() {
+fn lone_json_surrogate_is_replaced_without_dropping_next_character() {
     let units = [0x3c, 0xd83d, 0xde00, 0xffff];
     for case in 0..64 {
         let text = [units[case % 4], units[case / 4 % 4], units[case / 16]];

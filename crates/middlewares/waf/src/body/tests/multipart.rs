@@ -29,7 +29,7 @@ fn a_boundary_inside_a_part_is_rejected() {
 }
 
 #[test]
-fn a_prefix_of_the_boundary_must_not_delimit_parts() {
+fn delimiter_line_with_only_a_prefix_of_the_boundary_is_rejected() {
     let file = named("name=f; filename=a");
     for (written, boundary) in [("b=c", "b=c"), ("b/c", "b/c"), ("\"b,c\"", "b,c")] {
         let kind = format!("multipart/form-data; boundary={written}");
@@ -62,7 +62,7 @@ fn ambiguous_boundary_parameters_are_rejected() {
 }
 
 #[test]
-fn ambiguous_names_are_rejected() {
+fn ambiguous_content_disposition_name_or_filename_is_rejected() {
     for parameters in [
         "name=q; filename =\"a\"",
         "name=q; filename= \"a\"",
@@ -164,7 +164,7 @@ fn uploads_of_common_clients_pass() {
 }
 
 #[test]
-fn a_content_type_names_one_parser_and_a_readable_charset() {
+fn content_type_with_conflicting_types_or_unsupported_charset_is_rejected() {
     let check = |kind: &str| check_content_type(kind.as_bytes()).is_ok();
     for kind in [
         "text/plain, application/x-www-form-urlencoded",

@@ -67,14 +67,14 @@ fn a_missing_semicolon_drops_no_access_rule() {
 }
 
 #[test]
-fn times_have_the_formats_of_nginx() {
+fn time_iso8601_and_time_local_variables_use_nginx_formats() {
     let iso = r"^\d{4}-\d\d-\d\dT[\d:]{8}\+00:00$";
     check(&format!("if ($time_iso8601 ~ '{iso}') {{ return 204; }}"), "204");
     check(r"if ($time_local ~ '^\d\d/\w{3}/\d{4}:[\d:]{8} \+0000$') { return 204; }", "204");
 }
 
 #[test]
-fn authentication_reads_no_value_of_an_unknown_variable() {
+fn external_auth_depending_on_unknown_variable_denies_request() {
     let passes = |server: &str, snippet: &str, query: &str| {
         let auth = NginxExternalAuth {
             url: format!("http://auth/?{query}"),
