@@ -8,10 +8,12 @@
 pub(crate) fn decode(bytes: &[u8], out: &mut Vec<u8>) -> bool {
     // No code is shorter than five bits.
     out.reserve(bytes.len() * 8 / 5);
-    let mut rest = bytes.iter();
+    let position = if bytes.len() >= LONG_STRING_BYTES { decode_pairs(bytes, out) } else { 0 };
+    let mut rest = bytes[position / 8..].iter();
+    let Some(first) = rest.next() else { return true };
     // Unread bits, most significant first.
-    let mut window = 0_u64;
-    let mut bits = 0;
+    let mut window = u64::from(*first) << (56 + position % 8);
+    let mut bits = 8 - position as u32 % 8;
     loop {
         while bits <= 56
             && let Some(byte) = rest.next()
@@ -36,6 +38,38 @@ pub(crate) fn decode(bytes: &[u8], out: &mut Vec<u8>) -> bool {
     }
     // The last byte is padded with ones, which form no code that short.
     bits < 8 && window == !(u64::MAX >> bits)
+}
+
+/// Decodes two symbols per lookup, up to the last bytes or an invalid code. Returns the number of
+/// bits that it has consumed.
+fn decode_pairs(bytes: &[u8], out: &mut Vec<u8>) -> usize {
+    let mut end = out.len();
+    out.resize(end + bytes.len() * 8 / 5, 0);
+    let mut position = 0;
+    while let Some(word) = bytes[position / 8..].first_chunk()
+        && let Some(symbols) = out[end..].first_chunk_mut::<12>()
+    {
+        // At least 57 bits are valid, which is enough for four lookups.
+        let mut window = u64::from_be_bytes(*word) << (position % 8);
+        let mut count = 0;
+        for _ in 0..4 {
+            let index = (window >> (64 - PAIR_BITS)) as usize;
+            let step = PAIR_TABLE.steps[index];
+            symbols[count..count + 2].copy_from_slice(&PAIR_TABLE.symbols[index]);
+            count += usize::from(step >> 6);
+            window = window.wrapping_shl(step.into());
+            position += usize::from(step & 63);
+        }
+        if count == 0 {
+            let Some((length, byte)) = decode_long(window) else { break };
+            symbols[0] = byte;
+            count = 1;
+            position += usize::from(length);
+        }
+        end += count;
+    }
+    out.truncate(end);
+    position
 }
 
 /// Decodes a code that is longer than the lookup table covers.
@@ -111,6 +145,42 @@ impl Code {
     }
 }
 
+/// Tokens and cookies of this length repay the cache misses of the larger table.
+const LONG_STRING_BYTES: usize = 128;
+/// Covers nearly any two letters or digits.
+const PAIR_BITS: usize = 14;
+
+/// Up to two short codes, indexed by the next bits. Each lookup waits only for the previous step,
+/// so the steps have their own array, which fits into the L1 cache.
+struct PairTable {
+    /// The number of symbols in the two high bits, and the length of their codes in the others.
+    steps: [u8; 1 << PAIR_BITS],
+    symbols: [[u8; 2]; 1 << PAIR_BITS],
+}
+
+static PAIR_TABLE: PairTable = PairTable::new(&DECODE_TABLE);
+
+impl PairTable {
+    const fn new(code: &Code) -> Self {
+        let mut table = Self { steps: [0; 1 << PAIR_BITS], symbols: [[0; 2]; 1 << PAIR_BITS] };
+        let mut index = 0;
+        while index < 1 << PAIR_BITS {
+            let (first_length, first) = code.short_codes[index >> (PAIR_BITS - SHORT_CODE_BITS)];
+            let rest = (index << first_length) % (1 << PAIR_BITS);
+            let (second_length, second) = code.short_codes[rest >> (PAIR_BITS - SHORT_CODE_BITS)];
+            let both_lengths = first_length + second_length;
+            table.symbols[index] = [first, second];
+            if second_length > 0 && both_lengths as usize <= PAIR_BITS {
+                table.steps[index] = (2 << 6) | both_lengths;
+            } else if first_length > 0 {
+                table.steps[index] = (1 << 6) | first_length;
+            }
+            index += 1;
+        }
+        table
+    }
+}
+
 /// The length of each byte's code, in bits.
 #[rustfmt::skip]
 const CODE_LENGTHS: [u8; 256] = [
@@ -181,6 +251,24 @@ mod tests {
                 let text = [&b"0000"[..before], &[byte, byte, b'a']].concat();
                 check(&encode(&text), Some(&text));
             }
+        }
+    }
+
+    #[test]
+    fn random_long_strings_round_trip() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for length in 0..600 {
+            let binary_percent = [0, 5, 100][length % 3];
+            let next_byte = || match random.u8(..100) < binary_percent {
+                true => random.u8(..),
+                false => random.alphanumeric() as u8,
+            };
+            let text: Vec<u8> = std::iter::repeat_with(next_byte).take(length).collect();
+            let encoded = encode(&text);
+            check(&encoded, Some(&text));
+            // Excess padding, and the EOS code in the middle.
+            check(&[&encoded[..], &[0xff]].concat(), None);
+            check(&[&encoded[..], &[0xff; 4], &encoded].concat(), None);
         }
     }
 
