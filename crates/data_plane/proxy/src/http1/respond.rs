@@ -106,7 +106,7 @@ pub(crate) async fn send(
         Body::Full(bytes) => {
             let bytes = std::mem::take(bytes);
             client.transfer_stats.add_sent(bytes.len());
-            client.socket.borrow_mut().queue_write(bytes, b"");
+            client.socket.borrow_mut().queue_last(bytes);
             poll_fn(|context| poll_flush(client, context)).await
         }
         Body::Empty => poll_fn(|context| poll_flush(client, context)).await,

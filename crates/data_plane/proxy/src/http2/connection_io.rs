@@ -27,6 +27,8 @@ use crate::net::{BufferedSocket, CHUNK_BULK, ReadSize};
 const FLUSH_THRESHOLD_BYTES: usize = 32 * 1024;
 /// Reading stops when this many bytes of replies are queued for a client that does not read.
 const WRITE_BACKLOG_MAX: usize = 64 * 1024;
+/// Without read-ahead, rustls needs a system call for each 4 KiB. Two such reads would exceed that.
+const LARGE_READ_MIN: usize = 2 * 1024;
 /// More than a partial frame header or control frame.
 const LEFTOVER_COPY_MAX: usize = 64;
 /// DATA frames in the largest chunk.
@@ -46,6 +48,8 @@ struct State {
     blocked_since: Option<Instant>,
     /// When the incomplete frame or header block began.
     partial_frame_since: Option<Instant>,
+    /// The last read was large, so the next one probably is.
+    expects_large_read: bool,
 }
 
 impl Transport {
@@ -64,6 +68,7 @@ impl Transport {
             blocked_since: None,
 
             partial_frame_since: None,
+            expects_large_read: false,
         }))
     }
 
@@ -115,12 +120,15 @@ impl Transport {
             state.socket.hint_read_size(CHUNK_BULK);
             state.socket.expect_bytes(state.codec.expected_upload_bytes());
             ReadSize::Large
-        } else if state.codec.has_partial_data_frame() {
+        } else if state.expects_large_read || state.codec.has_partial_data_frame() {
             ReadSize::Large
         } else {
             ReadSize::Small
         };
         let filled = state.socket.poll_fill(context, size);
+        if let Poll::Ready(Ok(length)) = filled {
+            state.expects_large_read = length >= LARGE_READ_MIN;
+        }
         if filled.is_pending() {
             state.socket.shrink_read_buffer();
             state.socket.release_buffers();
@@ -167,6 +175,10 @@ impl Transport {
             state.wake();
         }
         outcome
+    }
+
+    pub(crate) fn prepare_write_buffer(&self) {
+        self.0.borrow_mut().socket.prepare_write_buffer();
     }
 
     pub(crate) fn take_filled_window(&self) -> bool {
@@ -235,6 +247,7 @@ impl Transport {
             parts.push(header);
             parts.push(payload);
         }
+        state.socket.prepare_write_buffer();
         let task = state.task_waker.as_ref().unwrap_or(Waker::noop());
         match state.socket.write_through(&mut Context::from_waker(task), &parts) {
             true => state.write_now(),

@@ -75,6 +75,7 @@ impl StreamProtocol for Session {
         headers: &HeaderList,
         end_stream: bool,
     ) -> Result<(), StreamError> {
+        self.transport.prepare_write_buffer();
         self.transport
             .with_codec(|http2, out| http2.send_head(stream, status, headers, end_stream, out))
     }

@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 
 use crate::net::chunk_sizer::ChunkSizer;
 use crate::net::read_batching::ReadBatching;
+use crate::net::spare_buffers::{READ_BUFFER_BYTES, READ_SPARES, SpareBuffers, WRITE_SPARES};
 use crate::net::{CHUNK_BULK, CHUNK_DEFAULT, Socket, UNSENT_MAX};
 
 /// Read buffer size for a request head. The headers keep the buffer alive while the request is in
@@ -18,7 +19,7 @@ use crate::net::{CHUNK_BULK, CHUNK_DEFAULT, Socket, UNSENT_MAX};
 /// are much smaller.
 const HEAD_READ_BYTES: usize = 2 * 1024;
 /// Read buffer size for a response head, or for the rest of a large request head.
-const SMALL_READ_BYTES: usize = 8 * 1024;
+const SMALL_READ_BYTES: usize = READ_BUFFER_BYTES;
 /// Data up to this length is copied into the write buffer; longer data is written in place.
 const COPY_BYTES_MAX: usize = 8 * 1024;
 
@@ -44,8 +45,6 @@ pub(crate) struct BufferedSocket {
     chunk_suffix: &'static [u8],
     /// EOF or an error was seen.
     pub(crate) is_read_closed: bool,
-    /// The last read found nothing: neither the socket nor a TLS layer holds anything unread.
-    is_read_exhausted: bool,
     needs_flush: bool,
     /// The queued bytes use little more memory than they need.
     is_shrunk: bool,
@@ -76,7 +75,6 @@ impl BufferedSocket {
             large_chunk: Bytes::new(),
             chunk_suffix: b"",
             is_read_closed: false,
-            is_read_exhausted: false,
             needs_flush: false,
             is_shrunk: true,
             is_kernel_overfilled: false,
@@ -108,27 +106,25 @@ impl BufferedSocket {
         }
         // An idle connection keeps no read buffer once it was released.
         let was_released = self.read_buffer.capacity() == 0;
-        if was_released && (self.is_read_exhausted || self.stream.is_cleartext()) {
-            // The read will report any error.
-            let _ = ready!(self.stream.poll_readable(context));
+        // A slow sender must not hold a large buffer. That would cost 24 KiB per connection,
+        // whereas the allocator can reuse one for all.
+        let releases_buffer = was_released || matches!(size, ReadSize::Large);
+        // The read will report any error.
+        if self.stream.poll_readable(context).is_pending() {
+            return self.wait_for_input(releases_buffer && !was_released);
         }
         let read_size = match size {
             ReadSize::Head if self.read_buffer.is_empty() => HEAD_READ_BYTES,
             ReadSize::Head | ReadSize::Small => SMALL_READ_BYTES,
             ReadSize::Large => hint.max(CHUNK_DEFAULT),
         };
-        if self.read_buffer.capacity() - self.read_buffer.len() < read_size / 4 {
+        if was_released && read_size == SMALL_READ_BYTES {
+            self.read_buffer = READ_SPARES.with(SpareBuffers::take);
+        } else if self.read_buffer.capacity() - self.read_buffer.len() < read_size / 4 {
             self.read_buffer.reserve(read_size);
         }
-        let read = self.stream.poll_read(context, &mut self.read_buffer);
-        self.is_read_exhausted = read.is_pending();
-        let Poll::Ready(result) = read else {
-            // A slow sender must not hold a large buffer. That would cost 24 KiB per connection,
-            // whereas the allocator can reuse one for all.
-            if (was_released || matches!(size, ReadSize::Large)) && self.read_buffer.is_empty() {
-                self.read_buffer = BytesMut::new();
-            }
-            return Poll::Pending;
+        let Poll::Ready(result) = self.stream.poll_read(context, &mut self.read_buffer) else {
+            return self.wait_for_input(releases_buffer);
         };
         if !matches!(result, Ok(count) if count > 0) {
             self.is_read_closed = true;
@@ -138,6 +134,13 @@ impl BufferedSocket {
             self.read_buffer = BytesMut::from(&self.read_buffer[..]);
         }
         Poll::Ready(result)
+    }
+
+    fn wait_for_input<T>(&mut self, releases_buffer: bool) -> Poll<T> {
+        if releases_buffer && self.read_buffer.is_empty() {
+            self.read_buffer = BytesMut::new();
+        }
+        Poll::Pending
     }
 
     /// Returns how many bytes of a body to read for the next write to this socket.
@@ -178,7 +181,12 @@ impl BufferedSocket {
         if length < self.read_buffer.len() {
             return self.read_buffer.split_to(length).freeze();
         }
-        std::mem::take(&mut self.read_buffer).freeze()
+        if self.read_buffer.capacity() > SMALL_READ_BYTES {
+            return std::mem::take(&mut self.read_buffer).freeze();
+        }
+        let bytes = self.read_buffer.split().freeze();
+        READ_SPARES.with(|spares| spares.release_if_empty(&mut self.read_buffer));
+        bytes
     }
 
     /// Like [`Self::take_bytes`], but a tiny body leaves the buffer for the next message.
@@ -192,11 +200,15 @@ impl BufferedSocket {
 
     /// Frees empty buffers while the connection is idle.
     pub(crate) fn release_buffers(&mut self) {
-        if self.read_buffer.is_empty() {
-            self.read_buffer = BytesMut::new();
-        }
-        if self.write_buffer.is_empty() {
-            self.write_buffer = BytesMut::new();
+        READ_SPARES.with(|spares| spares.release_if_empty(&mut self.read_buffer));
+        WRITE_SPARES.with(|spares| spares.release_if_empty(&mut self.write_buffer));
+    }
+
+    /// Gives a released write buffer room for a small response.
+    pub(crate) fn prepare_write_buffer(&mut self) {
+        if self.write_buffer.capacity() == 0 {
+            self.write_buffer = WRITE_SPARES.with(SpareBuffers::take);
+            self.is_shrunk = false;
         }
     }
 
@@ -288,6 +300,15 @@ impl BufferedSocket {
         }
     }
 
+    /// Queues the last bytes before a flush. A TLS layer copies them anyway.
+    pub(crate) fn queue_last(&mut self, data: Bytes) {
+        if self.stream.is_cleartext() || data.len() < SMALL_READ_BYTES / 8 {
+            return self.queue_write(data, b"");
+        }
+        self.is_shrunk = false;
+        self.large_chunk = data;
+    }
+
     /// Writes the write buffer and `parts` in one system call, and queues what does not fit. Short
     /// parts are only queued. Returns `true` if it has tried to write; [`Self::poll_drain`] must then
     /// follow, which also reports a broken connection.
@@ -308,10 +329,6 @@ impl BufferedSocket {
                 self.chunk_sizer.record_written(written);
                 self.needs_flush = !self.stream.is_cleartext();
             }
-        }
-        if !is_long && parts.iter().any(|part| part.len() >= SMALL_READ_BYTES / 8) {
-            // Other streams usually follow in the same turn, and growing would copy each time.
-            self.write_buffer.reserve((2 * COPY_BYTES_MAX).saturating_sub(self.write_buffer.len()));
         }
         for part in parts {
             self.write_buffer.extend_from_slice(part.get(written..).unwrap_or_default());

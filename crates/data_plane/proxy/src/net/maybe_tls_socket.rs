@@ -169,9 +169,18 @@ impl Socket {
         }
     }
 
-    /// Resolves when the socket is readable, which may not be enough for a TLS record.
+    /// Resolves when a read may return something. That is much cheaper than a read that waits.
+    #[inline]
     pub(crate) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.tcp().poll_read_ready(context)
+        let socket = match self {
+            Self::Plain(stream) => return stream.poll_read_ready(context),
+            Self::Accepted(stream) => stream.get_ref().0,
+            Self::Connected(stream) => stream.get_ref().0,
+        };
+        match socket.is_exhausted {
+            true => socket.stream.poll_read_ready(context),
+            false => Poll::Ready(Ok(())),
+        }
     }
 
     /// Resolves when the socket is writable again.

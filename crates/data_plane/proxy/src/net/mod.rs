@@ -12,6 +12,7 @@ mod pipe_pool;
 mod prefixed_stream;
 mod read_batching;
 mod read_throttle;
+mod spare_buffers;
 
 use std::future::poll_fn;
 use std::io;

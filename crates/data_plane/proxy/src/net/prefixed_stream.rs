@@ -12,6 +12,8 @@ use tokio::net::TcpStream;
 pub(crate) struct PrefixedStream {
     prefix: Bytes,
     read_ahead: ReadAhead,
+    /// The last read found nothing. A TLS layer reads only when it has no plaintext left.
+    pub(super) is_exhausted: bool,
     pub(super) stream: TcpStream,
 }
 
@@ -28,7 +30,7 @@ enum ReadAhead {
 
 impl PrefixedStream {
     pub(crate) fn new(prefix: Bytes, stream: TcpStream) -> Self {
-        Self { prefix, read_ahead: ReadAhead::Off, stream }
+        Self { prefix, read_ahead: ReadAhead::Off, is_exhausted: false, stream }
     }
 
     /// Reads up to `size` bytes with one system call, and then pauses. rustls asks for 4 KiB at a
@@ -66,14 +68,19 @@ impl AsyncRead for PrefixedStream {
                     Vec::with_capacity(size as usize)
                 }
                 ReadAhead::Off | ReadAhead::Next(_) => {
-                    return Pin::new(&mut self.stream).poll_read(context, buffer);
+                    let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+                    self.is_exhausted = read.is_pending();
+                    return read;
                 }
                 ReadAhead::Done | ReadAhead::Paused => {
                     self.read_ahead = ReadAhead::Paused;
+                    self.is_exhausted = true;
                     return Poll::Pending;
                 }
             };
-            ready!(pin!(self.stream.read_buf(&mut ahead)).poll(context))?;
+            let read = pin!(self.stream.read_buf(&mut ahead)).poll(context);
+            self.is_exhausted = read.is_pending();
+            ready!(read)?;
             self.prefix = ahead.into();
             self.read_ahead = if self.prefix.is_empty() { ReadAhead::Off } else { ReadAhead::Done };
         }

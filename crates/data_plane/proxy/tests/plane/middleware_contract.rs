@@ -303,8 +303,12 @@ fn request_body_length_mismatch_returns_500_and_closes_upstream_connection() {
         let (seen, end) = peer.rest();
         let seen = String::from_utf8_lossy(&seen).into_owned();
         assert_eq!(end, End::Closed);
-        assert!(seen.ends_with("\r\n\r\n") || seen.ends_with("\r\n\r\nhello"), "{seen}");
-        assert!(announced == 9 || seen.ends_with("\r\n\r\n"), "{seen}");
+        // An excess in the first chunk is noticed before the head is sent.
+        let is_expected = match announced {
+            9 => seen.ends_with("\r\n\r\nhello"),
+            _ => seen.is_empty(),
+        };
+        assert!(is_expected, "{seen}");
         assert_eq!(client.answer().status, 500);
     }
 }

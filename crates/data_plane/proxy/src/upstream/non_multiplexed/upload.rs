@@ -31,6 +31,8 @@ pub(crate) struct BodyUpload {
     /// Bytes read from the body so far.
     read_bytes: u64,
     is_finished: bool,
+    /// Nothing is sent yet, and the body need not wait for `100 Continue`.
+    may_join_head: bool,
     /// Runs while waiting for `100 Continue`.
     continue_timer: Option<Pin<Box<Sleep>>>,
     pipes: Rc<PipePool>,
@@ -67,6 +69,7 @@ impl BodyUpload {
             remaining_length,
             read_bytes: 0,
             is_finished: false,
+            may_join_head: wait.is_none(),
             continue_timer,
             pipes: Rc::clone(pipes),
             pipe: None,
@@ -92,7 +95,9 @@ impl BodyUpload {
     ) -> Poll<Result<(), UploadError>> {
         let read_before = self.read_bytes;
         loop {
-            if !socket.borrow().is_drained() {
+            // The head shares a write with the body's first bytes, if those have arrived.
+            let holds_head = std::mem::take(&mut self.may_join_head);
+            if !holds_head && !socket.borrow().is_drained() {
                 ready!(socket.borrow_mut().poll_drain(context))
                     .map_err(|_| UploadError::Upstream)?;
             }
@@ -122,7 +127,11 @@ impl BodyUpload {
             if self.is_bulk_transfer {
                 self.body.hint_read_size(socket.borrow_mut().chunk_size());
             }
-            match ready!(self.body.poll_frame(context)) {
+            let frame = match self.body.poll_frame(context) {
+                Poll::Pending if holds_head => continue,
+                polled => ready!(polled),
+            };
+            match frame {
                 Some(Ok(BodyFrame::Data(data))) => {
                     self.is_bulk_transfer = data.len() >= BULK_CHUNK_MIN;
                     self.read_bytes += data.len() as u64;
