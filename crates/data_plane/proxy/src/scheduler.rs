@@ -7,6 +7,9 @@
 //! [`TimeShare`]. While it has credit, they run at once. Otherwise they wait in the backlog, which
 //! gets one quantum between two polls for I/O. The cause of the work does not matter: copying,
 //! compression and middlewares count alike.
+//!
+//! A worker that has just been idle has no backlog, so its first polls are neither timed nor
+//! charged. A request without a competitor needs no more than those.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -27,16 +30,38 @@ const INITIAL_CREDIT: i64 = 3 * QUANTUM;
 const POLL_COST_MAX: i64 = 8 * QUANTUM;
 /// A connection that uses less than this fraction of a worker never waits for the backlog.
 const LIGHT_USE_DIVISOR: i64 = 32;
+/// Enough for a connection's task and one of its streams.
+const FREE_POLLS: u8 = 2;
+
+#[derive(Clone, Copy)]
+enum CurrentPoll {
+    Unscheduled,
+    Untimed,
+    StartedAt(Instant),
+}
 
 thread_local! {
-    static POLL_STARTED_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+    static CURRENT_POLL: Cell<CurrentPoll> = const { Cell::new(CurrentPoll::Unscheduled) };
+    static REMAINING_FREE_POLLS: Cell<u8> = const { Cell::new(0) };
+}
+
+/// Notes that the worker has had no task to run. A backlog would have kept it busy.
+pub(crate) fn record_idle() {
+    REMAINING_FREE_POLLS.set(FREE_POLLS);
 }
 
 /// Yields the worker if the current task has run for a quantum. Loops call this between chunks.
 pub(crate) fn poll_yield(context: &Context<'_>) -> Poll<()> {
-    if POLL_STARTED_AT.get().is_some_and(|start| nanoseconds(start.elapsed()) >= QUANTUM) {
-        context.waker().wake_by_ref();
-        return Poll::Pending;
+    match CURRENT_POLL.get() {
+        CurrentPoll::StartedAt(start) if nanoseconds(start.elapsed()) >= QUANTUM => {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        CurrentPoll::Untimed => {
+            REMAINING_FREE_POLLS.set(0);
+            CURRENT_POLL.set(CurrentPoll::StartedAt(Instant::now()));
+        }
+        CurrentPoll::StartedAt(_) | CurrentPoll::Unscheduled => {}
     }
     Poll::Ready(())
 }
@@ -180,12 +205,16 @@ impl TimeShare {
             waiters.pop_front();
             self.next_ticket.set(number.wrapping_add(1));
             *ticket = None;
-            return Some(Turn::begin(self, Instant::now(), !self.is_infrastructure));
+            return Some(Turn::begin(self, Some(Instant::now()), !self.is_infrastructure));
         }
         if waiters.is_empty() {
+            if let Some(remaining) = REMAINING_FREE_POLLS.get().checked_sub(1) {
+                REMAINING_FREE_POLLS.set(remaining);
+                return Some(Turn::begin(self, None, false));
+            }
             let now = Instant::now();
             if self.refill(now) > 0 {
-                return Some(Turn::begin(self, now, false));
+                return Some(Turn::begin(self, Some(now), false));
             }
             self.join_backlog();
         }
@@ -226,24 +255,27 @@ impl TimeShare {
 /// One poll. Dropping it charges the share and passes the turn on, also after a panic.
 struct Turn<'a> {
     share: &'a Rc<TimeShare>,
-    started_at: Instant,
+    /// `None` for a free poll.
+    started_at: Option<Instant>,
     has_waited: bool,
 }
 
 impl<'a> Turn<'a> {
-    fn begin(share: &'a Rc<TimeShare>, started_at: Instant, has_waited: bool) -> Self {
+    fn begin(share: &'a Rc<TimeShare>, started_at: Option<Instant>, has_waited: bool) -> Self {
         share.scheduler.clock.resume();
-        share.last_run_at.set(started_at);
-        POLL_STARTED_AT.set(Some(started_at));
+        CURRENT_POLL.set(started_at.map_or(CurrentPoll::Untimed, CurrentPoll::StartedAt));
         Self { share, started_at, has_waited }
     }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        POLL_STARTED_AT.set(None);
+        CURRENT_POLL.set(CurrentPoll::Unscheduled);
+        // A free poll has no waiters behind it.
+        let Some(started_at) = self.started_at else { return };
         let share = self.share;
-        let cost = nanoseconds(self.started_at.elapsed()).min(POLL_COST_MAX);
+        share.last_run_at.set(started_at);
+        let cost = nanoseconds(started_at.elapsed()).min(POLL_COST_MAX);
         share.credit.set(share.credit.get() - cost);
         if !self.has_waited {
             share.scheduler.unqueued_time.update(|time| time + cost);
@@ -320,6 +352,12 @@ mod tests {
             while receiver.recv_many(&mut order, usize::MAX).await > 0 {}
             order
         })
+    }
+
+    #[test]
+    fn only_the_first_polls_after_idle_bypass_the_backlog() {
+        record_idle();
+        assert_eq!(run_order(&[-3, 1], &["a1", "a2", "a3", "b"]), ["a1", "a2", "b", "a3"]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::http::{Subrequests, site_check};
 use crate::overload::in_flight;
 use crate::worker::Worker;
 use crate::worker_pool::{WorkerCommand, WorkerPool};
-use crate::{accept_loop, quic, tick_loop};
+use crate::{accept_loop, quic, scheduler, tick_loop};
 
 /// Starts the workers. `observers` creates each worker's observers from its index.
 pub(crate) fn start_all(
@@ -37,7 +37,9 @@ fn spawn(
 ) -> io::Result<()> {
     std::thread::Builder::new().name(format!("worker-{number}")).spawn(move || {
         tls::init_thread_rng();
-        match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
+        let mut builder = Builder::new_current_thread();
+        builder.enable_all().on_thread_unpark(scheduler::record_idle);
+        match builder.build_local(LocalOptions::default()) {
             Ok(runtime) => runtime.block_on(run(number, workers, commands, observers)),
             Err(error) => tracing::error!(%error, "failed to start a worker"),
         }
