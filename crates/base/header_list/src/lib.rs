@@ -34,6 +34,8 @@ pub struct HeaderList {
     fields: Vec<Field>,
     /// Pre-encoded headers, ordered after `fields`. No name occurs in both.
     encoded: Option<Arc<EncodedHeaders>>,
+    /// A Bloom filter of the names. Most lookups are for absent headers, and end here.
+    filter: u64,
 }
 
 #[derive(Clone)]
@@ -46,13 +48,13 @@ impl HeaderList {
     /// Creates an empty list without allocating.
     #[must_use]
     pub const fn new() -> Self {
-        Self { fields: Vec::new(), encoded: None }
+        Self { fields: Vec::new(), encoded: None, filter: 0 }
     }
 
     /// Creates an empty list with capacity for `capacity` headers.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
-        Self { fields: Vec::with_capacity(capacity), encoded: None }
+        Self { fields: Vec::with_capacity(capacity), encoded: None, filter: 0 }
     }
 
     /// Returns the number of headers, including repeated ones.
@@ -76,19 +78,30 @@ impl HeaderList {
     pub fn clear(&mut self) {
         self.fields.clear();
         self.encoded = None;
+        self.filter = 0;
     }
 
     /// Returns `true` if the list contains a header with this name.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     #[must_use]
     pub fn contains_key(&self, name: impl AsHeaderName) -> bool {
         self.get(name).is_some()
     }
 
     /// Returns the first value for a name.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     #[must_use]
     pub fn get(&self, name: impl AsHeaderName) -> Option<&HeaderValue> {
+        if self.may_contain(&name) { self.find(&name) } else { None }
+    }
+
+    #[inline(always)]
+    fn may_contain(&self, name: &impl AsHeaderName) -> bool {
+        self.filter & name.filter_bit() != 0
+    }
+
+    #[inline(never)]
+    fn find(&self, name: &impl AsHeaderName) -> Option<&HeaderValue> {
         let is_match = |field: &&Field| name.equals_name(&field.name);
         let field = self
             .fields
@@ -104,17 +117,26 @@ impl HeaderList {
         &self,
         name: N,
     ) -> impl Iterator<Item = &HeaderValue> + use<'_, N> {
-        let fields = self.fields.iter().chain(self.encoded_fields());
-        fields.filter(move |field| name.equals_name(&field.name)).map(|field| &field.value)
+        let fields = if self.may_contain(&name) { self.iter() } else { Iter::default() };
+        fields.filter(move |(other, _)| name.equals_name(other)).map(|(_, value)| value)
     }
 
     /// Replaces all headers with this name, or appends one if there is none. Returns the first
     /// previous value.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn insert(&mut self, name: impl IntoHeaderName, value: HeaderValue) -> Option<HeaderValue> {
         let name = name.into_name();
+        if self.may_contain(&name) {
+            return self.replace_or_push(name, value);
+        }
+        self.push(name, value);
+        None
+    }
+
+    #[inline(never)]
+    fn replace_or_push(&mut self, name: HeaderName, value: HeaderValue) -> Option<HeaderValue> {
         let Some(first) = self.expand_and_find(&name) else {
-            self.fields.push(Field { name, value });
+            self.push(name, value);
             return None;
         };
         let before = std::mem::replace(&mut self.fields[first].value, value);
@@ -123,10 +145,18 @@ impl HeaderList {
     }
 
     /// Appends a header.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn append(&mut self, name: impl IntoHeaderName, value: HeaderValue) {
         let name = name.into_name();
-        self.expand_if_encoded(&name);
+        if self.encoded.is_some() {
+            self.expand_if_encoded(&name);
+        }
+        self.push(name, value);
+    }
+
+    #[inline(always)]
+    fn push(&mut self, name: HeaderName, value: HeaderValue) {
+        self.filter |= name.filter_bit();
         self.fields.push(Field { name, value });
     }
 
@@ -160,15 +190,21 @@ impl HeaderList {
             return false;
         }
         self.encoded = Some(Arc::clone(encoded));
+        self.filter |= encoded.filter;
         true
     }
 
     /// Removes all headers with this name, and returns the first value.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn remove(&mut self, name: impl AsHeaderName) -> Option<HeaderValue> {
-        let first = self.expand_and_find(&name)?;
+        if self.may_contain(&name) { self.find_and_remove(&name) } else { None }
+    }
+
+    #[inline(never)]
+    fn find_and_remove(&mut self, name: &impl AsHeaderName) -> Option<HeaderValue> {
+        let first = self.expand_and_find(name)?;
         let value = self.fields.remove(first).value;
-        self.remove_from_index(first, &name);
+        self.remove_from_index(first, name);
         Some(value)
     }
 
@@ -226,7 +262,7 @@ impl HeaderList {
     }
 
     /// Copies the pre-encoded headers into `fields` if one of them has this name.
-    #[inline]
+    #[inline(never)]
     fn expand_if_encoded(&mut self, name: &impl AsHeaderName) {
         if self.encoded_fields().iter().any(|field| name.equals_name(&field.name)) {
             self.expand_encoded();

@@ -6,12 +6,27 @@ use http::header::HeaderName;
 pub trait AsHeaderName {
     /// Returns `true` if this matches `name`.
     fn equals_name(&self, name: &HeaderName) -> bool;
+
+    /// Returns the name's bit in a list's filter.
+    fn filter_bit(&self) -> u64;
+}
+
+/// Depends only on the length and the last byte, regardless of case, so it is cheap to compute.
+#[inline(always)]
+fn filter_bit(name: &str) -> u64 {
+    let last = name.as_bytes().last().map_or(0, |byte| byte | 0x20);
+    1 << ((name.len() * 8 + usize::from(last)) % 64)
 }
 
 impl AsHeaderName for HeaderName {
     #[inline]
     fn equals_name(&self, name: &HeaderName) -> bool {
         self == name
+    }
+
+    #[inline(always)]
+    fn filter_bit(&self) -> u64 {
+        filter_bit(self.as_str())
     }
 }
 
@@ -21,6 +36,11 @@ impl AsHeaderName for str {
     fn equals_name(&self, name: &HeaderName) -> bool {
         name.as_str().eq_ignore_ascii_case(self)
     }
+
+    #[inline(always)]
+    fn filter_bit(&self) -> u64 {
+        filter_bit(self)
+    }
 }
 
 impl AsHeaderName for String {
@@ -28,12 +48,22 @@ impl AsHeaderName for String {
     fn equals_name(&self, name: &HeaderName) -> bool {
         self.as_str().equals_name(name)
     }
+
+    #[inline(always)]
+    fn filter_bit(&self) -> u64 {
+        filter_bit(self)
+    }
 }
 
 impl<N: AsHeaderName + ?Sized> AsHeaderName for &N {
     #[inline]
     fn equals_name(&self, name: &HeaderName) -> bool {
         (**self).equals_name(name)
+    }
+
+    #[inline(always)]
+    fn filter_bit(&self) -> u64 {
+        (**self).filter_bit()
     }
 }
 

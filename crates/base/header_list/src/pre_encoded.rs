@@ -9,6 +9,7 @@ use crate::{Field, HeaderList};
 /// A typical use is the five or six security headers on every response of a site.
 pub struct EncodedHeaders {
     pub(crate) fields: Vec<Field>,
+    pub(crate) filter: u64,
     wire_bytes: Box<[u8]>,
 }
 
@@ -18,14 +19,14 @@ impl EncodedHeaders {
     /// differ.
     #[must_use]
     pub fn new(fields: HeaderList, lines: impl Into<Box<[u8]>>) -> Option<Self> {
-        let HeaderList { fields, .. } = fields;
+        let HeaderList { fields, filter, .. } = fields;
         let is_repeated = |(at, field): (usize, &Field)| {
             fields[..at].iter().any(|other| other.name == field.name)
         };
         if fields.iter().enumerate().any(is_repeated) {
             return None;
         }
-        Some(Self { fields, wire_bytes: lines.into() })
+        Some(Self { fields, filter, wire_bytes: lines.into() })
     }
 
     /// Returns the `HTTP/1.1` encoding.

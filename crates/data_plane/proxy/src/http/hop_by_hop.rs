@@ -9,7 +9,7 @@ use std::collections::HashSet;
 
 use codec::is_forbidden_trailer;
 use header_list::HeaderList;
-use http::header::{CONNECTION, HeaderName};
+use http::header::{CONNECTION, HeaderName, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION};
 
 /// Removes every header whose name matches `predicate`.
 #[inline]
@@ -65,7 +65,8 @@ pub(crate) fn strip_request(headers: &mut HeaderList) {
 
 /// Removes a request's proxy authentication headers.
 pub(crate) fn strip_proxy_auth(headers: &mut HeaderList) {
-    remove_where(headers, |name| matches!(name, "proxy-authenticate" | "proxy-authorization"));
+    headers.remove(PROXY_AUTHENTICATE);
+    headers.remove(PROXY_AUTHORIZATION);
 }
 
 /// Removes a response's hop-by-hop headers.
