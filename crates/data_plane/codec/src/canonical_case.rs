@@ -34,11 +34,10 @@ pub(crate) fn write_canonical(name: &[u8], out: &mut [u8]) {
         9..=17 => write_canonical_swar(name, out),
         18..=33 => write_canonical_simd(name, out),
         _ => {
-            out.copy_from_slice(name);
-            for at in 0..name.len() {
-                if at == 0 || name[at - 1] == b'-' {
-                    out[at].make_ascii_uppercase();
-                }
+            let mut previous = b'-';
+            for (out, &byte) in out.iter_mut().zip(name) {
+                *out = if previous == b'-' { byte.to_ascii_uppercase() } else { byte };
+                previous = byte;
             }
         }
     }

@@ -1,46 +1,85 @@
 //! hot path: fast lookup of common field names.
 //!
-//! `HeaderName::from_bytes` makes a lowercase copy and then compares. These names need only one
-//! comparison (a third of the instructions, according to `cargo xtask bench instructions`). Remove
-//! this module once the `http` crate is as fast.
+//! Otherwise a name is scanned byte by byte, and `HeaderName::from_bytes` makes a lowercase copy,
+//! which it allocates unless the name is a standard one.
 
 use http::HeaderName;
-use http::header::{
-    ACCEPT, ACCEPT_ENCODING, ACCEPT_LANGUAGE, ACCEPT_RANGES, AUTHORIZATION, CACHE_CONTROL,
-    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, DATE, ETAG, EXPIRES, IF_MODIFIED_SINCE,
-    IF_NONE_MATCH, LAST_MODIFIED, LOCATION, ORIGIN, REFERER, SERVER, SET_COOKIE, USER_AGENT, VARY,
-};
 
-/// Returns the header name for the token `name` if it is a common one. Case-insensitive.
-#[inline]
-pub(crate) fn lookup(name: &[u8]) -> Option<HeaderName> {
-    let first = name.first()? | 0x20;
-    Some(match (name.len(), first) {
-        (4, b'd') if eq_ignore_case(name, b"date") => DATE,
-        (4, b'e') if eq_ignore_case(name, b"etag") => ETAG,
-        (4, b'v') if eq_ignore_case(name, b"vary") => VARY,
-        (6, b'a') if eq_ignore_case(name, b"accept") => ACCEPT,
-        (6, b'c') if eq_ignore_case(name, b"cookie") => COOKIE,
-        (6, b'o') if eq_ignore_case(name, b"origin") => ORIGIN,
-        (6, b's') if eq_ignore_case(name, b"server") => SERVER,
-        (7, b'e') if eq_ignore_case(name, b"expires") => EXPIRES,
-        (7, b'r') if eq_ignore_case(name, b"referer") => REFERER,
-        (8, b'l') if eq_ignore_case(name, b"location") => LOCATION,
-        (10, b's') if eq_ignore_case(name, b"set-cookie") => SET_COOKIE,
-        (10, b'u') if eq_ignore_case(name, b"user-agent") => USER_AGENT,
-        (12, b'c') if eq_ignore_case(name, b"content-type") => CONTENT_TYPE,
-        (13, b'a') if eq_ignore_case(name, b"accept-ranges") => ACCEPT_RANGES,
-        (13, b'a') if eq_ignore_case(name, b"authorization") => AUTHORIZATION,
-        (13, b'c') if eq_ignore_case(name, b"cache-control") => CACHE_CONTROL,
-        (13, b'i') if eq_ignore_case(name, b"if-none-match") => IF_NONE_MATCH,
-        (13, b'l') if eq_ignore_case(name, b"last-modified") => LAST_MODIFIED,
-        (14, b'c') if eq_ignore_case(name, b"content-length") => CONTENT_LENGTH,
-        (15, b'a') if eq_ignore_case(name, b"accept-encoding") => ACCEPT_ENCODING,
-        (15, b'a') if eq_ignore_case(name, b"accept-language") => ACCEPT_LANGUAGE,
-        (16, b'c') if eq_ignore_case(name, b"content-encoding") => CONTENT_ENCODING,
-        (17, b'i') if eq_ignore_case(name, b"if-modified-since") => IF_MODIFIED_SINCE,
-        _ => return None,
-    })
+macro_rules! common_names {
+    ($($first:literal => [$($name:literal),*])*) => {
+        /// Returns the name of a field line and its length, if it is a common one.
+        #[cfg_attr(not(debug_assertions), inline(always))]
+        pub(crate) fn lookup(line: &[u8]) -> Option<(HeaderName, usize)> {
+            match line.first()? | 0x20 {
+                $($first => {
+                    $(if starts_with_name(line, $name.as_bytes()) {
+                        return Some((const { HeaderName::from_static($name) }, $name.len()));
+                    })*
+                    None
+                })*
+                _ => None,
+            }
+        }
+
+        #[cfg(test)]
+        const NAMES: &[&str] = &[$($($name,)*)*];
+    };
+}
+
+common_names! {
+    b'a' => ["accept", "accept-encoding", "accept-language", "accept-ranges", "authorization"]
+    b'c' => [
+        "cache-control", "cdn-loop", "connection", "content-encoding", "content-length",
+        "content-type", "cookie"
+    ]
+    b'd' => ["date"]
+    b'e' => ["etag", "expires"]
+    b'h' => ["host"]
+    b'i' => ["if-modified-since", "if-none-match"]
+    b'k' => ["keep-alive"]
+    b'l' => ["last-modified", "location"]
+    b'o' => ["origin"]
+    b'p' => ["priority"]
+    b'r' => ["referer"]
+    b's' => [
+        "sec-ch-ua", "sec-ch-ua-mobile", "sec-ch-ua-platform", "sec-fetch-dest", "sec-fetch-mode",
+        "sec-fetch-site", "sec-fetch-user", "server", "set-cookie"
+    ]
+    b't' => ["transfer-encoding"]
+    b'u' => ["upgrade-insecure-requests", "user-agent"]
+    b'v' => ["vary", "via"]
+    b'x' => [
+        "x-forwarded-for", "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto", "x-real-ip",
+        "x-request-id"
+    ]
+}
+
+/// Returns `true` if a line starts with a name, in any case, and a colon. `lower` is constant, so
+/// this compiles to a few comparisons of words.
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn starts_with_name(line: &[u8], lower: &[u8]) -> bool {
+    debug_assert!(lower.len() <= 32, "the name exceeds four words");
+    line.get(lower.len()) == Some(&b':')
+        && is_word_equal(line, lower, 0)
+        && is_word_equal(line, lower, 8)
+        && is_word_equal(line, lower, 16)
+        && is_word_equal(line, lower, 24)
+}
+
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn is_word_equal(line: &[u8], lower: &[u8], start: usize) -> bool {
+    let range = start.min(lower.len())..(start + 8).min(lower.len());
+    let expected = padded_word(&lower[range.clone()]);
+    // Letters have the bit 0x40, and hyphens do not.
+    let case_bits = (expected & u64::from_le_bytes([0x40; 8])) >> 1;
+    (padded_word(&line[range]) | case_bits) == expected
+}
+
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn padded_word(bytes: &[u8]) -> u64 {
+    let mut padded = [0; 8];
+    padded[..bytes.len()].copy_from_slice(bytes);
+    u64::from_le_bytes(padded)
 }
 
 /// Returns `true` if the token `name` equals the lowercase name `lower`, ignoring case.
@@ -61,51 +100,20 @@ pub(crate) fn eq_ignore_case<const LENGTH: usize>(name: &[u8], lower: &[u8; LENG
 mod tests {
     use super::*;
 
-    fn check(name: &str, is_known: bool) {
-        let expected = HeaderName::from_bytes(name.as_bytes()).expect("a valid name");
-        for spelled in [name.to_owned(), name.to_uppercase()] {
-            let found = lookup(spelled.as_bytes());
-            assert_eq!(found, is_known.then(|| expected.clone()), "{spelled}");
-        }
-    }
-
     #[test]
-    fn common_header_names_match_case_insensitively() {
-        for name in [
-            "accept",
-            "accept-encoding",
-            "accept-language",
-            "accept-ranges",
-            "authorization",
-            "cache-control",
-            "content-encoding",
-            "content-length",
-            "content-type",
-            "cookie",
-            "date",
-            "etag",
-            "expires",
-            "if-modified-since",
-            "if-none-match",
-            "last-modified",
-            "location",
-            "origin",
-            "referer",
-            "server",
-            "set-cookie",
-            "user-agent",
-            "vary",
-        ] {
-            check(name, true);
-        }
-    }
-
-    #[test]
-    fn similar_header_names_do_not_match() {
-        for name in
-            ["dare", "x-real-ip", "accept-charsets", "accept-ranger", "a", "content-lengths"]
-        {
-            check(name, false);
+    fn common_name_matches_in_any_case_and_with_no_other_changed_byte() {
+        for name in NAMES {
+            let expected = Some((HeaderName::from_static(name), name.len()));
+            let line = format!("{name}:").into_bytes();
+            for index in 0..line.len() {
+                assert_eq!(lookup(&line[..index]), None);
+                for byte in 0..=u8::MAX {
+                    let mut changed = line.clone();
+                    changed[index] = byte;
+                    let is_same_name = changed.eq_ignore_ascii_case(&line);
+                    assert_eq!(lookup(&changed) == expected, is_same_name, "{changed:?}");
+                }
+            }
         }
     }
 }

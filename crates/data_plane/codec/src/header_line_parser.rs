@@ -33,7 +33,8 @@ pub(crate) fn parse_fields(
         if matches!(line, [] | [b'\r', b'\n', ..]) {
             return Ok(host);
         }
-        let name_length = token_length(line);
+        let (common_name, common_length) = common_header_names::lookup(line).unzip();
+        let name_length = common_length.unwrap_or_else(|| token_length(line));
         if name_length == 0 || line.get(name_length) != Some(&b':') {
             return Err(name_error(line, name_length, position == start));
         }
@@ -43,7 +44,16 @@ pub(crate) fn parse_fields(
         let value = trim_whitespace(&after_colon[..line_feed.saturating_sub(1)]);
         position += name_length + 1 + line_feed + 1;
         match accept(name, value)? {
-            FieldAction::Yes => append(headers, name, value, section.slice_ref(value))?,
+            FieldAction::Yes => {
+                // The `http` crate rejects a token only if it is 64 KiB long.
+                let name = match common_name {
+                    Some(name) => name,
+                    None => HeaderName::from_bytes(name).map_err(|_| HeadError::HeadTooLarge)?,
+                };
+                // Validates every byte of the value, in a loop that is vectorized.
+                let shared = HeaderValue::from_maybe_shared(section.slice_ref(value));
+                headers.append(name, shared.map_err(|_| value_error(value))?);
+            }
             FieldAction::AsHost => {
                 let shared = HeaderValue::from_maybe_shared(section.slice_ref(value));
                 host = Some(shared.map_err(|_| value_error(value))?);
@@ -54,24 +64,6 @@ pub(crate) fn parse_fields(
             FieldAction::No => {}
         }
     }
-}
-
-#[inline]
-fn append(
-    headers: &mut HeaderList,
-    name: &[u8],
-    value: &[u8],
-    shared: Bytes,
-) -> Result<(), HeadError> {
-    // The `http` crate rejects a token only if it is 64 KiB long.
-    let name = match common_header_names::lookup(name) {
-        Some(name) => name,
-        None => HeaderName::from_bytes(name).map_err(|_| HeadError::HeadTooLarge)?,
-    };
-    // Validates every byte of the value, in a loop that is vectorized.
-    let value = HeaderValue::from_maybe_shared(shared).map_err(|_| value_error(value))?;
-    headers.append(name, value);
-    Ok(())
 }
 
 /// RFC 9110, 5.5: visible characters, blanks and bytes above 0x7f.

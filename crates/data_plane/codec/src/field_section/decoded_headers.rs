@@ -41,7 +41,7 @@ impl FieldSection {
         Self { headers, ..Self::default() }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add(
         &mut self,
         entry: FieldEntry,

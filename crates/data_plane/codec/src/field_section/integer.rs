@@ -33,14 +33,18 @@ pub(crate) fn decode(input: &mut &[u8], prefix_bits: u32) -> Option<usize> {
 
 /// Encodes an integer with a prefix of `prefix_bits` bits. `flags` supplies the other bits of the
 /// first byte.
-#[inline]
+#[inline(always)]
 pub(crate) fn encode(out: &mut BytesMut, flags: u8, prefix_bits: u32, value: usize) {
     let mask = (1 << prefix_bits) - 1;
     if value < mask {
         return out.extend_from_slice(&[flags | value as u8]);
     }
     out.extend_from_slice(&[flags | mask as u8]);
-    let mut rest = value - mask;
+    encode_continuation(out, value - mask);
+}
+
+#[inline(never)]
+fn encode_continuation(out: &mut BytesMut, mut rest: usize) {
     while rest >= 0x80 {
         out.extend_from_slice(&[rest as u8 | 0x80]);
         rest >>= 7;

@@ -125,8 +125,12 @@ pub(super) fn register_waker(slot: &mut Option<Waker>, context: &Context<'_>) {
 
 impl RecvBuffer {
     /// Takes the first `length` bytes out of `input`.
-    pub(super) fn fill_from(&mut self, input: &mut BytesMut, length: usize) {
-        if length < input.capacity() / ZERO_COPY_DIVISOR || !self.is_empty() {
+    pub(super) fn fill_from(&mut self, input: &mut BytesMut, length: usize, is_end: bool) {
+        let is_small = length < input.capacity() / ZERO_COPY_DIVISOR;
+        if is_small && is_end && self.is_empty() {
+            self.first_chunk = Bytes::copy_from_slice(&input[..length]);
+            input.advance(length);
+        } else if is_small || !self.is_empty() {
             // Full frames usually continue to the end of the input.
             let expected =
                 if length >= super::frame::PAYLOAD_MAX / 2 { input.len() } else { length };

@@ -287,7 +287,7 @@ impl Http2ServerConnection {
         match self.stream_mut(data.stream).filter(|stream| stream.error.is_none()) {
             Some(stream) => {
                 if length > 0 {
-                    stream.recv_buffer.fill_from(input, length);
+                    stream.recv_buffer.fill_from(input, length, is_end);
                 }
                 stream.is_request_complete |= is_end;
                 if length > 0 || is_end {

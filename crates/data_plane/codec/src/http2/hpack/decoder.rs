@@ -45,13 +45,13 @@ impl Decoder {
             self.resize(integer::decode(&mut block, 5).ok_or(DecodeError)?)?;
         }
         while let Some(first) = block.first() {
-            if first & INDEXED != 0 {
+            let entry = if first & INDEXED != 0 {
                 let index = integer::decode(&mut block, 7).ok_or(DecodeError)?;
-                on_field(self.entry(index)?.clone())?;
+                self.entry(index)?.clone()
             } else if first & LITERAL_INDEXED != 0 {
                 let entry = self.decode_literal(&mut block, 6)?;
                 self.insert(entry.clone());
-                on_field(entry)?;
+                entry
             } else if first & TABLE_SIZE_UPDATE != 0 {
                 return Err(DecodeError);
             } else {
@@ -61,8 +61,9 @@ impl Decoder {
                 if let Some(value) = entry.value.as_mut().filter(|_| is_sensitive) {
                     value.set_sensitive(true);
                 }
-                on_field(entry)?;
-            }
+                entry
+            };
+            on_field(entry)?;
         }
         Ok(())
     }

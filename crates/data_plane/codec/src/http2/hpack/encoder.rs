@@ -93,18 +93,33 @@ impl Encoder {
                 }
             }
         }
+        // Responses repeat their fields in order, so the next one is usually the next newer entry.
+        let mut position = self.entries.len();
         for (name, value) in fields {
-            self.encode_field(name, value, out);
+            let is_match = |entry: &Entry| entry.name == *name && *entry.value == *value.as_bytes();
+            if position > 0 && self.entries.get(position - 1).is_some_and(is_match) {
+                position -= 1;
+                integer::encode(out, INDEXED, 7, STATIC_TABLE.len() + 1 + position);
+            } else if let Some(found) = self.encode_field(name, value, out) {
+                position = found;
+            }
         }
     }
 
-    fn encode_field(&mut self, name: &HeaderName, value: &HeaderValue, out: &mut BytesMut) {
+    /// Returns the position of the field, if it was in the table.
+    fn encode_field(
+        &mut self,
+        name: &HeaderName,
+        value: &HeaderValue,
+        out: &mut BytesMut,
+    ) -> Option<usize> {
         let bytes = value.as_bytes();
         let mut dynamic_index = None;
         for (at, entry) in self.entries.iter().enumerate() {
             if entry.name == *name {
                 if *entry.value == *bytes {
-                    return integer::encode(out, INDEXED, 7, STATIC_TABLE.len() + 1 + at);
+                    integer::encode(out, INDEXED, 7, STATIC_TABLE.len() + 1 + at);
+                    return Some(at);
                 }
                 dynamic_index = Some(STATIC_TABLE.len() + 1 + at);
             }
@@ -125,6 +140,7 @@ impl Encoder {
         if first == LITERAL_INDEXED {
             self.insert(Entry { name: name.clone(), value: bytes.into() });
         }
+        None
     }
 
     /// Returns `true` if the field was seen recently and fits in the table; otherwise remembers it.
