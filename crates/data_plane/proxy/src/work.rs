@@ -58,15 +58,16 @@ impl Work {
         if !route.observability.access_logs {
             return;
         }
-        let host = truncate(request.authority.name());
+        let host = truncate(request.authority.name_bytes());
         let description = self.description.insert(Description {
             client: exchange.connection.peer.ip(),
             method: request.method.clone(),
             router: Arc::clone(&route.name),
-            host_and_path: SmallVec::from_slice(host),
+            host_and_path: SmallVec::new(),
             host_length: host.len(),
         });
-        description.host_and_path.extend_from_slice(truncate(request.path()));
+        description.host_and_path.extend_from_slice(host);
+        description.host_and_path.extend_from_slice(truncate(request.path().as_bytes()));
     }
 
     /// Counts the work as a transfer if the body can fill buffers.
@@ -121,8 +122,8 @@ pub(crate) fn record_shed(load: &ServiceLoad, cause: ShedCause) {
 }
 
 #[inline]
-fn truncate(text: &str) -> &[u8] {
-    &text.as_bytes()[..text.len().min(TEXT_BYTES_MAX)]
+fn truncate(text: &[u8]) -> &[u8] {
+    &text[..text.len().min(TEXT_BYTES_MAX)]
 }
 
 pub(crate) const TRANSFER_BYTES_MIN: u64 = 128 << 10;

@@ -98,13 +98,13 @@ impl RoutingSnapshot {
             return true;
         }
         let client = connection.direct_peer_ip();
-        let hello = TcpConnectionView {
+        let hello = || TcpConnectionView {
             client,
             server_name: host,
             alpn_protocols: vec![b"h2", b"http/1.1"],
         };
         if routes.tcp.has_tls_routers()
-            && !matches!(routes.match_tls(&hello), ConnectionRouteMatch::Http)
+            && !matches!(routes.match_tls(&hello()), ConnectionRouteMatch::Http)
         {
             return true;
         }

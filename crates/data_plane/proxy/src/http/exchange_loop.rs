@@ -1,7 +1,7 @@
 //! hot path
 //!
 //! The exchange loop: routes a request, runs the middlewares' request phases, forwards it to an
-//! upstream, and runs the response phases in reverse. Start reading at [`run_from`].
+//! upstream, and runs the response phases in reverse. Start reading at [`run`].
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -81,7 +81,9 @@ pub(crate) async fn run(
         return;
     }
     let downstream = Downstream { connection, client: Some(client), settings: Some(settings) };
-    run_from(worker, downstream, exchange, RouteHop::Route(route)).await;
+    let mut driver = ExchangeDriver::new(worker, downstream, RouteHop::Route(route));
+    driver.enter_hop(driver.hop, exchange);
+    driver.run_to_completion(exchange).await;
     if exchange.response.is_interstitial {
         exchange.response.enforce_interstitial_headers();
     }
@@ -99,6 +101,7 @@ pub(super) fn record_original_path(request: &mut Request) {
 }
 
 /// Creates an exchange.
+#[inline(always)]
 pub(crate) fn new_exchange(
     worker: &Worker,
     connection: &Rc<ClientConnectionInfo>,

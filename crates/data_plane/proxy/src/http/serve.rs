@@ -66,7 +66,7 @@ pub(crate) trait Responder {
 pub(crate) fn serve<R: Responder>(
     client: &ClientContext<'_>,
     responder: &R,
-    head: RequestHead,
+    head: Box<RequestHead>,
     body: Body,
 ) -> impl Future<Output = R::End> {
     async move {
@@ -88,7 +88,7 @@ pub(crate) fn serve<R: Responder>(
                 hostname,
                 needs_raw_head: snapshot.needs_raw_head,
             };
-            admission::admit(&context, head, body)
+            admission::admit(&context, *head, body)
         };
         let mut exchange = match admitted {
             Ok(mut request) => {

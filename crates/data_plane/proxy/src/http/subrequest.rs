@@ -88,6 +88,7 @@ impl SubrequestClient for Subrequests {
                 call.finish_after_body(&mut exchange.response.body);
             }
             worker.observers.recycle_record(exchange.record);
+            worker.header_pool.put(exchange.request.headers);
             match exchange.failure {
                 Some(failure) => Err(failure),
                 None => Ok(exchange.response),

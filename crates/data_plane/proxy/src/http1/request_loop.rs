@@ -67,7 +67,7 @@ pub(crate) struct Session {
 
 /// The result of waiting for a request.
 enum HeadOutcome {
-    Request(RequestHead),
+    Request(Box<RequestHead>),
     Refused(HeadError),
     /// The client disconnected, a timeout expired, the connection was evicted, or the process is
     /// draining.
@@ -77,7 +77,7 @@ enum HeadOutcome {
 /// A parsed request, to be run by a runner.
 struct RequestJob {
     session: Rc<Session>,
-    head: RequestHead,
+    head: Box<RequestHead>,
     /// The request's 1-based number on the connection.
     request_number: u64,
 }
@@ -304,7 +304,7 @@ impl Session {
                         false => self.worker.header_pool.take(),
                     };
                     match reader.read_request(&mut socket.read_buffer, headers) {
-                        Ok(Some(head)) => return Poll::Ready(HeadOutcome::Request(head)),
+                        Ok(Some(head)) => return Poll::Ready(HeadOutcome::Request(Box::new(head))),
                         Ok(None) => {}
                         Err(error) => return Poll::Ready(HeadOutcome::Refused(error)),
                     }

@@ -26,7 +26,8 @@ pub(crate) enum HeadRejection {
 /// A validated request head.
 #[derive(Debug)]
 pub(crate) struct StreamHead {
-    pub(crate) request: RequestHead,
+    /// Boxed, because each future that it passes through would hold a copy.
+    pub(crate) request: Box<RequestHead>,
     /// It opens a tunnel (RFC 8441; RFC 9220).
     pub(crate) is_tunnel: bool,
     /// The field section size as defined by RFC 9113, 6.5.2.
@@ -57,12 +58,12 @@ pub(crate) fn parse(
         return Err(HeadRejection::Malformed);
     }
     let host = take_host(authority, &mut headers)?;
-    let target = parse_target(&method, &path.ok_or(HeadRejection::Malformed)?)?;
+    let target = parse_target(&method, path.ok_or(HeadRejection::Malformed)?)?;
     let body = take_body_length(&mut headers, has_body)?;
     let expects_continue = expects_continue(&headers)? && !body.is_empty();
     join_cookies(&mut headers);
 
-    let mut head = RequestHead {
+    let mut head = Box::new(RequestHead {
         method,
         target,
         version,
@@ -75,7 +76,7 @@ pub(crate) fn parse(
         keep_alive: true,
         expects_continue,
         requests_upgrade: false,
-    };
+    });
     if let Some(protocol) = &protocol {
         convert_to_upgrade(&mut head, protocol)?;
     }
@@ -103,14 +104,14 @@ fn take_host(
 }
 
 /// `:path` in origin-form, or `*` with OPTIONS; as strict as the request line of HTTP/1.1.
-fn parse_target(method: &Method, path: &HeaderValue) -> Result<Bytes, HeadRejection> {
-    let path = path.as_bytes();
+fn parse_target(method: &Method, value: HeaderValue) -> Result<Bytes, HeadRejection> {
+    let path = value.as_bytes();
     let has_invalid_byte = path.iter().any(|byte| matches!(byte, 0..=b' ' | 0x7f | b'#'));
     let has_valid_form = path.starts_with(b"/") || (path == b"*" && *method == Method::OPTIONS);
     if has_invalid_byte || !has_valid_form {
         Err(HeadRejection::Malformed)
     } else {
-        Ok(Bytes::copy_from_slice(path))
+        Ok(Bytes::from_owner(value))
     }
 }
 

@@ -69,8 +69,18 @@ pub(crate) async fn send<C: StreamProtocol>(
         return SendOutcome::Whole;
     }
     stream.announce_length(length.unwrap_or(0));
-    let timeout = settings.http.write_timeout;
     stream.minimum_rate.stop();
+    if let Body::Full(data) = &mut response.body
+        && poll_fn(|context| Poll::Ready(can_send_at_once(stream, data.len(), context))).await
+    {
+        stream.transfer_stats.add_sent(data.len());
+        if stream.send_data(std::mem::take(data), true).is_ok() {
+            return SendOutcome::Whole;
+        }
+        stream.transfer_stats.record_abort(BodyError::Cut);
+        return SendOutcome::Gone;
+    }
+    let timeout = settings.http.write_timeout;
     stream.timer.set(stream.deadlines.response_deadline(&worker.clock, timeout));
     let mut sender = BodySender {
         stream,
@@ -93,6 +103,15 @@ pub(crate) async fn send<C: StreamProtocol>(
     }
 }
 
+fn can_send_at_once<C: StreamProtocol>(
+    stream: &Stream<C>,
+    length: usize,
+    context: &mut Context<'_>,
+) -> bool {
+    stream.poll_writable(context).is_ready()
+        && matches!(stream.poll_capacity(context), Poll::Ready(Ok(capacity)) if capacity >= length)
+}
+
 /// Sets Content-Length from the body alone. A response that cannot have a body keeps the length
 /// that the upstream announced.
 fn set_content_length(
@@ -101,6 +120,9 @@ fn set_content_length(
     body: &Body,
     has_no_body: bool,
 ) {
+    if !has_no_body && body.length().is_some_and(|length| declares_only(headers, length)) {
+        return;
+    }
     let declared = headers.remove(CONTENT_LENGTH);
     let length = match body {
         _ if status == StatusCode::NO_CONTENT => return,
@@ -115,6 +137,12 @@ fn set_content_length(
     if let Some(length) = length {
         headers.insert(CONTENT_LENGTH, length);
     }
+}
+
+/// Returns `true` if there is one Content-Length, with exactly this value.
+fn declares_only(headers: &HeaderList, length: u64) -> bool {
+    let declared = headers.get_all(CONTENT_LENGTH).map(HeaderValue::as_bytes);
+    declared.eq([itoa::Buffer::new().format(length).as_bytes()])
 }
 
 /// The state of a response body that is being sent.

@@ -44,17 +44,15 @@ impl<C: StreamProtocol> Drop for ActiveStream<C> {
     }
 }
 
-/// An opened stream, to be run by a runner.
-pub(crate) struct StreamJob<C: StreamProtocol> {
-    guard: ActiveStream<C>,
-    head: StreamHead,
-}
+/// An opened stream, to be run by a runner. Unless it is one word, the compiler copies its whole
+/// future twice.
+pub(crate) struct StreamJob<C: StreamProtocol>(Box<(ActiveStream<C>, StreamHead)>);
 
 impl<C: StreamProtocol> Job for StreamJob<C> {
     type Output = ();
 
     async fn run(self) {
-        let Self { guard, head } = self;
+        let (guard, head) = *self.0;
         let session = &guard.session;
         let timer = session.context().worker.clock.new_timer();
         match serve_stream::serve(session, guard.stream_id, Rc::clone(&timer), head).await {
@@ -103,7 +101,7 @@ pub(crate) fn start_stream<C: StreamProtocol>(
         session.set_content_length(stream, length);
     }
     let runners = Rc::clone(session.runners());
-    let runner = runners.assign(StreamJob { guard, head });
+    let runner = runners.assign(StreamJob(Box::new((guard, head))));
     session.time_share().spawn(async move { runners.run(runner).await });
 }
 

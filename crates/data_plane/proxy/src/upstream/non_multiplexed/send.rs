@@ -7,10 +7,11 @@ use std::task::{Context, Poll};
 
 use codec::{BodyLength, ResponseHead};
 use exchange::{Body, ProxyError, Request, Response};
-use header_list::HeaderList;
 use http::{Method, StatusCode};
 use telemetry::ReasonCode;
 
+use crate::coarse_clock::DeadlineTimer;
+use crate::header_pool::HeaderListPool;
 use crate::net::{self, ReadSize, Socket};
 use crate::upstream::attempt::Attempt;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
@@ -92,18 +93,14 @@ async fn await_head(
     upload: &mut Option<BodyUpload>,
     deadlines: Option<&AttemptDeadlines>,
 ) -> Result<ResponseHead, ProxyError> {
-    let mut spare = attempt.worker.header_pool.take();
-    let local_timer;
-    let timer = match attempt.downstream.client {
+    let mut local_timer = None;
+    let timer: &DeadlineTimer = match attempt.downstream.client {
         Some(client) => client.timer(),
-        None => {
-            local_timer = attempt.worker.clock.new_timer();
-            &local_timer
-        }
+        None => local_timer.insert(attempt.worker.clock.new_timer()),
     };
     let mut timer = ResponseTimer::new(attempt, timer, lease);
     let failure_for = |reason| ProxyError::after_sending(reason);
-    poll_fn(|context| {
+    let head = poll_fn(|context| {
         match poll_send(lease, upload, context) {
             Poll::Ready(Err(UploadError::Client(error))) => {
                 return Poll::Ready(Err(failure_for(error.request_failure_reason())));
@@ -124,7 +121,7 @@ async fn await_head(
         let polled = if is_client_behind {
             Poll::Pending
         } else {
-            poll_head(lease, &request.method, &mut spare, context)
+            poll_head(lease, &request.method, &attempt.worker.header_pool, context)
         };
         match polled {
             Poll::Ready(Ok(head)) if is_interim(head.status) => {
@@ -158,7 +155,12 @@ async fn await_head(
         };
         deadlines.poll(wait, context).map(|reason| Err(failure_for(reason)))
     })
-    .await
+    .await;
+    drop(timer);
+    if let Some(local_timer) = local_timer {
+        attempt.worker.clock.recycle_timer(local_timer);
+    }
+    head
 }
 
 impl SentOn for ConnectionLease {
@@ -191,14 +193,15 @@ fn poll_send(
 fn poll_head(
     lease: &ConnectionLease,
     method: &Method,
-    spare: &mut HeaderList,
+    header_pool: &HeaderListPool,
     context: &mut Context<'_>,
 ) -> Poll<Result<ResponseHead, ProxyError>> {
     let mut socket = lease.connection.socket.borrow_mut();
     let mut protocol = lease.connection.protocol.borrow_mut();
     loop {
         if !socket.read_buffer.is_empty()
-            && let Some(head) = protocol.parse_head(&mut socket.read_buffer, method, spare)?
+            && let Some(head) =
+                protocol.parse_head(&mut socket.read_buffer, method, &mut header_pool.take())?
         {
             return Poll::Ready(Ok(head));
         }
