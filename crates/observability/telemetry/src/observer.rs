@@ -43,6 +43,11 @@ pub trait RequestObserver {
         let _ = spans;
     }
 
+    /// Returns `true` if nobody sees a record before the next flush, so it may be delivered late.
+    fn is_buffered(&self) -> bool {
+        false
+    }
+
     /// Flushes buffered data. Called about every 50 ms while the worker is active, and when it stops.
     fn flush(&mut self) {}
 

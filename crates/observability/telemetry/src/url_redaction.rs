@@ -6,6 +6,9 @@ use util::url::UrlParts;
 
 /// Returns a server URL without its username and password.
 pub fn redact_url(url: &str) -> Cow<'_, str> {
+    if !url.as_bytes().contains(&b'@') {
+        return Cow::Borrowed(url);
+    }
     // Any text may precede the credentials of an invalid URL.
     let Some((scheme, rest)) = url.split_once("://") else { return Cow::Borrowed(url) };
     let parts = UrlParts::split_after_scheme(rest);

@@ -37,6 +37,8 @@ pub(crate) struct Observers {
     /// Present if tracing is enabled.
     tracer: RefCell<Option<Rc<Tracer>>>,
     observers: RefCell<Vec<Box<dyn RequestObserver + Send>>>,
+    /// The number of finished records that starts a delivery before the next flush.
+    batch_size: Cell<usize>,
     /// Finished records not yet observed.
     finished_records: RefCell<Vec<(Rc<ClientConnectionInfo>, Box<AccessRecord>)>>,
     /// Finished records whose WAF inspection is still running.
@@ -50,6 +52,7 @@ pub(crate) struct Observers {
 
 /// Capacity of the free list; each record is about 800 bytes.
 const FREE_RECORDS_MAX: usize = 256;
+const BUFFERED_BATCH_SIZE: usize = 16;
 
 impl Observers {
     pub(crate) fn new(
@@ -63,6 +66,7 @@ impl Observers {
             interest: Cell::default(),
             tracer: RefCell::default(),
             observers: RefCell::default(),
+            batch_size: Cell::default(),
             finished_records: RefCell::default(),
             awaiting_inspection: RefCell::default(),
             waker: Cell::default(),
@@ -82,6 +86,8 @@ impl Observers {
         if let (Some(interest), Some(tracer)) = (&mut interest, &tracer) {
             interest.response_headers |= tracer.settings.captures_response_headers();
         }
+        let is_buffered = !list.is_empty() && list.iter().all(|observer| observer.is_buffered());
+        self.batch_size.set(if is_buffered { BUFFERED_BATCH_SIZE } else { 1 });
         self.interest.set(interest);
         self.tracer.replace(tracer.map(Rc::new));
         self.observers.replace(list);
@@ -216,13 +222,17 @@ impl Observers {
             (record.reason, abort_reason) = (None, Some(ReasonCode::Shutdown));
         }
         record.finish(Instant::now(), abort_reason);
+        let is_due = record.waf_record.is_some()
+            || self.finished_records.borrow().len() + 1 >= self.batch_size.get();
         let queue = if record.waf_record.is_some() {
             &self.awaiting_inspection
         } else {
             &self.finished_records
         };
         queue.borrow_mut().push((Rc::clone(connection), record));
-        if let Some(waker) = self.waker.take() {
+        // Otherwise the next tick delivers it.
+        self.clock.resume();
+        if is_due && let Some(waker) = self.waker.take() {
             waker.wake();
         }
     }

@@ -185,6 +185,10 @@ impl RequestObserver for AccessLogObserver {
         }
     }
 
+    fn is_buffered(&self) -> bool {
+        true
+    }
+
     fn flush(&mut self) {
         self.flush_buffer();
     }
