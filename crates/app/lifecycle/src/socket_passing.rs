@@ -1,9 +1,14 @@
 //! Passes named sockets to another process over a Unix socket (`SCM_RIGHTS`).
+//!
+//! A list is always one message, so it arrives whole or not at all. A long list is sent as bundles:
+//! Unix sockets that each have a part of it queued. A supervisor from an earlier release holds and
+//! forwards them like any other socket.
 
 use std::collections::BTreeMap;
 use std::io::{IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::net::UnixStream;
 
 use proxy::{Http3SocketHandover, ListenerId, ListenerProtocol};
 use rustix::net::sockopt::socket_type;
@@ -71,7 +76,19 @@ pub fn take_http3_sockets(sockets: &mut Vec<NamedSocket>) -> BTreeMap<String, Ht
 
 /// Sends duplicates of the sockets.
 pub(crate) fn send(to: impl AsFd, sockets: &[NamedSocket], flags: SendFlags) -> anyhow::Result<()> {
-    anyhow::ensure!(sockets.len() <= SOCKETS_MAX, "cannot pass more than {SOCKETS_MAX} sockets");
+    if sockets.len() <= SOCKETS_MAX {
+        return send_message(to, sockets, flags);
+    }
+    let mut bundles = Vec::new();
+    for part in sockets.chunks(SOCKETS_MAX) {
+        let (sender, bundle) = UnixStream::pair()?;
+        send_message(sender, part, SendFlags::DONTWAIT)?;
+        bundles.push((BUNDLE_SOCKET.to_owned(), OwnedFd::from(bundle)));
+    }
+    send(to, &bundles, flags)
+}
+
+fn send_message(to: impl AsFd, sockets: &[NamedSocket], flags: SendFlags) -> anyhow::Result<()> {
     let names: Vec<&str> = sockets.iter().map(|(name, _)| name.as_str()).collect();
     let names = serde_json::to_vec(&names)?;
     let descriptors: Vec<BorrowedFd<'_>> = sockets.iter().map(|(_, it)| it.as_fd()).collect();
@@ -85,6 +102,19 @@ pub(crate) fn send(to: impl AsFd, sockets: &[NamedSocket], flags: SendFlags) -> 
 /// Receives the next set of sockets. Returns `None` if the channel is closed or the message is
 /// invalid.
 pub(crate) fn receive(from: impl AsFd, flags: RecvFlags) -> Option<Vec<NamedSocket>> {
+    let mut sockets = Vec::new();
+    for (name, socket) in receive_message(from, flags)? {
+        match name.as_str() {
+            BUNDLE_SOCKET => {
+                sockets.extend(receive(socket, RecvFlags::DONTWAIT).unwrap_or_default())
+            }
+            _ => sockets.push((name, socket)),
+        }
+    }
+    Some(sockets)
+}
+
+fn receive_message(from: impl AsFd, flags: RecvFlags) -> Option<Vec<NamedSocket>> {
     let mut names = vec![0; NAMES_BYTES_MAX];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SOCKETS_MAX))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
@@ -102,14 +132,14 @@ pub(crate) fn receive(from: impl AsFd, flags: RecvFlags) -> Option<Vec<NamedSock
 /// The middle part of an HTTP/3 socket's name, between the entry point and the generation.
 const HTTP3_NAME_TAG: &str = "http3";
 const HTTP3_BACK_NAME_TAG: &str = "http3-back";
-/// The kernel's limit is 253.
+const BUNDLE_SOCKET: &str = "\0bundle";
+/// Sockets per message. The kernel's limit is 253.
 const SOCKETS_MAX: usize = 200;
 const NAMES_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
     use std::net::{TcpListener, UdpSocket};
-    use std::os::unix::net::UnixStream;
 
     use super::*;
 
@@ -155,5 +185,22 @@ mod tests {
         let Http3SocketHandover { generation, sockets, predecessor_channels } = &found["a/b"];
         assert_eq!((*generation, found.len()), (7, 1));
         assert_eq!([ports(predecessor_channels), ports(sockets)].concat(), expected);
+    }
+
+    #[test]
+    fn long_socket_list_arrives_in_order_through_a_supervisor_that_knows_no_bundles() {
+        system::raise_open_file_limit();
+        let socket = OwnedFd::from(UdpSocket::bind("127.0.0.1:0").expect("a free port"));
+        for (count, message_length) in [(200, 200), (201, 2), (401, 3)] {
+            let named = |index: usize| (index.to_string(), socket.try_clone().expect("a copy"));
+            let sent: Vec<NamedSocket> = (0..count).map(named).collect();
+            let (from, to) = UnixStream::pair().expect("a channel");
+            send(&from, &sent, SendFlags::empty()).expect("a sent list");
+            let held = receive_message(&to, RecvFlags::empty()).expect("a message");
+            assert_eq!(held.len(), message_length);
+            send_message(&from, &held, SendFlags::empty()).expect("a forwarded message");
+            let received = receive(&to, RecvFlags::empty()).expect("sockets");
+            assert!(received.iter().map(|(name, _)| name).eq(sent.iter().map(|(name, _)| name)));
+        }
     }
 }

@@ -115,6 +115,8 @@ pub fn supervise_if_pid1() -> Option<ExitCode> {
     if raw_pid(getpid()) != 1 {
         return None;
     }
+    // Port ranges can exceed the usual soft limit.
+    system::raise_open_file_limit();
     let (executable, held_sockets) = (Executable::current()?, HeldSockets::default());
     let child = held_sockets.spawn_server(&executable).ok()?;
     Some(run(Pid::from_child(&child), held_sockets, Some(executable)))
