@@ -94,10 +94,17 @@ impl<'a> Ping<'a> {
         let Some(entry_point) = configuration.entry_points.get(&ping.entry_point) else {
             return Err(format!("ping: missing {} entry point", ping.entry_point));
         };
+        let mut address = entry_point.address.split('/').next().unwrap_or_default();
+        // All ports of a range respond alike.
+        if let Some((first, last_port)) = address.rsplit_once('-')
+            && !last_port.contains(':')
+        {
+            address = first;
+        }
         Ok(Self {
             // Traefik: uses plain HTTP, which gets a 404 on a TLS entry point.
             scheme: if entry_point.http.tls.is_some() { "https" } else { "http" },
-            address: entry_point.address.split('/').next().unwrap_or_default(),
+            address,
             target: match condition {
                 Some(condition) => format!("/ping?condition={}", condition.name()),
                 None => "/ping".to_owned(),

@@ -156,7 +156,7 @@ impl ProxyServer {
         }
         for settings in entry_points.values() {
             let opened = data_plane.open_entry_point(settings.clone());
-            opened.map_err(|error| anyhow!(format_listen_error(&error, settings)))?;
+            opened.map_err(|error| anyhow!(format_listen_error(&error)))?;
         }
         held.iter().for_each(|held| held.warn_if_unused(&tcp_ports(&entry_points)));
         observers.attach(&data_plane);
@@ -199,8 +199,8 @@ impl ProxyServer {
 
     /// Logs the listen addresses and a summary of the configuration.
     pub(crate) fn log_summary(&self) {
-        for (name, address) in self.addresses() {
-            tracing::info!("entry point {name:?} listens on {address}");
+        for open in self.data_plane.entry_points() {
+            tracing::info!("entry point {:?} listens on {}", open.name, open.describe_address());
         }
         tracing::info!(
             "serving {}",
@@ -467,12 +467,12 @@ fn desired_entry_points(
 }
 
 /// Formats a bind error with a hint.
-fn format_listen_error(error: &ListenError, settings: &EntryPointSettings) -> String {
+fn format_listen_error(error: &ListenError) -> String {
     let hint = match error.source.kind() {
         io::ErrorKind::AddrInUse => {
             let is_udp = error.transport == ListenerProtocol::Udp;
             let holder =
-                system::describe_port_owner(settings.address, is_udp).unwrap_or_else(|command| {
+                system::describe_port_owner(error.address, is_udp).unwrap_or_else(|command| {
                     format!("another process is listening there; to identify it, run: {command}")
                 });
             return format!("{error} ({holder})");

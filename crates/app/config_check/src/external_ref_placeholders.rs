@@ -211,7 +211,8 @@ fn add_placeholder(configuration: &mut Configuration, kind: ConfigObjectKind, na
             tcp.servers_transports.insert(name, Default::default());
         }
         ConfigObjectKind::UdpService => {
-            let server = UdpServer { address: format!("{PLACEHOLDER_ADDRESS}:1") };
+            let server =
+                UdpServer { address: format!("{PLACEHOLDER_ADDRESS}:1"), ..UdpServer::default() };
             let balancer = UdpServersLoadBalancer { servers: vec![server] };
             let service = UdpService { load_balancer: Some(balancer), ..Default::default() };
             udp.services.insert(name, service);

@@ -165,7 +165,9 @@ struct Report<'a> {
 fn tcp_ports(configuration: &StaticConfiguration) -> Vec<(&str, u16)> {
     let entry_points = configuration.entry_points.iter().filter(|(_, it)| !it.is_udp());
     let address = |entry_point: &EntryPoint| entry_point.listen_address().ok();
-    entry_points.filter_map(|(name, it)| Some((name.as_str(), address(it)?.port))).collect()
+    let ranges = entry_points
+        .filter_map(|(name, entry_point)| Some((name.as_str(), address(entry_point)?.ports())));
+    ranges.flat_map(|(name, ports)| ports.map(move |port| (name, port))).collect()
 }
 
 /// Reports entry point errors that can be detected without binding.

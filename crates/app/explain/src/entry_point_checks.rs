@@ -30,9 +30,11 @@ impl Admission {
     ) -> Self {
         let routes = config.snapshot.entry_points.get(&settings.name);
         let peer = SocketAddr::new(parsed.client_ip, CLIENT_PORT);
-        let connect = |tls| {
-            ClientConnectionInfo::new(peer, settings.address, Arc::clone(&settings.name), tls)
+        let local = match settings.ports().contains(&parsed.port()) {
+            true => settings.address_at(parsed.port()),
+            false => settings.address,
         };
+        let connect = |tls| ClientConnectionInfo::new(peer, local, Arc::clone(&settings.name), tls);
         let handshake = routes.filter(|_| parsed.is_tls).map(|routes| {
             let name = parsed.server_name();
             let (mut tls, options) =

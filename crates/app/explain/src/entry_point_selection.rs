@@ -33,7 +33,7 @@ pub(crate) fn select<'s>(
         return Ok(Some(SelectedEntryPoint { settings, reason: "as requested".to_owned() }));
     }
     let port = parsed.port();
-    if let Some(settings) = all.iter().find(|settings| settings.address.port() == port) {
+    if let Some(settings) = all.iter().find(|settings| settings.ports().contains(&port)) {
         return Ok(Some(SelectedEntryPoint {
             settings,
             reason: format!("it listens on port {port}"),

@@ -162,7 +162,8 @@ impl HintContext<'_> {
             let name = takes(self.request, entry_point)?;
             let text = format!(
                 "router {name:?} matches this request on entry point {:?} ({})",
-                entry_point.name, entry_point.address
+                entry_point.name,
+                entry_point.describe_address()
             );
             Some(self.router_hint(&name, text))
         });

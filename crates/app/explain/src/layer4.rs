@@ -78,7 +78,7 @@ pub(crate) fn explain_tcp_routed_request(
     if matches!(client.match_route(routes), ConnectionRouteMatch::Http) {
         return Ok(None);
     }
-    let (name, address) = (settings.name.to_string(), settings.address.to_string());
+    let (name, address) = (settings.name.to_string(), settings.describe_address());
     let entry_point = Some(EntryPointStep { name, address, why: reason });
     let explanation = Explanation {
         request: parsed.describe(),
@@ -143,18 +143,19 @@ fn trace_transport(
         Some(name) => (open.find(|it| &*it.name == name), "as requested".to_owned()),
         None => {
             let why = format!("it listens on port {port}");
-            (open.find(|it| it.address.port() == port), why)
+            (open.find(|settings| settings.ports().contains(&port)), why)
         }
     };
     let Some(settings) = found else {
         let names = config.entry_points.iter().filter(fitting);
-        let names: Vec<String> = names.map(|it| format!("{} at {}", it.name, it.address)).collect();
+        let names: Vec<String> =
+            names.map(|it| format!("{} at {}", it.name, it.describe_address())).collect();
         return Err(format!(
             "no {wanted} entry point listens on port {port}; available: {}",
             names.join(", ")
         ));
     };
-    let (name, address) = (settings.name.to_string(), settings.address.to_string());
+    let (name, address) = (settings.name.to_string(), settings.describe_address());
     explanation.entry_point = Some(EntryPointStep { name, address, why });
     let mut walk = ConnectionWalker { config, client_ip, explanation };
     match transport {

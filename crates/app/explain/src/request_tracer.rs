@@ -39,7 +39,7 @@ impl<'s> RequestTrace<'s> {
         else {
             return Ok(Self { explanation, entry_point: None, route: None });
         };
-        let (name, address) = (settings.name.to_string(), settings.address.to_string());
+        let (name, address) = (settings.name.to_string(), settings.describe_address());
         explanation.entry_point = Some(EntryPointStep { name, address, why: reason });
         let Admission { connection, tls, request } = Admission::new(config, parsed, settings);
         explanation.tls = tls;

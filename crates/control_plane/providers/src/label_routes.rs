@@ -238,7 +238,9 @@ impl DefaultsBuilder<'_> {
             _ => {
                 let Some(service) = udp.services.get_mut(name) else { return Ok(()) };
                 let balancer = service.load_balancer.get_or_insert_default();
-                balancer.servers = addresses()?.map(|address| UdpServer { address }).collect();
+                let written = balancer.servers.pop().unwrap_or_default();
+                balancer.servers =
+                    addresses()?.map(|address| UdpServer { address, ..written }).collect();
             }
         }
         Ok(())

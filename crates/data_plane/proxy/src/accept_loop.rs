@@ -9,52 +9,77 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::accept_pause::AcceptPause;
-use crate::listener::{EntryPoint, ListenerJob};
+use crate::listener::{EntryPoint, ListenerJob, PortJob};
 use crate::listener_id::ListenerProtocol;
 use crate::worker::Worker;
 use crate::worker_pool::{LoadGuard, WorkerCommand};
 use crate::{accept, net, udp};
 
-/// Serves a listener until it is stopped.
+/// Starts a task for each port of a listener, until the listener is closed.
 pub(crate) async fn run(job: ListenerJob, worker: Rc<Worker>) {
-    let name = Arc::clone(&job.entry_point.settings.load().name);
+    let entry_point = Arc::clone(&job.entry_point);
+    match job.transport {
+        ListenerProtocol::Tcp => {
+            let shortage = Rc::new(AcceptPause::new(Arc::clone(&worker.workers), entry_point));
+            let serve = |port| accept_until_stopped(port, Rc::clone(&worker), Rc::clone(&shortage));
+            spawn_ports(job, serve).await;
+        }
+        ListenerProtocol::Udp => {
+            let listener = Rc::new(udp::UdpListener::new(worker, entry_point));
+            spawn_ports(job, |port| udp::serve(port, Rc::clone(&listener))).await;
+        }
+    }
+}
+
+async fn spawn_ports<F>(mut job: ListenerJob, serve: impl Fn(PortJob) -> F)
+where
+    F: Future<Output = io::Result<()>> + 'static,
+{
     let transport = job.transport;
-    let served = match transport {
-        ListenerProtocol::Tcp => accept_until_stopped(job, &worker).await,
-        ListenerProtocol::Udp => udp::serve(job, worker).await,
-    };
-    if let Err(error) = served {
-        tracing::error!(%error, "failed to serve entry point {name:?} over {transport}");
+    while let Some(port) = job.ports.recv().await {
+        let name = Arc::clone(&job.entry_point.settings.load().name);
+        let serving = Box::pin(serve(port));
+        tokio::task::spawn_local(async move {
+            if let Err(error) = serving.await {
+                tracing::error!(%error, "failed to serve entry point {name:?} over {transport}");
+            }
+        });
     }
 }
 
 /// Accepts connections until it is stopped, then until the queue is empty.
-async fn accept_until_stopped(job: ListenerJob, worker: &Rc<Worker>) -> io::Result<()> {
-    let ListenerJob { socket, entry_point, mut stop_signal, .. } = job;
-    let dispatch = |stream, peer| assign_to_worker(worker, stream, peer, &entry_point);
+async fn accept_until_stopped(
+    job: PortJob,
+    worker: Rc<Worker>,
+    shortage: Rc<AcceptPause>,
+) -> io::Result<()> {
+    let PortJob { socket, mut stop_signal } = job;
+    let entry_point = &shortage.entry_point;
+    let dispatch = |stream, peer| assign_to_worker(&worker, stream, peer, entry_point);
     let listener = TcpListener::from_std(socket.into())?;
-    let mut shortage = AcceptPause::new(&worker.workers, &entry_point);
     loop {
         // Check for a stop first, because connections may arrive faster than they are accepted.
         let accepted = tokio::select! {
             biased;
             _ = stop_signal.changed() => break,
-            accepted = entry_point.limit.accept(&listener) => accepted,
+            () = shortage.notice_pause() => None,
+            accepted = entry_point.limit.accept(&listener) => Some(accepted),
         };
         let must_wait = match accepted {
-            Ok((stream, peer)) => {
+            None => true,
+            Some(Ok((stream, peer))) => {
                 let is_low_on_descriptors = net::is_reserved_descriptor(&stream);
                 dispatch(stream, peer);
                 (is_low_on_descriptors || shortage.is_short_of_memory())
                     && shortage.must_pause_accepting()
             }
-            Err(error) if system::is_per_connection_error(&error) => false,
-            Err(error)
+            Some(Err(error)) if system::is_per_connection_error(&error) => false,
+            Some(Err(error))
                 if net::is_resource_exhaustion(&error) && shortage.must_pause_accepting() =>
             {
                 true
             }
-            Err(error) => {
+            Some(Err(error)) => {
                 tracing::warn!(%error, "failed to accept a connection; retrying");
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 false

@@ -4,26 +4,42 @@
 //! workers close idle client connections, as nginx does. If that frees nothing, it reports that it
 //! is stalled, and `/ping` fails.
 
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
+
+use tokio::sync::Mutex;
 
 use crate::listener::EntryPoint;
 use crate::net::DescriptorUse;
 use crate::worker_pool::{WorkerCommand, WorkerPool};
 
-/// One listener's handling of shortages.
-pub(crate) struct AcceptPause<'a> {
-    workers: &'a WorkerPool,
-    entry_point: &'a EntryPoint,
-    warned_at: Option<Instant>,
+/// One listener's handling of shortages. Its ports pause together.
+pub(crate) struct AcceptPause {
+    workers: Arc<WorkerPool>,
+    pub(crate) entry_point: Arc<EntryPoint>,
+    is_paused: Cell<bool>,
+    /// Locked by the port that evicts.
+    warned_at: Mutex<Option<Instant>>,
 }
 
-impl<'a> AcceptPause<'a> {
-    pub(crate) fn new(workers: &'a WorkerPool, entry_point: &'a EntryPoint) -> Self {
-        Self { workers, entry_point, warned_at: None }
+impl AcceptPause {
+    pub(crate) fn new(workers: Arc<WorkerPool>, entry_point: Arc<EntryPoint>) -> Self {
+        Self { workers, entry_point, is_paused: Cell::new(false), warned_at: Mutex::new(None) }
+    }
+
+    /// Completes if it is polled during a pause. It wakes no task, because only a port with a new
+    /// client needs to know.
+    pub(crate) async fn notice_pause(&self) {
+        poll_fn(|_| if self.is_paused.get() { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
     /// Evicts idle clients until the listener may accept again.
-    pub(crate) async fn evict_until_available(&mut self) {
+    pub(crate) async fn evict_until_available(&self) {
+        self.is_paused.set(true);
+        let mut warned_at = self.warned_at.lock().await;
         let settings = self.entry_point.settings.load_full();
         let entry_point = &*settings.name;
         let (resource, limit, fix) = match self.workers.overload.status.load_full() {
@@ -37,8 +53,8 @@ impl<'a> AcceptPause<'a> {
             ),
         };
         let started_at = Instant::now();
-        if self.warned_at.is_none_or(|warned| started_at - warned >= WARNING_INTERVAL) {
-            self.warned_at = Some(started_at);
+        if warned_at.is_none_or(|warned| started_at - warned >= WARNING_INTERVAL) {
+            *warned_at = Some(started_at);
             tracing::warn!(
                 entry_point,
                 limit,
@@ -48,6 +64,8 @@ impl<'a> AcceptPause<'a> {
         let mut backoff = BACKOFF_MIN;
         let mut stalled = None;
         while self.must_pause_accepting() {
+            // The previous port may have ended the pause.
+            self.is_paused.set(true);
             if stalled.is_none() && started_at.elapsed() >= STALL_THRESHOLD {
                 stalled = Some(self.workers.stalled_listeners.increment_scoped());
                 tracing::error!(
@@ -60,6 +78,7 @@ impl<'a> AcceptPause<'a> {
             tokio::time::sleep(backoff).await;
             backoff = BACKOFF_MAX.min(2 * backoff);
         }
+        self.is_paused.set(false);
         if stalled.is_some() {
             tracing::info!(entry_point, "accepting connections again");
         }

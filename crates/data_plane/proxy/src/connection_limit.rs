@@ -9,7 +9,7 @@ use std::task::Poll;
 
 use telemetry::saturation::ShedCause;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 
 use crate::entry_point_settings::EntryPointSettings;
 
@@ -23,6 +23,8 @@ pub(crate) struct ConnectionLimit {
     open_count: AtomicUsize,
     hit_count: AtomicU64,
     has_room: Notify,
+    /// Lets the ports of a range wait for room in turn, so that a busy one starves no other.
+    turn: Mutex<()>,
 }
 
 /// Counts a connection as long as it lives.
@@ -55,6 +57,7 @@ impl ConnectionLimit {
             if let Some(accepted) = accepting.await {
                 return accepted;
             }
+            let _turn = self.turn.lock().await;
             while self.is_reached_by(self.open_count.load(Ordering::SeqCst)) {
                 self.has_room.notified().await;
             }

@@ -1,10 +1,11 @@
 //! The public interface of the data plane: start, publish, open, close and drain.
 
+mod listen;
 mod saturation;
 mod shutdown;
 mod site_checks;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -16,12 +17,12 @@ use http::HeaderValue;
 use routing::RoutingSnapshot;
 use socket2::SockRef;
 use telemetry::RequestObserver;
-use telemetry::metrics::LiveGauge;
-use tokio::sync::watch;
+use telemetry::metrics::{GaugeGuard, LiveGauge};
+use tokio::sync::{mpsc, watch};
 
 use crate::connection_limit::ConnectionLimit;
 use crate::entry_point_settings::EntryPointSettings;
-use crate::listener::{EntryPoint, ListenerJob};
+use crate::listener::{EntryPoint, PortJob};
 use crate::listener_id::{ListenerId, ListenerProtocol};
 use crate::multiplexed::AbuseCounts;
 use crate::quic::socket_group::SocketGroup;
@@ -29,7 +30,7 @@ use crate::quic::{GroupRegistry, Http3SocketHandover, OpenedGroup};
 use crate::upstream::loop_detection;
 use crate::worker_liveness::WorkerLiveness;
 use crate::worker_pool::{WorkerCommand, WorkerPool};
-use crate::{net, worker_thread};
+use crate::worker_thread;
 
 /// How often a drain checks for remaining connections.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -41,7 +42,7 @@ pub struct DataPlane {
     workers: Arc<WorkerPool>,
     listeners: Mutex<Listeners>,
     /// Inherited sockets that listeners use instead of binding their own.
-    inherited_sockets: Mutex<HashMap<ListenerId, InheritedSocket>>,
+    inherited_sockets: Mutex<HashMap<ListenerId, Vec<InheritedSocket>>>,
     /// Inherited HTTP/3 sockets, by entry point.
     inherited_http3: Mutex<HashMap<Arc<str>, Http3SocketHandover>>,
     socket_groups: GroupRegistry,
@@ -52,7 +53,7 @@ struct InheritedSocket {
     socket: OwnedFd,
     /// It stays open when the entry point closes, because no other process would serve it.
     stays_open: bool,
-    /// It is used regardless of the entry point's port.
+    /// It is used regardless of the entry point's port, unless that is a range.
     matches_any_port: bool,
 }
 
@@ -84,12 +85,21 @@ type Listeners = HashMap<ListenerId, OpenListener>;
 
 struct OpenListener {
     entry_point: Arc<EntryPoint>,
+    /// The address of the first port.
+    address: SocketAddr,
+    ports: BTreeMap<u16, OpenPort>,
+    /// Passes new ports to the listener's worker.
+    port_jobs: mpsc::UnboundedSender<PortJob>,
+    http3: Option<OpenGroup>,
+}
+
+struct OpenPort {
     address: SocketAddr,
     /// A duplicate of the socket, to pass to another process.
     socket: OwnedFd,
-    /// Has no receiver once the listener stops accepting.
+    /// Has no receiver once the port stops accepting.
     stop_signal: watch::Sender<()>,
-    http3: Option<OpenGroup>,
+    _range_guard: Option<GaugeGuard>,
 }
 
 /// The HTTP/3 sockets of an entry point.
@@ -149,35 +159,18 @@ impl DataPlane {
 
     fn store_inherited(&self, listener: ListenerId, socket: InheritedSocket) {
         let mut inherited = self.inherited_sockets.lock().unwrap_or_else(PoisonError::into_inner);
-        inherited.insert(listener, socket);
-    }
-
-    /// Returns the inherited socket of a listener. `port` is the entry point's port.
-    fn claim_inherited(&self, listener: &ListenerId, port: u16) -> Option<OwnedFd> {
-        let mut inherited = self.inherited_sockets.lock().unwrap_or_else(PoisonError::into_inner);
-        let InheritedSocket { socket, stays_open: is_given, matches_any_port: is_for_any_port } =
-            inherited.get(listener)?;
-        let (socket, is_given, is_for_any_port) =
-            (socket.try_clone().ok()?, *is_given, *is_for_any_port);
-        if !is_given {
-            // Otherwise clients would queue on it after the entry point closes.
-            inherited.remove(listener);
-        }
-        let address = local_address(&socket).ok()?;
-        SockRef::from(&socket).set_nonblocking(true).ok()?;
-        if listener.transport == ListenerProtocol::Tcp {
-            net::configure_listener(&SockRef::from(&socket)).ok()?;
-        }
-        (is_for_any_port || port == 0 || port == address.port()).then_some(socket)
+        inherited.entry(listener).or_default().push(socket);
     }
 
     /// Duplicates the sockets of all listeners, for another process.
     pub fn duplicate_sockets(&self) -> io::Result<Vec<(ListenerId, OwnedFd)>> {
-        let listeners = self.lock_listeners();
-        let copy = |(listener, open): (&ListenerId, &OpenListener)| {
-            Ok((listener.clone(), open.socket.try_clone()?))
-        };
-        listeners.iter().map(copy).collect()
+        let mut sockets = Vec::new();
+        for (listener, open) in self.lock_listeners().iter() {
+            for port in open.ports.values() {
+                sockets.push((listener.clone(), port.socket.try_clone()?));
+            }
+        }
+        Ok(sockets)
     }
 
     /// Lets an entry point use HTTP/3 sockets inherited from another process.
@@ -226,52 +219,6 @@ impl DataPlane {
         self.workers.overload.is_reconfigured.store(true, std::sync::atomic::Ordering::Relaxed);
         self.workers.broadcast(|_| WorkerCommand::Tick);
         previous
-    }
-
-    /// Opens an entry point and returns its bound address, with the kernel-assigned port for
-    /// port 0. A previous listener of the entry point is closed.
-    ///
-    /// # Errors
-    /// If binding the address fails.
-    pub fn open_entry_point(
-        &self,
-        settings: EntryPointSettings,
-    ) -> Result<SocketAddr, ListenError> {
-        let listener = settings.listener_id();
-        let transport = listener.transport;
-        let listen_error = |transport| {
-            let (name, address) = (Arc::clone(&settings.name), settings.address);
-            move |source| ListenError { name, address, transport, source }
-        };
-        let opened = match self.claim_inherited(&listener, settings.address.port()) {
-            Some(socket) => Ok(socket),
-            None => net::listen(&settings),
-        };
-        let opened = opened.and_then(|it| Ok((local_address(&it)?, it.try_clone()?, it)));
-        let (address, handle, socket) = opened.map_err(listen_error(transport))?;
-        let limit = ConnectionLimit::new(&settings);
-        let http3 =
-            settings.http3.map(|_| self.open_http3_group(&settings, address, &limit)).transpose();
-        let http3 = http3.map_err(listen_error(ListenerProtocol::Udp))?;
-        let entry_point = EntryPoint::new(with_alt_svc(settings, http3.is_some(), address), limit);
-        let (stop_signal, stopped) = watch::channel(());
-        let served = Arc::clone(&entry_point);
-        let job = ListenerJob { transport, socket, entry_point: served, stop_signal: stopped };
-        let worker = match transport {
-            // One worker accepts for all and distributes the connections, including to itself.
-            ListenerProtocol::Tcp => {
-                loop_detection::register_listener(address, &listener.entry_point);
-                0
-            }
-            // Several entry points are spread over the workers.
-            ListenerProtocol::Udp => address.port().into(),
-        };
-        self.workers.send_command(worker, WorkerCommand::Listen(job));
-        let mut listeners = self.lock_listeners();
-        close_listeners(&mut listeners, &listener.entry_point);
-        let open = OpenListener { entry_point, address, socket: handle, stop_signal, http3 };
-        listeners.insert(listener, open);
-        Ok(address)
     }
 
     /// Opens the HTTP/3 sockets alongside the TCP socket.
@@ -409,7 +356,7 @@ impl DataPlane {
         // Drop the other fields, which would keep the sockets open.
         let mut stops = Vec::new();
         for (_, open) in self.lock_listeners().drain() {
-            stops.push(open.stop_signal);
+            stops.extend(open.ports.into_values().map(|port| port.stop_signal));
             stops.extend(open.http3.map(|group| group.stop_signal));
         }
         stops.iter().for_each(|stop| stop.send_replace(()));
@@ -470,7 +417,7 @@ impl Drop for DataPlane {
 fn close_listeners(listeners: &mut Listeners, name: &str) {
     for (listener, open) in listeners.extract_if(|listener, _| *listener.entry_point == *name) {
         if listener.transport == ListenerProtocol::Tcp {
-            loop_detection::unregister_listener(open.address);
+            open.ports.values().for_each(|port| loop_detection::unregister_listener(port.address));
         }
     }
 }

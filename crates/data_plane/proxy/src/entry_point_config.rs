@@ -35,6 +35,7 @@ pub fn build_settings(
     Ok(EntryPointSettings {
         name: name.into(),
         address: resolve_address(entry_point)?,
+        last_port: entry_point.listen_address()?.last_port,
         reuse_port: entry_point.reuse_port,
         connections_max: Some(entry_point.transport.max_connections as usize)
             .filter(|limit| *limit > 0),

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ use crate::listener_id::{ListenerId, ListenerProtocol};
 pub struct EntryPointSettings {
     pub name: Arc<str>,
     pub address: SocketAddr,
+    /// The end of a port range that starts at `address`.
+    pub last_port: Option<u16>,
     /// Lets other processes listen on the same address.
     pub reuse_port: bool,
     /// Maximum open connections or UDP sessions.
@@ -187,6 +190,7 @@ impl EntryPointSettings {
         Self {
             name: name.into(),
             address,
+            last_port: None,
             reuse_port: false,
             connections_max: None,
             read_timeout: Some(Duration::from_secs(60)),
@@ -196,6 +200,33 @@ impl EntryPointSettings {
             on_demand_tls: None,
             http: HttpSettings::default(),
         }
+    }
+
+    pub fn ports(&self) -> RangeInclusive<u16> {
+        self.address.port()..=self.last_port.unwrap_or(self.address.port())
+    }
+
+    /// Formats the address with all its ports, such as `[::]:30000-30999`.
+    pub fn describe_address(&self) -> String {
+        match self.last_port {
+            Some(last_port) => format!("{}-{last_port}", self.address),
+            None => self.address.to_string(),
+        }
+    }
+
+    /// Returns the address of one of its ports.
+    pub fn address_at(&self, port: u16) -> SocketAddr {
+        let mut address = self.address;
+        address.set_port(port);
+        address
+    }
+
+    /// Returns `true` if `new` only adds or removes ports of a range, so that the others stay open.
+    pub fn can_resize_to(&self, new: &Self) -> bool {
+        self.last_port.or(new.last_port).is_some()
+            && self.address_at(0) == new.address_at(0)
+            && self.reuse_port == new.reuse_port
+            && self.listener_id() == new.listener_id()
     }
 
     /// Returns a copy that does not advertise HTTP/3.

@@ -14,6 +14,7 @@
 //!   `worker_pool.rs`, `worker_thread.rs`; hung workers: `worker_liveness.rs`
 //! - Connections: `accept.rs`, then `http1/request_loop.rs` or `http2/connection_task.rs`; for QUIC
 //!   `quic/endpoint.rs`, then `http3/connection_task.rs`
+//! - Opening entry points, and resizing port ranges: `data_plane/listen.rs`
 //! - `transport.maxConnections`: `connection_limit.rs`
 //! - Fairness between a worker's connections: `scheduler.rs`
 //! - The order of TLS handshakes in a reconnect storm: `handshake_queue.rs`
@@ -55,8 +56,8 @@
 //!
 //! # Design decisions
 //!
-//! - A listener is not an entry point. It is one socket with one transport. Settings, routers and
-//!   metrics belong to the entry point, which can have a listener per transport.
+//! - A listener is not an entry point. It has one transport, and a socket per port. Settings,
+//!   routers and metrics belong to the entry point, which can have a listener per transport.
 //! - Downstream HTTP/2 is our own code. A proxy has thousands of mostly idle clients, and `h2`
 //!   allocates a fixed 28 KiB of buffers for each. Our code also decodes directly into the header
 //!   list. Upstream connections are few and busy, so `h2` suffices there.

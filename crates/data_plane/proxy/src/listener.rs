@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use exchange::TlsInfo;
 use routing::site_check::{SiteCheck, SiteCheckReport};
 use telemetry::metrics::LiveGauge;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::connection_limit::ConnectionLimit;
 use crate::entry_point_settings::EntryPointSettings;
@@ -50,13 +50,18 @@ impl EntryPoint {
     }
 }
 
-/// A listener's socket, for the worker that serves it.
+/// A listener, for the worker that serves it.
 pub(crate) struct ListenerJob {
     pub(crate) transport: ListenerProtocol,
-    pub(crate) socket: OwnedFd,
     pub(crate) entry_point: Arc<EntryPoint>,
-    /// Closed when the entry point closes, and changed on shutdown. Dropped when the listener stops
-    /// accepting.
+    /// Its ports. A reload can add more.
+    pub(crate) ports: mpsc::UnboundedReceiver<PortJob>,
+}
+
+/// The socket of one port.
+pub(crate) struct PortJob {
+    pub(crate) socket: OwnedFd,
+    /// Closed when the port closes, and changed on shutdown. Dropped when the port stops accepting.
     pub(crate) stop_signal: watch::Receiver<()>,
 }
 

@@ -1,9 +1,9 @@
-//! The identity of a listening socket.
+//! The identity of a listener.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Identifies one listening socket of an entry point.
+/// Identifies the sockets of an entry point for one transport: one per port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ListenerId {
     pub entry_point: Arc<str>,

@@ -33,6 +33,8 @@ pub(crate) struct WorkerPool {
     pub(crate) idle_directory: Option<Arc<IdleDirectory>>,
     /// The listeners that have stopped accepting for lack of file descriptors or memory.
     pub(crate) stalled_listeners: LiveGauge,
+    /// The open ports of all port ranges.
+    pub(crate) range_ports: LiveGauge,
     pub(crate) overload: OverloadState,
     is_draining: AtomicBool,
     handles: Vec<Handle>,
@@ -71,6 +73,7 @@ impl WorkerPool {
             visit_feed: Default::default(),
             idle_directory: (count.get() > 1).then(Arc::default),
             stalled_listeners: LiveGauge::default(),
+            range_ports: LiveGauge::default(),
             overload: OverloadState::default(),
             is_draining: AtomicBool::new(false),
             handles,

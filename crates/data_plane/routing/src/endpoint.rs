@@ -297,6 +297,11 @@ impl Endpoint {
         self.outcomes.record_failure(stage);
     }
 
+    /// Returns the server's port for a client that connected to `client_port`.
+    pub fn port_for(&self, client_port: u16) -> u16 {
+        if self.uses_client_port { client_port } else { self.port }
+    }
+
     /// Deprioritizes the server briefly after a failed connection.
     pub fn back_off(&self, now: CoarseInstant, reason: ReasonCode) {
         let deadline = now.saturating_add(UNREACHABLE_BACKOFF);

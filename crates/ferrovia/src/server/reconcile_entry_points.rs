@@ -6,9 +6,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use config::static_config::StaticConfiguration;
+use config::static_config::address::first_shared_port;
 use proxy::{DataPlane, EntryPointSettings, ListenError, ListenerProtocol};
 
 use crate::server::{ProxyServer, desired_entry_points, format_listen_error, tcp_ports};
+
+type DesiredSettings = Result<EntryPointSettings, String>;
 
 impl ProxyServer {
     /// Opens, reconfigures and closes entry points to match the configuration. Existing connections
@@ -17,7 +20,8 @@ impl ProxyServer {
         &mut self,
         configuration: &StaticConfiguration,
     ) -> Vec<String> {
-        let desired: BTreeMap<_, _> = desired_entry_points(configuration, &self.process).collect();
+        let mut desired: BTreeMap<_, _> =
+            desired_entry_points(configuration, &self.process).collect();
         let gone: Vec<_> =
             self.entry_points.keys().filter(|name| !desired.contains_key(*name)).cloned().collect();
         for name in gone {
@@ -26,7 +30,7 @@ impl ProxyServer {
             tracing::info!("entry point {name:?} closed");
         }
         let mut refused = Vec::new();
-        for (name, settings) in desired {
+        while let Some((name, settings)) = self.take_next_change(&mut desired) {
             let outcome = match settings {
                 Ok(settings) => self.reload_entry_point(&name, settings).await,
                 Err(problem) => Err(format!(
@@ -45,6 +49,23 @@ impl ProxyServer {
         refused
     }
 
+    /// Takes the next entry point to update. One that gives up ports precedes one that gets them.
+    fn take_next_change(
+        &self,
+        pending: &mut BTreeMap<String, DesiredSettings>,
+    ) -> Option<(String, DesiredSettings)> {
+        let must_wait = |new: &EntryPointSettings| {
+            self.entry_points.iter().any(|(name, open)| {
+                shares_port(open, new)
+                    && open.name != new.name
+                    && matches!(pending.get(name), Some(Ok(next)) if next.ports() != open.ports())
+            })
+        };
+        let ready = pending.iter().find(|(_, settings)| !settings.as_ref().is_ok_and(must_wait));
+        let name = ready.or(pending.first_key_value())?.0.clone();
+        pending.remove_entry(&name)
+    }
+
     async fn reload_entry_point(
         &mut self,
         name: &str,
@@ -54,9 +75,9 @@ impl ProxyServer {
             Some(open) if *open == settings => {}
             Some(open) if can_reuse_socket(open, &settings) => {
                 let changed = self.data_plane.reconfigure_entry_point(settings.clone());
-                let problem = changed.err().map(|error| {
-                    format!("{}{HTTP3_DISABLED_NOTE}", format_listen_error(&error, &settings))
-                });
+                let problem = changed
+                    .err()
+                    .map(|error| format!("{}{HTTP3_DISABLED_NOTE}", format_listen_error(&error)));
                 if problem.is_some() {
                     settings.http3 = None;
                 }
@@ -69,8 +90,8 @@ impl ProxyServer {
             }
             None => {
                 let opened = open_with_retry(&self.data_plane, settings.clone()).await;
-                let (address, opened) =
-                    opened.map_err(|error| format_listen_error(&error, &settings))?;
+                let (address, opened) = opened.map_err(|error| format_listen_error(&error))?;
+                let address = describe_bound(address, &opened);
                 tracing::info!("entry point {name:?} listens on {address}");
                 self.entry_points.insert(name.to_owned(), opened);
             }
@@ -86,7 +107,10 @@ impl ProxyServer {
         new: EntryPointSettings,
     ) -> Result<(), String> {
         let opened = self.data_plane.open_entry_point(new.clone());
-        let is_own = is_address_in_use(&opened) && old.address.port() == new.address.port();
+        let is_in_use = is_address_in_use(&opened);
+        let is_own = is_in_use
+            && !old.can_resize_to(&new)
+            && opened.as_ref().is_err_and(|error| old.ports().contains(&error.address.port()));
         let mut opened = opened.map(|address| (address, new.clone()));
         if is_own {
             self.data_plane.close_entry_point(name);
@@ -95,15 +119,19 @@ impl ProxyServer {
                 match open_with_retry(&self.data_plane, old.clone()).await {
                     Ok((_, old)) => _ = self.entry_points.insert(name.to_owned(), old),
                     Err(error) => {
-                        tracing::error!("{}", format_listen_error(&error, old));
+                        tracing::error!("{}", format_listen_error(&error));
                         self.entry_points.remove(name);
                     }
                 }
             }
+        } else if is_in_use && new.http3.is_none() {
+            // Another entry point may just have given up the port.
+            opened = open_with_retry(&self.data_plane, new.clone()).await;
         }
         let (address, opened) = opened.map_err(|error| {
-            format!("{}; keeping the previous address", format_listen_error(&error, &new))
+            format!("{}; keeping the previous address", format_listen_error(&error))
         })?;
+        let address = describe_bound(address, &opened);
         tracing::info!("entry point {name:?} listens on {address} now");
         self.entry_points.insert(name.to_owned(), opened);
         Ok(())
@@ -113,8 +141,18 @@ impl ProxyServer {
 /// Returns `true` if the open socket can be kept under the new settings.
 fn can_reuse_socket(open: &EntryPointSettings, desired: &EntryPointSettings) -> bool {
     open.address == desired.address
+        && open.last_port == desired.last_port
         && open.reuse_port == desired.reuse_port
         && open.listener_id() == desired.listener_id()
+}
+
+fn shares_port(one: &EntryPointSettings, other: &EntryPointSettings) -> bool {
+    first_shared_port(&one.ports(), &other.ports()).is_some()
+        && one.listener_id().transport == other.listener_id().transport
+}
+
+fn describe_bound(address: SocketAddr, settings: &EntryPointSettings) -> String {
+    EntryPointSettings { address, ..settings.clone() }.describe_address()
 }
 
 fn is_address_in_use(opened: &Result<SocketAddr, ListenError>) -> bool {
@@ -139,7 +177,7 @@ async fn open_with_retry(
         && error.transport == ListenerProtocol::Udp
         && settings.http3.is_some()
     {
-        tracing::error!("{}{HTTP3_DISABLED_NOTE}", format_listen_error(error, &settings));
+        tracing::error!("{}{HTTP3_DISABLED_NOTE}", format_listen_error(error));
         settings.http3 = None;
         opened = data_plane.open_entry_point(settings.clone());
     }

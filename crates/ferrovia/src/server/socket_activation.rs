@@ -23,7 +23,8 @@ pub(super) fn adopt_systemd_sockets(
         let port = address.map(|address| address.port());
         let fitting =
             || entry_points.values().filter(|it| it.listener_id().transport == opened.transport);
-        let by_port = || fitting().find(|it| Some(it.address.port()) == port);
+        let by_port =
+            || fitting().find(|settings| port.is_some_and(|port| settings.ports().contains(&port)));
         let by_name = || fitting().find(|it| *it.name == *name);
         // By default, all sockets of a unit share its name.
         let is_own_name = names.iter().filter(|other| **other == name).count() == 1;
@@ -49,5 +50,5 @@ pub(super) fn adopt_systemd_sockets(
 pub(super) fn tcp_ports(entry_points: &BTreeMap<String, EntryPointSettings>) -> Vec<(&str, u16)> {
     let tcp =
         entry_points.values().filter(|it| it.listener_id().transport == ListenerProtocol::Tcp);
-    tcp.map(|it| (&*it.name, it.address.port())).collect()
+    tcp.flat_map(|settings| settings.ports().map(move |port| (&*settings.name, port))).collect()
 }

@@ -61,6 +61,7 @@ mod overload;
 mod package;
 mod php;
 mod plugins;
+mod port_ranges;
 mod protected_files;
 mod query_semicolons;
 mod real_clients;

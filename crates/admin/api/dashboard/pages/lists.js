@@ -101,7 +101,7 @@ function siteOf({ rule = "", tls, using, entryPoints = [] }, known) {
   const host = /\bHost\(`([^`*{]+)`\)/.exec(rule)?.[1];
   const path = /\bPath(?:Prefix)?\(`(\/[^`{]*)`\)/.exec(rule)?.[1] ?? "/";
   const served = known.find(({ name }) => (using ?? entryPoints).includes(name));
-  const port = /:(\d+)(?:\/tcp)?$/.exec(served?.address ?? "")?.[1];
+  const port = /:(\d+)(?:-\d+)?(?:\/tcp)?$/.exec(served?.address ?? "")?.[1];
   if (!host || !port) return null;
   return URL.parse(`${tls ? "https" : "http"}://${host}:${port}${path}`)?.href;
 }

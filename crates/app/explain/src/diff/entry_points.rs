@@ -29,7 +29,7 @@ fn find_counterpart<'a>(
         let is_free =
             |other: &&EntryPointSettings| own.entry_points.iter().all(|one| one.name != other.name);
         let is_same = |other: &&EntryPointSettings| {
-            other.address == settings.address
+            other.describe_address() == settings.describe_address()
                 && other.listener_id().transport == settings.listener_id().transport
         };
         others.iter().filter(is_free).find(is_same)
@@ -40,7 +40,7 @@ fn find_counterpart<'a>(
 pub(super) fn compare(old: &ExplainableConfig, new: &ExplainableConfig) -> Vec<RoutingChange> {
     let mut changes = Vec::new();
     for settings in &old.entry_points {
-        let (name, address) = (&settings.name, settings.address);
+        let (name, address) = (&settings.name, settings.describe_address());
         let Some(other) = find_counterpart(settings, old, new) else {
             let causes = vec![format!("entry point {name:?} was removed")];
             changes.push(build_change(
@@ -51,15 +51,12 @@ pub(super) fn compare(old: &ExplainableConfig, new: &ExplainableConfig) -> Vec<R
             ));
             continue;
         };
-        if address != other.address {
-            let cause =
-                format!("entry point {name:?} listens on {} instead of {address}", other.address);
-            changes.push(build_change(
-                settings,
-                vec![cause],
-                describe_listening(settings),
-                describe_not_listening(settings),
-            ));
+        if address != other.describe_address() {
+            let cause = format!(
+                "entry point {name:?} listens on {} instead of {address}",
+                other.describe_address()
+            );
+            changes.push(describe_move(settings, other, cause));
         }
         let names = changed_options(settings, other);
         if !names.is_empty() {
@@ -79,6 +76,29 @@ pub(super) fn compare(old: &ExplainableConfig, new: &ExplainableConfig) -> Vec<R
         }
     }
     changes
+}
+
+/// Shows a changed address with a port that closes, or else with one that opens.
+fn describe_move(
+    old: &EntryPointSettings,
+    new: &EntryPointSettings,
+    cause: String,
+) -> RoutingChange {
+    let only_in = |one: &EntryPointSettings, other: &EntryPointSettings| {
+        let has_same_host = one.address_at(0) == other.address_at(0);
+        let port = one.ports().find(|port| !(has_same_host && other.ports().contains(port)))?;
+        Some(EntryPointSettings { address: one.address_at(port), last_port: None, ..one.clone() })
+    };
+    if let Some(closed) = only_in(old, new) {
+        return build_change(
+            &closed,
+            vec![cause],
+            describe_listening(old),
+            describe_not_listening(&closed),
+        );
+    }
+    let opened = only_in(new, old).unwrap_or_else(|| new.clone());
+    build_change(&opened, vec![cause], describe_not_listening(&opened), describe_listening(new))
 }
 
 fn build_change(
@@ -101,7 +121,7 @@ fn describe_listening(settings: &EntryPointSettings) -> String {
 }
 
 fn describe_not_listening(settings: &EntryPointSettings) -> String {
-    format!("no connection: no entry point listens on {}", settings.address)
+    format!("no connection: no entry point listens on {}", settings.describe_address())
 }
 
 /// Returns the option names of the settings that differ.
@@ -110,6 +130,7 @@ fn changed_options(old: &EntryPointSettings, new: &EntryPointSettings) -> Vec<&'
     let EntryPointSettings {
         name: _,
         address: _,
+        last_port: _,
         reuse_port: _,
         connections_max,
         read_timeout,

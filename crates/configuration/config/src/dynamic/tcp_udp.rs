@@ -436,6 +436,9 @@ pub struct UdpServer {
     /// `host:port`. Example: `10.0.0.5:53`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub address: String,
+    /// Sends to the port that the client sent to. Default: false. Not in Traefik.
+    #[serde(skip_serializing_if = "is_false")]
+    pub use_client_port: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -176,7 +176,11 @@ impl ServerLabels {
                 Some(LabelEndpoint { port, ..LabelEndpoint::default() })
             }
             _ => {
-                let UdpLabels { port } = self.decode(objects)?;
+                let UdpLabels { port, use_client_port } = self.decode(objects)?;
+                let service = objects.configuration.udp.services.get_mut(&self.service)?;
+                for server in &mut service.load_balancer.as_mut()?.servers {
+                    server.use_client_port = use_client_port;
+                }
                 Some(LabelEndpoint { port, ..LabelEndpoint::default() })
             }
         }
@@ -242,7 +246,8 @@ struct TcpLabels {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 struct UdpLabels {
     port: Option<u16>,
+    use_client_port: bool,
 }

@@ -333,6 +333,14 @@ fn kv_store_keys_decode_like_labels() {
 }
 
 #[test]
+fn use_client_port_label_applies_to_a_udp_server() {
+    let decoded = decode(&["traefik.udp.services.s.loadbalancer.server.useclientport=true"]);
+    let configuration = json!(decoded.objects.configuration);
+    let servers = &configuration["udp"]["services"]["s"]["loadBalancer"]["servers"];
+    assert_eq!(*servers, json!([{"useClientPort": true}]));
+}
+
+#[test]
 fn failover_options_work_as_labels_and_as_keys() {
     let common = "server.backup=true server.useClientPort=true server.weight=3 \
         server.maxConnections=2 allBackups=true closeConnectionsOnFailback=true maxQueueLength=5 \

@@ -10,7 +10,8 @@ use crate::keyword_enums::{ClientIpSelection, CongestionControl, HeadersStrategy
 section! {
     /// A listen address and its settings.
     pub struct EntryPoint {
-        /// Listen address: `[host]:port[/tcp|/udp]`. Required. Example: `":443"`.
+        /// Listen address: `[host]:port[/tcp|/udp]`. The port may be a range, such as
+        /// `30000-30999`. Required. Example: `":443"`.
         pub address: String,
         /// Lets your routers handle ACME challenges first. Default: false.
         #[serde(rename = "allowACMEByPass")]

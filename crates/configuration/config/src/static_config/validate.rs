@@ -1,6 +1,7 @@
 //! Semantic validation of the static configuration.
 
 mod core_section;
+mod port_ranges;
 
 use std::collections::HashMap;
 
@@ -20,6 +21,7 @@ use crate::located_tree::ConfigTreeNode;
 pub fn validate(configuration: &StaticConfiguration, node: &ConfigTreeNode) -> Vec<Diagnostic> {
     let mut findings = Findings { node, diagnostics: Vec::new() };
     check_entry_points(configuration, &mut findings);
+    port_ranges::check(configuration, &mut findings);
     check_api_and_ping(configuration, &mut findings);
     core_section::check(configuration, &mut findings);
     check_site_checks(configuration, &mut findings);
@@ -115,6 +117,7 @@ fn check_entry_points(configuration: &StaticConfiguration, findings: &mut Findin
         let path = format!("entryPoints.{name}");
         match entry_point.listen_address() {
             Err(problem) => findings.report_error(&format!("{path}.address"), problem),
+            Ok(address) if address.last_port.is_some() => {}
             Ok(address) if address.port != 0 && !entry_point.reuse_port => {
                 let is_udp = address.protocol == ListenProtocol::Udp;
                 let has_http3 = entry_point.http3.is_some() && !is_udp;

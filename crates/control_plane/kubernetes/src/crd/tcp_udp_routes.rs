@@ -261,7 +261,8 @@ impl CrdTranslation<'_> {
             node_port_lb: reference.node_port_lb,
         };
         let addresses = self.resolve_addresses(node, &target)?.into_iter();
-        let servers = addresses.map(|address| UdpServer { address }).collect();
+        let servers =
+            addresses.map(|address| UdpServer { address, ..UdpServer::default() }).collect();
         let load_balancer = Some(UdpServersLoadBalancer { servers });
         let service = UdpService { load_balancer, ..UdpService::default() };
         Ok(ResolvedL4Service { target, weight: reference.weight, service })

@@ -16,6 +16,7 @@ pub(super) struct EntryPoints(Vec<SharedEntryPoint>);
 struct SharedEntryPoint {
     name: String,
     port: u16,
+    last_port: Option<u16>,
     is_udp: bool,
     settings: EntryPoint,
 }
@@ -27,6 +28,7 @@ impl EntryPoints {
             Some(SharedEntryPoint {
                 name: name.clone(),
                 port: address.port,
+                last_port: address.last_port,
                 is_udp: address.protocol == ListenProtocol::Udp,
                 settings: entry_point.clone(),
             })
@@ -76,22 +78,27 @@ impl EntryPoints {
         is_fitting: impl Fn(&&SharedEntryPoint) -> bool,
     ) -> Option<&SharedEntryPoint> {
         let on_port = |port: u16| {
-            let mut fitting = self.0.iter().filter(|it| (it.port, it.is_udp) == (port, is_udp));
+            // A listener on a range would also get the clients of all its other ports.
+            let single = self.0.iter().filter(|shared| shared.last_port.is_none());
+            let mut fitting = single.filter(|it| (it.port, it.is_udp) == (port, is_udp));
             fitting.find(&is_fitting)
         };
         on_port(port).or_else(|| on_port(published_addresses::own_target_port(view, port)?))
     }
 
     pub(super) fn ports(&self) -> HashSet<u16> {
-        self.0.iter().map(|it| it.port).collect()
+        self.0
+            .iter()
+            .flat_map(|shared| shared.port..=shared.last_port.unwrap_or(shared.port))
+            .collect()
     }
 
     /// Lists the entry points for messages, such as `web (8000), websecure (8443)`.
     pub(super) fn describe(&self) -> String {
-        let described = self
-            .0
-            .iter()
-            .map(|it| format!("{} ({}{})", it.name, it.port, if it.is_udp { "/udp" } else { "" }));
+        let described =
+            self.0.iter().filter(|shared| shared.last_port.is_none()).map(|it| {
+                format!("{} ({}{})", it.name, it.port, if it.is_udp { "/udp" } else { "" })
+            });
         described.collect::<Vec<String>>().join(", ")
     }
 }

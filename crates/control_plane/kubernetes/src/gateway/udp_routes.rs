@@ -60,7 +60,9 @@ pub(super) fn translate(
         for (number, (reference, addresses)) in found.iter().enumerate() {
             let namespace = reference.to.namespace(&route.namespace);
             let service = format!("{name}-svc-{namespace}-{}-{number}", reference.to.name);
-            let servers = addresses.iter().map(|address| UdpServer { address: address.clone() });
+            let servers = addresses
+                .iter()
+                .map(|address| UdpServer { address: address.clone(), ..UdpServer::default() });
             // A service without servers drops its share of datagrams.
             let balancer = UdpServersLoadBalancer { servers: servers.collect() };
             let balancer = UdpService { load_balancer: Some(balancer), ..UdpService::default() };

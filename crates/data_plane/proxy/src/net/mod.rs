@@ -59,9 +59,10 @@ const BACKLOG_RETRY_DELAY: Duration = Duration::from_millis(2);
 /// Happy Eyeballs delay before the next address is tried in parallel.
 const HAPPY_EYEBALLS_DELAY: Duration = Duration::from_millis(300);
 
-/// Opens the socket of an entry point.
-pub(crate) fn listen(settings: &EntryPointSettings) -> io::Result<OwnedFd> {
-    let (address, transport) = (settings.address, settings.listener_id().transport);
+/// Opens the socket for one port of an entry point.
+pub(crate) fn listen(settings: &EntryPointSettings, port: u16) -> io::Result<OwnedFd> {
+    let address = settings.address_at(port);
+    let transport = settings.listener_id().transport;
     let kind = if transport == ListenerProtocol::Tcp { Type::STREAM } else { Type::DGRAM };
     let socket = socket2::Socket::new(Domain::for_address(address), kind, None)?;
     system::enable_dual_stack(&socket, address)?;
@@ -309,7 +310,7 @@ mod tests {
     #[test]
     fn accepted_connections_have_the_options_of_their_listener() {
         let settings = EntryPointSettings::new("web", (Ipv4Addr::LOCALHOST, 0).into());
-        let listener = listen(&settings).expect("a listener");
+        let listener = listen(&settings, 0).expect("a listener");
         let listener = std::net::TcpListener::from(listener);
         listener.set_nonblocking(false).expect("a setting");
         let address = listener.local_addr().expect("an address");

@@ -33,6 +33,8 @@ pub(super) struct ClientOrigin<'a> {
     pub(super) addresses: ClientAddresses,
     /// The peer and local addresses of the client's socket.
     pub(super) socket_addresses: (SocketAddr, SocketAddr),
+    /// The entry point has several ports.
+    pub(super) is_port_range: bool,
     /// A PostgreSQL SSLRequest must be sent to the server.
     pub(super) needs_ssl_request: bool,
     /// The client has already sent data, which is forwarded right after connecting.
@@ -110,7 +112,7 @@ pub(super) async fn connect(
                 return Some(connected);
             }
             Some((Err(failure), pick)) => {
-                selector.record_failure(&pick, &failure);
+                selector.record_failure(&pick, &failure, origin);
                 log.record_failure(worker, Some(&pick), &failure);
                 if failure.is_loop() {
                     return None;
@@ -264,7 +266,12 @@ impl ServerSelector<'_> {
         }
     }
 
-    fn record_failure(&mut self, picked: &PickedServer, failure: &ProxyError) {
+    fn record_failure(
+        &mut self,
+        picked: &PickedServer,
+        failure: &ProxyError,
+        origin: &ClientOrigin<'_>,
+    ) {
         let (endpoint, clock) = (&picked.server().endpoint, &self.worker.clock);
         self.failed.push(endpoint.id);
         self.retry_delay = picked.balancer.pool.connect_retry_delay(failure, self.retry_count);
@@ -272,6 +279,13 @@ impl ServerSelector<'_> {
             return;
         }
         endpoint.totals.failures.fetch_add(1, Ordering::Relaxed);
+        // Most ports of a range are closed most of the time, as with passive FTP.
+        if origin.is_port_range
+            && endpoint.uses_client_port
+            && failure.reason == ReasonCode::ConnectRefused
+        {
+            return;
+        }
         endpoint.back_off(clock.coarse_now(), failure.reason);
         endpoint.record_failure(FailureStage::Connect, clock.to_wall_time(clock.now()), || {
             failure.message()

@@ -105,6 +105,7 @@ async fn proxy_connection(
         socket: &socket.stream,
         addresses: ClientAddresses { source: client, destination: local },
         socket_addresses: connection.socket_addresses,
+        is_port_range: connection.entry_point.last_port.is_some(),
         needs_ssl_request: connection.is_postgres
             && matches!(route.tls_mode, TcpTlsMode::PassedThrough),
         has_client_data: !socket.read_buffer.is_empty() || socket.stream.has_unread_bytes(),

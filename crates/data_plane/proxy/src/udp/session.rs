@@ -19,6 +19,7 @@ use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 
+use super::client_socket::ClientSocket;
 use super::{DATAGRAMS_PER_TURN, UdpListener};
 use crate::coarse_clock::DeadlineTimer;
 use crate::connection_log::ConnectionLog;
@@ -26,11 +27,16 @@ use crate::entry_point_settings::EntryPointProtocol;
 use crate::observe::transfer_stats::TransferStats;
 use crate::upstream::connect::connect_failure;
 
+/// A client's address, and the port that it sends to.
+pub(super) type SessionKey = (SocketAddr, u16);
+
 /// The state of one client's session.
 pub(super) struct Session {
     pub(super) client: SocketAddr,
     /// The destination address of the client's datagrams, which replies use as their source.
     local: Option<IpAddr>,
+    /// Their destination port.
+    pub(super) port: u16,
     server_socket: RefCell<Option<Rc<UdpSocket>>>,
     /// The address that `server_socket` is connected to.
     server_address: Cell<Option<SocketAddr>>,
@@ -65,10 +71,11 @@ const REPLAY_DATAGRAMS_MAX: usize = 16;
 const REPLAY_BYTES_MAX: usize = 64 * 1024;
 
 impl Session {
-    pub(super) fn new(client: SocketAddr, local: Option<IpAddr>, now: Instant) -> Self {
+    pub(super) fn new(client: SocketAddr, local: Option<IpAddr>, port: u16, now: Instant) -> Self {
         Self {
             client,
             local,
+            port,
             server_socket: RefCell::default(),
             server_address: Cell::default(),
             checked_at: Cell::new(now),
@@ -81,6 +88,10 @@ impl Session {
             transfer_stats: TransferStats::default(),
             eviction_signal: Notify::new(),
         }
+    }
+
+    pub(super) fn key(&self) -> SessionKey {
+        (self.client, self.port)
     }
 
     /// Returns the server's address at most once per tick, which limits the cost of checking it.
@@ -153,10 +164,15 @@ impl BufferedDatagram {
 }
 
 /// Runs a session until its idle timeout.
-pub(super) async fn run(listener: Rc<UdpListener>, session: Rc<Session>, route: Arc<UdpRoute>) {
+pub(super) async fn run(
+    listener: Rc<UdpListener>,
+    client_socket: Rc<ClientSocket>,
+    session: Rc<Session>,
+    route: Arc<UdpRoute>,
+) {
     let mut log = ConnectionLog::new(&route.name, &route.service.name);
     tokio::select! {
-        () = proxy_session(&listener, &session, &route, &mut log) => {}
+        () = proxy_session(&listener, &client_socket, &session, &route, &mut log) => {}
         () = session.eviction_signal.notified() => {}
     }
     listener.sessions.borrow_mut().remove(&session);
@@ -166,6 +182,7 @@ pub(super) async fn run(listener: Rc<UdpListener>, session: Rc<Session>, route: 
 
 async fn proxy_session(
     listener: &UdpListener,
+    client_socket: &ClientSocket,
     session: &Session,
     route: &UdpRoute,
     log: &mut ConnectionLog,
@@ -197,7 +214,7 @@ async fn proxy_session(
             transfer_stats: &session.transfer_stats,
             should_record: false,
         };
-        let result = match connect(endpoint).await {
+        let result = match connect(endpoint, session.port).await {
             Ok(server) => {
                 stats.should_record = true;
                 log.record_server(&pick);
@@ -205,7 +222,7 @@ async fn proxy_session(
                 session.server_address.set(server.peer_addr().ok());
                 let server = Rc::new(server);
                 session.server_socket.replace(Some(Rc::clone(&server)));
-                relay_replies(listener, session, &server, timeout).await
+                relay_replies(listener, client_socket, session, &server, timeout).await
             }
             Err(error) => Err(error),
         };
@@ -245,12 +262,13 @@ impl Drop for SessionStatsGuard<'_> {
 }
 
 /// Opens a socket to a server.
-async fn connect(endpoint: &Endpoint) -> io::Result<UdpSocket> {
+async fn connect(endpoint: &Endpoint, client_port: u16) -> io::Result<UdpSocket> {
     endpoint.resolve(false).await;
     let addresses = endpoint.rotate_addresses()?;
     let mut last_error =
         io::Error::new(io::ErrorKind::NotFound, "the server's hostname resolved to no addresses");
-    for address in addresses {
+    for mut address in addresses {
+        address.set_port(endpoint.port_for(client_port));
         let any: IpAddr = match address {
             SocketAddr::V4(_) => std::net::Ipv4Addr::UNSPECIFIED.into(),
             SocketAddr::V6(_) => std::net::Ipv6Addr::UNSPECIFIED.into(),
@@ -269,6 +287,7 @@ async fn connect(endpoint: &Endpoint) -> io::Result<UdpSocket> {
 /// unreachable.
 async fn relay_replies(
     listener: &UdpListener,
+    client_socket: &ClientSocket,
     session: &Session,
     server: &UdpSocket,
     timeout: Duration,
@@ -302,7 +321,7 @@ async fn relay_replies(
                     session.has_reply.set(true);
                     session.transfer_stats.add_sent(length);
                     session.replay_buffer.take();
-                    listener.client_socket.send(&buffer[..length], session.client, session.local);
+                    client_socket.send(&buffer[..length], session.client, session.local);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     is_drained = true;
@@ -351,7 +370,7 @@ mod tests {
         let own = UdpSocket::bind(local).await.expect("a free port");
         own.connect(server.local_addr().expect("an address")).await.expect("an address");
         let now = Instant::now();
-        let session = Session::new(local, None, now);
+        let session = Session::new(local, None, 53, now);
         let buffered = || -> Vec<u8> {
             session.replay_buffer.borrow().iter().map(|buffered| buffered.datagram[0]).collect()
         };

@@ -1,7 +1,6 @@
 //! The UDP session table of an entry point. When it is full, a recently idle session is evicted.
 
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::rc::Rc;
 
 use foldhash::{HashMap, HashMapExt};
@@ -9,13 +8,13 @@ use rustix::process::{Resource, getrlimit};
 use tokio::task::AbortHandle;
 use util::memory_pressure::MemoryPressure;
 
-use super::session::Session;
+use super::session::{Session, SessionKey};
 
-/// Sessions by client.
+/// Sessions by client and port.
 pub(super) struct SessionTable {
-    by_client: HashMap<SocketAddr, (Rc<Session>, AbortHandle)>,
+    by_client: HashMap<SessionKey, (Rc<Session>, AbortHandle)>,
     /// The scan order for second-chance eviction.
-    eviction_queue: VecDeque<SocketAddr>,
+    eviction_queue: VecDeque<SessionKey>,
     capacity: usize,
 }
 
@@ -28,9 +27,7 @@ impl Default for SessionTable {
     /// Leaves half of the process's file descriptors for other uses.
     fn default() -> Self {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 2;
-        let length_max =
-            usize::try_from(descriptors).unwrap_or(SESSIONS_MAX).clamp(1, SESSIONS_MAX);
-        Self::with_capacity(length_max)
+        Self::with_capacity(usize::try_from(descriptors).unwrap_or(usize::MAX))
     }
 }
 
@@ -43,20 +40,27 @@ impl SessionTable {
         self.by_client.len()
     }
 
-    pub(super) fn find(&self, client: SocketAddr) -> Option<Rc<Session>> {
+    pub(super) fn find(&self, client: SessionKey) -> Option<Rc<Session>> {
         self.by_client.get(&client).map(|(session, _)| Rc::clone(session))
     }
 
     /// Adds a session and its task. Returns `true` if another session was evicted.
-    pub(super) fn insert(&mut self, session: &Rc<Session>, task: AbortHandle) -> bool {
+    pub(super) fn insert(
+        &mut self,
+        session: &Rc<Session>,
+        task: AbortHandle,
+        range_ports: usize,
+    ) -> bool {
+        // A port holds two descriptors, one of which comes from the sessions' half.
+        let capacity = self.capacity.saturating_sub(range_ports).clamp(1, SESSIONS_MAX);
         let length = self.by_client.len();
-        let is_full = length >= self.capacity
+        let is_full = length >= capacity
             || length >= SESSIONS_GUARANTEED && MemoryPressure::CloseIdle.is_reached();
         if is_full {
             self.evict_idle();
         }
-        self.by_client.insert(session.client, (Rc::clone(session), task));
-        self.eviction_queue.push_back(session.client);
+        self.by_client.insert(session.key(), (Rc::clone(session), task));
+        self.eviction_queue.push_back(session.key());
         is_full
     }
 
@@ -81,8 +85,8 @@ impl SessionTable {
     /// Removes a session that has ended.
     pub(super) fn remove(&mut self, session: &Rc<Session>) {
         let is_same = |(stored, _): &(Rc<Session>, AbortHandle)| Rc::ptr_eq(stored, session);
-        if self.by_client.get(&session.client).is_some_and(is_same) {
-            self.by_client.remove(&session.client);
+        if self.by_client.get(&session.key()).is_some_and(is_same) {
+            self.by_client.remove(&session.key());
         }
         // Compact the queue when it is twice as long as needed.
         if self.eviction_queue.len() > 2 * self.by_client.len() + 16 {
@@ -98,6 +102,7 @@ impl SessionTable {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::time::Instant;
 
     use super::*;
@@ -107,10 +112,10 @@ mod tests {
         let mut sessions = SessionTable::with_capacity(3);
         let mut begin = |port: u16| {
             let client = SocketAddr::from(([127, 0, 0, 1], port));
-            let session = Rc::new(Session::new(client, None, Instant::now()));
+            let session = Rc::new(Session::new(client, None, 53, Instant::now()));
             session.was_active.set(false);
             let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
-            let has_displaced = sessions.insert(&session, task);
+            let has_displaced = sessions.insert(&session, task, 0);
             (session, has_displaced, sessions.by_client.len())
         };
         let (first, _, _) = begin(1);
@@ -120,9 +125,9 @@ mod tests {
         let (_, has_displaced, length) = begin(4);
         assert!(has_displaced);
         assert_eq!(length, 3);
-        assert!(sessions.find(first.client).is_some(), "it was active");
-        assert!(sessions.find(second.client).is_none());
+        assert!(sessions.find(first.key()).is_some(), "it was active");
+        assert!(sessions.find(second.key()).is_none());
         sessions.remove(&first);
-        assert!(sessions.find(first.client).is_none());
+        assert!(sessions.find(first.key()).is_none());
     }
 }

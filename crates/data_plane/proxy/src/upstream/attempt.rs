@@ -10,6 +10,7 @@ use balance::CoarseInstant;
 use exchange::{ProxyError, RetryLimit};
 use http::Method;
 use routing::{LoadBalancer, Reachability, Server, Service};
+use telemetry::ReasonCode;
 
 use crate::http::request_origin::Downstream;
 use crate::upstream::pool::ConnectionPool;
@@ -94,6 +95,14 @@ impl Attempt<'_> {
             || self.balancer.servers.iter().any(|it| !it.endpoint.health.is_suspect(self.now()))
     }
 
+    /// Returns `true` if a failure only shows that the client chose a closed port of a range.
+    #[cold]
+    pub(crate) fn is_closed_client_port(&self, reason: ReasonCode) -> bool {
+        reason == ReasonCode::ConnectRefused
+            && self.server.endpoint.uses_client_port
+            && self.downstream.settings.is_some_and(|settings| settings.last_port.is_some())
+    }
+
     /// Diverts new clients from the server until a background probe connects.
     pub(crate) fn suspect_server(&self) {
         if self.has_peers() {
@@ -143,8 +152,7 @@ impl Attempt<'_> {
         let (history, pool) = (self.history, &self.balancer.pool);
         let is_resend = failure.allows_resend(method) && history.may_resend;
         // Each server has its own supply of local ports.
-        let is_unsent =
-            failure.is_unreachable() || failure.reason == telemetry::ReasonCode::PortsExhausted;
+        let is_unsent = failure.is_unreachable() || failure.reason == ReasonCode::PortsExhausted;
         if history.reroute.get().is_some() || !(is_unsent || is_resend) {
             return;
         }

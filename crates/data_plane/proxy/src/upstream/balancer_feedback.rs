@@ -32,6 +32,7 @@ pub(crate) fn record_failure(attempt: &Attempt<'_>, result: &Result<Response, Pr
             let describe = || format!("status {}", response.status.as_u16());
             endpoint.record_failure(FailureStage::Response, now, describe);
         }
+        Err(failure) if attempt.is_closed_client_port(failure.reason) => return,
         Err(failure) if failure.side() == FailureSide::Upstream => {
             let is_untrusted = failure.reason == ReasonCode::TlsVerifyFailed;
             let stage = if failure.is_unreachable() || is_untrusted {
@@ -87,7 +88,7 @@ impl<'a> RequestTracker<'a> {
         let Attempt { worker, balancer, index, history, .. } = *self.attempt;
         // A request that has moved on may have met only a lost packet.
         let is_success =
-            server_succeeded(&balancer.pool, &result).filter(|_| history.reroute.get().is_none());
+            server_succeeded(self.attempt, &result).filter(|_| history.reroute.get().is_none());
         let mut reporter = None;
         if let Some(is_success) = is_success.filter(|_| balancer.pool.needs_outcomes()) {
             // The body of a response that started well may still fail.
@@ -174,9 +175,10 @@ pub(crate) fn record_outcome(
 
 /// Returns whether the server succeeded, or `None` if the failure was not the server's. A client
 /// disconnect is ignored; Traefik counts it against a server that was not contacted yet.
-fn server_succeeded(pool: &ServerPool, result: &Result<Response, ProxyError>) -> Option<bool> {
+fn server_succeeded(attempt: &Attempt<'_>, result: &Result<Response, ProxyError>) -> Option<bool> {
     match result {
-        Ok(response) => Some(!pool.is_failure_status(response.status)),
+        Ok(response) => Some(!attempt.balancer.pool.is_failure_status(response.status)),
+        Err(failure) if attempt.is_closed_client_port(failure.reason) => None,
         // A consequence of the outage, which must not prolong it.
         Err(failure) if failure.reason == ReasonCode::ServerMarkedDown => None,
         Err(failure) => (failure.side() == FailureSide::Upstream).then_some(false),

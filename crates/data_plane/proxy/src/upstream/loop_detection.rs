@@ -4,7 +4,7 @@
 //! connection carries a hop count for its request, so that a loop ends before it exhausts the file
 //! descriptors.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,14 +19,16 @@ use tokio::net::TcpStream;
 /// hops.
 pub(crate) type HopCount = Arc<AtomicU32>;
 
+type NamedAddress = (SocketAddr, Arc<str>);
+
 /// Maximum number of times that a request may re-enter.
 const LOOP_COUNT_MAX: u32 = 10;
 const LOOP_DETECTED: u32 = u32::MAX;
 /// How long a closed connection is remembered, because it may not have been accepted yet.
 const CLOSED_CONNECTION_TTL: Duration = Duration::from_secs(5);
 
-/// Listen addresses and names of the open entry points.
-static LISTENERS: Mutex<Vec<(SocketAddr, Arc<str>)>> = Mutex::new(Vec::new());
+/// Listen addresses and names of the open entry points, by port.
+static LISTENERS: Mutex<BTreeMap<u16, Vec<NamedAddress>>> = Mutex::new(BTreeMap::new());
 static SELF_CONNECTIONS: Mutex<SelfConnections> = Mutex::new(SelfConnections::new());
 static SELF_CONNECTION_COUNT: AtomicUsize = AtomicUsize::new(0);
 /// Destinations of in-progress connections to entry point ports, which are not registered yet.
@@ -72,21 +74,27 @@ fn canonical_address(address: SocketAddr) -> SocketAddr {
 
 /// Registers an entry point's listen address.
 pub(crate) fn register_listener(address: SocketAddr, name: &Arc<str>) {
-    lock(&LISTENERS).push((address, Arc::clone(name)));
+    lock(&LISTENERS).entry(address.port()).or_default().push((address, Arc::clone(name)));
 }
 
 /// Unregisters an entry point's listen address.
 pub(crate) fn unregister_listener(address: SocketAddr) {
-    let mut listeners = lock(&LISTENERS);
+    let mut ports = lock(&LISTENERS);
+    let Some(listeners) = ports.get_mut(&address.port()) else { return };
     if let Some(position) = listeners.iter().position(|(open, _)| *open == address) {
         listeners.swap_remove(position);
+    }
+    if listeners.is_empty() {
+        ports.remove(&address.port());
     }
 }
 
 /// Returns `true` if an entry point accepts this connection. Another process may listen on the same
 /// port of another local address.
 fn is_own_listener(source: SocketAddr, destination: SocketAddr) -> bool {
-    let is_covered = lock(&LISTENERS).iter().any(|(open, _)| covers(*open, destination));
+    let is_covered = lock(&LISTENERS)
+        .get(&destination.port())
+        .is_some_and(|listeners| listeners.iter().any(|(open, _)| covers(*open, destination)));
     is_covered && is_local_peer(source.ip(), destination)
 }
 
@@ -108,15 +116,14 @@ fn is_local_peer(local: IpAddr, peer: SocketAddr) -> bool {
 }
 
 fn may_be_entry_point(endpoint: &Endpoint) -> bool {
-    endpoint.uses_client_port
-        || lock(&LISTENERS).iter().any(|(open, _)| open.port() == endpoint.port)
+    endpoint.uses_client_port || lock(&LISTENERS).contains_key(&endpoint.port)
 }
 
 /// Returns the failure for a forwarding loop, naming the entry point that the server resolves to.
 #[cold]
 pub(crate) fn loop_error(endpoint: &Endpoint) -> ProxyError {
     let ports = lock(&LISTENERS);
-    let entry_point = ports.iter().find(|(open, _)| open.port() == endpoint.port);
+    let entry_point = ports.get(&endpoint.port).and_then(|listeners| listeners.first());
     let name = entry_point.map_or("", |(_, name)| &**name);
     let Endpoint { host, port, .. } = endpoint;
     ProxyError::before_sending(ReasonCode::Loop)

@@ -167,11 +167,12 @@ impl Layer4Service {
         }
     }
 
-    /// Returns `true` if a server in this subtree has this address.
-    pub fn has_address(&self, address: SocketAddr) -> bool {
+    /// Returns `true` if a server in this subtree has this address for clients of `client_port`.
+    pub fn has_address(&self, address: SocketAddr, client_port: u16) -> bool {
         match &self.kind {
             Layer4ServiceKind::LoadBalancer(balancer) => balancer.servers.iter().any(|server| {
-                server.endpoint.port == address.port() && server.endpoint.has_address(address.ip())
+                server.endpoint.port_for(client_port) == address.port()
+                    && server.endpoint.has_address(address.ip())
             }),
             Layer4ServiceKind::Weighted(WeightedLayer4Services {
                 services,
@@ -180,9 +181,9 @@ impl Layer4Service {
             }) => services
                 .iter()
                 .chain(drained_services.iter())
-                .any(|service| service.has_address(address)),
+                .any(|service| service.has_address(address, client_port)),
             Layer4ServiceKind::Failover(services) => {
-                services.iter().any(|service| service.has_address(address))
+                services.iter().any(|service| service.has_address(address, client_port))
             }
         }
     }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
+use std::ops::RangeInclusive;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{AccessRestriction, Middleware, Router};
@@ -34,7 +35,7 @@ pub(super) struct SamePortUpstream {
 /// An entry point on which a local client reaches the API without credentials.
 struct ApiListener<'a> {
     host: String,
-    port: u16,
+    ports: RangeInclusive<u16>,
     /// The hostnames that the API's rule requires, if any.
     hostnames: &'a [String],
 }
@@ -177,7 +178,9 @@ impl<'a> Linter<'a> {
         let hostnames = info.rule.as_ref().map(|rule| rule.host_arguments()).unwrap_or_default();
         let entry_points = self.entry_points(&info.entry_points).into_iter();
         let addresses = entry_points.filter_map(|it| it.listen_address().ok());
-        addresses.map(|it| ApiListener { host: it.host, port: it.port, hostnames }).collect()
+        addresses
+            .map(|address| ApiListener { ports: address.ports(), host: address.host, hostnames })
+            .collect()
     }
 
     /// Returns whether other machines can reach a router, or `None` if it or its parents control
@@ -227,7 +230,8 @@ impl Destination<'_> {
         };
         let Ok(url) = url else { return Vec::new() };
         let host = url.host.to_ascii_lowercase();
-        let same_port = listeners.iter().filter(|it| it.port == url.effective_port());
+        let same_port =
+            listeners.iter().filter(|listener| listener.ports.contains(&url.effective_port()));
         same_port
             .filter(|it| it.hostnames.is_empty() || it.hostnames.contains(&host))
             .map(|it| Some(SamePortUpstream { host: host.clone(), listen_host: it.host.clone() }))

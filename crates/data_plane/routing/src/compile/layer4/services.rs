@@ -8,7 +8,7 @@ use balance::{HealthState, RoundRobin};
 use clients::Ipv6Zone;
 use config::dynamic::{
     DiscoveredServer, ObjectMap, TcpFailover, TcpServer, TcpServersLoadBalancer, TcpService,
-    TcpWeightedRoundRobin, UdpService,
+    TcpWeightedRoundRobin, UdpServer, UdpService,
 };
 use config::keyword_enums::BalancerStrategy;
 
@@ -58,11 +58,15 @@ struct ServiceDiagnostic {
 /// Converts UDP service settings into TCP service settings.
 pub(super) fn udp_to_tcp_settings(service: &UdpService) -> TcpService {
     let UdpService { load_balancer, weighted, .. } = service;
-    let server = |address: &String| TcpServer { address: address.clone(), ..TcpServer::default() };
+    let server = |server: &UdpServer| TcpServer {
+        address: server.address.clone(),
+        use_client_port: server.use_client_port,
+        ..TcpServer::default()
+    };
     TcpService {
         description: String::new(),
         load_balancer: load_balancer.as_ref().map(|balancer| TcpServersLoadBalancer {
-            servers: balancer.servers.iter().map(|it| server(&it.address)).collect(),
+            servers: balancer.servers.iter().map(server).collect(),
             ..TcpServersLoadBalancer::default()
         }),
         weighted: weighted.as_ref().map(|weighted| TcpWeightedRoundRobin {
