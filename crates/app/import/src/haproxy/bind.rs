@@ -1,6 +1,7 @@
 //! Translates the addresses of `bind` lines.
 
 use config::dynamic::RouterTls;
+use config::static_config::address::parse_ports;
 
 use crate::condition::{Condition, RuleProtocol};
 use crate::haproxy::Reader;
@@ -99,7 +100,9 @@ impl Reader<'_> {
                 );
             }
             for address in line.consume_word(1).split(',') {
-                let Some((host, ports)) = self.parse_bind_address(address, line) else { continue };
+                let Some((host, ports)) = self.parse_bind_address(proxy, address, line) else {
+                    continue;
+                };
                 for port in ports {
                     let entry = self.add_bind_address(proxy, line, &host, &port, is_tls);
                     let entry = BindAddress {
@@ -135,8 +138,14 @@ impl Reader<'_> {
         entries
     }
 
-    /// Splits an address into host and ports. An empty host means all interfaces.
-    fn parse_bind_address(&mut self, address: &str, line: &Line) -> Option<(String, Vec<String>)> {
+    /// Splits an address into host and the ports of each entry point. An empty host means all
+    /// interfaces.
+    fn parse_bind_address(
+        &mut self,
+        proxy: &ProxySection<'_>,
+        address: &str,
+        line: &Line,
+    ) -> Option<(String, Vec<String>)> {
         let prefixes = ["ipv4@", "ipv6@", "tcp@", "tcp4@", "tcp6@"];
         let address = prefixes.iter().find_map(|it| address.strip_prefix(it)).unwrap_or(address);
         if address.starts_with("quic") && address.contains('@') {
@@ -168,16 +177,27 @@ impl Reader<'_> {
                 .push(ParseError::with_span(&line.span, format!("invalid port {port:?}")));
             return None;
         };
+        if low < high && proxy.is_tcp() && parse_ports(port).is_ok() && !self.may_depend_on_port() {
+            return Some((host, vec![port.to_owned()]));
+        }
         if high.saturating_sub(low) >= PORT_RANGE_MAX {
-            let reason = "the port range is too large: each port needs its own entry point";
+            let reason = "the port range is too large to translate";
             self.report.mark_broken(
                 &line.span,
                 reason,
-                "add an entry point for each port you need",
+                "add its entry point by hand: see docs/networking.md",
             );
             return None;
         }
         Some((host, (low..=high).map(|port| port.to_string()).collect()))
+    }
+
+    /// Returns `true` if any rule, format or port offset may differ between the ports of a range.
+    fn may_depend_on_port(&self) -> bool {
+        let lines = self.sections.iter().flat_map(|section| &section.lines);
+        let mut words = lines.flat_map(|line| &line.words);
+        words
+            .any(|word| ["dst_port", "%fp", ":+", ":-"].iter().any(|mark| word.text.contains(mark)))
     }
 
     fn add_bind_address(
@@ -208,7 +228,8 @@ impl Reader<'_> {
             settings.idle_timeout = idle.map(|idle| idle.to_string());
         }
         let is_loopback = util::is_loopback_host(host);
-        let (port, is_tcp) = (port.to_owned(), proxy.is_tcp());
+        let port = port.split_once('-').map_or(port, |(first, _)| first).to_owned();
+        let is_tcp = proxy.is_tcp();
         let alpn = line.consume_option("alpn").filter(|_| is_tcp && is_tls);
         BindAddress {
             listener_index: listen_socket,

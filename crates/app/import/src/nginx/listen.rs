@@ -126,10 +126,13 @@ pub(super) fn parse_host_and_port(line: &Directive) -> (&str, &str) {
     }
 }
 
-/// Replaces each `listen` with a port range by one line per port.
+/// Replaces each `listen` with a port range by one line per port, because HTTP rules can depend on
+/// the port. A range in `stream` stays one entry point.
 pub(super) fn expand_port_ranges(lines: &mut Vec<Directive>) {
     for mut line in std::mem::take(lines) {
-        line.block.iter_mut().for_each(expand_port_ranges);
+        if line.name() != "stream" {
+            line.block.iter_mut().for_each(expand_port_ranges);
+        }
         let addresses = (line.name() == "listen").then(|| expand_port_range(line.word(1)));
         let Some(addresses) = addresses.flatten() else {
             lines.push(line);

@@ -214,6 +214,7 @@ impl Reader<'_> {
             Some(block) => self.translate_stream_group(block, scope),
             None => {
                 let port = scope.get("listen").map_or("", |it| parse_host_and_port(it).1);
+                let port = port.split_once('-').map_or(port, |(first, _)| first);
                 let server = TcpServer {
                     address: target.replace(CLIENT_PORT, &format!(":{port}")),
                     use_client_port: target.ends_with(CLIENT_PORT),

@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use config::static_config::address::parse_ports;
 use util::url::{UrlParts, split_host_port};
 
 use crate::model::ConfigModel;
@@ -14,7 +15,14 @@ pub(super) fn find_free_port(model: &ConfigModel) -> Option<u16> {
         model.dashboard_path.is_some() || model.listeners.iter().any(|it| it.name == "traefik");
     let mut taken: Vec<u16> = Vec::new();
     let mut note = |address: &str| {
-        taken.extend(address.rsplit(':').next().and_then(|port| port.parse::<u16>().ok()))
+        taken.extend(
+            address
+                .rsplit(':')
+                .next()
+                .and_then(|ports| parse_ports(ports).ok())
+                .into_iter()
+                .flatten(),
+        )
     };
     model.listeners.iter().for_each(|listen_socket| note(&listen_socket.address));
     for object in &model.objects {

@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use config::Duration;
 use config::keyword_enums::HeadersStrategy;
+use config::static_config::address::{first_shared_port, parse_ports};
 use config::static_config::{
     Api, EntryPoint, EntryPointHttp, FileProvider, Http3, Ping, RedirectEntryPoint, Redirections,
     StaticConfiguration,
@@ -81,7 +82,8 @@ fn build_entry_point(
     let (host, port) = listener.address.rsplit_once(':').unwrap_or_default();
     let reuse_port = model.listeners.iter().any(|other| {
         let (other, same) = other.address.rsplit_once(':').unwrap_or_default();
-        same == port
+        let ranges = parse_ports(port).ok().zip(parse_ports(same).ok());
+        ranges.is_some_and(|(own, others)| first_shared_port(&own, &others).is_some())
             && other != host
             && [other, host].iter().any(|it| IpFamily::from_wildcard(it).is_some())
     });

@@ -132,6 +132,12 @@ fn server_without_a_fixed_port_uses_the_destination_port() {
 }
 
 #[test]
+fn tcp_bind_range_is_one_entry_point_unless_a_server_has_a_port_offset() {
+    works("tcp", "bind :3000-5000; server a a").mentions(":3000-5000");
+    works("tcp", "bind :3000-3001; server a a:+100").has(&["a:3100", "a:3101"]);
+}
+
+#[test]
 fn srv_records_use_their_resolver() {
     works("http", "server-template s 3-5 _a._tcp.consul resolvers r; resolvers r; nameserver n 127.0.0.1:8600")
         .has(&["127.0.0.1:8600", "_a._tcp.consul", "max: 3", "resolver: r"]);

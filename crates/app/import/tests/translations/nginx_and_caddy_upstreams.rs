@@ -68,7 +68,7 @@ fn nginx_stream_upstream_options_are_translated_or_reported() {
         (
             "",
             "a:$server_port; proxy_timeout 3s",
-            &[":82", "useClientPort: true", "idleTimeout: 3s"],
+            &[":81-83", "a:81", "useClientPort: true", "idleTimeout: 3s"],
         ),
         ("server b:1 backup; server a:1 max_conns=1;", "u", &["a:1", "b:1", "strategy: first"]),
         ("server a:1 max_conns=1; server b:1 backup; server c:1 backup;", "u", &[]),
