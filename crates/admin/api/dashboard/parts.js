@@ -103,6 +103,8 @@ export function serverRole(server) {
   const notes = [
     backup ? "backup" : tier && `priority tier ${tier}`,
     standby && "on standby",
+    server.zone && `zone ${server.zone}`,
+    server.spillover && "spillover",
     unverified && "unverified",
     server.check && `check: ${server.check}`,
     maxConnections && `${inFlight} of ${maxConnections} in use`,

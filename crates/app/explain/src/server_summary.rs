@@ -48,7 +48,9 @@ pub(crate) fn describe_state(server: &ServerSummary) -> String {
     let member = &server.member;
     let mut notes = vec![format!("weight {}", server.weight)];
     notes.extend(member.tier.filter(|_| !member.backup).map(|it| format!("priority tier {it}")));
+    notes.extend(member.zone.as_ref().map(|zone| format!("zone {zone}")));
     let flags = [
+        (member.spillover, "spillover"),
         (member.backup, "backup"),
         (member.standby, "on standby"),
         (member.use_client_port, "client's port"),

@@ -233,8 +233,9 @@ impl<T: Translator> TranslationCache<T> {
 impl CachedTranslation {
     fn new<T: Translator>(translator: &T, cluster: &ClusterState, part: &T::Part) -> Self {
         let view = ClusterView::new(cluster);
-        let TranslationOutput { content, statuses, managed_objects, entry_points } =
+        let TranslationOutput { mut content, statuses, managed_objects, entry_points } =
             translator.translate(&view, part);
+        content.diagnostics.extend(view.take_warnings());
         let (content, dependencies) =
             (Arc::new(content), view.into_dependencies().into_iter().collect());
         Self { dependencies, content, statuses, managed_objects, entry_points }

@@ -240,7 +240,7 @@ impl DefaultsBuilder<'_> {
                 let balancer = service.load_balancer.get_or_insert_default();
                 let written = balancer.servers.pop().unwrap_or_default();
                 balancer.servers =
-                    addresses()?.map(|address| UdpServer { address, ..written }).collect();
+                    addresses()?.map(|address| UdpServer { address, ..written.clone() }).collect();
             }
         }
         Ok(())

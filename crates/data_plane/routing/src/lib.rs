@@ -15,6 +15,7 @@
 //! - The server pool of HTTP, TCP and UDP load balancers: `pool/mod.rs`, `compile/server_pool.rs`
 //! - A server's last failures: `last_failure.rs`, `recent_outcomes.rs`
 //! - The request and the results of a site check: `site_check.rs`
+//! - Zone-aware balancing: `pool/zones.rs`
 //! - Connection limits and queueing: `pool/queue.rs`,
 //!   `crates/data_plane/proxy/src/upstream/concurrency_queue.rs`
 //!

@@ -11,6 +11,14 @@ pub(crate) fn compile_config(
     configuration: &Configuration,
     previous: Option<&CompileOutput>,
 ) -> CompileOutput {
+    compile_in_zone("", configuration, previous)
+}
+
+pub(crate) fn compile_in_zone(
+    node_zone: &str,
+    configuration: &Configuration,
+    previous: Option<&CompileOutput>,
+) -> CompileOutput {
     let entry_points =
         [EntryPointInput { name: "web".into(), denied_characters: Default::default() }];
     let input = CompileInput {
@@ -23,6 +31,7 @@ pub(crate) fn compile_config(
         default_transport: &ServersTransport::default(),
         default_tcp_transport: &TcpServersTransport::default(),
         strict_tls_options: false,
+        node_zone,
         default_rule_syntax: RuleSyntax::V3,
         experimental: None,
         fails_closed: &|_, _| false,

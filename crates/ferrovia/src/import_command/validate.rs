@@ -103,6 +103,7 @@ fn middleware_errors(files: &[DecodedConfig]) -> Vec<String> {
         default_transport: &Default::default(),
         default_tcp_transport: &Default::default(),
         strict_tls_options: false,
+        node_zone: "",
         default_rule_syntax: RuleSyntax::V3,
         experimental: None,
         fails_closed: &|_, _| false,

@@ -260,7 +260,7 @@ const SERVICE_OPTIONS: Table = &[
     ),
     (
         "loadBalancer.servers",
-        "url weight preservePath maxConnections backup useClientPort resolve.max",
+        "url weight preservePath maxConnections backup zone useClientPort resolve.max",
     ),
     (
         "loadBalancer.healthCheck",

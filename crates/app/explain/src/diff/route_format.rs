@@ -63,7 +63,9 @@ pub(super) fn format_servers(explanation: &Explanation) -> String {
     let mut servers: Vec<String> = servers
         .map(|server| {
             let role = if server.member.backup { ", backup" } else { "" };
-            format!("{} (weight {}{role})", server.url, server.weight)
+            let zone = server.member.zone.as_ref().map(|zone| format!(", zone {zone}"));
+            let zone = zone.unwrap_or_default();
+            format!("{} (weight {}{role}{zone})", server.url, server.weight)
         })
         .collect();
     if let Some(more) = all.len().checked_sub(SERVERS_MAX).filter(|more| *more > 0) {

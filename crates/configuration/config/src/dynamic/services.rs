@@ -239,6 +239,10 @@ pub struct Server {
     /// Default: false. Not in Traefik.
     #[serde(skip_serializing_if = "is_false")]
     pub backup: bool,
+    /// Availability zone of the server. Nodes with the same `core.zone` prefer it. Default: none.
+    /// Not in Traefik. Example: `eu-west-1a`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
     /// Overrides parts of the load balancer's `healthCheck` for this server. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health_check: Option<Box<HealthCheckOverrides>>,

@@ -177,6 +177,10 @@ pub struct TcpServer {
     /// Default: false. Not in Traefik.
     #[serde(skip_serializing_if = "is_false")]
     pub backup: bool,
+    /// Availability zone of the server. Nodes with the same `core.zone` prefer it. Default: none.
+    /// Not in Traefik. Example: `eu-west-1a`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
     /// Overrides parts of the load balancer's `healthCheck` for this server. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health_check: Option<Box<HealthCheckOverrides>>,
@@ -439,6 +443,10 @@ pub struct UdpServer {
     /// Sends to the port that the client sent to. Default: false. Not in Traefik.
     #[serde(skip_serializing_if = "is_false")]
     pub use_client_port: bool,
+    /// Availability zone of the server. Nodes with the same `core.zone` prefer it. Default: none.
+    /// Not in Traefik. Example: `eu-west-1a`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use crate::decode;
 use crate::decode_dynamic::{ConfigObjectKind, DecodedConfig};
 use crate::diagnostic::Diagnostic;
 use crate::diagnostic_object::DiagnosticObject;
-use crate::dynamic::{DnsDiscovery, HealthCheckOverrides, Server, TcpServer};
+use crate::dynamic::{DnsDiscovery, HealthCheckOverrides, Server, TcpServer, UdpServer};
 use crate::located_tree::{ConfigTreeNode, ConfigTreeValue, MappingKey};
 
 /// The scheme and port from a server's labels. The provider knows the host, and often the port.
@@ -119,6 +119,7 @@ impl ServerLabels {
                     preserve_path,
                     max_connections,
                     backup,
+                    zone,
                     use_client_port,
                     resolve,
                     health_check,
@@ -139,6 +140,7 @@ impl ServerLabels {
                 let addresses = None;
                 balancer.servers = vec![Server {
                     backup,
+                    zone,
                     use_client_port,
                     url,
                     weight,
@@ -157,6 +159,7 @@ impl ServerLabels {
                     weight,
                     max_connections,
                     backup,
+                    zone,
                     use_client_port,
                     resolve,
                     health_check,
@@ -168,6 +171,7 @@ impl ServerLabels {
                     weight,
                     max_connections,
                     backup,
+                    zone,
                     use_client_port,
                     resolve,
                     health_check,
@@ -176,11 +180,10 @@ impl ServerLabels {
                 Some(LabelEndpoint { port, ..LabelEndpoint::default() })
             }
             _ => {
-                let UdpLabels { port, use_client_port } = self.decode(objects)?;
+                let UdpLabels { port, use_client_port, zone } = self.decode(objects)?;
                 let service = objects.configuration.udp.services.get_mut(&self.service)?;
-                for server in &mut service.load_balancer.as_mut()?.servers {
-                    server.use_client_port = use_client_port;
-                }
+                let balancer = service.load_balancer.as_mut()?;
+                balancer.servers = vec![UdpServer { use_client_port, zone, ..UdpServer::default() }];
                 Some(LabelEndpoint { port, ..LabelEndpoint::default() })
             }
         }
@@ -227,6 +230,7 @@ struct HttpLabels {
     preserve_path: bool,
     max_connections: u32,
     backup: bool,
+    zone: String,
     use_client_port: bool,
     resolve: Option<DnsDiscovery>,
     health_check: Option<Box<HealthCheckOverrides>>,
@@ -240,6 +244,7 @@ struct TcpLabels {
     weight: Option<u32>,
     max_connections: u32,
     backup: bool,
+    zone: String,
     use_client_port: bool,
     resolve: Option<DnsDiscovery>,
     health_check: Option<Box<HealthCheckOverrides>>,
@@ -250,4 +255,5 @@ struct TcpLabels {
 struct UdpLabels {
     port: Option<u16>,
     use_client_port: bool,
+    zone: String,
 }

@@ -341,6 +341,16 @@ fn use_client_port_label_applies_to_a_udp_server() {
 }
 
 #[test]
+fn zone_label_sets_the_zone_of_http_tcp_and_udp_servers() {
+    for protocol in ["http", "tcp", "udp"] {
+        let label = format!("traefik.{protocol}.services.s.loadbalancer.server.zone=east");
+        let configuration = json!(decode(&[&label]).objects.configuration);
+        let servers = &configuration[protocol]["services"]["s"]["loadBalancer"]["servers"];
+        assert_eq!(*servers, json!([{"zone": "east"}]), "{protocol}");
+    }
+}
+
+#[test]
 fn failover_options_work_as_labels_and_as_keys() {
     let common = "server.backup=true server.useClientPort=true server.weight=3 \
         server.maxConnections=2 allBackups=true closeConnectionsOnFailback=true maxQueueLength=5 \

@@ -338,6 +338,10 @@ section! {
         /// the machine applies too. Default: none. Example: `512Mi`. Not in Traefik.
         #[serde(skip_serializing_if = "String::is_empty")]
         pub memory_limit: String,
+        /// Availability zone of this node. Load balancers prefer the servers with the same `zone`.
+        /// Default: none. Example: `eu-west-1a`. Not in Traefik.
+        #[serde(skip_serializing_if = "String::is_empty")]
+        pub zone: String,
     }
 }
 

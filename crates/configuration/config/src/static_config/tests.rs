@@ -130,6 +130,7 @@ fn every_option_is_a_traefik_flag_or_listed_extension() {
         "cluster.storetls.key",
         "core.memorylimit",
         "core.workers",
+        "core.zone",
         "datadir",
         "entrypoints.<name>.clientaddress.entry",
         "entrypoints.<name>.clientaddress.headers",

@@ -111,6 +111,7 @@ impl<'a> StaticInputs<'a> {
             default_transport: &self.default_transport,
             default_tcp_transport: &self.default_tcp_transport,
             strict_tls_options: core.is_some_and(|core| core.strict_tls_options),
+            node_zone: core.map_or("", |core| core.zone.as_str()),
             default_rule_syntax: core
                 .map(|core| RuleSyntax::from_name(&core.default_rule_syntax))
                 .unwrap_or_default(),

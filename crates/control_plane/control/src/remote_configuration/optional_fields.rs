@@ -83,9 +83,12 @@ const PATTERNS: &[&str] = &[
     "http.serversTransports.*.forwardingTimeouts.attemptTimeout",
     "http.serversTransports.*.forwardingTimeouts.readTimeout",
     "http.serversTransports.*.forwardingTimeouts.writeTimeout",
+    "http.services.*.loadBalancer.servers.*.zone",
     "http.services.*.loadBalancer.sticky.cookie.maxLife",
     "http.services.*.mirroring.mirrors.*.fraction",
     "http.services.*.weighted.sticky.cookie.maxLife",
+    "tcp.services.*.loadBalancer.servers.*.zone",
+    "udp.services.*.loadBalancer.servers.*.zone",
 ];
 
 #[cfg(test)]
@@ -103,7 +106,8 @@ mod tests {
         let sticky = json!({"sticky": {"cookie": {"maxLife": "1h"}}});
         let mirror = json!({"name": "a", "fraction": {"numerator": 1, "denominator": 1000}});
         let timeouts = json!({"attemptTimeout": "1s", "readTimeout": "2s", "writeTimeout": "3s"});
-        providers(json!({
+        let zoned = json!({"loadBalancer": {"servers": [{"zone": "east"}]}});
+        let mut all = providers(json!({
             "routers": {"a.b/~": {"rule": "Path(`/`)", "respondingTimeouts": {"writeTimeout": "1s"}}},
             "middlewares": {"m": {"retry": {"intervalIsMinimum": true, "retryUnanswered": true}}},
             "serversTransports": {"t": {"forwardingTimeouts": timeouts}},
@@ -111,8 +115,13 @@ mod tests {
                 "a": {"loadBalancer": sticky},
                 "b": {"weighted": sticky},
                 "c": {"mirroring": {"mirrors": [mirror]}},
+                "d": zoned,
             },
-        }))
+        }));
+        for protocol in ["tcp", "udp"] {
+            all[0]["configuration"][protocol] = json!({"services": {"d": zoned}});
+        }
+        all
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use config::Diagnostic;
 use config::dynamic::{
-    PassiveServerHealthCheck, ResponseForwarding, Server, ServerHealthCheck, ServersLoadBalancer,
-    Service, Sticky, WeightedService,
+    PassiveServerHealthCheck, ResponseForwarding, ServerHealthCheck, ServersLoadBalancer, Service,
+    Sticky, WeightedService,
 };
 use config::located_tree::ConfigTreeNode;
 use config::stable_encoding::StableEncode;
@@ -184,11 +184,7 @@ impl CrdTranslation<'_> {
                 .diagnostic_at(&node.location, problem)
                 .with_hint("use http, https or h2c"));
         };
-        let servers = found.servers.iter().map(|server| Server {
-            url: format!("{scheme}://{}", server.address),
-            weight: server.is_terminating.then_some(0),
-            ..Server::default()
-        });
+        let servers = found.servers.iter().map(|server| server.to_http_server(scheme));
         let servers_transport = match reference.servers_transport.as_str() {
             "" => String::new(),
             name => self.resolve_name(node, Kind::ServersTransport, ("", name), namespace)?,

@@ -4,7 +4,7 @@ use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind as Made;
 use config::dynamic::{
     ProxyProtocol, TcpRouter, TcpRouterTls, TcpServer, TcpServersLoadBalancer, TcpService,
-    TlsDomain, UdpRouter, UdpServer, UdpServersLoadBalancer, UdpService,
+    TlsDomain, UdpRouter, UdpServersLoadBalancer, UdpService,
 };
 use config::located_tree::ConfigTreeNode;
 use provider_api::FAIL_CLOSED_SERVICE;
@@ -15,7 +15,7 @@ use super::services::ServiceTarget;
 use super::spec_to_nodes;
 use super::tcp_udp_services::ResolvedL4Service;
 use super::translation::CrdTranslation;
-use crate::object_store::{Kind, ServicePortRef};
+use crate::object_store::{Kind, ServicePortRef, UpstreamAddress};
 
 /// The spec fields that apply to all routes.
 #[derive(Debug, Default, Deserialize)]
@@ -206,7 +206,8 @@ impl CrdTranslation<'_> {
             native_lb: reference.native_lb,
             node_port_lb: reference.node_port_lb,
         };
-        let server = |address| TcpServer { address, tls: reference.tls, ..TcpServer::default() };
+        let server =
+            |address: UpstreamAddress| TcpServer { tls: reference.tls, ..address.to_tcp_server() };
         let servers = self.resolve_addresses(node, &target)?.into_iter().map(server).collect();
         let transport = reference.servers_transport.as_str();
         let own = &self.object.namespace;
@@ -261,8 +262,7 @@ impl CrdTranslation<'_> {
             node_port_lb: reference.node_port_lb,
         };
         let addresses = self.resolve_addresses(node, &target)?.into_iter();
-        let servers =
-            addresses.map(|address| UdpServer { address, ..UdpServer::default() }).collect();
+        let servers = addresses.map(|address| address.to_udp_server()).collect();
         let load_balancer = Some(UdpServersLoadBalancer { servers });
         let service = UdpService { load_balancer, ..UdpService::default() };
         Ok(ResolvedL4Service { target, weight: reference.weight, service })

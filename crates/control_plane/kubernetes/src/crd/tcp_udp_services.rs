@@ -9,7 +9,7 @@ use config::{Diagnostic, SourceLocation};
 
 use super::services::ServiceTarget;
 use super::translation::CrdTranslation;
-use crate::object_store::{Kind, TrafficKind};
+use crate::object_store::{Kind, TrafficKind, UpstreamAddress};
 
 /// A resolved service that has not been added to the configuration yet.
 pub(super) struct ResolvedL4Service<S> {
@@ -107,13 +107,12 @@ impl CrdTranslation<'_> {
         &self,
         node: &ConfigTreeNode,
         target: &ServiceTarget,
-    ) -> Result<Vec<String>, Diagnostic> {
+    ) -> Result<Vec<UpstreamAddress>, Diagnostic> {
         if target.name.is_empty() {
             return Err(self.diagnostic_at(&node.location, "a service needs a name"));
         }
         let ServiceTarget { namespace, name, .. } = target;
         self.check_cross_namespace(node, Kind::Service, (namespace, name), &self.object.namespace)?;
-        let servers = self.resolve_servers(node, TrafficKind::Connections, target)?.servers;
-        Ok(servers.into_iter().map(|server| server.address).collect())
+        Ok(self.resolve_servers(node, TrafficKind::Connections, target)?.servers)
     }
 }

@@ -93,6 +93,37 @@ pub(super) fn translate_in(
     outcome
 }
 
+#[test]
+fn endpoint_zones_reach_the_configuration_only_for_annotated_services() {
+    for (annotation, zone_count, warning_count) in
+        [(None, 0, 0), (Some("false"), 0, 0), (Some("True"), 3, 0), (Some("east"), 0, 3)]
+    {
+        let [mut service, _] = service("app", &[]);
+        if let Some(value) = annotation {
+            service.annotations.insert("ferrovia/zone-aware".to_owned(), value.to_owned());
+        }
+        let labels = json!({"kubernetes.io/service-name": "app"});
+        let slice = json!({
+            "metadata": {"name": "app-1", "namespace": "shop", "labels": labels},
+            "ports": [{"name": "http", "port": 8080}],
+            "endpoints": [{"addresses": ["10.0.0.1"], "zone": "east"}, {"addresses": ["10.0.0.2"]}],
+        });
+        let services = json!([{"name": "app", "port": 80}]);
+        let tcp_spec = json!({"routes": [{"match": "HostSNI(`*`)", "services": services}]});
+        let objects = [
+            service,
+            Object::parse(Kind::EndpointSlice, slice).expect("a slice"),
+            object(Kind::IngressRouteTcp, "db", tcp_spec),
+            object(Kind::IngressRouteUdp, "dns", json!({"routes": [{"services": services}]})),
+            route(services),
+        ];
+        let outcome = translate(&Settings::default(), objects);
+        let configuration = outcome.configuration.to_string();
+        assert_eq!(configuration.matches(r#""zone":"#).count(), zone_count, "{outcome:?}");
+        assert_eq!(outcome.messages.len(), warning_count, "{outcome:?}");
+    }
+}
+
 fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {

@@ -10,7 +10,7 @@ use super::reference_grants::{ReferenceTarget, is_granted};
 use super::spec::Reference;
 use crate::object_store::{
     ClusterView, Kind, Object, ResolveOptions, ServicePort, ServicePortRef, ServiceResolveError,
-    TrafficKind, object_id,
+    TrafficKind, UpstreamAddress, object_id,
 };
 
 /// A resolved backend of a route.
@@ -25,8 +25,7 @@ pub(super) enum Backend {
 pub(super) struct BackendServers {
     /// `http`, `https`, `h2c`, `tcp` or `udp`.
     pub(super) scheme: &'static str,
-    /// Hosts and ports, as in a URL.
-    pub(super) addresses: Vec<String>,
+    pub(super) addresses: Vec<UpstreamAddress>,
     pub(super) tls: Option<ServerTls>,
 }
 
@@ -112,8 +111,7 @@ pub(super) fn resolve(
             return refuse("UnsupportedProtocol", format!("Service {id}: {problem}"));
         }
     };
-    let addresses = found.servers.into_iter().map(|server| server.address).collect();
-    Ok(Backend::Servers(BackendServers { scheme, addresses, tls }))
+    Ok(Backend::Servers(BackendServers { scheme, addresses: found.servers, tls }))
 }
 
 /// Identifies a Service port by name where possible, because TCP and UDP may share a port number.

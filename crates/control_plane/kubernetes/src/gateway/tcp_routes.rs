@@ -18,7 +18,7 @@ use super::match_rules::{ANY_SERVER_NAME, exclude_hosts, sni_rule};
 use super::names::router_name;
 use super::precedence::{self, MatchSpecificity, RouterCandidate};
 use super::spec::BackendRef;
-use crate::object_store::{ClusterView, Kind, Object};
+use crate::object_store::{ClusterView, Kind, Object, UpstreamAddress};
 use crate::translator::TranslationOutput;
 
 #[derive(Default, Deserialize)]
@@ -158,15 +158,13 @@ impl TcpRouteBuilder<'_> {
     fn build_balancer(
         &mut self,
         name: &str,
-        addresses: &[String],
+        addresses: &[UpstreamAddress],
         tls: Option<TcpTlsClientConfig>,
         place: &SourceLocation,
     ) -> TcpServersLoadBalancer {
-        let servers = addresses.iter().map(|address| TcpServer {
-            address: address.clone(),
-            tls: tls.is_some(),
-            ..TcpServer::default()
-        });
+        let servers = addresses
+            .iter()
+            .map(|address| TcpServer { tls: tls.is_some(), ..address.to_tcp_server() });
         let servers = servers.collect();
         let mut balancer = TcpServersLoadBalancer { servers, ..TcpServersLoadBalancer::default() };
         if let Some(tls) = tls {

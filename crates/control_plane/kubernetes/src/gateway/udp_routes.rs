@@ -3,8 +3,7 @@
 use config::SourceLocation;
 use config::decode_dynamic::ConfigObjectKind as Section;
 use config::dynamic::{
-    UdpRouter, UdpServer, UdpServersLoadBalancer, UdpService, UdpWeightedRoundRobin,
-    WeightedService,
+    UdpRouter, UdpServersLoadBalancer, UdpService, UdpWeightedRoundRobin, WeightedService,
 };
 
 use super::GatewayTranslator;
@@ -12,7 +11,7 @@ use super::attachment::RouteParent;
 use super::backends::{Backend, BackendRefError, resolve};
 use super::names::router_name;
 use super::tcp_routes::RouteSpec;
-use crate::object_store::{ClusterView, Object};
+use crate::object_store::{ClusterView, Object, UpstreamAddress};
 use crate::translator::TranslationOutput;
 
 /// Translates a route for all its listeners, and returns its unresolved references.
@@ -60,9 +59,7 @@ pub(super) fn translate(
         for (number, (reference, addresses)) in found.iter().enumerate() {
             let namespace = reference.to.namespace(&route.namespace);
             let service = format!("{name}-svc-{namespace}-{}-{number}", reference.to.name);
-            let servers = addresses
-                .iter()
-                .map(|address| UdpServer { address: address.clone(), ..UdpServer::default() });
+            let servers = addresses.iter().map(UpstreamAddress::to_udp_server);
             // A service without servers drops its share of datagrams.
             let balancer = UdpServersLoadBalancer { servers: servers.collect() };
             let balancer = UdpService { load_balancer: Some(balancer), ..UdpService::default() };

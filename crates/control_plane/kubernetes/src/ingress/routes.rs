@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use config::SourceLocation;
-use config::dynamic::{Router, Server, ServersLoadBalancer, Service};
+use config::dynamic::{Router, ServersLoadBalancer, Service};
 use config::static_config::KubernetesIngress as Settings;
 
 use super::annotations::{self, ParsedAnnotations, RouterAnnotations, ServiceAnnotations};
@@ -230,11 +230,7 @@ impl IngressRouterBuilder<'_> {
             }
         };
         let scheme = upstream_scheme(&annotations.servers_scheme, &found.port);
-        let servers = found.servers.iter().map(|server| Server {
-            url: format!("{scheme}://{}", server.address),
-            weight: server.is_terminating.then_some(0),
-            ..Server::default()
-        });
+        let servers = found.servers.iter().map(|server| server.to_http_server(scheme));
         let balancer = ServersLoadBalancer {
             servers: servers.collect(),
             sticky: annotations.sticky,

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use config::dynamic::{
     ForwardingTimeouts, IngressNginx, Middleware, NginxAnnotationAction, NginxIngressPath,
-    NginxProxySettings, Server, ServersLoadBalancer, ServersTransport, Service, Sticky,
-    StickyCookie,
+    NginxProxySettings, ServersLoadBalancer, ServersTransport, Service, Sticky, StickyCookie,
 };
 use config::static_config::KubernetesIngressNginx as Settings;
 
@@ -127,11 +126,7 @@ pub(super) fn build_service(
     transport: String,
     guard: String,
 ) -> Service {
-    let servers = servers.into_iter().map(|server| Server {
-        url: format!("{scheme}://{}", server.address),
-        weight: server.is_terminating.then_some(0),
-        ..Server::default()
-    });
+    let servers = servers.into_iter().map(|server| server.to_http_server(scheme));
     let strategy =
         if ingress.nginx_annotation("upstream-hash-by").is_some() { "source" } else { "wrr" };
     let balancer = ServersLoadBalancer {
@@ -147,11 +142,7 @@ pub(super) fn build_service(
 
 /// Builds a service for servers that belong to no Ingress.
 pub(super) fn build_plain_service(servers: Vec<crate::object_store::UpstreamAddress>) -> Service {
-    let servers = servers.into_iter().map(|server| Server {
-        url: format!("http://{}", server.address),
-        weight: server.is_terminating.then_some(0),
-        ..Server::default()
-    });
+    let servers = servers.into_iter().map(|server| server.to_http_server("http"));
     let balancer =
         ServersLoadBalancer { servers: servers.collect(), ..ServersLoadBalancer::default() };
     Service { load_balancer: Some(balancer), ..Service::default() }

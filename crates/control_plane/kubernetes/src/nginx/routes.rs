@@ -7,7 +7,7 @@ use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::{
     NginxAnnotationAction, NginxIngressPath, NginxRedirect, NginxRedirectScope, Router,
     RouterObservability, RouterTls, ServersLoadBalancer, Service, TcpRouter, TcpRouterTls,
-    TcpServer, TcpServersLoadBalancer, TcpService,
+    TcpServersLoadBalancer, TcpService,
 };
 
 use self::upstreams::UpstreamPlan;
@@ -430,7 +430,7 @@ impl HostRouterBuilder<'_> {
             self.output.warn("invalid-service", problem, "", place.clone());
         }
         let servers = found.servers.into_iter();
-        let servers = servers.map(|it| TcpServer { address: it.address, ..TcpServer::default() });
+        let servers = servers.map(|server| server.to_tcp_server());
         let balancer = TcpServersLoadBalancer {
             servers: servers.collect(),
             ..TcpServersLoadBalancer::default()

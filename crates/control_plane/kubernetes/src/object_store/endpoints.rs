@@ -3,6 +3,9 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
+use config::Diagnostic;
+use config::dynamic::{Server, TcpServer, UdpServer};
+
 use super::service::Endpoint;
 use super::{ClusterView, Kind, Service, ServicePort, ServicePortRef, object_id};
 
@@ -32,6 +35,27 @@ pub(crate) struct UpstreamAddress {
     pub(crate) address: String,
     /// The pod is terminating, so it only receives existing sticky sessions.
     pub(crate) is_terminating: bool,
+    /// Empty unless the Service is zone-aware.
+    zone: String,
+}
+
+impl UpstreamAddress {
+    pub(crate) fn to_http_server(&self, scheme: &str) -> Server {
+        Server {
+            url: format!("{scheme}://{}", self.address),
+            weight: self.is_terminating.then_some(0),
+            zone: self.zone.clone(),
+            ..Server::default()
+        }
+    }
+
+    pub(crate) fn to_tcp_server(&self) -> TcpServer {
+        TcpServer { address: self.address.clone(), zone: self.zone.clone(), ..TcpServer::default() }
+    }
+
+    pub(crate) fn to_udp_server(&self) -> UdpServer {
+        UdpServer { address: self.address.clone(), zone: self.zone.clone(), ..UdpServer::default() }
+    }
 }
 
 /// A resolved Service port and its servers.
@@ -127,12 +151,14 @@ impl<'a> ClusterView<'a> {
         port: &str,
         protocol: TrafficKind,
     ) -> Vec<UpstreamAddress> {
+        let is_zone_aware = self.is_zone_aware(namespace, name);
         let mut known = HashSet::new();
         let mut servers = Vec::new();
         for slice in self.endpoint_slices(namespace, name) {
             let Some(port) = slice.target_port(port) else { continue };
             let serving = slice.endpoints().filter(|endpoint| endpoint.conditions.is_serving());
-            for Endpoint { addresses, conditions, .. } in serving {
+            for Endpoint { addresses, conditions, zone, .. } in serving {
+                let zone = zone.as_deref().filter(|_| is_zone_aware).unwrap_or_default();
                 let is_terminating = match protocol {
                     TrafficKind::Http => conditions.is_terminating(),
                     TrafficKind::Connections => !conditions.is_ready(),
@@ -141,6 +167,7 @@ impl<'a> ClusterView<'a> {
                     if known.insert((address, port)) {
                         servers.push(UpstreamAddress {
                             is_terminating,
+                            zone: zone.to_owned(),
                             ..upstream_address(address, port)
                         });
                     }
@@ -156,6 +183,18 @@ impl<'a> ClusterView<'a> {
             servers.retain(|server| !server.is_terminating);
         }
         servers
+    }
+
+    /// Returns `true` if a Service opts in to zones. Most EndpointSlices have them regardless.
+    fn is_zone_aware(&self, namespace: &str, name: &str) -> bool {
+        let Some(service) = self.get(Kind::Service, namespace, name) else { return false };
+        let Some(value) = service.annotation(ZONE_AWARE_ANNOTATION) else { return false };
+        value.trim().to_ascii_lowercase().parse::<bool>().unwrap_or_else(|_| {
+            let message = format!("{ZONE_AWARE_ANNOTATION}: {value:?} is neither true nor false");
+            let location = service.location(ZONE_AWARE_ANNOTATION);
+            self.warn(Diagnostic::warning("invalid-value", message).with_location(Some(location)));
+            false
+        })
     }
 
     fn node_addresses(
@@ -200,5 +239,11 @@ fn missing_port_message(id: &str, service: &Service, wanted: &ServicePortRef) ->
 }
 
 fn upstream_address(host: &str, port: u16) -> UpstreamAddress {
-    UpstreamAddress { address: util::join_host_port(host, port), is_terminating: false }
+    UpstreamAddress {
+        address: util::join_host_port(host, port),
+        is_terminating: false,
+        zone: String::new(),
+    }
 }
+
+const ZONE_AWARE_ANNOTATION: &str = "ferrovia/zone-aware";

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
+use config::Diagnostic;
 use foldhash::fast::FixedState;
 
 pub(crate) use self::endpoints::{
@@ -121,11 +122,24 @@ fn dependency_key(kind: Kind, what: &str) -> DependencyKey {
 pub(crate) struct ClusterView<'a> {
     cluster: &'a ClusterState,
     dependencies: RefCell<DependencySet>,
+    /// Warnings about the objects that were looked up.
+    warnings: RefCell<Vec<Diagnostic>>,
 }
 
 impl<'a> ClusterView<'a> {
     pub(crate) fn new(cluster: &'a ClusterState) -> Self {
-        Self { cluster, dependencies: RefCell::default() }
+        Self { cluster, dependencies: RefCell::default(), warnings: RefCell::default() }
+    }
+
+    pub(crate) fn take_warnings(&self) -> Vec<Diagnostic> {
+        self.warnings.take()
+    }
+
+    fn warn(&self, warning: Diagnostic) {
+        let mut warnings = self.warnings.borrow_mut();
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
     }
 
     pub(crate) fn into_dependencies(self) -> DependencySet {

@@ -57,6 +57,7 @@ struct SlicePort {
 pub(crate) struct Endpoint {
     pub(crate) addresses: Vec<String>,
     pub(crate) conditions: EndpointConditions,
+    pub(crate) zone: Option<String>,
     target_ref: Option<Target>,
 }
 

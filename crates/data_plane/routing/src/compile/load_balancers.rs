@@ -98,6 +98,7 @@ impl<'a> ServiceBuilder<'a> {
                     weight: settings.weight.unwrap_or(1),
                     max_connections: settings.max_connections,
                     backup_position: settings.backup.then_some(index),
+                    zone: server_pool::parse_zone(&settings.zone),
                     priority,
                     check: checks[index].clone(),
                 });
@@ -108,7 +109,13 @@ impl<'a> ServiceBuilder<'a> {
         Ok(LoadBalancer {
             denies_accel_redirect: settings.accel_redirect.is_empty()
                 && servers.iter().any(|server| server.scheme.is_cgi_gateway()),
-            pool: server_pool::build(name, pool_settings, members, previous.map(|it| &*it.pool)),
+            pool: server_pool::build(
+                name,
+                self.input.node_zone,
+                pool_settings,
+                members,
+                previous.map(|it| &*it.pool),
+            ),
             servers: servers.into(),
             pass_host_header: settings.pass_host_header.unwrap_or(true),
             hash_key,
@@ -236,6 +243,7 @@ fn pool_settings(settings: &ServersLoadBalancer) -> Result<PoolSettings<'_>, Com
         cookie: validate_sticky_cookie(settings)?,
         strategy: Some(parse_strategy(settings)?),
         stick_table: settings.sticky.as_ref().and_then(|sticky| sticky.source.as_ref()),
+        sticks_by_destination: false,
         slow_start: settings.slow_start.as_std(),
         uses_all_backups: settings.all_backups,
         closes_when_down: settings.close_connections_when_down,

@@ -75,6 +75,8 @@ pub struct CompileInput<'a> {
     pub default_tcp_transport: &'a TcpServersTransport,
     /// Disables routers whose TLS options conflict, as `core.strictTLSOptions`.
     pub strict_tls_options: bool,
+    /// This node's `core.zone`, or empty.
+    pub node_zone: &'a str,
     /// The default rule syntax.
     pub default_rule_syntax: crate::rule::RuleSyntax,
     /// The plugin declarations.

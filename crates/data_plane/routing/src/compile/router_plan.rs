@@ -57,8 +57,9 @@ pub(super) struct RouterCache {
     rebuilt_routers: Mutex<BTreeSet<String>>,
 }
 
-/// The static settings that routes contain: entry points, provider precedence and rule syntax.
-type StaticInputs = (Vec<EntryPointInput>, Vec<String>, RuleSyntax);
+/// The static settings that routes contain: entry points, provider precedence, rule syntax and
+/// the zone.
+type StaticInputs = (Vec<EntryPointInput>, Vec<String>, RuleSyntax, String);
 
 impl<'a> RouterPlan<'a> {
     /// Lists the routers in `runtime`, and selects those whose settings or TLS options require it.
@@ -206,7 +207,12 @@ impl RouterCache {
 }
 
 fn static_inputs(input: &CompileInput<'_>) -> StaticInputs {
-    (input.entry_points.to_vec(), input.provider_precedence.to_vec(), input.default_rule_syntax)
+    (
+        input.entry_points.to_vec(),
+        input.provider_precedence.to_vec(),
+        input.default_rule_syntax,
+        input.node_zone.to_owned(),
+    )
 }
 
 /// Adds `delta` to the use counts of a router's service and middlewares.

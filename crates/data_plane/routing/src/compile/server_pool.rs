@@ -19,6 +19,7 @@ pub(super) struct PoolSettings<'a> {
     pub(super) strategy: Option<BalancerStrategy>,
     pub(super) cookie: Option<StickyCookie>,
     pub(super) stick_table: Option<&'a StickySourceIp>,
+    pub(super) sticks_by_destination: bool,
     pub(super) slow_start: Duration,
     pub(super) uses_all_backups: bool,
     pub(super) closes_when_down: bool,
@@ -42,7 +43,21 @@ pub(super) struct MemberSettings {
     pub(super) backup_position: Option<usize>,
     /// Orders the servers within the primaries or a backup, lowest first.
     pub(super) priority: u16,
+    pub(super) zone: Option<Box<str>>,
     pub(super) check: Option<Arc<HealthCheck>>,
+}
+
+impl MemberSettings {
+    fn is_in_zone(&self, zone: &str) -> bool {
+        self.zone.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(zone.trim()))
+    }
+
+    fn into_member(self, tier: u32, preferred_zone: Option<&str>) -> Member {
+        let is_remote = preferred_zone.is_some_and(|zone| !self.is_in_zone(zone));
+        let is_backup = self.backup_position.is_some();
+        let Self { endpoint, name, weight, zone, .. } = self;
+        Member { endpoint, name, weight, tier, is_backup, zone, is_remote }
+    }
 }
 
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,6 +66,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 /// service, so nothing may fail after it.
 pub(super) fn build(
     service: &str,
+    node_zone: &str,
     settings: PoolSettings<'_>,
     members: Vec<MemberSettings>,
     previous: Option<&ServerPool>,
@@ -104,8 +120,10 @@ pub(super) fn build(
         }
     });
     let old = previous.map(|pool| &pool.policy);
+    let preferred_zone = preferred_zone(node_zone, &settings, &members);
     let policy = PoolPolicy {
         service: service.to_owned(),
+        node_zone: members.iter().any(|member| member.zone.is_some()).then(|| node_zone.into()),
         strategy: settings.strategy,
         cookie: settings.cookie,
         stick_table: settings.stick_table.map(|table| {
@@ -137,14 +155,29 @@ pub(super) fn build(
             })
         }),
     };
-    let member = |(MemberSettings { endpoint, name, weight, backup_position, .. }, tier)| Member {
-        endpoint,
-        name,
-        weight,
-        tier,
-        is_backup: backup_position.is_some(),
-    };
-    ServerPool::new(policy, members.into_iter().zip(tiers).map(member).collect(), previous)
+    let members = members.into_iter().zip(tiers);
+    let members = members.map(|(member, tier)| member.into_member(tier, preferred_zone));
+    ServerPool::new(policy, members.collect(), previous)
+}
+
+/// Returns a server's zone, or `None` if it is blank.
+pub(super) fn parse_zone(text: &str) -> Option<Box<str>> {
+    let zone = text.trim();
+    (!zone.is_empty()).then(|| zone.into())
+}
+
+/// Returns the node's zone if it has a server, unless all nodes must agree on a client's server.
+fn preferred_zone<'z>(
+    node_zone: &'z str,
+    settings: &PoolSettings<'_>,
+    members: &[MemberSettings],
+) -> Option<&'z str> {
+    use BalancerStrategy::{First, Hash, Hrw, Source};
+
+    let needs_agreement = settings.sticks_by_destination
+        || matches!(settings.strategy, Some(First | Hash | Hrw | Source));
+    let has_server = members.iter().any(|member| member.is_in_zone(node_zone));
+    (has_server && !needs_agreement).then_some(node_zone)
 }
 
 /// Numbers the tiers from 0, without gaps.

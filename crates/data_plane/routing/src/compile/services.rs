@@ -351,6 +351,10 @@ impl<'a> ServiceBuilder<'a> {
         dependency_ids: &[usize],
     ) -> Option<CachedService> {
         let cached = self.previous_cache.get(name)?;
+        let balancer = cached.service.load_balancer();
+        if balancer.is_some_and(|balancer| !balancer.pool.is_valid_in_zone(self.input.node_zone)) {
+            return None;
+        }
         (is_same(&cached.settings, settings) && *cached.dependency_ids == *dependency_ids)
             .then(|| cached.clone())
     }

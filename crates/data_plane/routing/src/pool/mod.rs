@@ -9,6 +9,7 @@ mod selection;
 mod status;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -47,11 +48,14 @@ pub(crate) struct Member {
     /// 0 for primary servers. A tier is used only while all lower ones are unavailable.
     pub(crate) tier: u32,
     pub(crate) is_backup: bool,
+    pub(crate) zone: Option<Box<str>>,
+    /// Whether the pool prefers the node's zone, and this server is outside it.
+    pub(crate) is_remote: bool,
 }
 
 /// The strategy and sticky cookies for one set of weights.
 pub(crate) struct BalancerState {
-    /// Picks among the primary servers.
+    /// Picks among the primary servers that are not remote.
     strategy: BalancingStrategy,
     /// Picks among the others, whose weights would lengthen the round robin of the primaries.
     standby_strategy: Option<Box<BalancingStrategy>>,
@@ -64,6 +68,8 @@ pub(crate) struct BalancerState {
 pub(crate) struct PoolPolicy {
     /// The qualified service name, used for cookies.
     pub(crate) service: String,
+    /// The node's zone at the time of the build. `None` if no server has a zone.
+    pub(crate) node_zone: Option<Box<str>>,
     /// `None` selects round robin.
     pub(crate) strategy: Option<BalancerStrategy>,
     pub(crate) cookie: Option<StickyCookie>,
@@ -113,6 +119,8 @@ impl ServerPool {
             weight: 1,
             tier: 0,
             is_backup: false,
+            zone: None,
+            is_remote: false,
         };
         Self::new(PoolPolicy::default(), endpoints.into_iter().map(member).collect(), None)
     }
@@ -209,7 +217,21 @@ impl ServerPool {
     }
 }
 
+impl BalancerState {
+    /// Returns the strategy that can pick this server.
+    fn strategy_for(&self, member: &Member) -> &BalancingStrategy {
+        let standby = self.standby_strategy.as_deref().filter(|_| member.is_reserve());
+        standby.unwrap_or(&self.strategy)
+    }
+}
+
 impl Member {
+    /// Returns `true` if the server gets no new clients while all are healthy and have capacity.
+    #[inline]
+    fn is_reserve(&self) -> bool {
+        self.tier > 0 || self.is_remote
+    }
+
     fn effective_weight(&self) -> i64 {
         self.endpoint.overrides.weight().map_or(self.weight, i64::from)
     }
@@ -223,7 +245,7 @@ impl PoolPolicy {
         let strategy = self.strategy.unwrap_or(BalancerStrategy::Wrr);
         let build = |is_standby: bool| {
             let weight = |(member, weight): (&Member, &i64)| {
-                if (member.tier > 0) == is_standby { *weight } else { 0 }
+                if member.is_reserve() == is_standby { *weight } else { 0 }
             };
             let weights: Vec<i64> = members.iter().zip(&weights).map(weight).collect();
             let position = previous.as_ref().and_then(|state| match is_standby {
@@ -232,7 +254,8 @@ impl PoolPolicy {
             });
             BalancingStrategy::new(strategy, &names, &weights, position.unwrap_or(self.start_index))
         };
-        let standby_strategy = members.iter().any(|it| it.tier > 0).then(|| Box::new(build(true)));
+        let standby_strategy =
+            members.iter().any(Member::is_reserve).then(|| Box::new(build(true)));
         let strategy = build(false);
         // A server with a configured weight of zero gets no sticky traffic either. An override of
         // zero keeps existing sessions.

@@ -120,7 +120,7 @@ impl ServerPool {
         self.wait_list(pick).is_empty() && (!serves_shared || self.policy.queue.shared.is_empty())
     }
 
-    /// Acquires a slot on the picked server, or on the first of the same rank that has one.
+    /// Acquires a slot on the picked server, or on one of the same rank, in its zone if possible.
     /// `is_notified` means that it is this request's turn.
     fn take_slot(&self, pick: &Pick, failed: &[u64], is_notified: bool) -> Option<Slot> {
         let acquire = |index: usize| {
@@ -134,7 +134,15 @@ impl ServerPool {
             let now = CoarseInstant::from_instant(Instant::now());
             let own = self.rank(pick.index, now, failed).filter(|_| !pick.is_pinned)?;
             let is_equivalent = |index: &usize| self.rank(*index, now, failed) == Some(own);
-            self.indexes().filter(is_equivalent).find_map(acquire)
+            let is_beside = |index: &usize| self.is_remote(*index) == self.is_remote(pick.index);
+            let is_across = |index: &usize| !is_beside(index) && is_equivalent(index);
+            self.indexes()
+                .filter(is_beside)
+                .filter(is_equivalent)
+                .find_map(acquire)
+                .or_else(|| acquire(self.pick_spillover(now, is_across)?))
+                // Another worker may have taken that slot.
+                .or_else(|| self.indexes().filter(is_across).find_map(acquire))
         })
     }
 }

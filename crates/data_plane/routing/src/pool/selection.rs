@@ -140,17 +140,19 @@ impl ServerPool {
         failed: &[u64],
     ) -> Option<usize> {
         let is_pinned = state.strategy.hash_for(key).is_some();
-        let rank = |index| {
+        let leaves_zone = self.has_failed_locally(failed);
+        let rank = |index: usize| {
             let rank = self.rank(index, now, failed)?;
-            Some(Rank { is_suspect: rank.is_suspect && !is_pinned, ..rank })
+            let rank = Rank { is_suspect: rank.is_suspect && !is_pinned, ..rank };
+            // The zone only breaks ties.
+            Some((rank, self.is_remote(index) != leaves_zone))
         };
         self.members.iter().for_each(|member| member.endpoint.health.record_demand(now));
         let (best, first) = self.indexes().filter_map(|index| Some((rank(index)?, index))).min()?;
         let is_usable = |index| rank(index).is_some_and(|rank| rank <= best);
-        let standby = state.standby_strategy.as_deref().filter(|_| best.tier > 0);
         // Other workers may change the ranks meanwhile.
-        standby
-            .unwrap_or(&state.strategy)
+        state
+            .strategy_for(&self.members[first])
             .pick(key, &Candidates { pool: self, now, is_usable })
             .or(Some(first))
     }
@@ -245,9 +247,13 @@ impl ServerPool {
     }
 
     /// Returns the servers that may take an unpinned request from a server that is only late.
+    /// Its whole zone may be late, so those across the border of the node's zone come first.
     pub fn equivalents(&self, late: usize, now: CoarseInstant) -> impl Iterator<Item = usize> {
         let own = self.rank(late, now, &[]).filter(|_| !self.is_ordered());
-        (late + 1..self.members.len()).chain(0..late).filter(move |index| {
+        let others = (late + 1..self.members.len()).chain(0..late);
+        let is_across = move |index: &usize| self.is_remote(*index) != self.is_remote(late);
+        let beside = others.clone().filter(move |index| !is_across(index));
+        others.filter(is_across).chain(beside).filter(move |index| {
             let ranks = self.rank(*index, now, &[]).zip(own);
             ranks.is_some_and(|(rank, own)| rank <= own && !rank.is_suspect)
                 && self.endpoint(*index).has_capacity()
@@ -273,7 +279,7 @@ impl Member {
     #[inline]
     fn has_best_rank(&self, now: CoarseInstant) -> bool {
         let health = &self.endpoint.health;
-        self.tier == 0
+        !self.is_reserve()
             && self.endpoint.accepts_new_clients(now)
             && !health.is_suspect(now)
             && !health.is_ejected(now)
@@ -286,10 +292,10 @@ fn parse_ip(text: &[u8]) -> Option<IpAddr> {
 }
 
 /// The servers that a strategy picks from.
-struct Candidates<'a, F> {
-    pool: &'a ServerPool,
-    now: CoarseInstant,
-    is_usable: F,
+pub(super) struct Candidates<'a, F> {
+    pub(super) pool: &'a ServerPool,
+    pub(super) now: CoarseInstant,
+    pub(super) is_usable: F,
 }
 
 impl<F: Fn(usize) -> bool> PoolMembers for Candidates<'_, F> {

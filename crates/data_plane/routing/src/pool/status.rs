@@ -18,6 +18,10 @@ pub struct MemberStatus {
     pub backup: bool,
     #[serde(skip_serializing_if = "Not::not")]
     pub standby: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub spillover: bool,
     #[serde(skip_serializing_if = "Not::not")]
     pub unreachable: bool,
     #[serde(skip_serializing_if = "Not::not")]
@@ -58,10 +62,12 @@ pub enum PickReason {
 impl ServerPool {
     /// Returns a server's role and state.
     pub fn member_status(&self, index: usize, now: CoarseInstant) -> MemberStatus {
-        let Member { endpoint, tier, is_backup, .. } = &self.members[index];
+        let Member { endpoint, tier, is_backup, zone, is_remote, .. } = &self.members[index];
         MemberStatus {
             backup: *is_backup,
             standby: self.is_standby(index, now),
+            zone: zone.as_deref().map(str::to_owned),
+            spillover: *is_remote,
             unreachable: endpoint.health.is_in_backoff(now),
             ejected: endpoint.health.is_ejected(now),
             unverified: endpoint.health.is_unverified() && endpoint.health.is_up(now),
@@ -105,8 +111,11 @@ impl ServerPool {
         let Some(best) = self.best_rank(now, &[]) else { return PickPreview::default() };
         let ranked =
             self.indexes().filter(|it| self.rank(*it, now, &[]).is_some_and(|it| it <= best));
-        let (free, full): (Vec<_>, Vec<_>) =
+        let (mut free, full): (Vec<_>, Vec<_>) =
             ranked.partition(|it| self.endpoint(*it).has_capacity());
+        if free.iter().any(|index| !self.is_remote(*index)) {
+            free.retain(|index| !self.is_remote(*index));
+        }
         match free.first() {
             None => PickPreview { candidates: full, reason: None },
             Some(first) if self.is_ordered() => only(Some(*first), PickReason::First),

@@ -4,6 +4,7 @@ mod changes;
 mod host;
 mod options;
 mod silence;
+mod zones;
 
 use serde_json::{Value, json};
 use testkit::client::RawClientConnection;

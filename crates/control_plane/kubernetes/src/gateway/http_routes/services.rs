@@ -2,8 +2,8 @@
 
 use config::decode_dynamic::ConfigObjectKind as Section;
 use config::dynamic::{
-    MirrorService, Mirroring, Server, ServersLoadBalancer, Service, StaticResponse,
-    WeightedRoundRobin, WeightedService,
+    MirrorService, Mirroring, ServersLoadBalancer, Service, StaticResponse, WeightedRoundRobin,
+    WeightedService,
 };
 use config::{Duration, SourceLocation};
 
@@ -133,10 +133,7 @@ impl HttpRouteBuilder<'_> {
         timeout: Duration,
         place: &SourceLocation,
     ) -> Service {
-        let servers = to.addresses.iter().map(|address| Server {
-            url: format!("{}://{address}", to.scheme),
-            ..Server::default()
-        });
+        let servers = to.addresses.iter().map(|address| address.to_http_server(to.scheme));
         let mut balancer =
             ServersLoadBalancer { servers: servers.collect(), ..ServersLoadBalancer::default() };
         balancer.sticky.clone_from(&self.sticky);

@@ -140,6 +140,7 @@ impl Setup {
             default_transport: &self.transport,
             default_tcp_transport: &Default::default(),
             strict_tls_options: false,
+            node_zone: "",
             default_rule_syntax: RuleSyntax::V3,
             experimental: None,
             fails_closed: &|_, _| false,

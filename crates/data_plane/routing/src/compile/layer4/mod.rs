@@ -67,6 +67,7 @@ pub(super) fn build(
     let mut services = Layer4ServiceBuilder::new(
         tcp.services.clone(),
         "the service",
+        input.node_zone,
         &previous.tcp_services,
         &mut transports,
     );
@@ -95,6 +96,7 @@ pub(super) fn build(
     let mut services = Layer4ServiceBuilder::new(
         udp_settings.collect(),
         "the UDP service",
+        input.node_zone,
         &previous.udp_services,
         &mut transports,
     );

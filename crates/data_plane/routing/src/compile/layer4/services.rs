@@ -38,6 +38,7 @@ pub(super) struct Layer4ServiceBuilder<'a, 'i> {
     settings: Named<TcpService>,
     /// The noun for such a service in "does not exist" errors.
     kind_label: &'static str,
+    node_zone: &'a str,
     previous_services: &'a HashMap<String, CachedLayer4Service>,
     transports: &'a mut TcpTransportBuilder<'i>,
     results: HashMap<String, Result<CachedLayer4Service, CompileError>>,
@@ -61,6 +62,7 @@ pub(super) fn udp_to_tcp_settings(service: &UdpService) -> TcpService {
     let server = |server: &UdpServer| TcpServer {
         address: server.address.clone(),
         use_client_port: server.use_client_port,
+        zone: server.zone.clone(),
         ..TcpServer::default()
     };
     TcpService {
@@ -81,6 +83,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
     pub(super) fn new(
         settings: Named<TcpService>,
         kind_label: &'static str,
+        node_zone: &'a str,
         previous_services: &'a HashMap<String, CachedLayer4Service>,
         transports: &'a mut TcpTransportBuilder<'i>,
     ) -> Self {
@@ -96,6 +99,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
         Self {
             settings,
             kind_label,
+            node_zone,
             previous_services,
             transports,
             results,
@@ -201,6 +205,10 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
         dependency_ids: &Vec<usize>,
     ) -> Option<CachedLayer4Service> {
         let cached = self.previous_services.get(name)?;
+        let balancer = cached.service.load_balancer();
+        if balancer.is_some_and(|balancer| !balancer.pool.is_valid_in_zone(self.node_zone)) {
+            return None;
+        }
         (cached.settings == *settings && cached.dependency_ids == *dependency_ids).then(|| {
             CachedLayer4Service {
                 settings: settings.clone(),
@@ -329,6 +337,7 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
                     weight: server.weight.unwrap_or(1).into(),
                     max_connections: server.max_connections,
                     backup_position: server.backup.then_some(index),
+                    zone: server_pool::parse_zone(&server.zone),
                     priority,
                     check: checks[index].clone(),
                 });
@@ -338,11 +347,14 @@ impl<'a, 'i> Layer4ServiceBuilder<'a, 'i> {
         let pool_settings =
             pool_settings(settings).map_err(|error| self.record_error(name, error))?;
         Ok(Layer4LoadBalancer {
-            pool: server_pool::build(name, pool_settings, members, previous.map(|it| &*it.pool)),
-            sticks_by_destination: settings
-                .sticky
-                .as_ref()
-                .is_some_and(|it| it.destination.is_some()),
+            sticks_by_destination: pool_settings.sticks_by_destination,
+            pool: server_pool::build(
+                name,
+                self.node_zone,
+                pool_settings,
+                members,
+                previous.map(|it| &*it.pool),
+            ),
             idle_timeout: Some(settings.idle_timeout.as_std()).filter(|time| !time.is_zero()),
             servers: servers.into(),
             transport,
@@ -394,6 +406,7 @@ fn pool_settings(settings: &TcpServersLoadBalancer) -> Result<PoolSettings<'_>, 
     Ok(PoolSettings {
         strategy,
         stick_table: sticky.and_then(|it| it.source.as_ref().or(it.destination.as_ref())),
+        sticks_by_destination: sticky.is_some_and(|sticky| sticky.destination.is_some()),
         slow_start: settings.slow_start.as_std(),
         uses_all_backups: settings.all_backups,
         closes_when_down: settings.close_connections_when_down,
