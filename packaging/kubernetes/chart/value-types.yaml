@@ -44,6 +44,7 @@ namespaces: strings legacy
 ingressClass: {enabled: boolean, name: string legacy, isDefault: string legacy, isDefaultClass: use ingressClass.isDefault}
 gatewayClass: {enabled: boolean, name: string, labels: &labels {"*": string}}
 redirectToHttps: boolean legacy
+zoneAware: boolean
 arguments: strings legacy
 environment: &environment {"*": {_scalar: value, value: string, secret: string legacy, key: string legacy}}
 dataEnvironment: *environment

@@ -93,6 +93,8 @@ service:
 # the cluster, the editor and the API token.
 arguments: []
 
+# Sets core.zone from each pod's label topology.kubernetes.io/zone, for zone-aware balancing.
+zoneAware: false
 # Environment variables, plain or from Secrets: {TZ: UTC, CF_DNS_API_TOKEN: {secret: cloudflare, key: token}}
 environment: {}
 # The same for data nodes, which do not get `environment`.

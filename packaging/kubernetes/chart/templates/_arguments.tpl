@@ -17,6 +17,9 @@ Adds the Secrets that they name to `secrets`: a name and a key, by directory in 
 {{- $options := omit $settings.values.metrics.prometheus "enabled" "disableAPICheck" "service" "serviceMonitor" }}
 {{- include "ferrovia.flags" (list "metrics.prometheus" (set $options "entryPoint" .)) }}
 {{- end }}
+{{- if $settings.values.zoneAware }}
+- --core.zone=$(POD_ZONE)
+{{- end }}
 - --ping=true
 - --api.dashboard=true
 {{- if $isData }}

@@ -79,6 +79,10 @@ volumes:
   {{- /* servicePerGateway needs the pod's name, and the hostname is the node's. */}}
   {{- $variables = append $variables (dict "name" "POD_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name"))) }}
 {{- end }}
+{{- if and $values.zoneAware (not (contains `"name":"POD_ZONE"` (toJson $variables))) }}
+  {{- $label := dict "fieldPath" "metadata.labels['topology.kubernetes.io/zone']" }}
+  {{- $variables = append $variables (dict "name" "POD_ZONE" "valueFrom" (dict "fieldRef" $label)) }}
+{{- end }}
 {{- toJson $variables }}
 {{- end }}
 

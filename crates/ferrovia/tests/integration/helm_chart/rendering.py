@@ -48,6 +48,13 @@ class Manifests(unittest.TestCase):
     def setUpClass(cls):
         cls.edge = Release(EDGE)
 
+    def test_zone_aware_pods_read_their_zone_from_their_label(self):
+        release = Release("zoneAware: true")
+        self.assertIn("--core.zone=$(POD_ZONE)", release.flags)
+        source = {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}
+        self.assertIn({"name": "POD_ZONE", "valueFrom": source}, release.container["env"])
+        self.assertNotIn("POD_ZONE", self.edge.text)
+
     def test_ports_reach_their_services_and_the_node(self):
         self.assertEqual(self.edge.warnings, [])
         self.assertEqual(self.edge.ports("edge"), ["80/TCP", "443/TCP", "443/UDP", "53/UDP"])
