@@ -30,6 +30,8 @@ pub(super) struct Site {
     pub(super) extra_servers: usize,
     /// How far the list of primaries is rotated. A strategy may prefer a position in it.
     pub(super) rotation: usize,
+    /// How many primaries, from the first, share the proxy's zone with the standby. 0: no zones.
+    pub(super) local_servers: usize,
     pub(super) strategy: Option<String>,
     pub(super) max_connections: Option<usize>,
     /// Affinity by cookie for HTTP, and by source address for TCP.

@@ -55,6 +55,7 @@ pub(super) fn case(seed: u64) -> Case {
         // The waiting requests would occupy the server for good.
         site.max_connections = None;
     }
+    site.local_servers = local_servers(seed, &site);
     Case { site, faults: faults(random, main), clients }
 }
 
@@ -229,6 +230,7 @@ fn site(random: &mut Random, main: Pattern) -> Site {
         middlewares,
         extra_servers,
         rotation: random.next_below(extra_servers + 1),
+        local_servers: 0,
         strategy: maybe(random, 30, &["leastconn", "p2c", "leasttime", "first"]).map(str::to_owned),
         max_connections: maybe(random, if main == Pattern::Album { 80 } else { 15 }, &[1, 2, 4]),
         is_sticky: random.chance(if is_crowd { 70 } else { 25 }),
@@ -241,6 +243,13 @@ fn site(random: &mut Random, main: Pattern) -> Site {
         client_link: maybe(random, client_link_percent, &CLIENT_LINKS),
         server_link: maybe(random, server_link_percent, &SERVER_LINKS),
     }
+}
+
+/// Has its own generator, so that the rest of a case does not depend on it.
+fn local_servers(seed: u64, site: &Site) -> usize {
+    let random = &mut Random::new(seed.reverse_bits());
+    let has_zones = seed >= FIRST_SEED_WITH_ZONES && random.chance(50);
+    if has_zones { 1 + random.next_below(site.extra_servers) } else { 0 }
 }
 
 fn faults(random: &mut Random, main: Pattern) -> Vec<Fault> {
@@ -283,6 +292,8 @@ const fn link(megabits: f64, round_trip_ms: u64, loss_percent: u8) -> LinkProfil
     LinkProfile { megabits, round_trip_ms, loss_percent }
 }
 
+/// Lower seeds are in use as regression tests, and keep their cases.
+pub(super) const FIRST_SEED_WITH_ZONES: u64 = 1_000_000_000;
 /// A longer silence may confirm an outage (docs/guarantees.md).
 const BLACKOUT_MS_MAX: u64 = 1400;
 const PAUSE_MS_MAX: u64 = 10_000;

@@ -123,7 +123,8 @@ impl Search {
 
     /// Returns the first seed, and a function that returns seeds until the search ends.
     pub(super) fn seed_source(&self) -> (u64, impl Fn() -> Option<u64> + Sync) {
-        let first_seed = self.first_seed.unwrap_or_else(|| fastrand::u64(..1_000_000_000));
+        let random_seed = || generate::FIRST_SEED_WITH_ZONES + fastrand::u64(..1_000_000_000);
+        let first_seed = self.first_seed.unwrap_or_else(random_seed);
         let started_at = Instant::now();
         let next_index = AtomicU64::new(0);
         let next_seed = move || {

@@ -27,7 +27,8 @@ pub(super) fn write(
         "  plain: {{address: \"{plain}\"}}\n  tls: {{address: \"{tls}\", http3: {{}}}}\n  \
          tcp: {{address: \"{tcp}\"}}\n"
     );
-    let core = format!("core: {{workers: {}}}", 1 + site.extra_workers);
+    let zone = if site.local_servers > 0 { ", zone: near" } else { "" };
+    let core = format!("core: {{workers: {}{zone}}}", 1 + site.extra_workers);
     fixture.write_static(&entry_points, &core)?;
     let routes = json!({"http": http_section(site, servers), "tcp": tcp_section(site, servers)});
     fixture.write_dynamic("routes.yml", &format!("{routes:#}"))
@@ -111,6 +112,12 @@ fn services(site: &Site, balancer: &Value, mut servers: Vec<Value>) -> Value {
         balancer["servers"] = servers.into();
         json!({"loadBalancer": balancer})
     };
+    if site.local_servers > 0 {
+        for (index, server) in servers.iter_mut().enumerate() {
+            let is_local = index < site.local_servers || index == site.primaries();
+            server["zone"] = json!(if is_local { "near" } else { "far" });
+        }
+    }
     let mut standby = servers.pop().expect("a standby server");
     servers.rotate_right(site.rotation % site.primaries());
     match site.standby {
