@@ -294,12 +294,9 @@ impl ConnectionWalker<'_> {
             let name = routing::qualify(name, &route.name).into_owned();
             let kind = gate.kind().to_owned();
             let passes = gate.would_admit(self.client_ip);
-            let effect = if passes { "allows the connection" } else { "closes the connection" };
-            self.explanation.middlewares.push(MiddlewareStep {
-                name,
-                kind,
-                effect: effect.to_owned(),
-            });
+            let effect =
+                if passes { gate.describe_effect() } else { "closes the connection".to_owned() };
+            self.explanation.middlewares.push(MiddlewareStep { name, kind, effect });
             if !passes {
                 return self.record_close("a middleware denies the client", ReasonCode::Middleware);
             }

@@ -83,6 +83,18 @@ words! {
         All = "all",
         None = "none",
     }
+    /// The requests that share a bandwidth limit.
+    BandwidthScope: from_any_case {
+        Client = "client",
+        Request = "request",
+        Router = "router",
+    }
+    /// The TCP connections that share a bandwidth limit.
+    TcpBandwidthScope: from_any_case {
+        Client = "client",
+        Connection = "connection",
+        Router = "router",
+    }
     /// The congestion control of QUIC connections.
     CongestionControl: from_any_case {
         /// Cubic, which tolerates light packet loss while the path has no queue.

@@ -22,6 +22,7 @@
 //! socket.
 
 mod acme_challenges;
+mod bandwidth;
 mod body;
 pub mod body_limit;
 pub mod cgi;
@@ -55,6 +56,7 @@ mod tcp_middleware;
 mod watched_path;
 
 pub use self::acme_challenges::AcmeHttpChallenges;
+pub use self::bandwidth::{BandwidthBuckets, ByteBucket, ByteGrant};
 pub use self::body::{Body, BodyError, BodyFrame, BodyStream, BufferOutcome};
 pub use self::cgi::CgiScript;
 pub use self::client_ip_parsing::{parse_address, parse_ignoring_port};

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::{Exchange, Preview, Request, Response};
+use crate::{BandwidthBuckets, Exchange, Preview, Request, Response};
 
 /// A boxed future that is not `Send`.
 pub type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -37,6 +37,8 @@ pub enum MiddlewareFlow {
     },
     /// Request phase only: responds immediately and continues with a background request.
     RespondAhead(Box<ResponseWithBackgroundRequest>),
+    /// Request phase only: continues, and paces the client's upload and download.
+    LimitBandwidth(Box<BandwidthBuckets>),
 }
 
 /// An immediate response and the background request that follows it.

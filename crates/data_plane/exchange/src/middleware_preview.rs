@@ -24,7 +24,9 @@ impl Preview {
     /// Runs the request phase of a middleware that has no side effects outside the exchange.
     pub fn from_request_phase(middleware: &dyn Middleware, scratch: &mut Exchange) -> Self {
         match middleware.on_request(scratch, &mut None) {
-            MiddlewareFlow::Continue | MiddlewareFlow::Retry { .. } => Self::pass(""),
+            MiddlewareFlow::Continue
+            | MiddlewareFlow::Retry { .. }
+            | MiddlewareFlow::LimitBandwidth(_) => Self::pass(""),
             MiddlewareFlow::Respond(response) => Self::respond(*response, ""),
             MiddlewareFlow::RespondAhead(background) => Self::respond(background.response, ""),
         }

@@ -1,7 +1,9 @@
-//! TCP middlewares, which allow or deny a connection.
+//! TCP middlewares, which allow, deny or slow down a connection.
 
 use std::any::Any;
 use std::net::IpAddr;
+
+use crate::BandwidthBuckets;
 
 /// A TCP middleware. Each router has its own instance and counters.
 pub trait TcpMiddlewareInstance: Send + Sync {
@@ -10,6 +12,12 @@ pub trait TcpMiddlewareInstance: Send + Sync {
 
     /// Returns `true` if the connection would be admitted now. Does not count it.
     fn would_admit(&self, client: IpAddr) -> bool;
+
+    /// Returns the buckets that pace an admitted connection, if this is a bandwidth limit.
+    fn bandwidth_buckets(&self, client: IpAddr) -> Option<BandwidthBuckets>;
+
+    /// Describes the effect on an admitted connection, for `ferrovia explain`.
+    fn describe_effect(&self) -> String;
 
     /// Returns the middleware kind as written in the configuration.
     fn kind(&self) -> &'static str;

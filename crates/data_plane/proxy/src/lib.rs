@@ -34,6 +34,7 @@
 //! - Request IDs: `http/request_id.rs`; a flag of `Response` marks the error pages that show one
 //! - Router and transport timeouts: `deadline.rs`, used by `http/router_deadlines.rs` and
 //!   `upstream/attempt_deadlines.rs`; compiled in `crates/data_plane/routing/src/timeouts.rs`
+//! - Bandwidth limits: `throttle.rs` waits for the buckets; `http/bandwidth.rs` paces bodies
 //! - Mirroring and failover: `http/failover_and_mirroring.rs`
 //! - Flow control windows and their memory budget: `flow_control.rs`; stalled HTTP/3 uploads:
 //!   `http3/receive_window.rs`, `http3/spill.rs`
@@ -110,6 +111,7 @@ mod redis;
 mod relay;
 mod scheduler;
 mod tcp;
+mod throttle;
 mod tick_loop;
 mod tls_handshake;
 mod udp;

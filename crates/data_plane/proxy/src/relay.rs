@@ -14,6 +14,17 @@ use crate::net::{BufferedSocket, Pipe, PipePool, ReadSize};
 use crate::observe::transfer_stats::TransferStats;
 use crate::proxy_protocol::HeaderPolicy;
 use crate::scheduler;
+use crate::throttle::{Throttle, Throttles};
+
+/// The timeouts and limits of a relay.
+#[derive(Default)]
+pub(crate) struct RelayOptions {
+    pub(crate) half_close_timeout: HalfCloseTimeout,
+    pub(crate) idle_timeout: Option<Duration>,
+    /// Set if the client may still send a PROXY header.
+    pub(crate) late_header: Option<HeaderPolicy>,
+    pub(crate) throttles: Throttles,
+}
 
 /// One direction's progress.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,10 +38,11 @@ enum Flow {
 }
 
 /// How long one side may continue after the other has half-closed.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) enum HalfCloseTimeout {
     /// Indefinitely, unless it is idle for [`HALF_CLOSED_IDLE_TIMEOUT`], because a dead peer may
     /// never close.
+    #[default]
     Any,
     Within(Duration),
 }
@@ -51,23 +63,23 @@ struct Direction<'a> {
     pipe: Option<Pipe>,
     /// Set while the source may still send a PROXY header.
     late_header: Option<HeaderPolicy>,
+    throttle: Throttle,
 }
 
 /// Relays bytes in both directions. A half-close is propagated, and the other direction may
 /// continue. A reset is propagated as a reset, so that a partial transfer does not look complete.
-/// Data is never delayed. Returns `true` if `idle_timeout` ended the connection.
+/// Only a bandwidth limit delays data. Returns `true` if `idle_timeout` ended the connection.
 pub(crate) async fn relay(
     client: &RefCell<BufferedSocket>,
     server: &RefCell<BufferedSocket>,
     (clock, timer, pipes): (&CoarseClock, &DeadlineTimer, &Rc<PipePool>),
     transfer: &TransferStats,
-    half_close_timeout: HalfCloseTimeout,
-    idle_timeout: Option<Duration>,
-    late_header: Option<HeaderPolicy>,
+    options: RelayOptions,
 ) -> bool {
-    let mut up = Direction::new(client, server, &transfer.received_bytes, pipes);
+    let RelayOptions { half_close_timeout, idle_timeout, late_header, throttles } = options;
+    let mut up = Direction::new(client, server, &transfer.received_bytes, pipes, throttles.upload);
     up.late_header = late_header;
-    let mut down = Direction::new(server, client, &transfer.sent_bytes, pipes);
+    let mut down = Direction::new(server, client, &transfer.sent_bytes, pipes, throttles.download);
     let mut half_closed_at = None;
     let mut is_down_first = false;
     let mut active_at = clock.now();
@@ -98,6 +110,11 @@ pub(crate) async fn relay(
         if half_closed_at.is_none() && (up.state == Flow::Ended || down.state == Flow::Ended) {
             (half_closed_at, has_changed) = (Some(clock.now()), true);
         }
+        // The peers are not to blame for this delay, so both timeouts start again.
+        if up.throttle.is_waiting() || down.throttle.is_waiting() {
+            half_closed_at = half_closed_at.map(|_| clock.now());
+            has_changed = true;
+        }
         if has_changed && (idle_timeout.is_some() || half_closed_at.is_some()) {
             active_at = clock.now();
             let half_closed = half_closed_at.map(|since| match half_close_timeout {
@@ -120,7 +137,7 @@ pub(crate) async fn relay(
         for direction in [&up, &down] {
             // A FIN would make a stalled or aborted transfer look complete.
             let is_stalled = direction.pipe.is_some() || !direction.sink.borrow().is_drained();
-            if is_idle && is_stalled || timer.is_shed() {
+            if is_idle && is_stalled || timer.is_shed() || direction.throttle.is_waiting() {
                 direction.sink.borrow().stream.reset_on_close();
             }
         }
@@ -135,6 +152,7 @@ impl<'a> Direction<'a> {
         sink: &'a RefCell<BufferedSocket>,
         relayed_bytes: &'a Cell<u64>,
         pipes: &'a Rc<PipePool>,
+        throttle: Throttle,
     ) -> Self {
         Self {
             source,
@@ -145,6 +163,7 @@ impl<'a> Direction<'a> {
             pipes,
             pipe: None,
             late_header: None,
+            throttle,
         }
     }
 
@@ -230,16 +249,20 @@ impl<'a> Direction<'a> {
                     Poll::Pending => {
                         source.release_buffers();
                         self.is_bulk_transfer = false;
+                        self.throttle.release_credit();
                         return Ok(());
                     }
                 }
             }
-            let length = source.read_buffer.len();
-            self.is_bulk_transfer = length >= BULK_READ_MIN;
+            let buffered = source.read_buffer.len();
+            self.is_bulk_transfer = buffered >= BULK_READ_MIN;
+            let Poll::Ready(length) = self.throttle.poll_take(buffered, context) else {
+                return Ok(());
+            };
             self.relayed_bytes.set(self.relayed_bytes.get() + length as u64);
             let mut data = source.take_bytes(length);
             // EOF often follows the last bytes; send both in one packet.
-            if length > 0 && !self.is_bulk_transfer {
+            if length > 0 && length == buffered && !self.is_bulk_transfer {
                 match source.stream.is_at_eof() {
                     Ok(false) => {}
                     Ok(true) => {
@@ -262,6 +285,7 @@ impl<'a> Direction<'a> {
         let is_possible = source.stream.is_cleartext() && sink.stream.is_cleartext();
         if !self.is_bulk_transfer
             || !is_possible
+            || self.throttle.is_limited()
             || !source.read_buffer.is_empty()
             || source.is_read_closed
         {

@@ -252,7 +252,8 @@ const CRATES_WITHOUT_FIELD_ACCESS: &[&str] = &[
     "storage",
 ];
 /// Field names that other structs also have.
-const AMBIGUOUS_FIELD_NAMES: [&str; 10] = [
+const AMBIGUOUS_FIELD_NAMES: [&str; 11] = [
+    "bandwidth_limit",
     "chain",
     "content_type",
     "encoded_characters",

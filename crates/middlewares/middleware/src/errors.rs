@@ -303,7 +303,9 @@ mod tests {
                 assert!(exchange.failure.is_some_and(|failure| failure.request_was_sent));
                 Some((upstreams.only_request(), fixture::format_response(*response)))
             }
-            MiddlewareFlow::Retry { .. } | MiddlewareFlow::RespondAhead(_) => {
+            MiddlewareFlow::Retry { .. }
+            | MiddlewareFlow::RespondAhead(_)
+            | MiddlewareFlow::LimitBandwidth(_) => {
                 panic!("errors never retries")
             }
         }

@@ -109,7 +109,7 @@ pub(crate) fn run_async_request_phase(
 
 fn response_from_flow(flow: MiddlewareFlow) -> Option<Response> {
     match flow {
-        MiddlewareFlow::Continue => None,
+        MiddlewareFlow::Continue | MiddlewareFlow::LimitBandwidth(_) => None,
         MiddlewareFlow::Respond(response) => Some(*response),
         MiddlewareFlow::RespondAhead(ahead) => Some(ahead.response),
         MiddlewareFlow::Retry { .. } => panic!("a request phase cannot retry"),

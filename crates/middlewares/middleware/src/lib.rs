@@ -28,6 +28,7 @@
 mod accel_redirect;
 mod add_prefix;
 mod authentication;
+mod bandwidth_limit;
 mod basic_auth;
 mod browser_check;
 mod buffering;
@@ -127,6 +128,7 @@ pub fn build(
             in_flight_req::InFlightReq::new(name, it)?,
             |name, limit| Stage::new(name, in_flight_req::InFlightLimiter::new(Arc::clone(limit))),
         ),
+        bandwidth_limit(it) "" => bandwidth_limit::build(name, it)?,
         buffering(it) "Buffer" => Stage::new_async(name, buffering::Buffering::new(it)?),
         circuit_breaker(it) "CircuitBreaker" => circuit_breaker::CircuitBreaker::new(it)?.build(name),
         compress(it) "Compress" => Stage::new(name, compress::Compress::new(it)?),

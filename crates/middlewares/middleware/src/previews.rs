@@ -86,6 +86,10 @@ fn denials_include_a_reason() {
 #[test]
 fn preview_describes_effect_of_middlewares_that_allow_the_request() {
     assert_preview(
+        r#"{"bandwidthLimit": {"download": "2k", "burst": "1Ki"}}"#,
+        "passes: limits downloads to 2000 bytes/s per client IP, after a burst of 1024 bytes",
+    );
+    assert_preview(
         r#"{"ipWhiteList": {"sourceRange": ["192.0.2.0/24"]}}"#,
         "passes: allows the request (the client IP is 192.0.2.7, the peer address)",
     );

@@ -1,4 +1,4 @@
-//! TCP middlewares. Each one either admits a connection or closes it.
+//! TCP middlewares. Each one admits a connection, closes it or limits its bandwidth.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,8 +7,9 @@ use std::time::Instant;
 use balance::counter_table::CounterTable;
 use config::dynamic::{TcpIpAllowList, TcpMiddleware};
 use exchange::IpRanges;
-use exchange::{ConnectionPermit, MiddlewareDiagnostic, TcpMiddlewareInstance};
+use exchange::{BandwidthBuckets, ConnectionPermit, MiddlewareDiagnostic, TcpMiddlewareInstance};
 
+use crate::bandwidth_limit::TcpBandwidthLimiter;
 use crate::in_flight_req::{EvictIdleOnly, InFlightPermit};
 use crate::rate_limit::{EvictFullestFirst, TokenBucket, TokenOutcome};
 
@@ -27,6 +28,7 @@ struct Gate(Kind);
 
 enum Kind {
     IpAllowList(IpRanges),
+    BandwidthLimit(TcpBandwidthLimiter),
     /// Limit on concurrent connections per client.
     InFlightConn {
         max_connections: u64,
@@ -43,12 +45,19 @@ enum Kind {
 
 impl Gate {
     fn new(name: &str, settings: &TcpMiddleware) -> Result<Self, MiddlewareDiagnostic> {
-        let TcpMiddleware { in_flight_conn, ip_white_list, ip_allow_list, rate_limit } = settings;
+        let TcpMiddleware {
+            in_flight_conn,
+            ip_white_list,
+            ip_allow_list,
+            rate_limit,
+            bandwidth_limit,
+        } = settings;
         let kinds = [
             in_flight_conn.is_some(),
             ip_white_list.is_some(),
             ip_allow_list.is_some(),
             rate_limit.is_some(),
+            bandwidth_limit.is_some(),
         ];
         if kinds.iter().filter(|is_given| **is_given).count() > 1 {
             return Err(MiddlewareDiagnostic::multiple_kinds_error());
@@ -74,6 +83,9 @@ impl Gate {
                 full_at_by_client,
             }));
         }
+        if let Some(limit) = bandwidth_limit {
+            return Ok(Self(Kind::BandwidthLimit(TcpBandwidthLimiter::new(limit)?)));
+        }
         if let Some(list) = ip_allow_list {
             let ranges = parse_ranges(list, "IPAllowLister", "cannot parse CIDRs")?;
             return Ok(Self(Kind::IpAllowList(ranges)));
@@ -90,6 +102,7 @@ impl TcpMiddlewareInstance for Gate {
     fn admit(&self, client: IpAddr) -> Option<ConnectionPermit> {
         match &self.0 {
             Kind::IpAllowList(ranges) => ranges.contains(client).then(ConnectionPermit::default),
+            Kind::BandwidthLimit(_) => Some(ConnectionPermit::default()),
             Kind::InFlightConn { max_connections, connection_counts: taken } => {
                 let entry = taken
                     .update(&client, |taken| (taken < *max_connections).then_some(taken + 1))?;
@@ -114,6 +127,7 @@ impl TcpMiddlewareInstance for Gate {
     fn would_admit(&self, client: IpAddr) -> bool {
         match &self.0 {
             Kind::IpAllowList(ranges) => ranges.contains(client),
+            Kind::BandwidthLimit(_) => true,
             Kind::InFlightConn { max_connections, connection_counts: taken } => {
                 taken.get(&client) < *max_connections
             }
@@ -129,9 +143,22 @@ impl TcpMiddlewareInstance for Gate {
         }
     }
 
+    fn bandwidth_buckets(&self, client: IpAddr) -> Option<BandwidthBuckets> {
+        let Kind::BandwidthLimit(limiter) = &self.0 else { return None };
+        Some(limiter.buckets(client))
+    }
+
+    fn describe_effect(&self) -> String {
+        match &self.0 {
+            Kind::BandwidthLimit(limiter) => limiter.describe(),
+            _ => "allows the connection".to_owned(),
+        }
+    }
+
     fn kind(&self) -> &'static str {
         match &self.0 {
             Kind::IpAllowList(_) => "ipAllowList",
+            Kind::BandwidthLimit(_) => "bandwidthLimit",
             Kind::InFlightConn { .. } => "inFlightConn",
             Kind::RateLimit { .. } => "rateLimit",
         }

@@ -124,6 +124,8 @@ const IMPLICIT_PLUGINS: &[(&str, Reader)] = &[
     ("ldap", kind!(ldap)),
     ("apiKey", kind!(api_key)),
     ("hmac", kind!(hmac)),
+    // Ferrovia's own. Traefik's CRD keeps unknown keys only below `plugin`.
+    ("bandwidthLimit", kind!(bandwidth_limit)),
 ];
 
 /// Groups of modules with the same options, including forks, and their section parsers. The

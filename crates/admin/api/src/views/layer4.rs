@@ -371,6 +371,7 @@ impl Layer4SortKeys for TcpMiddleware {
             (self.ip_white_list.is_some(), "ipwhitelist"),
             (self.ip_allow_list.is_some(), "ipallowlist"),
             (self.rate_limit.is_some(), "ratelimit"),
+            (self.bandwidth_limit.is_some(), "bandwidthlimit"),
         ];
         kinds.iter().find(|(is_set, _)| *is_set).map_or("", |(_, kind)| kind)
     }

@@ -212,8 +212,9 @@ const EGRESS_OPTIONS: [&str; 10] = [
     "errors.service",
 ];
 
-const SHAREABLE_MIDDLEWARES: [&str; 21] = [
+const SHAREABLE_MIDDLEWARES: [&str; 22] = [
     "addPrefix",
+    "bandwidthLimit",
     "buffering",
     "chain",
     "compress",
@@ -331,6 +332,11 @@ const MIDDLEWARE_OPTIONS: Table = &[
         "maxTtl maxStale excludedResponseCodes disableCacheStatusHeader standardStatusHeader defaultTtl \
          defaultTtlByCode.* staleWhileRevalidate staleIfError ignoreRequestDirectives \
          ignoreQueryParameters purgeFrom",
+    ),
+    ("bandwidthLimit", "download upload burst per"),
+    (
+        "bandwidthLimit.sourceCriterion",
+        "requestHeaderName requestHost ipStrategy.depth ipStrategy.excludedIPs ipStrategy.ipv6Subnet",
     ),
     ("inFlightReq", "amount reportOnly"),
     ("inFlightReq.sourceCriterion rateLimit.sourceCriterion", "requestHeaderName requestHost"),

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AccessRestriction, DnsDiscovery, HealthCheckOverrides, Named, Spiffe, StickySourceIp,
-    TcpServerHealthCheck, TlsCertificate, TlsDomain, is_false, is_zero,
+    TcpBandwidthLimit, TcpServerHealthCheck, TlsCertificate, TlsDomain, is_false, is_zero,
 };
 use crate::Duration;
 use crate::keyword::Keyword;
@@ -262,6 +262,9 @@ pub struct TcpMiddleware {
     /// Limits the rate of new connections per client IP. Not in Traefik.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_limit: Option<TcpRateLimit>,
+    /// Limits the speed of downloads and uploads. Not in Traefik.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bandwidth_limit: Option<TcpBandwidthLimit>,
 }
 
 impl TcpMiddleware {

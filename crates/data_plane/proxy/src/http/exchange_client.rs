@@ -6,11 +6,13 @@ use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use ::exchange::{BandwidthBuckets, Body};
 use header_list::HeaderList;
 use http::{StatusCode, Version};
 use routing::{RouterTimeouts, TimeoutOverride};
 
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
+use crate::http::bandwidth::BandwidthLimits;
 use crate::http::minimum_rate::MinimumRate;
 use crate::http::router_deadlines::RouterDeadlines;
 use crate::http1::connection_state::ClientConnection;
@@ -36,6 +38,26 @@ impl<'a> ClientSide<'a> {
         match self {
             Self::Http1(client) => &client.deadlines,
             Self::Stream(stream) => stream.deadlines(),
+        }
+    }
+
+    /// The bandwidth limits that the request's middlewares have set.
+    #[inline]
+    pub(crate) fn bandwidth(self) -> &'a BandwidthLimits {
+        match self {
+            Self::Http1(client) => &client.bandwidth,
+            Self::Stream(stream) => stream.bandwidth(),
+        }
+    }
+
+    /// Applies a middleware's bandwidth limit to the rest of the request.
+    #[cold]
+    pub(crate) fn limit_bandwidth(self, buckets: &BandwidthBuckets, request_body: &mut Body) {
+        self.bandwidth().add(buckets, request_body);
+        if let Self::Stream(stream) = self
+            && buckets.upload.is_some()
+        {
+            stream.announce_limited_upload();
         }
     }
 
@@ -127,6 +149,11 @@ pub(crate) trait ClientStream {
     fn deadlines(&self) -> &RouterDeadlines;
 
     fn minimum_rate(&self) -> &MinimumRate;
+
+    fn bandwidth(&self) -> &BandwidthLimits;
+
+    /// Tells the connection that a bandwidth limit may hold back this stream's request data.
+    fn announce_limited_upload(&self);
 
     /// Resolves when the client resets the stream or the connection closes.
     fn poll_disconnected(&self, context: &Context<'_>) -> Poll<()>;

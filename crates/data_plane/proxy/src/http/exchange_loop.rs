@@ -281,6 +281,10 @@ impl<'s> ExchangeDriver<'s> {
                     MiddlewareFlow::RespondAhead(background) => {
                         self.respond_and_continue(*background, exchange)
                     }
+                    MiddlewareFlow::LimitBandwidth(buckets) => {
+                        self.downstream.limit_bandwidth(&buckets, &mut exchange.request.body);
+                        MiddlewareFlow::Continue
+                    }
                     flow => flow,
                 };
                 let ChainStage { stage, .. } = &self.chain.stages[self.passed_stage_count];

@@ -7,6 +7,7 @@ use std::task::Context;
 use std::time::{Duration, Instant};
 
 use crate::coarse_clock::DeadlineTimer;
+use crate::http::bandwidth::BandwidthLimits;
 
 /// Extends a client's deadline while it keeps sending. The rate is computed only when the alarm
 /// fires.
@@ -44,19 +45,28 @@ impl MinimumRate {
         &self,
         timer: &DeadlineTimer,
         received: u64,
+        bandwidth: &BandwidthLimits,
         context: &mut Context<'_>,
     ) -> bool {
         // Checking again registers the waker for the new deadline.
         timer.poll_expired(context)
-            && (!self.try_extend_deadline(timer, received) || timer.poll_expired(context))
+            && (!self.try_extend_deadline(timer, received, bandwidth)
+                || timer.poll_expired(context))
     }
 
-    /// Extends the deadline by one period if the client sent enough in the last one.
+    /// Extends the deadline by one period if the client sent enough in the last one, or a bandwidth
+    /// limit held it back.
     #[cold]
-    fn try_extend_deadline(&self, timer: &DeadlineTimer, received: u64) -> bool {
+    fn try_extend_deadline(
+        &self,
+        timer: &DeadlineTimer,
+        received: u64,
+        bandwidth: &BandwidthLimits,
+    ) -> bool {
         let Some(period) = self.period.get() else { return false };
         let new_bytes = received.saturating_sub(self.checkpoint_bytes.replace(received));
-        let is_enough = new_bytes as f64 >= (period.as_secs_f64() * BYTES_PER_SECOND_MIN).max(1.0);
+        let is_enough = new_bytes as f64 >= (period.as_secs_f64() * BYTES_PER_SECOND_MIN).max(1.0)
+            || bandwidth.has_delayed_within(period);
         if is_enough {
             timer.set(Some(Instant::now() + period));
         }
@@ -71,11 +81,12 @@ mod tests {
     #[test]
     fn upload_at_minimum_rate_extends_read_deadline() {
         let (pace, timer) = (MinimumRate::default(), DeadlineTimer::default());
-        assert!(!pace.try_extend_deadline(&timer, 1_000_000));
+        let unlimited = BandwidthLimits::default();
+        assert!(!pace.try_extend_deadline(&timer, 1_000_000, &unlimited));
         pace.start(&timer, Instant::now(), Some(Duration::from_secs(10)), 5);
-        assert!(pace.try_extend_deadline(&timer, 165));
-        assert!(!pace.try_extend_deadline(&timer, 324));
+        assert!(pace.try_extend_deadline(&timer, 165, &unlimited));
+        assert!(!pace.try_extend_deadline(&timer, 324, &unlimited));
         pace.stop();
-        assert!(!pace.try_extend_deadline(&timer, 1_000_000));
+        assert!(!pace.try_extend_deadline(&timer, 1_000_000, &unlimited));
     }
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod admission;
 mod background_requests;
+pub(crate) mod bandwidth;
 pub(crate) mod chain;
 pub(crate) mod client_address;
 pub(crate) mod client_connection_state;

@@ -235,6 +235,9 @@ impl Host for NginxHost<'_> {
                         .await
                 }
             };
+            if let Ok(MiddlewareFlow::LimitBandwidth(buckets)) = &flow {
+                self.downstream.limit_bandwidth(buckets, &mut exchange.request.body);
+            }
             if let Some(response) = flow_to_response(flow, stage, exchange) {
                 return Some(response);
             }
@@ -277,7 +280,11 @@ fn flow_to_response(
     exchange: &mut Exchange,
 ) -> Option<Response> {
     let response = match flow {
-        Ok(MiddlewareFlow::Continue | MiddlewareFlow::Retry { .. }) => return None,
+        Ok(
+            MiddlewareFlow::Continue
+            | MiddlewareFlow::Retry { .. }
+            | MiddlewareFlow::LimitBandwidth(_),
+        ) => return None,
         Ok(MiddlewareFlow::Respond(response)) => *response,
         Ok(MiddlewareFlow::RespondAhead(background)) => background.response,
         Err(failure) => return Some(record_failure(exchange, failure)),

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use ::exchange::{ClientConnectionInfo, ProxyError, Response};
+use ::exchange::{BandwidthBuckets, Body, ClientConnectionInfo, ProxyError, Response};
 use header_list::HeaderList;
 use http::{StatusCode, Version};
 use routing::HttpServersTransport;
@@ -39,6 +39,13 @@ impl<'a> Downstream<'a> {
     pub(crate) fn advertise_http3(&self, response: &mut Response) {
         if let (Some(_), Some(settings)) = (self.client, self.settings) {
             advertise_http3(settings, response);
+        }
+    }
+
+    /// Applies a bandwidth limit, unless the request is Ferrovia's own.
+    pub(crate) fn limit_bandwidth(&self, buckets: &BandwidthBuckets, request_body: &mut Body) {
+        if let Some(client) = self.client {
+            client.limit_bandwidth(buckets, request_body);
         }
     }
 

@@ -79,7 +79,9 @@ impl<'s> ExchangeDriver<'s> {
                 MiddlewareFlow::Retry { delay } if self.attempt_count < ATTEMPTS_MAX => {
                     return Some(RetryAction::Stage { index: self.passed_stage_count, delay });
                 }
-                MiddlewareFlow::Retry { .. } | MiddlewareFlow::RespondAhead(_) => {}
+                MiddlewareFlow::Retry { .. }
+                | MiddlewareFlow::RespondAhead(_)
+                | MiddlewareFlow::LimitBandwidth(_) => {}
             }
         }
     }

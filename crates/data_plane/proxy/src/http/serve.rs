@@ -6,6 +6,7 @@
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use ::exchange::{Body, Exchange, Response, UpgradedConnection};
 use codec::RequestHead;
@@ -147,6 +148,7 @@ pub(crate) fn serve<R: Responder>(
             None => {
                 let keeps_headers =
                     record.as_ref().is_some_and(|record| record.needs_response_headers());
+                responder.client().bandwidth().limit_download(&mut response.body);
                 responder.send(response, keeps_headers).await
             }
         };
@@ -189,7 +191,8 @@ async fn relay_tunnel<R: Responder>(
     poll_fn(|context| match (relayed.as_mut().poll(context), &idle) {
         (Poll::Pending, Some(idle)) => {
             let progress = transfer.received_bytes() + transfer.sent_bytes.get();
-            idle.poll_stalled(Some(progress), context).map(|reason| {
+            let is_delayed = responder.client().bandwidth().has_delayed_within(Duration::ZERO);
+            idle.poll_stalled((!is_delayed).then_some(progress), context).map(|reason| {
                 transfer.record_timeout(reason);
                 responder.close_without_response()
             })

@@ -16,6 +16,7 @@ use header_list::HeaderList;
 use http::{StatusCode, Version};
 
 use crate::coarse_clock::DeadlineTimer;
+use crate::http::bandwidth::BandwidthLimits;
 use crate::http::minimum_rate::MinimumRate;
 use crate::http::router_deadlines::RouterDeadlines;
 use crate::http1::framing::BodyFraming;
@@ -39,6 +40,7 @@ pub(crate) struct ClientConnection {
     pub(crate) transfer_stats: TransferStats,
     pub(crate) minimum_rate: MinimumRate,
     pub(crate) deadlines: RouterDeadlines,
+    pub(crate) bandwidth: BandwidthLimits,
 }
 
 impl ClientConnection {
@@ -52,6 +54,7 @@ impl ClientConnection {
             transfer_stats: TransferStats::default(),
             minimum_rate: MinimumRate::default(),
             deadlines: RouterDeadlines::default(),
+            bandwidth: BandwidthLimits::default(),
         }
     }
 
@@ -67,6 +70,7 @@ impl ClientConnection {
         self.has_body_error.set(false);
         self.transfer_stats.reset();
         self.deadlines.clear();
+        self.bandwidth.clear();
     }
 
     /// Starts the response. `100 Continue` can no longer be sent.
@@ -207,6 +211,7 @@ impl ClientConnection {
             || self.minimum_rate.poll_too_slow(
                 &self.timer,
                 self.transfer_stats.received_bytes(),
+                &self.bandwidth,
                 context,
             )
     }

@@ -30,7 +30,7 @@ use crate::http1::respond::{self, ConnectionAction, ResponseOptions};
 use crate::http2;
 use crate::net::ReadSize;
 use crate::observe::transfer_stats::TransferStats;
-use crate::relay::{HalfCloseTimeout, relay};
+use crate::relay::{RelayOptions, relay};
 use crate::upstream::pool::ConnectionLease;
 use crate::worker::Worker;
 use crate::worker_pool::LoadGuard;
@@ -178,15 +178,9 @@ impl Responder for Reply<'_> {
             let (server, worker) = (&lease.connection.socket, &self.session.worker);
             let common = (&*worker.clock, &**timer, &worker.pipes);
             let watch = worker.server_watches.watch(&lease.server.endpoint);
-            let relaying = pin!(relay(
-                socket,
-                server,
-                common,
-                transfer_stats,
-                HalfCloseTimeout::Any,
-                None,
-                None
-            ));
+            let throttles = self.session.client.bandwidth.take_throttles();
+            let options = RelayOptions { throttles, ..RelayOptions::default() };
+            let relaying = pin!(relay(socket, server, common, transfer_stats, options));
             if watch.cancel_on_down(relaying).await.is_none() {
                 transfer_stats.record_body_error(BodyError::ServerDown);
                 server.borrow().stream.reset_on_close();

@@ -68,23 +68,20 @@ impl ReceiveWindow {
     }
 
     /// Grows by all that the stalled bodies can hold. Less would only buffer more of them.
+    /// Throttled bodies are covered too if the budget allows, but they are no reason to spill.
     pub(super) fn cover_stalled(
         &mut self,
         quic: &mut Connection,
         streams: &HashMap<StreamId, Stream>,
     ) {
-        let held: u64 = streams
-            .values()
-            .filter(|stream| stream.holds_credit())
-            .map(|stream| stream.content_length.unwrap_or(u64::MAX).min(STREAM_WINDOW.into()))
-            .sum();
-        // quinn-proto returns credit in steps of an eighth of the window, which must remain free.
-        let needed = u32::try_from(held + held / 7).unwrap_or(u32::MAX);
-        if self.growth.grow_to_unblock(needed) {
+        let needed = growth_to_cover(streams.values().filter(|stream| stream.holds_credit()));
+        let wanted = growth_to_cover(streams.values().filter(|stream| stream.delays_credit()));
+        if self.growth.grow_to_unblock(wanted) || self.growth.grow_to_unblock(needed) {
             quic.set_receive_window((INITIAL_WINDOW + self.growth.bytes()).into());
         }
         self.is_overcommitted = self.growth.bytes() < needed;
-        self.stalled_bytes = if self.is_overcommitted { 0 } else { needed };
+        self.stalled_bytes =
+            [wanted, needed].into_iter().find(|bytes| *bytes <= self.growth.bytes()).unwrap_or(0);
     }
 
     /// Returns `true` if the connection should take no more requests, so that it can release its
@@ -121,4 +118,13 @@ impl ReceiveWindow {
             quic.set_receive_window((INITIAL_WINDOW + self.growth.bytes()).into());
         }
     }
+}
+
+/// Returns the growth that leaves credit for other requests when these bodies fill their windows.
+fn growth_to_cover<'a>(bodies: impl Iterator<Item = &'a Stream>) -> u32 {
+    let held: u64 = bodies
+        .map(|stream| stream.content_length.unwrap_or(u64::MAX).min(STREAM_WINDOW.into()))
+        .sum();
+    // quinn-proto returns credit in steps of an eighth of the window, which must remain free.
+    u32::try_from(held + held / 7).unwrap_or(u32::MAX)
 }

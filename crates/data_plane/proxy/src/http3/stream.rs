@@ -27,6 +27,9 @@ pub(super) struct Stream {
     demand: Demand,
     /// The handler has left data in QUIC for a whole check, and has not caught up since.
     is_stalled: bool,
+    pub(super) has_upload_limit: bool,
+    /// The body has a bandwidth limit, and its handler was behind at the last check.
+    is_throttled: bool,
     pub(super) content_length: Option<u64>,
     pub(super) error: Option<StreamError>,
 
@@ -227,12 +230,18 @@ impl Stream {
             Demand::Partial => is_credit_wanted,
             Demand::Full => false,
         };
+        self.is_throttled = self.has_upload_limit && demand == Demand::Partial;
         demand != Demand::None
     }
 
     /// Returns `true` if the body takes the connection's credit without returning it.
     pub(super) fn holds_credit(&self) -> bool {
         self.is_stalled && self.is_receiving_body()
+    }
+
+    /// Returns `true` if the body holds credit, or returns it only at the rate of its limit.
+    pub(super) fn delays_credit(&self) -> bool {
+        (self.is_stalled || self.is_throttled) && self.is_receiving_body()
     }
 
     /// Returns `true` if the handler waits for data from the client.

@@ -196,6 +196,10 @@ impl StreamProtocol for Session {
     /// QUIC releases flow control credit itself as data is read.
     fn release_capacity(&self, _: StreamId, _: usize) {}
 
+    fn announce_limited_upload(&self, id: StreamId) {
+        self.with_stream(id, |stream, _| stream.has_upload_limit = true);
+    }
+
     fn reset(&self, id: StreamId, reason: AbortReason) {
         let code = match reason {
             AbortReason::Malformed => Http3ErrorCode::MessageError,

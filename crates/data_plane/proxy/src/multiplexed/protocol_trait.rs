@@ -77,6 +77,10 @@ pub(crate) trait StreamProtocol: Sized + 'static {
     /// Ends the response with trailers.
     fn send_trailers(&self, stream: Self::Id, trailers: &HeaderList) -> Result<(), StreamError>;
 
+    /// Announces that a bandwidth limit may hold back the request data. This matters only if
+    /// streams compete for the connection's window.
+    fn announce_limited_upload(&self, _id: Self::Id) {}
+
     /// Sets the expected length of the request body. A mismatch makes the request malformed.
     fn set_content_length(&self, stream: Self::Id, length: u64);
 

@@ -17,6 +17,7 @@ use http::header::SEC_WEBSOCKET_ACCEPT;
 use http::{Method, StatusCode};
 
 use crate::coarse_clock::DeadlineTimer;
+use crate::http::bandwidth::BandwidthLimits;
 use crate::http::client_connection_state::ClientContext;
 use crate::http::exchange_client::{ClientSide, ClientStream};
 use crate::http::hop_by_hop;
@@ -45,6 +46,7 @@ pub(crate) struct Stream<C: StreamProtocol> {
     pub(crate) transfer_stats: TransferStats,
     pub(crate) minimum_rate: MinimumRate,
     pub(crate) deadlines: RouterDeadlines,
+    pub(crate) bandwidth: BandwidthLimits,
 }
 
 /// How long a client may continue sending a body after the response.
@@ -72,6 +74,14 @@ impl<C: StreamProtocol> ClientStream for Stream<C> {
 
     fn minimum_rate(&self) -> &MinimumRate {
         &self.minimum_rate
+    }
+
+    fn bandwidth(&self) -> &BandwidthLimits {
+        &self.bandwidth
+    }
+
+    fn announce_limited_upload(&self) {
+        self.session.announce_limited_upload(self.id);
     }
 
     fn poll_disconnected(&self, context: &Context<'_>) -> Poll<()> {
@@ -105,6 +115,7 @@ impl<C: StreamProtocol> ClientStream for Stream<C> {
             || self.minimum_rate.poll_too_slow(
                 &self.timer,
                 self.transfer_stats.received_bytes(),
+                &self.bandwidth,
                 context,
             )
     }
@@ -128,6 +139,7 @@ impl<C: StreamProtocol> Stream<C> {
             transfer_stats: TransferStats::default(),
             minimum_rate: MinimumRate::default(),
             deadlines: RouterDeadlines::default(),
+            bandwidth: BandwidthLimits::default(),
         }
     }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::http::exchange_client::ClientStream;
 use crate::multiplexed::{AbortReason, Stream, StreamProtocol};
 use crate::net::{BufferedSocket, ReadSize};
+use crate::throttle::Throttles;
 
 /// One side of the tunnel failed.
 struct TunnelError;
@@ -30,13 +31,17 @@ struct Progress {
     is_download_closed: bool,
     /// Data blocked by the client's window.
     pending_data: Bytes,
+    /// Data from the client that waits for a bandwidth limit.
+    pending_upload: Bytes,
+    throttles: Throttles,
 }
 
 impl<C: StreamProtocol> Tunnel<'_, C> {
     /// Relays bytes in both directions. A half-close is propagated, and the other direction may
     /// continue. There is no idle timeout.
     pub(crate) async fn relay(self) {
-        let mut progress = Progress::default();
+        let throttles = self.stream.bandwidth.take_throttles();
+        let mut progress = Progress { throttles, ..Progress::default() };
         let timer = &self.stream.timer;
         timer.set(None);
         let end = poll_fn(|context| {
@@ -82,12 +87,22 @@ impl<C: StreamProtocol> Tunnel<'_, C> {
                 progress.is_upload_closed = true;
                 return Poll::Ready(Ok(()));
             }
-            match ready!(self.stream.poll_data(context)) {
+            let throttle = &mut progress.throttles.upload;
+            if !progress.pending_upload.is_empty() {
+                let length = ready!(throttle.poll_take(progress.pending_upload.len(), context));
+                self.stream.transfer_stats.add_received(length);
+                server.queue_write(progress.pending_upload.split_to(length), b"");
+                continue;
+            }
+            let Poll::Ready(received) = self.stream.poll_data(context) else {
+                throttle.release_credit();
+                return Poll::Pending;
+            };
+            match received {
                 Some(Ok(data)) => {
                     // At most one chunk is queued for the upstream.
                     self.stream.release_capacity(data.len());
-                    self.stream.transfer_stats.add_received(data.len());
-                    server.queue_write(data, b"");
+                    progress.pending_upload = data;
                 }
                 Some(Err(_)) => return Poll::Ready(Err(TunnelError)),
                 None => progress.is_upload_closing = true,
@@ -113,11 +128,14 @@ impl<C: StreamProtocol> Tunnel<'_, C> {
                     Poll::Ready(Err(_)) => return Poll::Ready(Err(TunnelError)),
                     Poll::Pending => {
                         server.release_buffers();
+                        progress.throttles.download.release_credit();
                         return Poll::Pending;
                     }
                 }
             }
-            progress.pending_data = server.read_buffer.split().freeze();
+            let throttle = &mut progress.throttles.download;
+            let length = ready!(throttle.poll_take(server.read_buffer.len(), context));
+            progress.pending_data = server.read_buffer.split_to(length).freeze();
             self.stream.transfer_stats.add_sent(progress.pending_data.len());
         }
         Poll::Ready(Ok(()))

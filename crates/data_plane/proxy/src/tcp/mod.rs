@@ -25,7 +25,8 @@ use crate::observe::transfer_stats::TransferStats;
 use crate::overload::admission;
 use crate::protocol_detection::read_client_hello;
 use crate::proxy_protocol::HeaderPolicy;
-use crate::relay::{HalfCloseTimeout, relay};
+use crate::relay::{HalfCloseTimeout, RelayOptions, relay};
+use crate::throttle::{DelayedUntil, Throttles};
 use crate::tls_handshake;
 use crate::upstream::connect::ClientAddresses;
 use crate::visits;
@@ -123,15 +124,13 @@ async fn proxy_connection(
     let client = RefCell::new(socket);
     let common = (&*worker.clock, &*timer, &worker.pipes);
     let watch = worker.server_watches.watch(&server.endpoint);
-    let relaying = pin!(relay(
-        &client,
-        &server.socket,
-        common,
-        transfer,
+    let options = RelayOptions {
         half_close_timeout,
-        server.idle_timeout,
-        connection.late_header
-    ));
+        idle_timeout: server.idle_timeout,
+        late_header: connection.late_header,
+        throttles: throttles_for(route, ip),
+    };
+    let relaying = pin!(relay(&client, &server.socket, common, transfer, options));
     let is_idle = tokio::select! {
         biased;
         is_idle = watch.cancel_on_down(relaying) => is_idle,
@@ -151,6 +150,16 @@ async fn proxy_connection(
     }
     visits::sample_connection(&worker, route, ip, &server.endpoint, transfer);
     server.endpoint.totals.record_bytes(transfer.received_bytes.get(), transfer.sent_bytes.get());
+}
+
+fn throttles_for(route: &TcpRoute, client: IpAddr) -> Throttles {
+    let mut throttles = Throttles::default();
+    for middleware in &route.middlewares {
+        if let Some(buckets) = middleware.bandwidth_buckets(client) {
+            throttles.add(&buckets, &DelayedUntil::default());
+        }
+    }
+    throttles
 }
 
 /// Terminates a client's TLS. Returns `None` if the handshake fails.

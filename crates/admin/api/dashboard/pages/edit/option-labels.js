@@ -11,6 +11,7 @@ const LABELS = {
   digestauth: "digest authentication",
   fall: "failures until unhealthy",
   inflightreq: "concurrency limit",
+  bandwidthlimit: "bandwidth limit",
   inflightconn: "connection limit",
   ipallowlist: "IP allowlist",
   ipwhitelist: "IP allowlist (deprecated)",

@@ -144,6 +144,10 @@ impl Middleware {
         if limit.is_some_and(|source| reads(&source.ip_strategy)) {
             return Some(("rateLimit.sourceCriterion.ipStrategy", shares));
         }
+        let limit = self.bandwidth_limit.as_ref().and_then(|limit| limit.source_criterion.as_ref());
+        if limit.is_some_and(|source| reads(&source.ip_strategy)) {
+            return Some(("bandwidthLimit.sourceCriterion.ipStrategy", shares));
+        }
         let limit = self.in_flight_req.as_ref().and_then(|limit| limit.source_criterion.as_ref());
         limit
             .is_some_and(|source| reads(&source.ip_strategy))

@@ -94,6 +94,7 @@ kinds! {
     digest_auth "digestAuth" Known,
     forward_auth "forwardAuth" Known,
     in_flight_req "inFlightReq" AllClients is_stateful,
+    bandwidth_limit "bandwidthLimit" AllClients is_stateful,
     buffering "buffering" AllClients,
     circuit_breaker "circuitBreaker" AllClients is_stateful is_per_path,
     compress "compress" AllClients may_be_empty,

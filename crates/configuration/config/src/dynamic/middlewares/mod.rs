@@ -1,6 +1,7 @@
 //! Middleware options, compatible with Traefik v3.7. Each middleware has exactly one type.
 
 mod auth;
+mod bandwidth;
 mod browser_check;
 mod cache;
 mod chain_effects;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::auth::{BasicAuth, ClientTls, DigestAuth, ForwardAuth};
+pub use self::bandwidth::{BandwidthLimit, TcpBandwidthLimit};
 pub use self::browser_check::{BrowserCheck, BusyNetworkThreshold};
 pub use self::cache::{HttpCache, HttpCacheMemory, HttpCacheStore};
 pub use self::chain_effects::MiddlewarePathEffect;
@@ -121,6 +123,9 @@ pub struct Middleware {
     /// Limits concurrent requests per source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight_req: Option<InFlightReq>,
+    /// Limits the speed of downloads and uploads. Not in Traefik.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bandwidth_limit: Option<Arc<BandwidthLimit>>,
     /// Request and response buffering, with body size limits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub buffering: Option<Buffering>,

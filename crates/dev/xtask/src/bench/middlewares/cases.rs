@@ -118,6 +118,7 @@ pub(super) const CASES: &[Case] = &[
         "{redirectRegex: {regex: '^http://old[.]example[.]org/(.*)', replacement: 'https://example.org/$1'}}",
     ),
     sync_case("redirectScheme", "scheme already matches", "{redirectScheme: {scheme: http}}"),
+    sync_case("bandwidthLimit", "by client, below the limit", "{bandwidthLimit: {download: 10G}}"),
     sync_case("inFlightReq", "by host", "{inFlightReq: {amount: 100}}"),
     sync_case(
         "circuitBreaker",
