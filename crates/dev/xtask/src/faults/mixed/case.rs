@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::bandwidth::BandwidthLimit;
 use crate::lossy_link::LinkProfile;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -26,6 +27,7 @@ pub(super) struct Site {
     /// Workers besides the first.
     pub(super) extra_workers: usize,
     pub(super) middlewares: Vec<Middleware>,
+    pub(super) bandwidth_limit: Option<BandwidthLimit>,
     /// Primary servers besides the first.
     pub(super) extra_servers: usize,
     /// How far the list of primaries is rotated. A strategy may prefer a position in it.

@@ -3,6 +3,7 @@
 //! The clients come first. The site and the faults are then drawn independently, with better odds
 //! for what those clients are sensitive to. No case gives the proxy a reason to fail a request.
 
+use super::bandwidth::BandwidthLimit;
 use super::case::{
     Action, Case, Client, Fault, FaultKind, Lane, Middleware, Pace, Precondition, Protocol, Site,
     Standby,
@@ -51,6 +52,7 @@ pub(super) fn case(seed: u64) -> Case {
     }
     let clients: Vec<Client> = patterns.iter().map(|pattern| client(random, *pattern)).collect();
     let mut site = site(random, main);
+    site.bandwidth_limit = BandwidthLimit::generate(seed, &clients);
     if clients.iter().flat_map(|client| &client.lanes).any(Lane::waits_for_others) {
         // The waiting requests would occupy the server for good.
         site.max_connections = None;
@@ -228,6 +230,7 @@ fn site(random: &mut Random, main: Pattern) -> Site {
     Site {
         extra_workers: random.pick(&[0, 1]),
         middlewares,
+        bandwidth_limit: None,
         extra_servers,
         rotation: random.next_below(extra_servers + 1),
         local_servers: 0,

@@ -3,10 +3,12 @@
 //! - `case.rs` is the model, and `generate.rs` draws a case from a seed.
 //! - `run/` runs a case against the binary, in a child process with its own namespaces.
 //! - `history.rs` is what it records. `oracles.rs` and `starvation.rs` judge that.
+//! - `bandwidth.rs` adds a bandwidth limit to some sites.
 //! - `shrink.rs` reduces a failing case.
 //!
 //! A seed determines the case, but not its timing.
 
+mod bandwidth;
 mod case;
 mod generate;
 mod history;

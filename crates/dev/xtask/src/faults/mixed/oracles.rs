@@ -1,4 +1,4 @@
-//! Checks a history against the guarantees. No oracle measures how long something took.
+//! Checks a history against the guarantees. No oracle fails because something was slow.
 
 use std::fmt;
 
@@ -14,6 +14,7 @@ pub(super) enum Guarantee {
     WritesRunOnce,
     LiveServersStay,
     BodiesProgress,
+    BandwidthLimitsHold,
     NoStarvation,
     EtagsReturn,
 }
@@ -36,6 +37,10 @@ pub(super) fn judge(case: &Case, history: &[Exchange]) -> Verdict {
         contended += usize::from(!rivals.is_empty());
         let findings = [
             check_outcome(case, exchange),
+            case.site
+                .bandwidth_limit
+                .and_then(|limit| limit.check(exchange))
+                .map(|problem| (Guarantee::BandwidthLimitsHold, problem)),
             check_write(exchange).map(|problem| (Guarantee::WritesRunOnce, problem)),
             check_servers(case, exchange).map(|problem| (Guarantee::LiveServersStay, problem)),
             starvation::check(case, exchange, &rivals)
@@ -120,6 +125,7 @@ impl fmt::Display for Guarantee {
             Self::WritesRunOnce => "no write runs twice",
             Self::LiveServersStay => "a live server is not presumed dead",
             Self::BodiesProgress => "a body that is being read makes progress",
+            Self::BandwidthLimitsHold => "no body exceeds its bandwidth limit",
             Self::NoStarvation => "no response starves",
             Self::EtagsReturn => "a client can return its ETag",
         })

@@ -37,7 +37,8 @@ fn waiting_period(case: &Case, exchange: &Exchange) -> Option<(Duration, Duratio
         let period = fault.period();
         exchange.overlaps(&(period.start..period.end + RECOVERY))
     });
-    let is_slow = exchange.lane.pace.is_some() || exchange.is_encoded;
+    let is_slow =
+        exchange.lane.pace.is_some() || exchange.is_encoded || case.site.bandwidth_limit.is_some();
     if !has_bottleneck || is_far || met_fault || is_slow {
         return None;
     }

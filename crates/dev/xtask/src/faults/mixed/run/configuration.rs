@@ -30,7 +30,11 @@ pub(super) fn write(
     let zone = if site.local_servers > 0 { ", zone: near" } else { "" };
     let core = format!("core: {{workers: {}{zone}}}", 1 + site.extra_workers);
     fixture.write_static(&entry_points, &core)?;
-    let routes = json!({"http": http_section(site, servers), "tcp": tcp_section(site, servers)});
+    let mut routes =
+        json!({"http": http_section(site, servers), "tcp": tcp_section(site, servers)});
+    if let Some(limit) = &site.bandwidth_limit {
+        limit.configure(&mut routes);
+    }
     fixture.write_dynamic("routes.yml", &format!("{routes:#}"))
 }
 
