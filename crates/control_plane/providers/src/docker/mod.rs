@@ -8,6 +8,7 @@
 mod container;
 pub(crate) mod container_address;
 pub(crate) mod daemon;
+mod events;
 mod podman_inspect;
 mod skipped_containers;
 mod stop_signals;
@@ -31,11 +32,12 @@ use serde::Deserialize;
 use template::TemplateData;
 use tokio::time::Instant;
 
-use self::container::{Container, Health};
+use self::container::Container;
 use self::container_address::{
     ContainerAddress, LocalNetworks, Server, SystemNetworks, select_address,
 };
 use self::daemon::{DaemonSettings, DockerClient};
+use self::events::{Event, next_event};
 use self::podman_inspect::PodmanInspector;
 use self::skipped_containers::SkippedContainers;
 use crate::constraints::{ConstraintTarget, Constraints};
@@ -206,77 +208,6 @@ impl RemoteSource for DockerWatcher<'_> {
 
     fn expects_reregistration(&self) -> bool {
         false
-    }
-}
-
-/// The relevant content of a Docker event.
-#[derive(Debug, PartialEq, Eq)]
-enum Event {
-    /// A container received the signal with this number.
-    Signal(String, usize),
-    Started(String),
-    /// A container's health check has run.
-    Checked(String, Health),
-    /// A container keeps running, but its health may have changed.
-    Updated(String),
-    Changed,
-    Other,
-}
-
-/// Waits for an event. Returns `None` if Docker closed the stream, and never completes without a
-/// stream.
-async fn next_event(
-    events: &mut Option<ResponseStream>,
-) -> Result<Option<Event>, clients::HttpRequestError> {
-    let Some(events) = events else { return std::future::pending().await };
-    let line = events.next_line().await?;
-    Ok(line.map(|line| Event::parse(&line)))
-}
-
-impl Event {
-    fn parse(line: &[u8]) -> Self {
-        #[derive(Default, Deserialize)]
-        #[serde(rename_all = "PascalCase", default)]
-        struct Message {
-            #[serde(rename = "Type")]
-            kind: String,
-            action: String,
-            actor: Actor,
-            /// Set by Podman. Docker puts the status in the action.
-            health_status: String,
-        }
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Actor {
-            #[serde(rename = "ID")]
-            id: String,
-            #[serde(rename = "Attributes")]
-            attributes: HashMap<String, String>,
-        }
-
-        let Ok(Message { kind, action, actor, health_status }) = serde_json::from_slice(line)
-        else {
-            return Self::Other;
-        };
-        let signal = actor.attributes.get("signal").and_then(|signal| signal.parse().ok());
-        let (action, outcome) = action.split_once(':').unwrap_or((&action, &health_status));
-        match (kind.as_str(), action) {
-            ("network", "connect" | "disconnect") => Self::Changed,
-            ("container", "kill") => match signal {
-                Some(signal) => Self::Signal(actor.id, signal),
-                None => Self::Other,
-            },
-            ("container", "start" | "restore") => Self::Started(actor.id),
-            ("container", "health_status") if !outcome.is_empty() => {
-                Self::Checked(actor.id, Health::parse(outcome.trim()))
-            }
-            ("container", "health_status" | "unpause" | "update") => Self::Updated(actor.id),
-            // Podman has `remove` for `destroy`, and early versions have `died`.
-            ("container", "die" | "died" | "destroy" | "remove" | "pause" | "rename") => {
-                Self::Changed
-            }
-            _ => Self::Other,
-        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
+use super::container::Health;
 use super::container_address::NetworkAddress;
 use super::*;
 
