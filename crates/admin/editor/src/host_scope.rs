@@ -5,7 +5,6 @@
 //! [`allowlist`]. [`HostScope`] then checks who owns the changed objects, and what the editor's
 //! routers reach afterwards.
 
-mod allowlist;
 mod changed_keys;
 mod request_amplification;
 
@@ -14,6 +13,7 @@ use std::collections::BTreeSet;
 
 use config::decode_dynamic::ConfigObjectKind;
 use config::dynamic::Router;
+use config::host_limit::{allowlist, pattern_covers_host};
 use config::static_config::StaticConfiguration;
 use config_edit::KeyPathSegment;
 use provider_api::MergedProviderConfig;
@@ -368,15 +368,6 @@ impl Principal {
             .as_ref()
             .is_none_or(|own| own.iter().any(|pattern| pattern_covers_host(pattern, host)))
     }
-}
-
-/// Returns `true` if `pattern` matches every request for `host`. `*` matches one label.
-fn pattern_covers_host(pattern: &str, host: &str) -> bool {
-    let (label, parent) = host.split_once('.').unwrap_or_default();
-    pattern.eq_ignore_ascii_case(host)
-        || pattern.strip_prefix("*.").is_some_and(|it| {
-            it.eq_ignore_ascii_case(parent) && !label.is_empty() && !label.contains('*')
-        })
 }
 
 fn fingerprint(id: &ObjectId, object: &HttpObject) -> String {

@@ -4,7 +4,7 @@
 //! - Reading and applying: `file_handlers.rs`, `active_files.rs`
 //! - Previewing: `preview.rs`, `related_objects.rs`, `redaction_cache.rs`
 //! - The pipeline: `commit.rs`. New contents (`drafts.rs`) must pass the `hosts` restriction
-//!   (`host_scope.rs`, `host_scope/allowlist.rs`) and `cost_limits.rs` before `validate.rs` builds
+//!   (`host_scope.rs`) and `cost_limits.rs` before `validate.rs` builds
 //!   them to find errors and affected requests
 //! - On all control nodes: `cluster/publish.rs` commits a revision, `cluster/checkout.rs` writes it
 //!   to each node's files, `cluster/progress.rs` waits for the other nodes

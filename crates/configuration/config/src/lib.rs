@@ -17,6 +17,7 @@
 //! - What other crates know about a middleware: `dynamic/middlewares/kinds.rs` has a row per kind,
 //!   `dynamic/middlewares/chain_effects.rs` knows members and paths, `secret_visitor.rs` finds
 //!   secrets and file names
+//! - What an editor or a Docker host with a hostname limit may write: `host_limit/`
 //! - The JSON that nodes exchange: `wire_format/`
 //! - Secret redaction: `redact/typed.rs` decides by option type; `config_edit` applies it to text
 
@@ -36,6 +37,7 @@ mod editable_name;
 pub mod env;
 pub mod flags;
 mod flat_keys;
+pub mod host_limit;
 mod key_indices;
 mod keyword;
 pub mod keyword_enums;

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use config::host_limit::allowlist;
 use serde_json::Value;
 
-use super::{HTTP_ONLY_MESSAGE, allowlist, describe_object, scope_error};
+use super::{HTTP_ONLY_MESSAGE, describe_object, scope_error};
 use crate::config_dir::FileReplacement;
 use crate::drafts::try_content_to_json;
 use crate::error::EditorError;

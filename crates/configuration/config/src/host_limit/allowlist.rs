@@ -1,5 +1,5 @@
-//! The options and address forms that an editor limited by `hosts` may write. Everything else is
-//! denied, so a new option stays denied until it is added here.
+//! The options and address forms that an editor or a Docker host with a hostname limit may write.
+//! Everything else is denied, so a new option stays denied until it is added here.
 //!
 //! An option belongs here only if it names no file, directory, variable, socket or transport, sizes
 //! no memory, and shares no state or key with other sites.
@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 use std::sync::LazyLock;
 
-use config::Duration;
-use config::decode_dynamic::ConfigObjectKind;
 use serde_json::Value;
+
+use crate::Duration;
+use crate::decode_dynamic::ConfigObjectKind;
 
 /// Finds the first key of an object, as written, that is not allowlisted.
 fn find_denied_option(kind: ConfigObjectKind, raw_settings: &Value) -> Option<String> {
@@ -20,9 +21,9 @@ fn find_denied_option(kind: ConfigObjectKind, raw_settings: &Value) -> Option<St
         .find(|it| !is_option_allowed(kind, it))
 }
 
-/// As [`find_denied_option`], but the unlisted options that an owner wrote may stay. They must all
+/// As `find_denied_option`, but the unlisted options that an owner wrote may stay. They must all
 /// be unchanged, and the object must get no new address: a transport may hold a client certificate.
-pub(super) fn find_denied_change(
+pub fn find_denied_change(
     kind: ConfigObjectKind,
     before: Option<&Value>,
     raw_settings: &Value,
@@ -39,15 +40,15 @@ pub(super) fn find_denied_change(
     find_denied_option(kind, raw_settings).filter(|_| !is_unchanged)
 }
 
-/// As [`find_denied_option`] for decoded settings, which also have the options that were left
+/// As `find_denied_option` for decoded settings, which also have the options that were left
 /// unset.
-pub(super) fn is_allowlisted(kind: ConfigObjectKind, settings: &Value) -> bool {
+pub fn is_allowlisted(kind: ConfigObjectKind, settings: &Value) -> bool {
     non_empty_options(settings).all(|(option, _)| is_option_allowed(kind, &option))
         && find_invalid_value(settings).is_none()
 }
 
 /// Finds an invalid value in decoded settings and describes the allowed form.
-pub(super) fn find_invalid_value(settings: &Value) -> Option<String> {
+pub fn find_invalid_value(settings: &Value) -> Option<String> {
     flatten_options(settings).into_iter().find_map(|(option, value)| {
         let (name, form) =
             VALUE_CONSTRAINTS.iter().find(|(name, _)| name.eq_ignore_ascii_case(&option))?;
@@ -71,7 +72,7 @@ pub(super) fn find_invalid_value(settings: &Value) -> Option<String> {
 
 /// Returns `true` if any site may use the middleware: it is stateless or counts per router, and
 /// passes nothing upstream.
-pub(super) fn is_shareable(settings: &Value) -> bool {
+pub fn is_shareable(settings: &Value) -> bool {
     let is_shareable = |option: &str| {
         let kind = option.split('.').next().unwrap_or_default();
         SHAREABLE_MIDDLEWARES.iter().any(|it| it.eq_ignore_ascii_case(kind))
@@ -83,7 +84,7 @@ pub(super) fn is_shareable(settings: &Value) -> bool {
 
 /// Returns the values through which a request header can leave its route: addresses, and templates
 /// that may echo it.
-pub(super) fn egress_values(settings: &Value) -> BTreeSet<(String, String)> {
+pub fn egress_values(settings: &Value) -> BTreeSet<(String, String)> {
     let is_outlet = |(option, value): &(String, &Value)| {
         let is_template = value.as_str().is_some_and(|text| text.contains('{')) && option != "rule";
         is_template || EGRESS_OPTIONS.iter().any(|it| it.eq_ignore_ascii_case(option))
@@ -147,7 +148,8 @@ fn non_empty_options(settings: &Value) -> impl Iterator<Item = (String, &Value)>
     flatten_options(settings).into_iter().filter(move |(_, value)| !is_unset(value))
 }
 
-fn is_option_allowed(kind: ConfigObjectKind, option: &str) -> bool {
+/// Returns `true` if an option is listed. Its path is in lowercase and has no list indices.
+pub fn is_option_allowed(kind: ConfigObjectKind, option: &str) -> bool {
     static ALLOWLIST: LazyLock<BTreeSet<(ConfigObjectKind, String)>> =
         LazyLock::new(build_allowlist);
     let has = |option: String| ALLOWLIST.contains(&(kind, option));
@@ -384,9 +386,9 @@ const MIDDLEWARE_OPTIONS: Table = &[
 
 #[cfg(test)]
 mod tests {
-    use config::decode::schema::{self, OptionInfo};
-    use config::dynamic::{Middleware, Router, Service};
-    use config::secret_resource_refs::StringOptionKind;
+    use crate::decode::schema::{self, OptionInfo};
+    use crate::dynamic::{Middleware, Router, Service};
+    use crate::secret_resource_refs::StringOptionKind;
     use serde_json::json;
 
     use super::*;

@@ -1,0 +1,13 @@
+//! The rules for authors of configuration that are limited to some hostnames: editors with `hosts`,
+//! and Docker hosts with `hostnames`.
+
+pub mod allowlist;
+
+/// Returns `true` if `pattern` matches every request for `host`. `*` matches one label.
+pub fn pattern_covers_host(pattern: &str, host: &str) -> bool {
+    let (label, parent) = host.split_once('.').unwrap_or_default();
+    pattern.eq_ignore_ascii_case(host)
+        || pattern.strip_prefix("*.").is_some_and(|it| {
+            it.eq_ignore_ascii_case(parent) && !label.is_empty() && !label.contains('*')
+        })
+}
