@@ -8,7 +8,7 @@ use std::sync::Arc;
 use config::Diagnostic;
 use config::load_static::{self, LoadedStaticConfig, StaticConfigSource};
 use config::parse::decode_unicode;
-use config::static_config::{StaticConfiguration, Swarm};
+use config::static_config::{Docker, StaticConfiguration, Swarm, is_docker_provider};
 use kubernetes::Manifests;
 use provider_api::Provider;
 use providers::{
@@ -147,8 +147,13 @@ impl CheckTarget {
             providers.extend(manifests.build_providers(configuration));
         }
         if let Some(compose) = &self.compose {
-            let of_containers = ["docker", "swarm", "rancher"];
-            providers.retain(|provider| !of_containers.contains(&&*provider.name()));
+            providers.retain(|provider| !["swarm", "rancher"].contains(&&*provider.name()));
+            providers.retain(|provider| !is_docker_provider(&provider.name()));
+            let groups = configuration.providers.docker.iter().flat_map(Docker::host_groups);
+            let limited = groups.filter(|group| !group.hostnames.is_empty());
+            self.unavailable_sources
+                .providers
+                .extend(limited.map(|group| Arc::<str>::from(group.provider)));
             providers.push(Arc::new(build_compose_provider(compose.clone(), configuration)));
         }
         providers

@@ -99,7 +99,7 @@ impl HintContext<'_> {
             let time = util::rfc3339::format(i64::try_from(time).unwrap_or_default());
             let mut text =
                 format!("router {name:?} would match this request, but was removed at {time}");
-            if name.ends_with("@docker") {
+            if config::static_config::is_docker_provider(routing::provider_of(name)) {
                 text.push_str(" (check that its container is running and healthy)");
             }
             TroubleshootingHint { text, place: None }

@@ -151,6 +151,8 @@ async fn await_providers(
     let missing = |state: &ControlPlaneState| {
         let pending = state.providers.iter().filter(|provider| provider.updated_at.is_none());
         let names = pending.map(|provider| provider.name.to_string());
+        let loading = state.updates.iter().filter(|update| update.is_loading());
+        let names = names.chain(loading.map(|update| update.provider.to_string()));
         names.filter(|name| awaited.contains(name)).collect::<Vec<_>>()
     };
     let all = state.wait_for(|state| state.generation > 0 && missing(state).is_empty());

@@ -24,6 +24,8 @@ pub enum Cause {
     },
     /// Environment variables are missing or unusable.
     Environment,
+    /// A source has not responded yet. Its provider delivers again when it does, or times out.
+    Loading,
     /// The certificate for these domains has expired, or its order failed.
     Certificate {
         domains: Vec<String>,

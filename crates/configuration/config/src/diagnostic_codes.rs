@@ -15,6 +15,7 @@ pub const CODES: &[&str] = &[
     "unreachable-provider",
     "emptied-provider",
     "unreachable-container",
+    "hostname-limit",
     "empty-file",
     "template",
     "unknown-key",

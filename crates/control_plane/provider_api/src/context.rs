@@ -52,6 +52,14 @@ impl ProviderContext {
         });
     }
 
+    /// Publishes a configuration, and marks the provider as failing in the same step.
+    pub fn publish_with_failure(&self, config: UnmergedProviderConfig, error: Diagnostic) {
+        self.mailbox.update_and_notify(|reported| {
+            reported.healthy_since = None;
+            reported.latest = Some(ProviderReport { config: Some(config), failure: Some(error) });
+        });
+    }
+
     /// Reports a failure, for a provider that keeps retrying on its own. Its last configuration
     /// stays active.
     pub fn report_failure(&self, error: Diagnostic) {

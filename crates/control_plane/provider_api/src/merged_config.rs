@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, RejectedObject};
 use config::dynamic::{Configuration, HttpConfiguration, ObjectMap};
-use config::{Diagnostic, SourceLocation};
+use config::{Cause, Diagnostic, SourceLocation};
 
 use crate::provider::{DuplicateNamePolicy, EntryPointsByName};
 use crate::{LocalSources, ObjectOwners};
@@ -59,6 +59,11 @@ impl MergedProviderConfig {
     pub fn source_failures(&self) -> impl Iterator<Item = &Diagnostic> {
         let of_sources = self.diagnostics.iter().filter(|it| it.object.is_none());
         of_sources.filter(|it| it.is_error() || it.code == "unreachable-provider")
+    }
+
+    /// Returns `true` if the provider still waits for the first response of a source.
+    pub fn is_loading(&self) -> bool {
+        self.diagnostics.iter().any(|diagnostic| matches!(diagnostic.cause(), Some(Cause::Loading)))
     }
 
     /// Returns `true` if `other` is equivalent, ignoring source locations.

@@ -17,7 +17,7 @@ pub type ProviderFuture<'a> = Pin<Box<dyn Future<Output = Result<(), Diagnostic>
 
 /// A provider of dynamic configuration.
 ///
-/// The value holds only settings. The control plane compares it with the new value to detect
+/// The value holds its settings. The control plane compares it with the new value to detect
 /// whether a reload changed it, and runs it again after a failure.
 pub trait Provider: ProviderEq + Send + Sync {
     /// Returns the name that qualifies its objects, such as `file`.
@@ -27,6 +27,9 @@ pub trait Provider: ProviderEq + Send + Sync {
     /// signals a stop. After an error or a panic, the provider is restarted with backoff and its
     /// last configuration stays active. It runs on its own thread and may block.
     fn run(&self, context: ProviderContext) -> ProviderFuture<'_>;
+
+    /// Takes over state from the provider that this one replaces in a reload, before it runs.
+    fn inherit_state(&self, _previous: &dyn Provider) {}
 
     /// Returns `false` for a provider that only manages certificates. Readiness does not wait for it.
     fn provides_routers(&self) -> bool {

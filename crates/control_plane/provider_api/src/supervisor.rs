@@ -54,6 +54,7 @@ impl ProviderSupervisor {
     /// Replaces the provider with one that has other settings. The old configuration stays active
     /// until the new provider delivers.
     pub fn replace_provider(self, provider: Arc<dyn Provider>) -> Self {
+        provider.inherit_state(&*self.provider);
         let mut next = Self::start(provider, Arc::clone(&self.notify));
         next.status.updated_at = self.status.updated_at;
         next.sources = self.sources;
@@ -73,12 +74,15 @@ impl ProviderSupervisor {
         self.control_requests.send_modify(|orders| orders.reload_count += 1);
     }
 
-    /// Waits until the provider delivers or fails. Returns its new configuration, if any, with the
-    /// failure as the first diagnostic.
+    /// Waits until the provider has loaded all sources or fails. Returns its new configuration, if
+    /// any, with the failure as the first diagnostic.
     pub async fn next_update(&mut self) -> MergedProviderConfig {
         loop {
             self.notify.notified().await;
             let update = self.take_update();
+            if update.as_ref().is_some_and(MergedProviderConfig::is_loading) {
+                continue;
+            }
             let trouble = self.status.error();
             if update.is_some() || trouble.is_some() {
                 let mut update =

@@ -8,6 +8,7 @@
 //!
 //! - Documents: `file/`, `http.rs`, `rest.rs`
 //! - Labels: `label_routes.rs`; `docker/`, `swarm/`, `ecs/`, `rancher/`
+//! - Several Docker hosts: `docker/hosts.rs`, `docker/hostname_limit.rs`
 //! - Tags: `tagged_instances.rs`; `consul_catalog/`, `nomad/`
 //! - Keys: `kv_stores/`
 //! - Watching catalogs and stores: `crates/control_plane/provider_api/src/remote_source.rs`
@@ -35,6 +36,7 @@ use provider_api::{Provider, remote_source};
 pub use self::compose::{ComposeProject, ComposeProvider, ProxyInvocation};
 pub use self::consul_catalog::{ConsulCatalogProvider, ConsulDefinitionsProvider};
 pub use self::docker::DockerProvider;
+use self::docker::hosts::DockerHostsProvider;
 pub use self::ecs::EcsProvider;
 pub use self::file::FileProvider;
 pub use self::http::HttpProvider;
@@ -80,7 +82,14 @@ pub fn providers_from_config(static_configuration: &StaticConfiguration) -> Vec<
         providers.push(Arc::new(provider));
     }
     if let Some(settings) = docker {
-        providers.push(Arc::new(DockerProvider::new(settings)));
+        if settings.hosts.is_empty() {
+            providers.push(Arc::new(DockerProvider::new(settings)));
+        }
+        let core = static_configuration.core.as_ref();
+        let rule_syntax = core.map_or("", |core| &core.default_rule_syntax);
+        for group in settings.host_groups() {
+            providers.push(Arc::new(DockerHostsProvider::new(settings, group, rule_syntax)));
+        }
     }
     if let Some(settings) = swarm {
         providers.push(Arc::new(SwarmProvider::new(settings)));

@@ -144,6 +144,7 @@ fn each_diagnostic_code_is_reported_for_its_fixture() {
         "deleted-but-referred-to",
         "conflicting-defaults",
         "unreachable-container",
+        "hostname-limit",
         "emptied-provider",
         "certificate-status",
         "service-trouble",

@@ -4,6 +4,8 @@
 //! `docker/traefik.json` holds the output of Traefik 3.7.15 for the same containers. With
 //! `TRAEFIK=/path/to/traefik`, Traefik runs alongside Ferrovia and the file is recorded again.
 
+mod hosts;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
@@ -42,13 +44,17 @@ struct Docker {
 
 impl Docker {
     fn start(name: &str) -> Self {
+        Self::start_with(name, command("usr/sbin/dockerd"))
+    }
+
+    fn start_with(name: &str, mut dockerd: Command) -> Self {
         let directory = TempDir::new(name);
         let busybox = tools().join("bin/busybox");
         let up = Command::new(&busybox).args(["ip", "link", "set", "lo", "up"]).status();
         assert!(up.expect("busybox").success());
         let folder = |name: &str| directory.join(name).display().to_string();
         let log = fs::File::create(folder("dockerd.log")).expect("a file");
-        let daemon = command("usr/sbin/dockerd")
+        let daemon = dockerd
             .args(["--data-root", &folder("data"), "--exec-root", &folder("exec")])
             .args(["--pidfile", &folder("pid"), "--host", &format!("unix://{}", folder("socket"))])
             .args(["--iptables=false", "--ip6tables=false", "--storage-driver=vfs"])

@@ -14,7 +14,7 @@ import { mark } from "../parts.js";
  */
 
 /** The providers that read labels or tags. */
-const LABELS = /^(docker|swarm|ecs|nomad|consulcatalog)$/;
+const LABELS = /^(docker|docker-.+|swarm|ecs|nomad|consulcatalog)$/;
 const FREE_TEXT = "These arguments hold any text, such as code. Exempt them from all CRS rules";
 
 /**

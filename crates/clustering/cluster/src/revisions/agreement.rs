@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use config::static_config::is_docker_provider;
+
 use super::access_rules::is_implicit;
 use super::checkout::{Divergence, Order};
 use super::commit::Commit;
@@ -102,7 +104,7 @@ impl Commit<'_> {
         // An engine without containers is normal: the objects were those of another engine.
         let is_empty_first_read = self.is_initial(key)
             && !self.output.populated_providers.contains(provider)
-            && provider != "docker";
+            && !is_docker_provider(provider);
         let files = &self.output.files;
         let lacks_source = match provider {
             FILE_PROVIDER => self.head_file(key).is_some_and(|file| {

@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use config::static_config::is_docker_provider;
+
 use super::access_rules::is_weaker;
 use super::checkout::{Checkout, Divergence, Order};
 use super::output::{
@@ -148,7 +150,7 @@ impl<'a> Commit<'a> {
             }
         } else if self.is_delivered_again(key) && !self.lags(provider) {
             self.hold(key, received);
-        } else if provider == "docker"
+        } else if is_docker_provider(provider)
             && entry.is_none_or(|entry| entry.object.is_none())
             && !self.output.failing_providers.contains(provider)
         {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::num::NonZeroU32;
 
+use config::static_config::is_docker_provider;
 use serde_json::Value;
 use twox_hash::XxHash64;
 
@@ -75,7 +76,8 @@ impl SourceKind {
     pub fn of(provider: &str) -> Self {
         match provider {
             FILE_PROVIDER | "http" | "rest" => Self::Deployed,
-            "docker" | "acme" | "ocsp" | "tailscale" | ProviderOutput::INTERNAL => Self::Local,
+            "acme" | "ocsp" | "tailscale" | ProviderOutput::INTERNAL => Self::Local,
+            _ if is_docker_provider(provider) => Self::Local,
             _ => Self::Catalog,
         }
     }

@@ -11,3 +11,8 @@ pub fn pattern_covers_host(pattern: &str, host: &str) -> bool {
             it.eq_ignore_ascii_case(parent) && !label.is_empty() && !label.contains('*')
         })
 }
+
+/// Returns `true` if a request can match both patterns.
+pub fn patterns_overlap(one: &str, other: &str) -> bool {
+    pattern_covers_host(one, other) || pattern_covers_host(other, one)
+}

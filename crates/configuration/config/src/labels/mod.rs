@@ -101,6 +101,12 @@ impl<'a> Labels<'a> {
         decoded
     }
 
+    /// Returns the names, without the root prefix, of the labels that define objects.
+    pub fn object_label_names(&self) -> Vec<&'a str> {
+        let names = self.labels.iter().map(|label| label.name);
+        names.filter(|name| DYNAMIC_SCHEMA.child(first_key(name)).is_some()).collect()
+    }
+
     /// Decodes routers, services and the other dynamic configuration objects.
     pub fn decode(&self) -> DecodedLabels {
         let mut reader = Reader::new('.', self.origin);

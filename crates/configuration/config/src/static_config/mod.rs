@@ -9,6 +9,7 @@ mod acme;
 pub mod address;
 mod alerts;
 pub mod deprecated;
+mod docker_hosts;
 pub mod effective;
 mod entry_points;
 mod experimental;
@@ -34,6 +35,7 @@ pub use acme::{
 pub use alerts::{
     AlertChannel, AlertDestination, Alerts, EmailDestination, HttpDestination, InvalidDestination,
 };
+pub use docker_hosts::{DockerHost, DockerHostGroup, is_docker_provider};
 pub use entry_points::{
     ClientAddress, EncodedCharacters, EntryPoint, EntryPointDomain, EntryPointHttp,
     EntryPointObservability, EntryPointTls, ForwardedHeaders, Http2, Http3, LifeCycle,

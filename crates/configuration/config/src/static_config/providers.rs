@@ -1,7 +1,8 @@
 //! Provider settings, except for Kubernetes.
 
 use super::{
-    Knative, KubernetesCrd, KubernetesGateway, KubernetesIngress, KubernetesIngressNginx, Named,
+    DockerHost, Knative, KubernetesCrd, KubernetesGateway, KubernetesIngress,
+    KubernetesIngressNginx, Named,
 };
 use crate::Duration;
 
@@ -121,6 +122,9 @@ section! {
         /// Request timeout. 0 (default): none. Example: `10s`.
         #[serde(rename = "httpClientTimeout")]
         pub http_client_timeout: Duration,
+        /// Docker daemons by name, watched instead of `endpoint`. Not in Traefik.
+        #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+        pub hosts: Named<DockerHost>,
     }
 }
 

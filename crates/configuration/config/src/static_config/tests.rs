@@ -186,6 +186,7 @@ fn every_option_is_a_traefik_flag_or_listed_extension() {
         .into_iter()
         .filter(|(path, option)| is_leaf(option) && !unlisted.contains(&path.as_str()))
         .filter(|(path, _)| !ours.contains(&path.as_str()))
+        .filter(|(path, _)| !path.starts_with("providers.docker.hosts"))
         .filter(|(path, _)| !path.starts_with("providers.rancher"))
         .filter(|(path, _)| !path.starts_with("api.editor"))
         .filter(|(path, _)| !path.starts_with("alerts."))
@@ -214,6 +215,7 @@ fn boolean_flags_match_traefik() {
         "alerts.destinations.<name>",
         "api.editor",
         "entrypoints.<name>.requestid",
+        "providers.docker.hosts.<name>",
         "providers.rancher",
         "resolvers.<name>",
     ];

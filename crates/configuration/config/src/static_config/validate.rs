@@ -1,6 +1,7 @@
 //! Semantic validation of the static configuration.
 
 mod core_section;
+mod docker_hosts;
 mod port_ranges;
 
 use std::collections::HashMap;
@@ -27,6 +28,7 @@ pub fn validate(configuration: &StaticConfiguration, node: &ConfigTreeNode) -> V
     check_site_checks(configuration, &mut findings);
     check_certificate_resolvers(configuration, &mut findings);
     check_providers(configuration, &mut findings);
+    docker_hosts::check(configuration, &mut findings);
     check_observability(configuration, &mut findings);
     check_log_rotation(configuration, &mut findings);
     check_alerts(configuration, &mut findings);

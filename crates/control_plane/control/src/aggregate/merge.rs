@@ -14,7 +14,9 @@ use super::object_id::DEFAULT_TLS_NAME;
 use super::qualified_objects::QualifiedObjects;
 use super::site_paths::SitePaths;
 use super::static_inputs::EntryPointModels;
-use super::{INTERNAL_PROVIDER, ObjectId, PreviousConfig, StaticInputs, internal_provider};
+use super::{
+    INTERNAL_PROVIDER, ObjectId, PreviousConfig, StaticInputs, hostname_limits, internal_provider,
+};
 
 /// All objects under their qualified names, with their origins.
 #[derive(Clone, Default)]
@@ -99,6 +101,7 @@ impl MergedConfig {
 
     /// Derives the routers to compile from the configured ones.
     pub(crate) fn apply_models(&mut self, inputs: &StaticInputs<'_>, previous: Option<&Self>) {
+        hostname_limits::enforce(self, inputs.static_configuration);
         let models = &inputs.models;
         let previous = previous.filter(|previous| previous.models == *models);
         self.expanded_routers =

@@ -3,6 +3,7 @@
 
 mod dns_expansion;
 mod entry_point_defaults;
+mod hostname_limits;
 mod internal_provider;
 mod merge;
 mod object_id;

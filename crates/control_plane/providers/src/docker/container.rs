@@ -1,7 +1,7 @@
 //! The container model of Docker's list API.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde::Deserialize;
 
@@ -228,6 +228,17 @@ impl Container {
             let ip: IpAddr = binding.ip.parse().ok()?;
             Some((ip, binding.public_port?)).filter(|_| !ip.is_unspecified())
         })
+    }
+
+    /// Returns its published ports, each with the host address that it is bound to.
+    pub(super) fn port_bindings(&self, protocol: PortProtocol) -> Vec<(u16, SocketAddr)> {
+        let bindings = self.ports_by_protocol(protocol).filter_map(|port| {
+            // Podman omits the wildcard address.
+            let ip = if port.ip.is_empty() { "0.0.0.0" } else { port.ip.as_str() };
+            let public_port = port.public_port.filter(|number| *number != 0)?;
+            Some((port.private_port, SocketAddr::new(ip.parse().ok()?, public_port)))
+        });
+        bindings.collect()
     }
 
     fn ports_by_protocol(&self, protocol: PortProtocol) -> impl Iterator<Item = &Port> {

@@ -32,7 +32,7 @@ struct Version {
 /// The daemon connection settings, shared by `docker` and `swarm`.
 pub(crate) struct DaemonSettings<'a> {
     /// The section name for messages, such as `providers.docker`.
-    pub(crate) section: &'static str,
+    pub(crate) section: &'a str,
     pub(crate) endpoint: &'a str,
     pub(crate) tls: Option<&'a ClientTls>,
     pub(crate) username: &'a str,
@@ -44,11 +44,20 @@ impl DockerClient {
     /// # Errors
     /// Fails if the endpoint or the TLS settings are invalid.
     pub(crate) fn new(settings: &DaemonSettings<'_>) -> Result<Self, Diagnostic> {
+        Self::with_variables(settings, |name| {
+            std::env::var(name).ok().filter(|value| !value.is_empty())
+        })
+    }
+
+    /// Like [`Self::new`], with another source for the Docker CLI's environment variables.
+    pub(super) fn with_variables(
+        settings: &DaemonSettings<'_>,
+        variable: fn(&str) -> Option<String>,
+    ) -> Result<Self, Diagnostic> {
         let refuse = |problem: String| {
             let message = format!("{}.endpoint: {problem}", settings.section);
             Diagnostic::error("invalid-value", message)
         };
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let endpoint = resolve_endpoint(settings.endpoint, variable("DOCKER_HOST"));
         let of_variables = tls_from_env(settings.endpoint, &endpoint, variable);
         let tls = settings.tls.or(of_variables.as_ref()).map(clients::load_tls_config).transpose();

@@ -9,7 +9,10 @@ mod container;
 pub(crate) mod container_address;
 pub(crate) mod daemon;
 mod events;
+mod hostname_limit;
+pub(crate) mod hosts;
 mod podman_inspect;
+mod published_ports;
 mod skipped_containers;
 mod stop_signals;
 #[cfg(test)]
@@ -38,7 +41,9 @@ use self::container_address::{
 };
 use self::daemon::{DaemonSettings, DockerClient};
 use self::events::{Event, next_event};
+use self::hosts::NamedHost;
 use self::podman_inspect::PodmanInspector;
+use self::published_ports::PublishedPorts;
 use self::skipped_containers::SkippedContainers;
 use crate::constraints::{ConstraintTarget, Constraints};
 use crate::label_routes::{self, AddressResolver, DecodeCache, DefaultRule, LabeledWorkload};
@@ -72,16 +77,8 @@ impl Provider for DockerProvider {
                 password: &settings.password,
                 timeout: settings.http_client_timeout.as_std(),
             })?;
-            let containers = DockerWatcher {
-                daemon,
-                translator: ContainerTranslator::new(settings, &SystemNetworks)?,
-                events: None,
-                is_podman: false,
-                inspector: PodmanInspector::default(),
-                is_list_current: false,
-                next_relist_at: Instant::now(),
-            };
-            watch_source(containers, context).await;
+            let translator = ContainerTranslator::new(settings, &SystemNetworks)?;
+            watch_source(DockerWatcher::new(daemon, translator, RELIST_INTERVAL), context).await;
             Ok(())
         })
     }
@@ -96,10 +93,28 @@ struct DockerWatcher<'a> {
     inspector: PodmanInspector,
     /// Whether the reader's container list is current.
     is_list_current: bool,
+    relist_interval: Duration,
     next_relist_at: Instant,
 }
 
-impl DockerWatcher<'_> {
+impl<'a> DockerWatcher<'a> {
+    fn new(
+        daemon: DockerClient,
+        translator: ContainerTranslator<'a>,
+        relist_interval: Duration,
+    ) -> Self {
+        Self {
+            daemon,
+            translator,
+            events: None,
+            is_podman: false,
+            inspector: PodmanInspector::default(),
+            is_list_current: false,
+            relist_interval,
+            next_relist_at: Instant::now(),
+        }
+    }
+
     async fn list_containers(&mut self) -> Result<(), clients::HttpRequestError> {
         self.drain_events().await;
         // Subscribe before listing, so that no event is missed.
@@ -117,8 +132,8 @@ impl DockerWatcher<'_> {
             self.inspector.enrich_containers(&self.daemon, &mut containers).await;
         }
         self.translator.containers = containers;
-        let delay = self.inspector.retry_delay().unwrap_or(RELIST_INTERVAL);
-        self.next_relist_at = Instant::now() + delay.min(RELIST_INTERVAL);
+        let delay = self.inspector.retry_delay().unwrap_or(self.relist_interval);
+        self.next_relist_at = Instant::now() + delay.min(self.relist_interval);
         Ok(())
     }
 
@@ -227,6 +242,8 @@ pub(crate) fn translate_containers(
 struct ContainerTranslator<'a> {
     settings: &'a Settings,
     local_networks: &'a dyn LocalNetworks,
+    /// Set for an entry of `hosts`.
+    host: Option<NamedHost<'a>>,
     constraints: Constraints,
     default_rule: DefaultRule,
     containers: Vec<Container>,
@@ -243,6 +260,8 @@ struct ContainerInputs {
     container: Container,
     /// Its address, if it receives traffic.
     address: Option<ContainerAddress>,
+    /// Replaces `address` on another machine.
+    published_ports: Option<PublishedPorts>,
     diagnostic: Option<Diagnostic>,
 }
 
@@ -276,6 +295,7 @@ impl<'a> ContainerTranslator<'a> {
         Ok(Self {
             settings,
             local_networks,
+            host: None,
             constraints: Constraints::parse(&settings.constraints, ConstraintTarget::Labels)?,
             default_rule: DefaultRule::parse(&settings.default_rule)?,
             containers: Vec::new(),
@@ -297,7 +317,7 @@ impl<'a> ContainerTranslator<'a> {
         };
         let mut absences = Vec::new();
         for container in &self.containers {
-            let origin = format!("container {}, label", container.name());
+            let origin = format!("{}, label", self.describe(container));
             let inputs =
                 match self.determine_exposure(container, &origin, &mut delivery.diagnostics) {
                     Exposure::Now(inputs) => *inputs,
@@ -319,7 +339,8 @@ impl<'a> ContainerTranslator<'a> {
         }
         self.cache = kept;
         for (container, reason) in self.skipped.update(absences) {
-            tracing::info!(container, reason, "not routing to container");
+            let host = self.host.map(|host| host.name);
+            tracing::info!(host, container, reason, "not routing to container");
         }
         delivery
     }
@@ -353,6 +374,15 @@ impl<'a> ContainerTranslator<'a> {
             let reason = container.skip_reason().unwrap_or_else(|| "it is stopping".to_owned());
             return Exposure::NotNow(reason);
         }
+        if let Some(host) = self.published_host() {
+            return Exposure::Now(Box::new(ContainerInputs {
+                container: container.clone(),
+                address: None,
+                published_ports: is_ready
+                    .then(|| PublishedPorts::new(host, container, &self.containers)),
+                diagnostic: None,
+            }));
+        }
         let network = [&docker.network, &self.settings.network];
         let network = network.into_iter().find(|name| !name.is_empty()).map_or("", String::as_str);
         let (reach, finding) = select_address(
@@ -363,27 +393,41 @@ impl<'a> ContainerTranslator<'a> {
             self.local_networks,
         );
         let finding = finding.filter(|_| is_ready).map(|finding| {
-            let place = SourceLocation::without_line(format!("container {}", container.name()));
+            let place = SourceLocation::without_line(self.describe(container));
             finding.with_location(Some(place))
         });
         let reach = is_ready.then_some(reach);
         Exposure::Now(Box::new(ContainerInputs {
             container: container.clone(),
             address: reach,
+            published_ports: None,
             diagnostic: finding,
         }))
     }
 
-    /// Returns `true` if this is the proxy's own container.
+    /// Names a container in source locations.
+    fn describe(&self, container: &Container) -> String {
+        match self.host {
+            Some(host) => format!("host {}, container {}", host.name, container.name()),
+            None => format!("container {}", container.name()),
+        }
+    }
+
+    fn published_host(&self) -> Option<&'a str> {
+        self.host?.settings.published_host()
+    }
+
+    /// Returns `true` if this is the proxy's own container. Other machines reuse its address.
     fn is_proxy(&self, container: &Container) -> bool {
-        container
-            .addresses()
-            .into_iter()
-            .any(|address| self.local_networks.is_local_address(address.ip))
+        self.published_host().is_none()
+            && container
+                .addresses()
+                .into_iter()
+                .any(|address| self.local_networks.is_local_address(address.ip))
     }
 
     fn decode(&self, inputs: &ContainerInputs, origin: &str) -> DecodedConfig {
-        let ContainerInputs { container, address, diagnostic } = inputs;
+        let ContainerInputs { container, address, published_ports, diagnostic } = inputs;
         let name = container.object_name();
         let template_data = TemplateData::default()
             .with_string("Name", name.as_str())
@@ -394,6 +438,7 @@ impl<'a> ContainerTranslator<'a> {
             );
         let server = address.as_ref().map(|address| Server { container, address });
         let server = server.as_ref().map(|server| server as &dyn AddressResolver);
+        let server = server.or(published_ports.as_ref().map(|ports| ports as &dyn AddressResolver));
         let is_proxy = self.is_proxy(container);
         let labels = &container.labels;
         let workload = LabeledWorkload {
@@ -406,7 +451,10 @@ impl<'a> ContainerTranslator<'a> {
         };
         let mut decoded = label_routes::decode(&workload, &self.default_rule);
         decoded.diagnostics.extend(diagnostic.clone());
-        decoded
+        match self.host.and_then(|host| host.limit) {
+            Some(limit) => limit.apply(&self.describe(container), labels, decoded),
+            None => decoded,
+        }
     }
 }
 

@@ -1,4 +1,5 @@
 mod against_mock_daemon;
+mod named_hosts;
 
 use std::net::IpAddr;
 
@@ -365,6 +366,7 @@ async fn health_event_with_unchanged_status_triggers_no_update() {
         is_podman: true,
         inspector: PodmanInspector::default(),
         is_list_current: false,
+        relist_interval: RELIST_INTERVAL,
         next_relist_at: Instant::now(),
     };
     let checked = |id: &str, health| Event::Checked(id.to_owned(), health);

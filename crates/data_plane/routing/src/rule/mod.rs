@@ -28,12 +28,14 @@ pub use self::request_view::RequestView;
 pub(crate) use self::syntax_hints::syntax_hint;
 pub use self::tcp::{ConnectionRule, TcpConnectionView, TcpRuleError};
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use config::host_limit::pattern_covers_host;
 use go_compat::go_expression;
 use go_compat::go_expression::go_string as go_text;
 
-use self::index_key::IndexKey;
+use self::index_key::{HostKey, IndexKey};
 use self::language::RuleLanguage;
 use self::lint::RuleAnalysis;
 use self::matcher_tree::MatcherNode;
@@ -143,6 +145,27 @@ impl Rule {
             tree.collect_positive_arguments("Host", false, &mut names);
         }
         names
+    }
+
+    /// Returns the hostnames and wildcards that the rule is indexed by or selects TLS options for,
+    /// without trailing dots. It may match others too.
+    pub fn claimed_hostnames(&self) -> BTreeSet<String> {
+        let indexed = self.index_keys.iter().filter_map(|key| match &key.host {
+            HostKey::Any => None,
+            HostKey::Exact(name) => Some(name.to_string()),
+            HostKey::Wildcard(parent) => Some(format!("*.{parent}")),
+        });
+        let arguments =
+            self.host_arguments.iter().map(|name| name.trim_end_matches('.').to_owned());
+        indexed.chain(arguments).collect()
+    }
+
+    /// Returns `true` if the rule neither matches nor claims a hostname outside `patterns`.
+    pub fn is_limited_to(&self, patterns: &BTreeSet<String>) -> bool {
+        let is_covered =
+            |name: &String| patterns.iter().any(|pattern| pattern_covers_host(pattern, name));
+        self.index_keys.iter().all(|key| key.host != HostKey::Any)
+            && self.claimed_hostnames().iter().all(is_covered)
     }
 
     /// Returns the rule's source text.

@@ -9,7 +9,7 @@ import { compose, labels } from "./labels.js";
 import { yaml } from "./yaml.js";
 
 /** Providers that read labels. */
-const LABELS = /^(docker|swarm|ecs|nomad|consulcatalog|rancher)$/;
+const LABELS = /^(docker|docker-.+|swarm|ecs|nomad|consulcatalog|rancher)$/;
 
 /** Shows an object with the text that changes it at its place. */
 export function elsewhere(known) {

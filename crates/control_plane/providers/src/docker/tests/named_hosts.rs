@@ -1,0 +1,116 @@
+//! Tests of published ports and of the hostname limit.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use config::decode_dynamic::DecodedConfig;
+use config::dynamic::Configuration;
+use config::static_config::DockerHost;
+use serde_json::{Value, json};
+
+use super::{InFront, container, with};
+use crate::docker::hostname_limit::HostnameLimit;
+use crate::docker::hosts::NamedHost;
+use crate::docker::{ContainerTranslator, Settings};
+
+/// Translates a container on a host that is limited to `*.lab.test`.
+fn translate(labels: &[&str], ports: Value) -> Arc<DecodedConfig> {
+    let settings = Settings::default();
+    let host = DockerHost { endpoint: "ssh://192.0.2.7".to_owned(), ..DockerHost::default() };
+    let hostnames = BTreeSet::from(["*.lab.test".to_owned()]);
+    let limit =
+        HostnameLimit { provider: "docker-lab", hostnames: &hostnames, default_rule_syntax: "" };
+    let mut translator = ContainerTranslator::new(&settings, &InFront).expect("valid settings");
+    translator.host = Some(NamedHost { name: "lab", settings: &host, limit: Some(limit) });
+    let labels =
+        ["http.routers.r.rule=Host(`a.lab.test`)"].into_iter().chain(labels.iter().copied());
+    let labels: Vec<String> = labels.map(|label| format!("traefik.{label}")).collect();
+    let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
+    let listed = with(container("app", &labels), "Ports", ports);
+    translator.containers = vec![serde_json::from_value(listed).expect("a container")];
+    translator.translate().sources.remove(0).content.expect("content")
+}
+
+fn binding(ip: &str, public: u16, private: u16) -> Value {
+    json!({"IP": ip, "PublicPort": public, "PrivatePort": private, "Type": "tcp"})
+}
+
+#[test]
+fn server_is_the_published_port_at_the_address_of_the_host() {
+    let url = |port: &str| {
+        let ports = json!([
+            binding("127.0.0.1", 1, 70),
+            binding("192.0.2.8", 2, 71),
+            binding("::", 3, 80),
+            binding("0.0.0.0", 4, 80),
+            binding("192.0.2.7", 5, 90),
+        ]);
+        let label = format!("http.services.app.loadbalancer.server.port={port}");
+        let labels = if port.is_empty() { Vec::new() } else { vec![label.as_str()] };
+        let decoded = translate(&labels, ports);
+        let service = decoded.configuration.http.services.get("app")?;
+        Some(service.load_balancer.as_ref()?.servers[0].url.clone())
+    };
+    assert_eq!(url("").as_deref(), Some("http://192.0.2.7:4"));
+    assert_eq!(url("90").as_deref(), Some("http://192.0.2.7:5"));
+    assert_eq!(["70", "71", "4"].map(url), [None, None, None]);
+}
+
+#[test]
+fn limited_host_may_use_its_own_hostnames_and_middlewares() {
+    let labels = [
+        "http.routers.r.rule=(Host(`A.lab.test.`) || Host(`b.lab.test`)) && !Path(`/x`)",
+        "http.routers.r.tls.domains[0].main=*.lab.test",
+        "http.routers.r.middlewares=zip@docker",
+        "http.middlewares.zip.compress=true",
+        "http.services.s.loadBalancer.healthCheck.path=/health",
+        "http.services.s.loadBalancer.server.weight=2",
+    ];
+    let decoded = translate(&labels, json!([binding("0.0.0.0", 8000, 80)]));
+    assert!(decoded.diagnostics.is_empty(), "{:?}", decoded.diagnostics);
+    assert_eq!(decoded.configuration.http.routers.get("r").expect("a router").middlewares, ["zip"]);
+}
+
+#[test]
+fn one_label_beyond_the_limit_denies_the_whole_container() {
+    for label in [
+        "http.routers.x.rule=Host(`bank.test`)",
+        "http.routers.x.rule=Host(`a.b.lab.test`)",
+        "http.routers.x.rule=Host(`*`)",
+        "http.routers.x.rule=Host(`a.lab.test`) || Path(`/`)",
+        "http.routers.x.rule=!Host(`a.lab.test`)",
+        "http.routers.x.rule=Host(`a.lab.test`) && !Host(`bank.test`)",
+        "http.routers.x.rule=HostRegexp(`a.lab.test`)",
+        "http.routers.x.rule=Host(`a.lab.test`",
+        "http.routers.x.entrypoints=web",
+        "http.routers.x@file.rule=Host(`a.lab.test`)",
+        "http.routers.r.priority=high",
+        "http.routers.r.service=api@internal",
+        "http.routers.r.service=api@internal@docker",
+        "http.routers.r.middlewares=login@file",
+        "http.routers.r.tls.options=lax@file",
+        "http.routers.r.tls.domains[0].main=bank.test",
+        "HTTP.Services.s.LoadBalancer.Server.URL=http://127.0.0.1:8080",
+        "http.services.s.loadbalancer.servers[0].url=http://127.0.0.1:8080",
+        "http.services.s.loadbalancer.server.scheme=fastcgi",
+        "http.services.s.loadbalancer.serverstransport=mtls@file",
+        "http.services.s.loadbalancer.healthcheck.path=//127.0.0.1/",
+        "http.services.s.middlewares=login@docker-other",
+        "http.middlewares.m.errors.service=api@internal",
+        "http.middlewares.m.chain.middlewares=login@file",
+        "http.middlewares.m.forwardauth.address=http://127.0.0.1:8080",
+        "http.middlewares.m.basicauth.usersfile=/missing/users",
+        "http.middlewares.m.jwt.signingsecret=file:/missing/secret",
+        "http.middlewares.m.plugin.any.option=1",
+        "tcp.routers.t.rule=HostSNI(`a.lab.test`)",
+        "udp.routers.u.entrypoints=dns",
+        "tls.stores.default.defaultgeneratedcert.resolver=acme",
+    ] {
+        let decoded = translate(&[label], json!([binding("0.0.0.0", 8000, 80)]));
+        assert_eq!(decoded.configuration, Configuration::default(), "{label}");
+        assert!(decoded.rejected.is_empty(), "{label}");
+        let finding = decoded.diagnostics.last().expect(label);
+        assert_eq!(finding.code, "hostname-limit", "{label}");
+        assert!(finding.to_string().contains("host lab, container app"), "{finding}");
+    }
+}
