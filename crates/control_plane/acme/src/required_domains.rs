@@ -26,6 +26,27 @@ pub(crate) fn for_resolver(
     settings: &Acme,
 ) -> Vec<Result<RequestedDomains, String>> {
     let has_dns = settings.dns_challenge.is_some();
+    let wanted = unvalidated(runtime, resolver).into_iter().filter_map(|request| {
+        let RequestedDomains { mut names, requester: by } = request;
+        if settings.on_demand.is_some() && !has_dns {
+            // With on-demand TLS, each subdomain gets a certificate at its first handshake.
+            names.retain(|name| !name.starts_with("*."));
+        }
+        let faulty =
+            names.iter().find_map(|name| rejection_reason(name, has_dns).map(|it| (name, it)));
+        match faulty {
+            Some((name, fault)) => {
+                Some(Err(format!("{by} requests a certificate for {name:?}: {fault}")))
+            }
+            None if names.is_empty() => None,
+            None => Some(Ok(RequestedDomains { names, requester: by })),
+        }
+    });
+    wanted.collect()
+}
+
+/// Returns the normalized domains that routers request from a resolver of any kind.
+pub(crate) fn unvalidated(runtime: &RuntimeStatus, resolver: &str) -> Vec<RequestedDomains> {
     let mut all = Vec::new();
     for (router, info) in &runtime.routers {
         let Some(tls) = info.router.tls.as_ref().filter(|tls| tls.cert_resolver == resolver) else {
@@ -60,23 +81,9 @@ pub(crate) fn for_resolver(
         let domain = order.domain.as_ref().map(main_and_sans).unwrap_or_default();
         all.push((domain, "the default certificate".to_owned()));
     }
-    let wanted = all.into_iter().filter_map(|(names, by)| {
-        let mut names = normalize_domains(names);
-        if settings.on_demand.is_some() && !has_dns {
-            // With on-demand TLS, each subdomain gets a certificate at its first handshake.
-            names.retain(|name| !name.starts_with("*."));
-        }
-        let faulty =
-            names.iter().find_map(|name| rejection_reason(name, has_dns).map(|it| (name, it)));
-        match faulty {
-            Some((name, fault)) => {
-                Some(Err(format!("{by} requests a certificate for {name:?}: {fault}")))
-            }
-            None if names.is_empty() => None,
-            None => Some(Ok(RequestedDomains { names, requester: by })),
-        }
-    });
-    wanted.collect()
+    all.into_iter()
+        .map(|(names, requester)| RequestedDomains { names: normalize_domains(names), requester })
+        .collect()
 }
 
 fn main_and_sans(domain: &TlsDomain) -> Vec<String> {
@@ -108,15 +115,20 @@ fn rejection_reason(name: &str, has_dns: bool) -> Option<&'static str> {
         // RFC 8738, 7.
         return has_dns.then_some("an IP address cannot be validated with a dnsChallenge");
     }
+    if name.starts_with("*.") && !has_dns {
+        return Some("a wildcard requires a resolver with a dnsChallenge");
+    }
+    (!is_valid_name(name)).then_some("invalid hostname")
+}
+
+/// Returns `true` for a hostname, a wildcard or an IP address.
+pub(crate) fn is_valid_name(name: &str) -> bool {
     let plain = name.strip_prefix("*.").unwrap_or(name);
     let is_label = |label: &str| {
         let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
         !label.is_empty() && label.len() <= 63 && label.bytes().all(is_letter)
     };
-    if plain.len() < name.len() && !has_dns {
-        return Some("a wildcard requires a resolver with a dnsChallenge");
-    }
-    (plain.len() > 253 || !plain.split('.').all(is_label)).then_some("invalid hostname")
+    name.parse::<IpAddr>().is_ok() || plain.len() <= 253 && plain.split('.').all(is_label)
 }
 
 /// Groups the uncovered domains into orders. `covered` checks existing certificates. `failing`
