@@ -15,6 +15,7 @@ mod admin_socket_commands;
 mod alerts;
 mod api_nodes;
 mod backup_commands;
+mod ca_commands;
 mod check;
 mod command;
 mod command_line_provider;

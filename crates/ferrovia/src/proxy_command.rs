@@ -34,7 +34,13 @@ pub(crate) fn run(args: &Arguments) -> ExitCode {
             "ferrovia proxy: failed to create {data_dir}: {error}"
         ));
     }
-    let expects_ca = parsed.is_https && !parsed.has("internal-certs");
+    if parsed.has("local-ca") {
+        crate::print_error(&format!(
+            "to get the root certificate, run: ferrovia ca export --dataDir={} > root.crt",
+            util::shell::quote(data_dir)
+        ));
+    }
+    let expects_ca = parsed.is_https && parsed.flag_replacing_acme().is_none();
     for host in parsed.hostnames.iter().filter(|it| expects_ca && !parsed.uses_ca(it)) {
         crate::print_error(&format!(
             "warning: {host} is no public hostname, so its certificate is self-signed"
@@ -77,12 +83,15 @@ impl ProxyArgs {
         let has_effect = |name: &str| match name {
             "dataDir" | "change-host-header" | "insecure" | "access-log" => true,
             "bind" => !parsed.hostnames.is_empty(),
+            "local-ca" => parsed.is_https && !parsed.has("internal-certs"),
             "http-port" | "internal-certs" => parsed.is_https,
             _ => parsed.hostnames.iter().any(|it| parsed.uses_ca(it)),
         };
         if let Some(name) = parsed.options.keys().find(|it| !has_effect(it)) {
-            if parsed.is_https && parsed.has("internal-certs") {
-                return Err(format!("--{name} conflicts with --internal-certs"));
+            if parsed.is_https
+                && let Some(other) = parsed.flag_replacing_acme()
+            {
+                return Err(format!("--{name} conflicts with --{other}"));
             }
             return Err(format!("--{name} needs a site such as --from example.org"));
         }
@@ -119,10 +128,16 @@ impl ProxyArgs {
         self.options.contains_key(flag)
     }
 
+    fn flag_replacing_acme(&self) -> Option<&'static str> {
+        ["internal-certs", "local-ca"].into_iter().find(|flag| self.has(flag))
+    }
+
     fn uses_ca(&self, hostname: &str) -> bool {
         let is_public = hostname.parse::<IpAddr>().is_err()
             && hostname.rsplit_once('.').is_some_and(|(_, tld)| !PRIVATE_TLDS.contains(&tld));
-        self.is_https && !self.has("internal-certs") && (is_public || self.has("ca-server"))
+        self.is_https
+            && self.flag_replacing_acme().is_none()
+            && (is_public || self.has("ca-server"))
     }
 
     fn entry_point(&self) -> &'static str {
@@ -162,6 +177,10 @@ impl ProxyArgs {
             flags
                 .extend(settings.map(|it| format!("--certificatesResolvers.{RESOLVER}.acme.{it}")));
         }
+        if self.has("local-ca") {
+            data_dir = data_dir.or_else(|| Some(default_data_dir()));
+            flags.push(format!("--certificatesResolvers.{RESOLVER}.local=true"));
+        }
         flags.extend(data_dir.map(|it| format!("--dataDir={it}")));
         if self.has("insecure") {
             flags.push("--serversTransport.insecureSkipVerify=true".to_owned());
@@ -180,7 +199,8 @@ impl ProxyArgs {
             return vec![("all".to_owned(), any)];
         }
         let router = |hostname: &String| {
-            let cert_resolver = if self.uses_ca(hostname) { RESOLVER } else { "" }.to_owned();
+            let has_resolver = self.uses_ca(hostname) || self.has("local-ca");
+            let cert_resolver = if has_resolver { RESOLVER } else { "" }.to_owned();
             let tls = self.is_https.then(|| RouterTls { cert_resolver, ..RouterTls::default() });
             (hostname.clone(), Router { rule: format!("Host(`{hostname}`)"), tls, ..any.clone() })
         };
@@ -336,6 +356,19 @@ mod tests {
         assert!(sets("--insecure", "insecureSkipVerify"));
         assert!(!sets("--change-host-header", "insecureSkipVerify"));
         check(&["--insecure=false"], Err("--insecure takes no value"));
+    }
+
+    #[test]
+    fn local_ca_flag_replaces_acme_and_conflicts_with_its_flags() {
+        let parsed = parse(&["--local-ca", "--from=a.org", "--to=1"]).unwrap();
+        let flags = parsed.static_flags().unwrap().join(" ");
+        assert!(flags.contains("default.local=true --dataDir=") && !flags.contains(".acme."));
+        assert_eq!(parsed.routers().remove(0).1.tls.unwrap().cert_resolver, RESOLVER);
+        check(
+            &["--local-ca", "--from=a.org", "--to=1", "--email=a@b"],
+            Err("--email conflicts with --local-ca"),
+        );
+        check(&["--local-ca", "--to=1"], Err("--local-ca needs a site such as --from example.org"));
     }
 
     #[test]

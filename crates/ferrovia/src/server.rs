@@ -419,6 +419,7 @@ fn build_control_settings(
     {
         providers.push(Arc::new(provider));
     }
+    providers.extend(process.local_ca_provider(configuration));
     if let Some(provider) = OcspProvider::new(configuration, process.control_state.subscribe()) {
         providers.push(Arc::new(provider));
     }

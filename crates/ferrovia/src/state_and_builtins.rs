@@ -5,7 +5,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
-use acme::{CertReplicationHandles, DataNodeOnDemandCaches, OnDemandCaches, RenewalRequests};
+use acme::{
+    CertReplicationHandles, DataNodeOnDemandCaches, LocalCa, LocalCaProvider, OnDemandCaches,
+    RenewalRequests,
+};
 use alerting::AlertManager;
 use api::{
     ActionHandlers, ApiService, CertificateRenewer, DashboardService, EventJournal, ExplainHandler,
@@ -26,6 +29,7 @@ use explain::{ExplainableConfig, RecentlyRemovedRouter};
 use monitoring::MonitoredProcess;
 use monitoring::metrics_collection::MetricsHub;
 use node::{DurableState, ServerOverrides, TrafficStore};
+use provider_api::Provider;
 use proxy::DataPlane;
 use registry::MiddlewareAndServiceFactory;
 use request_log::RequestLog;
@@ -64,6 +68,8 @@ pub(crate) struct ProcessState {
     pub(crate) certificate_statuses: watch::Sender<Vec<ManagedCertificateStatus>>,
     /// Requests to retry or renew a certificate.
     renewals: RenewalRequests,
+    /// The roots of `local` certificate resolvers.
+    local_ca: LocalCa,
     /// The results of site checks.
     pub(crate) probes: Arc<StatusProbes>,
     /// The configuration received through the REST provider.
@@ -113,6 +119,8 @@ impl ProcessState {
         let (control_state, state) = watch::channel(Arc::default());
         let (certificate_statuses, orders) = watch::channel(Vec::new());
         let source = api::NodeAlertSource::new(state, orders, Arc::clone(&probes), journal.clone());
+        let local_ca = LocalCa::new(cluster.replicated_store().clone());
+        crate::ca_commands::serve(&cluster, local_ca.clone(), control_state.subscribe());
         Ok(Self {
             started_at,
             shutdown,
@@ -128,6 +136,7 @@ impl ProcessState {
             data_node_on_demand_certs: None,
             certificate_statuses,
             renewals: RenewalRequests::default(),
+            local_ca,
             probes,
             rest_config: RestConfigSender::default(),
             settings: SettingsStore::new(cluster.replicated_store().clone()),
@@ -218,6 +227,15 @@ impl ProcessState {
         }
     }
 
+    pub(crate) fn local_ca_provider(
+        &self,
+        configuration: &StaticConfiguration,
+    ) -> Option<Arc<dyn Provider>> {
+        let state = self.control_state.subscribe();
+        let provider = LocalCaProvider::new(configuration, self.local_ca.clone(), state)?;
+        Some(Arc::new(provider))
+    }
+
     /// Starts or stops recording, depending on whether an API may show it.
     pub(crate) fn reconcile_recording(&mut self, configuration: &StaticConfiguration) {
         let (api, is_visible) = (configuration.api.as_ref(), configuration.records_traffic());
@@ -272,6 +290,7 @@ pub(crate) fn build_internal_services(
         .with_cluster(Arc::new(ApiNodes(process.cluster.clone())))
         .with_probes(Arc::clone(&process.probes))
         .with_alerts(Arc::clone(&process.alerts))
+        .with_local_ca(process.local_ca.clone())
         .with_actions(action_handlers(process))
         .with_explainer(explain_handler(data_plane, process));
         let cluster = process.cluster.clone();

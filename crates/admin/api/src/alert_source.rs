@@ -113,7 +113,7 @@ fn finding_problem(finding: &Diagnostic) -> Option<(AlertKey, Problem)> {
         _ if !finding.is_error() => return None,
         // Nodes have their own alerts. A middleware's service counts if it takes a site down.
         "silent-node" | "service-trouble" => return None,
-        "certificate-not-ordered" | "certificate-expired" | "certificate-status" => {
+        "certificate-not-ordered" | "certificate-expired" | "certificate-status" | "local-ca" => {
             AlertKind::Certificate
         }
         "unreachable-provider"

@@ -251,6 +251,12 @@ endpoints:
     body: CertificateOrderRequest
     status: 202
     json: ManagedCertificateStatus
+  GET /api/local-ca:
+    summary: List the roots of the local CA
+    json: LocalRoots
+  GET /api/local-ca/{resolver}/root:
+    summary: Export the active root certificate
+    media: application/x-pem-file
   GET /api/requests:
     summary: Search recent requests
     json: requests::SearchView
@@ -480,12 +486,14 @@ types:
     traffic?: MinuteView
     missing?: String
   TrafficHistory: {..: SeriesView, step: u64, end: String, now: String, "sites?": Map<SeriesView>}
+  LocalRoots: {roots: [acme::LocalRootSummary]}
   SetupState: {needsEmail: bool}
   Caller: {name: String, role: editor::Role, hosts: Option<Vec<String>>, by: editor::AuthMethod}
   CallerDetails:
     ..: Caller
     resolvers: [String]
     dnsResolvers: [String]
+    localResolvers?: [String]
     caResolvers: [String]
     hasWafRules: bool
     file: String

@@ -56,6 +56,10 @@ pub(crate) enum ApiRoute<'a> {
     NotificationTest(Cow<'a, str>),
     /// On-demand TLS statistics.
     CertificateDemands,
+    /// The roots of the local CA.
+    LocalRoots,
+    /// The active root certificate of a resolver.
+    LocalRoot(Cow<'a, str>),
     /// Recent requests.
     Requests,
     Traffic,
@@ -143,6 +147,8 @@ impl<'a> ApiRoute<'a> {
             ["certificates", "renew"] => Self::CertificateRenewal,
             ["certificates", "demands"] => Self::CertificateDemands,
             ["certificates", name] => Self::Certificate(decode_name(name)?),
+            ["local-ca"] => Self::LocalRoots,
+            ["local-ca", name, "root"] => Self::LocalRoot(decode_name(name)?),
             ["http", "servers"] => Self::AllServers,
             ["tcp" | "udp", "servers"] => {
                 Self::AllLayer4Servers(ConfigSection::parse(segments[0], "services")?)

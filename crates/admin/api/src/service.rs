@@ -4,6 +4,7 @@ mod action_scope;
 mod caller;
 mod client_privacy;
 mod cluster_reads;
+mod local_ca;
 mod node_reporter;
 mod notifications;
 mod object_reads;
@@ -71,6 +72,7 @@ pub struct ApiService {
     node_lister: Option<NodeLister>,
     cluster: Option<ClusterAccess>,
     editor: Option<Arc<Editor>>,
+    local_ca: Option<acme::LocalCa>,
     actions: ActionHandlers,
     runtime: Handle,
     journal: EventJournal,
@@ -108,6 +110,7 @@ impl ApiService {
             node_lister: None,
             cluster: None,
             editor: None,
+            local_ca: None,
             actions: ActionHandlers::default(),
             runtime: runtime.clone(),
             journal,
@@ -211,6 +214,8 @@ impl ApiService {
             _ if covers_cluster(&route, request.query()) => {
                 self.read_cluster(exchange, &route).await.unwrap_or_else(|error| error).into()
             }
+            ApiRoute::LocalRoots => self.list_local_roots().await.into(),
+            ApiRoute::LocalRoot(name) => self.export_local_root(name.into_owned()).await.into(),
             ApiRoute::Nodes => {
                 let nodes =
                     self.node_lister.as_ref().map_or_else(|| b"[]".to_vec(), |nodes| nodes());
@@ -375,6 +380,7 @@ impl StateHandlers {
                 let index = || self.probes.site_index(&state);
                 views::traffic_history::respond(self.traffic.archive(), index, query, replies)
             }
+            ApiRoute::LocalRoots | ApiRoute::LocalRoot(_) => ApiResponse::not_found(),
             ApiRoute::Requests => ApiResponse::not_found(),
             ApiRoute::DebugVariables => debug::expvar_response(),
             ApiRoute::Profile(name) => debug::pprof_response(name),

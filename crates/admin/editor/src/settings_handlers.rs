@@ -123,11 +123,15 @@ impl Editor {
         let configuration = Arc::clone(&self.state.borrow().static_configuration);
         let mut resolvers = Vec::from_iter(&configuration.certificates_resolvers);
         // The first is the default for new sites.
-        resolvers.sort_by_key(|(_, it)| it.is_from_dashboard());
+        resolvers
+            .sort_by_key(|(_, resolver)| (resolver.local.is_some(), resolver.is_from_dashboard()));
         me["resolvers"] = resolvers.iter().map(|it| it.0.as_str()).collect();
         resolvers.retain(|(_, it)| it.acme.as_ref().is_some_and(|it| it.dns_challenge.is_some()));
         me["dnsResolvers"] = resolvers.iter().map(|it| it.0.as_str()).collect();
         me["caResolvers"] = configuration.configured_acme_resolvers().map(|it| it.0).collect();
+        if configuration.local_resolvers().next().is_some() {
+            me["localResolvers"] = configuration.local_resolvers().map(|(name, _)| name).collect();
+        }
         let rules = exchange::resolve_rules_directory(Path::new(Waf::default().rules.as_str()));
         me["hasWafRules"] = rules.join("rules").is_dir().into();
     }

@@ -24,6 +24,7 @@ impl DataDirLock {
         let data_dir = configured_data_dir(configuration);
         let has_state = !configuration.data_dir.is_empty()
             || configuration.cluster.is_some()
+            || configuration.local_resolvers().next().is_some()
             || configuration.api.as_ref().is_some_and(|api| api.editor.is_some())
             || configuration.certificates_resolvers.values().any(|it| it.acme.is_some());
         if has_state {

@@ -46,16 +46,21 @@ pub(crate) fn open_segments(layout: &NodeLayout) -> Result<Vec<OpenSegment>> {
     bail!("the journal keeps changing; try again")
 }
 
-/// Returns the lines with session revocations. They only add up, so they merge into any journal.
-pub(crate) fn read_revocations(layout: &NodeLayout) -> Result<Vec<u8>> {
-    let is_revocation = |line: &&[u8]| {
+/// Returns the lines with session revocations and the local CA's roots. They only add up, so they
+/// merge into any journal.
+pub(crate) fn read_permanent_records(layout: &NodeLayout) -> Result<Vec<u8>> {
+    let is_permanent = |record: Record| {
+        record.key.starts_with(REVOCATIONS_PREFIX)
+            || !layout.is_data_node && acme::is_local_root_record(&record.key)
+    };
+    let is_kept = |line: &&[u8]| {
         let json = line.splitn(2, |it| *it == b' ').nth(1).unwrap_or_default();
-        serde_json::from_slice(json).is_ok_and(|it: Record| it.key.starts_with(REVOCATIONS_PREFIX))
+        serde_json::from_slice(json).is_ok_and(is_permanent)
     };
     let mut found = BTreeSet::new();
     for mut segment in open_segments(layout)? {
         let bytes = segment.read()?.bytes;
-        found.extend(bytes.split_inclusive(|it| *it == b'\n').filter(is_revocation).map(Vec::from));
+        found.extend(bytes.split_inclusive(|it| *it == b'\n').filter(is_kept).map(Vec::from));
     }
     Ok(found.into_iter().flatten().collect())
 }

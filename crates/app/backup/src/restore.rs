@@ -217,11 +217,11 @@ impl<'a> RestorePlan<'a> {
     }
 
     fn apply(&self, backup: &[u8], obsolete: &BTreeSet<PathBuf>) -> Result<()> {
-        let revocations = FileContent::private(journal::read_revocations(self.layout)?);
-        if !revocations.bytes.is_empty() {
+        let permanent = FileContent::private(journal::read_permanent_records(self.layout)?);
+        if !permanent.bytes.is_empty() {
             let name = format!("data/{}", journal::new_segment_name());
             for path in self.layout.locate(&name, &self.manifest)? {
-                self.write(&path, &revocations)?;
+                self.write(&path, &permanent)?;
             }
         }
         obsolete.iter().try_for_each(|path| files::remove(path))?;

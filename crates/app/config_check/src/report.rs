@@ -79,6 +79,7 @@ impl CheckReport {
             let mut of_resolvers = acme::validate_resolvers(&configuration, &evaluated.runtime);
             of_resolvers.iter_mut().for_each(provider_api::add_fix_hint);
             diagnostics.extend(of_resolvers);
+            diagnostics.extend(acme::check_local_resolvers(&configuration, &evaluated.runtime));
             if !target.unavailable_sources.is_containerized {
                 diagnostics.extend(acme::check_ask_endpoints(&configuration));
             }

@@ -25,7 +25,15 @@ pub type StatusHandler = Box<dyn Fn(Cluster) -> BoxFuture<'static, Option<Vec<u8
 /// Handles the request of `ferrovia reset-password`, and returns the message to print. May block.
 pub type PasswordHandler = Box<dyn Fn(&[u8]) -> Result<String, String> + Send + Sync>;
 
+/// Handles a subcommand of `ferrovia ca` with its operand, and returns the output.
+pub type LocalCaHandler = Box<dyn Fn(String, Option<String>) -> CommandOutput + Send + Sync>;
+type CommandOutput = BoxFuture<'static, Result<String, String>>;
+
 impl Cluster {
+    pub fn set_local_ca_handler(&self, handler: LocalCaHandler) {
+        let _ = self.local_ca_handler.set(handler);
+    }
+
     /// Sets the handler, once the editor is enabled.
     pub fn set_password_handler(&self, handler: PasswordHandler) {
         let _ = self.password_handler.set(handler);
@@ -123,6 +131,10 @@ async fn handle_command(
             ),
         },
         (&Method::POST, ["reset-password"]) => reset_password(cluster.clone(), body).await,
+        (&Method::POST, ["ca", command]) => handle_ca(cluster, command, None).await,
+        (&Method::POST, ["ca", command, operand]) => {
+            handle_ca(cluster, command, Some(*operand)).await
+        }
         (&Method::POST, ["reload"]) => match cluster.request_reload().await {
             Ok(()) => (StatusCode::OK, Bytes::new()),
             Err(refused) => (StatusCode::CONFLICT, refused.into()),
@@ -134,6 +146,17 @@ async fn handle_command(
             Err(error) => (StatusCode::CONFLICT, error.to_string().into()),
         },
         _ => (StatusCode::NOT_FOUND, Bytes::new()),
+    }
+}
+
+async fn handle_ca(cluster: &Cluster, command: &str, operand: Option<&str>) -> (StatusCode, Bytes) {
+    let Some(handler) = cluster.local_ca_handler.get() else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the instance is starting".into());
+    };
+    let output = handler(command.to_owned(), operand.map(str::to_owned));
+    match output.await {
+        Ok(output) => (StatusCode::OK, output.into()),
+        Err(error) => (StatusCode::CONFLICT, error.into()),
     }
 }
 

@@ -135,6 +135,7 @@ impl Cluster {
             data_node_client: Arc::new(DataNodeClient::new(follower, snapshots, overrides)),
             reload_sender: Arc::default(),
             password_handler: Arc::default(),
+            local_ca_handler: Arc::default(),
             status_handler: Arc::default(),
         };
         cluster.spawn(Arc::clone(&cluster.membership.file.file).run_retry_loop());

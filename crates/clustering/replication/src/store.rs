@@ -127,6 +127,11 @@ impl ReplicatedStore {
         &self.0.settings.node_name
     }
 
+    /// Returns `true` if records survive a restart.
+    pub fn has_disk(&self) -> bool {
+        self.0.settings.disk.is_some()
+    }
+
     /// Returns a record, which may be a tombstone.
     pub fn get(&self, key: &str) -> Option<Record> {
         self.with_replica(|replica| replica.entry(key).map(Entry::decode))

@@ -109,6 +109,7 @@ pub const CODES: &[&str] = &[
     "unknown-certificate-resolver",
     "certificate-resolver",
     "certificate-not-ordered",
+    "local-ca",
     "acme-storage",
     "ask-allows-everything",
     "ask-unreachable",

@@ -170,7 +170,8 @@ impl CertificateResolver {
             let info = certificate.info();
             let is_own =
                 info.server_names.iter().all(|name| own_names.contains(&(info.not_after, name)));
-            if !is_own && has_enough_lifetime(info, now) {
+            let is_local = control::local_ca_names::issuing_resolver(info).is_some();
+            if !is_own && !is_local && has_enough_lifetime(info, now) {
                 covered.extend(&info.server_names);
             }
         }

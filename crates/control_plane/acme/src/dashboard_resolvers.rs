@@ -113,7 +113,7 @@ fn replace_resolvers(configuration: &mut StaticConfiguration, entries: &[Entry])
         let acme = Some(build_acme(configuration, entry));
         resolvers
             .entry(entry.name.clone())
-            .or_insert(CertificateResolver { acme, tailscale: None });
+            .or_insert(CertificateResolver { acme, ..CertificateResolver::default() });
     }
     let has_changed = resolvers != configuration.certificates_resolvers;
     configuration.certificates_resolvers = resolvers;
@@ -163,7 +163,7 @@ fn build_challenge(entry: &Entry) -> DnsChallenge {
     }
 }
 
-fn data_dir(configuration: &StaticConfiguration) -> PathBuf {
+pub(crate) fn data_dir(configuration: &StaticConfiguration) -> PathBuf {
     configuration.effective_data_dir(std::env::var("STATE_DIRECTORY").ok().as_deref())
 }
 

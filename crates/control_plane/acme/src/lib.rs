@@ -18,6 +18,7 @@
 //! - Which node orders a certificate: `replication.rs` derives it from the hostnames; the others
 //!   wait
 //! - On-demand TLS: `on_demand/cert_cache.rs` for the handshake, `on_demand/issuer.rs` for issuance
+//! - The local CA, a resolver without ACME: `local_ca/`
 //! - Accounts and certificates on disk: `storage/`
 
 mod account_contact;
@@ -33,6 +34,7 @@ mod dashboard_resolvers;
 mod dns;
 mod due_order_scan;
 mod http01_self_check;
+mod local_ca;
 mod manual_renewal;
 mod ocsp_stapling;
 mod on_demand;
@@ -52,6 +54,10 @@ mod x509_and_csr;
 pub use self::cluster_handles::{CertReplicationHandles, PeerFetchHandler};
 pub use self::dashboard_resolvers::{
     DASHBOARD_STORAGE, DnsProviderSection, load_dashboard_resolvers, sync_dashboard_resolvers,
+};
+pub use self::local_ca::{
+    LocalCa, LocalCaError, LocalCaProvider, LocalRootSummary, check_local_resolvers,
+    find_local_resolver, is_local_root_record, load_local_certificates,
 };
 pub use self::manual_renewal::RenewalRequests;
 pub use self::ocsp_stapling::OcspProvider;

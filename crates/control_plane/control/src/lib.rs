@@ -40,6 +40,7 @@ mod issuance_advice;
 mod issuance_status;
 mod last_good_store;
 mod lint_task;
+pub mod local_ca_names;
 mod middleware_file_reload;
 mod middleware_tasks;
 mod object_locations;

@@ -85,7 +85,7 @@ pub(crate) fn run(args: &Arguments) -> ExitCode {
     }
 }
 
-/// Explains a request from the configuration and the stored ACME certificates.
+/// Explains a request from the configuration and the stored certificates.
 fn explain_offline(
     configuration: &StaticConfiguration,
     request: &ExplainRequest,
@@ -98,6 +98,7 @@ fn explain_offline(
     let mut updates =
         offline_evaluation::collect_updates(providers::providers_from_config(configuration));
     updates.extend(Some(stored).filter(|it| !it.configuration.tls.certificates.is_empty()));
+    updates.extend(acme::load_local_certificates(configuration));
     protected_files::protect_static_paths(configuration);
     let evaluated = Arc::new(offline_evaluation::evaluate_updates(configuration, &updates));
     protected_files::protect_dynamic_paths(&evaluated, updates.into_iter().map(Arc::new).collect());
@@ -109,6 +110,12 @@ fn explain_offline(
         && let Some(error) = storage_error
     {
         tls.why = format!("{}, unless the ACME storage has one: {error}", tls.why);
+    }
+    if let Some(tls) = explanation.tls.as_mut().filter(|tls| tls.is_default_certificate)
+        && let Some(resolver) =
+            acme::find_local_resolver(configuration, &evaluated.runtime, &request.hostname())
+    {
+        tls.why = format!("{}; the local CA {resolver:?} issues one when Ferrovia runs", tls.why);
     }
     Ok(explanation)
 }

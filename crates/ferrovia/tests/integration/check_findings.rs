@@ -152,6 +152,7 @@ fn each_diagnostic_code_is_reported_for_its_fixture() {
         "removed-node",
         "secret-rotation",
         "replication-conflict",
+        "local-ca",
         "editor-file-modified",
         "editor-out-of-sync",
         "state-not-stored",

@@ -46,6 +46,7 @@ mod import;
 mod ingresses;
 mod ldap_auth;
 mod live_traffic_api;
+mod local_ca;
 mod log_files;
 mod loop_detection;
 mod marked_down;

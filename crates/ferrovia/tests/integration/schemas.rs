@@ -37,6 +37,7 @@ fn api_responses_match_the_openapi_contract() {
             "providers": {"rest": {"insecure": true}},
             "certificatesResolvers": {
                 "ca": {"acme": {"caServer": ca, "keyType": "EC256", "tlsChallenge": {}}},
+                "lan": {"local": {}},
                 "customers": {"acme": {
                     "caServer": ca, "keyType": "EC256", "tlsChallenge": {}, "storage": "customers/",
                     "onDemand": {"ask": format!("http://{closed}")},

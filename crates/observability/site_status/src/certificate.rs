@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use control::local_ca_names::issuing_resolver;
 use control::{ControlPlaneState, IssuanceAdvice, IssuanceStatus, ManagedCertificateStatus};
 use serde::Serialize;
 use tls::{Certificate, CertificateInfo, ChainTrust};
@@ -77,7 +78,7 @@ impl<'a> CertificateVerdicts<'a> {
         });
         let served = certificate.map(|it| it.info());
         let status = |verdict| CertificateStatus {
-            resolver: order.map(|order| &*order.resolver),
+            resolver: served.and_then(issuing_resolver).or(order.map(|order| &*order.resolver)),
             issuer: served.map(issuer),
             not_after: served.map(|info| util::rfc3339::format(info.not_after)),
             status: Arc::new(verdict),

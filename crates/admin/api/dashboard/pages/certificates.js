@@ -8,6 +8,7 @@ import { h, put, renew } from "../dom.js";
 import { count, date, several, untilEnd } from "../format.js";
 import { failure, heading, mark } from "../parts.js";
 import { statusDetails } from "../status.js";
+import { localRoots } from "./local-ca.js";
 
 /**
  * @typedef {object} Order
@@ -61,7 +62,7 @@ export function show({ main, query, signal }) {
     ],
     columns: COLUMNS,
   });
-  main.append(onDemand(signal));
+  main.append(localRoots(signal), onDemand(signal));
 }
 
 /** @type {{title: string, kind?: string, sort?: string, cell: (item: Certificate) => unknown}[]} */
@@ -104,8 +105,9 @@ async function withOrders(items, signal) {
 }
 
 /** @param {Certificate} certificate */
-function source({ file, resolver }) {
+function source({ file, resolver, issuerOrg }) {
   if (file) return h("code", {}, file);
+  if (resolver && issuerOrg === "Ferrovia local CA") return `Local resolver ${resolver}`;
   return resolver ? `ACME resolver ${resolver}` : "Provider";
 }
 

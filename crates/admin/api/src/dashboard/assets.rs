@@ -100,7 +100,7 @@ const SOURCES: &[(&str, &str)] = &sources![
     "pages/edit/settings/notifications.js" "pages/edit/settings/page.js"
     "api.js" "browse.js" "dom.js" "format.js" "line.js" "objects.js" "parts.js" "plot.js" "search.js"
     "series.js" "actions.js" "confirm-dialog.js" "status.js" "pages/certificates.js"
-    "traffic-charts.js" "loading.js" "requests.css" "node-bar.js"
+    "traffic-charts.js" "loading.js" "requests.css" "node-bar.js" "pages/local-ca.js"
     "pages/site-traffic.js" "pages/requests/export.js" "pages/requests/in-flight.js"
     "pages/requests/details.js" "pages/requests/filters.js" "pages/requests/page.js"
     "pages/requests/table.js" "pages/requests/top-lists.js" "pages/requests/types.js"

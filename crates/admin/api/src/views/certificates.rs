@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use control::local_ca_names::issuing_resolver;
 use control::{IssuanceStatus, ManagedCertificateStatus};
 use routing::compile::RuntimeStatus;
 use serde::Serialize;
@@ -43,7 +44,7 @@ pub(crate) struct CertificateView<'a> {
     /// Source file. Traefik does not report it.
     #[serde(skip_serializing_if = "str::is_empty")]
     file: &'a str,
-    /// The ACME resolver that renews it. Traefik does not report it.
+    /// The resolver that renews it. Traefik does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     resolver: Option<String>,
 }
@@ -89,7 +90,7 @@ impl<'a> CertificateView<'a> {
             public_key_fingerprint: &info.public_key_fingerprint,
             status: ExpiryStatus::from_certificate(info).as_str(),
             file,
-            resolver: None,
+            resolver: issuing_resolver(info).filter(|_| file.is_empty()).map(str::to_owned),
         }
     }
 
@@ -100,7 +101,8 @@ impl<'a> CertificateView<'a> {
             !is_other && order.names.iter().all(|name| self.sans.iter().any(|san| san == name))
         };
         let order = orders.iter().find(renews).filter(|_| self.file.is_empty());
-        Self { resolver: order.map(|order| order.resolver.clone()), ..self }
+        let resolver = self.resolver.or_else(|| order.map(|order| order.resolver.clone()));
+        Self { resolver, ..self }
     }
 }
 

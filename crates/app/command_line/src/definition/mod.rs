@@ -6,6 +6,7 @@
 mod cluster;
 mod configuration;
 mod instance;
+mod local_ca;
 
 use crate::command::{Action, Command, UnknownFlagPolicy};
 use crate::flag::{CONFIG_FILE, Flag, JSON, VERSION};
@@ -84,6 +85,7 @@ pub(crate) const ROOT: Command = Command {
         Command { is_alias: true, ..cluster::NODES },
         Command { name: "list-nodes", is_alias: true, ..cluster::NODES },
         cluster::NODE,
+        local_ca::CA,
         instance::BACKUP,
         instance::RESTORE,
         instance::RESET_PASSWORD,
@@ -128,7 +130,7 @@ const PROXY: Command = Command {
         "Runs a reverse proxy that balances all requests across the given upstreams, round robin. \
          Needs no configuration file. For a hostname, it serves HTTPS on port 443 with a \
          certificate from Let's Encrypt, and redirects port 80. IP addresses and local names get \
-         a self-signed certificate.",
+         a self-signed certificate, unless you pass --local-ca.",
     ],
     flags: &[
         Flag::value(
@@ -154,6 +156,10 @@ const PROXY: Command = Command {
         Flag::switch("insecure", "Do not verify the certificates of upstreams"),
         Flag::switch("access-log", "Log each request to standard output"),
         Flag::switch("internal-certs", "Use a self-signed certificate, also for a public hostname"),
+        Flag::switch(
+            "local-ca",
+            "Issue all certificates from a local CA; see 'ferrovia ca export'",
+        ),
         Flag::value("email", "address", "Contact address for the CA"),
         Flag::value("ca-server", "url", "ACME directory of another CA"),
         Flag::value(

@@ -236,7 +236,9 @@ impl Reader<'_> {
 
     fn report_internal_ca(&mut self, span: &SourceSpan) {
         let reason = "uses the self-signed default certificate";
-        self.report.mark_missing(span, reason, "add a certificate to tls.certificates");
+        let hint =
+            "add certificatesResolvers.<name>.local, and set it as the router's certResolver";
+        self.report.mark_missing(span, reason, hint);
     }
 
     /// Adds a certificate resolver, or reuses an identical one. `ask` is the endpoint that
@@ -261,7 +263,10 @@ impl Reader<'_> {
                 .then(|| DnsChallenge { provider: dns.to_owned(), ..Default::default() });
             acme.on_demand =
                 (!ask.is_empty()).then(|| OnDemand { ask: ask.to_owned(), ..Default::default() });
-            YamlValue::from_config(&CertificateResolver { acme: Some(acme), tailscale: None })
+            YamlValue::from_config(&CertificateResolver {
+                acme: Some(acme),
+                ..CertificateResolver::default()
+            })
         };
         let resolvers = &mut self.model.cert_resolvers;
         if let Some((name, _)) = resolvers.iter().find(|(name, known)| *known == settings(name)) {

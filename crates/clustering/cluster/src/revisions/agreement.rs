@@ -20,7 +20,7 @@ impl Commit<'_> {
         let lacking = divergences.keys().filter(|key| self.may_lack(key));
         let mut abstentions: BTreeSet<&str> = lacking.map(|key| split_object_key(key).0).collect();
         let lacks_routes = !self.output.borrowed_providers.is_empty()
-            || abstentions.iter().any(|provider| *provider != ACME_PROVIDER);
+            || abstentions.iter().any(|provider| !RESOLVER_PROVIDERS.contains(provider));
         abstentions.extend(self.output.failing_providers.iter().map(String::as_str));
         let last_missed = self.last_missed_revisions();
         // A file wins whole. A certificate that it lists is a file of its own.
@@ -119,8 +119,9 @@ impl Commit<'_> {
     /// Returns `true` if this node lacks an object that the routers of any provider may need: a
     /// certificate from a resolver, a referenced file, or default TLS settings.
     pub(super) fn is_dependent_loss(&self, key: &str) -> bool {
-        self.is_loss(key) && (split_object_key(key).0 == ACME_PROVIDER || is_shared(key))
+        self.is_loss(key)
+            && (RESOLVER_PROVIDERS.contains(&split_object_key(key).0) || is_shared(key))
     }
 }
 
-const ACME_PROVIDER: &str = "acme";
+const RESOLVER_PROVIDERS: [&str; 2] = ["acme", "local-ca"];

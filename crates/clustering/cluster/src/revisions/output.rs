@@ -76,7 +76,7 @@ impl SourceKind {
     pub fn of(provider: &str) -> Self {
         match provider {
             FILE_PROVIDER | "http" | "rest" => Self::Deployed,
-            "acme" | "ocsp" | "tailscale" | ProviderOutput::INTERNAL => Self::Local,
+            "acme" | "local-ca" | "ocsp" | "tailscale" | ProviderOutput::INTERNAL => Self::Local,
             _ if is_docker_provider(provider) => Self::Local,
             _ => Self::Catalog,
         }

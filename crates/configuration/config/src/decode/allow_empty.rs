@@ -78,7 +78,7 @@ const SWITCHES: &[(&str, &[&str])] = &[
     ("OtlpTracing", &["grpc", "http"]),
     ("Metrics", &["datadog", "influxDB2", "otlp", "prometheus", "statsD"]),
     ("OtlpMetrics", &["grpc", "http"]),
-    ("CertificateResolver", &["tailscale"]),
+    ("CertificateResolver", &["local", "tailscale"]),
     ("Acme", &["dnsChallenge", "httpChallenge", "tlsChallenge"]),
     ("DnsChallenge", &["propagation"]),
     ("Experimental", &["fastProxy"]),

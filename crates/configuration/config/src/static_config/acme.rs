@@ -1,16 +1,18 @@
 //! Certificate resolvers.
 
-use super::{Named, StaticConfiguration};
+use super::{Cluster, LocalResolver, Named, StaticConfiguration};
 use crate::Duration;
 use crate::secret_resource_refs::Secret;
 
 section! {
-    /// A certificate resolver: either ACME or Tailscale.
+    /// A certificate resolver: ACME, Tailscale or a local CA.
     pub struct CertificateResolver {
         /// Obtains certificates from an ACME server, by default Let's Encrypt.
         pub acme: Option<Acme>,
         /// Obtains certificates from the local Tailscale daemon.
         pub tailscale: Option<Tailscale>,
+        /// Issues certificates from Ferrovia's own CA. Not in Traefik.
+        pub local: Option<LocalResolver>,
     }
 }
 
@@ -28,6 +30,14 @@ impl CertificateResolver {
 }
 
 impl StaticConfiguration {
+    /// Returns the `local` resolvers with their names. A data node has none, so it never has a
+    /// root's key.
+    pub fn local_resolvers(&self) -> impl Iterator<Item = (&str, &LocalResolver)> {
+        let is_data_node = self.cluster.as_ref().is_some_and(Cluster::is_data_node);
+        let resolvers = self.certificates_resolvers.iter().filter(move |_| !is_data_node);
+        resolvers.filter_map(|(name, resolver)| Some((name.as_str(), resolver.local.as_ref()?)))
+    }
+
     /// Returns the ACME resolvers with their names, except those from the Settings page.
     pub fn configured_acme_resolvers(&self) -> impl Iterator<Item = (&str, &Acme)> {
         let configured = self.certificates_resolvers.iter().filter(|it| !it.1.is_from_dashboard());

@@ -14,6 +14,7 @@ pub mod effective;
 mod entry_points;
 mod experimental;
 mod kubernetes;
+mod local_ca;
 mod metrics;
 mod observability;
 mod provider_kinds;
@@ -48,6 +49,7 @@ pub use kubernetes::{
     IpAllowListStrategy, Knative, KubernetesCrd, KubernetesGateway, KubernetesIngress,
     KubernetesIngressNginx, ModSecurity,
 };
+pub use local_ca::{LocalResolver, NameConstraint};
 pub use metrics::{Datadog, InfluxDb2, Metrics, OtlpMetrics, Prometheus, StatsD};
 pub use observability::{
     AccessLog, AccessLogFields, AccessLogFilters, FieldHeaders, FieldQueryParameters, Log,

@@ -117,6 +117,8 @@ fn every_option_is_a_traefik_flag_or_listed_extension() {
         "certificatesresolvers.<name>.acme.ondemand.names",
         "certificatesresolvers.<name>.acme.ondemand.newperhour",
         "certificatesresolvers.<name>.acme.ondemand.wait",
+        "certificatesresolvers.<name>.local",
+        "certificatesresolvers.<name>.local.nameconstraints",
         "cluster.address",
         "cluster.nodename",
         "cluster.peers",
@@ -214,6 +216,7 @@ fn boolean_flags_match_traefik() {
     let own = [
         "alerts.destinations.<name>",
         "api.editor",
+        "certificatesresolvers.<name>.local",
         "entrypoints.<name>.requestid",
         "providers.docker.hosts.<name>",
         "providers.rancher",

@@ -2,6 +2,7 @@
 
 mod core_section;
 mod docker_hosts;
+mod local_resolvers;
 mod port_ranges;
 
 use std::collections::HashMap;
@@ -308,6 +309,7 @@ fn check_editor(editor: &Editor, findings: &mut Findings<'_>) {
 }
 
 fn check_certificate_resolvers(configuration: &StaticConfiguration, findings: &mut Findings<'_>) {
+    local_resolvers::check(configuration, findings);
     let mut dirs: HashMap<&str, &str> = HashMap::new();
     for (name, resolver) in &configuration.certificates_resolvers {
         let path = format!("certificatesResolvers.{name}");

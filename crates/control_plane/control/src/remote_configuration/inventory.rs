@@ -10,6 +10,7 @@ use twox_hash::XxHash64;
 
 use super::{ExportedConfig, ExportedProviderConfig, changed_defaults, encode_providers};
 use crate::aggregate::ACME_PROVIDER;
+use crate::local_ca_names;
 
 /// For each object, a hash of each of its options. Other releases read it, and hash the same way.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -35,7 +36,7 @@ impl ConfigInventory {
         let mut written = encode_providers(&exported.providers);
         changed_defaults::normalize(&mut written);
         for (provider, written) in exported.providers.iter().zip(written) {
-            if provider.provider != ACME_PROVIDER {
+            if provider.provider != ACME_PROVIDER && provider.provider != local_ca_names::PROVIDER {
                 inventory.add_provider(provider, &written);
             }
         }

@@ -124,6 +124,7 @@ values = {
     "hostname": "shop.localhost",
     "code": "unknown-key",
     "profile": "cmdline",
+    "resolver": "lan",
     "section": "notifications",
     "fingerprint": wait_for("GET /api/certificates")[0]["name"],
 }

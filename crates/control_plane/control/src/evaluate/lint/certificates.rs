@@ -14,6 +14,7 @@ use tls::{Certificate, CertificateInfo, CertificateStore};
 
 use super::{INGRESS_NGINX, Linter, is_user_defined, router_id};
 use crate::aggregate::{DEFAULT_TLS_NAME, ObjectId};
+use crate::local_ca_names;
 
 impl Linter<'_> {
     pub(super) fn check_certificates(&mut self) {
@@ -24,8 +25,9 @@ impl Linter<'_> {
         let usage = LazyCell::new(|| CertificateUsage::new(self.runtime));
         positions.retain(|(position, certificate)| {
             let origin = self.merged.certificate_origins.get(*position);
-            origin.is_none_or(|(provider, _)| &**provider != "acme")
-                || usage.includes_any(&certificate.info().server_names)
+            origin.is_none_or(|(provider, _)| {
+                !matches!(&**provider, "acme" | local_ca_names::PROVIDER)
+            }) || usage.includes_any(&certificate.info().server_names)
         });
         drop(usage);
         for (position, certificate) in &positions {

@@ -12,7 +12,7 @@ import { listAt } from "./stored.js";
  * @typedef {Record<string, string>} Values The form's controls by name. A switch is "on" or empty.
  * @typedef {{ file?: string, path: (string | number)[], value?: unknown, remove?: true }} Change
  * @typedef {{ role: string, hosts: string[] | null, resolvers?: string[],
- *   dnsResolvers?: string[], hasWafRules?: boolean }} Person
+ *   dnsResolvers?: string[], localResolvers?: string[], hasWafRules?: boolean }} Person
  * @typedef {object} FormContext
  * @property {import("./catalog.js").Catalog} catalog
  * @property {import("./stored.js").StoredSite | null} site `null` for a new site.

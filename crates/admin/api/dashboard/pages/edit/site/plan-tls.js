@@ -10,6 +10,13 @@ import { ANY_HOST, InputError } from "./hostnames.js";
 export const isWildcard = (host) => host.startsWith("*.");
 
 /**
+ * Returns `true` for IP addresses, single labels and private top-level domains.
+ * @param {string} host
+ */
+export const isIntranetHost = (host) =>
+  /^[^.*]+$|\.(\d+|localhost|local|internal|test|arpa|lan|home|corp)$/.test(host);
+
+/**
  * Returns the section after the save. Options that the form did not write stay.
  * @param {import("./draft.js").Draft} draft
  */
@@ -28,7 +35,7 @@ export function planTls(draft) {
     (host) => isWildcard(host) && !hasCertificate(catalog, host),
   );
   const usesDns = person.dnsResolvers?.includes(certResolver);
-  if (wildcard && certResolver && !usesDns)
+  if (wildcard && certResolver && !usesDns && !person.localResolvers?.includes(certResolver))
     throw new InputError(
       `A certificate for \`${wildcard}\` needs a DNS provider, and \`${certResolver}\` has none.`,
     );

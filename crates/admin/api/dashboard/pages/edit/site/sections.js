@@ -11,7 +11,7 @@ import { ACCESS_CONTROLS, FEATURES, featureOf } from "./features.js";
 import { ANY_HOST, formatAddress, parseAddress, parseRule } from "./hostnames.js";
 import { CALLBACK_PATH } from "./plan-middlewares.js";
 import { serviceValues } from "./plan-service.js";
-import { isWildcard } from "./plan-tls.js";
+import { isIntranetHost, isWildcard } from "./plan-tls.js";
 import { pathSection, refreshUpstreams, upstreamFields } from "./rows.js";
 import { MONITORING_MARK, listAt } from "./stored.js";
 import { featureSwitch, toggle } from "./switches.js";
@@ -94,14 +94,19 @@ export function refresh(form, { site, catalog, person }) {
   const https = /** @type {HTMLSelectElement} */ (form.querySelector("[name=https]"));
   const needsDns = Boolean(uncovered?.some(isWildcard));
   const dnsResolvers = person.dnsResolvers ?? [];
-  form.querySelector(".needs-dns")?.toggleAttribute("hidden", !needsDns || dnsResolvers.length > 0);
   const isDefault = address?.hosts[0] === ANY_HOST;
   if (!site && !https.dataset.chosen && catalog.secure) {
-    const [resolver] = [...(needsDns ? dnsResolvers : []), ...(person.resolvers ?? [])];
+    const [resolver] = [
+      ...(uncovered?.some(isIntranetHost) ? (person.localResolvers ?? []) : []),
+      ...(needsDns ? dnsResolvers : []),
+      ...(person.resolvers ?? []),
+    ];
     https.value = uncovered?.length === 0 ? "own" : resolver ? `resolver:${resolver}` : "none";
     if (isDefault) https.value = catalog.plain && !catalog.plain.http?.redirections ? "none" : "own";
   }
   const values = readValues(form);
+  const allowsWildcards = dnsResolvers.length > 0 || usesLocalCa(values.https, person);
+  form.querySelector(".needs-dns")?.toggleAttribute("hidden", !needsDns || allowsWildcards);
   const notFound = form.querySelector("[value=not-found]")?.parentElement;
   notFound?.toggleAttribute("hidden", !isDefault && values.target !== "not-found");
   refreshUpstreams(form, values);
@@ -133,6 +138,13 @@ export function refresh(form, { site, catalog, person }) {
     for (const node of form.querySelectorAll(`[data-note=${name}]`)) write(node, text);
 }
 
+/**
+ * @param {string} https
+ * @param {import("./draft.js").Person} person
+ */
+const usesLocalCa = (https, { localResolvers = [] }) =>
+  localResolvers.some((name) => https === `resolver:${name}`);
+
 /** @param {string} text */
 function validAddress(text = "") {
   try {
@@ -147,19 +159,21 @@ function validAddress(text = "") {
  * @param {string[] | undefined} uncovered
  * @param {import("./draft.js").Person} person
  */
-function httpsNote({ https, login, address }, uncovered, { resolvers }) {
+function httpsNote({ https, login, address }, uncovered, person) {
   if (https === "own" && address === ANY_HOST)
     return "Browsers warn about names that no certificate covers.";
   if (https === "own")
     return uncovered?.length ? `No custom certificate covers ${uncovered.join(", ")}.` : "";
   if (https.startsWith("resolver:") && uncovered?.length === 0)
     return "A custom certificate covers these names. Remove it to get an automatic one.";
+  if (usesLocalCa(https, person))
+    return "Browsers warn until you install the root certificate from the Certificates page.";
   if (https !== "none") return "";
   if (login) return "Without HTTPS, browsers send the password unencrypted.";
   if (address === ANY_HOST) return "Over HTTPS, unknown names get a plain 404.";
-  return resolvers?.length
+  return person.resolvers?.length
     ? ""
-    : "For Let's Encrypt, add a certificate resolver to the static configuration.";
+    : "For Let's Encrypt or a local CA, add a certificate resolver to the static configuration.";
 }
 
 /** @param {FormContext} context */
@@ -242,7 +256,9 @@ function httpsFields({ site, catalog: { plain, secure }, person }) {
   const sources = [
     ...(person.resolvers ?? []).map((one) => [
       `resolver:${one}`,
-      `Automatic, from ${one}${person.dnsResolvers?.includes(one) ? " (DNS challenge)" : ""}`,
+      person.localResolvers?.includes(one)
+        ? `Automatic, from ${one} (local CA)`
+        : `Automatic, from ${one}${person.dnsResolvers?.includes(one) ? " (DNS challenge)" : ""}`,
     ]),
     ["own", "Use an existing certificate"],
   ];
