@@ -183,7 +183,8 @@ impl ServerLabels {
                 let UdpLabels { port, use_client_port, zone } = self.decode(objects)?;
                 let service = objects.configuration.udp.services.get_mut(&self.service)?;
                 let balancer = service.load_balancer.as_mut()?;
-                balancer.servers = vec![UdpServer { use_client_port, zone, ..UdpServer::default() }];
+                balancer.servers =
+                    vec![UdpServer { use_client_port, zone, ..UdpServer::default() }];
                 Some(LabelEndpoint { port, ..LabelEndpoint::default() })
             }
         }
