@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig, decode_dynamic};
 use config::dynamic::{Configuration, Router, Service};
 use config::parse::{FileFormat, parse};
+use config::static_config::EntryPoint;
 use import::GeneratedFile;
 use routing::compile::{CompileInput, EntryPointInput, compile};
 use routing::rule::{ConnectionRule, Rule, RuleSyntax};
@@ -28,7 +29,7 @@ pub(super) fn find_errors(files: &[GeneratedFile]) -> Vec<String> {
         let addresses = file.text.lines().filter_map(|it| it.strip_prefix("    address: "));
         let addresses =
             addresses.map(|it| it.split(" #").next().unwrap_or(it).trim().trim_matches('"'));
-        found.extend(addresses.filter_map(|it| port_error(&file.path, it)));
+        found.extend(addresses.filter_map(|address| entry_point_error(&file.path, address)));
     }
     let services = |kind| -> BTreeSet<&str> {
         let names = decoded.iter().flat_map(|file| file.configuration.names(kind));
@@ -122,6 +123,11 @@ fn server_errors(file: &DecodedConfig) -> Vec<String> {
     addresses.filter_map(|it| port_error(file.file(), it)).collect()
 }
 
+fn entry_point_error(file: &str, address: &str) -> Option<String> {
+    let entry_point = EntryPoint { address: address.to_owned(), ..EntryPoint::default() };
+    entry_point.listen_address().err().map(|problem| format!("{file}: {problem}"))
+}
+
 fn port_error(file: &str, address: &str) -> Option<String> {
     let port = split_host_port(UrlParts::split(address).host_port()).1?;
     let is_valid = address.contains("unix:") || port.parse::<u16>().is_ok();
@@ -175,5 +181,14 @@ mod tests {
             Some("middleware \"a@file\""),
         );
         check("http: {services: {a: {loadBalancer: {servers: 3}}}}", Some("dynamic/a.yml"));
+    }
+
+    #[test]
+    fn generated_port_range_is_an_error_only_beyond_the_limit() {
+        for (ports, error_count) in [("3000-5000", 0), ("1-65535", 1)] {
+            let text = format!("entryPoints:\n  a:\n    address: \"0.0.0.0:{ports}\"\n");
+            let file = GeneratedFile { path: "ferrovia.yml".into(), text, is_secret: false };
+            assert_eq!(find_errors(&[file]).len(), error_count, "{ports}");
+        }
     }
 }
