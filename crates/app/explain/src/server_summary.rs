@@ -38,6 +38,9 @@ pub(crate) fn record_pool(
 /// Names the only candidate, or counts them.
 pub(crate) fn describe_candidates(servers: &[ServerSummary]) -> String {
     match servers.iter().filter(|server| server.candidate).collect::<Vec<_>>().as_slice() {
+        [server] if server.member.use_client_port => {
+            format!("the client's port on the host of {}", server.url)
+        }
         [server] => server.url.clone(),
         several => format!("one of {} servers", several.len()),
     }
