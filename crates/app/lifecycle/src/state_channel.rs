@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn state_larger_than_the_socket_buffer_arrives() {
+    async fn handover_larger_than_the_socket_buffer_is_received_in_full() {
         let (old, new) = channel();
         let export = || {
             let mut handover = Handover::default();

@@ -30,7 +30,7 @@ mod tests {
     }
 
     #[test]
-    fn unicode_is_not_normalized() {
+    fn to_ascii_encodes_labels_without_unicode_normalization() {
         assert_eq!(to_ascii("faß.u\u{308}.ａ"), "xn--fa-hia.xn--u-ccb.xn--mi7c");
     }
 }

@@ -195,7 +195,7 @@ fn a_failed_delivery_is_shown_and_retried_after_a_crash() {
 }
 
 #[test]
-fn rejected_configurations_and_certificates_are_reported_without_the_api() {
+fn rejected_configuration_and_expiring_certificate_alert_with_api_disabled() {
     let [upstream, hook] = [(); 2].map(|()| HttpReceiver::start());
     let node = Node::start(&upstream, webhook(&hook), json!({"api": null, "metrics": null}));
     let expect = |text: &str| {

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn encoded_slash_right_after_prefix_decodes_the_remainder() {
+    fn remaining_path_is_percent_decoded_if_encoded_slash_follows_prefix() {
         check("/s%2Fx%2Fy", "/x/y", &["/s"]);
     }
 

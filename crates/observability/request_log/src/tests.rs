@@ -92,7 +92,7 @@ fn request_flood_does_not_evict_logged_errors_or_low_traffic_sites() {
 }
 
 #[test]
-fn low_traffic_sites_can_use_the_whole_buffer() {
+fn no_request_is_evicted_when_many_sites_each_log_a_few() {
     let records = Vec::from_iter((0..4000).map(|it| (record(&it.to_string(), "/", 200), 6)));
     assert_eq!(logged(&records).requests().count(), 24_000);
 }

@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn diagnostics_are_worded_as_on_the_command_line() {
+    fn diagnostic_is_one_sentence_in_text_logs_and_separate_fields_in_json() {
         let text = |text: &str| Value::Text(text.to_owned());
         let line = LogEvent {
             level: Level::ERROR,

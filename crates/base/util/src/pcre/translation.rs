@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_unquoted_dash_between_bytes_makes_a_range() {
+    fn dash_in_character_class_is_literal_unless_it_forms_a_range() {
         check(Dialect::Linear, r"[\Qa-c\E-e-g][\w-.][\E]-]", r"[a\-c-e\-g][\w\-.][\]\-]");
     }
 

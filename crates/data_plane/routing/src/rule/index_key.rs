@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_with_other_matchers_need_evaluation() {
+    fn rules_that_the_index_cannot_decide_are_marked_for_evaluation() {
         check("Host(`a`) && Method(`GET`)", &["a - evaluate"]);
         check("Host(`a`) && !Path(`/x`)", &["a - evaluate"]);
         check("Host(`a`) || Method(`GET`)", &["- - evaluate"]);

@@ -389,7 +389,7 @@ fn conflicting_multi_file_edits_converge_on_all_nodes() {
 }
 
 #[test]
-fn a_node_that_edits_alone_after_losing_its_data_directory_catches_up() {
+fn edit_on_wiped_node_merges_with_edits_of_returning_peer() {
     let [mut one, mut two] = start(nodes());
     one.apply(add_site("r.yml", "first", "first"));
     two.kill();

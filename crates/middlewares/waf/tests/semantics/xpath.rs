@@ -35,7 +35,7 @@ fn xpath_in_allow_or_count_rule_ignores_elements_in_other_namespace() {
 }
 
 #[test]
-fn exclusion_matches_by_xpath() {
+fn excluded_xpath_target_does_not_trigger_the_rule() {
     let request = post(XML, "<a><b>bad</b></a>");
     let rule = "SecRule XML:/a/b bad id:1,phase:2,deny";
     check(&[rule, "SecRuleUpdateTargetById 1 !XML:/a/b"], &[(request, 200)]);

@@ -130,7 +130,7 @@ fn unchanged_object_is_reused_after_full_decode() {
 }
 
 #[test]
-fn structural_edits_match_a_full_decode() {
+fn incremental_decode_equals_full_decode_after_yaml_structure_changes() {
     let changes = [
         ("    three:", "    two:"),
         ("      middlewares: [m]", "      middlewares: ["),

@@ -32,7 +32,7 @@ async fn order_delayed_beyond_handshake_wait_is_abandoned() {
 }
 
 #[tokio::test]
-async fn operator_order_is_not_abandoned_when_delayed() {
+async fn delayed_order_stays_queued_if_an_operator_requested_it() {
     let folder = TempDir::create("acme-operator").expect("a folder");
     let issuer = issuer(&folder);
     let names = vec!["a.example.org".to_owned()];

@@ -301,7 +301,7 @@ fn check_downgrade(path: &str, value: Value, format: WireFormatVersion, expected
 }
 
 #[test]
-fn export_to_older_data_node_replaces_objects_with_unsupported_options() {
+fn export_downgrades_only_objects_that_an_older_data_node_cannot_use() {
     let first =
         |path, value, expected| check_downgrade(path, value, WireFormatVersion::FIRST, expected);
     first("http.middlewares.m", json!({"waf": {}}), &["m"]);
