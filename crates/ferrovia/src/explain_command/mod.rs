@@ -115,7 +115,7 @@ fn explain_offline(
         && let Some(resolver) =
             acme::find_local_resolver(configuration, &evaluated.runtime, &request.hostname())
     {
-        tls.why = format!("{}; the local CA {resolver:?} issues one when Ferrovia runs", tls.why);
+        tls.why = format!("until the local CA {resolver:?} has issued one, {}", tls.why);
     }
     Ok(explanation)
 }
