@@ -36,6 +36,7 @@ import { localRoots } from "./local-ca.js";
  */
 
 const ORDERS_MAX = 100;
+const LOCAL_CA = "Ferrovia local CA";
 
 /** @param {{main: HTMLElement, query: URLSearchParams, signal: AbortSignal}} context */
 export function show({ main, query, signal }) {
@@ -73,7 +74,8 @@ const COLUMNS = [
     title: "Issuer",
     sort: "issuer",
     kind: "wide",
-    cell: ({ issuerOrg, issuerCN }) => [issuerOrg, issuerCN].filter(Boolean).join(", "),
+    cell: ({ issuerOrg, issuerCN }) =>
+      issuerOrg === LOCAL_CA ? issuerCN : [issuerOrg, issuerCN].filter(Boolean).join(", "),
   },
   { title: "Source", kind: "wide", cell: source },
   { title: "Key", kind: "widest", cell: ({ keyType, keySize }) => `${keyType} ${keySize ?? ""}` },
@@ -107,7 +109,7 @@ async function withOrders(items, signal) {
 /** @param {Certificate} certificate */
 function source({ file, resolver, issuerOrg }) {
   if (file) return h("code", {}, file);
-  if (resolver && issuerOrg === "Ferrovia local CA") return `Local resolver ${resolver}`;
+  if (resolver && issuerOrg === LOCAL_CA) return `Local resolver ${resolver}`;
   return resolver ? `ACME resolver ${resolver}` : "Provider";
 }
 
