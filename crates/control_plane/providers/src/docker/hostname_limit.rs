@@ -8,12 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::decode_dynamic::{ConfigObjectKind, DecodedConfig};
-use config::dynamic::{HttpConfiguration, Middleware, Router, Service};
+use config::dynamic::{HttpConfiguration, Middleware, Router, RouterTls, Service};
 use config::host_limit::{allowlist, pattern_covers_host};
 use config::labels::Labels;
 use config::{Diagnostic, SourceLocation};
 use routing::rule::{Rule, RuleSyntax};
 use serde::Serialize;
+
+use crate::label_routes::normalize_name;
 
 /// The limit of a group of hosts.
 #[derive(Clone, Copy)]
@@ -24,7 +26,8 @@ pub(super) struct HostnameLimit<'a> {
 }
 
 impl HostnameLimit<'_> {
-    /// Returns a container's objects if all are allowed, and otherwise only diagnostics.
+    /// Returns a container's objects if all are allowed. Otherwise it returns only diagnostics, and
+    /// routers that block the requests that the container may have protected.
     pub(super) fn apply(
         &self,
         container: &str,
@@ -37,7 +40,7 @@ impl HostnameLimit<'_> {
             .with_object("container")
             .with_location(Some(SourceLocation::without_line(container)))
             .with_hint(format!("its host is limited to {}", hostnames.join(", ")));
-        let mut denied = DecodedConfig::default();
+        let mut denied = self.block_protected_routes(container, &decoded);
         // An error without an object would keep the container's earlier objects active.
         for mut cause in decoded.diagnostics {
             cause.object.get_or_insert_with(|| "container".into());
@@ -45,6 +48,71 @@ impl HostnameLimit<'_> {
         }
         denied.diagnostics.push(diagnostic);
         denied
+    }
+
+    /// Responds with 404 in place of each router that may restrict access, so that its requests do
+    /// not reach an open router of another container. The replacements are valid and have new
+    /// names, because an invalid object would keep its last known good version.
+    fn block_protected_routes(&self, container: &str, decoded: &DecodedConfig) -> DecodedConfig {
+        let location = SourceLocation::without_line(container);
+        let prefix = format!("denied-{}", normalize_name(container));
+        let valid_parts = decoded.rejected.iter().filter_map(|object| object.valid_part.as_deref());
+        let configurations = valid_parts.chain([&decoded.configuration]);
+        let mut blocked = DecodedConfig::default();
+        for (name, router) in configurations.flat_map(|objects| &objects.http.routers) {
+            if !may_restrict_access(router, decoded) {
+                continue;
+            }
+            let Some(rule) = self.rule_within_limit(router) else { continue };
+            let name = format!("{prefix}-{}", name.replace('@', "-"));
+            let replacement = Router {
+                rule,
+                rule_syntax: router.rule_syntax.clone(),
+                priority: match router.priority {
+                    0 => i64::try_from(router.rule.len()).unwrap_or_default(),
+                    priority => priority,
+                },
+                entry_points: router.entry_points.clone(),
+                tls: router.tls.is_some().then(RouterTls::default),
+                service: name.clone(),
+                ..Router::default()
+            };
+            let mut service = Service::default();
+            service.answer.get_or_insert_default().status = 404;
+            blocked.record_location(ConfigObjectKind::Router, &name, &location);
+            blocked.record_location(ConfigObjectKind::Service, &name, &location);
+            blocked.configuration.http.routers.insert(name.clone(), Arc::new(replacement));
+            blocked.configuration.http.services.insert(name, Arc::new(service));
+        }
+        blocked
+    }
+
+    /// Returns a rule for a router's requests to allowed hostnames. If the router also names other
+    /// hostnames, the rule matches all requests to the allowed ones that it names.
+    fn rule_within_limit(&self, router: &Router) -> Option<String> {
+        let syntax = self.rule_syntax(router);
+        let claimed = Rule::parse(&router.rule, syntax).ok()?.claimed_hostnames();
+        let covers = |patterns: &BTreeSet<String>, name: &str| {
+            patterns.iter().any(|pattern| pattern_covers_host(pattern, name))
+        };
+        let shared = claimed
+            .union(self.hostnames)
+            .filter(|name| covers(&claimed, name) && covers(self.hostnames, name));
+        let candidates = [
+            router.rule.clone(),
+            format!("({}) && ({})", host_rule(self.hostnames.iter()), router.rule),
+            host_rule(shared),
+        ];
+        candidates.into_iter().find(|text| {
+            Rule::parse(text, syntax).is_ok_and(|rule| rule.is_limited_to(self.hostnames))
+        })
+    }
+
+    fn rule_syntax(&self, router: &Router) -> RuleSyntax {
+        RuleSyntax::from_name(match router.rule_syntax.as_str() {
+            "" => self.default_rule_syntax,
+            own => own,
+        })
     }
 
     fn confine(
@@ -78,12 +146,7 @@ impl HostnameLimit<'_> {
     }
 
     fn confine_router(&self, router: &mut Router) -> Result<(), String> {
-        let syntax = match router.rule_syntax.as_str() {
-            "" => self.default_rule_syntax,
-            own => own,
-        };
-        if !Rule::parse(&router.rule, RuleSyntax::from_name(syntax))?.is_limited_to(self.hostnames)
-        {
+        if !Rule::parse(&router.rule, self.rule_syntax(router))?.is_limited_to(self.hostnames) {
             return Err(format!("the rule {:?} names or may match other hostnames", router.rule));
         }
         let domains = router.tls.iter().flat_map(|tls| &tls.domains);
@@ -136,6 +199,19 @@ impl HostnameLimit<'_> {
         }
         Ok(())
     }
+}
+
+/// Any middleware counts, and so does a service that the container does not define validly.
+fn may_restrict_access(router: &Router, decoded: &DecodedConfig) -> bool {
+    let service = decoded.configuration.http.services.get(router.service.as_str());
+    !router.middlewares.is_empty()
+        || router.tls.as_ref().is_some_and(|tls| !tls.options.is_empty())
+        || service.is_none_or(|service| !service.middlewares.is_empty())
+}
+
+fn host_rule<'n>(hostnames: impl Iterator<Item = &'n String>) -> String {
+    let matchers: Vec<String> = hostnames.map(|name| format!("Host(`{name}`)")).collect();
+    matchers.join(" || ")
 }
 
 fn check_values(object: &impl Serialize) -> Result<(), String> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::decode_dynamic::DecodedConfig;
-use config::dynamic::Configuration;
+use config::dynamic::{Configuration, Service};
 use config::static_config::DockerHost;
 use serde_json::{Value, json};
 
@@ -29,6 +29,19 @@ fn translate(labels: &[&str], ports: Value) -> Arc<DecodedConfig> {
     let listed = with(container("app", &labels), "Ports", ports);
     translator.containers = vec![serde_json::from_value(listed).expect("a container")];
     translator.translate().sources.remove(0).content.expect("content")
+}
+
+/// Asserts that the only objects are routers that respond with 404, and their services.
+fn assert_only_blocks(decoded: &DecodedConfig, label: &str) {
+    let answer = json!({"answer": {"status": 404}});
+    let not_found: Arc<Service> = Arc::new(serde_json::from_value(answer).expect("a service"));
+    let mut expected = Configuration::default();
+    for (name, router) in &decoded.configuration.http.routers {
+        assert!(router.middlewares.is_empty(), "{label}");
+        expected.http.routers.insert(name.clone(), Arc::clone(router));
+        expected.http.services.insert(router.service.clone(), Arc::clone(&not_found));
+    }
+    assert_eq!(decoded.configuration, expected, "{label}");
 }
 
 fn binding(ip: &str, public: u16, private: u16) -> Value {
@@ -107,10 +120,34 @@ fn one_label_beyond_the_limit_denies_the_whole_container() {
         "tls.stores.default.defaultgeneratedcert.resolver=acme",
     ] {
         let decoded = translate(&[label], json!([binding("0.0.0.0", 8000, 80)]));
-        assert_eq!(decoded.configuration, Configuration::default(), "{label}");
+        assert_only_blocks(&decoded, label);
         assert!(decoded.rejected.is_empty(), "{label}");
         let finding = decoded.diagnostics.last().expect(label);
         assert_eq!(finding.code, "hostname-limit", "{label}");
         assert!(finding.to_string().contains("host lab, container app"), "{finding}");
+    }
+}
+
+#[test]
+fn denied_container_blocks_the_requests_that_it_would_have_protected() {
+    let admin = "Host(`a.lab.test`) && Path(`/admin`)";
+    for (rule, expected) in [
+        (admin, Some(admin)),
+        ("Path(`/admin`)", Some("(Host(`*.lab.test`)) && (Path(`/admin`))")),
+        ("Host(`a.lab.test`) || Host(`bank.test`)", Some("Host(`a.lab.test`)")),
+        ("Host(`bank.test`)", None),
+    ] {
+        for option in ["middlewares=login@file", "tls.options=mtls@file", "service=login@file"] {
+            let rule_label = format!("http.routers.guard.rule={rule}");
+            let label = format!("http.routers.guard.{option}");
+            let labels = [rule_label.as_str(), label.as_str()];
+            let decoded = translate(&labels, json!([binding("0.0.0.0", 8000, 80)]));
+            assert_only_blocks(&decoded, &label);
+            let routers = decoded.configuration.http.routers.values();
+            let found: Vec<(&str, i64)> =
+                routers.map(|router| (router.rule.as_str(), router.priority)).collect();
+            let priority = i64::try_from(rule.len()).expect("a short rule");
+            assert_eq!(found, Vec::from_iter(expected.map(|text| (text, priority))), "{label}");
+        }
     }
 }
