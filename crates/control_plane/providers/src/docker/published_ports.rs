@@ -54,12 +54,21 @@ impl PublishedPorts {
 impl AddressResolver for PublishedPorts {
     fn resolve(&self, protocol: PortProtocol, port: Option<u16>) -> Result<Vec<String>, String> {
         let host = &self.host;
-        match (self.host_port(protocol, port), port) {
-            (Some(public), _) => Ok(vec![join_host_port(host, public)]),
-            (None, Some(port)) => {
-                Err(format!("the container's port {port} is not published on {host}"))
+        let problem = match (self.host_port(protocol, port), port) {
+            (Some(public), _) => return Ok(vec![join_host_port(host, public)]),
+            (None, Some(port)) => format!("the container's port {port} is not published on {host}"),
+            (None, None) => format!("the container publishes no port on {host}"),
+        };
+        // The label may name the host's port, or the port may be bound to another address.
+        let bindings = self.network_owner.port_bindings(protocol).into_iter();
+        let closest = bindings.min_by_key(|(private, bound)| {
+            (port != Some(*private), port != Some(bound.port()), *private, *bound)
+        });
+        Err(match closest {
+            Some((private, bound)) => {
+                format!("{problem}; its port {private} is published on {bound}")
             }
-            (None, None) => Err(format!("the container publishes no port on {host}")),
-        }
+            None => problem,
+        })
     }
 }

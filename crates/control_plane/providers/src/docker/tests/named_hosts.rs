@@ -70,6 +70,19 @@ fn server_is_the_published_port_at_the_address_of_the_host() {
 }
 
 #[test]
+fn unreachable_port_is_reported_with_the_closest_binding() {
+    for (port, expected) in [
+        (8000, "its port 80 is published on 0.0.0.0:8000"),
+        (90, "its port 90 is published on 192.0.2.8:9000"),
+    ] {
+        let label = format!("http.services.app.loadbalancer.server.port={port}");
+        let ports = json!([binding("0.0.0.0", 8000, 80), binding("192.0.2.8", 9000, 90)]);
+        let finding = translate(&[label.as_str()], ports).diagnostics[0].to_string();
+        assert!(finding.contains(expected), "{finding}");
+    }
+}
+
+#[test]
 fn limited_host_may_use_its_own_hostnames_and_middlewares() {
     let labels = [
         "http.routers.r.rule=(Host(`A.lab.test.`) || Host(`b.lab.test`)) && !Path(`/x`)",
