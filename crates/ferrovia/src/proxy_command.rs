@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn only_public_https_sites_use_a_ca() {
+    fn acme_resolver_is_set_only_for_https_on_a_public_hostname() {
         let check = |from: &str, address: &str, resolver: Option<&str>| {
             let parsed = parse(&["--from", from, "--to=:1"]).unwrap();
             let found = parsed.routers().remove(0).1.tls.map(|it| it.cert_resolver);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn port_80_and_insecure_skip_verify_are_set_only_when_needed() {
+    fn port_80_opens_for_acme_or_default_https_and_skip_verify_needs_insecure_flag() {
         let sets = |line: &str, flag: &str| {
             let args: Vec<_> = line.split(' ').chain(["--to=1"]).collect();
             let flags = parse(&args).unwrap().static_flags().unwrap();

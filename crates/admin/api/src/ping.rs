@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_routes_is_not_serving() {
+    fn ready_and_serving_checks_return_503_until_routes_are_loaded() {
         let state = ShutdownState::default();
         let ping = PingService::new(Readiness::default(), state.clone(), 200);
         check_conditions(&ping, [503, 503, 503]);

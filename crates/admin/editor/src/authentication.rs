@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn role_and_hosts_combine_all_matching_user_and_group_names() {
+    fn user_gets_highest_role_and_all_hosts_granted_to_their_name_or_groups() {
         let lab: Option<&[&str]> = Some(&["*.lab.example.org"]);
         check(&["ann", "admin@example.org"], Some((Role::Owner, None)));
         check(&["kim"], Some((Role::Editor, lab)));

@@ -56,7 +56,7 @@ async fn check(kind: &str, values: Value, expected: Result<&str, &str>) {
 }
 
 #[tokio::test]
-async fn stored_secret_is_cleared_when_its_destination_changes() {
+async fn saved_token_is_cleared_when_the_host_or_url_setting_changes() {
     check("a", json!({"host": " h ", "note": "n"}), Ok("hidden-2")).await;
     check("a", json!({"host": "h", "token": ""}), Ok("")).await;
     check("a", json!({"host": "other"}), Ok("")).await;

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn backup_larger_than_the_checked_prefix_loads_completely() {
+    fn load_backup_returns_all_bytes_of_an_archive_larger_than_its_header_probe() {
         let mut bytes = Vec::new();
         let writer = ArchiveWriter::new(&mut bytes, &Manifest::default()).expect("a writer");
         writer.finish().expect("a backup");

@@ -127,7 +127,7 @@ fn backup_has_every_file_that_the_provider_reads() {
 }
 
 #[test]
-fn backup_has_the_configured_filename() {
+fn backup_includes_only_the_dynamic_config_named_by_the_filename_option() {
     let single = |root: &TempDir| {
         layout_with_provider(root, json!({"filename": root.join("dynamic/routes.json")}))
     };
@@ -182,7 +182,7 @@ fn restore_keeps_and_warns_about_files_the_old_backup_format_omitted() {
 }
 
 #[test]
-fn repeated_restore_keeps_files_missing_from_the_undo_backup() {
+fn retried_restore_keeps_and_warns_about_files_changed_since_the_failed_attempt() {
     let root = node();
     let backup = back_up(&root);
     root.write("dynamic/changed.yml", "saved");
@@ -217,7 +217,7 @@ fn an_interrupted_restore_blocks_the_node_and_can_be_repeated_and_undone() {
 }
 
 #[test]
-fn restore_keeps_only_logouts_from_the_replaced_journal() {
+fn restore_keeps_logouts_but_discards_drains_recorded_after_the_backup() {
     let root = node();
     let backup = back_up(&root);
     root.write("data/journal/1.log1", [DRAIN, LOGOUT, DRAIN].concat());
@@ -228,7 +228,7 @@ fn restore_keeps_only_logouts_from_the_replaced_journal() {
 }
 
 #[test]
-fn writes_that_a_crash_interrupted_are_completed() {
+fn backup_taken_after_a_crash_includes_the_pending_file_writes() {
     let (root, expected) = (node(), node());
     let staged = json!([
         {"path": root.join("dynamic/b.yml"), "beside": root.write("dynamic/.#b", "b")},
@@ -266,7 +266,7 @@ fn concurrent_journal_compaction_loses_no_record() {
 }
 
 #[test]
-fn no_truncation_or_flipped_bit_changes_the_files_unnoticed() {
+fn truncated_or_bit_flipped_backup_is_rejected_or_yields_the_original_files() {
     let read = |bytes: &[u8]| {
         let mut all = Vec::new();
         let visit = |name, content| {

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn unanchored_regex_may_start_matching_inside_the_prefix() {
+    fn stripping_a_prefix_from_an_unanchored_regex_keeps_matches_that_start_in_it() {
         let check = |expression: &str, text: &str, expected| {
             assert_eq!(
                 unanchored_derivative("", expression, text),

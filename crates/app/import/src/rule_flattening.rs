@@ -389,7 +389,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deny_after_an_unknown_rewrite_covers_all_rewritten_paths() {
+    fn path_denial_is_widened_to_every_request_that_an_opaque_rewrite_changes() {
         let span = SourceSpan::new(&"f".into(), 1, 1);
         let step = MiddlewareStep::replace_path("^/(.)x(.*)$", "/$2$1", &span);
         let refused = FlowItem::new(
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn conditional_steps_over_the_limit_are_reported_and_skipped() {
+    fn too_many_conditional_middlewares_are_dropped_and_their_lines_reported() {
         let span = SourceSpan::new(&"f".into(), 1, 1);
         let extra = |number: i64| {
             let options =

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn header_stripping_is_a_bypass_only_if_the_header_is_normally_sent() {
+    fn header_removed_via_connection_is_flagged_only_if_upstream_normally_gets_it() {
         let plain = ask("http://a.org/x", &[], false);
         let trick = ask("http://a.org/x", &[("Connection", "close, X-User")], true);
         let (without, with) = (served("/x", &[]), served("/x", &[("x-user", "ann")]));
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn real_client_ip_is_not_mistaken_for_a_spoofed_prefix() {
+    fn real_ip_that_starts_with_the_spoofed_x_forwarded_for_is_not_a_bypass() {
         let source_ip = IpAddr::from([10, 0, 0, 7]);
         let claim = || TestRequest {
             source_ip,

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn haproxy_test_config_gets_local_peer_and_no_check_on_the_same_lines() {
+    fn haproxy_config_rewrite_replaces_peers_adds_no_check_and_keeps_line_numbers() {
         let text = "peers p\n bind :1\n server a\n server b b:1\nbackend u\n server s s:1 cookie '#' # c\n";
         let expected = "peers p\n\n peer proof abns@peers-p\n\nbackend u\n server s s:1 cookie '#'  no-check\n";
         assert_eq!(adapt_files(&[text], CheckMode::Quick), [expected]);

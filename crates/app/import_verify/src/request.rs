@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equivalent_requests_vary_host_port_and_index_file() {
+    fn generated_request_variants_toggle_the_host_port_and_append_the_index_file() {
         let check = |url: &str, asked: &str, expected: &[&str]| {
             let explain_request =
                 ExplainRequest { url: url.to_owned(), ..ExplainRequest::default() };

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn comparison_ignores_only_insignificant_differences() {
+    fn comparison_ignores_502_vs_503_and_added_charset_but_reports_other_changes() {
         let check =
             |original: &ObservedResponse, imported: &ObservedResponse, expected: &[&str]| {
                 let found: Vec<_> =

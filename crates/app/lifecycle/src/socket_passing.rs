@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn long_socket_list_arrives_in_order_through_a_supervisor_that_knows_no_bundles() {
+    fn over_200_sockets_are_passed_in_batches_and_keep_their_order_when_relayed() {
         system::raise_open_file_limit();
         let socket = OwnedFd::from(UdpSocket::bind("127.0.0.1:0").expect("a free port"));
         for (count, message_length) in [(200, 200), (201, 2), (401, 3)] {

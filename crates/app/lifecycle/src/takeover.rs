@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_providers_with_routes_are_awaited() {
+    async fn upgrade_fails_if_a_configured_provider_that_had_routes_sends_no_config() {
         check("file", Ok(())).await;
         check("gone", Ok(())).await;
         let missing =

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_positive_rate_sets_the_interval() {
+    fn rate_of_10_spaces_tokens_by_100_ms_and_a_nonpositive_rate_means_no_limit() {
         let (bucket, now) = (TokenBucket::per_second(10, 3).expect("a limit"), Instant::now());
         assert_eq!([(); 5].map(|()| (bucket.reserve(now) - now).as_millis()), [0, 0, 0, 100, 200]);
         assert!(

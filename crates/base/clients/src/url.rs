@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn absolute_references_are_recognised() {
+    fn url_with_a_scheme_or_leading_double_slash_is_not_relative() {
         assert!(is_relative("/a:b"));
         assert!(is_relative("?u=http://x"));
         assert!(!is_relative("http://x/y"));

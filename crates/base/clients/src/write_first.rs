@@ -69,7 +69,7 @@ mod tests {
     use crate::http_connection_pool::Connection;
 
     #[tokio::test]
-    async fn response_sent_before_request_is_accepted() {
+    async fn client_accepts_a_response_that_arrives_before_the_request_is_written() {
         let (client, mut server) = tokio::io::duplex(1024);
         server.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.expect("a buffer");
         let mut connection =

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn elements_and_attributes_are_found() {
+    fn xml_element_text_and_attribute_values_are_extracted_by_name() {
         let text = "<a><b>1</b><b>&quot;2&quot;</b><c Name=\"x&amp;y\" TTL=\"60\" /></a>";
         assert_eq!(element_contents(text, "b"), ["1", "&quot;2&quot;"]);
         let tags = element_attributes(text, "c");

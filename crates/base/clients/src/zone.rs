@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_is_an_index_or_an_existing_interface() {
+    fn numeric_ipv6_zone_sets_the_scope_id_and_an_unknown_interface_is_an_error() {
         let mut address: SocketAddr = "[fe80::1]:80".parse().expect("an address");
         Ipv6Zone("7".into()).set_scope_id(&mut address).expect("an index");
         assert_eq!(address.to_string(), "[fe80::1%7]:80");

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn every_path_in_the_data_directory_is_reserved() {
+    fn every_data_dir_file_name_used_in_the_source_is_on_the_reserved_list() {
         let mut count = 0;
         let list =
             |path: &Path| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn temp_variants_are_reserved_but_similar_names_are_not() {
+    fn reserved_names_include_temp_copies_of_state_files_but_not_web_assets() {
         assert_eq!(["peers.new", "peers.damaged-1", ".acme.json.next"].map(is_reserved), [true; 3]);
         assert_eq!(["peers.html", "editor.js", "acme", "www"].map(is_reserved), [false; 4]);
     }

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replacement_is_private_and_leaves_no_temporary_file() -> io::Result<()> {
+    fn replace_file_sets_mode_0600_and_removes_its_temp_file_on_failure() -> io::Result<()> {
         let root = std::env::temp_dir().join(format!("ferrovia-private-{}", std::process::id()));
         let [path, temporary, directory] = ["file", "new", "directory"].map(|it| root.join(it));
         let mode = |path: &Path| fs::metadata(path).map(|it| it.mode() & 0o777);

@@ -401,7 +401,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_always_gives_the_same_key() {
+    fn public_key_derived_from_a_cluster_secret_is_deterministic_and_distinct() {
         let key = |secret: &[u8]| {
             public_key(&derive_identity(secret, CONTROL_ROLE).expect("an identity").0)
         };

@@ -52,7 +52,7 @@ mod tests {
 
     /// Windows exports keys with a key usage attribute.
     #[test]
-    fn pkcs8_may_have_attributes() {
+    fn private_key_is_extracted_from_pkcs8_with_trailing_attributes() {
         let der = [0x30, 12, 2, 1, 0, 0x30, 0, 4, 1, 7, 0xa0, 2, 0x30, 0];
         assert_eq!(unwrap_pkcs8(&der), Some(&[7][..]));
         assert_eq!(unwrap_pkcs8(&der[..9]), None);

@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_response_is_rejected_or_verifies_unchanged() {
+    fn corrupt_ocsp_response_is_rejected_or_yields_the_original_status() {
         let directory = TempDir::new("tls");
         let certificate = example(&directory);
         let request = certificate.ocsp_request().unwrap();

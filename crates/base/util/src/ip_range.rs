@@ -148,7 +148,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn mapped_ranges_and_clients_are_ipv4(bits: u32, length in 0..=32_u8, flipped in 0..32_u8) {
+        fn ipv4_mapped_ipv6_ranges_and_addresses_match_like_their_ipv4_forms(bits: u32, length in 0..=32_u8, flipped in 0..32_u8) {
             let [own, client] = [bits, bits ^ (1_u32 << (31 - flipped))].map(Ipv4Addr::from_bits);
             let range = parse(&format!("{own}/{length}"));
             prop_assert_eq!(range, parse(&format!("::ffff:{own}/{}", length + 96)));

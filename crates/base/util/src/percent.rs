@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_escape_has_exactly_two_hex_digits() {
+    fn malformed_percent_escape_is_kept_by_lenient_and_rejected_by_strict_decoding() {
         assert_eq!(&*decode(b"%2f%252F+%+1%%41%4"), b"/%2F+%+1%A%4");
         assert_eq!(decode_strict(b"%41%+1a"), Err(&b"%+1"[..]));
         assert_eq!(decode_strict(b"a%4"), Err(&b"%4"[..]));

@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn normalizers_differ_on_repeated_and_trailing_slashes() {
+    fn all_normalizers_resolve_dot_segments_but_only_some_merge_or_trim_slashes() {
         check("", "/", "/", "/");
         check("/a//../b/", "/a/b/", "/b/", "/b/");
         check("//a/b/..", "//a/", "/a/", "/a");

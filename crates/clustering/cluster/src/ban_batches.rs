@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_bans_are_written_again_and_ended_ones_are_dropped() {
+    fn overwritten_ip_bans_are_stored_again_and_expired_bans_are_dropped() {
         let mut state = State::default();
         ban(&mut state, 0..100, 0);
         state.replace(1, Batch { is_foreign: true, ..Batch::default() });

@@ -147,7 +147,7 @@ async fn data_node_membership_and_rotated_token_survive_restart() {
 }
 
 #[tokio::test]
-async fn a_revoked_token_obtains_no_new_one() {
+async fn data_node_enrollment_with_a_revoked_token_is_rejected() {
     let mut control = Host::new("control", None);
     control.peers().secrets.insert(0, b"new".to_vec());
     control.settings.revoked_secrets = vec![b"old".to_vec()];

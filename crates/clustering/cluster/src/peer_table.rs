@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn peer_removed_from_dns_does_not_delay_tasks() {
+    fn peer_removed_from_dns_is_excluded_from_task_assignment() {
         let mut table = PeerTable::new(hello("a", "10.0.0.1:1"), BTreeMap::new());
         let mut seed = Seed::new("tasks:1");
         register(&mut table, "b", "10.0.0.2:1");
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn advertised_address_is_dialed_only_if_seed_node_moved() {
+    fn advertised_address_of_a_seed_peer_is_dialed_only_after_it_changes() {
         let owner = SeedOwner { name: "b".to_owned(), advertised: Some("b:1".to_owned()) };
         let mut table = PeerTable::new(hello("a", "a:1"), [("tunnel:1".to_owned(), owner)].into());
         for (address, is_dialed) in [("b:1", false), ("moved:1", true)] {

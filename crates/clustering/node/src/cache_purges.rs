@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stored_purges_are_read_and_unknown_ones_purge_everything() {
+    fn stored_purge_selectors_parse_and_an_unknown_selector_purges_the_whole_cache() {
         let known =
             json!([{"tag": "a"}, {"url": ["a.org", "", "/b"]}, {"prefix": ["a.org", "81", "/"]}]);
         let groups = group_by_middleware(vec![

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_incomplete_line_is_skipped() {
+    async fn truncated_last_journal_line_is_skipped_on_read() {
         let directory = TempDir::new("journal");
         assert!(read(&open(&directory)).await.expect("no lines").is_empty());
         assert!(!directory.join("journal").exists(), "reading creates nothing");

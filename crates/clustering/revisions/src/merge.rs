@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn different_options_of_one_object_conflict() {
+    fn concurrent_edits_to_different_options_of_one_router_are_a_merge_conflict() {
         let base = render("a.yml", "\n", [1, 0, 0, 0, 0]);
         let theirs = base.replace("service: a", "service: b").replace("routers", "Routers");
         let merged = merge("a.yml", [&base, &base.replace('1', "2"), &theirs]);

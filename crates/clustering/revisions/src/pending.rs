@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn superseded_merge_result_is_not_a_manual_edit() {
+    fn file_content_from_an_earlier_automatic_merge_is_not_mistaken_for_a_manual_edit() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         runtime.expect("a runtime").block_on(async {
             let store = ReplicatedStore::open(StoreSettings::new("edge")).await.expect("a store");

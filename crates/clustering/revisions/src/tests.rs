@@ -66,7 +66,7 @@ fn check_lost(trunk: &[FileChange<'_>], fork: &[FileChange<'_>], expected: &[u64
 }
 
 #[test]
-fn a_deletion_conflicts_with_a_new_reference_in_both_orders() {
+fn deleting_an_object_conflicts_with_a_concurrent_edit_that_references_it() {
     for (target, source) in REFERENCES {
         let deletion = [["target.yml", target, ""]];
         let reference = [["source.yml", "", source]];

@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn negative_durations_are_zero_for_the_standard_library() {
+    fn negative_duration_converts_to_a_zero_std_duration() {
         assert_eq!(Duration::from_secs(-3).as_std(), std::time::Duration::ZERO);
         assert_eq!(Duration::from_millis(1500).as_std(), std::time::Duration::from_millis(1500));
         assert_eq!(Duration::from(std::time::Duration::MAX).as_nanos(), i64::MAX);

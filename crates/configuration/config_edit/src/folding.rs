@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn edit_with_unrelated_objects_elided_equals_an_edit_of_the_full_file() {
+    fn editing_an_excerpt_of_one_object_gives_the_same_yaml_as_editing_the_whole_file() {
         for seed in 0..60 {
             let mut random = fastrand::Rng::with_seed(seed);
             let (text, name) = (random_file(&mut random), format!("m{}", random.u8(..70)));

@@ -285,7 +285,7 @@ fn edit_of_oversized_file_is_rejected() {
 }
 
 #[test]
-fn all_changes_are_made_or_none() {
+fn batch_of_edits_fails_entirely_if_one_edit_is_invalid() {
     let change = |path: Json, value| ValueEdit {
         path: serde_json::from_value(path).expect("a path"),
         value,

@@ -52,7 +52,7 @@ fn with_and_else_with_bind_dot_to_the_first_non_empty_value() {
 }
 
 #[test]
-fn a_dictionary_is_changed_in_place() {
+fn set_unset_and_merge_functions_mutate_their_dict_argument() {
     check(
         "{{ $d := dict \"a\" 1 }}{{ $_ := set $d \"b\" 2 }}{{ $d.b }}{{ toJson $d }}",
         "2{\"a\":1,\"b\":2}",

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn order_delay_grows_with_node_rank() {
+    async fn cluster_nodes_stagger_orders_for_same_certificate_by_two_minutes_each() {
         let order_key = ("le".to_owned(), vec!["a.example".to_owned()]);
         let now = SystemTime::now();
         let wait = |rank| {

@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn retry_after_survives_rounding_a_reload_a_restart_and_another_node() {
+    fn ca_retry_after_is_honored_after_reload_after_restart_and_on_other_nodes() {
         let now = NOW + WEEK + Duration::from_millis(900);
         let retry_after = Some(Duration::from_secs(3600));
         let end = NOW + WEEK + Duration::from_secs(3601);
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn new_ca_resets_limits_and_new_settings_reset_backoff() {
+    fn changing_ca_resets_issuance_limit_but_changing_settings_resets_only_backoff() {
         let day = Duration::from_secs(86400);
         let mut order_state = OrderState::new(&["a.org".to_owned()]);
         order_state.apply_settings("staging", "1");

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn cheap_updates_are_throttled_only_briefly() {
+    fn config_update_taking_1_ms_is_throttled_at_most_20_ms_after_a_burst() {
         let start = Instant::now();
         let mut throttle = UpdateThrottle::new(Duration::from_secs(2));
         throttle.record_cost(Duration::from_millis(1));

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn constraints_are_read_as_traefik_reads_them() {
+    fn constraints_evaluate_label_and_label_regex_with_boolean_operators() {
         check("", Ok(true));
         check("Label(`tier`, `front`)", Ok(true));
         check("Label(\"tier\", \"back\")", Ok(false));

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_are_read_as_traefik_reads_them() {
+    fn traefik_tags_enable_instance_and_set_its_router_rule_and_server_port() {
         const DEFAULT: (&str, &str) = ("My-App-v1", "Host(`My-App-v1`)");
         const URL: &str = "http://10.0.0.1:80";
         check(&[], true, &[DEFAULT], &[URL]);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn instance_address_may_be_a_hostname_or_missing() {
+    fn instance_hostname_is_accepted_and_instance_without_address_keeps_its_router() {
         let find = |host: &str, port| {
             HostAndPort { host: host.to_owned(), port }.resolve(PortProtocol::Tcp, None).ok()
         };

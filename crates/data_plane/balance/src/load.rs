@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn response_time_estimate_decays() {
+    fn response_time_estimate_decays_to_zero_without_new_samples() {
         let load = LoadStats::default();
         load.record_response_time(Duration::from_secs(2), at(0));
         let expected = [0, 1_000, 10_000, 20_000].map(|time| load.response_time_ms(at(time)));

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn names_addresses_and_ports_are_accepted() {
+    fn authority_accepts_hostnames_and_ip_addresses_with_optional_port() {
         check("example.com", true);
         check("example.com.", true);
         check("EXAMPLE.com:8080", true);

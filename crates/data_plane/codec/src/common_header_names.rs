@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn common_name_matches_in_any_case_and_with_no_other_changed_byte() {
+    fn common_header_name_lookup_ignores_case_but_rejects_any_other_difference() {
         for name in NAMES {
             let expected = Some((HeaderName::from_static(name), name.len()));
             let line = format!("{name}:").into_bytes();

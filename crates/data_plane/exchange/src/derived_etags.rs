@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_etags_are_restored_with_or_without_weak_prefix() {
+    fn etag_suffix_is_stripped_from_weak_and_strong_etags_in_conditional_headers() {
         for name in ["if-match", "if-none-match"] {
             check(
                 &[(name, r#"W/"a", "b-compressed""#), (name, r#"W/"c,ü-compressed", "e""#)],

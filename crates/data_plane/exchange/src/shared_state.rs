@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeated_error_keeps_outage_start_and_only_changes_notify() {
+    fn repeating_same_error_neither_resets_outage_start_time_nor_notifies_listener() {
         let (status, told) = (ExternalServiceStatus::default(), Arc::new(AtomicUsize::new(0)));
         let count = Arc::clone(&told);
         status.on_change(move || {

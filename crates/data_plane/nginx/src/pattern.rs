@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn both_engines_read_escapes_classes_and_flags_like_pcre() {
+    fn regex_escapes_classes_and_flags_match_as_in_pcre_with_or_without_lookahead() {
         for prefix in ["^", "^(?!!)"] {
             check(&format!(r"{prefix}\h[\H]\x{{41}}\101\Z"), "\taAA\n", Ok(true));
             check(&format!(r"{prefix}a\Z"), "a\n\n", Ok(false));

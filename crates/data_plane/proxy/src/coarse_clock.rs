@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn paused_clock_returns_next_deadline_and_resumes_on_read() {
+    fn pausing_clock_returns_next_timer_deadline_and_calling_now_resumes_it() {
         let clock = CoarseClock::new();
         let (live, ended) = (clock.new_timer(), clock.new_timer());
         let deadline = clock.now() + Duration::from_secs(60);

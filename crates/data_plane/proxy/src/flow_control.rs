@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_budget_shrinks_window_to_committed_bytes() {
+    fn receive_window_shrinks_to_already_granted_bytes_when_memory_budget_is_zero() {
         static USED: AtomicU32 = AtomicU32::new(0);
         let mut reservation = Reservation { used_bytes: &USED, bytes: 0 };
         assert_eq!(reservation.resize_within(16 << 20, WINDOW_MAX, 0), 6 << 20);

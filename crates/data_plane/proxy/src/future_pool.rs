@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn cancelled_job_is_dropped_with_its_runner() {
+    fn cancelled_job_is_dropped_and_its_future_is_not_returned_to_the_pool() {
         let runners = RunnerPool::default();
         let seen = Rc::new(Cell::new(0));
         let job = |waits| Count { seen: Rc::clone(&seen), waits };

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn overload_favors_handshakes_that_can_finish_in_time() {
+    fn overloaded_handshake_queue_keeps_over_80_percent_goodput() {
         for (seed, load) in (0..).zip([1.1, 1.3, 2.0, 5.0]) {
             let timely = simulate(seed, load, 50).iter().filter(|(_, wait)| *wait < 45).count();
             assert!(timely > STEPS * 8 / 10, "load {load}: {timely}");

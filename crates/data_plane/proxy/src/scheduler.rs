@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_polls_after_idle_bypass_the_backlog() {
+    fn first_two_tasks_after_idle_run_at_once_and_later_ones_are_queued_fairly() {
         record_idle();
         assert_eq!(run_order(&[-3, 1], &["a1", "a2", "a3", "b"]), ["a1", "a2", "b", "a3"]);
     }
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_with_more_credit_run_first() {
+    fn scheduler_runs_connections_in_descending_order_of_remaining_budget() {
         assert_eq!(run_order(&[-3, 0, 1], &["a", "b", "c"]), ["c", "b", "a"]);
     }
 

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outage_update_keeps_start_time() {
+    fn updating_server_outage_reason_keeps_its_start_time() {
         let troubles = ServerLastFailures::default();
         troubles.record_outage("status 500");
         let since = troubles.outage().expect("an outage").time;

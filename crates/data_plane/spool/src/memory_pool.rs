@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buffers_share_the_pool_until_their_bytes_are_dropped() {
+    fn buffer_counts_against_shared_memory_pool_until_its_bytes_are_dropped() {
         static POOL: MemoryPool = MemoryPool::new(1, UNPOOLED_BYTES);
         let data = vec![7; 2 * UNPOOLED_BYTES];
         let buffer = || PooledBuffer::new(&POOL, usize::MAX);

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn resident_chunks_expose_file_ranges_for_sendfile() {
+    fn file_offsets_returned_for_sendfile_cover_exactly_the_requested_range() {
         const END: u64 = ASSUME_RESIDENT_BYTES + (3 << 20);
         let (mut body, bytes, _) = body("at-hand", END as usize, vec![BodySegment::Part(5..END)]);
         let sent = block_on(async {

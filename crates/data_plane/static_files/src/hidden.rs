@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_and_dot_segments_do_not_change_a_match() {
+    fn hidden_file_patterns_ignore_repeated_slashes_and_single_dot_segments() {
         for path in ["/a/b/c.txt", "a//b/c.txt", "a/b///c.txt", "./a/./b/c.txt", "a/b/c.txt//"] {
             check("/a/b/*.txt", path, true);
             check("/a/b/*.png", path, false);

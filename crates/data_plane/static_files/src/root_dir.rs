@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn symlinks_are_followed_only_on_request_and_paths_still_stay_inside() {
+    fn follow_symlinks_option_allows_links_outside_root_but_not_dot_dot_traversal() {
         let test = TempDir::new("followed");
         test.write("storage/a", "a");
         test.write("secret", "s");

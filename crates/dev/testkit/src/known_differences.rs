@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn entry_without_labels_applies_to_all_responses() {
+    fn known_difference_without_response_labels_is_ignored_in_every_response() {
         check(&[mark(&[], "+ a")], &[("one", "+ a"), ("two", "+ a")], &[], &[]);
     }
 

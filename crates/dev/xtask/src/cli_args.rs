@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn list_option_selects_all_matching_items() {
+    fn comma_separated_option_selects_matching_items_and_rejects_unknown_names() {
         let list = |options: &mut Options| {
             options.take_list("--only", "row", &["tls", "http1", "http2"], |row, name| {
                 row.starts_with(name)

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn cycles_between_directories_are_found_in_any_spelling() {
+    fn import_cycle_is_detected_through_aliases_globs_super_paths_and_js_imports() {
         check_count("use crate::{a::{self as other}};", "", 1);
         check_count("use crate::A;", "", 1);
         check_count("use crate::a::*;", "", 1);

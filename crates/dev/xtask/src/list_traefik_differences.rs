@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn cells_stay_on_one_line_and_short() {
+    fn table_cell_has_newlines_replaced_and_long_text_truncated() {
         assert_eq!(format_cell("a\nb"), "a b");
         assert_eq!(format_cell(&"x".repeat(1000)).chars().count(), CELL_CHARACTERS_MAX + 1);
     }

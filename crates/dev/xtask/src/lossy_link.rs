@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_is_spaced_by_the_rate_and_overflows_the_queue() {
+    fn simulated_link_delays_packets_by_bandwidth_and_drops_them_when_queue_is_full() {
         let link = LinkProfile { megabits: 1.0, round_trip_ms: 20, loss_percent: 0 };
         let now = Instant::now();
         let mut busy_until = now;

@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hot_path_takes_no_lock() {
+    fn lint_rejects_a_mutex_in_a_hot_path_module() {
         let problem =
             "/crates/data_plane/proxy/src/a.rs: uses Mutex, which ARCHITECTURE.md forbids here";
         check(
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn field_access_check_ignores_methods_and_longer_names() {
+    fn field_access_lint_ignores_method_calls_and_fields_that_only_share_a_prefix() {
         let check = |line: &str, expected| {
             assert_eq!(accesses_field(line, "strip_prefix"), expected, "{line}");
         };
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn middleware_and_plugins_crates_do_not_rebuild_each_other() {
+    fn middleware_and_plugins_crates_do_not_depend_on_each_other() {
         assert!(rebuilt_crates("middleware").into_iter().eq([
             "config_check",
             "ferrovia",

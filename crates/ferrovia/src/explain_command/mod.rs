@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn configuration_and_source_flags_are_split_from_the_request() {
+    fn config_url_and_running_flags_are_parsed_separately_from_method_and_url() {
         let url = "http://a.org";
         let others = |others: &[&str]| others.iter().map(ToString::to_string).collect();
         let parsed = |others| ExplainArgs {

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn generated_port_range_is_an_error_only_beyond_the_limit() {
+    fn entry_point_with_2001_ports_is_valid_but_one_with_65535_is_an_error() {
         for (ports, error_count) in [("3000-5000", 0), ("1-65535", 1)] {
             let text = format!("entryPoints:\n  a:\n    address: \"0.0.0.0:{ports}\"\n");
             let file = GeneratedFile { path: "ferrovia.yml".into(), text, is_secret: false };

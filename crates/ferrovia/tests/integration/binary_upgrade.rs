@@ -460,7 +460,7 @@ fn kill(process: u32) {
 }
 
 #[test]
-fn after_a_crash_clients_wait_for_the_next_process() {
+fn request_sent_right_after_a_crash_is_served_by_the_restarted_process() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

@@ -14,7 +14,7 @@ use testkit::upstream::{MockUpstream, RequestLog, UpstreamSpec};
 use crate::binary::ferrovia;
 
 #[test]
-fn damaged_objects_admit_no_denied_request_after_a_reload_or_a_cold_start() {
+fn denied_requests_stay_denied_after_reload_or_restart_with_corrupted_config() {
     let upstream = MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default());
     let upstream = upstream.expect("an upstream");
     let first_seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(0);

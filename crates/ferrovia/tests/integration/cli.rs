@@ -274,7 +274,7 @@ fn sighup_reloads_the_static_configuration() {
 }
 
 #[test]
-fn proxy_forwards_without_any_file() {
+fn proxy_command_forwards_requests_without_a_config_file() {
     let folder = TempDir::new("cli");
     let mut upstream =
         Running::start(&folder.0, &["--api.insecure", "--entryPoints.traefik.address=127.0.0.1:0"]);

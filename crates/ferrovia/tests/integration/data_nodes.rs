@@ -250,7 +250,7 @@ fn data_node_serves_the_configuration_of_its_control_node() {
 }
 
 #[test]
-fn hooks_run_on_ready_and_drain() {
+fn on_ready_and_pre_drain_hooks_run_once_per_start_drain_undrain_or_sigterm() {
     let directory = TempDir::new("hooks");
     let folder = &directory.0;
     fs::create_dir(folder.join("state")).expect("a folder");

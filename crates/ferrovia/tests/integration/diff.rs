@@ -110,7 +110,7 @@ fn check_without(test: &str, old: &str, line: &str, expected: &[&str]) {
 }
 
 #[test]
-fn removing_a_broken_router_is_reported_as_a_tls_options_change() {
+fn diff_reports_changed_tls_options_when_an_invalid_router_using_them_is_removed() {
     let old = "
 http:
   routers:
@@ -128,7 +128,7 @@ tls: {options: {old: {maxVersion: VersionTLS12}}}
 }
 
 #[test]
-fn methods_that_no_rule_mentions_are_compared() {
+fn diff_reports_post_as_no_longer_served_if_only_a_get_router_remains() {
     let old = "
 http:
   routers:

@@ -302,7 +302,7 @@ fn unconfirmed_lockout_is_rolled_back() {
 }
 
 #[test]
-fn lockout_can_be_confirmed_through_another_route() {
+fn edit_that_breaks_the_current_dashboard_url_is_confirmed_from_another_url() {
     let Some(mut desk) = Desk::start(json!({"confirm": "1h"}), OWN_WAY) else { return };
     close_own_way(&mut desk);
     desk.press("Confirm change");

@@ -81,7 +81,7 @@ fn servers_get_the_same_requests_as_over_http2() {
 }
 
 #[test]
-fn bodies_trailers_and_websockets_pass() {
+fn large_bodies_trailers_and_websockets_are_proxied_over_http3() {
     let Some(shop) = Shop::start(json!({})) else { return };
     let steps = json!([
         {"path": "/large"},

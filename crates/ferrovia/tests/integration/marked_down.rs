@@ -56,7 +56,7 @@ fn reload_applies_close_when_down_to_open_connections() {
 }
 
 #[test]
-fn a_removed_server_is_checked_while_it_has_connections() {
+fn connection_to_a_removed_server_is_reset_when_its_health_check_fails() {
     let (database, agent) = (Upstream::start(), Upstream::start());
     let mut site = start_proxy(&tcp_file(&database, &agent, CLOSES));
     let mut client = open(&site, "/tunnel");

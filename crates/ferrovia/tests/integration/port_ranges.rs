@@ -12,7 +12,7 @@ use testkit::wait::eventually;
 use crate::binary::ferrovia;
 
 #[test]
-fn port_range_tests_pass_in_namespaces() {
+fn port_range_listeners_keep_serving_across_resize_upgrade_and_connection_limit() {
     if testkit::require_program("ip").is_none() {
         return;
     }

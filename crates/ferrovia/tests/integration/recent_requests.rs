@@ -158,7 +158,7 @@ fn credentials_are_neither_shown_nor_searchable() {
 }
 
 #[test]
-fn the_role_decides_who_sees_clients_and_paths() {
+fn api_shows_client_ips_only_to_editors_and_hides_paths_from_anonymous_users() {
     let proxy = Fixture::start();
     proxy.send(1, "a.test", "/private?q=attack");
     proxy.send(2, "down.test", "/");

@@ -14,7 +14,7 @@ use testkit::wait::eventually;
 use crate::binary::{ferrovia, start_proxy};
 
 #[test]
-fn a_queue_shows_in_the_api_the_metrics_and_the_log() {
+fn queue_length_is_in_api_and_metrics_and_queue_duration_in_the_access_log() {
     for protocol in ["http", "tcp"] {
         let ([a, b], directory) = (upstreams(), TempDir::new("log"));
         let routes =
@@ -63,7 +63,7 @@ fn api_and_explain_command_show_per_server_health_check_settings() {
 }
 
 #[test]
-fn explain_names_the_server_of_a_hash_key() {
+fn explain_predicts_the_server_that_hash_balancing_selects() {
     let [a, b] = upstreams();
     let options = "strategy: hash, hash: {by: header, name: X-User},";
     let proxy = start_proxy(&routes("http", options, [(&a, ""), (&b, "")]));
@@ -115,7 +115,7 @@ fn outlier_server_shows_as_ejected_in_the_api_and_ineligible_in_explain() {
 }
 
 #[test]
-fn the_dashboard_shows_a_failover() {
+fn dashboard_shows_the_backup_on_standby_and_the_failed_primary_as_unreachable() {
     let Some(mut browser) = Browser::start() else { return };
     for protocol in ["http", "tcp"] {
         let ([a, b], closed) = (upstreams(), ReservedPort::reserve().expect("a free port"));

@@ -147,7 +147,7 @@ fn site_status_becomes_ok_after_a_health_check_probe_or_successful_request() {
 }
 
 #[test]
-fn an_allowlist_of_every_address_is_public() {
+fn site_with_an_ip_allowlist_of_all_addresses_is_reported_as_unrestricted() {
     let fixture = Fixture::start();
     fixture.proxy.replace_file("r.yml", &fixture.routes.replace("[127.0.0.1]", "[0.0.0.0/0]"));
     let access = || fixture.read("sites/shop.localhost")["access"].take();
@@ -197,7 +197,7 @@ http:
 }
 
 #[test]
-fn an_alert_survives_reloads_and_clears_without_traffic() {
+fn unreachable_upstream_alert_survives_reloads_and_clears_once_its_port_opens() {
     let mut fixture = Fixture::start();
     assert_eq!(fixture.proxy.get("stopped.localhost", "/").0, "502");
     fixture.check("new.invalid");

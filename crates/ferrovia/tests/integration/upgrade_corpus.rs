@@ -15,12 +15,12 @@ use testkit::temp_dir::TempDir;
 use crate::binary::BINARY;
 
 #[test]
-fn static_configurations_keep_loading() {
+fn static_configs_accepted_by_older_releases_still_load() {
     check(Corpus::Static);
 }
 
 #[test]
-fn dynamic_configurations_and_manifests_keep_loading() {
+fn dynamic_configs_and_manifests_accepted_by_older_releases_still_load() {
     check(Corpus::Dynamic);
 }
 

@@ -91,7 +91,7 @@ fn write_rules(folder: &Path, word: &str) {
 }
 
 #[test]
-fn rules_from_a_directory_block_log_and_reload() {
+fn waf_rules_from_a_directory_block_and_log_requests_and_reload_on_change() {
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &RequestLog::default());
     assert_eq!((guarded.get("/?q=peace", ""), guarded.get("/?q=at%2574ack", "")), (200, 403));
     let found = || -> Option<Value> {

@@ -122,7 +122,7 @@ fn paths_and_bodies_reach_the_uwsgi_application() {
 }
 
 #[test]
-fn params_add_and_override_variables() {
+fn configured_uwsgi_params_set_script_name_and_override_server_name() {
     let params = ", uwsgi: {params: {SCRIPT_NAME: /shop, SERVER_NAME: b.org}}";
     let Some(app) = Application::start(params) else { return };
     let body = app.get("/cart?all").body;
@@ -132,7 +132,7 @@ fn params_add_and_override_variables() {
 }
 
 #[test]
-fn an_empty_header_variable_removes_the_header() {
+fn empty_http_uwsgi_param_strips_the_matching_request_header() {
     let params = ", uwsgi: {params: {HTTP_X_USER: '', APP_ENV: ''}}";
     let Some(app) = Application::start(params) else { return };
     let body = app.send("GET /?all HTTP/1.1\r\nHost: a.org\r\nX-User: root\r\n\r\n").body;

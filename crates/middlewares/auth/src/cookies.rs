@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn name_match_covers_only_own_cookie_and_its_chunks() {
+    fn cookie_name_matches_only_exactly_or_with_host_prefix_or_chunk_number() {
         let is = |name: &str| settings().matches_name(name);
         assert!(is("s") && is("s.1") && is("__Host-s") && is("__Host-s.2"));
         assert!(!is("s.x") && !is("s1") && !is("ss") && !is("s.10") && !is("x"));

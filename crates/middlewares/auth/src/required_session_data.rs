@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dropped_registration_no_longer_adds_scopes_to_shared_session() {
+    fn shared_session_stops_requesting_scopes_of_a_removed_middleware() {
         let needed = |scopes: &[&str], lifetime_seconds: u64| {
             let scopes = scopes.iter().map(|&scope| scope.to_owned()).collect();
             Arc::new(RequiredSessionData {

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn ambiguous_and_oversized_members_are_rejected() {
+    fn structured_field_member_with_duplicate_parameters_or_over_limits_is_rejected() {
         let parameters =
             |count| (0..count).fold("a".to_owned(), |text, it| format!("{text};p{it}"));
         assert!(FieldMember::parse(&parameters(PARAMETERS_MAX)).is_some());

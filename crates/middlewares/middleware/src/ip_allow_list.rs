@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_addresses_of_the_ranges_pass() {
+    fn client_ip_outside_allowed_ranges_gets_403_or_configured_status() {
         check(&settings(&["192.0.2.0/24"], 0, 0), None);
         check(&settings(&["192.0.2.7"], 0, 0), None);
         check(&settings(&["10.0.0.0/8"], 0, 0), Some("403\nForbidden"));

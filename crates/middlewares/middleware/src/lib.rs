@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn stateful_middleware_is_built_per_chain() {
+    fn rate_limit_middleware_gets_a_separate_instance_per_middleware_chain() {
         let settings = Middleware {
             rate_limit: Some(config::dynamic::RateLimit::default()),
             ..Middleware::default()
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn plugin_middleware_builds_no_stage() {
+    fn building_plugin_middleware_succeeds_without_creating_a_request_handler() {
         let settings = Middleware {
             plugin: [("demo".to_owned(), Default::default())].into_iter().collect(),
             ..Middleware::default()

@@ -40,7 +40,7 @@ fn assert_preview(settings: &str, expected: &str) {
 }
 
 #[test]
-fn preview_applies_rewrites_and_redirects_with_empty_description() {
+fn request_preview_runs_rewrite_and_redirect_middlewares_without_adding_a_note() {
     assert_preview(r#"{"addPrefix": {"prefix": "/a"}}"#, "passes: ");
     assert_preview(r#"{"stripPrefix": {"prefixes": ["/api"]}}"#, "passes: ");
     assert_preview(r#"{"replacePath": {"path": "/a"}}"#, "passes: ");
@@ -151,7 +151,7 @@ fn preview_consumes_no_rate_limit_tokens() {
 }
 
 #[test]
-fn fixed_responses_and_response_rewrites_are_described() {
+fn request_preview_describes_respond_rewrite_location_and_replace_text() {
     assert_preview(r#"{"respond": {"status": 410}}"#, "410: ");
     assert_preview(
         r#"{"respond": {"close": true}}"#,

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_escaped_path_is_rewritten_where_it_matches() {
+    fn regex_rewrites_matching_percent_encoded_path_and_sets_x_replaced_path() {
         let foo = "^/foo/(.*)";
         check(foo, "/bar/$1", "/foo/a?b", Ok(("/bar/a?b", &["x-replaced-path: /foo/a"])));
         check(

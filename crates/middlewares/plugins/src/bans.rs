@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_local_bans_are_reported_and_repeats_are_throttled() {
+    fn ban_listener_is_notified_only_of_this_nodes_bans_with_repeats_throttled() {
         let began = Instant::now();
         let (table, (sender, reports)) = (BanTable::new(began), std::sync::mpsc::channel());
         table.set_listener(Box::new(move |client, _| sender.send(client).expect("a receiver")));

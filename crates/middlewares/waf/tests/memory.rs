@@ -136,7 +136,7 @@ fn memory_exhaustion_does_not_disable_blocking() {
 }
 
 #[test]
-fn generated_bodies_stay_within_the_budget() {
+fn inspecting_random_request_bodies_stays_within_the_memory_budget() {
     let template = "SecRule VALUES \"@rx ^(.)(.*)\" \"id:ID,capture,multiMatch,t:utf8toUnicode,\
                     t:hexEncode,t:uppercase,setvar:'tx.ID%{MATCHED_VAR_NAME}=%{tx.0}%{tx.2}'\"";
     let rules = load_rules(template, 4);

@@ -54,7 +54,7 @@ fn suggested_exclusion_is_scoped_to_method_or_content_type() {
 }
 
 #[test]
-fn oversized_body_suggests_pass_or_higher_limit_for_forms() {
+fn suggested_fix_for_oversized_body_is_pass_action_or_higher_limit_for_multipart() {
     let passes = r#"{path: "/lfs/{id}", maxBytes: 131072, action: "pass"}"#;
     check_remedy(200_005, "REQUEST_BODY", "/lfs/7", Some(passes));
     check_remedy(200_005, "REQUEST_BODY", "/7", None);

@@ -52,7 +52,7 @@ fn site_with_failing_pages_stays_down_despite_successful_asset_requests() {
 }
 
 #[test]
-fn three_distinct_assets_mark_site_working_until_page_fails() {
+fn three_distinct_assets_with_200_mark_site_as_working_until_a_page_returns_500() {
     let mut log = VisitorLog::default();
     let shown = [(1, 200), (1, 200), (2, 200), (3, 200), (0, 500)].map(|(url, status)| {
         let request = VisitRequest {
@@ -85,7 +85,7 @@ fn errors_from_one_client_or_url_mark_site_down_unless_others_succeed() {
 }
 
 #[test]
-fn an_outage_begins_at_half_of_the_requests_and_ends_below_a_quarter() {
+fn outage_starts_at_50_percent_failed_requests_and_persists_at_33_percent() {
     let third = (120, "1a500 2b200 3c200 2b500 3a200 1c200 3c500 1b200 2a200");
     assert!(!is_down(&[WORKING, third]));
     assert!(is_down(&[WORKING, (40, "1a500 2b500"), third]));
@@ -122,7 +122,7 @@ fn successful_traffic_overrides_failing_probe_only_if_probe_never_passed() {
 }
 
 #[test]
-fn a_404_after_a_restart_resolves_no_alert() {
+fn site_with_open_alert_is_confirmed_up_by_successful_probe_but_not_by_4xx() {
     let alerted = || Signals { has_open_alert: true, ..Signals::default() };
     assert!(checked(&[ClientError], alerted()).is_in_doubt);
     assert!(!checked(&[Success], alerted()).is_in_doubt);

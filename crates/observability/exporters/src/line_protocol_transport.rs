@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_as_traefik_reads_them() {
+    fn statsd_address_parses_as_udp_or_unix_socket_and_defaults_to_localhost_8125() {
         check("", StatsdAddress::Udp("localhost:8125".to_owned()));
         check(":1", StatsdAddress::Udp("localhost:1".to_owned()));
         check("a:1", StatsdAddress::Udp("a:1".to_owned()));

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn sample_rate_inverts_to_exact_count() {
+    fn reciprocal_of_statsd_sample_rate_equals_original_count_without_rounding_error() {
         let read = |count: &u64| (1.0 / sample_rate(*count)) as u64;
         let wrong: Vec<u64> = (2..100_000).filter(|count| read(count) != *count).collect();
         assert!(wrong.is_empty(), "{wrong:?}");

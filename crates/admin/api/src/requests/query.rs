@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn random_filter_values_are_applied_or_rejected() {
+    fn random_query_filter_values_are_never_silently_ignored() {
         let mut random = fastrand::Rng::with_seed(1);
         let names = ["site", "status", "client", "from", "reason", "waf", "other"];
         let pieces = ["5", "xx", "%", "%ff", "ö", ":", "/", "[", "-", "2026-01-31T", "12:00", "Z"];

@@ -210,7 +210,7 @@ fn object_response_includes_name_provider_and_type() {
 }
 
 #[test]
-fn version_has_no_newline() {
+fn version_endpoint_returns_json_without_a_trailing_newline() {
     check(
         "/api/version",
         200,
@@ -284,7 +284,7 @@ fn debug_endpoints_return_404_by_default() {
 }
 
 #[test]
-fn used_by_index_is_cached_per_runtime_status() {
+fn used_by_index_is_rebuilt_only_when_the_runtime_snapshot_changes() {
     let pages = api("/");
     let runtime = Arc::clone(&pages.state().runtime);
     let first = pages.used_by_index(&runtime);

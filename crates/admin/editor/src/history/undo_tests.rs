@@ -11,7 +11,7 @@ use revisions::diff::*;
 const OLD: &str = "a:\n  x: 1\n  y: 2\nb:\n  x: 1\n  y: 2\nc:\n  x: 1\n";
 
 #[test]
-fn repetitive_files_are_reverted_exactly() {
+fn undo_restores_the_exact_text_of_files_with_many_identical_lines() {
     let mut random = fastrand::Rng::with_seed(1);
     for _ in 0..2000 {
         let [old, new] = [(); 2].map(|()| {

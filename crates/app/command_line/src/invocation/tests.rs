@@ -73,7 +73,7 @@ fn an_unknown_flag_does_not_consume_an_operand() {
 }
 
 #[test]
-fn aliases_and_irregular_forms_are_accepted() {
+fn parser_accepts_command_aliases_leading_flags_attached_values_and_double_dash() {
     check("--json cluster nodes", "ClusterNodes json=true");
     check("list-nodes -ojson", "ClusterNodes json=true");
     check("node -o json drain a", "ClusterDrain json=true | a");
@@ -101,7 +101,7 @@ fn usage_errors_have_the_exit_code_of_their_command() {
 }
 
 #[test]
-fn random_command_lines_keep_their_flags_when_rerun() {
+fn flags_of_random_command_lines_round_trip_through_format_and_parse() {
     let mut random = fastrand::Rng::with_seed(1);
     for (path, command) in ROOT.descendants(ROOT.name) {
         let mut pool = words("- -- --- -= é -é=é -o json false a.yml --api --x");

@@ -12,7 +12,7 @@ use crate::data_plane::{TestDataPlane, built_in, update};
 use crate::told;
 
 #[test]
-fn sticky_clients_of_a_draining_server_skip_the_fallback() {
+fn explain_and_proxy_keep_sticky_clients_on_a_draining_server_and_fail_over_others() {
     let plane = TestDataPlane::start();
     let [one, other] = plane.servers;
     let text = format!(

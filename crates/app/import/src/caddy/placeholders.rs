@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn placeholders_become_variables() {
+    fn caddy_placeholders_translate_to_header_template_variables() {
         let files = SourceFiles::new(Path::new("/"), BTreeMap::new());
         let check = |text: &str, expected: Option<&str>| {
             assert_eq!(

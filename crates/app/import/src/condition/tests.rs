@@ -25,7 +25,7 @@ fn rules_are_parenthesized_only_where_needed() {
 }
 
 #[test]
-fn over_approximation_assumes_unknown_conditions_match_but_load_does_not() {
+fn over_approximate_treats_unknown_conditions_as_true_and_load_limits_as_false() {
     let unknown = Condition::Unknown(UnknownCondition::Other);
     let load = Condition::Unknown(UnknownCondition::Load);
     assert_eq!(path("/a").and(&unknown).over_approximate(), path("/a"));
@@ -38,7 +38,7 @@ fn over_approximation_assumes_unknown_conditions_match_but_load_does_not() {
 }
 
 #[test]
-fn conditions_after_a_rewrite_map_to_the_original_path() {
+fn matcher_on_a_rewritten_path_is_converted_to_a_matcher_on_the_original_path() {
     let stripped = PathRewrite::Swapped { from: "/api".to_owned(), to: String::new() };
     assert_eq!(path("/v1").map_to_original_path(&stripped), path("/api/v1"));
     let moved = PathRewrite::Swapped { from: "/old/".to_owned(), to: "/new/".to_owned() };
@@ -81,7 +81,7 @@ fn is_met(condition: &Condition, path: &str) -> bool {
 
 proptest! {
     #[test]
-    fn regex_mapped_through_a_prefix_rewrite_is_equivalent(
+    fn converted_regex_matches_original_path_iff_regex_matches_after_prefix_rewrite(
         expression in "\\^?(/|[ab]|\\(a\\|b/\\)|\\[ab\\]|\\(\\^\\|/\\)a|\\.|\\(ab\\)\\*){1,5}[*+?]?(\\||)[ab/]{0,2}\\$?",
         from in "/[ab/]{0,4}",
         to in "/[ab/]{0,4}",
@@ -104,7 +104,7 @@ proptest! {
 }
 
 #[test]
-fn conditions_after_an_appended_suffix_map_to_the_original_path() {
+fn matcher_on_a_path_with_appended_suffix_is_converted_to_match_the_original() {
     let expression = |text: &str| Condition::from_matcher("PathRegexp", text);
     let longer = PathRewrite::Lengthened(".html".to_owned());
     assert_eq!(
@@ -126,7 +126,7 @@ fn conditions_after_an_appended_suffix_map_to_the_original_path() {
 
 proptest! {
     #[test]
-    fn regex_mapped_through_an_appended_suffix_is_equivalent(
+    fn converted_regex_matches_original_path_iff_regex_matches_with_suffix_appended(
         expression in "\\^?(/|[ab]|\\(a\\|b/\\)|\\[ab\\]|\\.|\\(ab\\)\\*|\\(a\\|\\$\\)){1,5}[*+?]?(\\||)[ab/]{0,2}\\$?",
         path in "/[ab/]{0,4}",
         end in "[ab]{1,3}",

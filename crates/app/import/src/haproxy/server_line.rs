@@ -249,7 +249,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_address_always_has_a_valid_port(text in "[a_:*]{0,3}:?[+-]?[0-9]{0,11}") {
+        fn random_server_address_is_rejected_or_parses_with_a_u16_port(text in "[a_:*]{0,3}:?[+-]?[0-9]{0,11}") {
             if let Some((address, _)) = parse_address(&text, "81") {
                 prop_assert!(address.rsplit(':').next().is_some_and(|it| it.parse::<u16>().is_ok()));
             }

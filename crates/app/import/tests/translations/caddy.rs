@@ -99,7 +99,7 @@ fn matchers_see_headers_set_by_earlier_directives() {
 }
 
 #[test]
-fn wildcard_header_removal_covers_trusted_forwarded_headers() {
+fn wildcard_request_header_removal_strips_x_forwarded_for_from_trusted_proxies() {
     let check = |servers: &str| {
         let text = format!(
             "{{\n {servers}\n}}\nhttp://a.org {{\n request_header -X-*\n reverse_proxy b:80\n}}\n"
@@ -112,7 +112,7 @@ fn wildcard_header_removal_covers_trusted_forwarded_headers() {
 }
 
 #[test]
-fn header_set_under_an_unknown_matcher_is_removed() {
+fn request_header_with_an_untranslatable_matcher_strips_the_header_instead() {
     translated(
         "http://a.org {\n @x vars a b\n request_header @x X-User guest\n reverse_proxy b:80\n}\n",
     )
@@ -262,7 +262,7 @@ fn handle_response_with_a_header_matcher_fails_closed() {
 }
 
 #[test]
-fn path_denial_covers_try_files_aliases() {
+fn denying_secret_html_also_denies_the_path_that_try_files_maps_to_it() {
     translated("http://a.org {\n root * /srv\n try_files {path}.html\n respond /secret.html 403\n file_server\n}\n").has(&[
         r"PathRegexp(`(?i)^/secret\.html$`) || PathRegexp(`(?i)^/secret$`)",
         "middlewares: [refused]",
@@ -297,7 +297,7 @@ fn hashes_of_passwords_may_be_in_base64() {
 }
 
 #[test]
-fn adjacent_directives_share_a_matcher_despite_strip_prefix() {
+fn basic_auth_still_applies_after_strip_prefix_with_the_same_path_matcher() {
     let text = "http://a.org {\n uri /old/* strip_prefix /old\n basic_auth /old/* {\n  ann $2a$14$x\n }\n reverse_proxy b:80\n}\n";
     translated(text)
         .has(&["rule: Host(`a.org`) && PathRegexp(`(?i)^/old/`)\n", "middlewares: [without-old, "]);

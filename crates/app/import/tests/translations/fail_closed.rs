@@ -51,7 +51,7 @@ fn unknown_directives_and_arguments_of_nginx_deny_their_block() {
 }
 
 #[test]
-fn nginx_ignores_the_case_of_flags() {
+fn nginx_proxy_ssl_verify_on_is_parsed_case_insensitively() {
     nginx("location / { proxy_ssl_verify On; proxy_pass https://a; }").lacks("insecureSkipVerify");
 }
 
@@ -63,7 +63,7 @@ fn tuning_directives_do_not_fail_closed() {
 }
 
 #[test]
-fn conditions_on_special_headers_are_translated_or_fail_closed() {
+fn host_header_matchers_translate_but_framing_and_forwarded_ones_fail_closed() {
     let site =
         |matcher: &str| caddy(&format!("@x {matcher}\n respond @x 403\n reverse_proxy b:80"));
     site(r"header_regexp host ^admin\.").has(&[

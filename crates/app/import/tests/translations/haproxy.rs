@@ -80,7 +80,7 @@ const PEOPLE: &str =
     "userlist all\n user ann insecure-password a\nuserlist few\n user bob insecure-password b\n";
 
 #[test]
-fn auth_rule_that_ignores_valid_credentials_still_denies() {
+fn http_request_auth_returns_401_if_its_condition_matches_even_valid_credentials() {
     let check = |rule: &str, lines: &[&str]| {
         let text = format!(
             "{PEOPLE}defaults\n mode http\nfrontend in\n bind :80\n http-request auth {rule}\n default_backend shop\n{SERVERS}"
@@ -126,7 +126,7 @@ fn host_port_acl_after_a_host_rewrite_fails_closed() {
 }
 
 #[test]
-fn set_header_with_an_unknown_acl_keeps_only_an_equal_value() {
+fn set_header_with_untranslatable_acl_strips_the_header_unless_value_is_unchanged() {
     let site = |again: &str| {
         translated(&format!(
             " http-request set-header X-User ann\n http-request set-header X-User {again} if {{ src_port 5 }}\n \
@@ -525,7 +525,7 @@ fn set_src_takes_the_client_ip_from_a_header() {
 }
 
 #[test]
-fn set_src_without_a_trusted_proxy_is_approximated() {
+fn set_src_from_a_header_without_a_src_acl_is_reported_as_approximated() {
     let rule = " default_backend shop\n http-request set-src hdr(X-Forwarded-For)";
     translated(rule).line(6, LineOutcome::Close).lacks("forwardedHeaders:");
     translated(&format!("{rule} if {{ src 10.0.0.0/8 }}"))
@@ -598,7 +598,7 @@ fn paths_are_sanitized_only_with_normalize_uri() {
 }
 
 #[test]
-fn login_or_403_rule_with_an_unknown_acl_applies_to_all_clients() {
+fn login_redirect_or_403_with_an_untranslatable_acl_becomes_unconditional() {
     translated(" use_backend login unless { lua.knows_user }\n default_backend shop\nbackend login\n server l l:80\n")
         .has(&["service: login"])
         .lacks("service: shop");
@@ -628,7 +628,7 @@ fn deny_on_a_conditionally_set_variable_fails_closed() {
 }
 
 #[test]
-fn backends_are_chosen_by_variables() {
+fn use_backend_on_a_variable_holding_the_host_becomes_a_host_rule() {
     translated(" http-request set-var(txn.h) hdr(host)\n use_backend blog if { var(txn.h) -m str -i b.org }\n default_backend shop\n")
         .has(&["Host(`b.org`)", "service: blog"]);
 }
@@ -720,7 +720,7 @@ fn host_acl_still_matches_after_del_header_by_prefix() {
 }
 
 #[test]
-fn use_backend_on_a_possibly_added_header_fails_closed() {
+fn use_backend_on_a_header_added_under_an_untranslatable_acl_fails_closed() {
     let text = " http-request add-header X-User guest if { lua.y }\n use_backend blog if { req.hdr(x-user) -m found }\n default_backend shop\n";
     translated(text).is_closed_by(6).lacks("service: shop");
 }

@@ -138,7 +138,7 @@ fn tcp_bind_range_is_one_entry_point_unless_a_server_has_a_port_offset() {
 }
 
 #[test]
-fn srv_records_use_their_resolver() {
+fn server_template_with_an_srv_name_keeps_its_resolver_and_server_count() {
     works("http", "server-template s 3-5 _a._tcp.consul resolvers r; resolvers r; nameserver n 127.0.0.1:8600")
         .has(&["127.0.0.1:8600", "_a._tcp.consul", "max: 3", "resolver: r"]);
 }
@@ -261,7 +261,7 @@ fn cfg_files_of_a_directory_are_imported_in_name_order() {
 }
 
 #[test]
-fn compression_prefixes_become_media_types() {
+fn compression_type_prefix_expands_to_the_known_mime_types_it_matches() {
     let with = |types: &str| {
         works("http", &format!("compression algo gzip; compression type {types}; {PAIR}"))
     };
@@ -270,7 +270,7 @@ fn compression_prefixes_become_media_types() {
 }
 
 #[test]
-fn untranslatable_header_denied_by_a_chained_frontend_fails_closed() {
+fn untranslatable_add_header_fails_closed_if_the_next_frontend_denies_on_it() {
     for (port, is_denied) in [(90, true), (91, false)] {
         let lines = format!(
             "http-request add-header X-Bad 1 if {{ req.body -m sub x }}; server n 127.0.0.1:{port}; \
@@ -282,7 +282,7 @@ fn untranslatable_header_denied_by_a_chained_frontend_fails_closed() {
 }
 
 #[test]
-fn strict_sni_keeps_the_certificate_and_is_reported_on_other_binds() {
+fn strict_sni_becomes_sni_strict_and_a_bind_without_it_is_reported() {
     let binds = "bind :443 ssl crt /a.pem strict-sni; bind :444 ssl crt /a.pem";
     let translation = translate("http", &format!("{binds}; {PAIR}"));
     translation.has(&["certificates:", "/a.pem", "sniStrict: true"]).line(6, LineOutcome::Missing);

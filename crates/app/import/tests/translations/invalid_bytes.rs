@@ -62,7 +62,7 @@ fn invalid_bytes_in_comments_are_harmless() {
 }
 
 #[test]
-fn valid_replacement_characters_are_kept() {
+fn literal_u_fffd_in_a_location_is_not_treated_as_invalid_utf8() {
     let text = nginx("", "location /\u{fffd}/ { return 403; }");
     Translation::of("/nginx.conf", &[("/nginx.conf", &text)]).expect("valid").denies_nothing();
 }
@@ -162,7 +162,7 @@ fn haproxy_text_with_invalid_bytes_is_reported_and_denies_nothing() {
 }
 
 #[test]
-fn haproxy_keeps_escaped_utf8_unicode_spaces_and_line_endings_of_pages() {
+fn haproxy_import_preserves_non_ascii_acl_values_and_crlf_in_errorfiles() {
     let text = haproxy("http-request deny if { hdr(a) m\\xC3\\xBC b\u{a0}c }\nerrorfile 503 /page");
     let files = [("/haproxy.cfg", &*text), ("/page", "HTTP/1.0 503 Down\r\n\r\na\r\nb")];
     let result = Translation::of("/haproxy.cfg", &files).expect("valid");

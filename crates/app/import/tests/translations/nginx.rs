@@ -110,7 +110,7 @@ fn nginx_proxy_manager_includes_are_built_in() {
 }
 
 #[test]
-fn non_ascii_text_may_follow_a_variable() {
+fn add_header_with_non_ascii_text_right_after_a_variable_is_translated() {
     let header = "server { add_header X-A \"$hostäöü\" always; location / { return 200; } }";
     translated(header).line(3, LineOutcome::Same);
 }

@@ -112,7 +112,7 @@ fn unreachable_nginx_directive_is_reported_as_unneeded() {
 }
 
 #[test]
-fn unusual_but_valid_syntax_is_accepted() {
+fn comments_bom_crlf_and_quoted_braces_import_but_templates_are_rejected() {
     for text in [
         "server { # a\n  listen 80; # b\n  return 404; # c\n}\n",
         "\u{feff}server {\r\n  return 404;\r\n}\r\n",
@@ -125,7 +125,7 @@ fn unusual_but_valid_syntax_is_accepted() {
 }
 
 #[test]
-fn root_is_reported_as_approximated_only_with_a_dotfile() {
+fn root_directive_is_reported_as_inexact_if_its_directory_contains_a_dotfile() {
     let check = |file: &str, outcome| {
         let files = [("/site.conf", "server {\nlisten 80;\nroot /srv;\n}"), (file, "")];
         Translation::of("/site.conf", &files).expect("a valid file").line(3, outcome);

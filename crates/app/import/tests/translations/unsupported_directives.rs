@@ -98,7 +98,7 @@ fn haproxy_reqidel_still_removes_headers() {
 }
 
 #[test]
-fn caddy_reverse_proxy_rewrite_and_method_still_restrict_requests() {
+fn caddy_reverse_proxy_rewrite_is_kept_and_method_override_becomes_a_405_rule() {
     caddy("reverse_proxy b:80 {\n rewrite /public{uri}\n }").mentions("/public");
     caddy("reverse_proxy b:80 {\n method GET\n }").has(&["status: 405"]);
     caddy(

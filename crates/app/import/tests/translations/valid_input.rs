@@ -79,7 +79,7 @@ fn a_regex_on_the_decoded_path_fails_closed_only_for_reserved_escapes() {
 }
 
 #[test]
-fn ssl_ver_detects_tls() {
+fn haproxy_req_ssl_ver_acl_becomes_a_tls_passthrough_router() {
     file("listen in\n bind :443\n use_backend b if { req.ssl_ver 2:3.4 }\n server a a:1\nbackend b\n server b b:1\n")
         .has(&["service: b", "passthrough: true", "service: in"]);
 }
@@ -100,7 +100,7 @@ fn unset_caddy_env_var_is_empty_but_fails_closed_in_an_auth_matcher() {
 }
 
 #[test]
-fn rewrites_use_captures_of_the_unchanged_path() {
+fn caddy_rewrite_with_regex_captures_fails_closed_only_after_a_path_change() {
     let site = |before| {
         caddy(&format!(
             "@a path_regexp x ^/a/(.*)$\n route @a {{\n {before}\n rewrite * /b/{{re.x.1}}\n }}"
@@ -111,7 +111,7 @@ fn rewrites_use_captures_of_the_unchanged_path() {
 }
 
 #[test]
-fn header_down_replaces_text() {
+fn caddy_header_down_regex_replacement_of_location_is_translated() {
     caddy("reverse_proxy /a b:80 {\n header_down Location ^/ /a/\n }")
         .line(3, LineOutcome::Same)
         .mentions("replacement: /a/");
@@ -126,7 +126,7 @@ fn quoted_strings_in_caddy_expression_matchers_are_parsed_as_literals() {
 }
 
 #[test]
-fn header_up_overrides_the_value_of_a_trusted_proxy() {
+fn caddy_header_up_x_real_ip_is_emitted_only_if_trusted_proxies_are_set() {
     let site = |more| {
         caddy(&format!(
             "reverse_proxy /a b:80 {{\n header_up X-Real-IP {{remote_host}}\n {more}\n }}"
@@ -157,7 +157,7 @@ fn untranslatable_redirect_is_reported_as_denied_with_404() {
 }
 
 #[test]
-fn a_server_with_a_revocation_list_fails_closed() {
+fn haproxy_upstream_server_with_crl_file_fails_closed() {
     let translation = haproxy("server b b:443 ssl ca-file /ca.pem verifyhost b crl-file /r.pem");
     translation.mentions("unverifiable.invalid");
     assert!(translation.import.report.lines().any(|it| it.line == 4 && it.closed));

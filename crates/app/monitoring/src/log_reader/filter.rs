@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_must_meet_every_filter() {
+    fn log_line_matches_only_if_all_filters_match() {
         check(&[], true);
         check(&[("status", "5xx")], true);
         check(&[("status", "404,500-510")], true);

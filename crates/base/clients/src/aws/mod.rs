@@ -104,7 +104,7 @@ mod tests {
 
     /// The first of Amazon's own examples, `get-vanilla`.
     #[test]
-    fn requests_are_signed() {
+    fn sigv4_authorization_header_matches_the_aws_test_vector() {
         let request = SignableRequest {
             method: "GET",
             host: "example.amazonaws.com",

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mutated_response_matches_the_query_or_is_rejected() {
+    fn fuzzed_dns_response_parses_only_if_its_id_and_question_match_the_query() {
         let valid = aliased_response();
         assert_eq!(parse_response(&valid, QUERY).expect("a response").records.len(), 1);
         for message in testkit::mutation::mutants(&valid, 20_000) {

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_large_response_is_repeated_over_tcp() {
+    async fn dns_query_is_retried_over_tcp_only_if_the_udp_response_is_large() {
         let small: EdnsHandler = |query| Some(with_addresses(&query[..query.len() - OPT_BYTES], 8));
         let full: EdnsHandler = |query| Some(with_addresses(&query[..query.len() - OPT_BYTES], 54));
         assert_eq!(count_addresses(small, Some(200)).await, 8);

@@ -72,7 +72,7 @@ async fn h2c_is_selected_by_scheme_or_protocol_option() {
 }
 
 #[tokio::test]
-async fn grpc_messages_may_be_compressed() {
+async fn plain_and_gzip_grpc_messages_decode_and_nonzero_status_is_an_error() {
     let url = format!("h2c://{}", Server::start(true).await.address);
     let client = client(&url, HttpClientOptions::default());
     let mut packer = GzEncoder::new(Vec::new(), Compression::fast());

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn each_invalid_byte_is_one_character() {
+    fn each_invalid_utf8_byte_decodes_to_one_replacement_character() {
         assert_eq!(decode_lossy(b"/\xe2\x82a"), "/\u{fffd}\u{fffd}a");
         assert_eq!(decode_lossy("/é".as_bytes()), "/é");
     }

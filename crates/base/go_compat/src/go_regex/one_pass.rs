@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn prefix_only_rewrites_are_detected() {
+    fn regex_replacement_that_only_swaps_a_literal_prefix_is_recognized() {
         check_beginning("^/api/(.*)", "/v1/$1", Some(("/v1/", "x")));
         check_beginning("^/api(/.*)", "$1", Some(("", "/x")));
         check_beginning("^/old/(.*)", "/$1", Some(("/", "-")));

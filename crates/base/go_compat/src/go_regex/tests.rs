@@ -21,7 +21,7 @@ fn check_replacement(pattern: &str, text: &str, template: &str, expected: &str) 
 }
 
 #[test]
-fn ordinary_patterns_match_as_written() {
+fn anchors_character_classes_alternation_and_empty_patterns_match_as_in_go() {
     check(r"^/api/v[0-9]+/(.*)$", &["/api/v1/", "/api/v22/x"], &["/api/v/x", "x/api/v1/"]);
     check(
         r"^[a-z0-9-]+\.example\.com$",

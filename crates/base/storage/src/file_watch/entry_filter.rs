@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn symlink_loop_terminates() {
+    fn collecting_watch_paths_of_a_symlink_loop_lists_each_link_once() {
         let folder = TempDir::create("files").expect("a folder");
         symlink("b", folder.0.join("a")).expect("a new link");
         symlink("a", folder.0.join("b")).expect("a new link");

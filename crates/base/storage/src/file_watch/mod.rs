@@ -302,7 +302,7 @@ mod tests {
     use testkit::temp_dir::TempDir;
 
     #[tokio::test]
-    async fn a_replaced_file_is_noticed() {
+    async fn watcher_reports_a_file_replaced_by_rename() {
         let folder = TempDir::create("files").expect("a folder");
         let file = folder.0.join("a.yml");
         fs::write(&file, "a").expect("a written file");
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn early_poll_fires_after_read_retry_delay() {
+    async fn schedule_early_poll_wakes_the_watcher_after_the_read_retry_delay() {
         let mut watch = FileWatcher::with_events();
         watch.has_all_watches = true;
         watch.schedule_early_poll();
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn only_finished_writes_or_removals_of_watched_files_wake() {
+    fn watcher_wakes_only_on_close_after_write_or_removal_of_a_watched_file() {
         let folder = TempDir::create("files").expect("a folder");
         let file = folder.0.join("a.yml");
         let mut sight =
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn set_entries_reports_new_file_in_watched_directory() {
+    async fn set_entries_returns_true_only_if_a_file_was_not_watched_before() {
         let folder = TempDir::create("files").expect("a folder");
         let mut watch = FileWatcher::with_events();
         assert!(watch.set_entries(WatchedDirEntries::for_path(&folder.0.join("a.yml"))));

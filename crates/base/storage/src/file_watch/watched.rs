@@ -95,7 +95,7 @@ mod tests {
     use testkit::temp_dir::TempDir;
 
     #[tokio::test(start_paused = true)]
-    async fn recently_modified_file_is_reported_again() {
+    async fn file_written_just_before_watching_starts_is_reported_as_changed_once_more() {
         let folder = TempDir::create("files").expect("a folder");
         let file = folder.0.join("a.pem");
         fs::write(&file, "a").expect("a written file");

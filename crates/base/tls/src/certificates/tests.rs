@@ -151,7 +151,7 @@ fn certificate_yields_to_valid_wildcard_once_expired() {
 }
 
 #[test]
-fn only_the_default_store_is_served() {
+fn certificate_outside_the_default_tls_store_is_not_selected_by_sni() {
     let authority = TestCa::new("ca");
     let issued = authority.issue(&["a.org"]);
     let in_store = |store: &str| {
@@ -284,7 +284,7 @@ fn default_certificate_is_generated_once_per_process() {
 }
 
 #[test]
-fn clients_without_ecdsa_get_the_rsa_twin_of_the_generated_certificate() {
+fn client_without_ecdsa_gets_an_rsa_self_signed_default_certificate() {
     let generated = self_signed::SelfSignedCertificate::shared().unwrap();
     let twin = generated.wait_for_rsa_variant();
     let rsa_only = [SignatureScheme::RSA_PSS_SHA256];

@@ -118,7 +118,7 @@ fn expired_certificate_in_root_cas_is_rejected() {
 }
 
 #[test]
-fn peer_uri_is_verified_with_the_chain_even_without_the_name() {
+fn peer_cert_uri_requires_a_trusted_chain_even_with_insecure_skip_verify() {
     let authority = TestCa::new("ca");
     let mut with_uri = params(&["a.org"]);
     with_uri.subject_alt_names.push(SanType::URI("spiffe://org/web".try_into().unwrap()));
@@ -232,7 +232,7 @@ fn minimum_version_works_without_maximum() {
 }
 
 #[test]
-fn client_certificate_is_chosen_by_acceptable_cas() {
+fn client_presents_the_certificate_issued_by_the_ca_that_the_server_requests() {
     let (ours, theirs) = (TestCa::new("ours"), TestCa::new("theirs"));
     let (first, second) = (ours.issue(&["first"]), theirs.issue(&["second"]));
     let settings = ClientSettings {

@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn crl_without_distribution_point_covers_its_certificate_type() {
+    fn user_only_crl_covers_a_leaf_certificate_but_ca_only_crl_does_not() {
         assert!(covers("only-users"));
         assert!(!covers("only-cas"));
     }
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn indirect_delta_and_partial_reason_crls_are_not_complete() {
+    fn indirect_delta_or_partial_reason_crl_does_not_count_as_covering_a_certificate() {
         assert_eq!(["indirect", "some-reasons", "delta"].map(covers), [false; 3]);
     }
 }

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_translates_to_ascii_and_can_be_quoted() {
+    fn random_patterns_translate_to_ascii_and_escaped_literals_round_trip() {
         let pieces: Vec<&str> =
             r"\ [ ] ^ - { } 1 , x c Q E é ( (? ? # ) + : 0 b w k p P <".split(' ').collect();
         let mut random = fastrand::Rng::with_seed(1);

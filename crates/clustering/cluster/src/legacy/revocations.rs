@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn session_revocations_use_legacy_format_once_enabled() {
+    async fn session_revocations_are_sent_in_the_legacy_format_only_after_it_is_enabled() {
         let store = ReplicatedStore::open(StoreSettings::new("edge1")).await.expect("a store");
         let bridge = LegacyRevocations::new(&store);
         let count = |key: &str| RateLimitUsageReport {

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn legacy_config_formats_rotate_until_a_node_accepts_one() {
+    fn next_legacy_config_format_is_offered_if_a_node_keeps_waiting_for_5_seconds() {
         let (mut offers, offer, start) =
             (OfferState::default(), offer(&["2", "1"]), Instant::now());
         let mut check = |second: u64, waiting: u64, expected: Option<&str>| {

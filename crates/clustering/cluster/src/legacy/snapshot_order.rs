@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn routers_are_sent_only_if_routes_hash_differs() {
+    fn revision_message_omits_routers_if_the_receiver_has_the_same_routes_hash() {
         let (now, current) = (SystemTime::UNIX_EPOCH, history("a", &[("1:A", 0)]));
         assert!(current.to_message(Some("0:a"), now).routers.is_some());
         let message = current.to_message(current.known_routes_hash().as_deref(), now);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_revision_without_routers_is_read() {
+    fn stored_revision_json_without_a_routers_field_deserializes() {
         let stored = r#"{"node": "a", "routes": "1", "previous": [],
             "changed": {"secs_since_epoch": 10, "nanos_since_epoch": 0}}"#;
         let stored: ConfigRevision = serde_json::from_str(stored).expect("a revision");

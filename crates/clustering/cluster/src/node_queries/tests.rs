@@ -22,7 +22,7 @@ fn follow(mailboxes: &Mailboxes, name: &str, id: u64, reply: &str) -> JoinHandle
 }
 
 #[tokio::test]
-async fn each_of_a_thousand_nodes_replies_under_its_own_name() {
+async fn concurrent_queries_to_1000_nodes_each_get_the_reply_of_the_queried_node() {
     let (mailboxes, query) = (Mailboxes::default(), query());
     let names: Vec<_> = (0..1000).map(|it| it.to_string()).collect();
     names.iter().for_each(|name| drop(follow(&mailboxes, name, 1, name)));
@@ -45,7 +45,7 @@ async fn oversized_reply_and_duplicate_node_name_are_rejected() {
 }
 
 #[tokio::test]
-async fn a_frozen_node_delays_only_the_first_query() {
+async fn queries_to_an_unresponsive_node_fail_immediately_after_the_first_timeout() {
     let (mailboxes, query) = (Mailboxes::default(), query());
     mailboxes.open("a".to_owned(), 1);
     assert_eq!(mailboxes.query("a", &query).await, Some(Err(Unreachable)));

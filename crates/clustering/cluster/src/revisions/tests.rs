@@ -104,7 +104,7 @@ fn pair(first: &str, rest: &[&str]) -> (Node, Node) {
 }
 
 #[test]
-fn lagging_node_replay_is_ignored_but_revert_applies() {
+fn old_config_is_ignored_while_a_node_catches_up_but_applies_as_a_later_rollback() {
     let (one, mut two) = pair("a0", &["a1 b1", "a2"]);
     assert_eq!(two.read("a1 b1", Some(&one)), "a2");
     assert_eq!(two.read("a2", Some(&one)), "a2");
@@ -131,14 +131,14 @@ fn stale_files_of_a_new_node_do_not_override_a_later_cluster_change() {
 }
 
 #[test]
-fn file_deployed_to_all_running_nodes_replaces_merged_version() {
+fn deploying_files_to_the_only_running_node_overrides_a_stopped_peers_changes() {
     let (canary, mut two) = pair("a0 k0 m0", &["a0 b1 k1 m1"]);
     two.merge(&canary.head);
     assert_eq!(two.read("a2 k0 m0", None), "a2 k1 m0");
 }
 
 #[test]
-fn change_after_a_missed_revision_waits_until_nodes_agree() {
+fn config_change_on_a_node_that_missed_a_revision_waits_while_a_peer_disagrees() {
     let (one, mut two) = pair("a0! m0", &["a0! m1"]);
     assert_eq!(two.read("a2 m2", Some(&one)), "a0! m1");
     assert_eq!(two.read("a2 m2", None), "a2 m2");
@@ -153,7 +153,7 @@ fn conflicting_file_does_not_block_other_files() {
 }
 
 #[test]
-fn discovered_config_applies_unless_peers_disagree_or_it_is_initially_empty() {
+fn service_discovery_result_is_ignored_if_a_peer_disagrees_or_it_starts_empty() {
     let old = Node::after(&["u0! v0"]);
     let mut new = Node::default();
     new.read("", Some(&old));
@@ -164,7 +164,7 @@ fn discovered_config_applies_unless_peers_disagree_or_it_is_initially_empty() {
 }
 
 #[test]
-fn objects_of_an_unconfigured_provider_are_removed_only_by_a_node_without_state() {
+fn node_without_the_nomad_provider_removes_nomad_objects_only_on_first_start() {
     let (one, mut two) = pair("a0", &["a0 u0"]);
     two.merge(&one.head);
     let mut output = output("a0");
@@ -176,7 +176,7 @@ fn objects_of_an_unconfigured_provider_are_removed_only_by_a_node_without_state(
 }
 
 #[test]
-fn objects_are_kept_when_a_file_becomes_invalid_but_not_if_it_already_was() {
+fn newly_invalid_file_keeps_its_old_objects_but_an_already_invalid_one_is_updated() {
     assert_eq!(Node::after(&["a0 b0!"]).read("a1?", None), "a0 b0!");
     assert_eq!(Node::after(&["a0 b0!?"]).read("a1?", None), "a1");
 }
@@ -199,7 +199,7 @@ fn diverged_configs_merge_per_object_and_keep_access_control() {
 }
 
 #[test]
-fn files_of_reinstalled_node_win_unless_empty_or_broken() {
+fn config_files_of_a_reinstalled_node_replace_cluster_config_unless_empty_or_invalid() {
     let served = Node::after(&["a0! m0", "a0! m1", "a0! b0 m1"]).head;
     let check = |files: &str, expected: &str| {
         let mut node = Node::after(&[files]);
@@ -217,14 +217,14 @@ fn files_of_reinstalled_node_win_unless_empty_or_broken() {
 }
 
 #[test]
-fn new_node_with_only_containers_keeps_file_objects() {
+fn joining_node_without_config_files_does_not_delete_the_clusters_file_config() {
     let (old, mut new) = (Node::after(&["a0 x0 y0"]), Node::default());
     new.read("x0", Some(&old));
     assert_eq!(new.read("x0", None), "a0 x0");
 }
 
 #[test]
-fn history_from_before_reinstall_does_not_override_files() {
+fn merging_a_revision_from_before_a_reinstall_keeps_the_current_file_config() {
     let mut node = Node::after(&["a1! b1"]);
     node.merge(&Node::after(&["a0 b0!"]).head);
     assert_eq!(node.read("a1! b1", None), "a1! b1");
@@ -249,7 +249,7 @@ async fn store_rules(store: &ReplicatedStore, head: &Revision, may_delete: bool)
 }
 
 #[tokio::test]
-async fn stored_access_rule_stays_until_all_nodes_replace_it() {
+async fn access_rule_is_deleted_from_the_shared_store_only_once_no_node_uses_it() {
     let store = ReplicatedStore::open(StoreSettings::new("edge")).await.expect("a store");
     let check = async |node: &Node, may_delete: bool, expected: &str| {
         let head = store_rules(&store, &node.head, may_delete).await;
@@ -284,7 +284,7 @@ fn first_read(head: &Revision, ca_files: &[String]) -> (Revision, Checkout) {
 }
 
 #[tokio::test]
-async fn default_mtls_applies_to_node_that_started_alone() {
+async fn node_started_without_mtls_adopts_the_clusters_default_mtls_on_joining() {
     let store = ReplicatedStore::open(StoreSettings::new("edge")).await.expect("a store");
     let protected = first_read(&Revision::default(), &["ca".to_owned()]).0;
     store_rules(&store, &protected, true).await;
@@ -309,7 +309,7 @@ async fn default_mtls_applies_to_node_that_started_alone() {
 }
 
 #[test]
-fn default_mtls_is_republished_after_losing_a_merge() {
+fn default_mtls_option_dropped_by_a_merge_is_restored_on_the_next_config_read() {
     let read = |(head, checkout): &(Revision, Checkout), ca_files: &[String]| {
         let peer: Vote = serde_json::from_value(json!({"digests": {"file": 0}})).expect("a vote");
         Commit::prepare(head, checkout, &default_tls_output(ca_files), &[peer]).finish()
@@ -323,7 +323,7 @@ fn default_mtls_is_republished_after_losing_a_merge() {
 }
 
 #[tokio::test]
-async fn default_mtls_survives_node_without_it() {
+async fn stored_default_mtls_is_reported_as_unconfirmed_on_a_node_that_lacks_it() {
     for ca_files in [["ca".to_owned()], ["ca".repeat(500_000)]] {
         let store = ReplicatedStore::open(StoreSettings::new("edge")).await.expect("a store");
         let stored =
@@ -336,7 +336,7 @@ async fn default_mtls_survives_node_without_it() {
 }
 
 #[test]
-fn ongoing_rollout_reports_no_missing_access_rule() {
+fn access_rule_just_added_on_a_peer_is_not_reported_as_missing_locally() {
     let (one, mut two) = pair("a0", &["a0 b0!"]);
     two.read("a0", Some(&one));
     assert!(two.checkout.unconfirmed_access_rules(&two.head).is_empty());
@@ -350,7 +350,7 @@ fn config_of_new_nodes_applies_once_the_last_old_node_is_gone() {
 }
 
 #[test]
-fn containers_of_all_engines_are_served_until_their_node_is_removed() {
+fn containers_discovered_by_a_peer_are_routed_until_that_peer_leaves() {
     let (mut one, mut two) = pair("a0 x0", &["a0 y0"]);
     assert_eq!(two.read("a0 x0 z0", Some(&one)), "a0 x0 y0 z0");
     assert_eq!(one.read("a0 y0", Some(&two)), "a0 x0 y0 z0");

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entry_limit_trims_largest_table_first() {
+    fn handover_state_over_the_entry_limit_is_trimmed_from_its_largest_table() {
         let (mut large, mut small) = (Vec::from_iter((0..ENTRIES_MAX).rev()), vec![1, 2]);
         limit_entries(vec![&mut large, &mut small], |entry| *entry);
         assert_eq!(small, [1, 2]);

@@ -25,7 +25,7 @@ fn stripped(record: &Record) -> Record {
 }
 
 #[test]
-fn a_later_write_replaces_a_more_restrictive_one() {
+fn sequential_write_of_ready_replaces_maintenance_state_without_a_conflict() {
     let maint = set(None, 1, "maint");
     let ready = set(Some(&maint), 2, "ready");
     assert_eq!((merge(&maint, &ready), ready.conflict()), (ready.clone(), None));
@@ -49,7 +49,7 @@ fn equal_concurrent_writes_do_not_conflict() {
 }
 
 #[test]
-fn conflict_winner_depends_on_record_kind() {
+fn merge_conflict_prefers_oldest_account_latest_expiry_and_drained_state() {
     let check = |key: &str, winner: Value, loser: Value| {
         let later = write(Some(&write(None, key, 2, loser.clone())), key, 2, loser);
         assert_eq!(merge(&later, &write(None, key, 1, winner.clone())).value, winner, "{key}");
@@ -64,7 +64,7 @@ fn conflict_winner_depends_on_record_kind() {
 }
 
 #[test]
-fn legacy_format_writes_merge_in_order() {
+fn later_write_wins_when_merging_legacy_and_current_format_records() {
     let maint = set(None, 1, "maint");
     assert_eq!(merge(&maint, &stripped(&maint)), maint, "an echo changes nothing");
     let ready = merge(&maint, &stripped(&set(Some(&maint), 2, "ready")));
@@ -77,7 +77,7 @@ fn legacy_format_writes_merge_in_order() {
 }
 
 #[test]
-fn the_history_of_a_key_is_bounded() {
+fn record_stays_under_4_kb_after_writes_from_1000_processes() {
     let last =
         (1..1000).fold(set(None, 0, "drain"), |it, process| set(Some(&it), process, "maint"));
     assert!(serde_json::to_string(&last).expect("JSON").len() < 4000);

@@ -278,7 +278,7 @@ fn old_revisions_are_garbage_collected_except_during_partition() {
 }
 
 #[test]
-fn edit_is_rejected_if_required_store_has_incomplete_head() {
+fn edit_fails_on_a_missing_head_revision_only_if_the_external_store_is_required() {
     block_on(async {
         let world = World::new(1, NODES, 0, true);
         let repositories = start_all(&world).await;

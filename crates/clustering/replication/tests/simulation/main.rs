@@ -94,7 +94,7 @@ fn data_node_gets_write_error_despite_slow_control_node_peer() {
 }
 
 #[test]
-fn records_expired_by_clock_skew_are_restored() {
+fn record_expired_early_by_a_fast_clock_returns_once_the_clock_is_corrected() {
     block_on(async {
         let world = World::new(1, 2, 0, true);
         let stores = join_all((0..2).map(|node| world.start(node))).await;

@@ -196,7 +196,7 @@ fn comma_separated_string_decodes_as_a_list() {
 }
 
 #[test]
-fn indexed_keys_are_a_list() {
+fn mapping_with_numeric_keys_decodes_as_a_list_in_index_order() {
     let sections = || {
         let section = |name: &str| Section { name: name.to_owned(), weight: None };
         vec![section("a"), section("b")]
@@ -236,7 +236,7 @@ fn keys_without_value_are_absent_with_a_warning() {
 }
 
 #[test]
-fn empty_section_is_an_error_except_for_named_objects() {
+fn empty_mapping_is_an_error_for_a_section_but_gives_defaults_for_a_map_entry() {
     check_diagnostics(
         "TLS: {}",
         &["error: f:1:6: TLS: cannot be empty; give it at least one key, or remove it"],
@@ -336,7 +336,7 @@ fn the_schema_lists_every_key() {
 }
 
 #[test]
-fn nested_keys_in_maps_of_scalars_are_joined_except_identity_headers() {
+fn nested_keys_join_with_dots_in_custom_headers_but_fail_in_jwt_forward_headers() {
     let decoded = |text: &str| decode_yaml::<crate::dynamic::Middleware>(text).into_valid();
     let nested = decoded("headers: {customRequestHeaders: {A: {B: x, C: {D: 1}}, E: {}}}");
     assert!(nested.is_some());

@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn changing_the_health_check_target_of_a_transport_is_denied() {
+    fn health_check_target_change_is_denied_for_a_service_with_a_servers_transport() {
         let service = |check: Value| json!({"loadBalancer": {"serversTransport": "t", "servers": [{"healthCheck": check}]}});
         let before = service(json!({"fall": 2}));
         let denied =
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn enabling_use_client_port_with_a_transport_is_denied() {
+    fn enabling_use_client_port_is_denied_for_a_service_with_a_servers_transport() {
         let service = |option: &str| {
             let servers = [json!({"url": "http://a", option: true})];
             json!({"loadBalancer": {"serversTransport": "t", "servers": servers}})
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn only_tcp_addresses_are_allowed() {
+    fn is_tcp_url_rejects_unix_socket_fastcgi_uwsgi_and_malformed_urls() {
         for url in [
             "http://a",
             "https://u:p@a.org:8443/x?y",

@@ -63,7 +63,7 @@ fn keys_are_case_insensitive_and_names_keep_their_case() {
 }
 
 #[test]
-fn the_default_certificate_can_be_set() {
+fn default_generated_cert_resolver_decodes_from_a_label() {
     check(
         &["traefik.tls.stores.default.defaultgeneratedcert.resolver=le"],
         "/tls/stores/default/defaultGeneratedCert",
@@ -152,7 +152,7 @@ fn section_toggle_label_overrides_its_nested_labels() {
 }
 
 #[test]
-fn value_on_object_name_warns_and_creates_default_object() {
+fn router_label_without_an_option_key_warns_and_creates_an_empty_router() {
     let labels = ["traefik.http.routers.r=Host(`a`)"];
     let finding = "warning: http.routers.r: has a value without a key and is ignored";
     check_findings(&labels, &[finding], &[]);

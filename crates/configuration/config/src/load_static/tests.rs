@@ -165,7 +165,7 @@ fn unknown_keys_are_errors_below_the_first_level() {
 
 /// The first release did not serve them, and started.
 #[test]
-fn errors_in_formerly_ignored_sections_only_warn() {
+fn invalid_http3_and_kubernetes_provider_options_warn_instead_of_failing_the_load() {
     let folder = Folder::new(&[(
         "a.yml",
         "entryPoints: {web: {address: ':80', http3: {enabled: true}}}\nproviders:\n  \
@@ -286,7 +286,7 @@ fn config_search_path_uses_xdg_config_home_and_home() {
 }
 
 #[test]
-fn nested_keys_in_maps_of_scalars_are_joined() {
+fn nested_tracing_resource_attributes_are_flattened_to_dotted_keys() {
     let check = |name: &str, text: &str| {
         let folder = Folder::new(&[(name, text)]);
         let loaded = folder.check(&[], &[], &format!("file FOLDER{name}"), &[]);
@@ -301,7 +301,7 @@ fn nested_keys_in_maps_of_scalars_are_joined() {
 }
 
 #[test]
-fn variables_are_expanded_only_on_request() {
+fn env_vars_in_the_config_file_are_expanded_only_if_expand_env_is_true() {
     let text = "api: {dashboardName: '${NAME}'}\n";
     let name = |text: &str| {
         let loaded = Folder::new(&[("traefik.yml", text)]).load(&[], &[("NAME", "edge")]);

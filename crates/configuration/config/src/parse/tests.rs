@@ -84,7 +84,7 @@ fn plain_scalars_follow_go_yaml() {
 }
 
 #[test]
-fn block_scalars_are_text() {
+fn yaml_literal_and_folded_block_scalars_parse_as_strings() {
     check("a: |\n  1\n  2\nb: >-\n  x\n  y\n", "{a@1:1=1\n2\n(Text)@2:3, b@4:1=x y(Text)@5:3}");
 }
 
@@ -140,7 +140,7 @@ fn yaml_alias_bomb_is_rejected() {
 }
 
 #[test]
-fn nesting_has_a_limit() {
+fn yaml_and_toml_nested_over_100_levels_are_rejected() {
     let text = "[".repeat(5000);
     assert!(parse(&text, "f", FileFormat::Yaml).is_err());
     let text = format!("a = {}{}", "[".repeat(150), "]".repeat(150));

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn file_provider_covers_the_editor_directory() {
+    fn enabling_the_editor_makes_the_file_provider_watch_the_edited_files() {
         let check = |text: &str, folder: &str, directory: &str| {
             let node = parse(text, "f", FileFormat::Yaml).expect("well-formed YAML");
             let mut configuration: StaticConfiguration = decode(&node, None, "")

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_matchers_widen_to_match_all() {
+    fn unknown_matcher_is_dropped_so_that_the_rule_matches_more_requests() {
         check("Host(`a`)", Some("Host(`a`)"));
         check("Path(`/New(`) && Path(\"\\\"New(\")", Some("Path(`/New(`) && Path(\"\\\"New(\")"));
         check("Host(`a`) && New(`x`)", Some("(Host(`a`))"));

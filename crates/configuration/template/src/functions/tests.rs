@@ -43,7 +43,7 @@ fn expressions_render_as_in_traefik() {
 }
 
 #[test]
-fn all_names_of_sprig_and_traefik_are_registered() {
+fn registered_template_functions_equal_those_of_sprig_and_traefik() {
     let expected = include_str!("../../tests/data/names.txt");
     let mut expected: Vec<&str> = expected.split_whitespace().collect();
     expected.sort_unstable();

@@ -232,7 +232,7 @@ mod tests {
     use crate::dns::provider_registry::DnsProviderSpec;
 
     #[test]
-    fn only_providers_that_need_a_shell_have_no_form() {
+    fn every_dns_provider_has_a_settings_form_except_acme_dns_exec_and_manual() {
         let missing = DnsProviderSpec::names().filter(|name| FORMS.iter().all(|it| it.id != *name));
         assert_eq!(Vec::from_iter(missing), ["acme-dns", "exec", "manual"]);
     }

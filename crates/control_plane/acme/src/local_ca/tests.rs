@@ -106,7 +106,7 @@ fn client_accepts(root: &Root, chain: &str, name: &str) -> bool {
 }
 
 #[tokio::test]
-async fn random_histories_converge_on_one_root_and_keep_every_exported_root() {
+async fn nodes_agree_on_one_root_ca_and_lose_no_exported_root_after_random_syncs() {
     let start = unix_now();
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
@@ -156,7 +156,7 @@ async fn random_histories_converge_on_one_root_and_keep_every_exported_root() {
 }
 
 #[tokio::test]
-async fn root_exported_after_a_selection_is_a_new_conflict() {
+async fn second_exported_root_ca_is_reported_as_conflict_even_after_one_was_selected() {
     let mut nodes = [Node::start("a").await, Node::start("b").await];
     let selected = nodes[0].export().await;
     nodes[0].ca.select(&nodes[0].configuration(), &selected.to_uppercase()).await.unwrap();
@@ -166,7 +166,7 @@ async fn root_exported_after_a_selection_is_a_new_conflict() {
 }
 
 #[tokio::test]
-async fn changed_constraints_replace_a_root_only_before_its_export() {
+async fn changing_name_constraints_regenerates_root_ca_only_if_not_yet_exported() {
     let mut node = Node::start("a").await;
     let unconstrained = node.root().await.fingerprint;
     node.settings.name_constraints = words("lan");

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn ask_endpoint_status_allows_denies_or_fails() {
+    async fn ask_endpoint_allows_domain_on_204_denies_on_302_or_404_and_fails_on_503() {
         let (asked, response) = ask("HTTP/1.1 204 No Content\r\n\r\n").await;
         assert_eq!(asked, "GET /allowed?key=1&domain=shop.example.com HTTP/1.1\r\n");
         assert_eq!(response, PermissionDecision::Yes(vec!["shop.example.com".to_owned()]));

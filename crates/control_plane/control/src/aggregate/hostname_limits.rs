@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn router_on_a_foreign_hostname_is_removed_with_the_routers_it_guards() {
+    fn router_claiming_another_providers_host_is_removed_with_routers_sharing_its_hosts() {
         let routers = "guard: {rule: 'Host(`a.test`) || Host(`b.test`)', service: s}, \
                        open: {rule: 'Host(`b.test`)', service: s}, \
                        other: {rule: 'Host(`c.test`)', service: s}";
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn last_good_router_does_not_outlive_a_narrowed_limit() {
+    fn last_good_router_is_not_restored_if_its_hostname_is_no_longer_allowed() {
         let before = evaluate("*.test", "r: {rule: 'Host(`a.test`)', service: s}", "{}", None);
         assert_eq!(limited_routers(&before), ["r"]);
         let broken = "r: {rule: 'Host(`b.test`)', service: missing}";

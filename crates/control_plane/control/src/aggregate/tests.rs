@@ -184,7 +184,7 @@ entryPoints:
 }
 
 #[test]
-fn internal_services_exist_without_internal_routers() {
+fn api_dashboard_and_ping_services_are_created_even_with_manual_routing() {
     let merged = check("{api: {}, ping: {manualRouting: true}}", &[], &[]);
     let services: Vec<_> = merged.configuration.http.services.keys().collect();
     assert_eq!(services, ["api@internal", "dashboard@internal", "noop@internal", "ping@internal"]);

@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_tcp_router_or_default_mtls_restricts_routers() {
+    fn tcp_router_is_restricted_if_overlapping_protected_router_or_mtls_is_missing() {
         let tcp = |router: &str| format!("tcp: {{routers: {{{router}, service: s, tls: {{}}}}}}}}");
         let database = tcp("database: {rule: HostSNI(`a`), middlewares: [office]");
         check(&database, &tcp("rest: {rule: HostSNI(`*`)"), true);

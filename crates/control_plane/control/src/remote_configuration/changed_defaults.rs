@@ -62,13 +62,13 @@ mod tests {
     }
 
     #[test]
-    fn data_nodes_get_the_default_order_of_encodings() {
+    fn exported_compress_middleware_lists_gzip_br_zstd_if_encodings_are_unset() {
         let listed = json!({"compress": {"encodings": ["gzip", "br", "zstd"]}});
         check(write_changed_defaults, "middlewares", json!({"compress": {}}), listed);
     }
 
     #[test]
-    fn idle_limit_and_encoding_defaults_normalize_as_in_earlier_releases() {
+    fn normalize_drops_zero_max_idle_conns_and_fills_in_default_compress_encodings() {
         check(normalize, "serversTransports", json!({MAX_IDLE_FIELD: 0}), json!({}));
         check(
             normalize,

@@ -66,7 +66,7 @@ fn deleted_router_is_not_reported_lost() {
 }
 
 #[test]
-fn config_errors_are_reported_as_possible_losses_if_previous_state_is_unknown() {
+fn each_config_error_counts_as_possibly_lost_route_or_certificate() {
     let providers = ["kubernetes".to_owned()];
     let count =
         |text: &str| ServedInventory::describe_possible_losses(&state(text), &providers).len();

@@ -455,7 +455,7 @@ fn default_tls_option_must_be_unique_across_namespaces() {
 }
 
 #[test]
-fn only_dependents_of_a_change_are_translated_again() {
+fn endpoint_slice_change_retranslates_only_ingress_routes_using_that_service() {
     let settings = Settings::default();
     let named = |name: &str, service: &str| {
         let routes = json!([{"match": "Path(`/`)", "services": [{"name": service, "port": 80}]}]);
@@ -485,7 +485,7 @@ fn only_dependents_of_a_change_are_translated_again() {
 
 /// Words of all kinds in any order: nothing may panic, and every message names the object.
 #[test]
-fn random_specs_only_produce_warnings() {
+fn random_crd_specs_translate_with_at_most_warnings_naming_the_object() {
     let mut random = fastrand::Rng::with_seed(20);
     let settings = Settings { allow_external_name_services: true, ..Settings::default() };
     for _ in 0..3000 {

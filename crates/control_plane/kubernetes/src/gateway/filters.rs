@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_become_middlewares() {
+    fn header_redirect_rewrite_and_extension_ref_filters_translate_to_middlewares() {
         check(
             json!({"type": "RequestHeaderModifier", "requestHeaderModifier": {"set": [{"name": "A", "value": "b"}, {"name": "a", "value": "c"}], "remove": ["C"]}}),
             Ok(json!({"requestHeaderModifier": {"set": {"A": "b"}, "remove": ["C"]}})),

@@ -212,7 +212,7 @@ fn older_route_wins_precedence_tie() {
 }
 
 #[test]
-fn an_older_tls_route_keeps_its_host() {
+fn older_tls_route_gets_higher_priority_when_two_routes_share_a_hostname() {
     let route = |name: &str, created: &str, hostnames: Value| {
         let rules = json!([{"backendRefs": [{"name": "web", "port": 80}]}]);
         let spec = json!({"parentRefs": [{"name": "tls"}], "hostnames": hostnames, "rules": rules});
@@ -612,7 +612,7 @@ fn oldest_udp_route_wins_a_listener() {
 }
 
 #[test]
-fn gateways_with_addresses_of_their_own_share_no_entry_point() {
+fn service_per_gateway_gives_each_gateway_separate_entry_points() {
     let listeners = json!([{"name": "http", "port": 80, "protocol": "HTTP"}, {"name": "tcp", "port": 90, "protocol": "TCP"}]);
     let infrastructure = json!({"labels": {"team": "x"}, "annotations": {"pool": "y"}});
     let spec = json!({"gatewayClassName": "ours", "listeners": listeners, "infrastructure": infrastructure});

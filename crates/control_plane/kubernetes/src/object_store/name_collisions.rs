@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn service_without_ports_collides_only_with_names_with_numeric_suffix() {
+    fn portless_service_reserves_generated_name_web_80_but_not_web_api_80() {
         let mut cluster = ClusterState::default();
         let external = json!({"type": "ExternalName", "externalName": "a.test"});
         let services = [("web", external), ("web-api", json!({"ports": [{"port": 80}]}))];

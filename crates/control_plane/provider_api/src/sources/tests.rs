@@ -79,7 +79,7 @@ fn invalid_section_does_not_retain_deletions_in_other_sections() {
 }
 
 #[test]
-fn the_first_source_wins_a_conflict() {
+fn first_config_source_wins_when_two_define_the_same_router_name() {
     let (a, b) = ("http: {routers: {r: {rule: x}}}", "http: {routers: {r: {rule: y}}}");
     let merge = |first, second, same_names| {
         SourceSet::default()

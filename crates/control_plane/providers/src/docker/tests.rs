@@ -289,7 +289,7 @@ fn host_and_container_network_modes_resolve_addresses() {
 }
 
 #[test]
-fn own_container_ignores_health_and_gets_no_default_rule() {
+fn proxys_own_container_gets_no_default_router_and_is_routed_while_starting() {
     let own = json!({"Networks": {"front": {"IPAddress": "10.0.0.9", "IPPrefixLen": 24}}});
     let services = json!({"c": ["http://10.0.0.9:80"]});
     check(

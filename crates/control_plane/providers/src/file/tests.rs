@@ -168,7 +168,7 @@ async fn invalid_file_without_last_good_version_adds_no_objects() {
 }
 
 #[tokio::test]
-async fn an_emptied_file_keeps_its_objects_and_a_deliberately_empty_one_does_not() {
+async fn blank_file_keeps_last_good_routers_but_empty_map_or_comment_removes_them() {
     let folder = Folder::new();
     let empty = "warning: DIR/a.yml:1:1: the file is empty (to remove its objects, write {} or delete it; its last known good content stays active)";
     folder.write("a.yml", &routers(&["a"]));

@@ -63,7 +63,7 @@ fn full_table_evicts_lowest_counters() {
 }
 
 #[test]
-fn held_entries_exceed_capacity_until_released() {
+fn counter_table_grows_past_capacity_instead_of_evicting_entries_in_use() {
     let table = CounterTable::new(1024, Nothing);
     let held: Vec<_> = (0..10_000).map(|key| table.update(&key, |_| Some(1))).collect();
     assert_eq!(table.entries().len(), 10_000);

@@ -163,7 +163,7 @@ fn leastconn_levels_in_flight_requests_by_weight() {
 }
 
 #[test]
-fn ties_use_weighted_round_robin() {
+fn leastconn_and_leasttime_break_ties_by_weighted_round_robin() {
     assert_eq!(counts(&strategy("leastconn", &[1, 1, 1]), &Fleet::new(3), 9), [3, 3, 3]);
     assert_eq!(counts(&strategy("leastconn", &[3, 1]), &Fleet::new(2), 8), [6, 2]);
     assert_eq!(counts(&strategy("leasttime", &[2, 2]), &Fleet::new(2), 8), [4, 4]);

@@ -97,7 +97,7 @@ fn truncated_chunked_body_is_incomplete() {
 }
 
 #[test]
-fn sizes_are_hexadecimal_digits_only() {
+fn chunk_size_with_non_hex_characters_or_over_16_digits_is_rejected() {
     for size in ["", "0x1", "+1", "-1", " 1", "1 ", "1\t", "g", "1g", "_", "1_0", ","] {
         check(format!("{size}\r\na\r\n0\r\n\r\n").as_bytes(), Err(InvalidChunkSize));
     }

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_or_refusing_records_are_errors() {
+    fn malformed_record_wrong_request_id_and_overloaded_status_are_errors() {
         check(&[b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()], Err(FastCgiRecordError::NotFastCgi));
         check(
             &[record(END_REQUEST, &[0, 0, 0, 0, 2, 0, 0, 0], 0)],

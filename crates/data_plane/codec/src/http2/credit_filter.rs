@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn filter_rewrites_only_initial_window_and_stream_window_updates() {
+    fn filter_replaces_initial_window_and_stream_window_updates_but_no_other_frames() {
         let settings = |window| frame(SETTINGS, 0, 0, &[0, 2, 0, 0, 0, 0, 0, 4, 0, 0, 0, window]);
         let others =
             [update(0, 5), frame(HEADERS, 0, 1, b"x"), frame(DATA, 0, 1, &update(1, 5))].concat();

@@ -266,7 +266,7 @@ fn data_on_closed_streams_returns_connection_window() {
 }
 
 #[test]
-fn a_window_that_covers_the_body_is_updated_only_if_padding_uses_it_up() {
+fn body_that_fits_stream_window_gets_window_update_only_if_padding_exhausts_it() {
     let padded = frame(DATA, PADDED, 1, &[&[255][..], &[b'x'; 100], &[0; 255]].concat());
     for (data, needs_update) in [(frame(DATA, 0, 1, &[b'x'; 100]), false), (padded, true)] {
         let mut server = Server::new();
@@ -395,7 +395,7 @@ fn senders(server: &mut Server, turns: usize) -> Vec<u32> {
 }
 
 #[test]
-fn blocked_responses_continue_by_priority() {
+fn flow_control_blocked_responses_resume_in_priority_order() {
     for (priorities, expected) in [
         (["u=3, i", "u=3, i", "u=0"], [5, 5, 5, 5]),
         (["u=2", "u=2", "u=2"], [1, 1, 1, 1]),

@@ -89,7 +89,7 @@ fn request_stream_frame_order_is_enforced() {
 }
 
 #[test]
-fn malformed_heads_end_their_stream_only() {
+fn malformed_request_headers_are_a_stream_error_not_a_connection_error() {
     let malformed = Err(Http3ProtocolError::Stream(Http3ErrorCode::MessageError));
     let with = |more: &[u8]| [GET, more].concat();
     check_request(&[(HEADERS, &with(&[0x21, b'a', 0]))], Ok(1));

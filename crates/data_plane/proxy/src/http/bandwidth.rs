@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn canceled_upload_pays_only_for_the_bytes_that_passed() {
+    async fn canceled_upload_counts_only_bytes_already_read_against_bandwidth_limit() {
         let (_limits, bucket, mut body) = upload("0123456789");
         assert_eq!(read_available(&mut body), b"01234567");
         assert_eq!(body.length(), Some(2));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_delayed_upload_is_exempt_from_the_minimum_rate() {
+    async fn upload_is_exempt_from_minimum_rate_only_while_bandwidth_limit_throttles_it() {
         let is_too_slow = |text: &'static str| {
             let (limits, _bucket, mut body) = upload(text);
             read_available(&mut body);

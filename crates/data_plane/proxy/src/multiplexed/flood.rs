@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn successful_streams_refund_stream_reset_flood_budget() {
+    fn each_successful_stream_allows_one_more_reset_before_flood_limit() {
         let now = Instant::now();
         let mut bucket = LeakyBucket::for_aborted_streams(now);
         for _ in 0..10 * ABORTED_STREAMS_BURST {

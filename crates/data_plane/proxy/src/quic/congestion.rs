@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn light_loss_is_congestion_only_with_a_standing_queue() {
+    fn one_percent_packet_loss_counts_as_congestion_only_if_rtt_stays_elevated() {
         let one_percent = |packet| packet % 100 == 0;
         assert_eq!(count_congestion(|_| 0, one_percent), 0);
         assert_eq!(count_congestion(|packet| packet % 30, one_percent), 0);

@@ -364,7 +364,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn replay_buffer_drops_sent_datagrams_after_its_window() {
+    async fn datagrams_buffered_for_retry_expire_only_after_being_sent_upstream() {
         let local = SocketAddr::from(([127, 0, 0, 1], 0));
         let server = UdpSocket::bind(local).await.expect("a free port");
         let own = UdpSocket::bind(local).await.expect("a free port");

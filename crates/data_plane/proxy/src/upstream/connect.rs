@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn rejected_certificates_name_the_option_to_fix() {
+    fn upstream_certificate_error_suggests_root_cas_or_server_name_option() {
         check(CertificateError::UnknownIssuer, "check rootCAs");
         check(CertificateError::NotValidForName, "set serverName");
         check(CertificateError::Expired, "is invalid");

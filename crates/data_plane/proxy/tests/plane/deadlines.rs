@@ -86,21 +86,21 @@ fn check_silent_stream(setup: impl FnOnce(Setup) -> Setup, reason: &str) {
 }
 
 #[test]
-fn a_router_write_timeout_bounds_head_and_body() {
+fn router_write_timeout_fires_if_upstream_stalls_before_headers_or_mid_body() {
     let setup = |setup| with_router(setup, None, Some(SHORT));
     check_silent_upstream(setup, "router_timeout");
     check_silent_stream(setup, "router_timeout");
 }
 
 #[test]
-fn a_transport_read_timeout_bounds_head_and_body() {
+fn upstream_read_timeout_fires_if_upstream_stalls_before_headers_or_mid_body() {
     let setup = |setup| with_transport(setup, |it| it.read_timeout = SHORT.into());
     check_silent_upstream(setup, "upstream_read_timeout");
     check_silent_stream(setup, "upstream_read_timeout");
 }
 
 #[test]
-fn an_attempt_timeout_bounds_head_and_body() {
+fn per_attempt_timeout_fires_if_upstream_stalls_before_headers_or_mid_body() {
     let setup = |setup| with_transport(setup, |it| it.attempt_timeout = SHORT.into());
     check_silent_upstream(setup, "attempt_timeout");
     check_silent_stream(setup, "attempt_timeout");
@@ -133,7 +133,7 @@ fn transport_timeouts_do_not_count_a_slow_client() {
 }
 
 #[test]
-fn a_router_read_timeout_bounds_the_body() {
+fn router_read_timeout_returns_408_for_stalled_request_body() {
     let server = Server::start();
     let (rig, records) = observed(with_router(Setup::new(server.address), Some(SHORT), None));
     assert_eq!(rig.client_sending(UPLOAD).answer().status, 408);
@@ -144,7 +144,7 @@ fn a_router_read_timeout_bounds_the_body() {
 }
 
 #[test]
-fn a_body_that_times_out_in_a_middleware_is_a_client_timeout() {
+fn request_body_timeout_in_buffering_middleware_returns_408() {
     let server = Server::start();
     let mut setup = with_router(Setup::new(server.address), Some(SHORT), None);
     let buffering = Middleware { buffering: Some(Default::default()), ..Middleware::default() };
@@ -162,7 +162,7 @@ fn stalled_upload_returns_504_if_router_read_and_write_timeouts_are_equal() {
 }
 
 #[test]
-fn a_router_extends_or_lifts_the_entry_point_timeouts() {
+fn longer_or_zero_router_timeouts_override_entry_point_timeouts() {
     for timeout in [Duration::ZERO, LIMIT] {
         let server = Server::start();
         let mut setup = with_router(Setup::new(server.address), Some(timeout), Some(timeout));
@@ -184,7 +184,7 @@ fn a_router_extends_or_lifts_the_entry_point_timeouts() {
 }
 
 #[test]
-fn a_router_write_timeout_keeps_a_stalled_http2_connection_open() {
+fn longer_router_write_timeout_overrides_entry_point_for_stalled_http2_client() {
     let server = Answering::start(|_| ok(&"x".repeat(16 << 20)));
     let mut setup = with_router(Setup::new(server.address), None, Some(LIMIT));
     setup.settings.http.write_timeout = Some(SHORT);
@@ -211,7 +211,7 @@ fn a_router_write_timeout_ends_retries_and_their_backoff() {
 }
 
 #[test]
-fn a_router_write_timeout_bounds_an_upgrade_but_not_its_tunnel() {
+fn router_write_timeout_applies_to_upgrade_handshake_but_not_to_open_tunnel() {
     let server = Server::start();
     let rig = with_router(Setup::new(server.address), Some(SHORT), Some(SHORT)).start();
     let (mut client, _upstream) = exchange(&rig, &server, UPGRADE);

@@ -264,7 +264,7 @@ fn absolute_form_target_overrides_host_header() {
 }
 
 #[test]
-fn a_long_target_arrives_whole() {
+fn request_target_of_140_kb_is_forwarded_intact() {
     let server = Answering::with_paths();
     let rig = Rig::new(server.address);
     let path = format!("/{}?{}", "a".repeat(70_000), "b".repeat(70_000));

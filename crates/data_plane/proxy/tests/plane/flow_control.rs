@@ -61,7 +61,7 @@ fn connection_window_equals_max_streams_times_stream_window() {
 }
 
 #[test]
-fn a_silent_client_gets_a_ping_for_each_stalled_upload() {
+fn proxy_pings_http2_client_for_each_upload_blocked_by_flow_control() {
     // The server sends no SETTINGS, so no body is read.
     let server = Server::start();
     let rig = Setup::h2c(server.address).start();

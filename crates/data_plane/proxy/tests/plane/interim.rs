@@ -132,7 +132,7 @@ fn unsolicited_100_continue_is_ignored() {
 }
 
 #[test]
-fn interim_responses_are_taken_no_faster_than_the_client_reads() {
+fn stalled_client_applies_backpressure_to_upstream_103_responses() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let client = rig.client_sending(get("/"));

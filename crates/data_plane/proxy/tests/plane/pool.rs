@@ -31,7 +31,7 @@ fn idle_upstream_connection_is_reused_across_clients() {
 }
 
 #[test]
-fn workers_share_idle_connections_unless_they_are_pinned() {
+fn workers_share_idle_upstream_connections_except_those_used_for_ntlm() {
     for (header, expected) in
         [("", [0, 0, 0, 0, 0, 0]), ("Authorization: NTLM abcd\r\n", [0, 1, 2, 0, 1, 2])]
     {
@@ -209,7 +209,7 @@ fn surplus_idle_connections_are_kept_only_briefly() {
 }
 
 #[test]
-fn no_more_connections_than_allowed_stay_idle() {
+fn idle_upstream_connections_are_capped_by_max_idle_conns_per_host() {
     for (idle_max, kept) in [(None, 4), (Some(3), 3), (Some(0), 2), (Some(-1), 0)] {
         let server = Server::start();
         let mut setup = Setup::new(server.address);

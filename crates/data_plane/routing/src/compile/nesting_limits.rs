@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn cycles_are_not_reported_as_oversized() {
+    fn circular_references_are_not_reported_as_exceeding_nesting_limits() {
         assert!(find_oversized(&BTreeMap::from([(1, vec![2]), (2, vec![1, 2])])).is_empty());
     }
 }

@@ -119,7 +119,7 @@ fn kubernetes_middlewares_cannot_read_env_vars() {
 }
 
 #[test]
-fn every_kind_of_middleware_is_built() {
+fn every_middleware_type_with_empty_settings_compiles_without_internal_error() {
     let kinds = config::dynamic::MIDDLEWARE_KINDS.iter().map(|kind| kind.name);
     // The sections of plug-ins are read before.
     for kind in kinds.filter(|kind| *kind != "plugin") {

@@ -294,7 +294,7 @@ proptest! {
 }
 
 #[test]
-fn a_patched_index_releases_removed_routes() {
+fn route_removed_by_incremental_index_update_stops_matching_and_is_freed() {
     let removed = entry("removed", "Host(`a`) || Host(`*.a`) || Path(`/`)", None);
     let route = Arc::downgrade(&removed.route);
     let mut index = RouterIndex::build(vec![removed, entry("kept", "Host(`a`)", None)]);

@@ -56,7 +56,7 @@ const SERVICES: &str = "
   services: {s@x: {loadBalancer: {servers: [{address: 'a:1'}]}}}";
 
 #[test]
-fn https_and_tcp_routers_share_an_entry_point() {
+fn sni_selects_between_https_and_tcp_routers_on_the_same_entry_point() {
     let tcp = format!(
         "tcp:
   routers:
@@ -93,7 +93,7 @@ fn source_hash_is_independent_of_server_order() {
 }
 
 #[test]
-fn reload_reuses_unchanged_services_and_empty_ones_pick_none() {
+fn reload_reuses_unchanged_tcp_servers_and_empty_service_selects_no_server() {
     let yaml = |more: &str| {
         format!(
             "tcp:

@@ -61,7 +61,7 @@ fn backups_take_over_in_order_with_every_strategy() {
 }
 
 #[test]
-fn server_suspected_down_is_skipped_unless_sticky_hashed_or_ordered() {
+fn server_suspected_down_is_skipped_except_with_sticky_source_first_or_backup() {
     for (options, second, moves) in [
         ("", "", true),
         ("", BACKUP, false),

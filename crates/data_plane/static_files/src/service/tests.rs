@@ -151,7 +151,7 @@ fn try_files_candidates_are_checked_in_order() {
 }
 
 #[test]
-fn absolute_redirects_keep_the_path_of_the_client_and_stay_on_the_host() {
+fn absolute_directory_redirect_uses_original_path_and_is_never_an_open_redirect() {
     let site = Site::new("absolute", |settings| settings.absolute_redirects = true);
     site.folder.write("news/index.html", "news");
     let check = |original: &str, expected: &str| {

@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn workload_selection_rejects_those_without_instruction_counting() {
+    fn selecting_a_workload_that_does_not_support_instruction_counts_is_an_error() {
         assert_eq!(select_rows("everyday,http1").expect("rows").len(), ROWS.len() + 1);
         assert_eq!(select_rows("grpc").expect("rows"), [Workload::Grpc]);
         assert!(select_rows("tls-memory").is_err());

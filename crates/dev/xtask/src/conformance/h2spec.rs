@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn skipped_cases_are_not_passed() {
+    fn h2spec_run_with_skipped_cases_does_not_count_as_all_passed() {
         let output = "Finished in 0.1 seconds\n146 tests, 140 passed, 6 skipped, 0 failed\n";
         assert!(!SuiteResult::parse(Mode::Plain, output).expect("a result").all_passed());
     }

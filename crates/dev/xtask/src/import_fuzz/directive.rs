@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directives_are_removed_by_index() {
+    fn removing_a_directive_by_index_also_removes_its_nested_directives() {
         let items =
             vec![line("a §"), block("b", vec![line("c"), block("d", vec![line("e")])]), line("f")];
         assert_eq!(count_directives(&items), 6);

@@ -41,7 +41,7 @@ fn generated_reference_pages_are_up_to_date() {
 }
 
 #[test]
-fn hand_written_files_are_left_alone() {
+fn only_files_with_the_generated_notice_are_read_as_generated_pages() {
     let docs = testkit::temp_dir::TempDir::new("reference");
     fs::create_dir(docs.join("reference")).expect("a directory");
     docs.write("reference/commands.md", "# Commands");
@@ -76,7 +76,7 @@ fn generated_json_schemas_are_up_to_date() {
 }
 
 #[test]
-fn each_page_is_short_enough_to_read() {
+fn each_generated_reference_page_is_under_50_kb() {
     for (name, text) in page::render(&collected()) {
         assert!(text.len() < 50_000, "{name} has {} bytes", text.len());
     }
@@ -138,7 +138,7 @@ fn every_example_can_be_decoded() {
 /// An option's type decides what the API redacts, what control nodes forward, what Kubernetes objects may reference, and where
 /// their Secrets may be used.
 #[test]
-fn secret_and_file_options_are_not_plain_strings() {
+fn middleware_options_for_secrets_or_files_use_a_dedicated_type_not_string() {
     let reference = collected();
     let mut wrong = Vec::new();
     for (path, entry) in paths(&reference.parts[1]) {

@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn truncated_file_ends_inside_a_router() {
+    fn truncation_fault_cuts_the_config_in_the_middle_of_a_router_definition() {
         let line = "    r: {rule: \"Host(`r`)\", service: a}\n";
         let text = format!("http:\n  routers:\n{}", line.repeat(10));
         let half = truncate_mid_router(&text);

@@ -102,7 +102,7 @@ fn the_latest_good_version_survives_a_crash() {
 }
 
 #[test]
-fn a_deleted_file_does_not_come_back() {
+fn deleting_a_config_file_discards_its_last_good_version() {
     let site = prepare(GUARDED);
     site.start().stop().expect("it ends well");
     fs::remove_file(site.directory.join("routes/x.yml")).expect("a file");
@@ -114,7 +114,7 @@ fn a_deleted_file_does_not_come_back() {
 }
 
 #[test]
-fn a_deleted_object_does_not_come_back() {
+fn deleted_middleware_is_not_restored_from_the_last_good_config() {
     let site = prepare(GUARDED);
     site.start().stop().expect("it ends well");
     site.write("routes/x.yml", GUARDED.split("  middlewares:").next().expect("the routers"));
@@ -158,7 +158,7 @@ fn last_good_config_files_have_mode_0600_and_are_rewritten_only_on_change() {
 }
 
 #[test]
-fn a_corrupt_record_is_ignored() {
+fn corrupt_last_good_config_is_ignored_and_logged_at_startup() {
     let site = prepare(GUARDED);
     site.start().stop().expect("it ends well");
     for path in records(&site) {

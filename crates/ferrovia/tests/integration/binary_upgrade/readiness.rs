@@ -29,7 +29,7 @@ fn hooks(site: &Site) -> String {
 }
 
 #[test]
-fn hung_provider_delays_readiness_only_without_other_routes() {
+fn ping_returns_503_for_a_hung_provider_only_if_no_other_provider_has_routes() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("a bound socket");
     for name in ["nomad", "consulCatalog"] {
@@ -46,7 +46,7 @@ fn hung_provider_delays_readiness_only_without_other_routes() {
 }
 
 #[test]
-fn a_node_becomes_ready_once_and_stays_ready() {
+fn on_ready_hook_runs_once_and_ping_stays_200_after_upgrade_and_provider_outage() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

@@ -142,7 +142,7 @@ fn the_command_reports_why_the_new_process_did_not_start() {
 }
 
 #[test]
-fn the_configuration_of_the_rest_provider_survives() {
+fn routes_put_through_the_rest_provider_survive_binary_upgrades() {
     let Some(site) = prepare() else { return };
     site.configure("providers: {", "providers: {rest: {}, ");
     let api = "http: {routers: {put: {rule: 'PathPrefix(`/api`)', service: rest@internal}}}";

@@ -72,7 +72,7 @@ fn only_reaches(site: &Site, name: &str) -> bool {
 }
 
 #[test]
-fn a_server_stays_down_until_its_check_passes() {
+fn unhealthy_server_stays_down_after_an_upgrade_until_its_health_check_passes() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -116,7 +116,7 @@ fn health_check_failure_threshold_still_applies_right_after_an_upgrade() {
 }
 
 #[test]
-fn a_server_whose_check_was_removed_is_up() {
+fn down_server_gets_traffic_after_an_upgrade_that_removes_its_health_check() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

@@ -53,7 +53,7 @@ fn check_requests_finish(stop: impl FnOnce(&ProxyProcess)) {
 }
 
 #[test]
-fn requests_of_all_generations_finish_after_sigterm() {
+fn in_flight_requests_of_old_and_new_processes_finish_after_sigterm() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -85,7 +85,7 @@ fn old_and_new_processes_abort_requests_when_the_grace_period_ends() {
 }
 
 #[test]
-fn a_second_signal_stops_all_generations() {
+fn second_shutdown_signal_aborts_requests_in_old_and_new_processes() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }
@@ -101,7 +101,7 @@ fn a_second_signal_stops_all_generations() {
 }
 
 #[test]
-fn a_draining_process_forwards_sighup() {
+fn sighup_to_the_draining_old_process_triggers_a_config_reload() {
     if !testkit::require_condition("Linux", system::HAS_SUBREAPER) {
         return;
     }

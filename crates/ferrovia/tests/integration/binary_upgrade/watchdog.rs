@@ -13,7 +13,7 @@ use testkit::wait::eventually_within;
 use super::{Site, TIMEOUT};
 
 #[test]
-fn pings_stop_while_the_serving_process_hangs() {
+fn systemd_watchdog_notifications_stop_while_the_serving_process_hangs() {
     let site = Site::prepare();
     let socket_path = site.directory.join("notify");
     let systemd = UnixDatagram::bind(&socket_path).expect("a socket");

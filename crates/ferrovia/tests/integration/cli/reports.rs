@@ -81,7 +81,7 @@ fn status_command_exits_with_1_if_a_cluster_node_is_unresponsive() {
 }
 
 #[test]
-fn commands_print_json() {
+fn json_flag_makes_subcommands_print_json_with_their_result_fields() {
     let (directory, (_port, web)) = (TempDir::new("json"), reserve_port());
     write_config(&directory, &web.to_string(), json!({"ping": {"entryPoint": "web"}}));
     directory.write(

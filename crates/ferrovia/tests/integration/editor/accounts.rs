@@ -35,7 +35,7 @@ pub(super) fn add_user(stage: &Stage, name: &str, role: &str) -> String {
 }
 
 #[test]
-fn a_session_ends_with_its_account_and_its_password() {
+fn session_gets_401_after_its_user_is_recreated_or_its_password_changes() {
     let stage = start();
     let removed = add_user(&stage, "tom", "viewer");
     manage(&stage, json!({"name": "tom", "remove": true}));

@@ -68,7 +68,7 @@ fn router_over_the_nesting_limit_gets_404_while_other_files_are_served() {
 }
 
 #[test]
-fn a_deep_router_tree_is_compared_in_bounded_memory() {
+fn preview_of_routers_nested_40_levels_deep_returns_200() {
     let stage = Stage::with_token(&[("r.yml", crate::editor::SHOP)]);
     let mut routers = levels(40, |parent| json!({"rule": "Path(`/`)", "parentRefs": [parent]}));
     routers["n40"]["service"] = json!("s");

@@ -72,7 +72,7 @@ fn role_and_password_changes_apply_on_all_nodes() {
 }
 
 #[test]
-fn of_concurrent_changes_the_more_restrictive_wins() {
+fn user_demotion_and_removal_survive_concurrent_password_changes_on_a_peer() {
     let [mut one, mut two] = start(nodes());
     for name in ["ann", "kim", "tom"] {
         one.call("POST users", json!({"name": name, "password": PASSWORD, "role": "owner"}));

@@ -104,7 +104,7 @@ fn balancer(url: &str) -> Value {
 }
 
 #[test]
-fn no_spelling_of_a_unix_socket_is_accepted() {
+fn restricted_editor_cannot_use_a_unix_socket_url_in_any_syntax() {
     let lab = Lab::start();
     let path = lab.stage.0.directory().join("a.sock");
     let _listener = UnixListener::bind(&path).expect("a socket");
@@ -170,7 +170,7 @@ fn restricted_editor_cannot_reference_other_users_services_or_middlewares() {
 }
 
 #[test]
-fn objects_and_names_of_others_cannot_be_changed_or_taken() {
+fn restricted_editor_cannot_change_other_users_objects_or_claim_their_hosts() {
     let lab = Lab::start();
     let router = |rule: &str| json!({"rule": rule, "service": "mine"});
     for change in [
@@ -197,7 +197,7 @@ fn objects_and_names_of_others_cannot_be_changed_or_taken() {
 }
 
 #[test]
-fn a_child_router_belongs_to_the_editor_of_its_parent() {
+fn restricted_editor_can_add_a_child_router_only_with_own_parent_and_service() {
     let lab = Lab::start();
     let child = |parents: &[&str], rule: &str, service: &str| {
         put("routers/x", json!({"parentRefs": parents, "rule": rule, "service": service}))
@@ -238,7 +238,7 @@ fn restricted_editor_can_nest_routers_only_under_its_own_site() {
 }
 
 #[test]
-fn own_objects_can_be_made_used_and_removed_in_separate_steps() {
+fn restricted_editor_can_create_use_and_delete_own_objects_in_separate_edits() {
     let lab = Lab::start();
     let token = json!({"headers": {"customRequestHeaders": {"Authorization": "Bearer own"}}});
     lab.allowed("kim", &[put("services/x", balancer(&lab.url("/")))]);
@@ -314,7 +314,7 @@ fn restricted_editor_can_keep_but_not_retarget_an_owners_servers_transport() {
 }
 
 #[test]
-fn a_login_plugin_and_a_redirect_do_not_block_ordinary_edits() {
+fn restricted_editor_can_edit_hosts_where_an_owner_added_jwt_or_a_noop_router() {
     let lab = Lab::start();
     let login =
         json!({"plugin": {"jwt": {"signingSecret": "s3cret-of-the-owner-0123456789abcdef"}}});

@@ -28,7 +28,7 @@ fn apply_unconfirmed(stage: &Stage, changes: &Value) -> Answer {
 }
 
 #[test]
-fn exposing_the_api_with_a_token_succeeds_with_a_finding() {
+fn token_authenticated_edit_that_exposes_the_api_is_applied_with_a_warning() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let own = upstream(&format!("http://{}", stage.0.api()));
     let response = stage.applied(site("service: own", &own));
@@ -36,7 +36,7 @@ fn exposing_the_api_with_a_token_succeeds_with_a_finding() {
 }
 
 #[test]
-fn every_route_to_the_api_is_rejected_without_confirmation() {
+fn edit_that_exposes_the_admin_api_gets_422_without_confirmation() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let (files, api) = (stage.files(), stage.0.api());
     let check =
@@ -63,7 +63,7 @@ fn every_route_to_the_api_is_rejected_without_confirmation() {
 }
 
 #[test]
-fn removing_the_authentication_needs_confirmation_also_by_undo() {
+fn edit_or_undo_that_removes_auth_from_an_api_router_needs_confirmation() {
     let stage = Stage::with_token(&[("r.yml", SHOP)]);
     let own = upstream(&format!("http://{}", stage.0.api()));
     let body = json!({"changes": site("service: own", &own), "confirmOpenApi": true});

@@ -90,7 +90,7 @@ fn settings_require_the_owner_role_and_backup_also_requires_the_password() {
 }
 
 #[test]
-fn a_session_alone_cannot_obtain_a_password_that_unlocks_the_backup() {
+fn backup_gets_403_for_an_owner_account_changed_without_reauthentication() {
     let node = standalone();
     let (ann, kim) = (add_user(&node, "ann", "owner"), add_user(&node, "kim", "viewer"));
     let update = |who: &str, body: Value| node.call_as(who, "POST users", body).0.0;

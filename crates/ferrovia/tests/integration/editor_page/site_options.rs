@@ -83,7 +83,7 @@ fn exemptions_skip_the_login_only_for_their_paths_and_networks() {
 }
 
 #[test]
-fn a_pinned_upstream_is_served_and_another_certificate_is_rejected() {
+fn trust_certificate_button_accepts_only_that_upstream_certificate() {
     let Some(mut desk) = start(SHOP) else { return };
     let mut pki = TestPki::new(desk.site.directory().path());
     pki.issue_with_validity("old.lan", -9, -3).expect("a certificate");
@@ -115,7 +115,7 @@ fn a_pinned_upstream_is_served_and_another_certificate_is_rejected() {
 }
 
 #[test]
-fn a_clone_keeps_login_and_headers_and_a_disabled_site_keeps_its_hostname() {
+fn cloned_site_keeps_auth_and_headers_and_disabled_site_returns_403() {
     let port = ReservedPort::reserve().expect("a free port");
     let builder = ferrovia().entry_point("websecure", json!({"address": port.address()}));
     let routes = PROTECTED.replace("service: s,", "service: s, tls: {},");

@@ -92,7 +92,7 @@ fn a_public_path_of_a_protected_site_needs_a_confirmation() {
 }
 
 #[test]
-fn a_php_site_becomes_static_goes_into_maintenance_and_is_deleted() {
+fn site_form_can_switch_a_php_site_to_static_then_maintenance_then_delete_it() {
     let Some(mut desk) = start(SHOP) else { return };
     let root = desk.site.directory().join("www");
     fs::create_dir(&root).expect("a directory");

@@ -199,7 +199,7 @@ fn ip_rules_do_not_mistake_a_real_ip_proxy_for_the_client() {
 }
 
 #[test]
-fn a_header_matcher_of_caddy_sees_the_host() {
+fn imported_caddy_header_matchers_match_the_host_header() {
     let text = "http://:PORT {\n bind 127.0.0.1\n @staff header_regexp Host ^staff[0-9]*\\.\n respond @staff 403\n \
                 @foreign not header Host *.org\n respond @foreign 404\n reverse_proxy APP\n}\n";
     let site = Site::start("Caddyfile", text, 0);
@@ -209,7 +209,7 @@ fn a_header_matcher_of_caddy_sees_the_host() {
 }
 
 #[test]
-fn proxy_protocol_is_not_trusted_on_another_bind() {
+fn proxy_protocol_header_cannot_spoof_the_ip_on_a_bind_without_accept_proxy() {
     // The second address contains the port of the first.
     let text = "listen web\n mode http\n bind 127.0.0.1:PORT\n bind 127.0.0.2:PORT accept-proxy\n \
                 http-request deny if { path_beg /staff } !{ src 10.0.0.0/8 }\n server one APP\n";

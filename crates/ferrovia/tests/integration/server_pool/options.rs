@@ -9,7 +9,7 @@ use testkit::wait::eventually;
 use super::{Host, PROTOCOLS, answer, answers, routes, send, start};
 
 #[test]
-fn a_failback_closes_the_connections_of_a_backup() {
+fn close_connections_on_failback_aborts_backup_requests_when_the_primary_recovers() {
     for (protocol, expected) in [("http", "502"), ("tcp", "closed")] {
         let [a, b, c] = ["a", "b", "c"].map(Host::start);
         if !a.can_lose_power() {
@@ -64,7 +64,7 @@ fn a_queued_post_is_dropped_when_its_client_leaves() {
 }
 
 #[test]
-fn a_hash_key_selects_the_server() {
+fn hash_strategy_sends_equal_header_cookie_query_or_path_to_the_same_server() {
     let [a, b] = ["a", "b"].map(Host::start);
     for (hash, request, headers) in [
         (json!({"by": "header", "name": "X-User"}), "GET /OTHER", "x-user: KEY\r\n"),
@@ -111,7 +111,7 @@ fn use_client_port_dials_the_upstream_on_the_port_the_client_connected_to() {
 }
 
 #[test]
-fn each_client_has_its_own_proxy_protocol_connection() {
+fn proxy_protocol_upstream_connection_is_reused_only_by_the_same_client() {
     let a = Host::start("a");
     let mut routes = routes("http", json!({"serversTransport": "t"}), &[(&a, json!({}))]);
     routes["http"]["serversTransports"] = json!({"t": {"proxyProtocol": {"version": 1}}});
@@ -125,7 +125,7 @@ fn each_client_has_its_own_proxy_protocol_connection() {
 }
 
 #[test]
-fn a_url_that_fails_everywhere_ejects_only_one_of_two_servers() {
+fn outlier_detection_does_not_eject_the_last_remaining_server() {
     let [a, b] = ["a", "b"].map(Host::start);
     let options = json!({"outlierDetection": {"minRequests": 3}});
     let proxy = start(&routes("http", options, &[(&a, json!({})), (&b, json!({}))]));

@@ -37,7 +37,7 @@ fn ambiguous_multipart_bodies_are_rejected() {
 }
 
 #[test]
-fn json_with_the_type_of_a_form_is_inspected() {
+fn json_body_sent_with_a_form_content_type_is_decoded_and_inspected() {
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &RequestLog::default());
     assert_eq!(guarded.post(FORM, r#"{"q": "\u0061ttack"}"#), 403);
     assert_eq!(guarded.post(FORM, r#"{"q": "peace"}"#), 200);
@@ -54,7 +54,7 @@ fn requests_that_expand_excessively_when_parsed_get_400_or_413() {
 }
 
 #[test]
-fn an_announced_length_over_the_limit_is_rejected_at_once() {
+fn content_length_over_the_limit_gets_413_before_the_body_is_sent() {
     let guarded = Guarded::start("shield", "", Guarded::app(Vec::new()), &RequestLog::default());
     let head = "POST / HTTP/1.1\r\nHost: example.org\r\nContent-Length: 1000000000\r\n";
     assert_eq!(guarded.send(&format!("{head}\r\n")), 413);

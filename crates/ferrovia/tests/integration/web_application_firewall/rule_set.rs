@@ -55,7 +55,7 @@ pub(super) fn core_rule_set() -> Option<String> {
 }
 
 #[test]
-fn ordinary_requests_pass_and_attacks_do_not() {
+fn owasp_core_rule_set_allows_benign_requests_and_blocks_attacks_with_403() {
     let Some(folder) = core_rule_set() else { return };
     assert!(Path::new(&folder).join("rules").is_dir(), "{folder} has no rules");
     let requests = include_str!("requests.json");

@@ -68,7 +68,7 @@ impl Protected {
 }
 
 #[test]
-fn exemptions_apply_only_to_the_requests_they_name() {
+fn ctl_rule_engine_off_applies_only_if_the_whole_rule_chain_matches() {
     let waf = Protected::with_directives(
         "block",
         &[
@@ -87,7 +87,7 @@ fn exemptions_apply_only_to_the_requests_they_name() {
 }
 
 #[test]
-fn a_rule_enables_blocking_unless_the_mode_is_detect() {
+fn ctl_rule_engine_on_overrides_detection_only_unless_middleware_mode_is_detect() {
     let on = "SecRule REQUEST_FILENAME ^/shop id:1,phase:1,pass,ctl:ruleEngine=On";
     for (mode, expected) in [("", [403, 200]), ("detect", [200, 200])] {
         let waf = Protected::with_directives(mode, &["SecRuleEngine DetectionOnly", on, DENY]);

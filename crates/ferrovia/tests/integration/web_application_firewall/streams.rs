@@ -170,7 +170,7 @@ fn block_mode_aborts_a_streamed_response_when_a_rule_matches() {
 }
 
 #[test]
-fn a_streamed_page_arrives_whole_beyond_the_response_limit() {
+fn streamed_response_bytes_past_the_body_limit_are_forwarded_uninspected() {
     let (site, listener) = scripted(json!({"mode": "block"}), &["SecResponseBodyLimit 20"]);
     let mut client = request(&site, "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     let mut upstream = accept(&listener);
@@ -183,7 +183,7 @@ fn a_streamed_page_arrives_whole_beyond_the_response_limit() {
 }
 
 #[test]
-fn compressed_and_oversized_responses_are_denied() {
+fn response_gets_403_if_its_deflated_body_matches_a_rule_or_it_exceeds_the_limit() {
     let limits = ["SecResponseBodyLimit 100", "SecResponseBodyLimitAction Reject"];
     let (site, listener) = scripted(json!({"mode": "block"}), &limits);
     // "leak" in one stored block, without the checksum.

@@ -67,7 +67,7 @@ fn failing_subexpression_is_reported() {
 }
 
 #[test]
-fn negation_fails_if_any_nested_value_matches() {
+fn negated_claim_condition_is_false_if_any_array_or_object_member_matches() {
     for text in [
         "!Equals(`areas`, `lab`)",
         "!Contains(`areas`, `off`)",
@@ -124,7 +124,7 @@ fn condition_on_omitted_claim_fails_closed() {
 }
 
 #[test]
-fn claim_counts_as_constrained_only_if_every_branch_requires_a_value() {
+fn condition_restricts_audience_only_if_every_or_branch_requires_aud_or_azp_value() {
     let check = |text: &str, expected: bool| {
         let condition = ClaimCondition::parse(text).expect(text);
         assert_eq!(condition.constrains_any(&["aud", "azp"]), expected, "{text}");

@@ -289,7 +289,7 @@ async fn refresh_without_id_token_or_userinfo_returns_tokens_but_no_identity() {
 }
 
 #[tokio::test]
-async fn token_refresh_lists_rechecked_claim_names_unless_userinfo_is_down() {
+async fn token_refresh_returns_names_of_refetched_claims_or_none_if_userinfo_is_down() {
     let fake = Fake::start();
     let told = async |provider: &OidcClient, token: &str| {
         let told = provider.refresh(token, 0).await.expect("tokens").refreshable_claims.clone()?;
@@ -325,7 +325,7 @@ async fn trusted_issuer_option_accepts_another_issuer() {
 }
 
 #[tokio::test]
-async fn only_a_provider_with_public_key_algorithms_needs_keys() {
+async fn empty_jwks_is_an_error_for_rs256_provider_but_not_for_hs256() {
     let fake = Fake::start();
     for keys in [json!({}), json!({"keys": []})] {
         fake.says("/keys", 200, keys);

@@ -58,7 +58,7 @@ fn idle_bucket_refills_only_up_to_its_burst() {
 }
 
 #[test]
-fn refunded_reservations_leave_no_debt() {
+fn refunding_reserved_bytes_restores_full_token_bucket_burst() {
     let bucket = BucketTable::new(100, 500).bucket(Some(SourceKey::new(b"")));
     let now = Instant::now();
     let grants: Vec<_> = (0..1000).map(|_| bucket.reserve(usize::MAX, now)).collect();
@@ -75,7 +75,7 @@ fn extreme_rates_and_bursts_do_not_overflow() {
 }
 
 #[test]
-fn scope_decides_which_requests_share_a_burst() {
+fn bandwidth_limit_applies_per_request_router_or_host_as_configured() {
     let check = |mut settings: Value, expected: [usize; 3]| {
         settings["download"] = json!("1");
         settings["burst"] = json!("9");
@@ -95,7 +95,7 @@ fn scope_decides_which_requests_share_a_burst() {
 }
 
 #[test]
-fn scope_decides_which_tcp_connections_share_a_burst() {
+fn tcp_bandwidth_limit_applies_per_connection_router_or_client_ip_as_configured() {
     let check = |per: &str, expected: [usize; 3]| {
         let settings = json!({"upload": "1", "burst": "9", "per": per});
         let settings: TcpBandwidthLimit = serde_json::from_value(settings).expect("known options");

@@ -38,7 +38,7 @@ fn check(middleware: &BasicAuth, authorization: &str, user: Option<&str>, passes
 }
 
 #[test]
-fn users_pass_with_their_password_only() {
+fn correct_password_is_accepted_and_wrong_password_or_unknown_user_is_denied() {
     let bcrypt = bcrypt::hash("secret", 4).expect("a hash");
     let slow = format!("slow:{bcrypt}");
     let md5 = "md5:$apr1$H6uskkkW$IgXLP6ewTrSuBkTrqE8wj/";

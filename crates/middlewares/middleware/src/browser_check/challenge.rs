@@ -321,7 +321,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn seeds_and_passes_of_earlier_releases_stay_valid() {
+    fn challenges_and_pass_cookies_issued_by_earlier_releases_stay_valid() {
         let ann = visitor("a.test", "127.0.0.1");
         let node = proofs("a secret of the tests", 1);
         let (seed, pass, issued) = (
@@ -337,7 +337,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn no_script_pass_is_valid_unless_scripts_are_required() {
+    fn pass_cookie_obtained_without_javascript_is_rejected_if_javascript_is_required() {
         let ann = visitor("a.test", "192.0.2.7");
         let pass = proofs("one secret", 1).issue_pass(ann, SolutionStatus::Waited, NOW);
         assert!(proofs("one secret", 6).is_valid_pass(ann, &pass, NOW));

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn fake_crawler_only_delays_real_one_in_same_network() {
+    async fn after_fake_crawler_real_one_in_same_subnet_is_denied_until_dns_verifies_it() {
         let proofs = Arc::new(ReverseDnsCache::new(Some(vec![resolver(NAMES)])));
         let welcome =
             CrawlerAllowlist::new(&["googlebot.com".to_owned()], proofs).expect("a domain");

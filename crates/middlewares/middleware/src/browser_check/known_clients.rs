@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_set_evicts_the_client_that_was_idle_longest() {
+    fn full_known_clients_table_evicts_least_recently_seen_client() {
         let known = KnownClients::default();
         let clients = [1, 2, 3, 4, 5].map(|number| ClientId(number << 32));
         for (minute, number) in (0..).zip([0, 1, 2, 3, 0, 4]) {

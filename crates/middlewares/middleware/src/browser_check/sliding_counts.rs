@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn previous_window_count_decays() {
+    fn sliding_count_of_previous_window_decays_linearly_to_zero() {
         let counts = SlidingCounts::new(Duration::from_secs(60));
         let at = Duration::from_secs;
         assert_eq!(counts.get(1, at(0)), 0);

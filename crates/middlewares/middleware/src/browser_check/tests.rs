@@ -87,7 +87,7 @@ fn solved_challenge_sets_reusable_pass_cookie() {
 }
 
 #[test]
-fn cookieless_solution_passes_without_redirect() {
+fn solved_challenge_from_cookieless_client_is_forwarded_without_redirect() {
     let check = middleware(json!({}));
     let seed = seed(&check, "/");
     let answer = format!("/?a&ferrovia_check={seed}.{}.once", solve(&seed, 1));

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_have_two_significant_digits() {
+    fn latency_bucket_upper_bound_is_within_one_percent_of_the_value() {
         check(0, 0);
         check(1, 1);
         check(255, 255);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn quantile_returns_value_at_ascending_rank() {
+    fn percentiles_0_50_and_100_return_minimum_median_and_maximum_latency() {
         check_quantile(&[], 50.0, 0);
         check_quantile(&[1, 2, 3, 4], 50.0, 2);
         check_quantile(&[1, 2, 3, 4], 100.0, 4);

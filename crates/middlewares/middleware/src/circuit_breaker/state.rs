@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_transitions_preserve_deadlines() {
+    fn circuit_state_changes_only_from_expected_state_and_stores_its_deadline() {
         let cell = StateCell::default();
         let mut before = CircuitState::Standby;
         let deadline = Duration::from_micros(1_234_567);

@@ -124,7 +124,7 @@ fn server_sent_events_are_always_streamed() {
 }
 
 #[test]
-fn missing_content_type_is_neither_included_nor_excluded() {
+fn response_without_content_type_is_compressed_unless_include_list_is_set() {
     let included = Settings { included_content_types: vec!["text/html".to_owned()], ..settings() };
     let request = [("Accept-Encoding", "gzip")];
     let sent = run(&included, "GET", &request, fixture::response(200, &[], BIG));
@@ -227,7 +227,7 @@ fn no_gzip_compression_response_header_disables_gzip() {
 }
 
 #[test]
-fn trailers_and_broken_bodies_are_passed_on() {
+fn compressed_stream_forwards_trailers_and_upstream_body_errors() {
     let body = |last: ScriptedBodyStep| {
         let mut response = fixture::response(200, &[], "");
         response.body = ScriptedBody::build(None, vec![ScriptedBodyStep::Data("text"), last]);
@@ -297,7 +297,7 @@ fn check_choice(encodings: Option<&[&str]>, accepted: &str, expected: &str) {
 const BROWSER: &str = "gzip, deflate, br, zstd";
 
 #[test]
-fn gzip_wins_a_tie_unless_an_order_is_set() {
+fn gzip_is_preferred_at_equal_q_value_unless_encoding_order_is_configured() {
     check_choice(None, BROWSER, "gzip");
     check_choice(None, "zstd, br", "br");
     check_choice(None, "br, gzip", "gzip");
@@ -309,7 +309,7 @@ fn gzip_wins_a_tie_unless_an_order_is_set() {
 }
 
 #[test]
-fn output_does_not_depend_on_earlier_responses() {
+fn same_body_compresses_to_same_bytes_after_encoder_reuse() {
     for encoding in [Encoding::Gzip, Encoding::Zstd] {
         let encode = |text: &str| one_pass::encode(encoding, text.as_bytes()).expect("output");
         let first = encode(&BIG[..3000]);

@@ -76,7 +76,7 @@ fn check(change: impl FnOnce(&mut Client), passes: bool) {
 }
 
 #[test]
-fn users_pass_with_their_password_only() {
+fn valid_digest_is_accepted_and_wrong_user_password_or_parameters_are_denied() {
     check(|_| {}, true);
     check(|client| client.password = "wrong", false);
     check(|client| client.user = "nobody", false);
@@ -115,7 +115,7 @@ fn unknown_user_cannot_authenticate_with_empty_hash() {
 }
 
 #[test]
-fn old_nonce_count_is_stale_but_replay_is_not() {
+fn challenge_sets_stale_true_for_lower_nonce_count_but_not_for_repeated_one() {
     let middleware = middleware(|_| {});
     let mut client = Client { count: "00000002", ..Client::of(&middleware) };
     let challenge = |client: &Client| {

@@ -74,7 +74,7 @@ fn check_asked(settings: &Settings, request: &[(&'static str, &str)], expected: 
 }
 
 #[test]
-fn unset_trust_forward_header_replaces_some_x_forwarded_headers() {
+fn unset_trust_forward_header_replaces_x_forwarded_for_and_host_but_keeps_prefix() {
     check_asked(
         &settings(),
         &FORWARDED,
@@ -282,7 +282,7 @@ fn status_401_redirects_to_signin_url() {
 }
 
 #[test]
-fn refusal_option_limits_denial_to_status_or_redirect() {
+fn refusal_option_replaces_auth_servers_denial_page_with_bare_status_or_redirect() {
     let fields = [("Location", "http://in/"), ("WWW-Authenticate", "Basic"), ("Set-Cookie", "a=1")];
     let check = |refusal: &str, status: u16, expected: &str| {
         let settings = Settings { refusal: refusal.to_owned(), ..settings() };
@@ -340,7 +340,7 @@ fn listed_auth_cookies_override_upstream_cookies() {
 }
 
 #[test]
-fn auth_server_gets_dedicated_upstream_endpoint() {
+fn auth_address_is_registered_as_upstream_without_credentials_or_path() {
     let mut context = FakeBuildContext::default();
     let settings = Settings { address: "https://us:pw@auth/x".to_owned(), ..settings() };
     assert!(ForwardAuth::new(&"m@file".into(), &settings, &mut context).is_ok());

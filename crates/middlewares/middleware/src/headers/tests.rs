@@ -159,7 +159,7 @@ fn cors_allow_origin_is_set_only_for_allowed_origins() {
 }
 
 #[test]
-fn cors_wildcard_needs_no_origin_and_vary_is_extended() {
+fn cors_wildcard_is_sent_without_origin_header_and_origin_is_appended_to_vary() {
     let settings = Settings {
         access_control_allow_origin_list: list(&["*"]),
         add_vary_header: true,

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn stalled_leader_is_replaced_once() {
+    fn only_one_waiting_request_takes_over_a_stalled_cache_fetch() {
         let flights = Arc::<InFlightFetches>::default();
         let first = lead(&flights, None).expect("nobody asks yet");
         let FetchRole::Waits(stalled_leader) = flights.lead_or_wait(7, None) else {

@@ -384,7 +384,7 @@ fn truncated_body_is_not_cached() {
 }
 
 #[test]
-fn implicit_vary_from_middlewares_separates_variants() {
+fn responses_are_cached_per_origin_header_if_a_middleware_depends_on_it() {
     let site = Site::new(Settings::default());
     let response = |body| {
         let mut response = good(body);

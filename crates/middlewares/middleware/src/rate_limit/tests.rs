@@ -48,13 +48,13 @@ fn each_source_has_its_own_token_bucket() {
 }
 
 #[test]
-fn report_only_lets_all_pass() {
+fn report_only_mode_allows_requests_over_the_rate_limit() {
     let settings = Settings { report_only: true, ..settings(1, 1) };
     check(&settings, &["", "", ""], &[true; 3]);
 }
 
 #[test]
-fn chains_do_not_share_their_buckets() {
+fn rate_limiters_built_from_same_middleware_have_separate_token_buckets() {
     let limit = RateLimit::new(&"m@file".into(), &settings(1, 1)).map(Arc::new);
     let limit = limit.expect("valid settings");
     assert!(ask(&LocalRateLimiter::new(Arc::clone(&limit)), "").is_none());
@@ -132,7 +132,7 @@ fn token_count_survives_state_export_and_import() {
 }
 
 #[test]
-fn imported_bucket_debt_is_capped_by_new_limit() {
+fn imported_token_bucket_refill_time_is_capped_by_the_new_rate_limit() {
     let (old, new) = (limit(&settings(1, 1)), limit(&settings(60, 1)));
     assert!(ask(&old, "").is_none());
     old.export().iter().for_each(|(key, remaining)| new.import(key, *remaining));

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaning_removes_dots_and_keeps_the_trailing_slash() {
+    fn path_cleaning_resolves_dot_segments_merges_slashes_and_keeps_trailing_slash() {
         check_clean("/a/b", "/a/b");
         check_clean("/a/b/", "/a/b/");
         check_clean("/", "/");
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_stay_as_written_unless_a_byte_must_be_escaped() {
+    fn path_is_reencoded_only_if_it_contains_a_byte_that_needs_percent_encoding() {
         check_written("/a%2Fb", "/a%2Fb");
         check_written("/(a)*!'[]", "/(a)*!'[]");
         check_written("/a b", "/a%20b");

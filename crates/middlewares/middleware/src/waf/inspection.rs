@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_memory_limit_allows_fewer_large_inspections() {
+    fn lower_memory_limit_allows_fewer_concurrent_inspections_of_large_bodies() {
         let counts = |lane_bytes| {
             [64 << 10, 256 << 10, 12 << 20].map(|bytes| permit_count(bytes, lane_bytes))
         };

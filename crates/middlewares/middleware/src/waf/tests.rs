@@ -165,7 +165,7 @@ fn pmf_file_needs_data_list_or_txt_extension_only_in_inline_rules() {
 }
 
 #[test]
-fn a_glob_does_not_skip_an_unreadable_file() {
+fn unreadable_rule_file_matched_by_glob_fails_waf_build() {
     let folder = Folder::new("unreadable", RULE);
     fs::write(folder.0.join("rules/REQUEST-900-EXCLUSION-RULES-BEFORE-CRS.conf"), "")
         .expect("a file");

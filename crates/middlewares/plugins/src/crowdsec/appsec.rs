@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_unfinished_body_is_treated_as_unreadable() {
+    async fn block_unreadable_body_option_denies_only_bodies_that_never_finish() {
         assert_eq!(look(200, pieces(true), true).await, Ok(()));
         assert_eq!(look(403, pieces(true), true).await, Err(DANGEROUS));
         assert_eq!(look(200, pieces(false), true).await, Err(TECHNICAL_ISSUE));

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_may_overlap_and_have_comments() {
+    fn ip_match_list_accepts_overlapping_ranges_and_comments() {
         let list = "10.1.2.0/24 # office\n10.1.0.9/16, 192.0.2.1\n10.1.0.0\n2001:db8::/32";
         let inside = ["10.1.0.0", "10.1.255.255", "192.0.2.1", "2001:db8::1", "::ffff:10.1.2.3"];
         check(list, &inside, &["10.2.0.0", "10.0.255.255", "192.0.2.2", "::10.1.2.3", "x", ""]);

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn punctuation_is_literal_where_it_is_in_pcre() {
+    fn regex_braces_brackets_and_dashes_without_special_meaning_in_pcre_are_literal() {
         check(r"^\\x\{e2$", b"\\x{e2", b"\xe2");
         check(r"^\<a\>$", b"<a>", b"a");
         check(r"^\${jndi:{{a{2}}}$", b"${jndi:{{aa}}", b"${jndi:{{a}}");

@@ -103,7 +103,7 @@ fn ctl_applies_only_if_whole_chain_matches() {
 }
 
 #[test]
-fn count_target_is_excluded_only_by_identical_selector() {
+fn exclusion_applies_to_ampersand_count_variable_only_if_selector_is_identical() {
     let rule = |target| format!("SecRule {target} \"@ge 1\" id:9,phase:1,deny");
     for (counted, excluded, status) in [
         ("&ARGS:q", "ARGS:q", 200),
@@ -203,7 +203,7 @@ fn rule_updates_apply_regardless_of_directive_order() {
 }
 
 #[test]
-fn custom_rules_see_every_request_body() {
+fn custom_request_body_rule_also_matches_raw_json_body() {
     let json = ("Content-Type", "application/json");
     assert_eq!(send(&["SecRule REQUEST_BODY bad id:1,deny"], "/", json, "[\"bad\"]"), 403);
 }

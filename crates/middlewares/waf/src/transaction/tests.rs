@@ -192,7 +192,7 @@ fn path_exclusion_does_not_apply_to_other_paths() {
 
 /// Such as those for forbidden header fields.
 #[test]
-fn chain_through_tx_reports_original_variable() {
+fn chained_rule_matching_a_tx_copy_reports_the_original_request_variable() {
     let text = "SecRule ARGS_NAMES \"@rx ^.*$\" \"id:1,capture,t:lowercase,setvar:'tx.found_%{tx.0}=/%{tx.0}/',chain\"\n\
                 SecRule TX:/^found_/ \"@within /bad/ /worse/\" t:none";
     check(text, "/?good=1&Bad=1&fine=1", &[(1, "ARGS_NAMES:Bad")]);

@@ -50,7 +50,7 @@ fn sha1_matches_known_vectors() {
 }
 
 #[test]
-fn md5_base64_url_and_parity_transforms_encode() {
+fn md5_base64_url_encode_and_parity_transforms_match_known_vectors() {
     check("md5 hexEncode", b"abc", b"900150983cd24fb0d6963f7d28e17f72");
     check("base64Encode", b"ab?>", b"YWI/Pg==");
     check("urlEncode", b"a b*-\xff", b"a+b*%2d%ff");

@@ -8,7 +8,7 @@ fn phases_after(engine: &str, action: &str) -> Vec<u32> {
 }
 
 #[test]
-fn allow_skips_the_phases_of_its_scope() {
+fn allow_action_skips_current_phase_request_phases_or_all_but_logging() {
     assert_eq!(phases_after("On", "phase:1,allow"), [5]);
     assert_eq!(phases_after("On", "phase:1,allow:request"), [3, 4, 5]);
     assert_eq!(phases_after("On", "phase:1,allow:phase"), [2, 3, 4, 5]);
@@ -72,7 +72,7 @@ fn skip_with_skip_after_skips_same_phase_rules_following_the_marker() {
 }
 
 #[test]
-fn rules_without_a_phase_run_early_unless_they_need_the_body() {
+fn rule_without_phase_runs_in_phase_1_unless_it_needs_the_request_body() {
     let exempt = "SecRule REQUEST_URI ^/a id:1,pass,ctl:ruleRemoveById=2";
     check(&[exempt, "SecAction id:2,phase:1,deny"], &[(get("/a"), 200), (get("/b"), 403)]);
     let (deny, allow) = ("SecRule ARGS bad id:2,deny", "SecRule REQUEST_URI ^/ id:3,allow");

@@ -5,7 +5,7 @@ use super::*;
 const AMBIGUOUS: &str = "application/x-www-form-urlencoded; charset=utf-7";
 
 #[test]
-fn a_large_request_body_is_rejected_or_inspected_in_part() {
+fn request_body_over_limit_returns_413_unless_partial_inspection_is_configured() {
     let limit = "SecRequestBodyLimit 20";
     let (early, late) = (r#"["bad", "aaaaaaaaaaaaaaaaa"]"#, r#"["aaaaaaaaaaaaaaaaaaa", "bad"]"#);
     check(&[limit, DENY], &[(post(JSON, late), 413), (post(JSON, r#"["aaaaaaaaaaaaaaaa"]"#), 200)]);
@@ -21,7 +21,7 @@ fn a_large_request_body_is_rejected_or_inspected_in_part() {
 }
 
 #[test]
-fn a_large_response_body_is_inspected_in_part_or_rejected() {
+fn response_body_over_limit_is_partly_inspected_unless_limit_action_is_reject() {
     let (limit, leak) =
         ("SecResponseBodyLimit 5", "SecRule RESPONSE_BODY leak id:1,phase:4,deny,status:500");
     let response = |response| Request { response, ..get("/") };

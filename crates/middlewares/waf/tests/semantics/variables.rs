@@ -96,7 +96,7 @@ fn json_array_selector_accepts_index_with_or_without_array_prefix() {
 }
 
 #[test]
-fn allow_rule_must_match_whole_xml_text() {
+fn allow_rule_does_not_apply_if_it_matches_only_part_of_the_xml_text() {
     check(
         &["SecRule XML:/* \"@streq ok\" id:1,phase:2,allow", "SecAction id:2,phase:2,deny"],
         &[(post("text/xml", "<a>ok</a>"), 200), (post("text/xml", "<a><b>ok</b>x</a>"), 403)],
@@ -122,13 +122,13 @@ fn header_names_match_in_any_case() {
 }
 
 #[test]
-fn a_copy_of_an_unset_variable_is_empty() {
+fn setvar_from_an_unset_variable_assigns_an_empty_string() {
     let copy = "SecRule ARGS . id:1,phase:1,pass,setvar:tx.a=%{tx.0}";
     check(&[copy, "SecRule TX:a ^$ id:2,phase:1,deny"], &[(get("/?a=1"), 403), (get("/"), 200)]);
 }
 
 #[test]
-fn another_argument_separator_applies_beside_the_ampersand() {
+fn sec_argument_separator_splits_args_in_addition_to_ampersand() {
     let lines = ["SecArgumentSeparator ;", "SecRule ARGS:q ^bad$ id:1,phase:2,deny"];
     for (text, status) in [("a=1;q=bad", 403), ("a=1&q=bad", 403), ("a=1%3Bq=bad", 200)] {
         check(&lines, &[(get(&format!("/?{text}")), status), (post(FORM, text), status)]);

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn semantic_convention_metric_has_reduced_attributes() {
+    fn otel_request_duration_has_only_method_status_entry_point_and_scheme_attributes() {
         let context = PushContext {
             start_times: &StartTimes::new(1),
             now_nanos: 2,

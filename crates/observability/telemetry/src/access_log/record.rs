@@ -424,7 +424,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_sorted_by_name() {
+    fn list_of_all_access_log_fields_is_sorted_by_name() {
         assert!(Field::ALL.is_sorted_by_key(|field| field.name()));
     }
 }

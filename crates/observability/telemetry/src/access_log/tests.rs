@@ -196,7 +196,7 @@ fn json_has_trace_and_span_ids_in_both_spellings() {
 }
 
 #[test]
-fn exported_entries_include_line_fields_and_span() {
+fn exported_access_log_entry_has_log_line_json_fields_and_trace_span() {
     for (format, has_members) in [(LineFormat::Common, true), (LineFormat::Json, false)] {
         let taken = Arc::new(Mutex::new(Vec::new()));
         let taking = Arc::clone(&taken);

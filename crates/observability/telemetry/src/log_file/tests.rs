@@ -41,7 +41,7 @@ fn names(directory: &TempDir) -> Vec<String> {
 }
 
 #[test]
-fn any_option_enables_rotation_at_100_megabytes() {
+fn log_rotation_is_off_by_default_and_uses_100_mib_if_enabled_without_max_size() {
     assert_eq!(Rotation::new(0, 0, 0, false), None);
     assert_eq!(Rotation::new(-1, -1, -1, false), None);
     assert_eq!(Rotation::new(0, 0, 3, false).map(|it| it.bytes_max), Some(100 << 20));

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_in_the_order_of_names() {
+    fn metric_labels_are_sorted_by_name() {
         let labels = sorted_labels(&[("b", "1"), ("a", "2")]);
         assert_eq!(&*labels[0].0, "a");
     }

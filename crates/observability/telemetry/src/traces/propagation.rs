@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn traceparent_is_read_as_the_standard_says() {
+    fn valid_w3c_traceparent_is_parsed_and_malformed_one_is_ignored() {
         let check = |text: &str, expected: &str| check("", &[("traceparent", text)], expected);
         check(&format!("00-{TRACE}-{SPAN}-01"), &format!("{TRACE} {SPAN} 1"));
         check(&format!("00-{TRACE}-{SPAN}-00"), &format!("{TRACE} {SPAN} 0"));

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn daily_totals_add_up_routers_and_stay_for_a_month() {
+    fn daily_request_totals_sum_selected_routers_and_are_retained_for_30_days() {
         let archive = TrafficArchive::default();
         for (day, router) in [(0, "a"), (1, "a"), (1, "b"), (1, "other"), (30, "b")] {
             add(&archive, day * 1440, router, Outcome::Good);

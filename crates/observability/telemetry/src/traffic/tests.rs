@@ -178,7 +178,7 @@ fn routers_use_total_latency_and_services_upstream_latency() {
 }
 
 #[test]
-fn late_worker_counts_are_merged_into_original_step() {
+fn request_counts_flushed_late_are_added_to_the_interval_they_occurred_in() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     let mut late = stage.traffic.observer(false);
@@ -236,7 +236,7 @@ fn internal_and_opted_out_requests_are_not_counted() {
 }
 
 #[test]
-fn old_steps_expire_but_totals_remain() {
+fn old_traffic_intervals_expire_but_total_request_count_remains() {
     let mut stage = Stage::new();
     let names = names("r@file", "s@file");
     stage.send(sent(&names));

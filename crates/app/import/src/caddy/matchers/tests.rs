@@ -51,7 +51,7 @@ fn same_matchers_join_with_or_and_different_ones_with_and() {
 }
 
 #[test]
-fn client_ip_and_remote_ip_depend_on_trusted_proxies() {
+fn behind_trusted_proxies_remote_ip_becomes_peer_ip_and_client_ip_stays_client_ip() {
     let check = |text: &str, client, expected: Option<&str>| {
         assert_eq!(definition(text, client).as_deref(), expected, "{text} {client:?}");
     };

@@ -124,7 +124,7 @@ fn partitioned_crl_requires_matching_distribution_point() {
 }
 
 #[test]
-fn partial_crl_can_revoke_but_needs_a_complete_crl() {
+fn client_is_rejected_if_a_partial_crl_revokes_it_or_no_complete_crl_exists() {
     let Some(pki) = Pki::new("") else { return };
     let complete = pki.list("team", 2005, AKI, "");
     pki.check(&[&pki.scoped("onlyuser=true", "")], true);

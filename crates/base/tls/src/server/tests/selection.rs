@@ -133,7 +133,7 @@ fn rejected_sni_gets_unrecognized_name_alert() {
 }
 
 #[test]
-fn acme_challenges_get_only_their_certificate() {
+fn acme_tls_alpn_handshake_gets_the_challenge_certificate_or_fails_without_one() {
     let authority = TestCa::new("ca");
     let (usual, challenge) = (authority.issue(&["a.org"]), authority.issue(&["a.org"]));
     let mut in_store = challenge.to_config_entry();

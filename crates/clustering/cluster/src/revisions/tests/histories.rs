@@ -7,7 +7,7 @@ use fastrand::Rng;
 use super::Node;
 
 #[test]
-fn random_histories_converge_without_reviving_old_files() {
+fn nodes_converge_after_random_events_without_restoring_outdated_config_files() {
     let count = std::env::var("HISTORIES").ok().and_then(|count| count.parse().ok()).unwrap_or(120);
     for seed in 0..count {
         let mut history = History::new(seed);

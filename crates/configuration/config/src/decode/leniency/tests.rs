@@ -35,7 +35,7 @@ fn an_empty_value_of_any_type_keeps_the_default() {
 }
 
 #[test]
-fn empty_value_of_any_type_enables_optional_section() {
+fn empty_value_for_tls_compress_or_sticky_cookie_decodes_like_true() {
     check("http.routers.a.tls", EMPTY, "true");
     check("tcp.routers.a.tls", EMPTY, "true");
     check("http.middlewares.a.compress", EMPTY, "true");
@@ -49,7 +49,7 @@ fn float_zero_decodes_as_false() {
 }
 
 #[test]
-fn mistyped_domains_only_warn() {
+fn tls_domains_of_the_wrong_yaml_type_are_ignored_with_a_warning() {
     for value in ["a.test", "[a.test]", "{main: a.test}"] {
         let decoded = decode_at("http.routers.a.tls.domains", value);
         assert_eq!(decoded.configuration, decode_at("http.routers.a.tls", "{}").configuration);

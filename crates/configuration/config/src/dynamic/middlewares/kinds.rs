@@ -322,14 +322,14 @@ mod tests {
     }
 
     #[test]
-    fn path_rewrite_and_cache_middlewares_are_marked_per_path() {
+    fn every_path_changing_or_caching_middleware_kind_sets_is_per_path() {
         for kind in MIDDLEWARE_KINDS.iter().filter(|kind| kind.changes_path || kind.is_cache) {
             assert!(kind.is_per_path, "{}", kind.name);
         }
     }
 
     #[test]
-    fn access_restriction_is_derived_from_middleware_settings() {
+    fn auth_geoblock_and_403_middlewares_count_as_access_control_but_compress_does_not() {
         let check = |text: serde_json::Value, expected| {
             let middleware: Middleware = serde_json::from_value(text.clone()).expect("settings");
             assert_eq!(middleware.access_restriction(), expected, "{text}");

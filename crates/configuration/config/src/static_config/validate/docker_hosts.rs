@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_invalid_and_overlapping_limits_are_errors() {
+    fn empty_invalid_or_overlapping_hostnames_of_a_docker_host_are_rejected() {
         let accepts =
             |limit: &str| is_accepted(&format!("endpoint: 'ssh://b', hostnames: {limit}"));
         assert!(accepts("[b.test]"));

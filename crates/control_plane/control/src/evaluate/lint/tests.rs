@@ -88,7 +88,7 @@ fn lint_scales_to_thousands_of_routers() {
 }
 
 #[test]
-fn lint_ignores_unused_ports_and_reports_zero_tcp_weight() {
+fn lint_accepts_https_port_80_with_srv_or_client_port_and_flags_zero_tcp_weight() {
     let codes = |protocol: &str, rule: &str, server: &str| -> Vec<_> {
         let text = format!(
             "{protocol}: {{routers: {{r: {{rule: '{rule}', service: s}}}}, \

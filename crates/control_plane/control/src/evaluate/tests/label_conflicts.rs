@@ -213,7 +213,7 @@ const WEB_ALLOWS_2: &str =
     "http.routers.web.middlewares=lan http.middlewares.lan.ipallowlist.sourcerange=::2";
 
 #[test]
-fn a_router_uses_its_own_containers_middleware() {
+fn router_uses_its_own_containers_definition_when_middleware_names_conflict() {
     let mut cluster = Cluster::new();
     let containers = [secured("blog", HEADERS), secured("vault", "basicauth.users=a:b")];
     cluster.check(&containers, &["blog [headers] [blog]", "vault [basicAuth] [vault]"]);
@@ -301,7 +301,7 @@ fn containers_with_same_routers_share_load_balancer_and_oldest_middleware() {
 }
 
 #[test]
-fn a_replica_with_other_headers_stays_in_the_load_balancer() {
+fn replica_with_conflicting_headers_middleware_stays_in_the_load_balancer() {
     let version = |name, settings| {
         let (name, labels) = secured(name, settings);
         (name, format!("{labels} http.services.a.middlewares=secure"))
@@ -349,7 +349,7 @@ fn file_service_cannot_bypass_container_access_control() {
 }
 
 #[test]
-fn a_protected_path_does_not_fall_through_to_its_containers_open_router() {
+fn same_named_routers_of_two_containers_are_both_kept_with_their_own_allowlists() {
     let with_admin = |name: &str, settings: &str| {
         let labels = format!(
             "http.routers.admin.rule=Host(`{name}`)&&Path(`/admin`) http.routers.admin.service={name} \

@@ -82,7 +82,7 @@ async fn expect_steps_share_response_until_next_send() {
 }
 
 #[tokio::test]
-async fn only_the_start_of_a_response_is_searched() {
+async fn expect_step_fails_if_string_appears_only_beyond_response_size_limit() {
     let response = [&[b'.'; BODY_BYTES_MAX][..], b"ok"].concat();
     let steps = json!({"steps": [{"expect": {"string": "ok"}}]});
     check(steps, &[&[("", &response)]], "the response does not contain \"ok\"").await;

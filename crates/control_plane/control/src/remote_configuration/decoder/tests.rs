@@ -186,7 +186,7 @@ fn unknown_required_feature_fails_all_routers_closed() {
 }
 
 #[test]
-fn router_disabled_on_control_node_is_not_failed_closed() {
+fn data_node_adds_no_deny_route_for_broken_router_that_control_node_disabled() {
     let mut list = message(with(site(), "http.routers.other.service", json!("gone")));
     let is_closed = |list: &Value, format| {
         let all = decode_providers(list.clone(), format, None).expect("a list");

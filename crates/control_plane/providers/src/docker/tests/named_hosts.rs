@@ -83,7 +83,7 @@ fn unreachable_port_is_reported_with_the_closest_binding() {
 }
 
 #[test]
-fn limited_host_may_use_its_own_hostnames_and_middlewares() {
+fn restricted_docker_host_accepts_labels_with_allowed_hosts_and_own_middlewares() {
     let labels = [
         "http.routers.r.rule=(Host(`A.lab.test.`) || Host(`b.lab.test`)) && !Path(`/x`)",
         "http.routers.r.tls.domains[0].main=*.lab.test",
@@ -98,7 +98,7 @@ fn limited_host_may_use_its_own_hostnames_and_middlewares() {
 }
 
 #[test]
-fn one_label_beyond_the_limit_denies_the_whole_container() {
+fn one_forbidden_label_on_restricted_docker_host_rejects_the_whole_container() {
     for label in [
         "http.routers.x.rule=Host(`bank.test`)",
         "http.routers.x.rule=Host(`a.b.lab.test`)",

@@ -19,7 +19,7 @@ mod tests {
     }
 
     #[test]
-    fn http2_and_tls_upstreams_are_diagnosed() {
+    fn http2_or_tls_bytes_from_http1_upstream_are_reported_as_protocol_mismatch() {
         check(b"\0\0\x12\x04\0\0\0\0\0\0\x03", Some("the server speaks HTTP/2"));
         check(b"\x15\x03\x01\0\x02\x02\x0a", Some("the server speaks TLS"));
         check(b"HTTP/1.1 200 OK\r\n", None);

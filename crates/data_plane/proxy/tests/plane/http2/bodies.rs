@@ -231,7 +231,7 @@ fn early_response_is_followed_by_rst_stream_no_error() {
 
 /// Some clients take a response for lost that comes with a reset.
 #[test]
-fn a_body_that_ends_soon_after_its_response_needs_no_reset() {
+fn no_rst_stream_is_sent_if_request_body_ends_soon_after_early_response() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);

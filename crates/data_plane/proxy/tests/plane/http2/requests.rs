@@ -57,7 +57,7 @@ fn host_header_is_used_without_authority() {
 }
 
 #[test]
-fn streams_do_not_wait_for_each_other() {
+fn slow_upstream_response_does_not_block_other_streams_on_the_connection() {
     let server = Server::start();
     let rig = Rig::new(server.address);
     let mut client = Frames::connect(rig.address);

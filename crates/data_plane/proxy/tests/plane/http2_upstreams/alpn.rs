@@ -67,7 +67,7 @@ fn http1_is_used_when_upstream_lacks_alpn() {
 }
 
 #[test]
-fn a_transport_may_forbid_http2() {
+fn http1_is_negotiated_with_h2_capable_upstream_if_http2_is_disabled() {
     let server = Server::start();
     let (front, rig) = tls_rig(server.address, &["h2", "http/1.1"], true);
     let mut client = rig.client_sending(get("/"));

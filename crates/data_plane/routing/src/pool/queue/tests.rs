@@ -151,7 +151,7 @@ fn sticky_and_new_requests_alternate_for_free_slots() {
 }
 
 #[test]
-fn request_bouncing_between_full_servers_does_not_spin() {
+fn queued_request_alternating_between_two_full_servers_does_not_busy_loop() {
     run(async {
         let service = service(&compiled(1, None));
         let balancer = service.load_balancer().expect("a load balancer");

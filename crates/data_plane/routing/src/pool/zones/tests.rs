@@ -87,7 +87,7 @@ fn in_zones(zones: &[&str]) -> Vec<Value> {
 }
 
 #[test]
-fn http_tcp_and_udp_follow_the_zone_of_the_node_across_reloads() {
+fn http_tcp_and_udp_prefer_servers_in_proxys_current_zone_after_each_reload() {
     for protocol in ["http", "tcp", "udp"] {
         let mut node = Node::new(protocol, json!({}), in_zones(&["east", " EAST ", "west", ""]));
         assert_eq!(node.shares(), [6, 6, 0, 0], "{protocol}");
@@ -107,7 +107,7 @@ fn overflow_of_a_full_zone_is_balanced_by_weight() {
 }
 
 #[test]
-fn sticky_hashed_and_ordered_clients_keep_their_server_in_every_zone() {
+fn proxy_zone_does_not_affect_sticky_hash_or_first_server_selection() {
     for balancer in [
         json!({"sticky": {"source": {}}}),
         json!({"strategy": "source"}),
@@ -123,7 +123,7 @@ fn sticky_hashed_and_ordered_clients_keep_their_server_in_every_zone() {
 }
 
 #[test]
-fn hedging_tries_other_zones_before_the_zone_of_the_late_server() {
+fn hedged_connect_prefers_servers_outside_the_slow_servers_zone() {
     let pool = Node::new("http", json!({}), in_zones(&["east", "east", "west"])).pool();
     assert_eq!(pool.equivalents(0, now()).collect::<Vec<_>>(), [2, 1]);
 }
@@ -262,7 +262,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn zone_only_breaks_ties_in_random_histories(
+    fn local_zone_is_preferred_only_among_equally_usable_servers_under_random_events(
         strategy in select(vec!["wrr", "p2c", "leastconn", "leasttime"]),
         servers in vec(any_server(), SERVER_COUNT),
         events in vec(any_event(), 1..120),

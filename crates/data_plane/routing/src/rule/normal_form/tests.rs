@@ -45,7 +45,7 @@ fn regex_matcher_covers_literals_it_matches() {
 }
 
 #[test]
-fn negated_narrow_rule_covers_negated_broad_rule_but_not_vice_versa() {
+fn negated_long_path_prefix_is_superset_of_negated_short_one_but_not_vice_versa() {
     check("!Host(`b`)", "Host(`a`)", true);
     check("!PathPrefix(`/a`)", "!PathPrefix(`/`)", true);
     check("!PathPrefix(`/a/b`)", "!PathPrefix(`/a`)", true);

@@ -277,7 +277,7 @@ fn client_ip_matches_connection_address_by_cidr() {
 }
 
 #[test]
-fn operator_precedence_is_not_then_and_then_or() {
+fn negation_binds_tighter_than_conjunction_and_conjunction_than_disjunction() {
     matches("Host(`x`) && Host(`y`) || Host(`a.b`)", get("a.b", "/"));
     matches("Host(`a.b`) || Host(`x`) && Host(`y`)", get("a.b", "/"));
     rejects("(Host(`a.b`) || Host(`x`)) && Host(`y`)", get("a.b", "/"));

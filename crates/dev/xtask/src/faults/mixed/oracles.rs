@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_safe_request_may_arrive_twice() {
+    fn checker_flags_a_write_request_sent_upstream_twice_but_not_a_get() {
         let resend = |exchange: &mut Exchange| exchange.arrivals.push(Arrival::default());
         check(resend, &[Guarantee::WritesRunOnce]);
         let resend_get = |exchange: &mut Exchange| {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn write_must_reach_the_upstream_before_its_response() {
+    fn checker_flags_a_write_request_answered_before_it_reached_the_upstream() {
         check(|_| {}, &[]);
         check(|exchange| exchange.finished_at = Some(Duration::ZERO), &[Guarantee::WritesRunOnce]);
         check(|exchange| exchange.arrivals.clear(), &[Guarantee::WritesRunOnce]);

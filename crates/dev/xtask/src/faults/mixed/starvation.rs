@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_overtaking_by_short_responses_is_starvation() {
+    fn checker_flags_starvation_if_too_many_short_responses_overtake_a_waiting_one() {
         let turn = "abc".repeat(4);
         check(&format!("|{turn}v{turn}v{turn}v"), false);
         check(&format!("|{turn}{turn}{turn}v"), true);

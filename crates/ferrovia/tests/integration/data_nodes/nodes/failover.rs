@@ -173,7 +173,7 @@ fn control_node_that_lost_its_deployed_files_removes_no_routes_from_data_nodes()
 }
 
 #[test]
-fn a_failover_to_a_control_node_that_was_cut_off_keeps_overrides() {
+fn server_stays_in_maintenance_after_failover_to_a_control_node_unaware_of_it() {
     const SERVERS: &str = "/api/http/services/app@file/servers";
     const TOKEN: &str = "0123456789abcdef0123";
     // Neither is a peer of the other.

@@ -98,7 +98,7 @@ fn failed_tcp_or_udp_router_does_not_fall_through_to_another() {
 }
 
 #[test]
-fn files_of_a_data_node_take_precedence_and_deny_lists_add_up() {
+fn data_node_prefers_its_local_maintenance_page_and_enforces_both_deny_lists() {
     let deny =
         |file: &str| json!({"fail2ban": {"rules": {"maxretry": 3}, "denylist": {"files": [file]}}});
     let page = json!({"maintenance": {"enabled": true, "filename": "page"}});
@@ -144,7 +144,7 @@ fn data_node_reads_a_secret_from_its_environment_if_no_copy_is_cached() {
 }
 
 #[test]
-fn nodes_report_the_version_of_their_commit() {
+fn cluster_nodes_command_shows_the_build_version() {
     let mut control = Node::control("control");
     control.write("dynamic.yml", sites(&[("app", Value::Null)]).to_string());
     control.start();

@@ -80,7 +80,7 @@ fn latest_server_override_wins_per_field_between_control_and_data_node() {
 }
 
 #[test]
-fn a_local_override_ends_when_its_server_leaves() {
+fn server_override_is_cleared_when_the_server_is_removed_and_added_again() {
     let [control, data] = start();
     for (server, marker) in [("http://127.0.0.1:2", "second"), (SERVER, "third")] {
         publish(&control, server, marker);

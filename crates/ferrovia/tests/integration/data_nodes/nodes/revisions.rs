@@ -36,7 +36,7 @@ fn control_node_reports_rejected_routers_and_differing_files_of_a_data_node() {
 }
 
 #[test]
-fn a_data_node_gets_the_changes_of_control_nodes_that_do_not_see_each_other() {
+fn data_node_merges_config_changes_from_two_unconnected_control_nodes() {
     let [mut one, mut two] = ["one", "two"].map(Node::control);
     let mut data = Node::data(&[one.address(), two.address()]);
     for node in [&mut one, &mut two, &mut data] {

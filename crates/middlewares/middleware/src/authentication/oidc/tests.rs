@@ -50,7 +50,7 @@ fn request(login: &Oidc, session: &UserSession) -> Exchange {
 }
 
 #[test]
-fn session_is_per_issuer_and_holds_all_required_claims() {
+fn middlewares_of_same_issuer_share_one_session_with_the_claims_each_needs() {
     let mut context = FakeBuildContext::default();
     let staff = login(&mut context, "staff", json!({"forwardHeaders": {"X-User": "email"}}));
     let admins = json!({"claims": "Contains(`groups`, `staff`) && !Exists(`left`)"});

@@ -120,7 +120,7 @@ fn previously_seen_client_is_still_allowed_after_config_reload() {
 }
 
 #[test]
-fn always_mode_limits_unknown_clients_even_without_load() {
+fn always_mode_serves_unknown_client_only_ten_html_responses_even_without_load() {
     for fields in [IMAGE, &[BROWSER, ("Accept", "*/*"), ("Authorization", "x")]] {
         let check = middleware(json!({"when": "always"}));
         assert_eq!(served(&check, ANN, fields, "text/html"), 10);

@@ -121,7 +121,7 @@ fn ambiguous_file_parts_are_inspected_as_args() {
 }
 
 #[test]
-fn only_empty_lines_may_surround_the_parts() {
+fn multipart_preamble_or_epilogue_other_than_empty_lines_is_rejected() {
     let field = part("x", &named("name=q"), "1");
     for (before, after) in [("\r\n", ""), ("", "\r\n"), ("\r\n\r\n", "\r\n\r\n")] {
         let (contents, result) = read(FORM, &format!("{before}{field}{after}"));
