@@ -15,6 +15,7 @@
 mod catch_panic;
 mod context;
 mod file_error_hints;
+mod host_regexp;
 mod local_sources;
 mod merged_config;
 mod pausable_clock;
@@ -28,6 +29,7 @@ mod supervisor;
 pub use self::catch_panic::{catch_panic, catch_panic_async, panic_message};
 pub use self::context::{ProviderContext, ProviderSignal};
 pub use self::file_error_hints::add_fix_hint;
+pub use self::host_regexp::host_regexp;
 pub use self::local_sources::{LastGoodSource, LocalSources};
 pub use self::merged_config::{MergedProviderConfig, ObjectLocations};
 pub use self::pausable_clock::{now, sleep_until};

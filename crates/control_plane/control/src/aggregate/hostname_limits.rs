@@ -5,11 +5,15 @@
 //! checked again here, because a last known good version may be older than the limit.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use config::Diagnostic;
 use config::decode_dynamic::ConfigObjectKind;
+use config::dynamic::Router;
 use config::host_limit::{pattern_covers_host, patterns_overlap};
 use config::static_config::{Docker, StaticConfiguration};
+use provider_api::host_regexp;
+use routing::compile::effective_priority;
 use routing::provider_of;
 use routing::rule::{ConnectionRule, Rule, RuleSyntax};
 
@@ -24,7 +28,11 @@ pub(super) fn enforce(merged: &mut MergedConfig, settings: &StaticConfiguration)
         return;
     }
     let default_syntax = settings.core.as_ref().map_or("", |core| &core.default_rule_syntax);
-    for (name, reason) in find_denied_routers(merged, &limits, default_syntax) {
+    let RouterChanges { denied, narrowed } = check_routers(merged, &limits, default_syntax);
+    for (name, router) in narrowed {
+        merged.routers.insert(name, Arc::new(router));
+    }
+    for (name, reason) in denied {
         merged.routers.remove(&name);
         let message = format!("is not served, because its Docker host is limited: {reason}");
         let diagnostic = Diagnostic::error("hostname-limit", message);
@@ -35,20 +43,26 @@ pub(super) fn enforce(merged: &mut MergedConfig, settings: &StaticConfiguration)
 /// The allowed hostnames by provider.
 type Limits = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns router names, each with the reason.
-fn find_denied_routers(
-    merged: &MergedConfig,
-    limits: &Limits,
-    default_syntax: &str,
-) -> Vec<(String, String)> {
+struct RouterChanges {
+    /// Router names, each with the reason.
+    denied: Vec<(String, String)>,
+    narrowed: Vec<(String, Router)>,
+}
+
+fn check_routers(merged: &MergedConfig, limits: &Limits, default_syntax: &str) -> RouterChanges {
     let syntax =
         |own: &str| RuleSyntax::from_name(if own.is_empty() { default_syntax } else { own });
     let mut foreign_routers: BTreeMap<String, &String> = BTreeMap::new();
     let mut limited_routers = Vec::new();
+    let mut hostless_routers = Vec::new();
     for (name, router) in &merged.routers {
         let rule = Rule::parse(&router.rule, syntax(&router.rule_syntax)).ok();
         let hostnames = rule.as_ref().map(Rule::claimed_hostnames).unwrap_or_default();
         if let Some(limit) = limits.get(provider_of(name)) {
+            if rule.is_some() && hostnames.is_empty() {
+                hostless_routers.push((name, router, limit));
+                continue;
+            }
             let is_within_limit = rule.is_some_and(|rule| rule.is_limited_to(limit));
             limited_routers.push((name, hostnames, is_within_limit));
         } else {
@@ -91,11 +105,45 @@ fn find_denied_routers(
             !is_affected
         });
     }
-    denied
+    let mut narrowed = Vec::new();
+    for (name, router, limit) in hostless_routers {
+        narrowed
+            .push((name.clone(), narrow(router, limit, foreign_routers.keys(), default_syntax)));
+    }
+    RouterChanges { denied, narrowed }
+}
+
+/// Restricts a router that claims no hostname to the listed hostnames that no other provider names.
+/// The provider writes such routers to block the requests of denied containers.
+fn narrow<'n>(
+    router: &Router,
+    limit: &BTreeSet<String>,
+    foreign_hostnames: impl Iterator<Item = &'n String>,
+    default_syntax: &str,
+) -> Router {
+    let syntax =
+        if router.rule_syntax.is_empty() { default_syntax } else { router.rule_syntax.as_str() };
+    let reserved: Vec<&String> = foreign_hostnames
+        .filter(|name| !name.starts_with('*'))
+        .filter(|name| limit.iter().any(|pattern| pattern_covers_host(pattern, name)))
+        .collect();
+    let mut scope = host_regexp(limit, syntax);
+    if !reserved.is_empty() {
+        scope = format!("{scope} && !{}", host_regexp(reserved, syntax));
+    }
+    let mut narrowed = router.clone();
+    // Each round of a rollback enforces the limits again.
+    if !router.rule.ends_with(&scope) {
+        narrowed.priority = effective_priority(router);
+        narrowed.rule = format!("({}) && {scope}", router.rule);
+    }
+    narrowed
 }
 
 #[cfg(test)]
 mod tests {
+    use routing::rule::{Rule, RuleSyntax};
+
     use crate::evaluate::{EvaluatedConfig, evaluate_next};
     use crate::testing::{built_in_services, parse_static_config, provider_update};
 
@@ -134,6 +182,26 @@ mod tests {
         }
         let fallback = "http: {routers: {r: {rule: 'Host(`*.test`)', service: noop@internal}}}";
         assert_eq!(limited_routers(&evaluate("*.test", routers, fallback, None)).len(), 3);
+    }
+
+    #[test]
+    fn hostless_router_skips_foreign_hostnames_and_denies_no_other_router() {
+        let routers = "block: {rule: 'Path(`/admin`)', service: s}, \
+                       open: {rule: 'Host(`b.test`)', service: s}";
+        let file = "http: {routers: {r: {rule: 'Host(`A.test.`)', service: noop@internal}}}";
+        let mut previous = None;
+        for (file, is_free) in [("{}", true), (file, false), ("{}", true)] {
+            let evaluated = evaluate("*.test", routers, file, previous.as_ref());
+            assert_eq!(limited_routers(&evaluated).len(), 2);
+            let router =
+                evaluated.configuration().http.routers.get("block@docker-lab").expect("a router");
+            assert_eq!(router.priority, 14);
+            let rule = Rule::parse(&router.rule, RuleSyntax::V3).expect("a valid rule");
+            let matches =
+                ["a.test", "b.test", "bank.example"].map(|host| rule.may_match_host(host));
+            assert_eq!(matches, [is_free, true, false]);
+            previous = Some(evaluated);
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ use config::{Diagnostic, SourceLocation};
 use routing::rule::{Rule, RuleSyntax};
 use serde::Serialize;
 
+use super::blocking_rule::blocking_rule;
 use crate::label_routes::normalize_name;
 
 /// The limit of a group of hosts.
@@ -55,7 +56,7 @@ impl HostnameLimit<'_> {
     /// names, because an invalid object would keep its last known good version.
     fn block_protected_routes(&self, container: &str, decoded: &DecodedConfig) -> DecodedConfig {
         let location = SourceLocation::without_line(container);
-        let prefix = format!("denied-{}", normalize_name(container));
+        let suffix = format!("denied-{}", normalize_name(container));
         let valid_parts = decoded.rejected.iter().filter_map(|object| object.valid_part.as_deref());
         let configurations = valid_parts.chain([&decoded.configuration]);
         let mut blocked = DecodedConfig::default();
@@ -63,8 +64,12 @@ impl HostnameLimit<'_> {
             if !may_restrict_access(router, decoded) {
                 continue;
             }
-            let Some(rule) = self.rule_within_limit(router) else { continue };
-            let name = format!("{prefix}-{}", name.replace('@', "-"));
+            let Some(rule) = blocking_rule(&router.rule, self.rule_syntax(router), self.hostnames)
+            else {
+                continue;
+            };
+            // Names break ties in priority. Among allowed names, `:` sorts like `@`.
+            let name = format!("{}:{suffix}", name.replace('@', "-"));
             let replacement = Router {
                 rule,
                 rule_syntax: router.rule_syntax.clone(),
@@ -87,32 +92,11 @@ impl HostnameLimit<'_> {
         blocked
     }
 
-    /// Returns a rule for a router's requests to allowed hostnames. If the router also names other
-    /// hostnames, the rule matches all requests to the allowed ones that it names.
-    fn rule_within_limit(&self, router: &Router) -> Option<String> {
-        let syntax = self.rule_syntax(router);
-        let claimed = Rule::parse(&router.rule, syntax).ok()?.claimed_hostnames();
-        let covers = |patterns: &BTreeSet<String>, name: &str| {
-            patterns.iter().any(|pattern| pattern_covers_host(pattern, name))
-        };
-        let shared = claimed
-            .union(self.hostnames)
-            .filter(|name| covers(&claimed, name) && covers(self.hostnames, name));
-        let candidates = [
-            router.rule.clone(),
-            format!("({}) && ({})", host_rule(self.hostnames.iter()), router.rule),
-            host_rule(shared),
-        ];
-        candidates.into_iter().find(|text| {
-            Rule::parse(text, syntax).is_ok_and(|rule| rule.is_limited_to(self.hostnames))
-        })
-    }
-
-    fn rule_syntax(&self, router: &Router) -> RuleSyntax {
-        RuleSyntax::from_name(match router.rule_syntax.as_str() {
+    fn rule_syntax<'r>(&'r self, router: &'r Router) -> &'r str {
+        match router.rule_syntax.as_str() {
             "" => self.default_rule_syntax,
             own => own,
-        })
+        }
     }
 
     fn confine(
@@ -146,7 +130,8 @@ impl HostnameLimit<'_> {
     }
 
     fn confine_router(&self, router: &mut Router) -> Result<(), String> {
-        if !Rule::parse(&router.rule, self.rule_syntax(router))?.is_limited_to(self.hostnames) {
+        let syntax = RuleSyntax::from_name(self.rule_syntax(router));
+        if !Rule::parse(&router.rule, syntax)?.is_limited_to(self.hostnames) {
             return Err(format!("the rule {:?} names or may match other hostnames", router.rule));
         }
         let domains = router.tls.iter().flat_map(|tls| &tls.domains);
@@ -207,11 +192,6 @@ fn may_restrict_access(router: &Router, decoded: &DecodedConfig) -> bool {
     !router.middlewares.is_empty()
         || router.tls.as_ref().is_some_and(|tls| !tls.options.is_empty())
         || service.is_none_or(|service| !service.middlewares.is_empty())
-}
-
-fn host_rule<'n>(hostnames: impl Iterator<Item = &'n String>) -> String {
-    let matchers: Vec<String> = hostnames.map(|name| format!("Host(`{name}`)")).collect();
-    matchers.join(" || ")
 }
 
 fn check_values(object: &impl Serialize) -> Result<(), String> {

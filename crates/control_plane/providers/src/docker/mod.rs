@@ -5,6 +5,7 @@
 //! only for Podman, whose list has less detail, and for a container that receives an unusual
 //! signal.
 
+mod blocking_rule;
 mod container;
 pub(crate) mod container_address;
 pub(crate) mod daemon;

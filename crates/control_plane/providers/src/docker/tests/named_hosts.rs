@@ -6,6 +6,7 @@ use std::sync::Arc;
 use config::decode_dynamic::DecodedConfig;
 use config::dynamic::{Configuration, Service};
 use config::static_config::DockerHost;
+use routing::rule::{ExampleRequest, Rule, RuleSyntax};
 use serde_json::{Value, json};
 
 use super::{InFront, container, with};
@@ -144,10 +145,14 @@ fn one_forbidden_label_on_restricted_docker_host_rejects_the_whole_container() {
 #[test]
 fn denied_container_blocks_the_requests_that_it_would_have_protected() {
     let admin = "Host(`a.lab.test`) && Path(`/admin`)";
+    let scope = r"HostRegexp(`^(?:[^.]*\.lab\.test)\.*$`)";
+    let hostless = format!(r#"{scope} && (Path("/admin"))"#);
+    let mentioned = format!(r"{scope} && (HostRegexp(`^(?:a\.lab\.test)\.*$`))");
     for (rule, expected) in [
         (admin, Some(admin)),
-        ("Path(`/admin`)", Some("(Host(`*.lab.test`)) && (Path(`/admin`))")),
-        ("Host(`a.lab.test`) || Host(`bank.test`)", Some("Host(`a.lab.test`)")),
+        ("Path(`/admin`)", Some(hostless.as_str())),
+        ("Host(`a.lab.test`) && Path(`/admin`", Some(mentioned.as_str())),
+        ("Path(`/admin`", Some(scope)),
         ("Host(`bank.test`)", None),
     ] {
         for option in ["middlewares=login@file", "tls.options=mtls@file", "service=login@file"] {
@@ -162,5 +167,81 @@ fn denied_container_blocks_the_requests_that_it_would_have_protected() {
             let priority = i64::try_from(rule.len()).expect("a short rule");
             assert_eq!(found, Vec::from_iter(expected.map(|text| (text, priority))), "{label}");
         }
+    }
+}
+
+#[test]
+fn random_routers_match_exactly_their_requests_within_the_limit() {
+    let limit = BTreeSet::from(["*.lab.test".to_owned()]);
+    let listed = ["a.lab.test", "A.lab.test.", "b.lab.test", "c.lab.test"];
+    let unlisted = ["bank.test", "lab.test", "x.a.lab.test", "a.lab.test.bank.test"];
+    let options = ["priority=7", "service=api@internal", "tls.options=mtls@file", "tls=true"];
+    for seed in 0..150 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let syntax = if random.bool() { "v2" } else { "v3" };
+        let text = random_rule(&mut random, syntax, 3);
+        let labels = [
+            format!("http.routers.r.rule={text}"),
+            format!("http.routers.r.rulesyntax={syntax}"),
+            format!("http.routers.r.{}", options[random.usize(..options.len())]),
+            "http.routers.r.middlewares=login".to_owned(),
+        ];
+        let labels = labels.each_ref().map(String::as_str);
+        let decoded = translate(&labels, json!([binding("0.0.0.0", 8000, 80)]));
+        let parse = |rule: &str| Rule::parse(rule, RuleSyntax::from_name(syntax)).expect(rule);
+        let original = parse(&text);
+        let mut rules = Vec::new();
+        for router in decoded.configuration.http.routers.values() {
+            if router.middlewares.is_empty() {
+                assert_only_blocks(&decoded, &text);
+            }
+            let rule = parse(&router.rule);
+            assert!(
+                original.is_limited_to(&limit) || rule.claimed_hostnames().is_empty(),
+                "{text}"
+            );
+            rules.push(rule);
+        }
+        for host in listed.into_iter().chain(unlisted) {
+            for path in ["/", "/admin"] {
+                let request = example_request(host, path);
+                let expected = listed.contains(&host) && original.matches_example(&request);
+                let found = rules.iter().any(|rule| rule.matches_example(&request));
+                assert_eq!(found, expected, "{host}{path}: {labels:?}");
+            }
+        }
+    }
+}
+
+fn random_rule(random: &mut fastrand::Rng, syntax: &str, depth: u8) -> String {
+    let common =
+        ["Host(`a.lab.test`)", "host(`B.lab.test.`)", "Host(`bank.test`)", "Path(`/admin`)"];
+    let specific = match syntax {
+        "v2" => [
+            "Host(`a.lab.test`, `bank.test`)",
+            "HostHeader(`b.lab.test`)",
+            "HostRegexp(`c.lab.test`, `{name}.test`)",
+        ],
+        _ => ["Host(`*`)", "Host(`*.lab.test`)", "HostRegexp(`^b`)"],
+    };
+    let choice = random.u8(..if depth == 0 { 2 } else { 6 });
+    let mut operand = || random_rule(random, syntax, depth - 1);
+    match choice {
+        2 => format!("!({})", operand()),
+        3 => format!("({}) && {}", operand(), operand()),
+        4 | 5 => format!("{} || {}", operand(), operand()),
+        1 => specific[random.usize(..specific.len())].to_owned(),
+        _ => common[random.usize(..common.len())].to_owned(),
+    }
+}
+
+fn example_request(host: &str, path: &str) -> ExampleRequest {
+    ExampleRequest {
+        method: "GET".to_owned(),
+        host: host.to_owned(),
+        path: path.to_owned(),
+        query: String::new(),
+        headers: Vec::new(),
+        client_ip: [192, 0, 2, 1].into(),
     }
 }
