@@ -205,6 +205,16 @@ mod tests {
     }
 
     #[test]
+    fn hint_suggests_no_object_of_another_provider() {
+        let file = "http: {services: {blog: {answer: {status: 200}}}}";
+        let evaluated =
+            evaluate("*.test", "r: {rule: 'Host(`a.test`)', service: blog}", file, None);
+        let finding = evaluated.diagnostics.iter().find(|found| found.code == "unknown-service");
+        let text = finding.expect("a finding").to_string();
+        assert!(!text.contains("blog@file"), "{text}");
+    }
+
+    #[test]
     fn last_good_router_is_not_restored_if_its_hostname_is_no_longer_allowed() {
         let before = evaluate("*.test", "r: {rule: 'Host(`a.test`)', service: s}", "{}", None);
         assert_eq!(limited_routers(&before), ["r"]);

@@ -397,6 +397,9 @@ impl Collector<'_> {
         // The name may still exist as a last known good version.
         let names = names.filter(|name| **name != error.reference).map(|name| split_name(name));
         let (own, others): (Vec<_>, Vec<_>) = names.partition(|(_, of)| *of == provider);
+        // A limited Docker host cannot refer to other providers.
+        let is_limited = provider_of(&owner.name).starts_with("docker-");
+        let others = if is_limited { Vec::new() } else { others };
         // The same name in another provider is a more likely match than a similar name.
         if let Some((name, of)) = others.iter().find(|(name, of)| *name == wanted && !of.is_empty())
         {
