@@ -145,8 +145,10 @@ fn record_release_fixture() {
     let mut data = sites.data_node(control.address());
     let (sender, reports) = mpsc::channel();
     let sender = Mutex::new(sender);
-    let mut reporter = Node::data(&[protocol_replay::serve(move |_, body| {
-        sender.lock().ok()?.send(body.to_vec()).ok()?;
+    let mut reporter = Node::data(&[protocol_replay::serve(move |path, body| {
+        if path == "/v1/data" {
+            sender.lock().ok()?.send(body.to_vec()).ok()?;
+        }
         None
     })]);
     for node in [&mut control, &mut data, &mut reporter] {
