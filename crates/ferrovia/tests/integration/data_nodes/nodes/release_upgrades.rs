@@ -58,6 +58,10 @@ fn a_data_node_serves_what_an_earlier_control_node_sends() {
     let sites = Sites::start();
     for (commit, recording) in Recording::all() {
         let Recording { message, copies, mut reply, statuses, .. } = recording;
+        if reply.get("head").is_some() {
+            // It sends revisions, as this release does. A recording holds only a snapshot.
+            continue;
+        }
         let message = sites.with_addresses(&message);
         reply["configuration"] = cluster::content_version(message.as_bytes()).into();
         let control = protocol_replay::serve(move |path, _| match path {
