@@ -247,7 +247,6 @@ impl Transport {
             parts.push(header);
             parts.push(payload);
         }
-        state.socket.prepare_write_buffer();
         let task = state.task_waker.as_ref().unwrap_or(Waker::noop());
         match state.socket.write_through(&mut Context::from_waker(task), &parts) {
             true => state.write_now(),

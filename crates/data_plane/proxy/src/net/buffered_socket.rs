@@ -330,6 +330,10 @@ impl BufferedSocket {
                 self.needs_flush = !self.stream.is_cleartext();
             }
         }
+        // A long write does not wake the connection task, so nothing would release the buffer.
+        if !is_long {
+            self.prepare_write_buffer();
+        }
         for part in parts {
             self.write_buffer.extend_from_slice(part.get(written..).unwrap_or_default());
             written = written.saturating_sub(part.len());
@@ -414,5 +418,32 @@ impl BufferedSocket {
             self.large_chunk = Bytes::new();
         }
         self.chunk_suffix = &self.chunk_suffix[count - from_chunk..];
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::task::Waker;
+
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_short_writes_take_a_spare_buffer() -> io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let stream = TcpStream::connect(listener.local_addr()?).await?;
+        stream.writable().await?;
+        let mut socket = BufferedSocket::new(Socket::Plain(stream), BytesMut::new());
+        let mut context = Context::from_waker(Waker::noop());
+        let data = [0_u8; COPY_BYTES_MAX + 1];
+
+        assert!(socket.write_through(&mut context, &[&data[..]]));
+        assert_eq!(socket.write_buffer.capacity(), 0);
+
+        assert!(!socket.write_through(&mut context, &[&data[..1]]));
+        assert!(socket.write_buffer.capacity() > COPY_BYTES_MAX);
+        Ok(())
     }
 }
