@@ -43,7 +43,7 @@ pub trait RequestObserver {
         let _ = spans;
     }
 
-    /// Returns `true` if nobody sees a record before the next flush, so it may be delivered late.
+    /// Returns `true` if the observer buffers records until a flush, so delivery may be batched.
     fn is_buffered(&self) -> bool {
         false
     }

@@ -157,7 +157,7 @@ impl DataPlane {
 }
 
 impl OpenListener {
-    /// Closes the ports that its settings no longer have, and serves the added ones.
+    /// Closes the ports outside the configured range, and serves the added ones.
     fn update_ports(&mut self, added: Vec<(OpenPort, PortJob)>) {
         let settings = self.entry_point.settings.load_full();
         let is_tcp = settings.listener_id().transport == ListenerProtocol::Tcp;
