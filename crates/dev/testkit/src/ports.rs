@@ -7,6 +7,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::mem::ManuallyDrop;
 use std::net::{SocketAddr, TcpListener};
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -43,12 +44,17 @@ impl ReservedPort {
         Err(io::Error::new(io::ErrorKind::AddrInUse, "no free port for a test"))
     }
 
+    /// Returns the port number, and keeps the reservation until this process exits.
+    pub fn leak(self) -> u16 {
+        ManuallyDrop::new(self).port
+    }
+
     /// The port on 127.0.0.1.
     pub fn address(&self) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], self.port))
     }
 
-    /// The port number.
+    /// The port number. Another test may take it once this value is dropped.
     pub fn number(&self) -> u16 {
         self.port
     }

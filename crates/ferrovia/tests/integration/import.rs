@@ -62,7 +62,7 @@ impl Folder {
         let (report, _) = self.run(&["import", &file, "--to", &to], code);
         // The import puts the API on a fixed port, which concurrent tests would compete for.
         let config_file = self.path("new/ferrovia.yml");
-        let api = format!("127.0.0.1:{}", ReservedPort::reserve().expect("a free port").number());
+        let api = format!("127.0.0.1:{}", ReservedPort::reserve().expect("a free port").leak());
         let imported = fs::read_to_string(&config_file).expect("the static configuration");
         fs::write(&config_file, imported.replace("127.0.0.1:8080", &api)).expect("a file");
         (config_file, report)

@@ -32,7 +32,7 @@ async fn rfc2136_updates_delegated_challenge_record_in_bind() {
     let Some(_) = testkit::require_program("named") else { return };
     let directory = TempDir::create("bind").expect("a directory");
     let folder = &directory.0;
-    let port = ReservedPort::reserve().expect("a free port").number();
+    let port = ReservedPort::reserve().expect("a free port").leak();
     let write = |name: &str, text: &str| fs::write(folder.join(name), text).expect("a file");
     let path = folder.to_str().expect("a path");
     write("named.conf", &CONFIGURATION.replace("FOLDER", path).replace("PORT", &port.to_string()));

@@ -39,7 +39,7 @@ impl Nginx {
         for (name, bytes) in content::generate_files() {
             fs::write(dir.join(name), bytes).context(name)?;
         }
-        let port = || Ok::<_, anyhow::Error>(ReservedPort::reserve()?.number());
+        let port = || Ok::<_, anyhow::Error>(ReservedPort::reserve()?.leak());
         let (ports, tls_port, h2c_port, status) = ([port()?, port()?], port()?, port()?, port()?);
         let text =
             nginx_conf(&dir, ports, (tls_port, TestPki::new(&dir).issue(HOST)?), h2c_port, status);

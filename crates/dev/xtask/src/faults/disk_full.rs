@@ -55,7 +55,7 @@ fn create_fixture(server: &AppServer, log: Option<&Path>) -> anyhow::Result<Prox
     let site = config_fixtures::create("", &format!("log: {{level: DEBUG, filePath: \"{log}\"}}"))?;
     // An unreachable server, so that health checks produce log lines.
     let check = ", healthCheck: {path: /health, interval: 10ms, timeout: 1s}";
-    let nobody = format!("http://127.0.0.1:{}", ReservedPort::reserve()?.number());
+    let nobody = format!("http://127.0.0.1:{}", ReservedPort::reserve()?.leak());
     site.write_dynamic(
         "routes.yml",
         &config_fixtures::routes_config(&[server.url(), nobody], check),

@@ -54,7 +54,7 @@ struct Sites {
 
 impl Sites {
     fn new() -> Self {
-        let port = ReservedPort::reserve().expect("a free port").number();
+        let port = ReservedPort::reserve().expect("a free port").leak();
         let (address, log) = (SocketAddr::from(([127, 0, 0, 1], port)), RequestLog::default());
         let mut text = "events {} http { access_log off;\n".to_owned();
         for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"] {

@@ -35,7 +35,7 @@ impl Site {
         let spec = UpstreamSpec { name: "app".to_owned(), reply, ..UpstreamSpec::default() };
         let upstream =
             MockUpstream::start_plaintext(spec, &RequestLog::default()).expect("an upstream");
-        let port = ReservedPort::reserve().expect("a free port").number();
+        let port = ReservedPort::reserve().expect("a free port").leak();
         let folder = Folder::new(file, "");
         let text =
             text.replace("PORT", &port.to_string()).replace("APP", &upstream.address().to_string());
