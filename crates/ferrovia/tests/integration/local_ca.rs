@@ -52,6 +52,21 @@ fn restore_adds_the_root_of_the_backup_and_keeps_the_exported_one() {
     });
 }
 
+#[test]
+fn empty_name_constraints_are_an_error() {
+    for (value, is_rejected) in [("[]", true), ("''", true), ("[lan]", false)] {
+        let text =
+            format!("certificatesResolvers: {{lan: {{local: {{nameConstraints: {value}}}}}}}");
+        let directory = testkit::temp_dir::TempDir::with_files("ca", &[("static.yml", &text)]);
+        let mut command = Command::new(BINARY);
+        command.args(["check", "--configFile=static.yml"]).current_dir(&directory.0);
+        let output = command.output().expect("Ferrovia runs");
+        let report = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert_eq!(report.contains("nameConstraints"), is_rejected, "{value}: {report}");
+        assert!(!(is_rejected && output.status.success()), "{value}: {report}");
+    }
+}
+
 fn start() -> RunningProxy {
     let resolver = json!({"local": {"nameConstraints": ["lan", "127.0.0.0/8"]}});
     let settings = json!({"certificatesResolvers": {"lan": resolver}});

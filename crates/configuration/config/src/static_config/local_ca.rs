@@ -8,7 +8,7 @@ use util::IpRange;
 section! {
     /// Issues certificates from a root that Ferrovia creates in `dataDir`. Not in Traefik.
     pub struct LocalResolver {
-        /// Domains, with their subdomains, and IP ranges to which the root is limited. If empty,
+        /// Domains, with their subdomains, and IP ranges to which the root is limited. Without it,
         /// the root is valid for all names. Not in Traefik. Example: `[home.arpa, 192.168.0.0/16]`.
         pub name_constraints: Vec<String>,
     }
