@@ -331,9 +331,7 @@ fn check_paths(mut process: ProxyProcess, port: u16) {
 
 #[test]
 fn path_variants_cannot_bypass_imported_nginx_denials() {
-    let port = ReservedPort::reserve().expect("a free port");
-    let number = port.number();
-    drop(port);
+    let number = ReservedPort::reserve().expect("a free port").leak();
     let folder = Folder::new("nginx.conf", &NGINX.replace("PORT", &number.to_string()));
     let (file, _) = folder.import("nginx.conf", 0);
     check_paths(ferrovia().config_file(file).spawn_in(&folder.0), number);

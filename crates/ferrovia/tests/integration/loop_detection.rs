@@ -10,9 +10,7 @@ use crate::binary::ferrovia;
 
 /// Asks a service whose server is the entry point `own`, and expects 508 at once. `host` is that of the entry point.
 fn check(host: &str, service: &str) {
-    let port = ReservedPort::reserve().expect("a free port");
-    let number = port.number();
-    drop(port);
+    let number = ReservedPort::reserve().expect("a free port").leak();
     let entry_point = json!({"address": format!("{host}:{number}")});
     let text = format!(
         "http:\n  routers:\n    \

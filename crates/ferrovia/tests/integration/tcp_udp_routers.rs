@@ -382,7 +382,7 @@ fn connections_appear_in_access_log_metrics_and_api() {
     let site = ferrovia()
         .directory(directory)
         .access_log(&log)
-        .entry_point("dns", json!({"address": udp_address, "udp": {"timeout": "100ms"}}))
+        .entry_point("dns", json!({"address": udp_address, "udp": {"timeout": "2s"}}))
         .settings(json!({"metrics": {"prometheus": {"addServersLabels": true}}}))
         .routes(&text)
         .start();

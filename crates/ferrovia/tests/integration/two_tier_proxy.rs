@@ -165,7 +165,8 @@ impl Layers {
         );
         let file = self.directory.write("outer.yml", text);
         let process = ferrovia().config_file(file).spawn_in(&self.directory.join("outer"));
-        (process, https.address())
+        let [_, https, _] = [http, https, ping].map(ReservedPort::leak);
+        (process, SocketAddr::from(([127, 0, 0, 1], https)))
     }
 
     /// Starts HAProxy with the outer layer of the site that the example is made after.
@@ -191,7 +192,7 @@ impl Layers {
         let logs = self.directory.join("haproxy");
         fs::create_dir(&logs).expect("a folder");
         let process = ProxyProcess::spawn(&mut command, &logs);
-        Some((process.expect("HAProxy"), https.address()))
+        Some((process.expect("HAProxy"), SocketAddr::from(([127, 0, 0, 1], https.leak()))))
     }
 
     /// Asks for the portal as a client with an address of its own.

@@ -1,6 +1,5 @@
 //! The exchange loop's contract with middlewares, tested with purpose-built ones.
 
-use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
@@ -131,11 +130,10 @@ fn retry_reruns_only_inner_middlewares_with_fresh_state() {
 
 #[test]
 fn unsent_request_body_is_available_for_retry() {
-    // Nobody listens on the address of a listener that is gone.
-    let gone = TcpListener::bind("127.0.0.1:0").and_then(|gone| gone.local_addr());
+    let closed = testkit::ports::ReservedPort::reserve().expect("a free port");
     let server = Answering::start(|request| ok(request.text()));
     let mut setup = Setup::new(server.address);
-    setup.servers.insert(0, gone.expect("an address"));
+    setup.servers.insert(0, closed.address());
     setup.stages = vec![stage("again", Again(1))];
     let rig = setup.start();
     let mut client = rig.client();

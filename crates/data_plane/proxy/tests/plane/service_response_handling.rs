@@ -66,7 +66,7 @@ fn passive_health_check_ejects_failing_server_temporarily() {
         path => ok(path),
     });
     let check = PassiveServerHealthCheck {
-        failure_window: Duration::from_millis(300).into(),
+        failure_window: Duration::from_millis(1500).into(),
         max_failed_attempts: 2,
         status: None,
     };
@@ -77,16 +77,16 @@ fn passive_health_check_ejects_failing_server_temporarily() {
         client.send(get(path));
         client.answer().status
     };
+    let start = Instant::now();
     assert_eq!(
         [status("/bad"), status("/good"), status("/bad"), status("/bad")],
         [500, 200, 500, 500]
     );
-    let start = Instant::now();
     assert_eq!(status("/good"), 503);
     while status("/good") == 503 {
         assert!(start.elapsed() < LIMIT, "the server stays out");
     }
-    assert!(start.elapsed() >= Duration::from_millis(200), "{:?}", start.elapsed());
+    assert!(start.elapsed() >= Duration::from_secs(1), "{:?}", start.elapsed());
 }
 
 #[test]

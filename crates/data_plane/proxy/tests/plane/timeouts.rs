@@ -91,9 +91,9 @@ fn keep_alive_connection_stays_open_until_multi_second_idle_timeout() {
     let rig = rig(server.address, |settings| {
         settings.http.idle_timeout = Some(Duration::from_millis(2500));
     });
+    let started = std::time::Instant::now();
     let mut client = rig.client_sending(get("/one"));
     assert_eq!(client.answer().text(), "/one");
-    let started = std::time::Instant::now();
     assert_eq!(client.end(), End::Closed);
     assert!(started.elapsed() > Duration::from_secs(2), "closed after {:?}", started.elapsed());
 }

@@ -178,10 +178,8 @@ fn too_many_headers_return_431() {
 
 #[test]
 fn refused_upstream_connection_returns_502() {
-    let refused = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = refused.local_addr().expect("an address");
-    drop(refused);
-    let rig = Rig::new(address);
+    let closed = testkit::ports::ReservedPort::reserve().expect("a free port");
+    let rig = Rig::new(closed.address());
     let mut client = Frames::connect(rig.address);
     let answer = client.get(1, "/");
     assert_eq!((answer.status(), answer.text()), (502, "Bad Gateway"));

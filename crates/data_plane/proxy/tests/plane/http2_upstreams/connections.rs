@@ -223,7 +223,7 @@ fn removed_upstream_finishes_in_flight_streams() {
 fn ping_timeout_closes_connection_and_returns_502() {
     let server = Server::start();
     let read_idle_timeout = Duration::from_millis(100).into();
-    let ping_timeout = Duration::from_millis(300).into();
+    let ping_timeout = Duration::from_millis(1500).into();
     let settings =
         ForwardingTimeouts { read_idle_timeout, ping_timeout, ..ForwardingTimeouts::default() };
     let rig = timeouts(&server, settings);

@@ -1,7 +1,7 @@
 //! A real Redis, where it is installed.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 
 use testkit::ports::ReservedPort;
 use testkit::redis;
@@ -77,6 +77,5 @@ impl Asking {
 
 /// An address that nobody listens on.
 pub(crate) fn free_address() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("an address")
+    SocketAddr::from((Ipv4Addr::LOCALHOST, ReservedPort::reserve().expect("a free port").leak()))
 }
