@@ -11,11 +11,14 @@ pub trait AsHeaderName {
     fn filter_bit(&self) -> u64;
 }
 
-/// Depends only on the length and the last byte, regardless of case, so it is cheap to compute.
+/// Depends only on the length and the last two bytes, regardless of case, so it is cheap to compute.
 #[inline(always)]
 fn filter_bit(name: &str) -> u64 {
-    let last = name.as_bytes().last().map_or(0, |byte| byte | 0x20);
-    1 << ((name.len() * 8 + usize::from(last)) % 64)
+    /// Separates the names that browsers and servers send from those that each request looks up.
+    const MULTIPLIER: u32 = 0x18eb_d7e1;
+    let end = name.as_bytes().last_chunk().map_or(0, |end| u16::from_le_bytes(*end) | 0x2020);
+    let key = ((name.len() as u32) << 16) | u32::from(end);
+    1 << (key.wrapping_mul(MULTIPLIER) >> 26)
 }
 
 impl AsHeaderName for HeaderName {
