@@ -4,13 +4,17 @@
 //! so the lengths define it completely. There is no encoder: repeated response fields are indexed,
 //! and the rest is hardly worth compressing.
 
-/// Decodes a string. Returns `false` if it is invalid.
-pub(crate) fn decode(bytes: &[u8], out: &mut Vec<u8>) -> bool {
-    // No code is shorter than five bits.
-    out.reserve(bytes.len() * 8 / 5);
-    let position = if bytes.len() >= LONG_STRING_BYTES { decode_pairs(bytes, out) } else { 0 };
+/// Returns the room that [`decode`] needs. No code is shorter than five bits.
+pub(crate) fn decoded_length_max(bytes: &[u8]) -> usize {
+    bytes.len() * 8 / 5
+}
+
+/// Decodes a string into `out`. Returns `None` if it is invalid.
+pub(crate) fn decode<'a>(bytes: &[u8], out: &'a mut [u8]) -> Option<&'a [u8]> {
+    let (position, mut end) =
+        if bytes.len() >= LONG_STRING_BYTES { decode_pairs(bytes, out) } else { (0, 0) };
     let mut rest = bytes[position / 8..].iter();
-    let Some(first) = rest.next() else { return true };
+    let Some(first) = rest.next() else { return Some(&out[..end]) };
     // Unread bits, most significant first.
     let mut window = u64::from(*first) << (56 + position % 8);
     let mut bits = 8 - position as u32 % 8;
@@ -32,19 +36,20 @@ pub(crate) fn decode(bytes: &[u8], out: &mut Vec<u8>) -> bool {
         if u32::from(length) > bits {
             break;
         }
-        out.push(byte);
+        out[end] = byte;
+        end += 1;
         window <<= length;
         bits -= u32::from(length);
     }
     // The last byte is padded with ones, which form no code that short.
-    bits < 8 && window == !(u64::MAX >> bits)
+    (bits < 8 && window == !(u64::MAX >> bits)).then(|| &out[..end])
 }
 
 /// Decodes two symbols per lookup, up to the last bytes or an invalid code. Returns the number of
-/// bits that it has consumed.
-fn decode_pairs(bytes: &[u8], out: &mut Vec<u8>) -> usize {
-    let mut end = out.len();
-    out.resize(end + bytes.len() * 8 / 5, 0);
+/// bits that it has consumed, and of bytes that it has written.
+#[inline(never)]
+fn decode_pairs(bytes: &[u8], out: &mut [u8]) -> (usize, usize) {
+    let mut end = 0;
     let mut position = 0;
     while let Some(word) = bytes[position / 8..].first_chunk()
         && let Some(symbols) = out[end..].first_chunk_mut::<12>()
@@ -68,8 +73,7 @@ fn decode_pairs(bytes: &[u8], out: &mut Vec<u8>) -> usize {
         }
         end += count;
     }
-    out.truncate(end);
-    position
+    (position, end)
 }
 
 /// Decodes a code that is longer than the lookup table covers.
@@ -207,9 +211,8 @@ mod tests {
     use super::*;
 
     fn check(bytes: &[u8], expected: Option<&[u8]>) {
-        let mut text = Vec::new();
-        let is_valid = decode(bytes, &mut text);
-        assert_eq!(is_valid.then_some(&text[..]), expected, "{bytes:x?}");
+        let mut text = vec![0; decoded_length_max(bytes)];
+        assert_eq!(decode(bytes, &mut text), expected, "{bytes:x?}");
     }
 
     /// Writes a string bit by bit.

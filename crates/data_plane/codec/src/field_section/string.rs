@@ -18,9 +18,16 @@ pub(crate) fn decode<T>(
     if !is_huffman {
         return Ok(convert(string));
     }
-    let mut decoded = Vec::new();
-    if huffman::decode(string, &mut decoded) { Ok(convert(&decoded)) } else { Err(DecodeError) }
+    let room = huffman::decoded_length_max(string);
+    let out: &mut [u8] = match room <= STACK_BYTES {
+        true => &mut [0; STACK_BYTES],
+        false => &mut vec![0; room],
+    };
+    huffman::decode(string, out).map(convert).ok_or(DecodeError)
 }
+
+/// Enough for most paths, which then need no temporary allocation.
+const STACK_BYTES: usize = 192;
 
 /// Encodes a string without Huffman coding. `flags` supplies the other bits of the first byte.
 pub(crate) fn encode(out: &mut BytesMut, flags: u8, prefix_bits: u32, string: &[u8]) {

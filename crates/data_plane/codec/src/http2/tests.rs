@@ -587,6 +587,28 @@ fn hpack_decodes_rfc_7541_examples() {
 }
 
 #[test]
+fn hpack_distinguishes_long_values_that_differ_in_one_byte_or_in_name() {
+    let mut random = fastrand::Rng::with_seed(1);
+    let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new(4096));
+    for _ in 0..500 {
+        let mut token = "t".repeat(random.usize(3000..3002));
+        if random.bool() {
+            let index = [0, random.usize(..token.len()), token.len() - 1][random.usize(..3)];
+            token.replace_range(index..=index, "u");
+        }
+        let name = ["authorization", "x-token"][random.usize(..2)];
+        let sent = [(name, &token[..]), ("x-after", "1")];
+        let mut block = BytesMut::new();
+        encoder.encode(None, &fields(&sent), &mut block);
+        let read = decode(&mut decoder, &block);
+        assert!(read.iter().map(|(name, text)| (&name[..], &text[..])).eq(sent));
+        if random.u8(..10) == 0 {
+            decoder.forget_long_value();
+        }
+    }
+}
+
+#[test]
 fn hpack_indexes_only_repeated_headers() {
     let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new(4096));
     let mut lengths = Vec::new();

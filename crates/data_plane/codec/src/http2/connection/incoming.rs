@@ -131,7 +131,11 @@ impl Http2ServerConnection {
     ) -> Result<Http2FrameEvent, Http2ErrorCode> {
         let mut fields = FieldSection::new(recycled());
         let limits = self.field_limits();
-        let result = self.decoder.decode(block, |entry| fields.add(entry, limits));
+        let result = self.decoder.decode(
+            block,
+            #[inline(always)]
+            |entry| fields.add(entry, limits),
+        );
         result.map_err(|_| match fields.is_too_large {
             true => Http2ErrorCode::EnhanceYourCalm,
             false => Http2ErrorCode::CompressionError,

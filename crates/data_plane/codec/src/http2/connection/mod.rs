@@ -202,6 +202,9 @@ impl Http2ServerConnection {
         recycled: impl FnOnce() -> HeaderList,
     ) -> Result<Option<Http2FrameEvent>, Http2ErrorCode> {
         loop {
+            if input.is_empty() {
+                self.decoder.forget_long_value();
+            }
             match self.read_state {
                 ReadState::Preface => {
                     let length = input.len().min(PREFACE.len());

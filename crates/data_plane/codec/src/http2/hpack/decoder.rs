@@ -1,6 +1,8 @@
 //! hot path: the HPACK decoder.
 
 use std::collections::VecDeque;
+use std::hint::black_box;
+use std::ops::RangeInclusive;
 
 use super::static_table::STATIC_TABLE;
 use super::{
@@ -18,6 +20,32 @@ pub(in crate::http2) struct Decoder {
     max_table_size: usize,
     /// Upper bound for the client's table size updates.
     table_size_limit: usize,
+    long_value: Option<Box<LongValue>>,
+}
+
+/// A token or cookie that is too long or too sensitive for the table, so the client repeats it.
+/// Requests that arrive together share one decoded copy.
+#[derive(Debug)]
+struct LongValue {
+    /// The string literal, including its length.
+    encoded: Box<[u8]>,
+    entry: FieldEntry,
+}
+
+const LONG_VALUE_BYTES: RangeInclusive<usize> = 512..=8192;
+
+impl LongValue {
+    /// Returns `true` if `block` starts with this value. A CDN's users share a connection, so there
+    /// is no early exit that would reveal the length of a common prefix.
+    fn matches(&self, name: &FieldName, block: &[u8]) -> bool {
+        let Some(candidate) = block.get(..self.encoded.len()) else { return false };
+        // Short values end here: at this size, a length takes three bytes.
+        if self.entry.name != *name || candidate[..3] != self.encoded[..3] {
+            return false;
+        }
+        let pairs = candidate.iter().zip(&self.encoded);
+        black_box(pairs.fold(0, |difference, (one, other)| difference | (one ^ other))) == 0
+    }
 }
 
 impl Decoder {
@@ -30,6 +58,7 @@ impl Decoder {
             table_size: 0,
             max_table_size: DEFAULT_TABLE_SIZE,
             table_size_limit: limit,
+            long_value: None,
         }
     }
 
@@ -45,27 +74,44 @@ impl Decoder {
             self.resize(integer::decode(&mut block, 5).ok_or(DecodeError)?)?;
         }
         while let Some(first) = block.first() {
-            let entry = if first & INDEXED != 0 {
+            if first & INDEXED != 0 {
                 let index = integer::decode(&mut block, 7).ok_or(DecodeError)?;
-                self.entry(index)?.clone()
-            } else if first & LITERAL_INDEXED != 0 {
-                let entry = self.decode_literal(&mut block, 6)?;
-                self.insert(entry.clone());
-                entry
-            } else if first & TABLE_SIZE_UPDATE != 0 {
-                return Err(DecodeError);
+                // A separate call lets the compiler clone each part into its destination.
+                on_field(self.entry(index)?.clone())?;
             } else {
-                let is_sensitive = first & LITERAL_NEVER_INDEXED != 0;
-                let mut entry = self.decode_literal(&mut block, 4)?;
-                // Intermediaries must not index it either (RFC 7541, 6.2.3).
-                if let Some(value) = entry.value.as_mut().filter(|_| is_sensitive) {
-                    value.set_sensitive(true);
-                }
-                entry
-            };
-            on_field(entry)?;
+                on_field(self.decode_and_index(*first, &mut block)?)?;
+            }
         }
         Ok(())
+    }
+
+    /// Frees the shared value, because the connection may now idle.
+    pub(in crate::http2) fn forget_long_value(&mut self) {
+        self.long_value = None;
+    }
+
+    /// Decodes a literal that starts with the byte `first`, and adds it to the table if that says so.
+    #[inline(never)]
+    fn decode_and_index(
+        &mut self,
+        first: u8,
+        block: &mut &[u8],
+    ) -> Result<FieldEntry, DecodeError> {
+        if first & LITERAL_INDEXED != 0 {
+            let entry = self.decode_literal(block, 6)?;
+            self.insert(entry.clone());
+            return Ok(entry);
+        }
+        if first & TABLE_SIZE_UPDATE != 0 {
+            return Err(DecodeError);
+        }
+        let is_sensitive = first & LITERAL_NEVER_INDEXED != 0;
+        let mut entry = self.decode_literal(block, 4)?;
+        // Intermediaries must not index it either (RFC 7541, 6.2.3).
+        if let Some(value) = entry.value.as_mut().filter(|_| is_sensitive) {
+            value.set_sensitive(true);
+        }
+        Ok(entry)
     }
 
     fn entry(&self, index: usize) -> Result<&FieldEntry, DecodeError> {
@@ -77,7 +123,7 @@ impl Decoder {
     }
 
     fn decode_literal(
-        &self,
+        &mut self,
         block: &mut &[u8],
         index_bits: u32,
     ) -> Result<FieldEntry, DecodeError> {
@@ -88,9 +134,21 @@ impl Decoder {
                 (entry.name.clone(), entry.name_length)
             }
         };
+        if let Some(known) = self.long_value.as_ref().filter(|known| known.matches(&name, block)) {
+            *block = &block[known.encoded.len()..];
+            return Ok(FieldEntry { name_length, ..known.entry.clone() });
+        }
+        let input = *block;
         let (value, value_length) =
             string::decode(block, 7, |value| (name.parse_value(value), value.len()))?;
-        Ok(FieldEntry { name, value, name_length, value_length })
+        let entry = FieldEntry { name, value, name_length, value_length };
+        let encoded = &input[..input.len() - block.len()];
+        // The first one stays, so that changing values do not pay for a copy each.
+        if LONG_VALUE_BYTES.contains(&encoded.len()) && self.long_value.is_none() {
+            self.long_value =
+                Some(Box::new(LongValue { encoded: encoded.into(), entry: entry.clone() }));
+        }
+        Ok(entry)
     }
 
     fn resize(&mut self, max_size: usize) -> Result<(), DecodeError> {
