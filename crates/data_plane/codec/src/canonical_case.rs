@@ -10,14 +10,17 @@ use http::HeaderName;
 pub fn put_canonical_name(out: &mut BytesMut, name: &HeaderName) {
     let name = name.as_str().as_bytes();
     let start = out.len();
-    out.resize(start + name.len(), 0);
+    out.resize(start + name.len() + BLOCK_BYTES, 0);
     write_canonical(name, &mut out[start..]);
+    out.truncate(start + name.len());
 }
 
-/// Like [`put_canonical_name`], but writes into a slice of the same length and capitalizes the S in
-/// the five WebSocket fields of RFC 6455. Traefik does the same toward upstreams, because some
-/// compare these names case-sensitively.
-#[inline]
+/// Names are converted in blocks of this size, so the output needs that much room after a name.
+pub(crate) const BLOCK_BYTES: usize = 16;
+
+/// Like [`write_canonical`], but capitalizes the S in the five WebSocket fields of RFC 6455. Traefik
+/// does the same toward upstreams, because some compare these names case-sensitively.
+#[inline(always)]
 pub(crate) fn write_for_upstream(name: &[u8], out: &mut [u8]) {
     write_canonical(name, out);
     if let Some(field) = name.strip_prefix(b"sec-websocket-")
@@ -27,69 +30,29 @@ pub(crate) fn write_for_upstream(name: &[u8], out: &mut [u8]) {
     }
 }
 
-/// Like [`put_canonical_name`], but writes into a slice of the same length.
+/// Like [`put_canonical_name`], but writes into a slice. The [`BLOCK_BYTES`] after the name may change.
 #[inline(always)]
 pub(crate) fn write_canonical(name: &[u8], out: &mut [u8]) {
-    match name.len() {
-        9..=17 => write_canonical_swar(name, out),
-        18..=33 => write_canonical_simd(name, out),
-        _ => {
-            let mut previous = b'-';
-            for (out, &byte) in out.iter_mut().zip(name) {
-                *out = if previous == b'-' { byte.to_ascii_uppercase() } else { byte };
-                previous = byte;
-            }
-        }
-    }
-}
-
-/// Writes a name of 9 to 17 bytes, the common case, as its first byte and two words that may
-/// overlap.
-#[inline(always)]
-fn write_canonical_swar(name: &[u8], out: &mut [u8]) {
-    if let (Some(start), Some(end)) = (name.first_chunk(), name.last_chunk())
-        && let Some([first, out_start @ ..]) = out.first_chunk_mut::<9>()
+    out[..name.len()].copy_from_slice(name);
+    let mut start = 0;
+    while start + 1 < name.len()
+        && let Some(block) = out[start..].first_chunk_mut()
     {
-        *first = start[0].to_ascii_uppercase();
-        *out_start = capitalize_tail(start);
-        if let Some(out_end) = out.last_chunk_mut() {
-            *out_end = capitalize_tail(end);
-        }
+        capitalize_after_hyphens(block);
+        start += BLOCK_BYTES;
     }
+    out[0].make_ascii_uppercase();
 }
 
-/// Returns all bytes but the first, with letters after hyphens in uppercase.
+/// Compiles to a few vector instructions.
 #[inline(always)]
-fn capitalize_tail(bytes: &[u8; 9]) -> [u8; 8] {
-    const LOW_BITS: u64 = u64::from_le_bytes([1; 8]);
-    const HIGH_BITS: u64 = LOW_BITS * 0x80;
-    let ([previous @ .., _], [_, word @ ..]) = (bytes, bytes);
-    let (previous, word) = (u64::from_le_bytes(*previous), u64::from_le_bytes(*word));
-    // Each mask sets the high bit of the bytes that match. Names are ASCII, so no sum carries into
-    // the next byte.
-    let is_after_hyphen = HIGH_BITS - (previous ^ (LOW_BITS * b'-' as u64));
-    let is_from_a = word + LOW_BITS * (0x80 - b'a' as u64);
-    let is_to_z = HIGH_BITS + LOW_BITS * b'z' as u64 - word;
-    (word ^ ((is_after_hyphen & is_from_a & is_to_z & HIGH_BITS) >> 2)).to_le_bytes()
-}
-
-/// Writes a name of 18 to 33 bytes the same way, in blocks that compile to a few vector
-/// instructions. An 18-byte name such as `X-Forwarded-Server` costs half as much as with words.
-#[inline]
-fn write_canonical_simd(name: &[u8], out: &mut [u8]) {
-    const BLOCK_BYTES: usize = 16;
-    out[0] = name[0].to_ascii_uppercase();
-    for at in [1, name.len() - BLOCK_BYTES] {
-        if let Some(previous) = name[at - 1..].first_chunk::<BLOCK_BYTES>()
-            && let Some(block) = name[at..].first_chunk::<BLOCK_BYTES>()
-            && let Some(out) = out[at..].first_chunk_mut::<BLOCK_BYTES>()
-        {
-            for index in 0..BLOCK_BYTES {
-                let is_first = (previous[index] == b'-') & block[index].is_ascii_lowercase();
-                out[index] = block[index] ^ (u8::from(is_first) << 5);
-            }
-        }
+fn capitalize_after_hyphens(block: &mut [u8; BLOCK_BYTES + 1]) {
+    let [previous @ .., _] = *block;
+    let [_, mut bytes @ ..] = *block;
+    for (byte, previous) in bytes.iter_mut().zip(previous) {
+        *byte ^= u8::from((previous == b'-') & byte.is_ascii_lowercase()) << 5;
     }
+    block[1..].copy_from_slice(&bytes);
 }
 
 #[cfg(test)]
@@ -99,9 +62,9 @@ mod tests {
     #[track_caller]
     fn check_as(write: fn(&[u8], &mut [u8]), name: &str, expected: &str) {
         let name = name.to_ascii_lowercase();
-        let mut out = vec![0; name.len()];
+        let mut out = vec![0; name.len() + BLOCK_BYTES];
         write(name.as_bytes(), &mut out);
-        assert_eq!(String::from_utf8_lossy(&out), expected);
+        assert_eq!(String::from_utf8_lossy(&out[..name.len()]), expected);
     }
 
     #[track_caller]
@@ -135,9 +98,14 @@ mod tests {
         for length in 1..40 {
             for byte in (0x21..0x7f).filter(|byte: &u8| !byte.is_ascii_uppercase()) {
                 let name = vec![byte, b'-'].into_iter().cycle().take(length).collect::<Vec<_>>();
-                let mut out = vec![0; length];
+                let mut out = vec![0; length + BLOCK_BYTES];
                 write_canonical(&name, &mut out);
-                assert_eq!(out, name.to_ascii_uppercase(), "{length} of {:?}", char::from(byte));
+                assert_eq!(
+                    out[..length],
+                    name.to_ascii_uppercase(),
+                    "{length} of {:?}",
+                    char::from(byte)
+                );
                 let name = vec![byte; length];
                 write_canonical(&name, &mut out);
                 let is_changed = |at: usize| at == 0 || byte == b'-';
@@ -145,7 +113,11 @@ mod tests {
                     true => byte.to_ascii_uppercase(),
                     false => byte,
                 });
-                assert!(out.iter().copied().eq(expected), "{length} times {:?}", char::from(byte));
+                assert!(
+                    out[..length].iter().copied().eq(expected),
+                    "{length} times {:?}",
+                    char::from(byte)
+                );
             }
         }
     }

@@ -80,7 +80,7 @@ impl FramingInfo {
 
     /// Records fields common to requests and responses. Matching on length first avoids most
     /// comparisons.
-    #[inline]
+    #[inline(always)]
     fn record_common_field(&mut self, name: &[u8], value: &[u8]) -> Result<FieldAction, HeadError> {
         match name.len() {
             2 if eq_ignore_case(name, b"te") => self.has_hop_fields = true,
@@ -184,6 +184,7 @@ impl FramingInfo {
         }
     }
 
+    #[inline(never)]
     fn record_connection_options(&mut self, value: &[u8]) -> FieldAction {
         let mut action = FieldAction::No;
         for option in list_members(value) {

@@ -1,6 +1,19 @@
 //! hot path: a single-pass scanner for the end of a head or trailer section.
 
-use memchr::memchr_iter;
+/// Returns the position of the first line feed.
+#[inline(always)]
+pub(crate) fn find_line_feed(bytes: &[u8]) -> Option<usize> {
+    // For a line of usual length, choosing AVX2 at runtime costs more than the search.
+    #[cfg(target_arch = "x86_64")]
+    if let Some(searcher) = memchr::arch::x86_64::sse2::memchr::One::new(b'\n') {
+        for (index, block) in bytes.as_chunks::<16>().0.iter().take(8).enumerate() {
+            if let Some(offset) = searcher.find(block) {
+                return Some(16 * index + offset);
+            }
+        }
+    }
+    memchr::memchr(b'\n', bytes)
+}
 
 /// Why an incomplete section was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +48,8 @@ impl SectionScanner {
     ) -> Result<Option<usize>, ScanError> {
         debug_assert!(self.line_start <= self.scan_offset);
         let window = &section[..section.len().min(bytes_max)];
-        let start = self.scan_offset.min(window.len());
-        for offset in memchr_iter(b'\n', &window[start..]) {
+        let mut start = self.scan_offset.min(window.len());
+        while let Some(offset) = find_line_feed(&window[start..]) {
             let line_feed = start + offset;
             let line_length = line_feed - self.line_start;
             if line_length == 0 || section[line_feed - 1] != b'\r' {
@@ -54,6 +67,7 @@ impl SectionScanner {
                 return Err(ScanError::TooManyLines);
             }
             self.line_start = next;
+            start = next;
         }
         self.scan_offset = window.len();
         if section.len() > bytes_max {
@@ -83,6 +97,18 @@ mod tests {
             .find(|result| *result != Ok(None))
             .unwrap_or(Ok(None));
         assert_eq!(dripped, expected, "dripped");
+    }
+
+    #[test]
+    fn first_line_feed_is_found_at_any_position() {
+        for length in 0..200 {
+            let mut bytes = vec![b'a'; length];
+            assert_eq!(find_line_feed(&bytes), None);
+            for position in (0..length).rev() {
+                bytes[position] = b'\n';
+                assert_eq!(find_line_feed(&bytes), Some(position));
+            }
+        }
     }
 
     #[test]

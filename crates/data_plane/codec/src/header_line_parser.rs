@@ -11,6 +11,7 @@ use memchr::memchr;
 use crate::common_header_names;
 use crate::error::HeadError;
 use crate::framing::FieldAction;
+use crate::header_end_scanner::find_line_feed;
 use crate::token_chars::{token_length, trim_whitespace};
 
 /// Appends the fields of `section`, from offset `start`, to `headers`.
@@ -40,7 +41,7 @@ pub(crate) fn parse_fields(
         }
         let name = &line[..name_length];
         let after_colon = &line[name_length + 1..];
-        let line_feed = memchr(b'\n', after_colon).ok_or(HeadError::BareCarriageReturn)?;
+        let line_feed = find_line_feed(after_colon).ok_or(HeadError::BareCarriageReturn)?;
         let value = trim_whitespace(&after_colon[..line_feed.saturating_sub(1)]);
         position += name_length + 1 + line_feed + 1;
         match accept(name, value)? {
@@ -50,20 +51,23 @@ pub(crate) fn parse_fields(
                     Some(name) => name,
                     None => HeaderName::from_bytes(name).map_err(|_| HeadError::HeadTooLarge)?,
                 };
-                // Validates every byte of the value, in a loop that is vectorized.
-                let shared = HeaderValue::from_maybe_shared(section.slice_ref(value));
-                headers.append(name, shared.map_err(|_| value_error(value))?);
+                headers.append(name, share_value(section, value)?);
             }
-            FieldAction::AsHost => {
-                let shared = HeaderValue::from_maybe_shared(section.slice_ref(value));
-                host = Some(shared.map_err(|_| value_error(value))?);
-            }
+            FieldAction::AsHost => host = Some(share_value(section, value)?),
             FieldAction::No if !value.iter().all(|&byte| is_value_byte(byte)) => {
                 return Err(value_error(value));
             }
             FieldAction::No => {}
         }
     }
+}
+
+/// Validates every byte of a value, which is a part of `section`, in a loop that is vectorized.
+#[inline(always)]
+fn share_value(section: &Bytes, value: &[u8]) -> Result<HeaderValue, HeadError> {
+    let start = value.as_ptr().addr() - section.as_ptr().addr();
+    let shared = section.slice(start..start + value.len());
+    HeaderValue::from_maybe_shared(shared).map_err(|_| value_error(value))
 }
 
 /// RFC 9110, 5.5: visible characters, blanks and bytes above 0x7f.

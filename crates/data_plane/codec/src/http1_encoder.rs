@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use header_list::{EncodedHeaders, HeaderList, Iter};
 use http::{HeaderName, Method, StatusCode, Version};
 
-use crate::canonical_case::{write_canonical, write_for_upstream};
+use crate::canonical_case::{BLOCK_BYTES, write_canonical, write_for_upstream};
 use crate::chunked::is_forbidden_trailer;
 use crate::head::BodyLength;
 
@@ -59,7 +59,7 @@ pub fn encode_request(
         BodyLength::Fixed(length) => put_content_length(out, length),
         BodyLength::Chunked | BodyLength::UntilClose => put_chunked_header(out),
     }
-    let skip = |name: &HeaderName| is_framing_header(name) || name == http::header::HOST;
+    let skip = |name: &str| is_framing_header(name) || name == "host";
     let (fields, encoded) = headers.split_encoded();
     put_fields(out, fields, skip, write_for_upstream);
     out.extend_from_slice(encoded.map_or(b"", EncodedHeaders::wire_bytes));
@@ -119,9 +119,7 @@ pub fn encode_response(
         }
     }
     let skips_connection = connection != ConnectionHeader::Upgrade;
-    let skip = |name: &HeaderName| {
-        is_framing_header(name) || (skips_connection && name == http::header::CONNECTION)
-    };
+    let skip = |name: &str| is_framing_header(name) || (skips_connection && name == "connection");
     let (fields, encoded) = headers.split_encoded();
     put_fields(out, fields, skip, write_canonical);
     out.extend_from_slice(encoded.map_or(b"", EncodedHeaders::wire_bytes));
@@ -157,7 +155,7 @@ pub fn encode_chunk_head(out: &mut BytesMut, length: usize) {
 pub fn encode_last_chunk(out: &mut BytesMut, trailers: Option<&HeaderList>) {
     out.extend_from_slice(b"0\r\n");
     if let Some(trailers) = trailers {
-        let skip = |name: &HeaderName| is_forbidden_trailer(name.as_str().as_bytes());
+        let skip = |name: &str| is_forbidden_trailer(name.as_bytes());
         put_fields(out, trailers.iter(), skip, write_canonical);
     }
     out.extend_from_slice(b"\r\n");
@@ -168,7 +166,7 @@ pub fn encode_last_chunk(out: &mut BytesMut, trailers: Option<&HeaderList>) {
 #[must_use]
 pub fn pre_encode(fields: HeaderList) -> Option<Arc<EncodedHeaders>> {
     let is_unsupported = |name: &HeaderName| {
-        is_framing_header(name)
+        is_framing_header(name.as_str())
             || matches!(*name, http::header::HOST | http::header::CONNECTION)
             || name.as_str().starts_with("sec-websocket-")
     };
@@ -217,26 +215,28 @@ fn put_status_line(out: &mut BytesMut, version: Version, status: StatusCode) {
 ///
 /// The buffer grows for many lines at once and is truncated at the end. Appending each part
 /// separately takes 50% more instructions, according to `cargo xtask bench middlewares`.
-#[inline]
+#[inline(always)]
 fn put_fields(
     out: &mut BytesMut,
     fields: Iter<'_>,
-    skip: impl Fn(&HeaderName) -> bool,
-    write_name: impl Fn(&[u8], &mut [u8]),
+    skip: impl Fn(&str) -> bool,
+    write_name: fn(&[u8], &mut [u8]),
 ) {
     let mut end = out.len();
     for (name, value) in fields {
+        let name = name.as_str();
         if skip(name) {
             continue;
         }
-        let (name, value) = (name.as_str().as_bytes(), value.as_bytes());
+        let (name, value) = (name.as_bytes(), value.as_bytes());
         let start = end;
         end += name.len() + value.len() + 4;
-        if out.len() < end {
+        if out.len() < end + BLOCK_BYTES {
             out.resize(end + GROWTH_BYTES, 0);
         }
-        let (name_out, rest) = out[start..end].split_at_mut(name.len());
-        write_name(name, name_out);
+        let line = &mut out[start..];
+        write_name(name, line);
+        let rest = &mut line[name.len()..][..value.len() + 4];
         if let [colon, space, value_out @ .., carriage_return, line_feed] = rest {
             (*colon, *space) = (b':', b' ');
             value_out.copy_from_slice(value);
@@ -250,8 +250,8 @@ fn put_fields(
 const GROWTH_BYTES: usize = 512;
 
 #[inline]
-fn is_framing_header(name: &HeaderName) -> bool {
-    name == http::header::CONTENT_LENGTH || name == http::header::TRANSFER_ENCODING
+fn is_framing_header(name: &str) -> bool {
+    matches!(name, "content-length" | "transfer-encoding")
 }
 
 /// Go's `transferWriter`: methods whose servers often demand a length.
