@@ -6,9 +6,7 @@ use exchange::header_names::{
 };
 use exchange::{ClientConnectionInfo, Exchange, Request};
 use header_list::HeaderList;
-use http::header::{
-    CONNECTION, CONTENT_LENGTH, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE,
-};
+use http::header::{HeaderName, HeaderValue};
 
 pub(super) struct RequestHeaders {
     forwarded_header_trust: Trust,
@@ -26,9 +24,6 @@ enum Trust {
     /// All are kept, and missing ones are added.
     Yes,
 }
-
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const TRAILERS: HeaderName = HeaderName::from_static("trailers");
 
 impl RequestHeaders {
     pub(super) fn new(settings: &config::dynamic::ForwardAuth) -> Self {
@@ -58,11 +53,10 @@ impl RequestHeaders {
         let mut headers = HeaderList::with_capacity(request.headers.len() + 6);
         for (name, value) in &request.headers {
             let is_dropped = self.forwarded_header_trust == Trust::No && is_managed_header(name);
-            if is_allowed(name) && !is_dropped {
+            if is_allowed(name) && !is_dropped && !is_hop_header(name) {
                 headers.append(name.clone(), value.clone());
             }
         }
-        remove_hop_headers(&mut headers);
         if self.forwarded_header_trust == Trust::Unset {
             replace_forwarded_headers(&mut headers, request, connection);
         } else {
@@ -75,9 +69,21 @@ impl RequestHeaders {
 /// Removes hop-by-hop headers. `Proxy-Authorization` is kept because it may be meant for the auth
 /// server.
 pub(super) fn remove_hop_headers(headers: &mut HeaderList) {
-    for name in [CONNECTION, KEEP_ALIVE, TE, TRAILERS, TRANSFER_ENCODING, UPGRADE, CONTENT_LENGTH] {
-        headers.remove(name);
-    }
+    headers.retain(|name, _| !is_hop_header(name));
+}
+
+#[inline]
+fn is_hop_header(name: &HeaderName) -> bool {
+    matches!(
+        name.as_str(),
+        "connection"
+            | "content-length"
+            | "keep-alive"
+            | "te"
+            | "trailers"
+            | "transfer-encoding"
+            | "upgrade"
+    )
 }
 
 fn replace_forwarded_headers(

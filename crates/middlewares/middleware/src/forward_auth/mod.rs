@@ -3,6 +3,7 @@
 mod auth_cookies;
 mod auth_request;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -175,8 +176,11 @@ impl ForwardAuth {
         exchange: &mut Exchange,
         request: Request,
     ) -> Result<HeaderList, Response> {
-        let calling = self.call_auth_server(exchange, request);
-        let Ok(called) = tokio::time::timeout(TIMEOUT, calling).await else {
+        let called = {
+            let calling = pin!(self.call_auth_server(exchange, request));
+            tokio::time::timeout(TIMEOUT, calling).await
+        };
+        let Ok(called) = called else {
             self.log_failure(&format!("no complete response within {TIMEOUT:?}"));
             return Err(Response::new(StatusCode::INTERNAL_SERVER_ERROR));
         };
@@ -265,7 +269,7 @@ impl ForwardAuth {
                 return Ok((auth_response, Body::Empty));
             }
             Some(_) => return Err(Response::new(StatusCode::UNAUTHORIZED)),
-            None => match tokio::time::timeout(HEAD_BODY_TIMEOUT, reading).await {
+            None => match Box::pin(tokio::time::timeout(HEAD_BODY_TIMEOUT, reading)).await {
                 Ok(read) => read,
                 Err(_) => return Ok((auth_response, Body::Empty)),
             },
@@ -306,7 +310,7 @@ impl ForwardAuth {
         let is_tunnel = request.method == Method::CONNECT && request.body.length().is_none();
         if self.forwards_body && !is_tunnel && !matches!(request.body, Body::Empty) {
             let limits = SpoolLimits::with_max_bytes(self.request_body_bytes_max);
-            let body = spool(request.body.take(), limits).await.map_err(|fault| {
+            let body = Box::pin(spool(request.body.take(), limits)).await.map_err(|fault| {
                 tracing::debug!(%fault, "failed to read request body for forwardAuth");
                 Response::new(match fault {
                     SpoolError::TooLarge | SpoolError::Body(BodyError::TooLarge) => {
