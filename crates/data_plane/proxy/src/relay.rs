@@ -86,13 +86,14 @@ pub(crate) async fn relay(
     timer.set(idle_timeout.map(|timeout| active_at + timeout));
     poll_fn(|context| {
         let bytes_before = transfer.received_bytes.get() + transfer.sent_bytes.get();
-        // Alternate the order, because the first direction can use the task's whole budget. `down`
-        // always runs last as well, so that data a server sent before closing is delivered when
-        // `up` finds it closed.
+        // Alternate the order, because the first direction can use the task's whole budget. If `up`
+        // finds the server closed, `down` runs again to deliver what the server had sent.
         is_down_first = !is_down_first;
-        let early = if is_down_first { down.poll(context) } else { Ok(()) };
+        let mut down_result = if is_down_first { down.poll(context) } else { Ok(()) };
         let up_result = up.poll(context);
-        let down_result = early.and_then(|()| down.poll(context));
+        if !is_down_first || up_result.is_err() {
+            down_result = down_result.and_then(|()| down.poll(context));
+        }
         // Once one side cannot be written to, the connection is of no use to the other.
         if up_result.is_err() || down_result.is_err() {
             for (direction, sink) in [(&up, server), (&down, client)] {
@@ -176,6 +177,7 @@ impl<'a> Direction<'a> {
                 Poll::Ready(result) => result?,
                 Poll::Pending => return Ok(()),
             }
+            sink.release_write_buffer();
             if let Some(pipe) = &mut self.pipe {
                 match pipe.poll_drain(context, &sink.stream) {
                     Poll::Ready(result) => result?,

@@ -16,8 +16,8 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
 
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Notify;
 
 use crate::coarse_clock::CoarseClock;
@@ -37,7 +37,7 @@ const FREE_POLLS: u8 = 2;
 enum CurrentPoll {
     Unscheduled,
     Untimed,
-    StartedAt(Instant),
+    StartedAt(i64),
 }
 
 thread_local! {
@@ -53,13 +53,13 @@ pub(crate) fn record_idle() {
 /// Yields the worker if the current task has run for a quantum. Loops call this between chunks.
 pub(crate) fn poll_yield(context: &Context<'_>) -> Poll<()> {
     match CURRENT_POLL.get() {
-        CurrentPoll::StartedAt(start) if nanoseconds(start.elapsed()) >= QUANTUM => {
+        CurrentPoll::StartedAt(start) if now() - start >= QUANTUM => {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
         CurrentPoll::Untimed => {
             REMAINING_FREE_POLLS.set(0);
-            CURRENT_POLL.set(CurrentPoll::StartedAt(Instant::now()));
+            CURRENT_POLL.set(CurrentPoll::StartedAt(now()));
         }
         CurrentPoll::StartedAt(_) | CurrentPoll::Unscheduled => {}
     }
@@ -156,7 +156,7 @@ impl Scheduler {
 pub(crate) struct TimeShare {
     scheduler: Rc<Scheduler>,
     credit: Cell<i64>,
-    last_run_at: Cell<Instant>,
+    last_run_at: Cell<i64>,
     last_round: Cell<u32>,
     /// In the order of their wakeups, which HTTP/2 priorities rely on.
     waiters: RefCell<VecDeque<Waker>>,
@@ -171,7 +171,7 @@ impl TimeShare {
         Self {
             scheduler: Rc::clone(scheduler),
             credit: Cell::new(INITIAL_CREDIT),
-            last_run_at: Cell::new(scheduler.clock.now()),
+            last_run_at: Cell::new(now()),
             last_round: Cell::new(scheduler.round.get()),
             waiters: RefCell::default(),
             next_ticket: Cell::new(0),
@@ -205,14 +205,14 @@ impl TimeShare {
             waiters.pop_front();
             self.next_ticket.set(number.wrapping_add(1));
             *ticket = None;
-            return Some(Turn::begin(self, Some(Instant::now()), !self.is_infrastructure));
+            return Some(Turn::begin(self, Some(now()), !self.is_infrastructure));
         }
         if waiters.is_empty() {
             if let Some(remaining) = REMAINING_FREE_POLLS.get().checked_sub(1) {
                 REMAINING_FREE_POLLS.set(remaining);
                 return Some(Turn::begin(self, None, false));
             }
-            let now = Instant::now();
+            let now = now();
             if self.refill(now) > 0 {
                 return Some(Turn::begin(self, Some(now), false));
             }
@@ -224,12 +224,12 @@ impl TimeShare {
     }
 
     /// Adds the credit for the time without work, and returns the total.
-    fn refill(&self, now: Instant) -> i64 {
+    fn refill(&self, now: i64) -> i64 {
         let (credit, round) = (self.credit.get(), self.scheduler.round.get());
         let mut earned = i64::from(round.wrapping_sub(self.last_round.replace(round))) * QUANTUM;
         // Time does not repay a debt. Otherwise enough heavy connections would all count as light.
         if (1..QUANTUM / 2).contains(&credit) {
-            earned += nanoseconds(now - self.last_run_at.get()) / LIGHT_USE_DIVISOR;
+            earned += (now - self.last_run_at.get()) / LIGHT_USE_DIVISOR;
         }
         self.credit.set((credit + earned).min(QUANTUM).max(credit));
         self.credit.get()
@@ -256,12 +256,12 @@ impl TimeShare {
 struct Turn<'a> {
     share: &'a Rc<TimeShare>,
     /// `None` for a free poll.
-    started_at: Option<Instant>,
+    started_at: Option<i64>,
     has_waited: bool,
 }
 
 impl<'a> Turn<'a> {
-    fn begin(share: &'a Rc<TimeShare>, started_at: Option<Instant>, has_waited: bool) -> Self {
+    fn begin(share: &'a Rc<TimeShare>, started_at: Option<i64>, has_waited: bool) -> Self {
         share.scheduler.clock.resume();
         CURRENT_POLL.set(started_at.map_or(CurrentPoll::Untimed, CurrentPoll::StartedAt));
         Self { share, started_at, has_waited }
@@ -275,7 +275,7 @@ impl Drop for Turn<'_> {
         let Some(started_at) = self.started_at else { return };
         let share = self.share;
         share.last_run_at.set(started_at);
-        let cost = nanoseconds(started_at.elapsed()).min(POLL_COST_MAX);
+        let cost = (now() - started_at).min(POLL_COST_MAX);
         share.credit.set(share.credit.get() - cost);
         if !self.has_waited {
             share.scheduler.unqueued_time.update(|time| time + cost);
@@ -315,8 +315,11 @@ impl<F: Future> Future for Scheduled<F> {
     }
 }
 
-fn nanoseconds(duration: Duration) -> i64 {
-    duration.as_nanos() as i64
+/// Reads the monotonic clock, in nanoseconds. Arithmetic on `Instant` costs more than the read.
+#[inline]
+fn now() -> i64 {
+    let time = clock_gettime(ClockId::Monotonic);
+    time.tv_sec * 1_000_000_000 + time.tv_nsec
 }
 
 #[cfg(test)]

@@ -87,15 +87,13 @@ impl RoutingSnapshot {
         let (host, is_routed) = (request.authority.name(), route.is_some());
         let Some(routes) = self.entry_points.get(&connection.entry_point) else { return false };
         // Clients that connect to an IP address send no SNI.
-        if host.is_empty() || host.parse::<IpAddr>().is_ok() {
-            return false;
-        }
+        let is_hostname = || !host.is_empty() && host.parse::<IpAddr>().is_err();
         let sni = connection.tls.as_ref().and_then(|tls| tls.server_name.as_deref());
         if request.version >= Version::HTTP_2
             && route.is_none_or(|route| route.has_gateway_listener)
             && routes.gateway_hostnames.is_listener_mismatch(sni, host)
         {
-            return true;
+            return is_hostname();
         }
         let client = connection.direct_peer_ip();
         let hello = || TcpConnectionView {
@@ -106,13 +104,15 @@ impl RoutingSnapshot {
         if routes.tcp.has_tls_routers()
             && !matches!(routes.match_tls(&hello()), ConnectionRouteMatch::Http)
         {
-            return true;
+            return is_hostname();
         }
-        let host_options = routes.tls.options_name_for(host);
         // A catch-all router uses the default options, so a dedicated connection for the host would
         // not help.
         !is_routed
-            && host_options
+            && is_hostname()
+            && routes
+                .tls
+                .options_name_for(host)
                 .zip(connection.tls.as_ref())
                 .is_some_and(|(host_options, tls)| *host_options != *tls.options_name)
     }

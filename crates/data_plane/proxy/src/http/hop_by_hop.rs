@@ -1,9 +1,6 @@
 //! hot path
 //!
 //! Removal of hop-by-hop and framing headers.
-//!
-//! Most messages have none, so one pass over the present names is cheaper than a lookup for each
-//! possible name.
 
 use std::collections::HashSet;
 
@@ -90,7 +87,9 @@ pub(crate) fn strip_response(headers: &mut HeaderList, keeps_trailer: bool) {
 
 /// Removes the headers that HTTP/2 and HTTP/3 forbid (RFC 9113, 8.2.2; RFC 9114, 4.2).
 pub(crate) fn strip_for_multiplexed(headers: &mut HeaderList) {
-    remove_where(headers, is_connection_specific);
+    for name in CONNECTION_SPECIFIC {
+        headers.remove(name);
+    }
 }
 
 /// Removes the request headers that HTTP/2 forbids, and the host and length, which are set
@@ -101,11 +100,11 @@ pub(crate) fn strip_framing(headers: &mut HeaderList) {
     });
 }
 
+const CONNECTION_SPECIFIC: [&str; 6] =
+    ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"];
+
 fn is_connection_specific(name: &str) -> bool {
-    matches!(
-        name,
-        "connection" | "keep-alive" | "proxy-connection" | "te" | "transfer-encoding" | "upgrade"
-    )
+    CONNECTION_SPECIFIC.contains(&name)
 }
 
 /// Removes fields that are forbidden in trailers (RFC 9110, 6.5.1), because only the next hop would

@@ -130,8 +130,9 @@ impl Transport {
             state.expects_large_read = length >= LARGE_READ_MIN;
         }
         if filled.is_pending() {
-            state.socket.shrink_read_buffer();
+            // Shrinking an empty buffer first would discard it instead of recycling it.
             state.socket.release_buffers();
+            state.socket.shrink_read_buffer();
         }
         filled.map(|read| read.unwrap_or(0))
     }
@@ -230,9 +231,14 @@ impl Transport {
         end_stream: bool,
     ) -> Result<(), StreamError> {
         let state = &mut *self.0.borrow_mut();
+        if data.len() <= FRAME_PAYLOAD_MAX {
+            let header = state.codec.begin_data_frame(stream, data.len(), end_stream)?;
+            state.write_frames(&[&header, data]);
+            return Ok(());
+        }
         let mut frames = SmallVec::<[_; FRAMES_PER_CHUNK_MAX]>::new();
         let mut rest = data;
-        while frames.is_empty() || !rest.is_empty() {
+        while !rest.is_empty() {
             let payload;
             (payload, rest) = rest.split_at(rest.len().min(FRAME_PAYLOAD_MAX));
             let header = state.codec.begin_data_frame(
@@ -247,11 +253,7 @@ impl Transport {
             parts.push(header);
             parts.push(payload);
         }
-        let task = state.task_waker.as_ref().unwrap_or(Waker::noop());
-        match state.socket.write_through(&mut Context::from_waker(task), &parts) {
-            true => state.write_now(),
-            false => state.wake(),
-        }
+        state.write_frames(&parts);
         Ok(())
     }
 
@@ -310,6 +312,15 @@ impl State {
     fn wake(&self) {
         if let Some(task) = &self.task_waker {
             task.wake_by_ref();
+        }
+    }
+
+    #[inline(always)]
+    fn write_frames(&mut self, parts: &[&[u8]]) {
+        let task = self.task_waker.as_ref().unwrap_or(Waker::noop());
+        match self.socket.write_through(&mut Context::from_waker(task), parts) {
+            true => self.write_now(),
+            false => self.wake(),
         }
     }
 

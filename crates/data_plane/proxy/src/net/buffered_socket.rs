@@ -201,10 +201,18 @@ impl BufferedSocket {
     /// Frees empty buffers while the connection is idle.
     pub(crate) fn release_buffers(&mut self) {
         READ_SPARES.with(|spares| spares.release_if_empty(&mut self.read_buffer));
-        WRITE_SPARES.with(|spares| spares.release_if_empty(&mut self.write_buffer));
+        self.release_write_buffer();
     }
 
-    /// Gives a released write buffer room for a small response.
+    /// Lets the next connection write to the same memory, while that is in the CPU cache.
+    #[inline]
+    pub(crate) fn release_write_buffer(&mut self) {
+        if self.write_buffer.capacity() > 0 {
+            WRITE_SPARES.with(|spares| spares.release_if_empty(&mut self.write_buffer));
+        }
+    }
+
+    /// Gives a released write buffer room for a small message.
     pub(crate) fn prepare_write_buffer(&mut self) {
         if self.write_buffer.capacity() == 0 {
             self.write_buffer = WRITE_SPARES.with(SpareBuffers::take);

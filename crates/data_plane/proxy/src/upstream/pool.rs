@@ -375,6 +375,7 @@ impl ConnectionLease {
             let clean =
                 socket.read_buffer.is_empty() && socket.is_drained() && !socket.is_read_closed;
             socket.release_large_read_buffer();
+            socket.release_write_buffer();
             clean
         };
         if !is_clean || !keeps_alive.get() {

@@ -107,10 +107,10 @@ fn write_header(
 ) {
     out.push(b'"');
     let value = record.request.headers.get(name).filter(|value| !value.is_empty());
-    match (value, settings.headers.mode(name)) {
-        (None, _) | (_, HeaderLogMode::Drop) => out.push(b'-'),
-        (Some(_), HeaderLogMode::Redact) => out.extend_from_slice(REDACTED),
-        (Some(value), HeaderLogMode::Keep) => write_escaped(out, value.as_bytes()),
+    match value.map(|value| (value, settings.headers.mode(name))) {
+        None | Some((_, HeaderLogMode::Drop)) => out.push(b'-'),
+        Some((_, HeaderLogMode::Redact)) => out.extend_from_slice(REDACTED),
+        Some((value, HeaderLogMode::Keep)) => write_escaped(out, value.as_bytes()),
     }
     out.push(b'"');
 }

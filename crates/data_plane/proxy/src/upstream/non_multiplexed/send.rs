@@ -44,6 +44,7 @@ pub(crate) async fn send(
         let Attempt { downstream, balancer, server, .. } = *attempt;
         let to = ForwardContext { downstream, balancer, server };
         let mut protocol = lease.connection.protocol.borrow_mut();
+        socket.prepare_write_buffer();
         let framing = protocol.write_head(&mut socket.write_buffer, &to, request, length)?;
         match request.body.take() {
             Body::Empty => None,
@@ -113,6 +114,7 @@ async fn await_head(
             }
             Poll::Pending => {}
         }
+        lease.connection.socket.borrow_mut().release_write_buffer();
         let is_client_behind = match attempt.downstream.poll_interim_sent(context) {
             Poll::Ready(Ok(())) => false,
             Poll::Ready(Err(failure)) => return Poll::Ready(Err(failure)),
