@@ -54,7 +54,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 impl Drop for RunningProxy {
     /// Shuts down gracefully, so that an instrumented binary writes its profile.
     fn drop(&mut self) {
-        if self.process.signal("TERM").is_ok() {
+        if self.process.check_running().is_ok() && self.process.signal("TERM").is_ok() {
             let _ = self.process.wait(SHUTDOWN_TIMEOUT);
         }
     }
