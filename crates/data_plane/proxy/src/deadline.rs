@@ -15,6 +15,15 @@ use telemetry::ReasonCode;
 
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
 
+/// Returns the earlier of two deadlines. `None` never expires.
+#[inline(always)]
+pub(crate) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
+    }
+}
+
 /// One timeout of one request.
 pub(crate) struct Deadline {
     timeout: Duration,

@@ -23,6 +23,7 @@ impl HeaderListPool {
     }
 
     /// Returns a list to the pool. Its values are dropped now, so that read buffers can be reused.
+    #[inline]
     pub(crate) fn put(&self, mut list: HeaderList) {
         let mut pooled = self.0.borrow_mut();
         if list.capacity() > 0 && list.capacity() <= CAPACITY_MAX && pooled.len() < POOLED_MAX {

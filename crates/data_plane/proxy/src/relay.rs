@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Buf;
 
 use crate::coarse_clock::{CoarseClock, DeadlineTimer};
+use crate::deadline::earlier;
 use crate::net::{BufferedSocket, Pipe, PipePool, ReadSize};
 use crate::observe::transfer_stats::TransferStats;
 use crate::proxy_protocol::HeaderPolicy;
@@ -122,13 +123,7 @@ pub(crate) async fn relay(
                 HalfCloseTimeout::Any => active_at + HALF_CLOSED_IDLE_TIMEOUT,
                 HalfCloseTimeout::Within(limit) => since + limit,
             });
-            timer.set(
-                idle_timeout
-                    .map(|timeout| active_at + timeout)
-                    .into_iter()
-                    .chain(half_closed)
-                    .min(),
-            );
+            timer.set(earlier(idle_timeout.map(|timeout| active_at + timeout), half_closed));
         }
         // A drain's deadline comes through the alarm too.
         if !timer.poll_expired(context) && !timer.is_aborted() {

@@ -85,6 +85,40 @@ fn response_arrives_after_a_client_half_close() {
 }
 
 #[test]
+fn tls_records_of_random_sizes_and_close_notify_are_relayed_without_further_input() {
+    let server = serve(|stream| io::copy(&mut &stream, &mut &stream).map(drop));
+    let site = start_proxy(&file(&format!("{ALL}, tls: {{}}"), &servers(&[server]), ""));
+    let config = client_config(&TlsOptions::default()).expect("a TLS client").into();
+    for seed in 0..30 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let socket = connect(site.web()).expect("a connection");
+        let Ok(ClientStream::Tls(mut stream)) =
+            ClientStream::handshake(socket, &config, Some("a.test"))
+        else {
+            panic!("the handshake failed");
+        };
+        for remaining_bursts in (0..8).rev() {
+            let mut sent = Vec::new();
+            for _ in 0..random.usize(1..5) {
+                let length_max = [20, 2500, 9000][random.usize(..3)];
+                let mut record = vec![0; random.usize(1..length_max)];
+                random.fill(&mut record);
+                stream.conn.writer().write_all(&record).expect("a record");
+                sent.extend(record);
+            }
+            if remaining_bursts == 0 {
+                stream.conn.send_close_notify();
+            }
+            stream.flush().expect("a burst");
+            let mut echo = vec![0; sent.len()];
+            stream.read_exact(&mut echo).expect("the echo");
+            assert!(echo == sent, "seed {seed}");
+        }
+        assert_eq!(stream.read(&mut [0]).expect("close_notify"), 0, "seed {seed}");
+    }
+}
+
+#[test]
 fn failed_connect_is_retried_on_the_next_server() {
     let (_port, away) = reserve_port();
     let server = serve(answer_at_end);

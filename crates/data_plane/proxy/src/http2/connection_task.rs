@@ -14,6 +14,7 @@ use codec::http2::{Http2AdvertisedSettings, Http2ErrorCode, Http2FrameEvent, Htt
 use util::memory_pressure::MemoryPressure;
 
 use crate::coarse_clock::DeadlineTimer;
+use crate::deadline::earlier;
 use crate::entry_point_settings::EntryPointSettings;
 use crate::flow_control::INITIAL_WINDOW;
 use crate::future_pool::RunnerPool;
@@ -94,6 +95,8 @@ struct ConnectionTask {
     session: Rc<Session>,
     overhead_frame_bucket: LeakyBucket,
     is_flooded: bool,
+    /// Bytes have arrived since frames were last decoded.
+    has_new_input: bool,
     wakeup_pings: WakeupPings,
     /// The connection was idle, and closes to free its file descriptor.
     is_evicted: bool,
@@ -109,6 +112,7 @@ impl ConnectionTask {
             session: Rc::clone(session),
             overhead_frame_bucket: LeakyBucket::for_overhead_frames(session.worker.clock.now()),
             is_flooded: false,
+            has_new_input: true,
             wakeup_pings: WakeupPings::default(),
             is_evicted: false,
             idle_read_bytes: 0,
@@ -121,7 +125,9 @@ impl ConnectionTask {
         self.session.transport.register_waker(context.waker());
         let mut budget = READ_BUDGET_BYTES;
         loop {
-            self.process_frames();
+            if std::mem::take(&mut self.has_new_input) {
+                self.process_frames();
+            }
             self.drive_shutdown();
             if timer.is_evicted()
                 && self.close_deadline.is_none()
@@ -151,6 +157,7 @@ impl ConnectionTask {
             match transport.poll_fill(context) {
                 Poll::Ready(0) => return Poll::Ready(()),
                 Poll::Ready(read) => {
+                    self.has_new_input = true;
                     budget = budget.saturating_sub(read);
                     let is_idle = self.session.open_streams.is_idle();
                     self.idle_read_bytes =
@@ -258,7 +265,7 @@ impl ConnectionTask {
         let partial_frame = settings.read_timeout;
         let partial_frame =
             partial_frame.and_then(|timeout| Some(transport.partial_frame_since()? + timeout));
-        let deadline = [self.close_deadline, blocked, partial_frame].into_iter().flatten().min();
+        let deadline = earlier(self.close_deadline, earlier(blocked, partial_frame));
         // An incomplete header block can be large, and belongs to no service yet.
         let is_shed = MemoryPressure::RefuseRequests.is_reached()
             && self.idle_read_bytes > READ_BUDGET_BYTES
@@ -276,7 +283,7 @@ impl ConnectionTask {
             false => in_flight.next_check_at(&settings.http, blocked_since),
         };
         let ping_check = self.wakeup_pings.check_at.filter(|_| self.close_deadline.is_none());
-        timer.set([deadline, next_check, ping_check].into_iter().flatten().min());
+        timer.set(earlier(deadline, earlier(next_check, ping_check)));
         if let Some(since) = in_flight.idle_since().filter(|_| blocked_since.is_none()) {
             timer.mark_idle(since);
         }

@@ -5,6 +5,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
+use crate::deadline::earlier;
 use crate::entry_point_settings::HttpSettings;
 use crate::multiplexed::flood::LeakyBucket;
 
@@ -170,7 +171,7 @@ impl OpenStreams {
         blocked_since: Option<Instant>,
     ) -> Option<Instant> {
         let idle = self.idle_deadline(settings, blocked_since);
-        [idle, self.max_age_deadline(settings)].into_iter().flatten().min()
+        earlier(idle, self.max_age_deadline(settings))
     }
 
     fn max_age_deadline(&self, settings: &HttpSettings) -> Option<Instant> {

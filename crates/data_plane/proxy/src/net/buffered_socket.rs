@@ -368,6 +368,7 @@ impl BufferedSocket {
     }
 
     /// Writes everything queued.
+    #[inline]
     pub(crate) fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.is_drained() {
             return Poll::Ready(Ok(()));
@@ -380,6 +381,7 @@ impl BufferedSocket {
         drained
     }
 
+    #[inline(never)]
     fn poll_write_queued(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // A TLS layer would encrypt what cannot be sent, and hold both.
         ready!(self.poll_writable(context))?;

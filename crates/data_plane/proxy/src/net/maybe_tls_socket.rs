@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use smallvec::SmallVec;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf, Ready};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::TcpStream;
 use tokio::task::coop;
 use tokio_rustls::{client, server};
@@ -30,6 +30,8 @@ const TLS_BUFFER_BULK: usize = CHUNK_BULK + 40 * 1024;
 const BYTES_PER_COOP_UNIT: usize = 16 * 1024;
 /// Reading less than one full TLS record ahead does not pay for the copy.
 const READ_AHEAD_MIN: usize = 16 * 1024;
+/// After more plaintext, the client is probably sending a stream of records.
+const SHORT_READ_MAX: usize = 2 * 1024;
 /// glibc copies longer slices with `rep movsb`. On Zen 3, that is twenty times slower if the target
 /// lies 1 to 31 bytes after the source, modulo the page size. rustls's copy from a page-aligned
 /// buffer to behind a 5-byte record header is exactly that case.
@@ -61,6 +63,12 @@ impl Socket {
                     consume_coop_budget(context, read);
                 }
                 Poll::Ready(Ok(read))
+            }
+            Self::Accepted(stream)
+                if stream.get_ref().0.is_exhausted
+                    && buffer.spare_capacity_mut().len() < READ_AHEAD_MIN =>
+            {
+                poll_read_first_records(stream, context, buffer)
             }
             Self::Accepted(stream) => poll_read_tls(stream, |it| it.get_mut().0, context, buffer),
             Self::Connected(stream) => poll_read_tls(stream, |it| it.get_mut().0, context, buffer),
@@ -360,6 +368,30 @@ fn poll_read_tls<S: AsyncRead + Unpin>(
         consume_coop_budget(context, read);
     }
     read
+}
+
+/// Reads the records that end a pause, which are usually all that the client has sent. A full read
+/// would prepare for another system call, only to find the socket empty.
+#[inline(never)]
+fn poll_read_first_records(
+    stream: &mut server::TlsStream<PrefixedStream>,
+    context: &mut Context<'_>,
+    buffer: &mut BytesMut,
+) -> Poll<io::Result<usize>> {
+    let start = buffer.len();
+    loop {
+        // Only the first call reads from the socket, so no later one can wait or fail.
+        let plaintext = ready!(Pin::new(&mut *stream).poll_fill_buf(context))?;
+        let length = plaintext.len().min(buffer.capacity() - buffer.len());
+        buffer.extend_from_slice(&plaintext[..length]);
+        Pin::new(&mut *stream).consume(length);
+        let (socket, session) = stream.get_mut();
+        if length == 0 || session.wants_read() {
+            let read = buffer.len() - start;
+            socket.is_exhausted = length > 0 && read < SHORT_READ_MAX && !socket.has_prefix();
+            return Poll::Ready(Ok(read));
+        }
+    }
 }
 
 /// Passes plaintext to rustls in slices of at most [`COPY_SLICE_MAX`].

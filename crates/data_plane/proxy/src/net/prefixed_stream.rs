@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 pub(crate) struct PrefixedStream {
     prefix: Bytes,
     read_ahead: ReadAhead,
-    /// The last read found nothing. A TLS layer reads only when it has no plaintext left.
+    /// Neither this stream nor its TLS layer has anything to return until the socket is readable.
     pub(super) is_exhausted: bool,
     pub(super) stream: TcpStream,
 }

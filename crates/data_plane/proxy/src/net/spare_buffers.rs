@@ -39,6 +39,7 @@ impl SpareBuffers {
 
     /// Takes the allocation of a buffer, if that is empty. It is reused if, by the next
     /// [`Self::take`], the parts that were split off it have been dropped.
+    #[inline]
     pub(super) fn release_if_empty(&self, buffer: &mut BytesMut) {
         if !buffer.is_empty() {
             return;
