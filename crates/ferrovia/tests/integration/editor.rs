@@ -331,7 +331,7 @@ fn invalid_edits_are_rejected_with_a_reason() {
     let folder = stage.0.dynamic_dir();
     stage.0.directory().write("outside.yml", "a: 1\n");
     std::os::unix::fs::symlink("../outside.yml", folder.join("link.yml")).expect("a link");
-    fs::write(folder.join("fixed.yml"), "http: {}\n").expect("a file");
+    stage.0.replace_file("fixed.yml", "http: {}\n");
     let mut permissions = fs::metadata(folder.join("fixed.yml")).expect("a file").permissions();
     permissions.set_readonly(true);
     fs::set_permissions(folder.join("fixed.yml"), permissions).expect("a mode");
@@ -713,6 +713,7 @@ fn secrets_are_saved_but_redacted_in_responses() {
 #[test]
 fn single_use_setup_link_creates_the_first_owner() {
     let stage = Stage::start(json!({"editor": {}}), &[("r.yml", SHOP)]);
+    eventually("the setup link", || stage.0.log().contains("editor?first="));
     let log = stage.0.log();
     let key = log
         .split("editor?first=")

@@ -46,6 +46,7 @@ impl Desk {
 
     /// Follows the link in the log, and becomes the first owner.
     fn begin(&mut self) {
+        eventually("the setup link", || self.site.log().contains("editor?first="));
         let log = self.site.log();
         let key = log.split("editor?first=").nth(1).expect("a link in the log");
         let key: String =
@@ -296,7 +297,7 @@ fn unconfirmed_lockout_is_rolled_back() {
     let Some(mut desk) = Desk::start(json!({"confirm": "3s"}), OWN_WAY) else { return };
     close_own_way(&mut desk);
     desk.browser.wait_for_text("The change was not confirmed and has been rolled back.");
-    assert_eq!(desk.file("r.yml"), OWN_WAY);
+    eventually("the rollback", || desk.file("r.yml") == OWN_WAY);
     desk.fill("Rule", "Host(`127.0.0.1`) && PathPrefix(`/`)");
     desk.browser.wait_for_text("No routes are affected.");
 }

@@ -296,6 +296,11 @@ fn missing_client_ca_fails_closed() {
             .is_some_and(|all| all.iter().any(|it| it["reason"] == "NoValidCACertificate"))
     };
     eventually_within("a status", TIMEOUT, is_closed);
+    // The status may be written before the configuration is active.
+    eventually_within("the listener closes", TIMEOUT, || {
+        assert_ne!(street.get(Some("vault.bank.test"), "vault.bank.test", None), "bank");
+        street.get(Some("vault.bank.test"), "vault.bank.test", Some("staff/ann")) != "bank"
+    });
     for client in [None, Some("staff/ann")] {
         let answer = street.get(Some("vault.bank.test"), "vault.bank.test", client);
         assert_ne!(answer, "bank");

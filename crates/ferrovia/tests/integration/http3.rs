@@ -175,7 +175,7 @@ fn newest_queued_uploads_are_reset_without_a_temporary_directory() {
     let (_, answers) = queue_uploads(&shop);
     assert!((0..6).all(|index| answers[index]["status"] == 200), "{answers}");
     assert_eq!(answers[11]["reset"], 0x10c);
-    assert!(shop.site.log().contains("TMPDIR has no room"));
+    eventually("the warning", || shop.site.log().contains("TMPDIR has no room"));
 }
 
 #[test]

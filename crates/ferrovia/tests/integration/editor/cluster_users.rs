@@ -27,6 +27,7 @@ fn first_owner_invalidates_the_setup_link_on_every_node() {
     all.iter_mut().for_each(|node| node.settings["api"]["token"] = "".into());
     let [one, two] = start(all);
     let begin = |node: &Node, name: &str| {
+        eventually("the setup link", || node.log().contains("editor?first="));
         let log = node.log();
         let key: String =
             log.split("editor?first=").nth(1).expect("a link").chars().take(24).collect();
