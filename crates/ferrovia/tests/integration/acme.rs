@@ -12,7 +12,7 @@ use testkit::client::{RawClientConnection, TlsOptions};
 use testkit::ports::ReservedPort;
 use testkit::proxy_process::ProxyProcess;
 use testkit::temp_dir::TempDir;
-use testkit::wait::wait_for;
+use testkit::wait::{eventually_within, wait_for};
 
 use crate::binary::ferrovia;
 use crate::mock_acme_server::StrictAuthority;
@@ -145,11 +145,9 @@ fn failed_order_is_retried_once_the_domain_reaches_the_proxy() {
     refused.unwrap_or_else(|error| panic!("{error:#}\n{}", proxy.read_log()));
     pass_on(authority.unused_address(), ([127, 0, 0, 1], authority.web.number()).into());
     authority.wait_for_certificate("late.example", &mut proxy);
-    assert!(
-        proxy.read_log().contains("late.example now points to this proxy"),
-        "{}",
-        proxy.read_log()
-    );
+    eventually_within("the log line", LIMIT, || {
+        proxy.read_log().contains("late.example now points to this proxy")
+    });
 }
 
 #[test]
@@ -178,7 +176,9 @@ fn ocsp_stapling_reports_good_and_revoked_status() {
     responder.revoke();
     proxy.signal("HUP").expect("a signal");
     wait(&mut proxy, "Cert Status: revoked");
-    assert!(proxy.read_log().contains("shop.example is revoked"), "{}", proxy.read_log());
+    eventually_within("the log line", LIMIT, || {
+        proxy.read_log().contains("shop.example is revoked")
+    });
 }
 
 #[test]

@@ -46,6 +46,7 @@ fn middleware_warning_is_logged_once_across_reloads() {
         site.wait_for_config(&[&format!("{name}@file")], &[]);
     }
     let told = "forwardAuth.maxResponseBodySize is not set";
+    eventually("the warning is logged", || site.log().contains(told));
     assert_eq!(site.log().matches(told).count(), 1, "{}", site.log());
 }
 

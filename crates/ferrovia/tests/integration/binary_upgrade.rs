@@ -470,7 +470,9 @@ fn request_sent_right_after_a_crash_is_served_by_the_restarted_process() {
     eventually_within("a keeper", TIMEOUT, || is_keeper(proxy.pid()));
     kill(serving(proxy.pid()));
     assert_eq!(site.get("/").as_deref(), Some("ok"), "{}", proxy.read_log());
-    assert!(proxy.read_log().contains(" has crashed, process "), "{}", proxy.read_log());
+    eventually_within("the log line", TIMEOUT, || {
+        proxy.read_log().contains(" has crashed, process ")
+    });
     proxy.signal("TERM").expect("a signal");
     assert!(proxy.wait(TIMEOUT).expect("it ends").success(), "{}", proxy.read_log());
     assert_eq!(site.get("/"), None, "nobody is left");

@@ -166,10 +166,8 @@ fn challenges_and_pass_cookies_survive_a_restart() {
         Checked::start_with(ferrovia().settings(json!({"dataDir": data.path()})), &options, "", "")
     };
     let before = start();
-    let secret = data.path().join("sessions");
-    eventually("the secret is stored", || {
-        fs::read_dir(&secret).is_ok_and(|mut files| files.next().is_some_and(|it| it.is_ok()))
-    });
+    let secret = data.path().join("sessions/secret.json");
+    eventually("the secret is stored", || secret.exists());
     let (page, other) = (before.ask("GET", "/", FIREFOX), before.ask("GET", "/", FIREFOX));
     let passed = before.ask("GET", &format!("/?ferrovia_check={}", answer(&page)), FIREFOX);
     drop(before);
@@ -312,9 +310,11 @@ fn a_page_that_is_served_without_a_challenge_stays_cacheable() {
 fn report_mode_logs_without_challenging() {
     let report = json!({"when": "report", "busy": {"requests": 1}, "secret": SECRET});
     let site = Checked::start(&report, "", "");
-    for _ in 0..3 {
+    for count in 1..=3 {
         let app = site.ask("GET", "/", FIREFOX);
         assert!(String::from_utf8_lossy(&app.body.bytes).contains("the application"));
+        // Each worker buffers its own lines, so a later request could be logged first.
+        site.logged(count);
     }
     let words: Vec<String> = site.logged(3).into_iter().map(|(word, _)| word).collect();
     assert_eq!(words, ["quiet", "would_page", "would_page"]);

@@ -113,7 +113,7 @@ fn full_etcd_reports_a_quota_error_and_receives_missed_writes_after_recovery() {
     });
     alarm("DEACTIVATE");
     Node::start(&url, None).wait_for_records("orders/", 1);
-    assert_eq!(store.engine_quota_error(), None);
+    eventually_within("no quota error", TIMEOUT, || store.engine_quota_error().is_none());
 }
 
 #[test]

@@ -183,6 +183,7 @@ fn data_node_serves_the_configuration_of_its_control_node() {
         RawClientConnection::connect_tls(secure.address(), &options).ok()??.tls?.certificate
     };
     let issued = certificates.issue("shop.test").expect("a certificate").certificate.clone();
+    second.wait_until("the TLS entry point", LIMIT, || certificate().is_some());
     assert_eq!(certificate().map(|shown| shown.to_vec()), Some(issued.to_vec()));
 
     // Changes arrive, also those of files that the configuration names.

@@ -168,11 +168,9 @@ fn corrupt_last_good_config_is_ignored_and_logged_at_startup() {
     site.write("routes/x.yml", "http: [");
     let proxy = site.start();
     assert_eq!(site.status("/y"), Some(200));
-    assert!(
-        proxy.read_log().contains("ignoring the last known good version"),
-        "{}",
-        proxy.read_log()
-    );
+    eventually_within("the log line", TIMEOUT, || {
+        proxy.read_log().contains("ignoring the last known good version")
+    });
 }
 
 #[test]

@@ -103,6 +103,7 @@ fn node_stays_unready_if_it_cannot_build_a_route_received_from_a_peer() {
     eventually_within("a revision", LIMIT, || one.entry_of("one")["revision"].is_string());
     two.start();
     eventually_within("the reason", LIMIT, || two.log().contains("another node serves"));
+    eventually_within("a response", LIMIT, || two.status("first") != 0);
     assert_eq!([two.status("first"), two.status("ping")], [200, 503]);
 }
 

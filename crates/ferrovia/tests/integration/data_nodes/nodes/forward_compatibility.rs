@@ -115,6 +115,7 @@ fn data_node_prefers_its_local_maintenance_page_and_enforces_both_deny_lists() {
     control.start();
     data.start();
     data.wait_for_status("page", 503);
+    control.wait_for_status("page", 503);
     let denied = control.status("central");
     assert!(denied != OPEN && control.status("own") == OPEN, "{denied}");
     assert_eq!([data.status("own"), data.status("central")], [denied; 2]);
