@@ -13,6 +13,7 @@ use crate::ports::ReservedPort;
 use crate::proxy_process::{ProxyProcess, isolated_command};
 use crate::running_proxy::{PROVIDER_TIMEOUT, RunningProxy, STATIC_FILE};
 use crate::temp_dir::TempDir;
+use crate::wait::eventually_within;
 
 /// The configuration of a proxy under test. Its methods panic on failure.
 ///
@@ -132,12 +133,7 @@ impl ProxyBuilder {
     /// Starts the proxy, and waits only until it listens.
     #[track_caller]
     pub fn start_listening(self) -> RunningProxy {
-        let mut proxy = self.spawn_with_defaults();
-        for address in [proxy.web(), proxy.api()] {
-            let is_listening = || TcpStream::connect(address).is_ok();
-            proxy.process.wait_until("a listener", PROVIDER_TIMEOUT, is_listening);
-        }
-        proxy
+        self.spawn_with_defaults()
     }
 
     /// Starts the process in the caller's directory, without defaults and without waiting. If there
@@ -178,7 +174,17 @@ impl ProxyBuilder {
             "ping": {},
         });
         self.patches.insert(0, defaults);
-        let process = self.config_file(directory.join(STATIC_FILE)).spawn_in(&directory);
+        let has_default_log = self.patches.iter().all(|patch| patch["log"].is_null());
+        let mut process = self.config_file(directory.join(STATIC_FILE)).spawn_in(&directory);
+        // Entry points open in name order, so the API responds before `web` listens. They are
+        // logged once all are open. Prefer the log, because a probe would reach TCP routers.
+        eventually_within("the entry points listen", PROVIDER_TIMEOUT, || {
+            process.check_running().expect("a running proxy");
+            match has_default_log {
+                true => process.read_log().contains(" listens on "),
+                false => TcpStream::connect(web.address()).is_ok(),
+            }
+        });
         RunningProxy { process, web, api, directory }
     }
 }

@@ -4,6 +4,7 @@ mod normalize;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{Error, ErrorKind};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,6 +23,7 @@ use crate::redis::RedisProcess;
 use crate::scenario::{Scenario, ScenarioStep};
 use crate::temp_dir::TempDir;
 use crate::upstream::{MockUpstream, RequestLog};
+use crate::wait::{DEFAULT_TIMEOUT, wait_for};
 
 /// Starts the binary with the scenario, runs every step, stops it, and returns the results.
 pub fn run(scenario: &Scenario, binary: &Path) -> Result<Vec<RecordedExchange>> {
@@ -269,7 +271,18 @@ impl<'a> Run<'a> {
         Ok(RecordedExchange { tls, ..RecordedExchange::default() })
     }
 
+    /// Retries a refused connection: the API responds before the other entry points listen.
     fn connect(&mut self, step: &ScenarioStep) -> Result<Option<RawClientConnection>> {
+        let is_refused = |error: &Error| error.kind() == ErrorKind::ConnectionRefused;
+        wait_for("the entry point to listen", DEFAULT_TIMEOUT, || match self.connect_once(step) {
+            Err(error) if error.downcast_ref::<Error>().is_some_and(is_refused) => {
+                self.proxy.check_running().map(|()| None)
+            }
+            result => result.map(Some),
+        })
+    }
+
+    fn connect_once(&mut self, step: &ScenarioStep) -> Result<Option<RawClientConnection>> {
         let address = SocketAddr::from(([127, 0, 0, 1], self.placeholders.port(&step.to)?));
         if !step.tls && step.sni.is_none() && !step.handshake {
             return Ok(Some(RawClientConnection::connect(address)?));

@@ -29,7 +29,8 @@ start() {
     run=$(sed -n 's/^ExecStart=//p' "$root/lib/systemd/system/ferrovia.service")
     STATE_DIRECTORY=/var/lib/ferrovia chroot --userspec="$user" "$root" $run > ferrovia.log 2>&1 &
     for _ in $(seq 300); do
-        curl -s http://127.0.0.1:8080/ping && break
+        # Ping responds before the other entry points listen.
+        grep -qs ' listens on ' ferrovia.log && curl -s http://127.0.0.1:8080/ping && break
         sleep 0.1
     done
 }

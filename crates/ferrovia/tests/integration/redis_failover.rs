@@ -52,6 +52,7 @@ fn writes_follow_the_primary_when_the_roles_swap() {
         let end = client.read_line(&mut String::new()).map_err(|error| error.kind());
         assert_eq!(end, Err(io::ErrorKind::ConnectionReset));
     }
+    eventually("the failed step is logged", || site.log().contains("step 3: "));
     let log = site.log();
     assert!(log.contains("step 3: ") && !log.contains(PASSWORD), "{log}");
 }

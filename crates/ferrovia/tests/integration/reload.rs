@@ -213,6 +213,7 @@ fn failing_provider_is_reported_and_keeps_its_routes() {
     assert_eq!(site.get("r", "/"), reply("200", "a"));
     fs::rename(&away, elsewhere).expect("a moved directory");
     eventually("the provider delivers", || is_told(well));
+    eventually("the recovery is logged", || site.log().contains("provider recovered"));
     assert_eq!(site.log().matches("provider recovered").count(), 1);
 }
 
@@ -253,7 +254,7 @@ fn check_bad_router(members: &str) {
     site.replace_file("r.yml", &file("b", members));
     eventually("the good router has changed", || site.get("good", "/") == reply("200", "b"));
     assert_eq!(site.get("bad", "/"), reply("200", "b"));
-    let shown = site.wait_for_config(&["bad@file"], &[]);
+    let shown = site.wait_for_config(&["bad@file", "last good version"], &[]);
     assert!(shown.contains("last good version"), "the API tells what is wrong: {shown}");
 }
 

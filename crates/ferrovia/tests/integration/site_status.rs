@@ -250,6 +250,9 @@ fn a_failed_order_names_its_cause_and_can_be_retried() {
     let settings = json!({"api": {"insecure": true, "token": "s3cret"}});
     let mut proxy = ca.start_proxy_at("127.0.0.1", "ferrovia", &settings, &[("a.example", "tls")]);
     eventually("the order fails", || proxy.read_log().contains("no certificate for a.example"));
+    eventually("the alert appears", || {
+        get(ca.api.address(), "localhost", "/api/alerts").1.contains("The CA found no DNS record")
+    });
     let alert = &ca.get_api("/api/alerts")[0];
     assert_eq!(alert["cause"], "The CA found no DNS record for a.example.", "{alert}");
 

@@ -126,7 +126,7 @@ fn failed_connect_is_retried_on_the_next_server() {
     for _ in 0..10 {
         assert_eq!(exchange(site.web(), b"x").expect("an answer"), b"x");
     }
-    assert!(site.log().contains("upstream connections failed"), "{}", site.log());
+    eventually("the failure is logged", || site.log().contains("upstream connections failed"));
 }
 
 #[test]
@@ -437,7 +437,8 @@ fn connections_appear_in_access_log_metrics_and_api() {
         logged(&log, "r@file").len() == 3 && logged(&log, "d@file").len() == 1
     });
     let lines = logged(&log, "r@file");
-    let good = &lines[0];
+    // Workers write their lines in any order.
+    let good = lines.iter().find(|line| line["Reason"] != "middleware").expect("a relayed one");
     assert_eq!(good["RequestProtocol"], "TCP");
     assert_eq!(good["ServiceName"], "s@file");
     assert_eq!(good["ServiceAddr"], server.to_string());
