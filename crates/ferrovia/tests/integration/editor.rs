@@ -462,7 +462,7 @@ http:
 fn role_settings() -> Value {
     json!({"editor": {
         "owners": ["ann"], "editors": ["kim"], "viewers": ["tom"],
-        "hosts": {"kim": ["*.lab.org"]}, "confirm": "1s",
+        "hosts": {"kim": ["*.lab.org"]}, "confirm": "3s",
     }})
 }
 

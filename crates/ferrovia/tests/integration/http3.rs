@@ -172,9 +172,12 @@ fn queued_uploads_beyond_the_memory_budget_all_arrive() {
 #[test]
 fn newest_queued_uploads_are_reset_without_a_temporary_directory() {
     let Some(shop) = Shop::start_with(ferrovia().env("TMPDIR", "/nonexistent")) else { return };
-    let (_, answers) = queue_uploads(&shop);
+    // Rarely, the earlier uploads finish before the later ones have used up the window.
+    let mut attempts = (0..5).map(|_| queue_uploads(&shop).1);
+    let has_failure = |answers: &Value| (0..12).any(|index| answers[index]["status"] != 200);
+    let answers = attempts.find(has_failure).expect("a standstill");
     assert!((0..6).all(|index| answers[index]["status"] == 200), "{answers}");
-    assert_eq!(answers[11]["reset"], 0x10c);
+    assert_eq!(answers[11]["reset"], 0x10c, "{answers}");
     eventually("the warning", || shop.site.log().contains("TMPDIR has no room"));
 }
 

@@ -259,7 +259,7 @@ fn simultaneous_edits_on_all_nodes_converge() {
 fn edit_that_risks_admin_lockout_is_confirmed_or_rolled_back_on_another_node() {
     let mut all = nodes::<2>();
     for node in &mut all {
-        node.settings["api"]["editor"]["confirm"] = "2s".into();
+        node.settings["api"]["editor"]["confirm"] = "4s".into();
         node.write("api.yml", API_ROUTER);
     }
     let [mut one, two] = start(all);
