@@ -181,14 +181,12 @@ impl<'a> Direction<'a> {
             }
             match self.state {
                 Flow::Ended => return Ok(()),
-                Flow::Ending => match sink.stream.poll_shutdown(context) {
-                    Poll::Ready(result) => {
-                        result?;
+                Flow::Ending => {
+                    if sink.stream.poll_shutdown(context)?.is_ready() {
                         self.state = Flow::Ended;
-                        return Ok(());
                     }
-                    Poll::Pending => return Ok(()),
-                },
+                    return Ok(());
+                }
                 Flow::Failing(kind) => return Err(kind.into()),
                 Flow::Open => {}
             }
