@@ -5,6 +5,9 @@ mount -t tmpfs tmpfs machine
 mkdir machine/new machine/work machine/root
 root=$PWD/machine/root
 mount -t overlay overlay -o "lowerdir=/,upperdir=$PWD/machine/new,workdir=$PWD/machine/work" "$root"
+# Hides the default dataDir, where concurrent tests create files that only root can read.
+# Such a write can also make the first removal fail.
+rm -rf "$root/var/lib/ferrovia" || rm -rf "$root/var/lib/ferrovia"
 cp "$1" "$root/ferrovia.deb"
 touch said "$root/said"
 mount --bind said "$root/said"
