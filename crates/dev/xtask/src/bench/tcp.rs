@@ -175,6 +175,8 @@ fn measure_idle_kib(measured: &MeasuredProxy) -> Result<f64> {
 
 fn exchange_byte(address: SocketAddr) -> Result<()> {
     let mut stream = TcpStream::connect(address)?;
+    // Until Traefik has loaded its routers, it waits for more bytes.
+    stream.set_read_timeout(Some(TIMEOUT / 4))?;
     stream.write_all(b"x")?;
     let mut reply = [0];
     stream.read_exact(&mut reply)?;
