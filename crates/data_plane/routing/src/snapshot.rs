@@ -75,6 +75,7 @@ impl RoutingSnapshot {
         let host = request.authority.name_bytes();
         tls.server_name.as_ref().is_none_or(|sni| sni.as_bytes() != host)
             && self.needs_separate_connection(request, connection, route)
+            && can_be_sent_as_sni(request.authority.name())
     }
 
     #[cold]
@@ -86,14 +87,12 @@ impl RoutingSnapshot {
     ) -> bool {
         let (host, is_routed) = (request.authority.name(), route.is_some());
         let Some(routes) = self.entry_points.get(&connection.entry_point) else { return false };
-        // Clients that connect to an IP address send no SNI.
-        let is_hostname = || !host.is_empty() && host.parse::<IpAddr>().is_err();
         let sni = connection.tls.as_ref().and_then(|tls| tls.server_name.as_deref());
         if request.version >= Version::HTTP_2
             && route.is_none_or(|route| route.has_gateway_listener)
             && routes.gateway_hostnames.is_listener_mismatch(sni, host)
         {
-            return is_hostname();
+            return true;
         }
         let client = connection.direct_peer_ip();
         let hello = || TcpConnectionView {
@@ -104,18 +103,22 @@ impl RoutingSnapshot {
         if routes.tcp.has_tls_routers()
             && !matches!(routes.match_tls(&hello()), ConnectionRouteMatch::Http)
         {
-            return is_hostname();
+            return true;
         }
         // A catch-all router uses the default options, so a dedicated connection for the host would
         // not help.
         !is_routed
-            && is_hostname()
             && routes
                 .tls
                 .options_name_for(host)
                 .zip(connection.tls.as_ref())
                 .is_some_and(|(host_options, tls)| *host_options != *tls.options_name)
     }
+}
+
+/// Clients that connect to an IP address send no SNI.
+fn can_be_sent_as_sni(host: &str) -> bool {
+    !host.is_empty() && host.parse::<IpAddr>().is_err()
 }
 
 /// The routing tables of one entry point.
