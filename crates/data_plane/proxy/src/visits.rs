@@ -1,10 +1,13 @@
 //! hot path
 //!
 //! Samples requests and TCP connections for the status of sites. The cold functions allocate.
+//!
+//! Samples read the exact time. The worker's coarse clock could date a request before the
+//! configuration change that it followed.
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use exchange::{Exchange, FailureSide, Response};
 use http::HeaderValue;
@@ -45,7 +48,7 @@ fn begin(
     }
     let feed = worker.workers.visit_feed.get().filter(|feed| !feed.is_full())?;
     let (subject, request) = describe();
-    Some(ActiveVisit::begin(feed, sampler, kind, subject, request, worker.clock.now()))
+    Some(ActiveVisit::begin(feed, sampler, kind, subject, request, Instant::now()))
 }
 
 #[cold]
@@ -113,11 +116,10 @@ pub(crate) fn record_attempt(exchange: &mut Exchange, responder: Responder<'_>) 
 /// Publishes the result. Returns the visit if the response body may still change it.
 #[cold]
 pub(crate) fn record_head(
-    worker: &Worker,
     mut active: Box<ActiveVisit>,
     response: &Response,
 ) -> Option<Box<ActiveVisit>> {
-    active.publish_head(worker.clock.now());
+    active.publish_head(Instant::now());
     active.body_length = response.body.length();
     let content_type = response.headers.get(http::header::CONTENT_TYPE);
     let is_stream = response.upgrade.is_some()
@@ -127,11 +129,11 @@ pub(crate) fn record_head(
 }
 
 #[cold]
-pub(crate) fn record_body(worker: &Worker, active: &ActiveVisit, transfer: &TransferStats) {
+pub(crate) fn record_body(active: &ActiveVisit, transfer: &TransferStats) {
     // Socket buffers take this much, so the client has not held the body up.
     let has_stalled = transfer.sent_bytes.get()
         < active.body_length.unwrap_or(0).min(SMALL_BODY_BYTES_MAX)
-        && active.visit.head.get().is_some_and(|(time, _)| *time + STALL_MIN < worker.clock.now());
+        && active.visit.head.get().is_some_and(|(time, _)| time.elapsed() > STALL_MIN);
     let failure = match transfer.abort_reason.get() {
         Some(reason @ (ReasonCode::UpstreamCutBody | ReasonCode::UpstreamReadTimeout)) => {
             Some(VisitResult::ProxyError(reason))
@@ -173,7 +175,7 @@ pub(crate) fn sample_connection(
     };
     if let Some(mut active) = begin(worker, &route.sampler, kind, describe) {
         active.result = result;
-        active.publish_head(worker.clock.now());
+        active.publish_head(Instant::now());
     }
 }
 

@@ -51,17 +51,25 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
+        let directory = TempDir::new("test");
+        let mut pki = TestPki::new(directory.path());
+        let expired = pki.issue_with_validity("expired.localhost", -90, -2).expect("a certificate");
+        let pair = json!({"certFile": expired.certificate_path, "keyFile": expired.key_path});
+        Self::start_in(directory, &json!({"tls": {"certificates": [pair]}}).to_string())
+    }
+
+    /// A new certificate file is read again after three seconds, which counts as a change.
+    fn start_without_certificates() -> Self {
+        Self::start_in(TempDir::new("test"), "tls: {certificates: []}")
+    }
+
+    fn start_in(directory: TempDir, tls: &str) -> Self {
         let live = MockUpstream::start_plaintext(UpstreamSpec::default(), &RequestLog::default());
         let (live, stopped) =
             (live.expect("an upstream"), ReservedPort::reserve().expect("a port"));
         let routes = ROUTES.replace("LIVE", &live.address().to_string());
         let routes = routes.replace("STOPPED", &stopped.number().to_string());
-        let directory = TempDir::new("test");
-        let mut pki = TestPki::new(directory.path());
-        let expired = pki.issue_with_validity("expired.localhost", -90, -2).expect("a certificate");
-        let pair = json!({"certFile": expired.certificate_path, "keyFile": expired.key_path});
-        let tls = json!({"tls": {"certificates": [pair]}}).to_string();
-        let (files, api) = (&[("r.yml", &*routes), ("tls.yml", &*tls)], json!({"token": "s3cret"}));
+        let (files, api) = (&[("r.yml", &*routes), ("tls.yml", tls)], json!({"token": "s3cret"}));
         let proxy = ferrovia().directory(directory).api(api).files(files).start();
         Self { proxy, routes, stopped, _live: live }
     }
@@ -167,7 +175,7 @@ fn access_control_in_an_nginx_block_is_shown() {
 
 #[test]
 fn site_that_fails_every_request_is_not_reported_as_healthy() {
-    let mut fixture = Fixture::start();
+    let mut fixture = Fixture::start_without_certificates();
     let routes = "
 http:
   routers:
@@ -194,6 +202,23 @@ http:
     eventually("the alert ends", || fixture.code("sso.localhost") == "requests-unchecked");
     assert_eq!(fixture.proxy.get("sso.localhost", "/").0, "200");
     eventually("a success counts", || fixture.code("sso.localhost") == "upstream-verified");
+}
+
+#[test]
+fn request_that_fails_right_after_a_reload_counts_against_the_new_configuration() {
+    let mut fixture = Fixture::start_without_certificates();
+    let auth = json!({"forwardAuth": {"address": format!("http://{}", fixture.stopped.address())}});
+    // The reloads fall on different phases of the workers' clocks.
+    for round in 0..10 {
+        let (name, hostname) = (format!("sso{round}"), format!("sso{round}.localhost"));
+        let rule = format!("Host(`{hostname}`)");
+        let router = json!({"rule": rule, "service": "checked", "middlewares": ["sso"]});
+        let routes = json!({"http": {"routers": {&name: router}, "middlewares": {"sso": auth}}});
+        fixture.proxy.replace_file("more.yml", &routes.to_string());
+        fixture.proxy.wait_for_config(&[&name], &[]);
+        assert_eq!(fixture.proxy.get(&hostname, "/").0, "500");
+        eventually("the failure is reported", || fixture.code(&hostname) == "requests-failing");
+    }
 }
 
 #[test]

@@ -122,8 +122,7 @@ pub(crate) fn serve<R: Responder>(
             responder.transfer_stats().is_refused.set(true);
         }
         let Exchange { response, record, .. } = &mut exchange;
-        let visit =
-            record.visit.take().and_then(|visit| visits::record_head(worker, visit, response));
+        let visit = record.visit.take().and_then(|visit| visits::record_head(visit, response));
         set_reason_header(settings, connection, record, response);
         request_id::add_to_response(&settings.http, record, response);
         let is_disconnected = is_client_disconnected(&exchange);
@@ -161,7 +160,7 @@ pub(crate) fn serve<R: Responder>(
             responder.transfer_stats().abort_reason.set(Some(ReasonCode::MemoryShort));
         }
         if let Some(visit) = visit {
-            visits::record_body(worker, &visit, responder.transfer_stats());
+            visits::record_body(&visit, responder.transfer_stats());
         }
         worker.observers.finish_record(
             record,
