@@ -152,7 +152,8 @@ impl ProxyBuilder {
                 .expect("failed to write the static configuration");
         }
         self.command.arg(format!("--configFile={}", self.config_file.display()));
-        ProxyProcess::spawn(&mut self.command, directory).expect("failed to start the proxy")
+        ProxyProcess::spawn_with_own_state(&mut self.command, directory)
+            .expect("failed to start the proxy")
     }
 
     #[track_caller]

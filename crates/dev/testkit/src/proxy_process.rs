@@ -24,7 +24,14 @@ impl ProxyProcess {
     pub fn start(binary: &Path, static_file: &Path, directory: &Path) -> Result<Self> {
         let mut command = isolated_command(binary);
         command.arg(format!("--configFile={}", static_file.display()));
-        Self::spawn(&mut command, directory)
+        Self::spawn_with_own_state(&mut command, directory)
+    }
+
+    /// Like [`Self::spawn`], but moves Ferrovia's default `dataDir` into `directory`. As root, tests
+    /// would otherwise share their state with each other and with an installed Ferrovia.
+    pub fn spawn_with_own_state(command: &mut Command, directory: &Path) -> Result<Self> {
+        command.env("STATE_DIRECTORY", std::path::absolute(directory.join("var"))?);
+        Self::spawn(command, directory)
     }
 
     /// Runs any program in a directory. Its output goes to `proxy.log` there.

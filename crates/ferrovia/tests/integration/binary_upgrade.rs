@@ -491,7 +491,8 @@ fn proxy_running_as_pid_1_recovers_from_a_crash() {
     let mut command = Command::new("unshare");
     command.args(options).arg(&site.program);
     command.arg(format!("--configFile={}", site.directory.join("static.yml").display()));
-    let mut proxy = ProxyProcess::spawn(&mut command, &site.directory.0).expect("a process");
+    let mut proxy =
+        ProxyProcess::spawn_with_own_state(&mut command, &site.directory.0).expect("a process");
     proxy.await_ready(TIMEOUT, || site.get("/") == Some("ok".to_owned())).expect("it serves");
     let serves = serving(proxy.pid());
     kill(serves);

@@ -21,7 +21,7 @@ fn systemd_watchdog_notifications_stop_while_the_serving_process_hangs() {
     let mut command = Command::new("sh");
     command.args(["-c", r#"WATCHDOG_PID=$$ exec "$0" --configFile=static.yml"#]).arg(&site.program);
     command.env("NOTIFY_SOCKET", socket_path).env("WATCHDOG_USEC", "200000");
-    let main = ProxyProcess::spawn(&mut command, &site.directory).expect("a proxy");
+    let main = ProxyProcess::spawn_with_own_state(&mut command, &site.directory).expect("a proxy");
     wait_until(&systemd, "a ping", is_ping);
 
     let successor = upgrade(&main, &systemd);
