@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::dynamic::{ServersLoadBalancer, Sticky, StickyCookie};
+use exchange::scripted_body::{ScriptedBody, ScriptedBodyStep};
 use exchange::{
     Body, BodyError, BodyFrame, BodyStream, Exchange, Middleware, MiddlewareFlow, Preview,
     Response, Stage, StageState,
@@ -274,8 +275,11 @@ fn a_response_body_that_is_not_as_long_as_announced_ends_the_connection() {
     }
 }
 
-/// Gives the request another body.
-struct Feed(u64);
+/// Gives the request a body of five bytes.
+struct Feed {
+    announced: u64,
+    pauses_before_end: bool,
+}
 
 impl Middleware for Feed {
     fn preview(&self, _: &mut Exchange) -> Preview {
@@ -283,28 +287,31 @@ impl Middleware for Feed {
     }
 
     fn on_request(&self, exchange: &mut Exchange, _state: &mut StageState) -> MiddlewareFlow {
-        let lying = Lying { announced: self.0, data: Some("hello") };
-        exchange.request.body = Body::Stream(Box::new(lying));
+        let mut steps = vec![ScriptedBodyStep::Data("hello")];
+        if self.pauses_before_end {
+            steps.push(ScriptedBodyStep::Pending);
+        }
+        exchange.request.body = ScriptedBody::build(Some(self.announced), steps);
         MiddlewareFlow::Continue
     }
 }
 
 #[test]
 fn request_body_length_mismatch_returns_500_and_closes_upstream_connection() {
-    for announced in [9, 3] {
+    for (announced, pauses_before_end) in [(9, true), (9, false), (3, false)] {
         let server = Server::start();
         let mut setup = Setup::new(server.address);
-        setup.stages = vec![stage("feed", Feed(announced))];
+        setup.stages = vec![stage("feed", Feed { announced, pauses_before_end })];
         let rig = setup.start();
         let mut client = rig.client_sending(get("/"));
         let mut peer = server.accept();
         let (seen, end) = peer.rest();
         let seen = String::from_utf8_lossy(&seen).into_owned();
         assert_eq!(end, End::Closed);
-        // An excess in the first chunk is noticed before the head is sent.
-        let is_expected = match announced {
-            9 => seen.ends_with("\r\n\r\nhello"),
-            _ => seen.is_empty(),
+        // Without a pause, the mismatch is noticed before the head is sent.
+        let is_expected = match pauses_before_end {
+            true => seen.ends_with("\r\n\r\nhello"),
+            false => seen.is_empty(),
         };
         assert!(is_expected, "{seen}");
         assert_eq!(client.answer().status, 500);

@@ -31,8 +31,8 @@ pub(crate) struct BodyUpload {
     /// Bytes read from the body so far.
     read_bytes: u64,
     is_finished: bool,
-    /// Nothing is sent yet, and the body need not wait for `100 Continue`.
-    may_join_head: bool,
+    /// The queued bytes are few, so the next frame may share their write.
+    may_coalesce: bool,
     /// Runs while waiting for `100 Continue`.
     continue_timer: Option<Pin<Box<Sleep>>>,
     pipes: Rc<PipePool>,
@@ -69,7 +69,7 @@ impl BodyUpload {
             remaining_length,
             read_bytes: 0,
             is_finished: false,
-            may_join_head: wait.is_none(),
+            may_coalesce: wait.is_none(),
             continue_timer,
             pipes: Rc::clone(pipes),
             pipe: None,
@@ -95,9 +95,9 @@ impl BodyUpload {
     ) -> Poll<Result<(), UploadError>> {
         let read_before = self.read_bytes;
         loop {
-            // The head shares a write with the body's first bytes, if those have arrived.
-            let holds_head = std::mem::take(&mut self.may_join_head);
-            if !holds_head && !socket.borrow().is_drained() {
+            // Only frames that have already arrived share a write.
+            let is_coalescing = std::mem::take(&mut self.may_coalesce);
+            if !is_coalescing && !socket.borrow().is_drained() {
                 ready!(socket.borrow_mut().poll_drain(context))
                     .map_err(|_| UploadError::Upstream)?;
             }
@@ -128,7 +128,7 @@ impl BodyUpload {
                 self.body.hint_read_size(socket.borrow_mut().chunk_size());
             }
             let frame = match self.body.poll_frame(context) {
-                Poll::Pending if holds_head => continue,
+                Poll::Pending if is_coalescing => continue,
                 polled => ready!(polled),
             };
             match frame {
@@ -141,7 +141,12 @@ impl BodyUpload {
                             .checked_sub(data.len() as u64)
                             .ok_or(UploadError::Client(BodyError::Transform))?;
                     }
-                    self.queue_data(&mut socket.borrow_mut(), data);
+                    let socket = &mut *socket.borrow_mut();
+                    self.queue_data(socket, data);
+                    // Spliced bytes would overtake queued ones.
+                    self.may_coalesce = self.pipe.is_none()
+                        && socket.can_queue()
+                        && socket.queued_bytes() < BULK_CHUNK_MIN;
                 }
                 Some(Ok(BodyFrame::Trailers(trailers))) => {
                     self.is_finished = true;
@@ -245,4 +250,71 @@ pub(super) fn progress_if_blocked(
         upload.map_or((0, 0), |upload| (upload.read_bytes, upload.pending_chunk.len()));
     let waiting = (socket.queued_bytes() + piped + pending) as u64;
     (piped > 0 || !socket.is_drained()).then(|| read_bytes.wrapping_sub(waiting))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::os::fd::OwnedFd;
+    use std::os::unix::net::UnixDatagram;
+    use std::task::Waker;
+
+    use bytes::BytesMut;
+    use exchange::scripted_body::ScriptedBody;
+    use exchange::scripted_body::ScriptedBodyStep::{self, Data, Pending};
+    use tokio::net::TcpStream;
+
+    use super::*;
+    use crate::net::Socket;
+
+    /// Polls an upload once, and returns its writes. A datagram socket keeps them apart.
+    async fn writes(
+        framing: UploadFraming,
+        length: BodyLength,
+        steps: Vec<ScriptedBodyStep>,
+    ) -> io::Result<Vec<String>> {
+        let (sender, receiver) = UnixDatagram::pair()?;
+        sender.set_nonblocking(true)?;
+        receiver.set_nonblocking(true)?;
+        let stream = TcpStream::from_std(OwnedFd::from(sender).into())?;
+        stream.writable().await?;
+        let socket = RefCell::new(BufferedSocket::new(Socket::Plain(stream), BytesMut::new()));
+        socket.borrow_mut().write_buffer.extend_from_slice(b"head ");
+
+        let body = ScriptedBody::build(None, steps);
+        let mut upload = BodyUpload::new(body, framing, length, None, &Rc::default());
+        let polled = upload.poll(&socket, &mut Context::from_waker(Waker::noop()));
+        assert!(!matches!(polled, Poll::Ready(Err(_))));
+
+        let (mut writes, mut buffer) = (Vec::new(), [0; 2 * BULK_CHUNK_MIN]);
+        while let Ok(length) = receiver.recv(&mut buffer) {
+            writes.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
+        }
+        Ok(writes)
+    }
+
+    #[tokio::test]
+    async fn small_request_is_sent_in_one_write() -> io::Result<()> {
+        let steps = || vec![Data("a"), Data("b")];
+        assert_eq!(writes(UploadFraming::Plain, BodyLength::Fixed(2), steps()).await?, ["head ab"]);
+        let chunked = writes(UploadFraming::Chunked, BodyLength::Chunked, steps()).await?;
+        assert_eq!(chunked, ["head 1\r\na\r\n1\r\nb\r\n0\r\n\r\n"]);
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn received_bytes_are_sent_without_waiting_for_more() -> io::Result<()> {
+        let steps = vec![Data("a"), Pending, Pending, Data("b")];
+        assert_eq!(writes(UploadFraming::Plain, BodyLength::Fixed(2), steps).await?, ["head a"]);
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn coalescing_stops_at_the_size_of_a_bulk_chunk() -> io::Result<()> {
+        let steps = (0..BULK_CHUNK_MIN).map(|_| Data("a")).collect();
+        let length = BodyLength::Fixed(BULK_CHUNK_MIN as u64);
+        let sent = writes(UploadFraming::Plain, length, steps).await?;
+        assert_eq!(Vec::from_iter(sent.iter().map(String::len)), [BULK_CHUNK_MIN, "head ".len()]);
+        Ok(())
+    }
 }
