@@ -2,6 +2,7 @@
 //!
 //! Sends a request over one connection and waits for the response head.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
@@ -12,7 +13,7 @@ use telemetry::ReasonCode;
 
 use crate::coarse_clock::DeadlineTimer;
 use crate::header_pool::HeaderListPool;
-use crate::net::{self, ReadSize, Socket};
+use crate::net::{self, BufferedSocket, ReadSize, Socket};
 use crate::upstream::attempt::Attempt;
 use crate::upstream::attempt_deadlines::{AttemptDeadlines, UpstreamWait};
 use crate::upstream::non_multiplexed::response::build_response;
@@ -82,7 +83,25 @@ pub(crate) async fn send(
     if head.status == StatusCode::UNAUTHORIZED && has_connection_challenge(&head.headers) {
         lease.pin_owner.replace(PinOwner::for_request(attempt.downstream.connection, request));
     }
+    if matches!(head.body_length, BodyLength::Fixed(1..))
+        && lease.connection.socket.borrow().read_buffer.is_empty()
+    {
+        read_without_waiting(&lease.connection.socket).await;
+    }
     build_response(attempt.worker, lease, head, upload, upgrade, deadlines)
+}
+
+/// Reads what has arrived since the last read. Many servers write the body microseconds after the
+/// head. An idle worker wakes in between, and would then need two writes to the client.
+async fn read_without_waiting(socket: &RefCell<BufferedSocket>) {
+    // Resumes after the runtime has polled for I/O.
+    tokio::task::yield_now().await;
+    poll_fn(|context| {
+        // The socket remembers EOF or an error, and the body reports it.
+        let _ = socket.borrow_mut().poll_fill(context, ReadSize::Small);
+        Poll::Ready(())
+    })
+    .await;
 }
 
 /// Sends the request and waits for the response head, while forwarding interim responses and
@@ -224,5 +243,37 @@ fn poll_head(
             }
             Poll::Pending => return Poll::Pending,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{self, Write};
+    use std::os::fd::OwnedFd;
+    use std::os::unix::net::UnixStream;
+
+    use bytes::BytesMut;
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn second_read_finds_a_late_body_or_eof_and_does_not_wait() -> io::Result<()> {
+        let (stream, mut server) = UnixStream::pair()?;
+        stream.set_nonblocking(true)?;
+        let stream = TcpStream::from_std(OwnedFd::from(stream).into())?;
+        let socket = RefCell::new(BufferedSocket::new(Socket::Plain(stream), BytesMut::new()));
+
+        read_without_waiting(&socket).await;
+        assert!(socket.borrow().read_buffer.is_empty());
+
+        server.write_all(b"body")?;
+        read_without_waiting(&socket).await;
+        assert_eq!(socket.borrow().read_buffer, "body");
+
+        server.shutdown(std::net::Shutdown::Write)?;
+        read_without_waiting(&socket).await;
+        assert!(socket.borrow().is_read_closed);
+        Ok(())
     }
 }
