@@ -206,7 +206,7 @@ http:
 
 #[test]
 fn request_that_fails_right_after_a_reload_counts_against_the_new_configuration() {
-    let mut fixture = Fixture::start_without_certificates();
+    let fixture = Fixture::start_without_certificates();
     let auth = json!({"forwardAuth": {"address": format!("http://{}", fixture.stopped.address())}});
     // The reloads fall on different phases of the workers' clocks.
     for round in 0..10 {
@@ -215,7 +215,11 @@ fn request_that_fails_right_after_a_reload_counts_against_the_new_configuration(
         let router = json!({"rule": rule, "service": "checked", "middlewares": ["sso"]});
         let routes = json!({"http": {"routers": {&name: router}, "middlewares": {"sso": auth}}});
         fixture.proxy.replace_file("more.yml", &routes.to_string());
-        fixture.proxy.wait_for_config(&[&name], &[]);
+        eventually("the site exists", || {
+            // Only a busy worker's clock lags.
+            assert_eq!(fixture.proxy.get("checked.localhost", "/").0, "200");
+            !fixture.hostnames(&format!("search={hostname}")).is_empty()
+        });
         assert_eq!(fixture.proxy.get(&hostname, "/").0, "500");
         eventually("the failure is reported", || fixture.code(&hostname) == "requests-failing");
     }
