@@ -9,13 +9,14 @@
 //! - Requests: `upload.rs`, `body_prefix.rs`
 //! - Responses: `read_ahead.rs`, `page.rs`
 //! - Data that is read while more arrives: `disk_queue.rs`
-//! - Limits on memory and disk: `memory_pool.rs`, `temp_file.rs`
+//! - Limits on memory and disk: `memory_pool.rs`, `spare_pool.rs`, `temp_file.rs`
 
 mod body_prefix;
 mod disk_queue;
 mod memory_pool;
 mod page;
 mod read_ahead;
+mod spare_pool;
 mod temp_file;
 mod upload;
 mod writer;
@@ -45,6 +46,7 @@ pub use self::memory_pool::{
 };
 pub use self::page::PageSpool;
 pub use self::read_ahead::read_ahead;
+pub use self::spare_pool::{SparePool, SpareReservation};
 use self::temp_file::{DiskQuota, SpoolFile, append};
 pub use self::upload::spool_upload;
 use self::writer::SpoolWriter;

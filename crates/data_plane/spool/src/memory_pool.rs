@@ -65,10 +65,6 @@ impl MemoryPool {
         reservation.grow(bytes).then_some(reservation)
     }
 
-    pub fn is_half_free(&self) -> bool {
-        self.used_bytes.load(Ordering::Relaxed) < self.capacity() / 2
-    }
-
     fn capacity(&self) -> usize {
         if self.closing_step.is_reached() {
             0
@@ -167,7 +163,7 @@ mod tests {
     #[test]
     fn pool_under_memory_pressure_refuses_reservations_but_allows_small_buffer() {
         static POOL: MemoryPool = MemoryPool::new(1, usize::MAX).open_until(MemoryPressure::None);
-        assert!(POOL.try_reserve(1).is_none() && !POOL.is_half_free());
+        assert!(POOL.try_reserve(1).is_none());
         assert_eq!(PooledBuffer::new(&POOL, usize::MAX).append(&[0; 99_000]), UNPOOLED_BYTES);
     }
 }

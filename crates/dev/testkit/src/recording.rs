@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use aws_lc_rs::digest;
-use flate2::read::MultiGzDecoder;
+use flate2::read::GzDecoder;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -97,15 +97,14 @@ pub fn body_text(bytes: &[u8]) -> Option<String> {
 }
 
 /// Decompresses a body. Returns `None` if the content coding is unknown or the data is corrupt.
+///
+/// Like many clients, it stops after one gzip member or zstd frame.
 pub fn decompress(coding: &str, bytes: &[u8]) -> Option<Vec<u8>> {
     let mut content = Vec::new();
     match coding {
-        "gzip" => MultiGzDecoder::new(bytes).read_to_end(&mut content).ok()?,
+        "gzip" => GzDecoder::new(bytes).read_to_end(&mut content).ok()?,
         "br" => brotli::Decompressor::new(bytes, 4096).read_to_end(&mut content).ok()?,
-        "zstd" => {
-            content = zstd::stream::decode_all(bytes).ok()?;
-            content.len()
-        }
+        "zstd" => zstd::Decoder::new(bytes).ok()?.single_frame().read_to_end(&mut content).ok()?,
         _ => return None,
     };
     Some(content)

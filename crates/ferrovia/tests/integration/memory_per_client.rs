@@ -1,7 +1,7 @@
 //! Idle and stalled clients hold little memory, and it returns when they leave.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -14,19 +14,30 @@ use testkit::wait::eventually;
 use crate::binary::ferrovia;
 
 #[test]
-fn idle_compressed_streams_hold_no_encoder() {
+fn streams_fall_back_to_gzip_only_when_memory_is_short() {
     let event = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: 1\n\n";
     let reply = vec![MockReply { raw: Some(event.to_owned()), ..MockReply::default() }];
-    let site = Site::start(
-        UpstreamSpec { reply, ..UpstreamSpec::default() },
-        json!({"compress": {}}),
-        ".",
-    );
+    let spec = UpstreamSpec { reply, ..UpstreamSpec::default() };
+    let site = Site::start(spec, json!({"compress": {"encodings": ["zstd", "gzip"]}}), ".");
+    let mut clients = Vec::new();
+    let mut open = |accepted| {
+        let client = site.stall(accepted);
+        let encoding = content_encoding(&client);
+        clients.push(client);
+        encoding
+    };
+    assert!((0..200).all(|_| open("zstd, gzip") == "zstd"));
+
+    site.proxy.reload_with(json!({"core": {"memoryLimit": "224Mi"}}));
+    eventually("the lower limit", || content_encoding(&site.stall("zstd, gzip")) == "gzip");
+    assert_eq!(open("zstd"), "identity");
+    assert_eq!(open("zstd, gzip;q=0"), "identity");
     let before = site.resident_kib();
-    let _clients: Vec<_> = (0..80).map(|_| site.stall("gzip")).collect();
-    eventually("the encoders are freed", || site.resident_kib() < before + (12 << 10));
-    let _more: Vec<_> = (0..300).map(|number| site.stall(["br", "zstd"][number % 2])).collect();
-    eventually("only the pool is in use", || site.resident_kib() < before + (56 << 10));
+    assert!((0..100).all(|_| open("zstd, gzip") == "gzip"));
+    eventually("they share an encoder", || site.resident_kib() < before + (12 << 10));
+
+    drop(clients);
+    eventually("memory to spare", || content_encoding(&site.stall("zstd, gzip")) == "zstd");
 }
 
 #[test]
@@ -143,6 +154,14 @@ impl Site {
             assert!(requests.iter().all(|request| request.body == upload_body()));
         }
     }
+}
+
+/// Reads the rest of a response head.
+fn content_encoding(client: &TcpStream) -> String {
+    let lines = BufReader::new(client).lines().map(|line| line.expect("a line of the head"));
+    let mut head = lines.take_while(|line| !line.is_empty());
+    let encoding = head.find_map(|line| line.strip_prefix("Content-Encoding: ").map(str::to_owned));
+    encoding.unwrap_or_else(|| "identity".to_owned())
 }
 
 fn upload_body() -> Vec<u8> {

@@ -85,8 +85,10 @@ impl Negotiation {
         };
         // Traefik: negotiates gzip a second time with a parser that reads only the first header
         // line and ignores `*` and a missing header. If that fails, only `Vary` is set.
-        let is_declined = encoding == Encoding::Gzip && !first.is_some_and(accepts_gzip_by_name);
-        Some(EncodingChoice { encoding: (!is_declined).then_some(encoding) })
+        let allows_gzip =
+            self.encodings.contains(&Encoding::Gzip) && first.is_some_and(accepts_gzip_by_name);
+        let is_declined = encoding == Encoding::Gzip && !allows_gzip;
+        Some(EncodingChoice { encoding: (!is_declined).then_some(encoding), allows_gzip })
     }
 
     fn best_coding(&self, headers: &HeaderList) -> Option<Coding> {
@@ -161,8 +163,8 @@ mod tests {
         let headers = fixture::headers(&fields);
         match negotiation.choose(&headers) {
             None => "none",
-            Some(EncodingChoice { encoding: None }) => "vary",
-            Some(EncodingChoice { encoding: Some(encoding) }) => encoding.name(),
+            Some(EncodingChoice { encoding: None, .. }) => "vary",
+            Some(EncodingChoice { encoding: Some(encoding), .. }) => encoding.name(),
         }
     }
 

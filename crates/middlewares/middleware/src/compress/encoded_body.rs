@@ -2,9 +2,6 @@
 //!
 //! The body is first buffered, because most end soon and one pass is cheaper. A streaming encoder
 //! takes over when the body outgrows the buffer, or when a flush is due.
-//!
-//! Encoders are large, so they share a pool. A stream returns its encoder when it idles or stalls.
-//! Without room in the pool, it has one only while it is being polled.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -14,16 +11,14 @@ use std::{io, mem};
 use bytes::Bytes;
 use exchange::{Body, BodyError, BodyFrame, BodyStream};
 use header_list::HeaderList;
-use spool::{MemoryPool, PoolReservation};
 use tokio::time::{Sleep, sleep};
 
-use super::encoder::Encoding;
+use super::encoder::{Encoder, EncoderPermit};
 use super::one_pass;
-use super::stream_encoder::StreamEncoder;
 
 pub(super) struct EncodedBody {
     source: Body,
-    encoding: Encoding,
+    permit: EncoderPermit,
     /// Source data that is neither buffered nor encoded yet.
     pending_input: Bytes,
     state: EncodingState,
@@ -31,16 +26,6 @@ pub(super) struct EncodedBody {
     flush_policy: FlushPolicy,
     flush_timer: Option<Pin<Box<Sleep>>>,
     trailers: Option<HeaderList>,
-    lease: Option<EncoderLease>,
-}
-
-/// The right to keep an encoder between polls.
-struct EncoderLease {
-    _reservation: PoolReservation,
-    /// `None` while an idle stream keeps its encoder.
-    idle_timer: Option<Pin<Box<Sleep>>>,
-    /// The encoder has had input since the timer started.
-    was_used: bool,
 }
 
 /// When the client gets the data that preceded a pause of the source.
@@ -53,23 +38,21 @@ pub(super) enum FlushPolicy {
 
 enum EncodingState {
     Buffering(Vec<u8>),
-    Streaming(Box<StreamEncoder>),
-    Failed,
+    Streaming(Box<Encoder>),
     Ended,
 }
 
 impl EncodedBody {
-    pub(super) fn wrap(source: Body, encoding: Encoding, flush_policy: FlushPolicy) -> Body {
+    pub(super) fn wrap(source: Body, permit: EncoderPermit, flush_policy: FlushPolicy) -> Body {
         Body::Stream(Box::new(Self {
             source,
-            encoding,
+            permit,
             pending_input: Bytes::new(),
             state: EncodingState::Buffering(Vec::new()),
             has_unflushed_input: false,
             flush_policy,
             flush_timer: None,
             trailers: None,
-            lease: None,
         }))
     }
 
@@ -98,9 +81,9 @@ impl EncodedBody {
     }
 
     /// Returns the streaming encoder, which the first call starts with the buffered data.
-    fn ensure_encoder(&mut self) -> io::Result<&mut StreamEncoder> {
+    fn ensure_encoder(&mut self) -> io::Result<&mut Encoder> {
         if let EncodingState::Buffering(buffer) = &self.state {
-            let mut encoder = Box::new(StreamEncoder::new(self.encoding)?);
+            let mut encoder = Box::new(Encoder::new(self.permit.encoding, None)?);
             encoder.write(buffer)?;
             self.state = EncodingState::Streaming(encoder);
         }
@@ -117,9 +100,6 @@ impl EncodedBody {
             true => self.pending_input.split_to(STEP_BYTES_MAX),
             false => mem::take(&mut self.pending_input),
         };
-        if let Some(lease) = &mut self.lease {
-            lease.was_used = true;
-        }
         let encoder = self.ensure_encoder()?;
         encoder.write(&piece)?;
         // Hold back small output, such as just a header, until more data, a flush or the end.
@@ -145,31 +125,12 @@ impl EncodedBody {
         Poll::Ready(Ok(encoder.take_output()))
     }
 
-    /// Suspends the encoder unless it has a lease. The next step or flush sends its output.
-    fn poll_lease(&mut self, context: &mut Context<'_>) {
-        let EncodingState::Streaming(encoder) = &mut self.state else {
-            self.lease = None;
-            return;
-        };
-        if encoder.is_suspended() {
-            return;
-        }
-        if self.lease.is_none() {
-            self.lease = EncoderLease::try_new(self.encoding);
-        }
-        self.lease.take_if(|lease| lease.poll_expired(self.encoding, context).is_ready());
-        if self.lease.is_none() && encoder.suspend().is_err() {
-            self.state = EncodingState::Failed;
-        }
-    }
-
     /// Finishes the stream. Even an empty body produces output, because zero bytes are not valid in
     /// any encoding.
     fn finish(&mut self) -> io::Result<Vec<u8>> {
         match mem::replace(&mut self.state, EncodingState::Ended) {
-            EncodingState::Buffering(body) => one_pass::encode(self.encoding, &body),
+            EncodingState::Buffering(body) => one_pass::encode(self.permit.encoding, &body),
             EncodingState::Streaming(encoder) => encoder.finish(),
-            EncodingState::Failed => Err(io::Error::other("the encoder has failed")),
             EncodingState::Ended => Ok(Vec::new()),
         }
     }
@@ -225,7 +186,13 @@ impl BodyStream for EncodedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<BodyFrame, BodyError>>> {
         let polled = self.poll_encoded(context);
-        self.poll_lease(context);
+        // The next step or flush sends the output of the pause.
+        if let EncodingState::Streaming(encoder) = &mut self.state
+            && encoder.pause().is_err()
+        {
+            self.state = EncodingState::Ended;
+            return Poll::Ready(Some(Err(BodyError::Transform)));
+        }
         polled
     }
 
@@ -235,36 +202,10 @@ impl BodyStream for EncodedBody {
     }
 
     fn poll_upload(&mut self, context: &mut Context<'_>) {
-        self.poll_lease(context);
         self.source.poll_upload(context);
     }
 }
 
-impl EncoderLease {
-    fn try_new(encoding: Encoding) -> Option<Self> {
-        let reservation = ENCODER_POOL.try_reserve(encoding.encoder_bytes())?;
-        Some(Self { _reservation: reservation, idle_timer: None, was_used: true })
-    }
-
-    /// Resolves when the encoder is idle. Only gzip continues without a loss in compression, so the
-    /// others keep theirs while few streams need one.
-    fn poll_expired(&mut self, encoding: Encoding, context: &mut Context<'_>) -> Poll<()> {
-        loop {
-            if let Some(timer) = &mut self.idle_timer {
-                ready!(timer.as_mut().poll(context));
-            }
-            self.idle_timer = mem::take(&mut self.was_used).then(|| Box::pin(sleep(IDLE_TIMEOUT)));
-            if self.idle_timer.is_none() {
-                let is_kept = encoding != Encoding::Gzip && ENCODER_POOL.is_half_free();
-                return if is_kept { Poll::Pending } else { Poll::Ready(()) };
-            }
-        }
-    }
-}
-
-static ENCODER_POOL: MemoryPool = MemoryPool::new(32, 32 << 20);
-/// A stream returns its encoder after one to two such periods without input.
-const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Bytes encoded per step, which takes about half a millisecond.
 const STEP_BYTES_MAX: usize = 32 << 10;
 /// Steps without output before yielding to the worker. A step produces output at the latest when

@@ -1,12 +1,13 @@
 //! Common interface to the gzip, brotli and zstd encoders, writing to memory.
 
-use std::cell::Cell;
 use std::io::{self, Write};
 
 use brotli::CompressorWriter;
 use brotli::enc::BrotliEncoderParams;
-use flate2::{Compress, Compression, FlushCompress, Status};
+use spool::{SparePool, SpareReservation};
 use zstd::zstd_safe::CParameter;
+
+use super::gzip_encoder::GzipEncoder;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
@@ -27,25 +28,38 @@ impl Encoding {
             Self::Zstd => "zstd",
         }
     }
+}
 
-    /// Returns about how much memory an [`Encoder`] takes.
-    pub(super) fn encoder_bytes(self) -> usize {
-        match self {
-            Self::Gzip | Self::Zstd => 384 << 10,
-            Self::Brotli => 1280 << 10,
-        }
+/// An encoding, with the memory to finish a stream in it.
+pub(super) struct EncoderPermit {
+    pub(super) encoding: Encoding,
+    _reservation: Option<SpareReservation>,
+}
+
+impl EncoderPermit {
+    /// Always available, because a gzip stream can borrow its encoder.
+    pub(super) const GZIP: Self = Self { encoding: Encoding::Gzip, _reservation: None };
+
+    /// Returns `None` if memory is short. A second encoder could not continue a zstd frame, and
+    /// some clients silently drop all frames but the first.
+    pub(super) fn try_new(encoding: Encoding) -> Option<Self> {
+        let encoder_bytes = match encoding {
+            Encoding::Gzip => return Some(Self::GZIP),
+            Encoding::Brotli => 1280 << 10,
+            Encoding::Zstd => 384 << 10,
+        };
+        Some(Self { encoding, _reservation: Some(ENCODER_POOL.try_reserve(encoder_bytes)?) })
     }
 }
 
 /// A streaming encoder. The window size bounds its memory.
 pub(super) enum Encoder {
-    /// The content of a gzip stream, without header and trailer.
-    Deflate(Compress, Vec<u8>),
+    Gzip(GzipEncoder),
     Brotli(Box<CompressorWriter<Vec<u8>>>),
     Zstd(zstd::stream::write::Encoder<'static, Vec<u8>>),
 }
 
-const GZIP_LEVEL: u32 = 5;
+static ENCODER_POOL: SparePool = SparePool::of_free_memory();
 const BROTLI_QUALITY: i32 = 4;
 /// 256 KiB. A larger window costs memory per response and does not help web pages.
 const BROTLI_WINDOW_BITS: u8 = 18;
@@ -63,7 +77,7 @@ impl Encoder {
     /// Creates an encoder. A known length reduces memory use.
     pub(super) fn new(encoding: Encoding, length: Option<usize>) -> io::Result<Self> {
         Ok(match encoding {
-            Encoding::Gzip => Self::continue_deflate(&[])?,
+            Encoding::Gzip => Self::Gzip(GzipEncoder::new(&ENCODER_POOL)),
             Encoding::Brotli => {
                 let parameters = BrotliEncoderParams {
                     quality: BROTLI_QUALITY,
@@ -86,35 +100,10 @@ impl Encoder {
         })
     }
 
-    /// Creates an encoder that continues a flushed stream, whose input ended with `history`.
-    pub(super) fn continue_deflate(history: &[u8]) -> io::Result<Self> {
-        let mut state = SPARE_DEFLATE_STATE
-            .take()
-            .unwrap_or_else(|| Compress::new(Compression::new(GZIP_LEVEL), false));
-        state.reset();
-        if !history.is_empty() {
-            state.set_dictionary(history)?;
-        }
-        Ok(Self::Deflate(state, Vec::new()))
-    }
-
-    /// Creates an encoder that continues a flushed stream. It does not write the end of the stream.
-    pub(super) fn continue_brotli() -> Self {
-        let parameters = BrotliEncoderParams {
-            quality: BROTLI_QUALITY,
-            lgwin: i32::from(BROTLI_WINDOW_BITS),
-            catable: true,
-            bare_stream: true,
-            ..BrotliEncoderParams::default()
-        };
-        let writer = CompressorWriter::with_params(Vec::new(), BROTLI_BUFFER_LENGTH, &parameters);
-        Self::Brotli(Box::new(writer))
-    }
-
     /// Writes input. Output accumulates until [`Self::take_output`] or the end of the stream.
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
-            Self::Deflate(state, output) => deflate(state, bytes, output, FlushCompress::None),
+            Self::Gzip(writer) => writer.write(bytes),
             Self::Brotli(writer) => writer.write_all(bytes),
             Self::Zstd(writer) => writer.write_all(bytes),
         }
@@ -123,59 +112,42 @@ impl Encoder {
     /// Flushes all buffered input to the output.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         match self {
-            Self::Deflate(state, output) => deflate(state, &[], output, FlushCompress::Sync),
+            Self::Gzip(writer) => writer.flush(),
             Self::Brotli(writer) => writer.flush(),
             Self::Zstd(writer) => writer.flush(),
         }
     }
 
+    /// Frees the memory that the stream may not hold while it waits. This can add output.
+    pub(super) fn pause(&mut self) -> io::Result<()> {
+        match self {
+            Self::Gzip(writer) => writer.pause(),
+            Self::Brotli(_) | Self::Zstd(_) => Ok(()),
+        }
+    }
+
+    pub(super) fn output_length(&self) -> usize {
+        match self {
+            Self::Gzip(writer) => writer.output.len(),
+            Self::Brotli(writer) => writer.get_ref().len(),
+            Self::Zstd(writer) => writer.get_ref().len(),
+        }
+    }
+
     pub(super) fn take_output(&mut self) -> Vec<u8> {
         std::mem::take(match self {
-            Self::Deflate(_, output) => output,
+            Self::Gzip(writer) => &mut writer.output,
             Self::Brotli(writer) => writer.get_mut(),
             Self::Zstd(writer) => writer.get_mut(),
         })
     }
 
-    /// Drops the encoder, and leaves its memory to the next one if possible.
-    pub(super) fn recycle(self) {
-        if let Self::Deflate(state, _) = self {
-            SPARE_DEFLATE_STATE.set(Some(state));
-        }
-    }
-
     /// Finishes the stream and returns the remaining output.
     pub(super) fn finish(self) -> io::Result<Vec<u8>> {
         match self {
-            Self::Deflate(mut state, mut output) => {
-                deflate(&mut state, &[], &mut output, FlushCompress::Finish)?;
-                SPARE_DEFLATE_STATE.set(Some(state));
-                Ok(output)
-            }
+            Self::Gzip(writer) => writer.finish(),
             Self::Brotli(writer) => Ok(writer.into_inner()),
             Self::Zstd(writer) => writer.finish(),
         }
     }
-}
-
-fn deflate(
-    state: &mut Compress,
-    mut input: &[u8],
-    output: &mut Vec<u8>,
-    flush: FlushCompress,
-) -> io::Result<()> {
-    loop {
-        output.reserve(1024);
-        let read_before = state.total_in();
-        let status = state.compress_vec(input, output, flush)?;
-        input = &input[(state.total_in() - read_before) as usize..];
-        if status == Status::StreamEnd || input.is_empty() && output.len() < output.capacity() {
-            return Ok(());
-        }
-    }
-}
-
-thread_local! {
-    /// Streams without an encoder of their own take turns with this one.
-    static SPARE_DEFLATE_STATE: Cell<Option<Compress>> = const { Cell::new(None) };
 }

@@ -1,14 +1,15 @@
 //! `compress`: response compression.
 //!
 //! A small body that arrives without a pause is compressed in one pass. All others are compressed
-//! as a stream with bounded memory, and flushed so that events do not stall.
+//! as a stream with bounded memory, and flushed so that events do not stall. The encoding is
+//! final with the response head, so a stream gets only one that it has the memory to finish.
 
 mod accept_encoding;
 mod encoded_body;
 mod encoder;
+mod gzip_encoder;
 mod media_type;
 mod one_pass;
-mod stream_encoder;
 
 use config::dynamic::Compress as Settings;
 use exchange::{
@@ -26,7 +27,7 @@ use util::memory_pressure::MemoryPressure;
 
 use self::accept_encoding::Negotiation;
 use self::encoded_body::{EncodedBody, FlushPolicy};
-use self::encoder::Encoding;
+use self::encoder::{EncoderPermit, Encoding};
 use crate::shared::fixed_headers::FixedHeaders;
 use crate::shared::implicit_vary;
 
@@ -49,6 +50,8 @@ enum ContentTypeFilter {
 struct EncodingChoice {
     /// `None` if `Vary` must be set but the response is not compressed.
     encoding: Option<Encoding>,
+    /// Whether both the client and the settings allow gzip as a fallback.
+    allows_gzip: bool,
 }
 
 struct RequestState {
@@ -152,6 +155,39 @@ impl Compress {
         }
     }
 
+    /// Returns the body's new encoding, or `None` if there is no memory to compress it.
+    fn encode_body(
+        &self,
+        response: &mut Response,
+        preferred: Encoding,
+        choice: EncodingChoice,
+    ) -> Option<Encoding> {
+        if MemoryPressure::SkipCompression.is_reached() {
+            return None;
+        }
+        let has_events = is_event_stream(&response.headers);
+        // An event stream announces no length, even when it is complete.
+        if let Body::Full(bytes) = &mut response.body
+            && bytes.len() <= one_pass::BODY_BYTES_MAX
+            && !has_events
+        {
+            *bytes = one_pass::encode(preferred, bytes).ok()?.into();
+            return Some(preferred);
+        }
+        let permit = EncoderPermit::try_new(preferred).or_else(|| {
+            let allows_gzip =
+                choice.allows_gzip && self.is_compressible(&response.headers, Encoding::Gzip);
+            allows_gzip.then_some(EncoderPermit::GZIP)
+        })?;
+        let encoding = permit.encoding;
+        let flush_policy = match has_events || response.body.length().is_none() {
+            true => FlushPolicy::Immediate,
+            false => FlushPolicy::Delayed,
+        };
+        response.body = EncodedBody::wrap(response.body.take(), permit, flush_policy);
+        Some(encoding)
+    }
+
     /// Adds `Vary: Accept-Encoding` before the upstream's own `Vary` values.
     fn add_vary(&self, headers: &mut HeaderList) {
         let others: Vec<_> = headers.get_all(VARY).cloned().collect();
@@ -204,9 +240,9 @@ impl Middleware for Compress {
             && self.is_large_enough(response, encoding)
             && self.is_compressible(&response.headers, encoding)
         {
-            match MemoryPressure::SkipCompression.is_reached() {
-                true => ShedCause::CompressionSkipped.record(),
-                false => encode(response, encoding),
+            match self.encode_body(response, encoding, chosen) {
+                Some(encoding) => set_encoded_headers(&mut response.headers, encoding),
+                None => ShedCause::CompressionSkipped.record(),
             }
         }
         response.headers.remove(NO_GZIP);
@@ -224,29 +260,12 @@ impl Middleware for Compress {
     }
 }
 
-fn encode(response: &mut Response, encoding: Encoding) {
-    let has_events = is_event_stream(&response.headers);
-    response.body = match response.body.take() {
-        // An event stream announces no length, even when it is complete.
-        Body::Full(bytes) if bytes.len() <= one_pass::BODY_BYTES_MAX && !has_events => {
-            match one_pass::encode(encoding, &bytes) {
-                Ok(encoded) => Body::Full(encoded.into()),
-                Err(_) => {
-                    response.body = Body::Full(bytes);
-                    return;
-                }
-            }
-        }
-        body if has_events || body.length().is_none() => {
-            EncodedBody::wrap(body, encoding, FlushPolicy::Immediate)
-        }
-        body => EncodedBody::wrap(body, encoding, FlushPolicy::Delayed),
-    };
-    response.headers.retain(|name, _| {
+fn set_encoded_headers(headers: &mut HeaderList, encoding: Encoding) {
+    headers.retain(|name, _| {
         name != CONTENT_LENGTH && name != ACCEPT_RANGES && !DIGEST_HEADERS.contains(&name.as_str())
     });
-    EtagSuffix::COMPRESSED.derive(&mut response.headers);
-    response.headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoding.name()));
+    EtagSuffix::COMPRESSED.derive(headers);
+    headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoding.name()));
 }
 
 fn has_no_transform(headers: &HeaderList) -> bool {

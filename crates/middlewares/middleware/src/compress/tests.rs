@@ -1,10 +1,12 @@
 use std::future::poll_fn;
 use std::io::Read;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use exchange::{BodyError, BodyFrame, BodyStream};
+use spool::SparePool;
 
-use super::stream_encoder::StreamEncoder;
+use super::gzip_encoder::GzipEncoder;
 use super::*;
 use crate::fixture::{self, ScriptedBody, ScriptedBodyStep};
 
@@ -35,11 +37,14 @@ fn accept(response: Response, accept: &str) -> Response {
     run(&settings(), "GET", &[("Accept-Encoding", accept)], response)
 }
 
+/// Like many clients, it stops after one gzip member or zstd frame.
 fn decoder<'a>(encoding: &str, bytes: &'a [u8]) -> Box<dyn Read + 'a> {
     match encoding {
         "gzip" => Box::new(flate2::read::GzDecoder::new(bytes)),
         "br" => Box::new(brotli::Decompressor::new(bytes, 4096)),
-        "zstd" => Box::new(zstd::stream::read::Decoder::new(bytes).expect("a decoder")),
+        "zstd" => {
+            Box::new(zstd::stream::read::Decoder::new(bytes).expect("a decoder").single_frame())
+        }
         other => panic!("no encoding {other}"),
     }
 }
@@ -403,51 +408,66 @@ fn status_304_returns_the_etag_the_client_sent() {
 }
 
 #[test]
-fn encoder_output_decodes_intact_after_random_flushes_and_suspends() {
+fn gzip_stream_stays_one_member_while_memory_comes_and_goes() {
+    static CAPACITY: AtomicUsize = AtomicUsize::new(0);
+    static POOL: SparePool = SparePool::with_capacity(|| CAPACITY.load(Ordering::Relaxed));
     let mut random = fastrand::Rng::with_seed(1);
     let noise: String = (0..40_000).map(|_| random.alphanumeric()).collect();
     let source = [BIG, &" ".repeat(9000), &noise, &"abcd".repeat(3000), BIG].concat();
-    for encoding in [Encoding::Gzip, Encoding::Brotli, Encoding::Zstd].repeat(60) {
-        let mut encoder = StreamEncoder::new(encoding).expect("an encoder");
+    for _ in 0..150 {
+        let mut encoder = GzipEncoder::new(&POOL);
         let mut text = String::new();
         let mut output = Vec::new();
         for _ in 0..random.usize(1..40) {
             let length_max = [3, 300, 60_000][random.usize(..3)];
-            let length = random.usize(1..=length_max);
+            let length = random.usize(..=length_max);
             let piece = &source[random.usize(..source.len() - length)..][..length];
             text.push_str(piece);
             encoder.write(piece.as_bytes()).expect("a write");
+            CAPACITY.store([0, 0, usize::MAX][random.usize(..3)], Ordering::Relaxed);
             match random.u8(..4) {
                 0 => encoder.flush().expect("a flush"),
-                1 => output.extend(encoder.take_output()),
-                _ => encoder.suspend().expect("a flush"),
+                1 => output.append(&mut encoder.output),
+                _ => encoder.pause().expect("a flush"),
             }
         }
         encoder.flush().expect("a flush");
-        output.extend(encoder.take_output());
+        output.append(&mut encoder.output);
         let mut flushed = vec![0; text.len()];
-        decoder(encoding.name(), &output).read_exact(&mut flushed).expect("all input so far");
+        decoder("gzip", &output).read_exact(&mut flushed).expect("all input so far");
         output.extend(encoder.finish().expect("an end"));
-        assert!(decode(encoding.name(), &output) == text, "{encoding:?}");
+        assert!(decode("gzip", &output) == text);
     }
 }
 
-fn encode_suspended_events(encoding: Encoding) -> Vec<u8> {
-    let mut encoder = StreamEncoder::new(encoding).expect("an encoder");
+#[test]
+fn gzip_stream_without_memory_still_refers_to_earlier_events() {
+    static NO_POOL: SparePool = SparePool::with_capacity(|| 0);
+    let mut encoder = GzipEncoder::new(&NO_POOL);
     for number in 0..100 {
         encoder.write(format!("id: {number}\n{}", &BIG[..500]).as_bytes()).expect("a write");
-        encoder.suspend().expect("a flush");
+        encoder.pause().expect("a flush");
     }
-    encoder.finish().expect("an end")
+    assert!(encoder.finish().expect("an end").len() < 3000);
+}
+
+/// Returns a compressed stream that pauses after each of three copies of `piece`.
+fn pausing_stream(encoding: &str, piece: &'static str) -> Body {
+    let steps = (0..3).flat_map(|_| [ScriptedBodyStep::Data(piece), ScriptedBodyStep::Pending]);
+    let mut response = fixture::response(200, &[], "");
+    response.body = ScriptedBody::build(None, steps.collect());
+    accept(response, encoding).body
 }
 
 #[test]
-fn suspended_gzip_keeps_its_history_window() {
-    assert!(encode_suspended_events(Encoding::Gzip).len() < 3000);
-}
-
-#[test]
-fn suspended_zstd_keeps_short_events_in_one_frame() {
-    let output = encode_suspended_events(Encoding::Zstd);
-    assert_eq!(zstd::zstd_safe::find_frame_compressed_size(&output), Ok(output.len()));
+fn open_streams_do_not_change_the_compressed_bytes_of_another() {
+    for encoding in ["gzip", "br", "zstd"] {
+        let alone = fixture::read_to_end(pausing_stream(encoding, BIG));
+        let mut neighbors: Vec<_> = (0..150).map(|_| pausing_stream(encoding, "hello")).collect();
+        for neighbor in &mut neighbors {
+            fixture::block_on(neighbor.next_frame()).expect("a frame").expect("data");
+        }
+        assert!(fixture::read_to_end(pausing_stream(encoding, BIG)) == alone, "{encoding}");
+        assert!(decode(encoding, &alone) == BIG.repeat(3), "{encoding}");
+    }
 }
