@@ -33,6 +33,7 @@ pub struct Http2CreditFilter {
     incoming_start_length: usize,
     /// The rest of the incoming frame.
     skipped_bytes: usize,
+    has_server_replied: bool,
 }
 
 /// What to do with the next outgoing bytes.
@@ -61,6 +62,7 @@ impl Http2CreditFilter {
             incoming_start: [0; _],
             incoming_start_length: 0,
             skipped_bytes: 0,
+            has_server_replied: false,
         }
     }
 
@@ -70,6 +72,16 @@ impl Http2CreditFilter {
             Some((_, sum)) => *sum += bytes,
             None => self.grants.push((stream, bytes)),
         }
+    }
+
+    pub fn has_grants(&self) -> bool {
+        !self.grants.is_empty()
+    }
+
+    /// Returns `true` once a frame has arrived that needs a whole round trip. The server's own
+    /// SETTINGS do not: they may come with the TLS handshake.
+    pub fn has_server_replied(&self) -> bool {
+        self.has_server_replied
     }
 
     /// Moves the grants to the output. The client must not be inside a frame or a header block.
@@ -151,6 +163,7 @@ impl Http2CreditFilter {
         head: FrameHead,
         pad_length: Option<u8>,
     ) -> Result<(), Http2ErrorCode> {
+        self.has_server_replied |= head.stream != 0 || head.kind == SETTINGS && head.has_flag(ACK);
         let Some(index) = self.find(head.stream) else { return Ok(()) };
         if head.kind == RST_STREAM
             || matches!(head.kind, DATA | HEADERS) && head.has_flag(END_STREAM)
@@ -260,6 +273,16 @@ mod tests {
             assert_eq!(send(&mut filter, &reset, step), [&reset[..], &update(1, 4)].concat());
             assert_eq!((filter.streams.len(), filter.grants.len()), (1, 0));
         }
+    }
+
+    #[test]
+    fn acknowledged_settings_count_as_a_reply_but_the_servers_own_do_not() {
+        let mut filter = with_streams(&[]);
+        let preface = [frame(SETTINGS, 0, 0, &[]), update(0, 5)].concat();
+        filter.handle_incoming(&preface).expect("valid frames");
+        assert!(!filter.has_server_replied());
+        filter.handle_incoming(&frame(SETTINGS, ACK, 0, &[])).expect("a valid frame");
+        assert!(filter.has_server_replied());
     }
 
     #[test]

@@ -78,6 +78,18 @@ fn proxy_pings_http2_client_for_each_upload_blocked_by_flow_control() {
 }
 
 #[test]
+fn idle_streams_do_not_reduce_the_window_of_a_new_upstream_stream() {
+    let server = Server::start();
+    let rig = Setup::h2c(server.address).start();
+    let mut client = Frames::connect(rig.address);
+    (0..80).for_each(|index| client.send(encode_post_headers(2 * index + 1, "/", &[])));
+    let mut upstream = raw_http2_server::Frames::accept(&server, &[]);
+    let updates = std::iter::repeat_with(|| upstream.next(&[WINDOW_UPDATE]));
+    let grants: Vec<_> = updates.filter(|it| it.stream != 0).map(|it| it.code()).take(80).collect();
+    assert_eq!(grants, [(1 << 20) - (128 << 10); 80]);
+}
+
+#[test]
 fn high_latency_upstream_gets_larger_stream_window() {
     let server = Server::start();
     let rig = Setup::h2c(server.address).start();

@@ -25,7 +25,6 @@ use crate::net::Socket;
 use crate::upstream::http2::driver::{CloseReason, Driver};
 use crate::upstream::http2::ping_monitor::PingMonitor;
 use crate::upstream::http2::socket_io::{MonitoredSocket, ReadStats, SocketState, WeakSocket};
-use crate::upstream::http2::stream_window::ServerPath;
 use crate::upstream::http2::takeover::{Offer, Offers, TakeoverListener};
 use crate::upstream::idle_expiry::IdleExpiry;
 use crate::upstream::loop_detection::SelfConnection;
@@ -68,7 +67,6 @@ pub(super) struct Connection {
     /// When it expires, while it has no in-flight requests.
     expiry: Cell<IdleExpiry>,
     read_stats: Rc<ReadStats>,
-    pub(super) path: ServerPath,
     /// Why the connection closed; `None` while it is open.
     close_reason: Rc<RefCell<Option<CloseReason>>>,
     /// Set if the connection loops back to this process.
@@ -80,7 +78,6 @@ pub(super) struct Connection {
 pub(super) struct DetachedConnection {
     driver: Box<Driver>,
     sender: SendRequest<Bytes>,
-    path: ServerPath,
     expiry: IdleExpiry,
 }
 
@@ -94,9 +91,6 @@ impl Connection {
         clock: &Rc<CoarseClock>,
         offers: Option<&Offers>,
     ) -> Result<Rc<Self>, ProxyError> {
-        let started_at = Instant::now();
-        let tcp_round_trip =
-            system::tcp_delivery(socket.tcp()).map_or(Duration::ZERO, |it| it.round_trip_time);
         let socket = MonitoredSocket::new(socket);
         let starting = async {
             let (sender, mut connection) = new_client_builder().handshake(socket.clone()).await?;
@@ -132,14 +126,9 @@ impl Connection {
             takeover: offers.filter(|_| self_connection.is_none()).map(Offers::register),
             _gauge_guard: server.endpoint.open_connections.increment_scoped(),
         });
-        let path = ServerPath::new(tcp_round_trip, started_at.elapsed());
         let idle_timeout = transport.idle_timeout.map(|timeout| timeout.max(FIRST_REQUEST_GRACE));
         let expiry = IdleExpiry::from_timeout(idle_timeout, clock.now());
-        Ok(Self::attach(
-            DetachedConnection { driver, sender, path, expiry },
-            self_connection,
-            clock,
-        ))
+        Ok(Self::attach(DetachedConnection { driver, sender, expiry }, self_connection, clock))
     }
 
     /// Continues another worker's connection on this one.
@@ -158,14 +147,13 @@ impl Connection {
         self_connection: Option<Box<SelfConnection>>,
         clock: &Rc<CoarseClock>,
     ) -> Rc<Self> {
-        let DetachedConnection { driver, sender, path, expiry } = detached;
+        let DetachedConnection { driver, sender, expiry } = detached;
         let connection = Rc::new(Self {
             sender: RefCell::new(sender),
             socket: driver.socket.downgrade(),
             in_flight_count: Cell::new(0),
             was_used: Cell::new(false),
             expiry: Cell::new(expiry),
-            path,
             read_stats: Rc::new(ReadStats::new(clock)),
             close_reason: Rc::default(),
             self_connection,
@@ -191,7 +179,7 @@ impl Connection {
                 };
                 let Some(this) = this.upgrade().filter(|it| it.can_move()) else { continue };
                 let (sender, expiry) = (this.sender.borrow().clone(), this.expiry.get());
-                match request.send(DetachedConnection { driver, sender, path: this.path, expiry }) {
+                match request.send(DetachedConnection { driver, sender, expiry }) {
                     Ok(()) => return this.retire(),
                     Err(unwanted) => driver = unwanted.driver,
                 }
@@ -247,6 +235,11 @@ impl Connection {
         if let Some(socket) = self.socket.upgrade() {
             socket.lock().grant_credit(stream.as_u32(), bytes);
         }
+    }
+
+    /// Returns the round-trip time to the server. It is known before the first response.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.socket.upgrade().and_then(|socket| socket.lock().round_trip).unwrap_or_default()
     }
 
     /// Returns `true` if requests have long been waiting for any byte from the server.

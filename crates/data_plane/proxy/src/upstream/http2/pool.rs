@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use balance::CoarseInstant;
 use exchange::ProxyError;
 use routing::{HttpServersTransport, Server, ServerUrlScheme};
-use spool::PoolReservation;
+use spool::SpareReservation;
 use telemetry::ReasonCode;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -19,6 +19,7 @@ use tokio::task::AbortHandle;
 use crate::coarse_clock::CoarseClock;
 use crate::upstream::connect::{AlpnOffer, ClientAddresses, connect_socket};
 use crate::upstream::http2::connection::Connection;
+use crate::upstream::http2::stream_window::reserve_head_start;
 use crate::upstream::http2::takeover::Offers;
 use crate::upstream::idle_expiry::{IdleExpiry, NextSweep};
 use crate::upstream::non_multiplexed::connection::Connection as Http1Connection;
@@ -75,8 +76,8 @@ pub(crate) struct StreamSlot {
     pool: Rc<Http2Pool>,
     /// The connection carried requests before this one.
     pub(super) is_reused: bool,
-    /// Covers the extra credit of a stream on a long path.
-    pub(super) head_start: Option<PoolReservation>,
+    /// Covers the extra credit that the stream starts with.
+    pub(super) head_start: Option<SpareReservation>,
 }
 
 impl Drop for StreamSlot {
@@ -176,7 +177,7 @@ impl Http2Pool {
         let responsive = usable().find(|connection| !connection.is_stalled());
         let connection = responsive.or_else(|| usable().nth(STALLED_MAX - 1))?;
         let is_reused = connection.acquire_stream();
-        let head_start = connection.path.reserve_head_start();
+        let head_start = reserve_head_start();
         Some(StreamSlot {
             connection: Rc::clone(connection),
             pool: Rc::clone(self),

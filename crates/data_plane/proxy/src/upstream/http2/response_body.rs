@@ -39,16 +39,17 @@ impl Http2ResponseBody {
         first_chunk: Bytes,
         remaining_length: Option<u64>,
         upload: Option<Http2Upload>,
-        slot: StreamSlot,
+        mut slot: StreamSlot,
         deadlines: Option<Box<AttemptDeadlines>>,
     ) -> Self {
+        let window = StreamWindow::new(slot.head_start.take(), slot.connection.round_trip());
         let slot = Some(slot);
         let body = Self {
             stream,
             remaining_length,
             first_chunk,
             has_more_data: true,
-            window: StreamWindow::default(),
+            window,
             upload,
             deadlines,
             error: None,
@@ -75,8 +76,7 @@ impl Http2ResponseBody {
 
     fn record_consumed(&mut self, data: Bytes) -> Bytes {
         if let Some(StreamSlot { connection, .. }) = &self.slot
-            && let Some(credit) =
-                self.window.record_consumed(data.len(), connection.path, Instant::now())
+            && let Some(credit) = self.window.record_consumed(data.len() as u32, Instant::now())
         {
             connection.grant_credit(self.stream.stream_id(), credit);
         }

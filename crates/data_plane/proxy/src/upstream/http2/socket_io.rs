@@ -23,6 +23,8 @@ use crate::net::{ReadThrottle, Socket};
 const FRAME_HEADER_LENGTH: usize = 9;
 /// The type of SETTINGS frames.
 const SETTINGS_FRAME_TYPE: u8 = 4;
+/// Up to this many bytes are copied, so that they share a write with pending credit.
+const BATCH_BYTES_MAX: usize = 16 << 10;
 
 /// A byte stream to a server. Only one worker uses it at a time, so the lock is never contended.
 #[derive(Clone)]
@@ -35,6 +37,9 @@ pub(super) struct SocketState {
     pub(super) socket: Socket,
     first_frame_header: [u8; FRAME_HEADER_LENGTH],
     byte_count: usize,
+    opened_at: Instant,
+    /// The time until the server first replied. The kernel's figure would end at a relay.
+    pub(super) round_trip: Option<Duration>,
     /// The driver resets this.
     pub(super) has_read: bool,
     credit_filter: Http2CreditFilter,
@@ -56,6 +61,8 @@ impl MonitoredSocket {
             socket,
             first_frame_header: [0; FRAME_HEADER_LENGTH],
             byte_count: 0,
+            opened_at: Instant::now(),
+            round_trip: None,
             has_read: false,
             credit_filter: Http2CreditFilter::new(INITIAL_WINDOW),
             driver: Waker::noop().clone(),
@@ -137,12 +144,17 @@ impl SocketState {
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_write_filter_output(context))?;
         let Some(first) = slices.first() else { return Poll::Ready(Ok(0)) };
+        let length = slices.iter().map(|slice| slice.len()).sum();
         let written = ready!(match self.credit_filter.handle_outgoing(first) {
             Http2FilterVerdict::Drop(count) => return Poll::Ready(Ok(count)),
-            Http2FilterVerdict::Pass(count)
-                if count < slices.iter().map(|slice| slice.len()).sum() =>
-            {
+            Http2FilterVerdict::Pass(count) if count < length => {
                 self.socket.poll_write(context, &[IoSlice::new(&first[..count.min(first.len())])])
+            }
+            Http2FilterVerdict::Pass(_)
+                if length <= BATCH_BYTES_MAX && self.credit_filter.has_grants() =>
+            {
+                slices.iter().for_each(|slice| self.credit_filter.output.extend_from_slice(slice));
+                Poll::Ready(Ok(length))
             }
             Http2FilterVerdict::Pass(_) => self.socket.poll_write(context, slices),
         })?;
@@ -183,6 +195,9 @@ impl AsyncRead for MonitoredSocket {
         let bytes = &buffer.filled()[before..];
         state.record_read(bytes);
         let checked = state.credit_filter.handle_incoming(bytes);
+        if state.round_trip.is_none() && state.credit_filter.has_server_replied() {
+            state.round_trip = Some(state.opened_at.elapsed());
+        }
         Poll::Ready(checked.map_err(|_| io::Error::other("the server ignores HTTP/2 flow control")))
     }
 }
@@ -210,8 +225,10 @@ impl AsyncWrite for MonitoredSocket {
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut state = self.lock();
-        // Grants add up while the socket is full.
-        ready!(state.poll_write_filter_output(context))?;
+        if state.credit_filter.output.len() > BATCH_BYTES_MAX {
+            // Grants add up while the socket is full.
+            ready!(state.poll_write_filter_output(context))?;
+        }
         // `h2` flushes in each poll, and only after whole frames and header blocks.
         state.credit_filter.flush_grants();
         ready!(state.poll_write_filter_output(context))?;

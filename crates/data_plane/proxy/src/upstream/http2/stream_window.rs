@@ -1,142 +1,130 @@
 //! hot path
 //!
 //! The receive window of one upstream stream, which follows the reader of its response.
+//!
+//! It has three parts: the initial window, a head start from spare memory, and growth.
 
 use std::time::{Duration, Instant};
 
-use spool::{MemoryPool, PoolReservation};
+use spool::{SparePool, SpareReservation};
 
 use crate::flow_control::{INITIAL_WINDOW, Reservation, WindowEstimator};
 
-/// The distance to a server.
-#[derive(Clone, Copy)]
-pub(super) struct ServerPath {
-    round_trip: Duration,
-    /// Waiting for a window to grow would delay a response noticeably.
-    is_long: bool,
-    /// A window grows after its reader has taken this much without a stall.
-    proof_bytes: usize,
-}
-
-#[derive(Default)]
 pub(super) struct StreamWindow {
+    head_start: Option<SpareReservation>,
+    round_trip: Duration,
     estimator: WindowEstimator,
     growth: Reservation,
     /// Credit that the server has not been told about.
     owed_bytes: u32,
-    last_read_at: Option<Instant>,
-    read_since_stall: usize,
 }
 
-impl ServerPath {
-    /// The kernel sees only the next hop. The handshake sees all, but also a busy server's delay,
-    /// and nothing if SETTINGS arrive with the TLS handshake.
-    pub(super) fn new(tcp_round_trip: Duration, handshake_time: Duration) -> Self {
-        let (is_long, proof_bytes) = if tcp_round_trip >= LONG_ROUND_TRIP_MIN {
-            (true, 0)
-        } else if handshake_time >= LONG_HANDSHAKE_MIN {
-            (true, FAST_READER_BYTES_MIN / 2)
-        } else {
-            (false, FAST_READER_BYTES_MIN)
-        };
-        Self { round_trip: tcp_round_trip.max(handshake_time), is_long, proof_bytes }
-    }
-
-    /// Returns how far a window may grow after its reader has taken this much without a stall.
-    ///
-    /// A short path needs little, so its growth is gradual: kernels can absorb several MiB for a
-    /// client that has stopped reading.
-    fn growth_max(self, read_bytes: usize) -> usize {
-        match read_bytes.checked_sub(self.proof_bytes) {
-            None => 0,
-            Some(_) if self.is_long => usize::MAX,
-            Some(beyond_proof) => beyond_proof / SHORT_PATH_GROWTH_DIVISOR,
-        }
-    }
-
-    /// Reserves [`HEAD_START_BYTES`] for a new stream on a long path.
-    pub(super) fn reserve_head_start(self) -> Option<PoolReservation> {
-        self.is_long.then(|| HEAD_START_POOL.try_reserve(HEAD_START_BYTES as usize))?
-    }
+/// Reserves [`HEAD_START_BYTES`] for a new stream.
+pub(super) fn reserve_head_start() -> Option<SpareReservation> {
+    HEAD_START_POOL.try_reserve(HEAD_START_BYTES as usize)
 }
 
 impl StreamWindow {
-    /// Records consumed data. Returns the credit to send, if that is worth a frame.
-    pub(super) fn record_consumed(
-        &mut self,
-        bytes: usize,
-        path: ServerPath,
-        now: Instant,
-    ) -> Option<u32> {
-        let stall_time = STALL_TIME_MIN.max(4 * path.round_trip);
-        if self.last_read_at.replace(now).is_some_and(|last| now - last > stall_time) {
-            self.read_since_stall = 0;
+    pub(super) fn new(head_start: Option<SpareReservation>, round_trip: Duration) -> Self {
+        Self {
+            head_start,
+            round_trip,
+            estimator: WindowEstimator::default(),
+            growth: Reservation::default(),
+            owed_bytes: 0,
         }
-        self.read_since_stall = self.read_since_stall.saturating_add(bytes);
-        let needed = self.estimator.record(bytes, now, path.round_trip);
-        let allowed = u32::try_from(path.growth_max(self.read_since_stall)).unwrap_or(u32::MAX);
-        let wanted = needed.saturating_sub(INITIAL_WINDOW).min(allowed);
-        // A window shrinks by withholding credit. Half is returned, so that the server never stalls.
-        let previous = self.growth.bytes();
-        let growth = self.growth.resize(wanted, previous.saturating_sub(bytes as u32 / 2));
-        self.owed_bytes += bytes as u32 + growth - previous;
-        let is_due = self.owed_bytes >= INITIAL_WINDOW / 2 + growth / 8;
+    }
+
+    /// Records consumed data. Returns the credit to send, if that is worth a frame.
+    pub(super) fn record_consumed(&mut self, bytes: u32, now: Instant) -> Option<u32> {
+        let previous_size = self.size();
+        // A part shrinks by withholding credit. Some is returned, so that the server never stalls.
+        let shrink_max = bytes / 3;
+        if let Some(head_start) = self.head_start.as_mut().filter(|it| it.is_recalled()) {
+            head_start.shrink_by(shrink_max as usize);
+        }
+        if self.round_trip >= GROWTH_ROUND_TRIP_MIN {
+            let wanted_size = match self.estimator.record(bytes as usize, now, self.round_trip) {
+                ..=INITIAL_WINDOW => INITIAL_WINDOW,
+                // A stream without a head start catches up in one round trip.
+                needed => needed.next_power_of_two().max(USUAL_WINDOW),
+            };
+            let wanted = wanted_size.saturating_sub(self.size() - self.growth.bytes());
+            self.growth.resize(wanted, self.growth.bytes().saturating_sub(shrink_max));
+        }
+        self.owed_bytes += bytes + self.size() - previous_size;
+        let is_due = self.owed_bytes >= (self.size() / 8).max(INITIAL_WINDOW / 2);
         is_due.then(|| std::mem::take(&mut self.owed_bytes))
+    }
+
+    fn size(&self) -> u32 {
+        let head_start = self.head_start.as_ref().map_or(0, SpareReservation::bytes);
+        INITIAL_WINDOW + head_start as u32 + self.growth.bytes()
     }
 }
 
-/// With this extra credit, a response of 1 MiB arrives in one round trip.
-pub(super) const HEAD_START_BYTES: u32 = (1 << 20) - INITIAL_WINDOW;
+/// With memory to spare, a response of this size arrives in one round trip.
+const USUAL_WINDOW: u32 = 1 << 20;
+pub(super) const HEAD_START_BYTES: u32 = USUAL_WINDOW - INITIAL_WINDOW;
 /// Separate from the budget for growth, because idle streams hold it too.
-static HEAD_START_POOL: MemoryPool = MemoryPool::new(64, 32 << 20);
-const LONG_ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
-const LONG_HANDSHAKE_MIN: Duration = Duration::from_millis(20);
-/// More than twice what the kernels buffer for a client that never reads.
-const FAST_READER_BYTES_MIN: usize = 1 << 20;
-const SHORT_PATH_GROWTH_DIVISOR: usize = 16;
-const STALL_TIME_MIN: Duration = Duration::from_millis(20);
+static HEAD_START_POOL: SparePool = SparePool::of_free_memory();
+/// On a shorter path, the usual window allows several Gbit/s.
+const GROWTH_ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use super::*;
 
-    /// Returns the server's credit after a reader has taken up to `burst` bytes in each interval.
-    fn credit_after(round_trip_ms: u64, phases: &[(usize, u64, u32)]) -> u32 {
-        let path = ServerPath::new(Duration::from_millis(round_trip_ms), Duration::ZERO);
-        let mut window = StreamWindow::default();
+    /// Returns the window after a reader has taken up to `burst` bytes in each round trip.
+    fn size_after(
+        head_start: Option<SpareReservation>,
+        round_trip_ms: u64,
+        phases: &[(usize, u32)],
+    ) -> u32 {
+        let mut window = StreamWindow::new(head_start, Duration::from_millis(round_trip_ms));
         let mut now = Instant::now();
-        let mut credit = INITIAL_WINDOW;
-        for &(rounds, interval_ms, burst) in phases {
+        let mut credit = window.size();
+        for &(rounds, burst) in phases {
             for _ in 0..rounds {
-                now += Duration::from_millis(interval_ms);
+                now += window.round_trip;
                 for _ in 0..credit.min(burst) / 4096 {
-                    credit = credit - 4096 + window.record_consumed(4096, path, now).unwrap_or(0);
+                    credit = credit - 4096 + window.record_consumed(4096, now).unwrap_or(0);
                 }
-                assert_eq!(credit + window.owed_bytes, INITIAL_WINDOW + window.growth.bytes());
+                assert_eq!(credit + window.owed_bytes, window.size());
                 assert!(credit >= INITIAL_WINDOW / 2);
             }
         }
-        credit
+        window.size()
     }
 
     #[test]
-    fn a_slow_reader_keeps_the_initial_window() {
-        assert!(credit_after(1, &[(6, 1, u32::MAX), (100, 100, u32::MAX)]) <= INITIAL_WINDOW);
+    fn the_window_for_a_nearby_upstream_does_not_grow() {
+        assert_eq!(size_after(reserve_head_start(), 1, &[(80, u32::MAX)]), USUAL_WINDOW);
     }
 
     #[test]
-    fn short_burst_at_low_rtt_keeps_window_below_twice_initial_size() {
-        assert!(credit_after(1, &[(16, 1, u32::MAX)]) < 2 * INITIAL_WINDOW);
+    fn a_fast_reader_gets_the_largest_window_in_two_round_trips() {
+        assert_eq!(size_after(reserve_head_start(), 5, &[(2, u32::MAX)]), 16 << 20);
     }
 
     #[test]
-    fn a_fast_reader_gets_a_large_window() {
-        assert!(credit_after(1, &[(80, 1, u32::MAX)]) > 1 << 20);
-        assert!(credit_after(100, &[(4, 100, u32::MAX)]) > 12 << 20);
+    fn a_stream_without_a_head_start_catches_up_in_one_round_trip() {
+        assert_eq!(size_after(None, 100, &[(1, u32::MAX)]), USUAL_WINDOW);
     }
 
     #[test]
     fn the_window_shrinks_when_its_reader_slows_down() {
-        assert!(credit_after(100, &[(3, 100, u32::MAX), (2000, 100, 16 << 10)]) <= INITIAL_WINDOW);
+        assert_eq!(size_after(None, 100, &[(2, u32::MAX), (2000, 16 << 10)]), INITIAL_WINDOW);
+    }
+
+    #[test]
+    fn a_stream_returns_its_head_start_when_memory_gets_short() {
+        static CAPACITY: AtomicUsize = AtomicUsize::new(usize::MAX);
+        static POOL: SparePool = SparePool::with_capacity(|| CAPACITY.load(Ordering::Relaxed));
+        let head_start = POOL.try_reserve(HEAD_START_BYTES as usize).expect("room");
+        CAPACITY.store(0, Ordering::Relaxed);
+        assert_eq!(size_after(Some(head_start), 1, &[(20, u32::MAX)]), INITIAL_WINDOW);
     }
 }

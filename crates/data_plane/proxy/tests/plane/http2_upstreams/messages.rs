@@ -178,8 +178,8 @@ fn stalled_client_blocks_only_its_own_stream() {
     // Once the client reads, the server may go on.
     let mut reader = slow.clone_stream();
     let reading = std::thread::spawn(move || reader.bytes(4 << 20).len());
-    let update = frames.next(&[WINDOW_UPDATE]);
-    assert_eq!(update.stream, stream);
+    // The last neighbour's first credit may precede it.
+    assert!((0..2).any(|_| frames.next(&[WINDOW_UPDATE]).stream == stream));
     slow.shut_down();
     let _ = reading.join();
     let reset = frames.next(&[RST_STREAM]);
