@@ -207,6 +207,25 @@ fn unsolicited_101_on_pooled_connection_is_not_retried() {
 }
 
 #[test]
+fn handshake_loses_its_empty_content_length_unless_that_is_signed() {
+    let check = |line: &str, header: &str, expected: Option<&str>| {
+        let server = Server::start();
+        let rig = Rig::new(server.address);
+        let _client = rig.client_sending(format!(
+            "{line} HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+             Content-Length: 0\r\n{header}\r\n\r\n"
+        ));
+        assert_eq!(server.accept().request().header("Content-Length"), expected, "{line} {header}");
+    };
+    check("GET /ws", "Accept: */*", None);
+    check("GET /ws", "Authorization: Bearer token", None);
+    check("GET /ws", "Authorization: AWS4-HMAC-SHA256 SignedHeaders=content-length", Some("0"));
+    check("GET /ws", "Signature-Input: a=(\"content-length\")", Some("0"));
+    check("GET /ws?X-Amz-SignedHeaders=content-length%3Bhost", "Accept: */*", Some("0"));
+    check("POST /attach", "Accept: */*", Some("0"));
+}
+
+#[test]
 fn h2c_upgrade_headers_are_stripped() {
     let server = Server::start();
     let rig = Rig::new(server.address);

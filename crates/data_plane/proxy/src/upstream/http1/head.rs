@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use codec::BodyLength;
 use exchange::Request;
 use exchange::header_names::X_FORWARDED_FOR;
-use http::header::HeaderValue;
+use http::header::{AUTHORIZATION, HeaderName, HeaderValue};
 
 use crate::upstream::prepare_request::{
     forwarded_for_parts, join_paths, strip_hop_by_hop, upstream_host,
@@ -20,6 +20,7 @@ pub(super) fn encode(
     length: BodyLength,
 ) {
     let &ForwardContext { downstream, balancer, server } = forwarding;
+    let length = if has_needless_length(request, length) { BodyLength::None } else { length };
     let host = upstream_host(balancer, server, &request.authority).as_bytes();
     let original_headers = strip_hop_by_hop(&mut request.headers, downstream);
     // The request stays as the middlewares left it; headers for this hop are appended after the
@@ -71,3 +72,23 @@ pub(super) fn encode(
     }
     out.extend_from_slice(b"\r\n");
 }
+
+/// Java's WebSocket client sends `Content-Length: 0`, and strict servers reject such a handshake.
+fn has_needless_length(request: &Request, length: BodyLength) -> bool {
+    request.upgrade.is_some() && length == BodyLength::Fixed(0) && !signs_length(request)
+}
+
+/// Signatures list the headers that they cover, in a header or in a presigned URL.
+fn signs_length(request: &Request) -> bool {
+    let name = b"content-length";
+    let values = SIGNATURE_HEADERS.iter().flat_map(|header| request.headers.get_all(header));
+    let mut texts = values.map(HeaderValue::as_bytes).chain([request.target.as_str().as_bytes()]);
+    texts.any(|text| text.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name)))
+}
+
+/// Those of AWS, of RFC 9421, and of its drafts.
+static SIGNATURE_HEADERS: [HeaderName; 3] = [
+    AUTHORIZATION,
+    HeaderName::from_static("signature-input"),
+    HeaderName::from_static("signature"),
+];
