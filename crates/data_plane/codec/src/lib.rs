@@ -19,7 +19,7 @@
 //! - HTTP/2 framing and HPACK: `http2/connection/`, `http2/hpack/`
 //! - HTTP/3 framing and QPACK: `http3/`, `http3/qpack/`. QPACK has no dynamic table, so no stream
 //!   blocks on another
-//! - Code common to HTTP/2 and HTTP/3: `field_section/`, `priority.rs`
+//! - Code common to HTTP/2 and HTTP/3: `field_section/`, `priority/`
 
 mod authority;
 mod canonical_case;

@@ -427,16 +427,18 @@ fn priority_update_frame_and_priority_response_header_reorder_streams() {
 fn an_urgent_download_starves_no_response() {
     let mut server = Server::new();
     open_with_priorities(&mut server, ["u=0, i", "u=2", "u=7"]);
+    server.http2.classify_response(1, &fields(&[]), None);
     assert!(senders(&mut server, 144).contains(&5));
     assert_eq!(senders(&mut server, 2), [3, 3]);
 }
 
 #[test]
-fn long_responses_yield_to_short_ones_without_starving() {
+fn downloads_yield_to_short_responses_without_starving() {
     let mut server = Server::new();
     open_with_priorities(&mut server, ["u=0, i", "u=7", "u=0"]);
-    server.http2.announce_long_response(1);
-    server.http2.announce_long_response(5);
+    let attachment = fields(&[("content-disposition", "attachment")]);
+    server.http2.classify_response(1, &attachment, Some(1 << 30));
+    server.http2.classify_response(5, &attachment, Some(1 << 30));
     let senders = senders(&mut server, 32);
     let turns = [1, 3, 5].map(|stream| senders.iter().filter(|other| **other == stream).count());
     assert_eq!(turns, [1, 30, 1]);

@@ -80,8 +80,8 @@ impl StreamProtocol for Session {
             .with_codec(|http2, out| http2.send_head(stream, status, headers, end_stream, out))
     }
 
-    fn announce_long_response(&self, stream: u32) {
-        self.transport.with_codec(|http2, _| http2.announce_long_response(stream));
+    fn classify_response(&self, stream: u32, headers: &HeaderList, length: Option<u64>) {
+        self.transport.with_codec(|http2, _| http2.classify_response(stream, headers, length));
     }
 
     fn poll_capacity(

@@ -359,14 +359,7 @@ impl Session {
         }
         self.next_request_id.set(self.next_request_id.get().max(request_id + 4));
         let early = self.control_streams.borrow_mut().take_priority(request_id);
-        let from_header = || {
-            fields
-                .headers
-                .get(ResponsePriority::HEADER)
-                .map(|value| ResponsePriority::parse(value.as_bytes()))
-        };
-        let priority = early.or_else(from_header).unwrap_or(ResponsePriority::SHARED);
-        let send_state = self.send_queue.borrow().new_send_state(priority);
+        let send_state = self.send_queue.borrow().new_send_state(&fields.headers, early);
         self.with_stream(id, |stream, _| stream.send_state = send_state);
         if !end_stream {
             self.receive_window.borrow_mut().watch_for_stalls(self.worker.clock.now());

@@ -6,10 +6,12 @@
 //! wait, and continue in the order that HTTP/2 uses. Within the window, each stream has a deadline
 //! that lies further ahead the less urgent it is. QUIC's own strict order would starve a response.
 
+use std::mem;
 use std::time::Duration;
 
 use codec::{ResponsePriority, SendState, SendTurn};
 use foldhash::HashMap;
+use header_list::HeaderList;
 use quinn_proto::{Connection, StreamId};
 use util::memory_pressure::MemoryPressure;
 
@@ -34,6 +36,8 @@ pub(super) struct SendQueue {
     turn: SendTurn,
     /// QUIC takes data again, from a stream that it had refused.
     pub(super) has_room: bool,
+    /// The last turn waits for a response to fetch its next chunk, and must be continued.
+    pub(super) is_turn_paused: bool,
 }
 
 impl Default for SendQueue {
@@ -44,19 +48,24 @@ impl Default for SendQueue {
             growth: Reservation::default(),
             turn: SendTurn::default(),
             has_room: false,
+            is_turn_paused: false,
         }
     }
 }
 
 impl SendQueue {
-    pub(super) fn new_send_state(&self, priority: ResponsePriority) -> SendState {
-        SendState::new(priority, self.sent_bytes)
+    pub(super) fn new_send_state(
+        &self,
+        request: &HeaderList,
+        update: Option<ResponsePriority>,
+    ) -> SendState {
+        SendState::new(request, update, self.sent_bytes)
     }
 
     /// Returns the QUIC priority for a stream's next data. The highest is sent first.
     pub(super) fn quic_priority(&self, response: &SendState) -> i32 {
         let step = (self.window / 2).min(DEADLINE_STEP_MAX);
-        let delay = u64::from(response.effective_priority().urgency) * u64::from(step);
+        let delay = u64::from(response.queued_urgency()) * u64::from(step);
         i32::try_from((self.sent_bytes + delay) / DEADLINE_UNIT).map_or(i32::MIN, |time| -time)
     }
 
@@ -65,7 +74,7 @@ impl SendQueue {
         response.record_sent(bytes as u64, self.sent_bytes);
     }
 
-    /// Gives the blocked responses a turn.
+    /// Gives the blocked responses a turn, or the rest of a paused one.
     pub(super) fn resume_blocked(
         &mut self,
         quic: &mut Connection,
@@ -76,11 +85,22 @@ impl SendQueue {
         let mut blocked: Vec<_> =
             streams.iter_mut().filter(|(_, stream)| !stream.is_flushed()).collect();
         blocked.sort_unstable_by_key(|(id, _)| **id);
-        self.turn.advance(&mut blocked, |(_, stream)| &stream.send_state);
+        match mem::take(&mut self.has_room) {
+            true => self.turn.advance(&mut blocked, |(_, stream)| &stream.send_state),
+            false => SendTurn::sort_by_rank(&mut blocked, |(_, stream)| &stream.send_state),
+        }
+        self.is_turn_paused = false;
+        let mut woken: Option<SendState> = None;
         for (id, stream) in blocked {
+            // A response queues only one chunk. Its next one has the first claim on the room left.
+            if woken.is_some_and(|woken| woken.outranks(&stream.send_state)) {
+                self.is_turn_paused = true;
+                break;
+            }
             let _ = stream.flush(*id, quic, self);
             if stream.is_flushed() {
                 stream.wake_writer();
+                woken = Some(stream.send_state);
             }
         }
         streams.retain(|_, stream| !stream.is_finished());

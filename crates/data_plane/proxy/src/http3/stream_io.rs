@@ -80,8 +80,7 @@ impl StreamProtocol for Session {
     ) -> Result<(), StreamError> {
         if let Some(value) = headers.get(ResponsePriority::HEADER) {
             self.with_stream(stream, |stream, _| {
-                let priority = &mut stream.send_state.priority;
-                *priority = priority.with_overrides(value.as_bytes());
+                stream.send_state.apply_response_priority(value.as_bytes());
             });
         }
         let mut head = BytesMut::with_capacity(TYPICAL_HEAD_BYTES);
@@ -89,8 +88,8 @@ impl StreamProtocol for Session {
         self.send(stream, [head.freeze()], end_stream)
     }
 
-    fn announce_long_response(&self, stream: StreamId) {
-        self.with_stream(stream, |stream, _| stream.send_state.is_announced_long = true);
+    fn classify_response(&self, stream: StreamId, headers: &HeaderList, length: Option<u64>) {
+        self.with_stream(stream, |stream, _| stream.send_state.classify_response(headers, length));
     }
 
     fn poll_capacity(

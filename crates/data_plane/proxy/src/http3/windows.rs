@@ -14,20 +14,22 @@ use crate::multiplexed::flood::increment;
 impl Session {
     /// Adapts both windows. The endpoint calls this whenever the connection has had events.
     pub(crate) fn update_windows(self: &Rc<Self>, now: Instant) {
-        let has_room = std::mem::take(&mut self.send_queue.borrow_mut().has_room);
-        if has_room {
+        if self.send_queue.borrow().has_room {
             self.flush_control();
         }
         self.transport.with_quic(|quic| {
             let mut streams = self.streams.borrow_mut();
             let mut queue = self.send_queue.borrow_mut();
-            if has_room {
+            if queue.has_room || queue.is_turn_paused {
                 queue.resume_blocked(quic, &mut streams);
             } else {
                 queue.release_growth(quic, &streams);
             }
             self.receive_window.borrow_mut().check_for_stalls(quic, &mut streams, now);
         });
+        if self.send_queue.borrow().is_turn_paused {
+            self.transport.wake();
+        }
         self.release_unused_credit();
         self.drive_spill();
     }

@@ -58,8 +58,8 @@ pub(crate) trait StreamProtocol: Sized + 'static {
         is_last: bool,
     ) -> Result<(), StreamError>;
 
-    /// Records that the response is longer than [`codec::SHORT_RESPONSE_MAX`].
-    fn announce_long_response(&self, stream: Self::Id);
+    /// Records the head of a response that may be longer than [`codec::SHORT_RESPONSE_MAX`].
+    fn classify_response(&self, stream: Self::Id, headers: &HeaderList, length: Option<u64>);
 
     /// Polls for send capacity: the number of bytes, at least one, that may be sent at once.
     fn poll_capacity(

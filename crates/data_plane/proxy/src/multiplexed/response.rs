@@ -60,6 +60,7 @@ pub(crate) async fn send<C: StreamProtocol>(
     }
     let end_stream = response.body.is_empty();
     let head_result = stream.begin_response(response.status, &headers, end_stream);
+    stream.classify_response(&headers, length);
     worker.header_pool.put(headers);
     if head_result.is_err() {
         stream.transfer_stats.record_abort(BodyError::Cut);
@@ -68,7 +69,6 @@ pub(crate) async fn send<C: StreamProtocol>(
     if end_stream {
         return SendOutcome::Whole;
     }
-    stream.announce_length(length.unwrap_or(0));
     stream.minimum_rate.stop();
     if let Body::Full(data) = &mut response.body
         && poll_fn(|context| Poll::Ready(can_send_at_once(stream, data.len(), context))).await

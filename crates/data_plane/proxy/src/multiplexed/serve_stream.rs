@@ -188,10 +188,10 @@ impl<C: StreamProtocol> Stream<C> {
         self.session.send_head(self.id, status, headers, end_stream)
     }
 
-    /// Lets the connection rank the response by its length, before it has sent that much.
-    pub(crate) fn announce_length(&self, length: u64) {
-        if length > codec::SHORT_RESPONSE_MAX {
-            self.session.announce_long_response(self.id);
+    /// Lets the connection rank a response that may be long.
+    pub(crate) fn classify_response(&self, headers: &HeaderList, length: Option<u64>) {
+        if length.is_none_or(|length| length > codec::SHORT_RESPONSE_MAX) {
+            self.session.classify_response(self.id, headers, length);
         }
     }
 

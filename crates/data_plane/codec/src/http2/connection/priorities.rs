@@ -35,10 +35,10 @@ impl Http2ServerConnection {
         blocked.into_iter().for_each(Stream::wake_writer);
     }
 
-    /// Records that a response is longer than [`crate::SHORT_RESPONSE_MAX`].
-    pub fn announce_long_response(&mut self, stream: u32) {
+    /// See [`SendState::classify_response`].
+    pub fn classify_response(&mut self, stream: u32, headers: &HeaderList, length: Option<u64>) {
         if let Some(stream) = self.stream_mut(stream) {
-            stream.send_state.is_announced_long = true;
+            stream.send_state.classify_response(headers, length);
         }
     }
 
@@ -51,9 +51,7 @@ impl Http2ServerConnection {
     pub(super) fn new_send_state(&mut self, stream: u32, headers: &HeaderList) -> SendState {
         let early = self.early_priorities.iter().rfind(|(id, _)| *id == stream).map(|it| it.1);
         self.early_priorities.retain(|(id, _)| *id > stream);
-        let header =
-            || Some(ResponsePriority::parse(headers.get(ResponsePriority::HEADER)?.as_bytes()));
-        SendState::new(early.or_else(header).unwrap_or(ResponsePriority::SHARED), self.bytes_sent)
+        SendState::new(headers, early, self.bytes_sent)
     }
 
     /// RFC 9218, 7.1.

@@ -121,8 +121,7 @@ impl Http2ServerConnection {
         let state = self.active_stream(stream)?;
         state.is_response_complete |= end_stream;
         if let Some(value) = fields.get(ResponsePriority::HEADER) {
-            let priority = &mut state.send_state.priority;
-            *priority = priority.with_overrides(value.as_bytes());
+            state.send_state.apply_response_priority(value.as_bytes());
         }
         self.put_fields(stream, Some(status), fields, end_stream, out);
         Ok(())
