@@ -30,7 +30,8 @@ struct Offer {
 pub(crate) fn announce(cluster: &Cluster, state: &ControlPlaneState, has_committed: bool) {
     let mut offer = Offer::default();
     let is_ready = state.readiness.is_ready();
-    for update in state.updates.iter().filter(|update| is_ready && is_shared(&update.provider)) {
+    let deliveries = state.updates.iter().filter(|update| !update.is_partial);
+    for update in deliveries.filter(|update| is_ready && is_shared(&update.provider)) {
         let all = &update.configuration;
         if all.http.routers.len() + all.tcp.routers.len() + all.udp.routers.len() > 0 {
             offer.served.insert(update.provider.to_string());

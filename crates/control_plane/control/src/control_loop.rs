@@ -325,7 +325,8 @@ impl ControlLoop {
     async fn apply_due_updates(&mut self) {
         for update in self.throttle.take_due(now()) {
             let mut providers = self.providers.iter_mut();
-            if let Some(known) = providers.find(|known| known.status().name == update.provider) {
+            if let Some(known) = providers.find(|known| update.is_delivery_of(&known.status().name))
+            {
                 known.record_update();
             }
             tracing::debug!(provider = &*update.provider, "configuration received");

@@ -9,9 +9,9 @@ use clients::TokenBucket;
 use config::Diagnostic;
 use provider_api::{DuplicateNamePolicy, ProviderContext, ProviderSignal, UnmergedProviderConfig};
 
-use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery, WatchSubscription};
+use crate::api::{ApiServerSettings, InformerRegistry, WatchQuery, WatchSubscription, role_hint};
 use crate::managed_objects::ObjectReconciler;
-use crate::object_store::{ClusterState, ObjectChange};
+use crate::object_store::{ClusterState, Kind, ObjectChange};
 use crate::status::StatusWriter;
 use crate::translator::{TranslationCache, Translator};
 
@@ -52,7 +52,18 @@ pub(crate) async fn run_rate_limited(
     let versions = Arc::clone(&hub.versions);
     let mut writer = hub.api.clone().map(|api| StatusWriter::new(api, versions, rate_limiter));
     let (mut problems, mut maker) = (None, None::<ObjectReconciler>);
+    // Set while a denied kind holds back routes, until the first complete delivery.
+    let mut awaited_kind = None;
+    let mut has_completed = false;
     loop {
+        // Read before the changes, so that a list that has just succeeded never looks empty.
+        let denied_lists = subscription.denied_lists();
+        // No status is written while a kind is awaited, so all parts are due afterwards.
+        if denied_lists != cluster.denied_lists || awaited_kind.is_some() {
+            cluster.denied_lists = denied_lists;
+            parts.clear();
+            problems = None;
+        }
         let changes = subscription.take_changes();
         let changed: HashSet<String> = changes.iter().map(ObjectChange::key).collect();
         if let Some(writer) = &mut writer {
@@ -61,29 +72,34 @@ pub(crate) async fn run_rate_limited(
         }
         let touched = cluster.apply(changes);
         let mut is_new = parts.refresh(&cluster, &touched);
-        let found = (subscription.outage_diagnostic(), subscription.diagnostics());
+        awaited_kind = if has_completed { None } else { parts.denied_kind() };
+        has_completed = awaited_kind.is_none();
+        let failure = subscription.outage_diagnostic().or(awaited_kind.map(denial_diagnostic));
+        let found = (failure, subscription.diagnostics());
         is_new |= problems.as_ref() != Some(&found);
         if is_new {
             let (trouble, diagnostics) = found.clone();
             let sources = parts.sources();
             let duplicate_policy = DuplicateNamePolicy::Equals;
             let entry_points = parts.entry_points();
-            context.publish(UnmergedProviderConfig {
+            let config = UnmergedProviderConfig {
                 sources,
                 diagnostics,
                 duplicate_policy,
                 entry_points,
+                is_partial: !has_completed,
                 ..UnmergedProviderConfig::default()
-            });
-            if let Some(trouble) = trouble {
-                context.report_failure(trouble);
+            };
+            match trouble {
+                Some(trouble) => context.publish_with_failure(config, trouble),
+                None => context.publish(config),
             }
             problems = Some(found);
         }
-        if let Some(writer) = &mut writer {
+        if has_completed && let Some(writer) = &mut writer {
             writer.enqueue(parts.affected_statuses(&changed), &cluster);
         }
-        if let (Some(api), Some(_)) = (&hub.api, parts.managed_objects().next()) {
+        if has_completed && let (Some(api), Some(_)) = (&hub.api, parts.managed_objects().next()) {
             let new = || ObjectReconciler::new(Arc::clone(api), Arc::clone(&hub.versions));
             maker.get_or_insert_with(new).reconcile(parts.managed_objects(), &cluster);
         }
@@ -118,6 +134,12 @@ async fn wait_for_sync(
         () = settled => true,
         () = signals.stopped() => false,
     }
+}
+
+fn denial_diagnostic(kind: Kind) -> Diagnostic {
+    let message =
+        format!("cannot list {}, so the routes that need them are not loaded", kind.plural());
+    Diagnostic::error("unreachable-provider", message).with_hint(role_hint(kind))
 }
 
 /// Waits for changes, and batches those that arrive together.

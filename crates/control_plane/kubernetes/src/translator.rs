@@ -13,7 +13,7 @@ use foldhash::{HashMap, HashMapExt};
 use provider_api::{ConfigFragment, EntryPointsByName, FAIL_CLOSED_SERVICE};
 
 use crate::managed_objects::ManagedObject;
-use crate::object_store::{ClusterState, ClusterView, DependencyKey, DependencySet};
+use crate::object_store::{ClusterState, ClusterView, DependencyKey, DependencySet, Kind};
 use crate::status::StatusUpdate;
 
 /// Translates Kubernetes objects to dynamic configuration.
@@ -136,6 +136,8 @@ struct CachedTranslation {
     statuses: Vec<StatusUpdate>,
     managed_objects: Vec<ManagedObject>,
     entry_points: EntryPointsByName,
+    /// A kind that a route needs, and that the role denies in all namespaces.
+    denied_kind: Option<Kind>,
 }
 
 impl<T: Translator> TranslationCache<T> {
@@ -147,6 +149,12 @@ impl<T: Translator> TranslationCache<T> {
             list_dependencies: None,
             refreshed_parts: HashSet::new(),
         }
+    }
+
+    /// Makes the next refresh translate all parts.
+    pub(crate) fn clear(&mut self) {
+        self.parts.clear();
+        self.list_dependencies = None;
     }
 
     /// Retranslates the affected parts. Returns `true` if the configuration changed.
@@ -205,6 +213,11 @@ impl<T: Translator> TranslationCache<T> {
         self.part_order.iter().filter_map(source).collect()
     }
 
+    /// Returns a kind that a route needs, and that the role denies in all namespaces.
+    pub(crate) fn denied_kind(&self) -> Option<Kind> {
+        self.parts.values().filter_map(|known| known.translation.denied_kind).min()
+    }
+
     /// Returns the objects to create in the cluster.
     pub(crate) fn managed_objects(&self) -> impl Iterator<Item = &ManagedObject> {
         self.parts.values().flat_map(|known| &known.translation.managed_objects)
@@ -236,9 +249,11 @@ impl CachedTranslation {
         let TranslationOutput { mut content, statuses, managed_objects, entry_points } =
             translator.translate(&view, part);
         content.diagnostics.extend(view.take_warnings());
+        let denied_list = view.needed_denied_list().filter(|list| list.is_denied_everywhere);
+        let denied_kind = denied_list.map(|list| list.kind);
         let (content, dependencies) =
             (Arc::new(content), view.into_dependencies().into_iter().collect());
-        Self { dependencies, content, statuses, managed_objects, entry_points }
+        Self { dependencies, content, statuses, managed_objects, entry_points, denied_kind }
     }
 }
 

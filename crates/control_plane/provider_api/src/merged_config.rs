@@ -35,6 +35,8 @@ pub struct MergedProviderConfig {
     pub entry_points: EntryPointsByName,
     /// The sources, if they are local files.
     pub local_sources: Option<Arc<LocalSources>>,
+    /// See [`crate::UnmergedProviderConfig::is_partial`].
+    pub is_partial: bool,
 }
 
 impl MergedProviderConfig {
@@ -52,6 +54,7 @@ impl MergedProviderConfig {
             owners: Arc::default(),
             entry_points: EntryPointsByName::new(),
             local_sources: None,
+            is_partial: false,
         }
     }
 
@@ -59,6 +62,11 @@ impl MergedProviderConfig {
     pub fn source_failures(&self) -> impl Iterator<Item = &Diagnostic> {
         let of_sources = self.diagnostics.iter().filter(|it| it.object.is_none());
         of_sources.filter(|it| it.is_error() || it.code == "unreachable-provider")
+    }
+
+    /// Returns `true` if this is a complete delivery of `provider`.
+    pub fn is_delivery_of(&self, provider: &str) -> bool {
+        *self.provider == *provider && !self.is_partial
     }
 
     /// Returns `true` if the provider still waits for the first response of a source.
@@ -72,6 +80,7 @@ impl MergedProviderConfig {
         let others = &other.configuration;
         let HttpConfiguration { routers, services, middlewares, servers_transports } = http;
         self.rejected_objects == other.rejected_objects
+            && self.is_partial == other.is_partial
             && self.entry_points == other.entry_points
             && objects_equal(routers, &others.http.routers)
             && objects_equal(services, &others.http.services)

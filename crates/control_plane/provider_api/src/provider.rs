@@ -75,6 +75,9 @@ pub struct UnmergedProviderConfig {
     pub listed_sources: HashSet<String>,
     /// Services that a catalog lists without exposing any instance.
     pub unexposed_services: HashSet<String>,
+    /// Whether the provider is starting, and holds back some routes. The rest is served if there is
+    /// no earlier or borrowed configuration, but the provider does not count as having delivered.
+    pub is_partial: bool,
 }
 
 impl UnmergedProviderConfig {

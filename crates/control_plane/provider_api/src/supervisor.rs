@@ -97,7 +97,8 @@ impl ProviderSupervisor {
     pub fn take_update(&mut self) -> Option<MergedProviderConfig> {
         let report = self.mailbox.take()?;
         let name = self.provider.name();
-        let delivered = report.config.map(|delivery| {
+        let config = report.config.filter(|it| !it.is_partial || self.status.updated_at.is_none());
+        let delivered = config.map(|delivery| {
             catch_panic(|| self.sources.merge(name, delivery))
                 .map_err(|panic| panic_diagnostic(&panic))
         });

@@ -44,6 +44,7 @@ mod http3;
 mod idle_usage;
 mod import;
 mod ingresses;
+mod kubernetes_roles;
 mod ldap_auth;
 mod live_traffic_api;
 mod local_ca;

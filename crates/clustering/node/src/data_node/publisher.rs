@@ -75,7 +75,8 @@ pub async fn run_publisher(
 
 fn silent_providers(state: &ControlPlaneState) -> impl Iterator<Item = String> {
     let names = state.providers.iter().map(|provider| &provider.name);
-    let silent = names.filter(|name| state.updates.iter().all(|update| update.provider != **name));
+    let silent =
+        names.filter(|name| !state.updates.iter().any(|update| update.is_delivery_of(name)));
     silent.map(ToString::to_string)
 }
 

@@ -149,7 +149,7 @@ impl Provider for LocalCaProvider {
 }
 
 fn awaits_providers(state: &ControlPlaneState) -> bool {
-    let has_delivered = |name: &str| state.updates.iter().any(|update| &*update.provider == name);
+    let has_delivered = |name: &str| state.updates.iter().any(|update| update.is_delivery_of(name));
     state.generation == 0 || state.providers.iter().any(|provider| !has_delivered(&provider.name))
 }
 

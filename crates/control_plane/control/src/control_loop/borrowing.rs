@@ -36,7 +36,7 @@ impl ControlLoop {
         let copies = copies.into_iter().filter(|copy| silent.contains(copy.provider.as_str()));
         self.borrowed_configs = Arc::new(copies.cloned().collect());
         for copy in self.borrowed_configs.iter() {
-            if self.updates.remove(copy.provider.as_str()).is_none() {
+            if self.updates.remove(copy.provider.as_str()).is_none_or(|own| own.is_partial) {
                 tracing::info!(
                     provider = copy.provider,
                     "serving the cluster's copy of its routes until the provider delivers"

@@ -50,8 +50,9 @@ impl ControlLoop {
         }
         let own = self.providers.iter().filter(|it| it.provider().provides_routers());
         let names = own.map(|it| &it.status().name).chain(&self.remote_providers).map(|it| &**it);
+        let has_delivered = |name: &str| self.updates.get(name).is_some_and(|it| !it.is_partial);
         let (mut incomplete, silent): (Vec<&str>, Vec<&str>) =
-            names.partition(|name| self.updates.contains_key(*name));
+            names.partition(|name| has_delivered(name));
         incomplete.retain(|name| {
             self.is_borrowed(name) || self.updates[*name].source_failures().next().is_some()
         });
@@ -59,7 +60,7 @@ impl ControlLoop {
         incomplete.extend(self.static_configuration.providers.rejected.iter().map(String::as_str));
         let mut unserved = rejections::describe(&self.borrowed_configs, &evaluated.runtime);
         if let Some(catalogs) = self.peer_catalogs.as_ref().map(|all| Arc::clone(&all.borrow())) {
-            let lacking = incomplete.iter().filter(|name| !self.updates.contains_key(**name));
+            let lacking = incomplete.iter().filter(|name| !has_delivered(name));
             let served = lacking.filter(|name| catalogs.served.contains(**name));
             unserved.extend(served.map(|name| format!("the sites of {name}")));
         }

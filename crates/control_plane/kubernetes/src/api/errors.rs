@@ -36,12 +36,7 @@ pub(super) fn watch_diagnostic(query: &WatchQuery, error: &HttpRequestError) -> 
                 "no permission to read {} in {place}; other resources are not affected",
                 kind.plural()
             );
-            let rule = format!(
-                "add to the role: {{apiGroups: [{:?}], resources: [{}], verbs: [get, list, watch]}}",
-                kind.group(),
-                kind.plural()
-            );
-            Some(Diagnostic::warning("unreachable-provider", message).with_hint(rule))
+            Some(Diagnostic::warning("unreachable-provider", message).with_hint(role_hint(kind)))
         }
         HttpRequestError::Status { status: UNSUPPORTED_VERSION, text, .. } => {
             let message = format!("{} are ignored: {place} serves them as {text}", kind.plural());
@@ -53,6 +48,14 @@ pub(super) fn watch_diagnostic(query: &WatchQuery, error: &HttpRequestError) -> 
             Some(Diagnostic::warning("unreachable-provider", message))
         }
     }
+}
+
+pub(crate) fn role_hint(kind: Kind) -> String {
+    format!(
+        "add to the role: {{apiGroups: [{:?}], resources: [{}], verbs: [get, list, watch]}}",
+        kind.group(),
+        kind.plural()
+    )
 }
 
 /// Replaces a JSON `Status` body in the error with its `message`.

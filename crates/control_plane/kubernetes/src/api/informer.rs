@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 use super::watch::{WatchQuery, list_and_watch};
 use super::{ApiServerSettings, ApiVersions, errors};
-use crate::object_store::{Kind, Object, ObjectChange};
+use crate::object_store::{DeniedList, Kind, Object, ObjectChange};
 
 /// The informers of each API server in use. Usually there is one server.
 #[derive(Default)]
@@ -37,6 +37,21 @@ struct Watch {
     task: Option<JoinHandle<()>>,
 }
 
+impl Watch {
+    fn is_awaited(&self) -> bool {
+        let state = lock(&self.cache.0);
+        // Only `nodePortLB` and published addresses use Nodes.
+        let is_skipped =
+            |error| self.query.kind == Kind::Node || errors::is_kind_unavailable(error);
+        !state.has_synced && !state.last_error.as_deref().is_some_and(is_skipped)
+    }
+
+    fn is_denied(&self) -> bool {
+        let state = lock(&self.cache.0);
+        state.was_denied && !state.has_synced
+    }
+}
+
 impl Drop for Watch {
     fn drop(&mut self) {
         if let Some(task) = &self.task {
@@ -53,6 +68,7 @@ pub(super) struct WatchCache(Mutex<State>);
 struct State {
     objects: HashMap<String, Arc<Object>>,
     has_synced: bool,
+    was_denied: bool,
     last_error: Option<Arc<HttpRequestError>>,
     subscribers: Vec<Weak<ChangeQueue>>,
 }
@@ -208,6 +224,7 @@ impl WatchCache {
     /// Records a failed request. Cached objects are kept.
     pub(super) fn record_error(&self, error: HttpRequestError) {
         let mut state = lock(&self.0);
+        state.was_denied |= errors::is_forbidden(&error);
         let before = state.last_error.replace(Arc::new(errors::extract_status_message(error)));
         if before.map(|error| error.to_string())
             != state.last_error.as_ref().map(ToString::to_string)
@@ -252,14 +269,14 @@ impl WatchSubscription {
         std::mem::take(&mut *lock(&self.queue.changes))
     }
 
-    /// Returns `true` if all kinds have been listed, except those that are absent or optional.
+    /// Returns `true` if all kinds have been listed, except those that are absent, denied or optional.
     pub(crate) fn has_synced(&self) -> bool {
-        !self.watches.iter().any(|watch| self.awaits(watch))
+        !self.watches.iter().any(|watch| watch.is_awaited())
     }
 
     /// Returns an error that keeps the first listing from completing.
     pub(crate) fn sync_failure(&self) -> Option<Diagnostic> {
-        self.watches.iter().filter(|watch| self.awaits(watch)).find_map(|watch| {
+        self.watches.iter().filter(|watch| watch.is_awaited()).find_map(|watch| {
             let error = lock(&watch.cache.0).last_error.clone()?;
             let mut failure = errors::watch_diagnostic(&watch.query, &error)?;
             failure.severity = Severity::Error;
@@ -271,21 +288,20 @@ impl WatchSubscription {
         })
     }
 
-    fn awaits(&self, watch: &Watch) -> bool {
-        let has_synced = |watch: &Watch| lock(&watch.cache.0).has_synced;
-        if has_synced(watch) {
-            return false;
-        }
-        let Some(error) = lock(&watch.cache.0).last_error.clone() else { return true };
-        match watch.query.kind {
-            // Only `nodePortLB` and published addresses use them.
-            Kind::Node => false,
-            // No route has a server without them. A role may still leave out some namespaces.
-            kind @ (Kind::Service | Kind::EndpointSlice) if errors::is_forbidden(&error) => {
-                !self.watches.iter().any(|other| other.query.kind == kind && has_synced(other))
-            }
-            _ => !errors::is_kind_unavailable(&error),
-        }
+    /// Returns the lists of Services and EndpointSlices that the first listing had to skip.
+    pub(crate) fn denied_lists(&self) -> Vec<DeniedList> {
+        let is_listed = |kind| {
+            self.watches.iter().any(|it| it.query.kind == kind && lock(&it.cache.0).has_synced)
+        };
+        let denied = self.watches.iter().filter(|watch| watch.is_denied()).map(|it| &it.query);
+        denied
+            .filter(|query| matches!(query.kind, Kind::Service | Kind::EndpointSlice))
+            .map(|query| DeniedList {
+                kind: query.kind,
+                namespace: query.namespace.clone(),
+                is_denied_everywhere: !is_listed(query.kind),
+            })
+            .collect()
     }
 
     /// Returns the error if all watches are currently failing.
@@ -342,13 +358,13 @@ mod tests {
     }
 
     #[test]
-    fn initial_sync_tolerates_list_errors_only_for_missing_or_optional_kinds() {
+    fn initial_sync_tolerates_list_errors_only_for_missing_denied_or_optional_kinds() {
         check(Kind::Secret, StatusCode::SERVICE_UNAVAILABLE, false);
         check(Kind::Secret, StatusCode::UNAUTHORIZED, false);
         check(Kind::Secret, StatusCode::FORBIDDEN, true);
         check(Kind::Middleware, StatusCode::NOT_FOUND, true);
         check(Kind::EndpointSlice, StatusCode::TOO_MANY_REQUESTS, false);
-        check(Kind::EndpointSlice, StatusCode::FORBIDDEN, false);
+        check(Kind::EndpointSlice, StatusCode::FORBIDDEN, true);
         check(Kind::Node, StatusCode::INTERNAL_SERVER_ERROR, true);
     }
 }

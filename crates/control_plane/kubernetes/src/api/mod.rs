@@ -9,6 +9,7 @@ mod version_discovery;
 mod watch;
 
 pub(crate) use self::connection::ApiServerSettings;
+pub(crate) use self::errors::role_hint;
 pub(crate) use self::informer::{InformerRegistry, WatchSubscription};
 pub(crate) use self::own_pod::discover_replica_query;
 pub(crate) use self::version_discovery::ApiVersions;

@@ -252,6 +252,9 @@ impl CrdTranslation<'_> {
             if hint.is_empty() { found } else { found.with_hint(hint) }
         })?;
         if found.servers.is_empty() && !self.settings.allow_empty_services {
+            if let Some(denial) = found.denial {
+                return Err(self.diagnostic_at(&node.location, denial));
+            }
             let problem = format!("no pod of Service {namespace}/{name} is ready");
             let hint =
                 "set providers.kubernetesCRD.allowEmptyServices to return 503 instead of 404";

@@ -69,7 +69,7 @@ impl<'a> CrdTranslation<'a> {
         &mut self,
         node: &ConfigTreeNode,
     ) -> Result<T, Diagnostic> {
-        let DecodeOutput { value, diagnostics } = decode_object(node);
+        let DecodeOutput { value, diagnostics, .. } = decode_object(node);
         let mut refusal = None;
         for mut diagnostic in diagnostics {
             let is_fatal = diagnostic.is_error() && !is_ignorable(&diagnostic);

@@ -65,6 +65,8 @@ pub(crate) struct ResolvedPort<'a> {
     pub(crate) service: &'a Service,
     /// Empty if no pod is ready.
     pub(crate) servers: Vec<UpstreamAddress>,
+    /// Why the pods are unknown, if the role cannot list them.
+    pub(crate) denial: Option<String>,
 }
 
 /// The reason why a Service cannot be resolved. Each variant holds a user-facing message.
@@ -101,10 +103,12 @@ impl<'a> ClusterView<'a> {
         let id = object_id(namespace, name);
         let object = self.get(Kind::Service, namespace, name);
         let Some(service) = object.and_then(|object| object.as_service()) else {
-            return match self.is_partial() {
-                true => Ok(placeholder_port(name, port)),
-                false => Err(ServiceResolveError::Service(format!("Service {id} not found"))),
-            };
+            if self.is_partial() {
+                return Ok(placeholder_port(name, port));
+            }
+            let denial = self.check_denied(Kind::Service, namespace);
+            let message = denial.unwrap_or_else(|| format!("Service {id} not found"));
+            return Err(ServiceResolveError::Service(message));
         };
         let known = service.find_port(port).cloned();
         let port = match (known, port) {
@@ -139,7 +143,11 @@ impl<'a> ClusterView<'a> {
         } else {
             self.pod_addresses(namespace, name, &port.name, options.protocol)
         };
-        Ok(ResolvedPort { port, service, servers })
+        let denial = match servers.is_empty() {
+            true => self.check_denied(Kind::EndpointSlice, namespace),
+            false => None,
+        };
+        Ok(ResolvedPort { port, service, servers, denial })
     }
 
     /// Returns the serving pods. As with kube-proxy, if all are terminating they keep receiving
@@ -223,7 +231,12 @@ fn placeholder_port(name: &str, port: &ServicePortRef) -> ResolvedPort<'static> 
             ServicePort { name: name.clone(), port: 1, ..ServicePort::default() }
         }
     };
-    ResolvedPort { servers: vec![upstream_address(name, port.port)], port, service: &EMPTY_SERVICE }
+    ResolvedPort {
+        servers: vec![upstream_address(name, port.port)],
+        port,
+        service: &EMPTY_SERVICE,
+        denial: None,
+    }
 }
 
 fn missing_port_message(id: &str, service: &Service, wanted: &ServicePortRef) -> String {

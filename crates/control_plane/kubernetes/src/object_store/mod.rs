@@ -1,5 +1,6 @@
 //! A provider's object store, with dependency tracking.
 
+mod denials;
 mod endpoints;
 mod kind;
 mod name_collisions;
@@ -7,7 +8,7 @@ mod object;
 mod secrets;
 mod service;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use config::Diagnostic;
 use foldhash::fast::FixedState;
 
+pub(crate) use self::denials::DeniedList;
 pub(crate) use self::endpoints::{
     ResolveOptions, ResolvedPort, ServiceResolveError, TrafficKind, UpstreamAddress,
 };
@@ -31,6 +33,7 @@ pub(crate) use self::service::{EndpointSlice, Service, ServicePort, ServicePortR
 pub(crate) struct ClusterState {
     /// Whether the objects come from manifest files, which may omit Services, pods and Secrets.
     pub(crate) is_partial: bool,
+    pub(crate) denied_lists: Vec<DeniedList>,
     objects: HashMap<Kind, BTreeMap<String, Arc<Object>>>,
     /// EndpointSlices by Service, then by name.
     slices_by_service: HashMap<String, BTreeMap<String, Arc<Object>>>,
@@ -124,11 +127,18 @@ pub(crate) struct ClusterView<'a> {
     dependencies: RefCell<DependencySet>,
     /// Warnings about the objects that were looked up.
     warnings: RefCell<Vec<Diagnostic>>,
+    /// An index in the cluster's denied lists.
+    needed_denied_list: Cell<Option<usize>>,
 }
 
 impl<'a> ClusterView<'a> {
     pub(crate) fn new(cluster: &'a ClusterState) -> Self {
-        Self { cluster, dependencies: RefCell::default(), warnings: RefCell::default() }
+        Self {
+            cluster,
+            dependencies: RefCell::default(),
+            warnings: RefCell::default(),
+            needed_denied_list: Cell::new(None),
+        }
     }
 
     pub(crate) fn take_warnings(&self) -> Vec<Diagnostic> {

@@ -89,6 +89,7 @@ impl SourceSet {
         };
         update.provider = provider;
         update.entry_points = delivery.entry_points;
+        update.is_partial = delivery.is_partial;
         update.diagnostics.splice(0..0, diagnostics);
         update
     }

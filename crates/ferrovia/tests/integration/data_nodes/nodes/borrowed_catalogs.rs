@@ -93,6 +93,32 @@ fn node_serves_a_peers_routes_with_access_control_until_its_provider_recovers() 
 }
 
 #[test]
+fn node_whose_role_denies_services_borrows_routes_and_removes_none_from_data_nodes() {
+    let servers = [(); 2].map(|()| MockKubernetes::start(true));
+    let [mut one, mut two] = pair(&servers);
+    for server in &servers {
+        apply(server, "services", "app", json!({"ports": [{"port": 80}]}));
+        let route =
+            json!({"match": "Host(`shop.test`)", "services": [{"name": "app", "port": 80}]});
+        apply(server, "ingressroutes", "shop", json!({"routes": [route]}));
+    }
+    servers[1].deny_resources(&["services"]);
+    let mut data = Node::data(&[one.address(), two.address()]);
+    one.start();
+    data.start();
+    // The Service has no pod, so its route responds with 503. Without the route, that is a 404.
+    data.wait_for_status("shop", 503);
+    two.start();
+    two.wait_for_status("ping", 200);
+    eventually_within("the cause", LIMIT, || two.log().contains("cannot list services"));
+
+    one.kill();
+    deploy(&two, "second");
+    data.wait_for_status("second", 200);
+    assert_eq!([two.status("shop"), data.status("shop")], [503, 503]);
+}
+
+#[test]
 fn node_stays_unready_if_it_cannot_build_a_route_received_from_a_peer() {
     let servers = [(); 2].map(|()| MockKubernetes::start(true));
     let [mut one, mut two] = pair(&servers);
