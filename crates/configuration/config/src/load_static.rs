@@ -2,6 +2,7 @@
 //!
 //! As in Traefik, the three sources are never merged. Ignored sources are reported.
 
+mod empty_lists;
 mod expand_env;
 
 use std::fmt;
@@ -254,7 +255,9 @@ fn from_file_tree(
     if !expansion.errors.is_empty() {
         return LoadedStaticConfig { configuration: None, source, diagnostics: expansion.errors };
     }
-    let mut loaded = decode_and_validate(&node, source, diagnostics);
+    let mut loaded = empty_lists::load_without_unusable(&node, |node| {
+        decode_and_validate(node, source.clone(), diagnostics.clone())
+    });
     loaded
         .diagnostics
         .iter_mut()

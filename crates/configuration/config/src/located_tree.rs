@@ -124,6 +124,10 @@ impl ConfigTreeNode {
         }
     }
 
+    pub(crate) fn is_empty_list(&self) -> bool {
+        matches!(&self.value, ConfigTreeValue::Sequence(items) if items.is_empty())
+    }
+
     /// Returns the entries of a mapping, or an empty slice for other values.
     pub fn entries(&self) -> &[(MappingKey, ConfigTreeNode)] {
         match &self.value {

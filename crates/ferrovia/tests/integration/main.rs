@@ -35,6 +35,7 @@ mod docker;
 mod dokuwiki;
 mod editor;
 mod editor_page;
+mod empty_lists;
 mod explain;
 mod floating_ip;
 mod gateway_tenant_isolation;

@@ -35,7 +35,7 @@ impl PluginSection {
     pub(crate) fn decode<T: DeserializeOwned>(
         &mut self,
     ) -> Result<Option<Arc<T>>, MiddlewareDiagnostic> {
-        let DecodeOutput { value, diagnostics } = decode_options::<T>(&self.node, &self.path);
+        let DecodeOutput { value, diagnostics, .. } = decode_options::<T>(&self.node, &self.path);
         for found in diagnostics {
             let finding = MiddlewareDiagnostic {
                 code: found.code,

@@ -176,7 +176,7 @@ impl Reader<'_> {
     }
 
     fn http_failover(&self, service: String, fallback: String) -> Service {
-        let health_check = self.model.reports_health(&fallback).then_some(HealthCheck {});
+        let health_check = self.model.reports_health(&fallback).then(HealthCheck::default);
         let failover = Failover { service, fallback, health_check, errors: None };
         Service { failover: Some(failover), ..Default::default() }
     }

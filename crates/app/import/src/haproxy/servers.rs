@@ -147,7 +147,7 @@ impl Reader<'_> {
         let health_check = servers
             .iter()
             .all(|it| it.consume_flag("check") || it.consume_flag("track"))
-            .then_some(HealthCheck {});
+            .then(HealthCheck::default);
         let name = if protocol == RuleProtocol::Tcp {
             let weighted = Some(TcpWeightedRoundRobin { services, health_check });
             self.model.add_tcp_service(&names, &TcpService { weighted, ..Default::default() }, span)

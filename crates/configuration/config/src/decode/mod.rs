@@ -8,6 +8,7 @@
 pub mod allow_empty;
 mod deserializer;
 mod dotted_keys;
+pub mod empty_lists;
 mod error;
 pub mod json;
 mod leniency;
@@ -24,7 +25,7 @@ use serde::de::DeserializeOwned;
 
 use crate::diagnostic::{Diagnostic, Severity, SourceLocation};
 use crate::diagnostic_object::DiagnosticObject;
-use crate::located_tree::ConfigTreeNode;
+use crate::located_tree::{ConfigTreeNode, MappingKey};
 
 use deserializer::deserialize;
 use error::Error;
@@ -37,6 +38,8 @@ pub struct DecodeOutput<T> {
     /// whether to use such a value.
     pub value: Option<T>,
     pub diagnostics: Vec<Diagnostic>,
+    /// The paths and keys of the sections that `[]` has enabled.
+    pub(crate) empty_lists: Vec<(String, MappingKey)>,
 }
 
 impl<T> DecodeOutput<T> {
@@ -91,6 +94,7 @@ fn decode_with_sink<T: DeserializeOwned>(
     let root = Path::Root(path);
     let read = |node: &ConfigTreeNode| loop {
         sink.diagnostics.borrow_mut().clear();
+        sink.empty_lists.borrow_mut().clear();
         let known_count = sink.unset_paths.borrow().len();
         let result = deserialize::<T>(&TreeSource::new(node, root, &sink));
         if sink.unset_paths.borrow().len() == known_count {
@@ -105,7 +109,11 @@ fn decode_with_sink<T: DeserializeOwned>(
         result = read(&joined);
     }
     let value = result.map_err(|error| sink.push_error(error, node)).ok();
-    DecodeOutput { value, diagnostics: sink.diagnostics.into_inner() }
+    DecodeOutput {
+        value,
+        diagnostics: sink.diagnostics.into_inner(),
+        empty_lists: sink.empty_lists.into_inner(),
+    }
 }
 
 /// Collects diagnostics while a tree is decoded.
@@ -117,6 +125,7 @@ struct DiagnosticSink<'a> {
     /// Fields whose empty value keeps their default. Only a field's type tells, and serde can no
     /// longer skip the field then, so a second pass does.
     unset_paths: RefCell<BTreeSet<String>>,
+    empty_lists: RefCell<Vec<(String, MappingKey)>>,
     diagnostics: RefCell<Vec<Diagnostic>>,
 }
 

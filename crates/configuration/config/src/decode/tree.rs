@@ -8,7 +8,7 @@ use crate::decode::leniency::Leniency;
 use crate::decode::scalar::{parse_bool, parse_integer};
 use crate::decode::{
     CODE_DUPLICATE_KEY, CODE_EMPTY_KEY, CODE_INVALID_VALUE, CODE_UNKNOWN_KEY, DiagnosticSink, Path,
-    allow_empty,
+    allow_empty, empty_lists,
 };
 use crate::diagnostic::Diagnostic;
 use crate::diagnostic_cause::Cause;
@@ -183,7 +183,27 @@ impl<'a> TreeSource<'a> {
                 }
             }
         }
+        self.drop_unusable_empty_lists(structure, &mut fields);
         fields
+    }
+
+    fn drop_unusable_empty_lists(&self, structure: &str, fields: &mut Vec<Field<'a>>) {
+        let mut ignored = Vec::new();
+        for field in fields.iter().filter(|it| it.may_be_empty && it.node.is_empty_list()) {
+            let path = Path::Key(&self.path, field.name).to_string();
+            let set = fields.iter().filter(|it| it.may_be_empty || !it.node.is_empty_value());
+            let siblings = set.map(|it| it.name).filter(|name| *name != field.name);
+            match empty_lists::find_obstacle(structure, field.name, siblings) {
+                Some(reason) => {
+                    let mut warning = empty_lists::ignored_warning(&path, &reason);
+                    let hint = warning.hint.take();
+                    self.sink.push(warning, &field.key.location, hint);
+                    ignored.push(field.name);
+                }
+                None => self.sink.empty_lists.borrow_mut().push((path, field.key.clone())),
+            }
+        }
+        fields.retain(|field| !ignored.contains(&field.name));
     }
 
     fn report_unknown_key(&self, key: &MappingKey, value: &ConfigTreeNode, known: Names) {

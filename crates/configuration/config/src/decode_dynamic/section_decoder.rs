@@ -1,5 +1,7 @@
 //! Decodes the sections of a dynamic configuration into objects.
 
+use std::sync::Arc;
+
 use serde::de::DeserializeOwned;
 
 use super::recovery::recover_router;
@@ -71,6 +73,9 @@ impl DecodedConfig {
             kind => {
                 with_named!(kind, &mut configuration, named => self.decode_object_map(node, kind, named))
             }
+        }
+        if kind == ConfigObjectKind::Service {
+            mark_optional_health_checks(node, &mut configuration);
         }
         self.configuration = configuration;
     }
@@ -257,6 +262,19 @@ impl DecodedConfig {
         let has_errors = decoded.has_errors();
         self.diagnostics.append(&mut decoded.diagnostics);
         decoded.value.filter(|_| !has_errors)
+    }
+}
+
+/// Only the merged configuration tells whether a parent service's `healthCheck: []` can work.
+fn mark_optional_health_checks(services: &ConfigTreeNode, configuration: &mut Configuration) {
+    for (key, node) in services.entries() {
+        let mut written = node.entries().iter().filter_map(|(_, kind)| kind.child("healthCheck"));
+        if written.any(ConfigTreeNode::is_empty_list)
+            && let Some(service) = configuration.http.services.get_mut(&key.text)
+            && let Some(Some(check)) = Arc::make_mut(service).child_health_check_mut()
+        {
+            check.is_optional = true;
+        }
     }
 }
 

@@ -276,4 +276,9 @@ impl Default for PassiveServerHealthCheck {
 /// Enables health propagation.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct HealthCheck {}
+pub struct HealthCheck {
+    /// Internal: it is written as `[]`, and is ignored if a child does not report its health.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_optional: bool,
+}

@@ -49,6 +49,13 @@ pub struct Service {
 }
 
 impl Service {
+    /// Returns the `healthCheck` section of a kind that then needs the health of its children.
+    pub fn child_health_check_mut(&mut self) -> Option<&mut Option<HealthCheck>> {
+        let weighted = self.weighted.as_mut().map(|it| &mut it.health_check);
+        let hashed = self.highest_random_weight.as_mut().map(|it| &mut it.health_check);
+        weighted.or(hashed).or(self.failover.as_mut().map(|it| &mut it.health_check))
+    }
+
     /// Returns the names, as written, of the services that this one references.
     pub fn children(&self) -> impl Iterator<Item = &str> {
         let weighted = self.weighted.iter().flat_map(|it| &it.services);

@@ -16,6 +16,7 @@ use super::site_paths::SitePaths;
 use super::static_inputs::EntryPointModels;
 use super::{
     INTERNAL_PROVIDER, ObjectId, PreviousConfig, StaticInputs, hostname_limits, internal_provider,
+    optional_health_checks,
 };
 
 /// All objects under their qualified names, with their origins.
@@ -67,6 +68,7 @@ pub(crate) fn merge(
         merged.roll_back_rejected(update, previous);
     }
     merged.drop_conflicting_defaults(defaults);
+    merged.drop_unusable_health_checks();
     merged.set_tcp_entry_points(inputs);
     merged.apply_models(inputs, previous.map(|previous| previous.merged));
     merged
@@ -97,6 +99,11 @@ impl MergedConfig {
                 router.entry_points.clone_from(&inputs.models.default_entry_points);
             }
         }
+    }
+
+    pub(crate) fn drop_unusable_health_checks(&mut self) {
+        let services = &mut self.configuration.http.services;
+        self.diagnostics.extend(optional_health_checks::drop_unusable(services));
     }
 
     /// Derives the routers to compile from the configured ones.

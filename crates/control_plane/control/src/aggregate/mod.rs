@@ -7,6 +7,7 @@ mod hostname_limits;
 mod internal_provider;
 mod merge;
 mod object_id;
+mod optional_health_checks;
 mod qualified_objects;
 mod site_paths;
 mod site_roles;

@@ -53,7 +53,7 @@ impl DiagnosticsBuilder {
         for update in updates {
             collector.collect_provider(update);
         }
-        collector.diagnostics.extend(merged.diagnostics.iter().cloned());
+        collector.collect_merged();
         collector.collect_deprecations();
         compiled.diagnostics.iter().for_each(|problem| collector.add_tls_diagnostic(problem));
         compiled
@@ -116,6 +116,18 @@ impl Collector<'_> {
                 diagnostic.object = Some(qualified_object(&object, &update.provider));
             }
             self.diagnostics.push(diagnostic);
+        }
+    }
+
+    /// Collects the diagnostics of the merge, and locates those that name a key.
+    fn collect_merged(&mut self) {
+        for diagnostic in &self.merged.diagnostics {
+            let path = diagnostic.key_path();
+            let location = diagnostic.place.clone().or_else(|| {
+                let (kind, name) = diagnostic.dynamic_object().filter(|_| !path.is_empty())?;
+                self.locations.find(&ObjectId::new(kind, name), path)
+            });
+            self.diagnostics.push(diagnostic.clone().with_location(location));
         }
     }
 

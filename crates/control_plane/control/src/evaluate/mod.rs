@@ -167,6 +167,7 @@ pub(crate) fn evaluate_with_policy(
                 merged.restore_from(good.merged, &id);
                 replaced.insert(id, was_there);
             }
+            merged.drop_unusable_health_checks();
             merged.apply_models(&inputs, Some(good.merged));
             expandable_hosts = set_addresses(&mut merged);
             let mut next = compile(&merged);

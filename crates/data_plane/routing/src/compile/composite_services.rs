@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use balance::{MirrorShare, RendezvousHash, RoundRobin, StickyCookies};
 use config::Keyword;
 use config::dynamic::{
-    Failover as FailoverSettings, MirrorService, Mirroring as MirroringSettings,
+    Failover as FailoverSettings, MirrorService, Mirroring as MirroringSettings, ObjectMap,
     Service as ServiceSettings, WeightedService,
 };
 use config::keyword_enums::{BalancerStrategy, CookieMode};
@@ -93,7 +93,8 @@ impl<'a> ServiceBuilder<'a> {
 
     /// Fails if a child does not report the health that the service `name` needs.
     fn require_health_reporting(&self, name: &str, child: &str) -> Result<(), CompileError> {
-        let message = match self.health_reporting(&qualify(child, name)) {
+        let services = &self.input.configuration.http.services;
+        let message = match health_reporting(services, &qualify(child, name), MIRRORING_DEPTH_MAX) {
             HealthReporting::Yes => return Ok(()),
             HealthReporting::Never => {
                 format!("child service {child} of {name} not a healthcheck.StatusUpdater")
@@ -104,37 +105,43 @@ impl<'a> ServiceBuilder<'a> {
         };
         Err(invalid_service(message))
     }
+}
 
-    /// Determines whether a service reports its health.
-    fn health_reporting(&self, name: &str) -> HealthReporting {
-        let Some(service) = self.input.configuration.http.services.get(name) else {
-            return HealthReporting::Never;
-        };
-        let (is_enabled, kind) = if let Some(balancer) = &service.load_balancer {
-            // Traefik: does not accept passive checks alone, although they mark servers down.
-            let is_checked =
-                balancer.health_check.is_some() || balancer.passive_health_check.is_some();
-            (is_checked, strategy_name(&balancer.strategy))
-        } else if let Some(weighted) = &service.weighted {
-            (weighted.health_check.is_some(), "WRR")
-        } else if let Some(hashed) = &service.highest_random_weight {
-            (hashed.health_check.is_some(), "HRW")
-        } else if let Some(failover) = &service.failover {
-            (failover.health_check.is_some(), "failover")
-        } else if let Some(mirroring) = &service.mirroring {
-            (mirroring.health_check.is_some(), "mirroring")
-        } else {
-            return HealthReporting::Never;
-        };
-        if !is_enabled {
-            return HealthReporting::No(format!(
-                "healthCheck not enabled in config for this {kind} service"
-            ));
-        }
-        // A mirroring service has the health of its main service.
-        match &service.mirroring {
-            None => HealthReporting::Yes,
-            Some(mirroring) => match self.health_reporting(&qualify(&mirroring.service, name)) {
+/// Returns `true` if a service reports its health to its parents.
+pub fn reports_health(services: &Services, name: &str) -> bool {
+    matches!(health_reporting(services, name, MIRRORING_DEPTH_MAX), HealthReporting::Yes)
+}
+
+/// Determines whether a service reports its health. `depth_max` ends a circular reference.
+fn health_reporting(services: &Services, name: &str, depth_max: usize) -> HealthReporting {
+    let Some(service) = services.get(name).filter(|_| depth_max > 0) else {
+        return HealthReporting::Never;
+    };
+    let (is_enabled, kind) = if let Some(balancer) = &service.load_balancer {
+        // Traefik: does not accept passive checks alone, although they mark servers down.
+        let is_checked = balancer.health_check.is_some() || balancer.passive_health_check.is_some();
+        (is_checked, strategy_name(&balancer.strategy))
+    } else if let Some(weighted) = &service.weighted {
+        (weighted.health_check.is_some(), "WRR")
+    } else if let Some(hashed) = &service.highest_random_weight {
+        (hashed.health_check.is_some(), "HRW")
+    } else if let Some(failover) = &service.failover {
+        (failover.health_check.is_some(), "failover")
+    } else if let Some(mirroring) = &service.mirroring {
+        (mirroring.health_check.is_some(), "mirroring")
+    } else {
+        return HealthReporting::Never;
+    };
+    if !is_enabled {
+        return HealthReporting::No(format!(
+            "healthCheck not enabled in config for this {kind} service"
+        ));
+    }
+    // A mirroring service has the health of its main service.
+    match &service.mirroring {
+        None => HealthReporting::Yes,
+        Some(mirroring) => {
+            match health_reporting(services, &qualify(&mirroring.service, name), depth_max - 1) {
                 HealthReporting::No(reason) => HealthReporting::No(format!(
                     "cannot register service of mirroring as updater: {reason}"
                 )),
@@ -142,10 +149,13 @@ impl<'a> ServiceBuilder<'a> {
                     "service of mirroring not a healthcheck.StatusUpdater".to_owned(),
                 ),
                 HealthReporting::Yes => HealthReporting::Yes,
-            },
+            }
         }
     }
 }
+
+type Services = ObjectMap<Arc<ServiceSettings>>;
+const MIRRORING_DEPTH_MAX: usize = 256;
 
 /// Whether a service reports its health to its parents.
 enum HealthReporting {

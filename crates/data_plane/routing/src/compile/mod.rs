@@ -44,6 +44,7 @@ use exchange::{
 use tls::TlsDiagnostic;
 
 pub use self::certificate_usage::CertificateUsage;
+pub use self::composite_services::reports_health;
 pub use self::effective_settings::effective_priority;
 pub use self::error::CompileError;
 pub use self::protection::{AccessCheck, ProtectionModel, RouterProtection};

@@ -184,7 +184,7 @@ fn server_health_state_survives_membership_changes() {
 
 fn group(name: &str) -> ServiceSettings {
     let child = WeightedService { name: "child".to_owned(), weight: Some(1) };
-    let health_check = Some(Propagation {});
+    let health_check = Some(Propagation::default());
     let mut settings = ServiceSettings::default();
     match name {
         "weighted" => {
